@@ -112,7 +112,7 @@ var groups = []struct {
 	members bool // says something of a group of members alone
 	rows    func(*bench, context.Context) error
 }{
-	{"load", false, (*bench).load}, {"memory", true, (*bench).memory}, {"failover", true, (*bench).failover},
+	{"load", false, (*bench).load}, {"memory", false, (*bench).memory}, {"failover", true, (*bench).failover},
 }
 
 func (s settings) wants(group string) bool { return s.only == "" || strings.Contains(s.only, group) }

@@ -45,7 +45,7 @@ func create(ctx context.Context, c *kubernetes.Client, key string, v []byte) (in
 // fill creates numbered pods until there are so many, and records it as the row name if that is not empty.
 func (b *bench) fill(ctx context.Context, name string, from, to int) error {
 	workers := 64
-	if name == "" {
+	if name == "" && b.subject.Grouped() {
 		workers = 256 // sooner done
 	}
 	v := value(valueBytes)

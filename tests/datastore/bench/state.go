@@ -45,6 +45,9 @@ func (b *bench) memory(ctx context.Context) error {
 	if err := b.restart(ctx, size); err != nil {
 		return err
 	}
+	if !b.subject.Grouped() {
+		return nil
+	}
 	return b.catchUp(ctx, size)
 }
 
@@ -188,6 +191,7 @@ const (
 	atRest        = "at rest, 1.9 writes/s, each member"
 	restingWrites = 1.9
 	busyWrites    = 5.0
+	wearParts     = 5 // of each time, with a figure for each
 	leaseKeys     = 12
 	leaseBytes    = 600
 )
@@ -209,27 +213,31 @@ func (b *bench) wear(ctx context.Context) error {
 	if _, err := b.countWear(ctx, &u, busyWrites, b.rest/10, false); err != nil {
 		return err
 	}
-	busy, err := b.countWear(ctx, &u, busyWrites, 2*b.rest/5, false)
-	if err != nil {
-		return err
+	for range wearParts {
+		busy, err := b.countWear(ctx, &u, busyWrites, 2*b.rest/5/wearParts, false)
+		if err != nil {
+			return err
+		}
+		b.record("600-byte update at 5 a second, each member", "KB written", lower, busy.bytes/busyWrites/1000)
+		b.record("600-byte update at 5 a second, each member", "flushes", lower, busy.flushes/busyWrites)
 	}
-	b.record("600-byte update at 5 a second, each member", "KB written", lower, busy.bytes/busyWrites/1000)
-	b.record("600-byte update at 5 a second, each member", "flushes", lower, busy.flushes/busyWrites)
-	rest, err := b.countWear(ctx, &u, restingWrites, b.rest, true)
-	if err != nil {
-		return err
+	for range wearParts {
+		rest, err := b.countWear(ctx, &u, restingWrites, b.rest/wearParts, true)
+		if err != nil {
+			return err
+		}
+		b.record(atRest, "GB a day", lower, rest.bytes*86400/1e9)
+		b.record(atRest, "flushes a second", lower, rest.flushes)
+		b.record(atRest, "% of a core", lower, rest.cores*100)
 	}
-	b.record(atRest, "GB a day", lower, rest.bytes*86400/1e9)
-	b.record(atRest, "flushes a second", lower, rest.flushes)
-	b.record(atRest, "% of a core", lower, rest.cores*100)
 	return nil
 }
 
 // wear is what each member uses in a second.
 type wear struct{ cores, bytes, flushes float64 }
 
-// countWear writes at a rate for a while. With compact the store is compacted in the middle of it, to where it was at the beginning. That
-// removes what the busy time before has left, which is about as much as five minutes at rest leave to an API server's compaction.
+// countWear writes at a rate for a while. With compact the store is compacted in the middle of it, to where it was at the beginning, as API servers do it
+// every five minutes.
 func (b *bench) countWear(ctx context.Context, u *updater, rate float64, long time.Duration, compact bool) (w wear, err error) {
 	all, err := b.dial(1)
 	if err != nil {

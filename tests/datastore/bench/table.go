@@ -87,8 +87,8 @@ func (r *results) table(s settings, took time.Duration) string {
 		version += " " + strings.TrimSpace(string(out))
 	}
 	fmt.Fprintf(&t, "%s, %d cores, %s; all of it took %s. Rounds that alternate between the subjects: %d, each row for %s, with %d keys in lists. Medians; in brackets lowest and\n"+
-		"highest. The last two groups were measured once, with all subjects side by side, at rest for %s with a compaction.\n",
-		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), version, took.Round(time.Second), s.rounds, s.row, s.keys, s.rest)
+		"highest. The last two groups are %d stretches one after the other with all subjects side by side, those at rest %s long with a compaction in each.\n",
+		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), version, took.Round(time.Second), s.rounds, s.row, s.keys, wearParts, s.rest/wearParts)
 	t.WriteString("The last columns say how many times better atoll is than the other: above 1 is better, whatever the unit.\n\n| row | unit |")
 	under := "|---|---|"
 	for _, subject := range r.subjects {
