@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// objects are those of one app.
+const objects = `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: NAME}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: NAME}}
+  template:
+    metadata: {labels: {app: NAME}}
+    spec:
+      containers:
+      - name: main
+        image: registry.example/NAME:VERSION
+        ports: [{containerPort: 8080}]
+        resources: {limits: {memory: 64Mi}, requests: {cpu: 10m}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: NAME}
+spec:
+  selector: {app: NAME}
+  ports: [{port: 80, targetPort: 8080}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: NAME}
+data: {greeting: "of NAME"}
+`
+
+// repo is somebody's working copy of the fleet.
+type repo struct {
+	hub *hub
+	dir string
+}
+
+// newRepo makes one with so many apps, and nothing committed.
+func newRepo(ctx context.Context, h *hub, dir string, apps int) (*repo, error) {
+	r := &repo{h, dir}
+	token, err := h.client(ctx, h.program, "fleet", "user", "create", "bench", "--group", "system:masters")
+	if err != nil {
+		return nil, err
+	}
+	for i := range apps {
+		if err := r.write(i, "1.0.0"); err != nil {
+			return nil, err
+		}
+	}
+	return r, errors.Join(
+		os.WriteFile(filepath.Join(dir, "fleet.yaml"), []byte("fleet: 1\nkubernetes: \"1.36\"\nnamespace: default\n"), 0o600),
+		r.git(ctx, "init", "-q", "-b", "main"),
+		r.git(ctx, "remote", "add", "hub", "https://bench:"+strings.TrimSpace(token)+"@"+hubAddress+"/git/fleet"))
+}
+
+// write makes an app, or gives it another version of its image.
+func (r *repo) write(app int, version string) error {
+	name := fmt.Sprintf("app%02d", app)
+	dir := filepath.Join(r.dir, "apps", name)
+	text := strings.NewReplacer("NAME", name, "VERSION", version).Replace(objects)
+	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "app.yaml"), []byte("description: "+name+"\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "objects.yaml"), []byte(text), 0o600))
+}
+
+func (r *repo) commit(ctx context.Context) error {
+	return errors.Join(r.git(ctx, "add", "-A"), r.git(ctx, "commit", "-q", "-m", "a release"))
+}
+
+func (r *repo) git(ctx context.Context, args ...string) error {
+	_, err := r.hub.client(ctx, "git", append([]string{"-C", r.dir, "-c", "user.name=bench", "-c", "user.email=bench@example.com"}, args...)...)
+	return err
+}

@@ -1,0 +1,176 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/tests/bench/gauge"
+)
+
+// series is one figure of all rounds.
+type series []float64
+
+func (s series) text(decimals int) string {
+	slices.Sort(s)
+	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, s[len(s)/2], decimals, s[0], decimals, s[len(s)-1])
+}
+
+func (b *bench) enrol(ctx context.Context) error {
+	took, err := b.sim.await(ctx, time.Now(), "online all", "")
+	if err == nil {
+		b.say("all enrolled and connected, 200 started a second, s", "", "%.0f", took)
+	}
+	return err
+}
+
+// cost is that of a release; times are in seconds from the beginning of its push.
+type cost struct {
+	push, active, cpu float64
+	traffic
+}
+
+// release pushes what is in the working copy, and waits until all sites run it.
+func (b *bench) release(ctx context.Context) (c cost, err error) {
+	b.releases++
+	name := fmt.Sprintf("r-%06d", b.releases)
+	_, err = takeTraffic(ctx, b.sites)
+	if err = errors.Join(err, b.repo.commit(ctx)); err != nil {
+		return c, err
+	}
+	began, cpu := time.Now(), b.hub.cpuSeconds()
+	if err := b.repo.git(ctx, "push", "-q", "hub", "main"); err != nil {
+		return c, err
+	}
+	c.push = time.Since(began).Seconds()
+	if c.active, err = b.sim.await(ctx, began, "active by 99%", name); err != nil {
+		return c, err
+	}
+	if _, err = b.sim.await(ctx, began, "active by all", name); err != nil {
+		return c, err
+	}
+	if err := wait(ctx, 3*time.Second); err != nil { // the last acknowledgements, and the hub's counting
+		return c, err
+	}
+	c.cpu = b.hub.cpuSeconds() - cpu
+	c.traffic, err = takeTraffic(ctx, b.sites)
+	return c, err
+}
+
+func (b *bench) firstPush(ctx context.Context) error {
+	c, err := b.release(ctx)
+	if err != nil {
+		return err
+	}
+	b.say("push of all apps to 99 % activated, s", "60", "%.1f", c.active)
+	b.say("of that `git push`; the hub's CPU, s", "", "%.1f; %.1f", c.push, c.cpu)
+	b.say("bytes to a site; from it; both ways with TCP and IP", "", "%.0f; %.0f; %.0f", c.down, c.up, c.packets)
+	return nil
+}
+
+func (b *bench) bumps(ctx context.Context) error {
+	var active, push, cpu, down, up, packets series
+	for round := range b.rounds {
+		if err := b.repo.write(round%b.apps, fmt.Sprintf("1.%d.0", round+1)); err != nil {
+			return err
+		}
+		c, err := b.release(ctx)
+		if err != nil {
+			return err
+		}
+		active, push, cpu = append(active, c.active), append(push, c.push), append(cpu, c.cpu)
+		down, up, packets = append(down, c.down), append(up, c.up), append(packets, c.packets)
+	}
+	b.say("one image changed: push to 99 % activated, s", "60", "%s", active.text(1))
+	b.say("of that `git push`; the hub's CPU, s", "", "%s; %s", push.text(1), cpu.text(1))
+	b.say("bytes to a site for it, with TLS and the answer to its report", "400", "%s", down.text(0))
+	b.say("from it; both ways with TCP and IP", "", "%s; %s", up.text(0), packets.text(0))
+	return nil
+}
+
+func (b *bench) list(ctx context.Context) error {
+	var took series
+	for range b.rounds {
+		began := time.Now()
+		out, err := b.hub.client(ctx, b.atoll, "kubectl", "get", "sites")
+		if err != nil {
+			return err
+		}
+		if rows := strings.Count(out, "\n") - 1; rows != b.sites {
+			return fmt.Errorf("kubectl lists %d of %d sites", rows, b.sites)
+		}
+		took = append(took, time.Since(began).Seconds())
+	}
+	b.say("`kubectl get sites`, s", "1", "%s", took.text(2))
+	return nil
+}
+
+func (b *bench) storms(ctx context.Context) error {
+	var ready, back series
+	for range b.rounds {
+		killed := time.Now()
+		if err := errors.Join(b.hub.kill(), b.hub.start(ctx)); err != nil {
+			return err
+		}
+		ready = append(ready, time.Since(killed).Seconds())
+		took, err := b.sim.await(ctx, killed, "online all", "")
+		if err != nil {
+			return err
+		}
+		back = append(back, took)
+	}
+	b.say("the hub killed, to ready again, s", "", "%s", ready.text(1))
+	b.say("the same, to all sites back, s", "60", "%s", back.text(1))
+	return nil
+}
+
+// rest counts in three stretches, because sites learn how seldom to ping. Each is as long as the longest pause.
+func (b *bench) rest(ctx context.Context) error {
+	if !b.idle {
+		return nil
+	}
+	const stretch = channel.KeepaliveMax
+	if _, err := takeTraffic(ctx, b.sites); err != nil {
+		return err
+	}
+	began, cpu := time.Now(), b.hub.cpuSeconds()
+	var perDay []string
+	for range 3 {
+		if err := wait(ctx, stretch); err != nil {
+			return err
+		}
+		t, err := takeTraffic(ctx, b.sites)
+		if err != nil {
+			return err
+		}
+		perDay = append(perDay, fmt.Sprintf("%.3f", t.packets*24/stretch.Hours()/1e6))
+	}
+	b.say(fmt.Sprintf("an idle site, both ways with TCP and IP, in its first, second and third %.0f minutes, MB a day", stretch.Minutes()), "0.4", "%s", strings.Join(perDay, "; "))
+	b.say("the hub's CPU meanwhile, % of one core", "", "%.1f", 100*(b.hub.cpuSeconds()-cpu)/time.Since(began).Seconds())
+	return nil
+}
+
+func (b *bench) sizes(context.Context) error {
+	var size int64
+	for _, name := range []string{"sites.db", "sites.db-wal"} {
+		info, err := os.Stat(filepath.Join(b.hub.dir, name))
+		if err != nil {
+			return err
+		}
+		size += info.Size()
+	}
+	b.say("the hub's database of sites with its log, bytes a site and app", "300", "%d", size/int64(b.sites*b.apps))
+	now, _, err := gauge.Memory(b.hub.cmd.Process.Pid)
+	if err != nil {
+		return err
+	}
+	most, err := b.hub.peakMiB()
+	b.say("the hub's memory at the end (Pss); the most ever (resident), MiB", "1024", "%.0f; %.0f", now, most)
+	return err
+}
