@@ -71,3 +71,19 @@ func TestBudgetOfTheLine(t *testing.T) {
 		t.Errorf("100 kB at 40 kB/s took %s", took)
 	}
 }
+
+// A small change comes with the answer to the hello. The hub does not know which values a site has: where they change too, its patch does not fit.
+func TestPatchOrFetch(t *testing.T) {
+	s := openShop(t, 1)
+	for _, step := range []struct {
+		text, value string
+		fetches     int64
+	}{{"yes 1", "a", 1}, {"yes 2", "a", 1}, {"yes 3", "b", 2}, {"yes 4", "b", 2}} {
+		b := judged(s.name, step.text+"${value}")
+		b.Variables = map[string]wire.Variable{"value": {Type: wire.TypeString, Required: true}}
+		s.applied(s.hub.Push(t, s.name, map[string]any{"value": step.value}, b))
+		if s.till() != step.text+step.value || s.hub.Fetches() != step.fetches {
+			t.Fatalf("%+v: the till says %q after %d fetches", step, s.till(), s.hub.Fetches())
+		}
+	}
+}

@@ -81,7 +81,7 @@ func (t *talk) identity() (channel.Identity, error) {
 func (t *talk) hello() wire.Hello {
 	id, _ := t.cfg.Identity.Identity()
 	_, hash := t.states.all()
-	h := wire.Hello{Site: id.Site, Node: t.cfg.Node, Epoch: t.epoch, Versions: t.cfg.Versions, States: hash, Time: time.Now().UTC()}
+	h := wire.Hello{Site: id.Site, Node: t.cfg.Node, Epoch: t.epoch, Versions: t.cfg.Versions, States: hash, Patches: true, Time: time.Now().UTC()}
 	if now := t.depot.current(); now != nil {
 		h.Generation = now.Generation
 	}
@@ -146,7 +146,7 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 		t.all = t.all || welcome.Report
 		now := t.depot.current()
 		if welcome.Generation > 0 && (now == nil || now.Generation != welcome.Generation || unreadable(t.cfg.Identity, now, t.store.Read)) {
-			if err := t.fetch(ctx); err != nil {
+			if err := t.fetch(ctx, welcome); err != nil {
 				return errors.Join(err, t.report(ctx))
 			}
 		}
@@ -159,22 +159,36 @@ func (t *talk) sayHello(ctx context.Context) (wire.Welcome, error) {
 	return w, t.call(ctx, http.MethodPost, wire.PathHello, t.hello(), wire.MaxHello, &w)
 }
 
-// fetch gets what the hub wants, whole, and accepts it.
-func (t *talk) fetch(ctx context.Context) error {
+// desired returns the document that a welcome speaks of, checked.
+func (t *talk) desired(ctx context.Context, welcome wire.Welcome) (env wire.Envelope, want *wire.Desired, err error) {
 	id, ok := t.cfg.Identity.Identity()
 	if !ok {
-		return errors.New("this site has not enrolled at the hub yet")
+		return env, nil, errors.New("this site has not enrolled at the hub yet")
 	}
-	var env wire.Envelope
+	if have := t.depot.current(); have != nil && have.Site == id.Site && welcome.Patch != nil {
+		if env, want, err = content.ApplyPatch(t.store, have, welcome, id.Keys); err == nil {
+			return env, want, nil
+		}
+		t.cfg.Log.Debug("a patch does not fit, the release is fetched", "err", err)
+	}
 	if err := t.call(ctx, http.MethodGet, wire.PathDesired, nil, wire.MaxEnvelope, &env); err != nil {
-		return err
+		return env, nil, err
 	}
-	want, err := wire.OpenDesired(env, id.Keys, id.Site)
+	want, err = wire.OpenDesired(env, id.Keys, id.Site)
 	if errors.Is(err, wire.ErrSignature) {
 		t.cfg.Identity.Renew() // the hub has perhaps another key now, which comes with the certificate
 	}
 	if err != nil {
-		return fmt.Errorf("desired state from the hub: %w", err)
+		return env, nil, fmt.Errorf("desired state from the hub: %w", err)
+	}
+	return env, want, nil
+}
+
+// fetch gets what the hub wants, whole, and accepts it.
+func (t *talk) fetch(ctx context.Context, welcome wire.Welcome) error {
+	env, want, err := t.desired(ctx, welcome)
+	if err != nil {
+		return err
 	}
 	had := map[string]wire.Digest{}
 	var others []wire.Digest

@@ -78,6 +78,9 @@ func serveCoded(w http.ResponseWriter, r *http.Request, limit int64, next http.H
 	held := &heldAnswer{ResponseWriter: w, status: http.StatusOK}
 	next.ServeHTTP(held, r)
 	data := held.body.Bytes()
+	if held.status == http.StatusOK {
+		w.Header()["Content-Type"] = nil // the path says it
+	}
 	if held.status == http.StatusOK && r.URL.Path == wire.PathDesired {
 		data = asText(w, data)
 	}

@@ -97,6 +97,7 @@ func (streamAddr) String() string  { return "channel" }
 func serveStream(w http.ResponseWriter, r *http.Request) {
 	st := r.Context().Value(streamKey{}).(*servedStream)
 	p := st.peer
+	w.Header()["Date"] = nil // nobody reads it, and it is paid for on many lines
 	if strings.HasPrefix(r.URL.Path, wire.PathBlobs) {
 		st.bulk.Store(true)
 		select {

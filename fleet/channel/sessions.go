@@ -84,6 +84,7 @@ func (l *Listener) Poke(ctx context.Context, site string, generation int64) erro
 	if err != nil {
 		return err
 	}
+	r.Header.Set("User-Agent", "")
 	answer, err := l.Client().Do(r)
 	if err != nil {
 		return err

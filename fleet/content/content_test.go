@@ -20,7 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 )
 
-func store(t *testing.T) (*content.Store, string) {
+func store(t testing.TB) (*content.Store, string) {
 	t.Helper()
 	dir := t.TempDir()
 	s, err := content.Open(dir)
@@ -30,7 +30,7 @@ func store(t *testing.T) (*content.Store, string) {
 	return s, dir
 }
 
-func put(t *testing.T, s *content.Store, data []byte) wire.Digest {
+func put(t testing.TB, s *content.Store, data []byte) wire.Digest {
 	t.Helper()
 	d, err := s.Put(data)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apiserver/pkg/authentication/user"
@@ -44,15 +45,25 @@ func (p *parts) siteChanged(site string, online bool, hello wire.Hello) {
 	}
 }
 
-// siteHandler answers what a site asks over its session. Who it is was settled when the session began.
+// siteHandler answers what a site asks over its session. Who it is was settled when the session began. It is no ServeMux, which would take
+// kilobytes for each site.
 func (p *parts) siteHandler(site string, _ wire.Hello) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+wire.PathHello, func(w http.ResponseWriter, r *http.Request) { p.hello(w, r, site) })
-	mux.HandleFunc("GET "+wire.PathDesired, func(w http.ResponseWriter, r *http.Request) { p.desired(w, r, site) })
-	mux.HandleFunc("POST "+wire.PathReport, func(w http.ResponseWriter, r *http.Request) { p.report(w, r, site) })
-	mux.HandleFunc(wire.PathBlobs, p.serveBlob)
-	mux.Handle("POST "+wire.PathParcel, parcel.Handler(p.blobHandler))
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch route := r.Method + " " + r.URL.Path; {
+		case route == "POST "+wire.PathHello:
+			p.hello(w, r, site)
+		case route == "GET "+wire.PathDesired:
+			p.desired(w, r, site)
+		case route == "POST "+wire.PathReport:
+			p.report(w, r, site)
+		case route == "POST "+wire.PathParcel:
+			parcel.Handler(p.blobHandler).ServeHTTP(w, r)
+		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):
+			p.serveBlob(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
 }
 
 func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
@@ -81,10 +92,35 @@ func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
 	}
 	// A site may have something newer from before this hub was restored from a backup. It takes nothing older in its place, so there is nothing
 	// for it to fetch until the next release, whose number is higher.
-	writeJSON(w, http.StatusOK, wire.Welcome{
-		Generation: max(row.Status.DesiredGeneration, hello.Generation), ReconnectOver: 1 + p.channel.Connected()/reconnectPerSecond,
-		BytesPerSecond: row.Spec.Network.BytesPerSecond, Report: hello.States != wire.StatesHash(apps), Time: time.Now().UTC(),
-	})
+	welcome := wire.Welcome{
+		Generation: max(row.Status.DesiredGeneration, hello.Generation), BytesPerSecond: row.Spec.Network.BytesPerSecond,
+		Report: hello.States != wire.StatesHash(apps), Time: time.Now().UTC().Truncate(time.Second),
+		// Of all sites, not of those that are connected: the first to come back after a restart would take the fleet for a small one.
+		ReconnectOver: 1 + p.sites.CountRemembered()/reconnectPerSecond,
+	}
+	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(apps) > 0 {
+		if welcome.Patch, err = p.patch(r.Context(), site, apps); err != nil {
+			p.log.Debug("a site gets no patch, and fetches its release", "site", site, "err", err)
+		}
+	}
+	writeJSON(w, http.StatusOK, welcome)
+}
+
+// patch is the short way from the apps that a site has reported to what it is to run, or nil.
+func (p *parts) patch(ctx context.Context, site string, reported []wire.AppStatus) (*wire.Patch, error) {
+	d, err := p.sites.Desired(ctx, site)
+	if err != nil {
+		return nil, err
+	}
+	return p.patcher.Make(reported, d, func() (wire.Envelope, error) { return p.seal(ctx, d) })
+}
+
+// seal adds the secrets to what a site is to run, and signs it.
+func (p *parts) seal(ctx context.Context, d *wire.Desired) (wire.Envelope, error) {
+	if err := p.sealSecrets(ctx, d); err != nil {
+		return wire.Envelope{}, err
+	}
+	return wire.SealDesired(d, p.keys.Current())
 }
 
 func (p *parts) desired(w http.ResponseWriter, r *http.Request, site string) {
@@ -93,11 +129,7 @@ func (p *parts) desired(w http.ResponseWriter, r *http.Request, site string) {
 		p.siteError(w, site, err)
 		return
 	}
-	if err := p.sealSecrets(r.Context(), d); err != nil {
-		p.siteError(w, site, err)
-		return
-	}
-	envelope, err := wire.SealDesired(d, p.keys.Current())
+	envelope, err := p.seal(r.Context(), d)
 	if err != nil {
 		p.siteError(w, site, err)
 		return

@@ -35,6 +35,7 @@ type parts struct {
 	blobs       *content.Store
 	shared      *sharedBlobs // behind blobs; nil: this hub is alone
 	blobHandler http.Handler
+	patcher     *content.Patcher
 	binaries    *binaries
 	vault       *vault
 	together    *together // nil: this hub is alone
@@ -74,7 +75,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		p.shared = &sharedBlobs{sites: h.sites}
 		p.blobs.SetBehind(p.shared)
 	}
-	p.blobHandler = content.Handler(p.blobs)
+	p.blobHandler, p.patcher = content.Handler(p.blobs), content.NewPatcher(p.blobs)
 	p.binaries = &binaries{dir: h.cfg.Binaries, sums: map[string]sum{}}
 	ring, err := secrets.LoadKeyring(h.paths.secretsKey)
 	if err != nil {

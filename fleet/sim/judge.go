@@ -16,7 +16,7 @@ func (t *site) judge(want *wire.Desired, now time.Time) []wire.AppStatus {
 	var out []wire.AppStatus
 	for _, a := range want.Apps {
 		st := wire.AppStatus{Name: a.Name, Bundle: a.Bundle, Wanted: a.Bundle, State: wire.StateHealthy, Objects: 1, Since: now}
-		if bad := t.sim.cfg.Bad; bad != "" && (t.sim.blobs.holds(a.Bundle, bad) || strings.Contains(fmt.Sprint(a.Variables), bad)) {
+		if t.sim.fails(a) {
 			st.State, st.Text = wire.StateDegraded, "simulated failure"
 			if good := t.good[a.Name]; good != "" {
 				st.State, st.Text, st.Bundle = wire.StateRolledBack, "rolled back: simulated failure", good
@@ -27,6 +27,10 @@ func (t *site) judge(want *wire.Desired, now time.Time) []wire.AppStatus {
 		out = append(out, st)
 	}
 	return out
+}
+
+func (s *Sim) fails(a wire.App) bool {
+	return s.cfg.Bad != "" && (s.blobs.holds(a.Bundle, s.cfg.Bad) || strings.Contains(fmt.Sprint(a.Variables), s.cfg.Bad))
 }
 
 // keepReleases is of how many releases a site keeps the bundles.
@@ -117,21 +121,11 @@ func (s *Sim) Mend() {
 	}
 }
 
-// Progress is how far a release has come at the sites themselves.
-type Progress struct {
-	Accepted, Active, RolledBack int
-	LastAccepted                 time.Time
-}
-
-// Progress returns that of a release.
-func (s *Sim) Progress(release string) Progress {
+// LastBad is when a site has last accepted an app that fails; zero when none has.
+func (s *Sim) LastBad() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.releases[release]
-	if p == nil {
-		return Progress{}
-	}
-	return Progress{p.accepted, p.active, p.rolledBack, p.last}
+	return s.lastBad
 }
 
 // Running counts sites by the bundle of an app that they really run.

@@ -69,14 +69,13 @@ type Sim struct {
 	releases map[string]*progress
 	sites    []*site
 	lastErr  string
+	lastBad  time.Time
 }
 
 // progress is how far a release has come.
 type progress struct {
 	began            time.Time
-	last             time.Time // when a site accepted it last
 	accepted, active int
-	rolledBack       int
 	said             map[string]bool
 }
 
@@ -255,7 +254,7 @@ func followed(w http.ResponseWriter, r *http.Request) {
 func (t *site) hello() wire.Hello {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := wire.Hello{Site: t.name, Node: "sim", Epoch: 1, Versions: wire.Versions{Atoll: "sim", Wire: wire.Version}, States: wire.StatesHash(t.apps), Time: time.Now().UTC()}
+	h := wire.Hello{Site: t.name, Node: "sim", Epoch: 1, Versions: wire.Versions{Atoll: "sim", Wire: wire.Version}, States: wire.StatesHash(t.apps), Patches: true, Time: time.Now().UTC()}
 	if t.now != nil {
 		h.Generation = t.now.Generation
 	}
@@ -287,7 +286,7 @@ func (t *site) round(ctx context.Context) error {
 	}
 	t.client.Obey(w)
 	if w.Generation > 0 && w.Generation != t.hello().Generation {
-		if err := t.fetch(ctx); err != nil {
+		if err := t.fetch(ctx, w); err != nil {
 			return err
 		}
 	}
@@ -297,12 +296,23 @@ func (t *site) round(ctx context.Context) error {
 	return nil
 }
 
-func (t *site) fetch(ctx context.Context) error {
+// desired returns the document that a welcome speaks of; patched tells that its bundles came with it.
+func (t *site) desired(ctx context.Context, w wire.Welcome) (want *wire.Desired, patched bool, err error) {
+	if t.now != nil && w.Patch != nil { // only this goroutine changes it
+		if _, want, err := content.ApplyPatch(&t.sim.blobs, t.now, w, t.id.Keys); err == nil {
+			return want, true, nil
+		}
+	}
 	var env wire.Envelope
 	if err := t.call(ctx, http.MethodGet, wire.PathDesired, nil, &env); err != nil {
-		return err
+		return nil, false, err
 	}
-	want, err := wire.OpenDesired(env, t.id.Keys, t.name)
+	want, err = wire.OpenDesired(env, t.id.Keys, t.name)
+	return want, false, err
+}
+
+func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
+	want, patched, err := t.desired(ctx, w)
 	if err != nil {
 		return err
 	}
@@ -318,7 +328,7 @@ func (t *site) fetch(ctx context.Context) error {
 	t.mu.Unlock()
 	missing := map[wire.Digest]wire.App{}
 	for _, a := range want.Apps {
-		if !stored[a.Bundle] {
+		if !stored[a.Bundle] && !patched {
 			missing[a.Bundle] = a
 		}
 	}
@@ -332,7 +342,12 @@ func (t *site) fetch(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", a.Name, err)
 		}
 	}
-	t.sim.count(want.Release, func(p *progress) { p.accepted++; p.last = time.Now() })
+	bad := slices.ContainsFunc(want.Apps, t.sim.fails)
+	t.sim.count(want.Release, func(p *progress) {
+		if p.accepted++; bad {
+			t.sim.lastBad = time.Now()
+		}
+	})
 	if t.sim.cfg.Healthy > 0 && !sleep(ctx, time.Duration(rand.Int64N(int64(t.sim.cfg.Healthy)))) {
 		return ctx.Err()
 	}
@@ -340,16 +355,11 @@ func (t *site) fetch(ctx context.Context) error {
 	t.mu.Lock()
 	t.now, t.apps, t.sent = want, t.judge(want, now), false
 	t.keep(want)
-	back := slices.ContainsFunc(t.apps, func(a wire.AppStatus) bool { return a.State == wire.StateRolledBack })
 	t.mu.Unlock()
 	if err := t.report(ctx, false); err != nil {
 		return err
 	}
-	t.sim.count(want.Release, func(p *progress) {
-		if p.active++; back {
-			p.rolledBack++
-		}
-	})
+	t.sim.count(want.Release, func(p *progress) { p.active++ })
 	return nil
 }
 
@@ -476,38 +486,6 @@ func (t *site) call(ctx context.Context, method, path string, body, answer any) 
 		return fmt.Errorf("%s: %s %s", path, response.Status, wire.OneLine(string(text)))
 	}
 	return wire.Decode(response.Body, wire.MaxEnvelope, answer)
-}
-
-// blobCache holds each blob once for all sites: what a site checks is what came over its line.
-type blobCache struct {
-	mu     sync.Mutex
-	data   map[wire.Digest][]byte
-	frames map[string]bool // answers that were checked, by digest of coding and body
-}
-
-func (c *blobCache) check(a wire.App, coding string, body []byte) error {
-	frame := string(a.Bundle) + coding + string(wire.DigestOf(body))
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.frames[frame] { // the same bytes as another site got: the digest says so
-		return nil
-	}
-	data := body
-	if kind, dict, _ := strings.Cut(coding, ";dict="); kind == "zstd" {
-		var err error
-		if data, err = content.Decompress(body, c.data[wire.Digest(dict)], a.Size); err != nil {
-			return err
-		}
-	}
-	if wire.DigestOf(data) != a.Bundle || int64(len(data)) != a.Size {
-		return errors.New("the blob is not the one that was asked for")
-	}
-	c.data[a.Bundle] = data
-	if c.frames == nil {
-		c.frames = map[string]bool{}
-	}
-	c.frames[frame] = true
-	return nil
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {

@@ -104,7 +104,7 @@ func TestSitesFollowReleasesAndComeBack(t *testing.T) {
 		})
 	}
 	f := s.Figures()
-	if f.Blobs != 2*sites || f.BlobBytes == 0 || f.Payload == 0 || f.Failed != 0 {
+	if f.Blobs != sites || f.BlobBytes == 0 || f.Payload == 0 || f.Failed != 0 { // the second release came as a patch
 		t.Errorf("figures %+v", f)
 	}
 	h.Listener.Drain(t.Context(), time.Second)

@@ -318,3 +318,10 @@ func (s *Store) AllRemembered() (all []*api.Site, version int64) {
 	}
 	return all, s.feed.seen
 }
+
+// CountRemembered is how many sites AllRemembered would return.
+func (s *Store) CountRemembered() int {
+	s.feed.mu.Lock()
+	defer s.feed.mu.Unlock()
+	return len(s.feed.known)
+}

@@ -3,6 +3,7 @@ package fleet_test
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"strconv"
 	"strings"
@@ -140,7 +141,7 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 		bad = w.push() + "-till"
 		h.stop(syscall.SIGKILL) // in the middle, wherever that is
 		h.start()
-		r := h.awaitRollout(bad, api.RolloutHalted)
+		h.awaitRollout(bad, api.RolloutHalted)
 		sites.Mend()
 		eventually(t, 2*time.Minute, "all sites are back", func() error {
 			if f := sites.Figures(); f.Online != int64(count) {
@@ -149,8 +150,6 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 			return nil
 		})
 		awaitAll(h, sites, "all sites run the good release", count)
-		release := r.Spec.Release
-		p := sites.Progress(release)
 		r, err := h.rollout(bad)
 		if err != nil {
 			t.Fatal(err)
@@ -159,7 +158,11 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 		if n == 0 || r.Status.Totals.RolledBack != n || r.Status.Totals.Failed != 0 || n > canaries {
 			t.Errorf("halted: %+v", r.Status)
 		}
-		t.Logf("halted with %d of %d sites told; the last accepted the bad release %.1f s after the halt (negative: before)", n, count, p.LastAccepted.Sub(r.Status.Since.Time).Seconds())
+		after := sites.LastBad().Sub(haltedAt(t, h, bad))
+		t.Logf("halted with %d of %d sites told; the last accepted the bad release %.2f s after the halt (negative: before)", n, count, after.Seconds())
+		if sites.LastBad().IsZero() || after > 5*time.Second {
+			t.Errorf("the last site accepted the bad release %s after the halt", after)
+		}
 		for i, seen := 0, 0; i < 20 && seen < 1; i++ {
 			if out := h.atoll("fleet", "why", fmt.Sprintf("wave-%05d", i), "--app", "till"); strings.Contains(out, "halted") {
 				seen++
@@ -178,7 +181,6 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 			}
 			return nil
 		})
-		before, began := sites.Figures(), time.Now()
 		h.atoll("fleet", "rollout", "undo", bad, "--reason", "printers are silent")
 		eventually(t, 4*time.Minute, "everybody is back", func() error {
 			if r, err := h.rollout(bad); err != nil || r.Status.State != api.RolloutUndone || r.Status.Totals.Healthy != count {
@@ -186,9 +188,6 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 			}
 			return nil
 		})
-		after := sites.Figures()
-		t.Logf("undo of %d sites: %.1f s, %d bytes a site, %d of them bundles", count, time.Since(began).Seconds(),
-			(after.Payload-before.Payload)/int64(count), (after.BlobBytes-before.BlobBytes)/int64(count))
 		if out := h.atoll("fleet", "rollout", "list"); !strings.Contains(out, "Undone") || !strings.Contains(out, first) {
 			t.Error(out)
 		}
@@ -197,7 +196,45 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 			t.Errorf("the audit log does not say why: %v", err)
 		}
 	})
+	t.Run("a release that runs everywhere is undone", func(t *testing.T) {
+		good := sites.Running("till")
+		w.commit("third", map[string]string{"till/app.yaml": "strategy: {waves: [{name: all, percent: 100}]}\n", "till/till.yaml": text("three")})
+		name := w.push() + "-till"
+		h.awaitRollout(name, api.RolloutDone)
+		awaitAll(h, sites, "the third release everywhere", count)
+		if maps.Equal(sites.Running("till"), good) {
+			t.Fatal("there is nothing to undo")
+		}
+		before, began := sites.Figures(), time.Now()
+		h.atoll("fleet", "rollout", "undo", name, "--reason", "prices are wrong")
+		eventually(t, 4*time.Minute, "everybody runs the release before", func() error {
+			if now := sites.Running("till"); !maps.Equal(now, good) {
+				return fmt.Errorf("sites run %v", now)
+			}
+			return nil
+		})
+		took := time.Since(began)
+		h.awaitRollout(name, api.RolloutUndone)
+		t.Logf("undo of %d sites: %.1f s, %d bytes a site both ways", count, took.Seconds(), (sites.Figures().Payload-before.Payload)/int64(count))
+	})
 	decidesQuickly(t, h)
+}
+
+// haltedAt is finer than the rollout's status, which has seconds.
+func haltedAt(t *testing.T, h *hubProcess, rollout string) time.Time {
+	t.Helper()
+	log, err := os.ReadFile(h.dir + "/audit-fleet.log")
+	for line := range strings.Lines(string(log)) {
+		var e struct {
+			Time           time.Time
+			Event, Rollout string
+		}
+		if json.Unmarshal([]byte(line), &e) == nil && e.Event == "rollout.halted" && e.Rollout == rollout {
+			return e.Time
+		}
+	}
+	t.Fatalf("the audit log has no halt of %s: %v", rollout, err)
+	return time.Time{}
 }
 
 // decidesQuickly holds the mark of docs/BENCHMARKS.md: a person who holds a rollout does not wait for a decision.

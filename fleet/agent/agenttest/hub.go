@@ -37,11 +37,12 @@ type Hub struct {
 	Blobs    *content.Store
 	Secrets  *secrets.Keyring
 
-	key    ed25519.PrivateKey
-	server *httptest.Server
-	ahead  atomic.Int64 // of our clock, in nanoseconds
-	budget atomic.Int64
-	shut   atomic.Bool // secrets are not opened
+	key     ed25519.PrivateKey
+	server  *httptest.Server
+	ahead   atomic.Int64 // of our clock, in nanoseconds
+	budget  atomic.Int64
+	fetches atomic.Int64
+	shut    atomic.Bool // secrets are not opened
 
 	mu         sync.Mutex
 	desired    map[string]wire.Desired
@@ -229,30 +230,24 @@ func (h *Hub) CutBlobs(ok func(*http.Request) bool) {
 
 func (h *Hub) site(site string) http.Handler {
 	mux := http.NewServeMux()
-	blobs := content.Handler(h.Blobs)
+	blobs, patcher := content.Handler(h.Blobs), content.NewPatcher(h.Blobs)
 	mux.HandleFunc("POST "+wire.PathHello, func(w http.ResponseWriter, r *http.Request) {
 		var hello wire.Hello
 		if err := wire.Decode(r.Body, wire.MaxHello, &hello); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		answer(w, wire.Welcome{Generation: h.desired[site].Generation, BytesPerSecond: h.budget.Load(), Report: wire.StatesHash(list(h.apps[site])) != hello.States, Time: h.now()})
+		d, apps := h.known(site)
+		welcome := wire.Welcome{Generation: d.Generation, BytesPerSecond: h.budget.Load(), Report: wire.StatesHash(apps) != hello.States, Time: h.now()}
+		if hello.Patches && d.Generation != hello.Generation {
+			welcome.Patch, _ = patcher.Make(apps, d, func() (wire.Envelope, error) { return h.sign(d) }) // it hears of an error when it fetches
+		}
+		answer(w, welcome)
 	})
 	mux.HandleFunc("GET "+wire.PathDesired, func(w http.ResponseWriter, _ *http.Request) {
-		h.mu.Lock()
-		d := h.desired[site]
-		d.Apps = slices.Clone(d.Apps)
-		for i, a := range d.Apps {
-			d.Apps[i].Unfit = h.unfit[a.Name]
-		}
-		h.mu.Unlock()
-		if err := h.seal(&d); err != nil {
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
-		env, err := wire.SealDesired(&d, h.key)
+		h.fetches.Add(1)
+		d, _ := h.known(site)
+		env, err := h.sign(d)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -283,6 +278,28 @@ func (h *Hub) site(site string) http.Handler {
 	mux.Handle("GET "+wire.PathBlobs, gated)
 	mux.Handle("POST "+wire.PathParcel, parcel.Handler(gated))
 	return mux
+}
+
+// Fetches is how often sites have asked for the whole of what they are to run.
+func (h *Hub) Fetches() int64 { return h.fetches.Load() }
+
+// known is a copy of what a site is to run, and what it has reported.
+func (h *Hub) known(site string) (*wire.Desired, []wire.AppStatus) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	d := h.desired[site]
+	d.Apps = slices.Clone(d.Apps)
+	for i, a := range d.Apps {
+		d.Apps[i].Unfit = h.unfit[a.Name]
+	}
+	return &d, list(h.apps[site])
+}
+
+func (h *Hub) sign(d *wire.Desired) (wire.Envelope, error) {
+	if err := h.seal(d); err != nil {
+		return wire.Envelope{}, err
+	}
+	return wire.SealDesired(d, h.key)
 }
 
 // seal adds the secrets of bundles for the site.
@@ -346,8 +363,8 @@ func (h *Hub) take(site string, r wire.Report) bool {
 
 func list(apps map[string]wire.AppStatus) []wire.AppStatus {
 	var out []wire.AppStatus
-	for _, a := range apps {
-		out = append(out, a)
+	for _, name := range slices.Sorted(maps.Keys(apps)) {
+		out = append(out, apps[name])
 	}
 	return out
 }

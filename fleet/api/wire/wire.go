@@ -4,7 +4,7 @@
 // from the other side of a network: decoding is bounded, strict about what is used, and lets through fields that a newer version added.
 //
 // The exchange is level-triggered. A site says in its Hello what it has; the hub answers with the generation that the site should have; the
-// site fetches Desired and the blobs that it lacks, and reports what changed. Nothing is replayed after a cut.
+// site fetches Desired and the blobs that it lacks, unless the answer has a Patch, and reports what changed. Nothing is replayed after a cut.
 package wire
 
 import (
@@ -117,8 +117,10 @@ type Hello struct {
 	// Generation is of the Desired that the site has accepted; 0 when it has none.
 	Generation int64 `json:"generation"`
 	// States is the StatesHash of what the site has reported. The hub that has others asks for all.
-	States Digest    `json:"states,omitempty"`
-	Time   time.Time `json:"time"`
+	States Digest `json:"states,omitempty"`
+	// Patches tells that the site reads Welcome.Patch.
+	Patches bool      `json:"patches,omitempty"`
+	Time    time.Time `json:"time"`
 }
 
 // Versions say what runs on a site.
@@ -141,9 +143,24 @@ type Welcome struct {
 	// Report tells that the hub wants the states of all apps.
 	Report bool      `json:"report,omitempty"`
 	Time   time.Time `json:"time"`
+	// Patch, if there is one, may spare the site to fetch anything.
+	Patch *Patch `json:"patch,omitempty"`
 }
 
-// Poke tells a site that the hub has something new for it.
+// Patch is a Desired and its bundles as their difference from those that a site has: its length follows what changes, not the number of apps.
+// It has the same apps with the same variables. The site puts the Desired together (package content), and fetches it if the signature is not of that.
+type Patch struct {
+	Release   string            `json:"release"`
+	Commit    string            `json:"commit"`
+	IssuedAt  time.Time         `json:"issuedAt"`
+	Deltas    map[string][]byte `json:"deltas"`            // by app: a zstd frame of its new bundle, with the old one as dictionary
+	Secrets   map[string][]byte `json:"secrets,omitempty"` // by app: App.Secrets, which are sealed anew each time
+	Signature []byte            `json:"signature"`
+	KeyID     string            `json:"keyID"`
+}
+
+// Poke tells a site that the hub has something new for it. It does not say what: on a line that is cut it may arrive minutes later, when that
+// release has been halted.
 type Poke struct {
 	Generation int64 `json:"generation"`
 	// Reconnect, when set, asks the site to come back after that many seconds, because this hub is about to stop.
