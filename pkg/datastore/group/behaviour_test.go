@@ -188,6 +188,33 @@ func TestSilentLeader(t *testing.T) {
 	}
 }
 
+// TestStart: members that start together do not wait for a leader that there is not; one that starts by itself leaves the leader alone.
+func TestStart(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.leaderNode().write(time.Second)
+		for _, n := range w.list() {
+			n.crash()
+		}
+		time.Sleep(time.Second) // no word of the leader is on its way any more
+		w.startAll()
+		if took := w.list()[0].writeAgain(); took > 700*time.Millisecond {
+			t.Errorf("the first write took %v", took)
+		}
+		leader := w.leaderNode()
+		for _, n := range w.others(leader) {
+			n.crash()
+			w.change(func(r *rules) { r.cut = func(from, to uint64) bool { return from == leader.id && to == n.id } })
+			n.start()
+			time.Sleep(3 * time.Second)
+			w.change(func(r *rules) { r.cut = nil })
+			n.write(5 * time.Second)
+			if w.leaderNode() != leader {
+				t.Error("another one leads")
+			}
+		}
+	})
+}
+
 // TestStopHandsOver: when a leader is asked to stop, nobody has to wait for an election.
 func TestStopHandsOver(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {

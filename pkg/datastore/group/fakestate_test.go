@@ -202,7 +202,7 @@ func (f *fakeState) ApplyMembers(index, term uint64, change state.Change, cs raf
 	return nil
 }
 
-func (f *fakeState) Install(_ context.Context, path string) error {
+func (f *fakeState) InstallVerified(_ context.Context, path string, _ state.Verified) error {
 	c, err := readContent(path)
 	if err != nil {
 		return err
@@ -326,4 +326,9 @@ func (f *fakeState) chain() (index, chain uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.c.Index, f.c.Chain
+}
+
+func (n *node) verified(ctx context.Context, path string) (state.Verified, error) {
+	meta, err := n.verify(ctx, path)
+	return state.Verified{Metadata: meta}, err
 }

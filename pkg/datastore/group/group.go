@@ -37,11 +37,11 @@ var (
 	ErrBusy      = errors.New("another change of the members is under way")             // nothing has happened; try again
 )
 
-// StateMachine is what a group applies its entries to; *state.State is one. Apply, ApplyMembers and Install are called by one goroutine.
+// StateMachine is what a group applies its entries to; *state.State is one. Apply, ApplyMembers and InstallVerified are called by one goroutine.
 type StateMachine interface {
 	Apply(batch []state.Command) ([]state.Result, error)
 	ApplyMembers(index, term uint64, change state.Change, cs raftpb.ConfState) error
-	Install(ctx context.Context, path string) error
+	InstallVerified(ctx context.Context, path string, v state.Verified) error
 	StopWaiting() // has Apply err with state.ErrClosed rather than wait for a full disk
 
 	Applied() (index, term uint64)
@@ -81,10 +81,10 @@ type Config struct {
 	TrailingCount  uint64        // applied entries that stay in memory for slow members; default 5,000
 	TrailingBytes  int64         // bound for the same in bytes; default 8 MiB
 
-	Logs           LogStore                                                                // nil: NewWAL of the folder log in Dir
-	VerifySnapshot func(ctx context.Context, path string) (raftpb.SnapshotMetadata, error) // nil: state.VerifySnapshot
-	Adopt          bool                                                                    // the state was installed by the caller: it may be ahead of the log, or there may be no log yet
-	FailPoint      func(label string)                                                      // nil outside tests
+	Logs           LogStore                                                       // nil: NewWAL of the folder log in Dir
+	VerifySnapshot func(ctx context.Context, path string) (state.Verified, error) // nil: state.Verify
+	Adopt          bool                                                           // the state was installed by the caller: it may be ahead of the log, or there may be no log yet
+	FailPoint      func(label string)                                             // nil outside tests
 }
 
 // Progress is what a leader knows of another member.

@@ -52,6 +52,7 @@ type loopState struct {
 	changeAt    uint64          // index of the last change of the members in the log
 	joint       bool            // two sets of voters are in force; Raft will append the end of that by itself
 	leadAt      uint64          // tick at which the leader was heard last
+	firstTerm   uint64          // in which this member was started
 	formerBelow uint64          // terms before this one are settled
 	handoverAt  uint64          // tick of the last attempt because of a stuck disk
 	workCtx     context.Context // ends when the loop does: for what it has others do
@@ -137,7 +138,7 @@ func (g *Group) failure() error {
 func (g *Group) loop(ctx context.Context) {
 	ticker := time.NewTicker(g.cfg.Tick)
 	defer ticker.Stop()
-	g.markedAt = time.Now()
+	g.markedAt, g.firstTerm = time.Now(), g.raw.BasicStatus().Term
 	if cs := g.sm.ConfState(); len(cs.Voters) == 1 && cs.Voters[0] == g.self && len(cs.VotersOutgoing) == 0 {
 		_ = g.raw.Campaign() // nobody to wait for
 	}
@@ -199,6 +200,7 @@ func (g *Group) tick() {
 	g.now++
 	g.raw.Tick()
 	g.stand()
+	g.standAtStart()
 	g.pending.expire(time.Now())
 	g.expireHeld()
 	g.repeatRounds()

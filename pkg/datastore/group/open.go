@@ -129,7 +129,7 @@ func withDefaults(cfg Config) Config {
 	cfg.TrailingCount = cmp.Or(cfg.TrailingCount, 5000)
 	cfg.TrailingBytes = cmp.Or(cfg.TrailingBytes, 8<<20)
 	if cfg.VerifySnapshot == nil {
-		cfg.VerifySnapshot = state.VerifySnapshot
+		cfg.VerifySnapshot = state.Verify
 	}
 	if cfg.FailPoint == nil {
 		cfg.FailPoint = func(string) {}

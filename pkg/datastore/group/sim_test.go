@@ -211,7 +211,7 @@ func (n *node) start() {
 	n.store.crash(w.rand)
 	seed := w.rand.Uint64()
 	st := openFakeState(n.store, w.applied, n.disk.durable, rand.New(rand.NewPCG(seed, 4)))
-	cfg := group.Config{Dir: n.dir, State: st, Transport: w.net.end(n.id, n.dir), Logs: n.disk, VerifySnapshot: n.verify,
+	cfg := group.Config{Dir: n.dir, State: st, Transport: w.net.end(n.id, n.dir), Logs: n.disk, VerifySnapshot: n.verified,
 		ReleaseBytes: 4 << 10, ReleaseEvery: 5 * time.Second, TrailingCount: 20, TrailingBytes: 2 << 10,
 		RequestTimeout: 5 * time.Second, FailPoint: n.failPoint, Adopt: n.refilled}
 	g, err := group.Open(context.Background(), cfg, testLog(w.t, n.id))

@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/datastore/state"
 )
 
 // OutgoingPrefix begins the names of snapshot files in Config.Dir that are made for other members; of no use after a restart.
@@ -146,7 +147,7 @@ func (g *Group) expireSnapshots() {
 
 // incoming is a snapshot that was received.
 type incoming struct {
-	meta    raftpb.SnapshotMetadata
+	content state.Verified
 	path    string
 	decided chan error // takes one
 	release func()     // lets the next one come
@@ -193,15 +194,16 @@ func (g *Group) prepare(ctx context.Context, m *raftpb.Message, in *incoming) er
 	if m.Snapshot == nil || m.Type != raftpb.MsgSnap || m.To != g.self {
 		return errors.New("it does not belong to its message")
 	}
-	meta, err := g.cfg.VerifySnapshot(ctx, in.path)
+	content, err := g.cfg.VerifySnapshot(ctx, in.path)
 	if err != nil {
 		return err
 	}
+	meta := content.Metadata
 	if want := m.Snapshot.Metadata; meta.Index != want.Index || meta.Term != want.Term {
 		return fmt.Errorf("the file is of entry %d, term %d; announced was %d, term %d", meta.Index, meta.Term, want.Index, want.Term)
 	}
 	// The conf state is the file's: both come from one transaction of the sender's state.
-	m.Snapshot, in.meta = &raftpb.Snapshot{Metadata: meta}, meta
+	m.Snapshot, in.content = &raftpb.Snapshot{Metadata: meta}, content
 	g.cfg.FailPoint("group:snapshot:received")
 	final := filepath.Join(g.cfg.Dir, installName(meta.Index, meta.Term))
 	if err := os.Rename(in.path, final); err != nil {
@@ -228,7 +230,7 @@ func (g *Group) offer(m raftpb.Message, in *incoming) {
 // chosen takes the file of the snapshot that Raft wants installed.
 func (g *Group) chosen(index uint64) *incoming {
 	in := g.incoming
-	if in == nil || in.meta.Index != index {
+	if in == nil || in.content.Metadata.Index != index {
 		panic(fmt.Sprintf("snapshot %d without a file", index))
 	}
 	g.incoming = nil
@@ -263,7 +265,7 @@ func (g *Group) install(hard *raftpb.HardState, job *saveJob) error {
 		}
 	}()
 	done := make(chan error, 1)
-	g.work.put(applyJob{done: done, install: func() error { return g.swap(job.file.path, meta) }})
+	g.work.put(applyJob{done: done, install: func() error { return g.swap(job.file, meta) }})
 	select {
 	case err = <-done:
 	case <-g.failing:
@@ -285,9 +287,9 @@ func (g *Group) install(hard *raftpb.HardState, job *saveJob) error {
 }
 
 // swap is the applier's part of install.
-func (g *Group) swap(path string, meta raftpb.SnapshotMetadata) error {
+func (g *Group) swap(in *incoming, meta raftpb.SnapshotMetadata) error {
 	g.cfg.FailPoint("group:install:before-swap")
-	if err := g.sm.Install(context.Background(), path); err != nil {
+	if err := g.sm.InstallVerified(context.Background(), in.path, in.content); err != nil {
 		return fmt.Errorf("install the received snapshot: %w", err)
 	}
 	g.cfg.FailPoint("group:install:after-swap")
@@ -314,7 +316,12 @@ func (g *Group) finishInstall(ctx context.Context, c *Contents, applied, term ui
 			continue
 		}
 		g.log.Info("completing the installation of a datastore snapshot", "index", index)
-		if err := g.sm.Install(ctx, filepath.Join(g.cfg.Dir, e.Name())); err != nil {
+		path := filepath.Join(g.cfg.Dir, e.Name())
+		content, err := g.cfg.VerifySnapshot(ctx, path)
+		if err == nil {
+			err = g.sm.InstallVerified(ctx, path, content)
+		}
+		if err != nil {
 			return 0, 0, fmt.Errorf("complete the installation of a snapshot: %w", err)
 		}
 		applied, term = g.sm.Applied()

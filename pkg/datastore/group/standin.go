@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -47,6 +48,18 @@ func (g *Group) stand() {
 		}
 	}
 	if votes && g.now-g.leadAt == first+rank*standGap {
+		_ = g.raw.Campaign()
+	}
+}
+
+// standAtStart spares members that start together, as after a power cut, to wait an election time for a leader that there is not. They take turns until
+// one has been let stand, which raises the term; where there is a leader, PreVote refuses them.
+func (g *Group) standAtStart() {
+	if g.now >= 2*uint64(g.cfg.ElectionTicks) || g.lead != raft.None || g.hard.Term != g.firstTerm {
+		return
+	}
+	voters := slices.Sorted(slices.Values(g.sm.ConfState().Voters))
+	if len(voters) > 1 && voters[(g.now-1)%uint64(len(voters))] == g.self {
 		_ = g.raw.Campaign()
 	}
 }

@@ -141,7 +141,7 @@ func (t *Transport) takeSnapshot(ctx context.Context, conn net.Conn, r io.Reader
 		}
 	}()
 	body := &chunkReader{conn: conn, r: r, sum: sha256.New(), room: t.leaves}
-	if _, err := io.Copy(file, body); err != nil {
+	if err := store(file, body); err != nil {
 		return fmt.Errorf("receive snapshot: %w", err)
 	}
 	if err := errors.Join(file.Sync(), file.Close(), syncFolder(filepath.Dir(path))); err != nil {
@@ -149,6 +149,17 @@ func (t *Transport) takeSnapshot(ctx context.Context, conn net.Conn, r io.Reader
 	}
 	kept = true // from here on it is the group's
 	return t.handler.ReceiveSnapshot(ctx, m, path)
+}
+
+// store has the disk write what has come while more comes, so that the sync at the end has little left to wait for.
+func store(file *os.File, body io.Reader) error {
+	const piece = 4 << 20
+	for at := int64(0); ; at += piece {
+		if n, err := io.Copy(file, io.LimitReader(body, piece)); err != nil || n < piece {
+			return err
+		}
+		_ = unix.SyncFileRange(int(file.Fd()), at, piece, unix.SYNC_FILE_RANGE_WRITE) // the sync reports what fails
+	}
 }
 
 // leaves returns an error if the disk has no room for so many bytes and Config.LeaveFree.

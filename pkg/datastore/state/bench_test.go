@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"runtime"
 	"testing"
 	"time"
@@ -145,6 +146,21 @@ func BenchmarkOpen(b *testing.B) {
 		b.StopTimer()
 		_ = again.Close(context.Background())
 		b.StartTimer()
+	}
+}
+
+// BenchmarkSnapshot is what a blank member waits for, but for the network.
+func BenchmarkSnapshot(b *testing.B) {
+	s := newStore(b, state.Config{})
+	s.fillStore(100000)
+	path := filepath.Join(s.dir, "snapshot")
+	for b.Loop() {
+		if _, err := s.Snapshot(b.Context(), path); err != nil {
+			b.Fatal(err)
+		}
+		if err := s.Install(b.Context(), path); err != nil {
+			b.Fatal(err)
+		}
 	}
 }
 

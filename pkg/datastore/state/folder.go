@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"unsafe"
@@ -52,6 +53,21 @@ func Uncache(path string) error {
 		err = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 	}
 	return errors.Join(err, f.Close())
+}
+
+// readAhead has the kernel fetch a file that no connection of this process has open, in long requests. SQLite's check of the structure goes from the last page to
+// the first, and would wait for each by itself. What cannot be read is noticed by who needs it.
+func readAhead(path string) {
+	const piece = 128 << 10 // the kernel cuts a request to what it reads ahead by itself, which is seldom less
+	f, err := os.Open(path)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	size, _ := f.Seek(0, io.SeekEnd)
+	for at := int64(0); at < size; at += piece {
+		_ = unix.Fadvise(int(f.Fd()), at, piece, unix.FADV_WILLNEED)
+	}
 }
 
 // bytesOf is s as bytes without a copy: read only.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"errors"
@@ -14,7 +15,8 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// Snapshot writes a copy of the state to a new file at path: one moment of it, synced. Applying goes on meanwhile.
+// Snapshot writes a copy of the state to a new file at path: one moment of it. Applying goes on meanwhile. The file is for sending and is not synced:
+// mostly it is gone again before it has worn the disk.
 // Errors: ErrDamaged if a value is wrong or a row is missing. Nobody could be filled from such a copy, or be restored.
 func (s *State) Snapshot(ctx context.Context, path string) (meta SnapshotMetadata, err error) {
 	if _, err := os.Lstat(path); err == nil {
@@ -64,25 +66,31 @@ func (s *State) copyTo(ctx context.Context, path string) error {
 	if err := s.db.roomFor(ctx, filepath.Dir(path)); err != nil {
 		return err
 	}
-	c, err := dial(s.db.path, nil, "busy_timeout(5000)", "cache_size(-2048)") // of its own: a cancelled statement spoils a connection
+	// SQLite would copy what is wrong, so all values are read beside it. Where damage is known they are read first: it may be asked again and again.
+	if s.rotten.Load() != nil {
+		if err := s.apart(ctx, s.inspect); err != nil {
+			return err
+		}
+	}
+	if err := makePrivate(path); err != nil {
+		return err
+	}
+	inspected := make(chan error, 1)
+	go func() { inspected <- s.apart(ctx, s.inspect) }()
+	err := s.apart(ctx, func(ctx context.Context, c *conn) error { return c.exec(ctx, "VACUUM INTO ?", path) })
+	if err = cmp.Or(<-inspected, err); err == nil {
+		s.point("state:snapshot:written")
+	}
+	return err
+}
+
+// apart lends work, which does not change the state's file, a connection of its own: a cancelled statement spoils one.
+func (s *State) apart(ctx context.Context, work func(context.Context, *conn) error) error {
+	c, err := dial(s.db.path, nil, "busy_timeout(5000)", "cache_size(-2048)", "synchronous(off)")
 	if err != nil {
 		return err
 	}
-	err = s.inspect(ctx, c) // SQLite would copy what is wrong. Before it writes: it may be asked again and again
-	if err == nil {
-		err = makePrivate(path)
-	}
-	if err == nil {
-		err = c.exec(ctx, "VACUUM INTO ?", path)
-	}
-	if err := errors.Join(err, c.close()); err != nil {
-		return err
-	}
-	s.point("state:snapshot:written")
-	if err := syncFile(path); err != nil {
-		return err
-	}
-	return atomicfile.SyncDir(filepath.Dir(path))
+	return errors.Join(work(ctx, c), c.close())
 }
 
 // inspect reads all rows. What it finds takes the place of the damage that Status tells of: values may have been made again since.
@@ -111,33 +119,59 @@ func VerifySnapshot(ctx context.Context, path string) (SnapshotMetadata, error) 
 
 // VerifySaved is VerifySnapshot for a file that has more bytes behind the state, such as a sum.
 func VerifySaved(ctx context.Context, path string, more int64) (SnapshotMetadata, error) {
-	m, err := verify(ctx, path, more)
-	if err != nil {
-		return SnapshotMetadata{}, fmt.Errorf("verify snapshot %s: %w", path, asDamage(err))
-	}
-	return m.snapshot(), nil
+	v, err := verify(ctx, path, more)
+	return v.Metadata, err
 }
 
-func verify(ctx context.Context, path string, more int64) (m meta, err error) {
-	if err := checkHeader(path, more); err != nil {
-		return m, err
+// Verified is what was read of a snapshot while it was verified, so that it need not be read again. It holds all keys, and serves one InstallVerified.
+type Verified struct {
+	Metadata SnapshotMetadata
+	data     *data
+	garbage  []int64
+}
+
+// Verify is VerifySnapshot for who may install the file afterwards.
+func Verify(ctx context.Context, path string) (Verified, error) { return verify(ctx, path, 0) }
+
+func verify(ctx context.Context, path string, more int64) (v Verified, err error) {
+	if err = checkHeader(path, more); err == nil {
+		err = readSnapshot(ctx, path, checkFile)
 	}
+	if err == nil {
+		v.data, v.garbage, err = loadAndCheck(ctx, path)
+	}
+	if err != nil {
+		return Verified{}, fmt.Errorf("verify snapshot %s: %w", path, asDamage(err))
+	}
+	v.Metadata = v.data.snapshot()
+	return v, nil
+}
+
+// loadAndCheck reads the values beside structure and keys, which take about as long.
+func loadAndCheck(ctx context.Context, path string) (d *data, garbage []int64, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	values := make(chan error, 1)
+	go func() { values <- readSnapshot(ctx, path, checkValues) }()
+	err = readSnapshot(ctx, path, func(ctx context.Context, c *conn) (err error) {
+		if err = quickCheck(ctx, c); err == nil {
+			d, garbage, err = load(ctx, c)
+		}
+		return err
+	})
+	if err != nil {
+		cancel() // pages that point at one another have rows without end
+	}
+	return d, garbage, cmp.Or(err, <-values)
+}
+
+// readSnapshot lends work a connection to a file that nobody writes.
+func readSnapshot(ctx context.Context, path string, work func(context.Context, *conn) error) error {
 	c, err := readOnly(path)
 	if err != nil {
-		return m, err
+		return err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
-	if err := checkFile(ctx, c); err != nil {
-		return m, err
-	}
-	if err := quickCheck(ctx, c); err != nil {
-		return m, err
-	}
-	d, _, err := load(ctx, c)
-	if err != nil {
-		return m, err
-	}
-	return d.meta, checkValues(ctx, c)
+	return errors.Join(work(ctx, c), c.close())
 }
 
 // checkHeader looks at what SQLite would take on trust: that the file is as long as it says.
@@ -179,18 +213,23 @@ func quickCheck(ctx context.Context, c *conn) error {
 // state's folder. The member keeps its own ID. Readers wait meanwhile. A crash leaves the old state or the new one.
 // It must not run beside Apply. A snapshot that is damaged, of another group (a member of group 0 takes any) or older than what is
 // applied is refused, and nothing changes. One that has failed takes an older one, too.
-func (s *State) Install(ctx context.Context, path string) (err error) {
+func (s *State) Install(ctx context.Context, path string) error {
+	v, err := Verify(ctx, path)
+	if err != nil {
+		return err
+	}
+	return s.InstallVerified(ctx, path, v)
+}
+
+// InstallVerified is Install for a file that has not changed since Verify, but for its name.
+func (s *State) InstallVerified(ctx context.Context, path string, v Verified) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("install snapshot %s: %w", path, err)
 		}
 	}()
 	s.point("state:install:begin")
-	m, err := verify(ctx, path, 0)
-	if err != nil {
-		return asDamage(err)
-	}
-	own := s.Identity()
+	m, own := v.data.meta, s.Identity()
 	if own.ClusterID != 0 && own.ClusterID != m.clusterID {
 		return fmt.Errorf("it belongs to group %x, this member to %x", m.clusterID, own.ClusterID)
 	}
@@ -205,7 +244,8 @@ func (s *State) Install(ctx context.Context, path string) (err error) {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	err = s.replace(path)
+	v.data.memberID = own.MemberID
+	err = s.replace(path, v)
 	<-s.disk
 	if err != nil {
 		return err
@@ -253,7 +293,7 @@ func stamp(path string, memberID uint64) error {
 
 // replace moves the stamped snapshot into place. From the first rename on it is the state: whatever goes wrong afterwards, the
 // next Open finishes it, so an error then ends this State.
-func (s *State) replace(path string) error {
+func (s *State) replace(path string, v Verified) error {
 	s.files.Lock()
 	defer s.files.Unlock()
 	if s.db == nil {
@@ -279,14 +319,8 @@ func (s *State) replace(path string) error {
 		s.fail(err)
 		return err
 	}
-	d, rows, err := db.load(context.Background()) // no way back: not to be cancelled
-	if err != nil {
-		s.db = nil
-		s.fail(err)
-		return errors.Join(err, db.close())
-	}
 	s.mu.Lock()
-	s.adopt(db, d, rows)
+	s.adopt(db, v.data, v.garbage)
 	s.failed.Store(nil)
 	s.mu.Unlock()
 	s.point("state:install:done")

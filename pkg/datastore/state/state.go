@@ -123,6 +123,7 @@ func (s *State) start(ctx context.Context) error {
 			return remedy.Wrap(err, "check the disk that holds %s", s.cfg.Dir)
 		}
 	}
+	readAhead(path)
 	err := s.load(ctx)
 	if !s.cfg.Salvage || !errors.Is(err, ErrSalvageable) {
 		return err

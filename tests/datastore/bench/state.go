@@ -57,6 +57,12 @@ func (b *bench) restart(ctx context.Context, size string) error {
 			return err
 		}
 	}
+	// As after a boot. atoll reads from the disk at any start; the others would find their files in memory.
+	for _, d := range b.disks {
+		if err := errors.Join(d.Unmount(), d.Mount()); err != nil {
+			return err
+		}
+	}
 	began := time.Now()
 	for _, m := range b.cluster.Members {
 		if err := m.Start(); err != nil {

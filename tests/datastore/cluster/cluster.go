@@ -12,6 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 )
 
 // Options say what to start.
@@ -218,6 +220,10 @@ func (m *Member) clientOf(urls []string) (*clientv3.Client, error) {
 	config := clientv3.Config{
 		Endpoints: urls, DialTimeout: 5 * time.Second, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 		Logger: zap.NewNop(),
+		// gRPC's own pauses, of a second and more, would be most of the time until a member is found ready.
+		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff: backoff.Config{BaseDelay: 25 * time.Millisecond, Multiplier: 1.05, MaxDelay: time.Second}, MinConnectTimeout: 20 * time.Second,
+		})},
 	}
 	if m.spec.tls != (TLS{}) {
 		// The member may ask for a certificate of its own authority. That it shows the right one is not what is tested.
