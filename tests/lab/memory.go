@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/atollhq/atoll/tests/lab/internal/cgroup"
@@ -19,6 +20,10 @@ func LimitMemory(ctx context.Context, sizeBytes int64) (*MemoryLimit, error) {
 	hs, err := cgroup.Hierarchies()
 	if err != nil {
 		return nil, err
+	}
+	// Where memory has a hierarchy of its own, the processes keep their share of the processors.
+	if i := slices.IndexFunc(hs, func(h cgroup.Hierarchy) bool { return h.Controllers == "memory" }); i >= 0 {
+		hs = hs[i : i+1]
 	}
 	m := &MemoryLimit{cgroup.Plan(hs, fmt.Sprintf("%s-limit-%d", cgroup.Prefix, os.Getpid()))}
 	if err = m.tree.Create(); err == nil {

@@ -28,6 +28,7 @@ type event struct {
 func startSimulator(program, kubeconfig string, sites int) (*simulator, error) {
 	s := &simulator{exec.Command(program, "--kubeconfig", kubeconfig, "--sites", strconv.Itoa(sites), "--every", "24h"), make(chan event, 1000)}
 	s.cmd.Stderr = os.Stderr
+	s.cmd.Env = append(os.Environ(), "GOGC=300") // the cores are the hub's, too
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := s.cmd.StdoutPipe()
 	if err != nil {
