@@ -11,6 +11,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 
@@ -60,6 +61,7 @@ func hubCommand(s Streams) *cli.Command {
 				return err
 			}
 			trustPublicAuthorities()
+			mindMemoryLimit(log)
 			secret, err := secretFile(c.String("secret-file"))
 			if err != nil {
 				return err
@@ -230,5 +232,13 @@ func hubRestore(s Streams) *cli.Command {
 			}
 			return nil
 		},
+	}
+}
+
+// mindMemoryLimit has garbage collected sooner when the hub comes near the limit of its container or service; GOMEMLIMIT wins. The rest is for what Go
+// does not count: SQLite, the sockets, the program's own pages.
+func mindMemoryLimit(log *slog.Logger) {
+	if _, err := memlimit.Set(memlimit.WithRatio(0.85)); err != nil {
+		log.Debug("the limit of the hub's memory is not known", "err", err)
 	}
 }
