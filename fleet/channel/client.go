@@ -235,7 +235,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	if err != nil {
 		return false, err
 	}
-	conn := newConn(ws)
+	conn := server.newConn(ws)
 	mux, err := yamux.Client(conn, muxConfig(c.cfg.Log))
 	if err != nil {
 		_ = conn.Close()

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -38,14 +39,21 @@ func compress(data []byte) ([]byte, error) {
 	return e.EncodeAll(data, nil), nil
 }
 
-// decompress reads at most limit bytes out of a compressed body, and holds no more.
+// decoder is one for all, because to make one takes more memory than the report that it reads.
+var decoder = sync.OnceValues(func() (*zstd.Decoder, error) {
+	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(2), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(8<<20))
+})
+
+// decompress reads at most limit bytes out of a compressed body, and gives up after 8 MiB.
 func decompress(body io.Reader, limit int64) ([]byte, error) {
-	d, err := zstd.NewReader(io.LimitReader(body, limit), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(8<<20))
+	d, err := decoder()
 	if err != nil {
 		return nil, err
 	}
-	defer d.Close()
-	data, err := io.ReadAll(io.LimitReader(d, limit+1))
+	data, err := io.ReadAll(io.LimitReader(body, limit))
+	if err == nil {
+		data, err = d.DecodeAll(data, nil)
+	}
 	if err == nil && int64(len(data)) > limit {
 		err = errors.New("document is too long")
 	}
@@ -98,7 +106,7 @@ func serveCoded(w http.ResponseWriter, r *http.Request, limit int64, next http.H
 // asText writes an envelope so that its payload can be compressed.
 func asText(w http.ResponseWriter, data []byte) []byte {
 	var env wire.Envelope
-	if wire.Unmarshal(data, &env) != nil {
+	if json.Unmarshal(data, &env) != nil || !utf8.Valid(env.Payload) { // what is no text would come out as something else
 		return data
 	}
 	var out bytes.Buffer
@@ -106,10 +114,6 @@ func asText(w http.ResponseWriter, data []byte) []byte {
 	e.SetEscapeHTML(false)
 	text := envelope{string(env.Payload), env.Signature, env.KeyID}
 	if e.Encode(text) != nil {
-		return data
-	}
-	var back envelope
-	if json.Unmarshal(out.Bytes(), &back) != nil || back.Text != string(env.Payload) { // not text: it would come out as something else
 		return data
 	}
 	w.Header().Set("Content-Type", envelopeType)

@@ -2,6 +2,7 @@ package channel
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,14 +22,18 @@ import (
 type wsConn struct {
 	net.Conn
 	ws      *websocket.Conn
+	buffers *sync.Pool
 	in, out atomic.Int64
 	heard   atomic.Int64 // UnixNano
 	failed  atomic.Pointer[error]
-	header  []byte // of a frame whose body is the next write; used by yamux's sender alone
+
+	// Of yamux's sender alone:
+	held   *bytes.Buffer // what goes out with a later write; nil when there is nothing
+	inBody bool          // the next write is the body of a frame
 }
 
-func newConn(ws *websocket.Conn) *wsConn {
-	c := &wsConn{ws: ws, Conn: websocket.NetConn(context.Background(), ws, websocket.MessageBinary)}
+func (s *Server) newConn(ws *websocket.Conn) *wsConn {
+	c := &wsConn{ws: ws, buffers: &s.buffers, Conn: websocket.NetConn(context.Background(), ws, websocket.MessageBinary)}
 	c.heard.Store(time.Now().UnixNano())
 	return c
 }
@@ -44,22 +50,27 @@ func (c *wsConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write joins the header of a yamux frame with its body, which come as two writes: one packet less each time.
+// Write makes one message of what belongs together: the header of a yamux frame and its body, which come as two writes, and the pieces of a stream's
+// write. A whole piece is always followed by another, unless the stream's window is full; what is held back is far less than the half of it that a reader
+// takes before it makes room.
 func (c *wsConn) Write(p []byte) (int, error) {
 	const headerSize, typeData = 12, 0
-	if c.header == nil && len(p) == headerSize && p[1] == typeData && binary.BigEndian.Uint32(p[8:]) > 0 {
-		c.header = append(make([]byte, 0, headerSize), p...)
+	if c.held == nil {
+		c.held = c.buffers.Get().(*bytes.Buffer)
+	}
+	c.held.Write(p)
+	c.inBody = !c.inBody && len(p) == headerSize && p[1] == typeData && binary.BigEndian.Uint32(p[8:]) > 0
+	if c.inBody || len(p) == pieceBytes && c.held.Len() < frameBytes {
 		return len(p), nil
 	}
-	frame := p
-	if c.header != nil {
-		frame, c.header = append(c.header, p...), nil
-	}
 	_ = c.Conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	if _, err := c.Conn.Write(frame); err != nil {
+	n, err := c.held.WriteTo(c.Conn)
+	c.out.Add(n)
+	if err != nil {
 		return 0, err
 	}
-	c.out.Add(int64(len(frame)))
+	c.buffers.Put(c.held)
+	c.held = nil
 	return len(p), nil
 }
 
@@ -127,11 +138,24 @@ type stream struct {
 func (s *stream) send(p []byte) (int, error) {
 	if s.bulk.Load() {
 		s.order.yield()
-		return s.Stream.Write(p)
+		return s.inPieces(p)
 	}
 	s.order.waiting.Add(1)
 	defer s.order.waiting.Add(-1)
-	return s.Stream.Write(p)
+	return s.inPieces(p)
+}
+
+// inPieces writes whole pieces and then a shorter one, by which wsConn knows that no more follow.
+func (s *stream) inPieces(p []byte) (n int, err error) {
+	for n < len(p) && err == nil {
+		size := min(len(p)-n, pieceBytes)
+		if len(p)-n == pieceBytes {
+			size--
+		}
+		size, err = s.Stream.Write(p[n : n+size])
+		n += size
+	}
+	return n, err
 }
 
 func (s *stream) Write(p []byte) (n int, err error) {

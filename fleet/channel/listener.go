@@ -141,7 +141,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	go func() { // of its own, so that the stack that TLS needed is given back
 		defer l.running.Done()
-		l.run(&session{site: site, hello: hello, conn: newConn(ws), since: time.Now(), gone: make(chan struct{})})
+		l.run(&session{site: site, hello: hello, conn: l.server.newConn(ws), since: time.Now(), gone: make(chan struct{})})
 	}()
 }
 

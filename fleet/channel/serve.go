@@ -1,6 +1,7 @@
 package channel
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -18,6 +19,7 @@ import (
 // Server answers the requests that come over streams, of one session or of thousands: an idle session costs it nothing.
 type Server struct {
 	http    *http.Server
+	buffers sync.Pool // of *bytes.Buffer, for the few sessions that are writing
 	streams chan net.Conn
 	closed  chan struct{}
 	once    sync.Once
@@ -52,6 +54,7 @@ func newPeer(mux *yamux.Session, o *order, handler http.Handler, limit int) *pee
 // NewServer returns a server that runs until Close.
 func NewServer(log *slog.Logger) *Server {
 	s := &Server{streams: make(chan net.Conn), closed: make(chan struct{}), done: make(chan struct{})}
+	s.buffers.New = func() any { return new(bytes.Buffer) }
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(serveStream),
 		ReadHeaderTimeout: 20 * time.Second, ReadTimeout: 10 * time.Minute, WriteTimeout: time.Hour, IdleTimeout: time.Second,

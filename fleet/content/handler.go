@@ -45,7 +45,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem(w, http.StatusBadRequest, fmt.Sprintf("%q is no digest", clip(string(digest))), "ask for sha256: and 64 hexadecimal digits in lower case")
 		return
 	}
-	data, err := h.store.Read(digest)
+	body, coding, size, err := h.body(digest, r)
 	switch {
 	case errors.Is(err, ErrNotFound):
 		problem(w, http.StatusNotFound, "there is no blob "+string(digest), "ask for the desired state again: this blob belongs to a release that is gone")
@@ -53,14 +53,6 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		problem(w, http.StatusInternalServerError, err.Error(), "look at the disk of the hub")
 		return
-	}
-	body, coding := data, ""
-	if takesZstd(r) && len(data) >= compressFrom {
-		body, coding, err = h.encode(digest, data, haves(r))
-		if err != nil {
-			problem(w, http.StatusInternalServerError, err.Error(), "look at the log of the hub")
-			return
-		}
 	}
 	header := w.Header()
 	if coding != "" {
@@ -70,8 +62,26 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("Vary", "Accept-Encoding, "+wire.HeaderHave)
 	header.Set("Cache-Control", "public, max-age=31536000, immutable")
 	header.Set("ETag", etag(digest, coding))
-	header.Set("Atoll-Size", fmt.Sprint(len(data)))
+	header.Set("Atoll-Size", fmt.Sprint(size))
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
+}
+
+// body is a blob as a request wants it, and its size without the coding. One whose frame is remembered is not read again.
+func (h *handler) body(digest wire.Digest, r *http.Request) (body []byte, coding string, size int64, err error) {
+	read := sync.OnceValues(func() ([]byte, error) { return h.store.Read(digest) })
+	info, err := h.store.Stat(digest)
+	if err != nil { // another hub may have it
+		if body, err = read(); err != nil {
+			return nil, "", 0, err
+		}
+		info.Size = int64(len(body))
+	}
+	if takesZstd(r) && info.Size >= compressFrom {
+		body, coding, err = h.encode(digest, read, haves(r))
+	} else {
+		body, err = read()
+	}
+	return body, coding, info.Size, err
 }
 
 // etag names the bytes of an answer: the blob and how it is coded.
@@ -114,9 +124,16 @@ func haves(r *http.Request) []wire.Digest {
 	return all
 }
 
-// encode returns the shortest of the frames for data, with and without a dictionary.
-func (h *handler) encode(digest wire.Digest, data []byte, have []wire.Digest) (body []byte, coding string, err error) {
-	body, err = h.frames.get(string(digest), func() ([]byte, error) { return Compress(data, nil) })
+// encode returns the shortest of the frames for a blob, with and without a dictionary.
+func (h *handler) encode(digest wire.Digest, read func() ([]byte, error), have []wire.Digest) (body []byte, coding string, err error) {
+	against := func(dictionary []byte) ([]byte, error) {
+		data, err := read()
+		if err != nil {
+			return nil, err
+		}
+		return Compress(data, dictionary)
+	}
+	body, err = h.frames.get(string(digest), func() ([]byte, error) { return against(nil) })
 	if err != nil {
 		return nil, "", err
 	}
@@ -132,7 +149,7 @@ func (h *handler) encode(digest wire.Digest, data []byte, have []wire.Digest) (b
 			if err != nil {
 				return nil, err
 			}
-			return Compress(data, old)
+			return against(old)
 		})
 		if err == nil && len(frame) < len(body) { // an old blob that cannot be read costs only bytes
 			body, coding = frame, codingZstd+";dict="+string(dict)

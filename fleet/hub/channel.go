@@ -15,7 +15,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -57,7 +56,7 @@ func (p *parts) siteHandler(site string, _ wire.Hello) http.Handler {
 		case route == "POST "+wire.PathReport:
 			p.report(w, r, site)
 		case route == "POST "+wire.PathParcel:
-			parcel.Handler(p.blobHandler).ServeHTTP(w, r)
+			p.parcels.ServeHTTP(w, r)
 		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):
 			p.serveBlob(w, r)
 		default:
@@ -72,6 +71,7 @@ func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
 		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read the hello: %w", err))
 		return
 	}
+	defer p.teller.answer()()
 	row, err := p.sites.Get(r.Context(), site)
 	if err != nil {
 		p.siteError(w, site, err)
@@ -124,6 +124,7 @@ func (p *parts) seal(ctx context.Context, d *wire.Desired) (wire.Envelope, error
 }
 
 func (p *parts) desired(w http.ResponseWriter, r *http.Request, site string) {
+	defer p.teller.answer()()
 	d, err := p.sites.Desired(r.Context(), site)
 	if err != nil {
 		p.siteError(w, site, err)
@@ -147,6 +148,7 @@ func (p *parts) report(w http.ResponseWriter, r *http.Request, site string) {
 		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
 		return
 	}
+	defer p.teller.answer()()
 	hash, err := p.sites.Report(r.Context(), site, &report)
 	if err != nil {
 		p.siteError(w, site, err)

@@ -31,7 +31,11 @@ type counts struct {
 	last  map[string]any // what was written last, by object
 }
 
-const countEvery = 3 * time.Second
+// To count apps is to read a row for each site and app. A large fleet is counted less often, so that this takes a twentieth of the time.
+const (
+	countEvery   = 3 * time.Second
+	countAtLeast = 15 * time.Second
+)
 
 func newCounts(p *parts) *counts { return &counts{p: p, last: map[string]any{}} }
 
@@ -61,10 +65,12 @@ func (c *counts) run(ctx context.Context, ready func()) error {
 		if !c.dirty.Swap(false) {
 			continue
 		}
+		began := time.Now()
 		if err := c.write(ctx, client); err != nil && ctx.Err() == nil {
 			c.touch()
 			c.p.log.Warn("numbers of releases and apps are behind", "err", err)
 		}
+		tick.Reset(min(max(countEvery, 20*time.Since(began)), countAtLeast))
 	}
 }
 
@@ -210,36 +216,15 @@ func (p *parts) statusFor(ctx context.Context, scope access.Scope) (*Status, err
 	if !scope.Bounded() || scope.Everywhere(access.View) {
 		return p.status(ctx)
 	}
-	s := &Status{Sites: map[api.Phase]int{}, Releases: map[string]sites.Progress{}, Apps: map[string]api.AppCounts{}, Hub: p.hub.id, Newest: p.releases.newest()}
+	s := &Status{Sites: map[api.Phase]int{}, Apps: map[string]api.AppCounts{}, Hub: p.hub.id, Newest: p.releases.newest()}
 	s.Rollouts = p.rollouts.of(s.Newest)
-	s.Troubles = p.troubles(func(site *api.Site) bool { return scope.Allows(access.View, labels.Set(site.Labels)) })
+	sees := func(site *api.Site) bool { return scope.Allows(access.View, labels.Set(site.Labels)) }
 	all, _ := p.sites.AllRemembered()
+	all = slices.DeleteFunc(all, func(site *api.Site) bool { return !sees(site) })
 	for _, site := range all {
-		if !scope.Allows(access.View, labels.Set(site.Labels)) {
-			continue
-		}
-		st := &site.Status
-		s.Total++
-		s.Sites[st.Phase]++
-		if st.Phase == api.PhaseConnected {
-			s.Sessions++
-		}
-		if st.Desired == "" {
-			continue
-		}
-		n := s.Releases[st.Desired]
-		n.Sites++
-		if st.Current == st.Desired {
-			n.Active++
-		}
-		if st.Apps.Failed > 0 {
-			n.Failed++
-		}
-		if st.Phase != api.PhaseConnected {
-			n.Away++
-		}
-		s.Releases[st.Desired] = n
+		s.Sites[site.Status.Phase]++
 	}
+	s.Total, s.Sessions, s.Releases, s.Troubles = len(all), s.Sites[api.PhaseConnected], sites.ProgressOf(all), p.troubles(sees)
 	return s, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -35,6 +36,7 @@ type parts struct {
 	blobs       *content.Store
 	shared      *sharedBlobs // behind blobs; nil: this hub is alone
 	blobHandler http.Handler
+	parcels     http.Handler
 	patcher     *content.Patcher
 	binaries    *binaries
 	vault       *vault
@@ -76,6 +78,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		p.blobs.SetBehind(p.shared)
 	}
 	p.blobHandler, p.patcher = content.Handler(p.blobs), content.NewPatcher(p.blobs)
+	p.parcels = parcel.Handler(p.blobHandler)
 	p.binaries = &binaries{dir: h.cfg.Binaries, sums: map[string]sum{}}
 	ring, err := secrets.LoadKeyring(h.paths.secretsKey)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,15 +21,18 @@ type teller struct {
 	p    *parts
 	work workqueue.TypedRateLimitingInterface[string] // sites to look at
 
+	answering atomic.Int32 // requests of sites that have arrived whole, and wait for this hub
+
 	mu   sync.Mutex
 	told map[string]int64 // generation, by site: one that has heard of it needs no second word
 }
 
 const (
-	pokeAtOnce = 512             // nearly all of them wait for lines, not for this machine
-	pokeWithin = 5 * time.Second // the first time; then more, for lines that are slow and not dead
-	pokeMost   = 40 * time.Second
-	lookAgain  = 5 * time.Minute // at most, after failures
+	pokeAtOnce   = 512             // nearly all of them wait for lines, not for this machine
+	answerAtOnce = 64              // enough to fill the transactions of the database
+	pokeWithin   = 5 * time.Second // the first time; then more, for lines that are slow and not dead
+	pokeMost     = 40 * time.Second
+	lookAgain    = 5 * time.Minute // at most, after failures
 )
 
 func newTeller(p *parts) *teller {
@@ -88,6 +92,7 @@ func (t *teller) lookAtAll(ctx context.Context) {
 		if over {
 			return
 		}
+		t.awaitRoom(ctx)
 		looks.Go(func() error {
 			defer t.work.Done(name)
 			err := t.look(ctx, name)
@@ -99,6 +104,22 @@ func (t *teller) lookAtAll(ctx context.Context) {
 			t.work.AddRateLimited(name)
 			return nil
 		})
+	}
+}
+
+// answer counts a request of a site until done is called.
+func (t *teller) answer() (done func()) {
+	t.answering.Add(1)
+	return func() { t.answering.Add(-1) }
+}
+
+// awaitRoom lets the hub answer those who have heard of a release before more do. A poke costs a tenth of what follows it: without this
+// thousands of requests wait in memory, run out of time, and come again. It does not wait long, so that sites which flood the hub stop no release.
+func (t *teller) awaitRoom(ctx context.Context) {
+	for range 10 {
+		if t.answering.Load() < answerAtOnce || !sleep(ctx, 5*time.Millisecond) {
+			return
+		}
 	}
 }
 

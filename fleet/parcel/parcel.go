@@ -8,12 +8,17 @@ package parcel
 import (
 	"bufio"
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
+
+	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
@@ -45,11 +50,28 @@ type head struct {
 	Missing string      `json:"missing,omitempty"`
 }
 
-// Handler serves parcels from a handler of single blobs.
+// Sites that run the same apps ask for the same parcel, thousands within a minute: the latest short ones are remembered.
+const (
+	keepParcels = 32
+	keepBytes   = 128 << 10
+)
+
+// Handler serves parcels from a handler of single blobs, whose answers do not depend on who asks.
 func Handler(blobs http.Handler) http.Handler {
+	kept := lru.New(keepParcels) // by the sum of the request
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/vnd.atoll.parcel")
+		asked, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+		sum := sha256.Sum256(asked)
+		if known, ok := kept.Get(sum); ok && err == nil {
+			w.Header().Set("Content-Length", strconv.Itoa(len(known.([]byte))))
+			_, _ = w.Write(known.([]byte))
+			return
+		}
 		var q Request
-		err := wire.Decode(r.Body, maxRequest, &q)
+		if err == nil {
+			err = wire.Unmarshal(asked, &q)
+		}
 		if err == nil && len(q.Blobs) > MaxBlobs {
 			err = fmt.Errorf("a parcel has at most %d blobs", MaxBlobs)
 		}
@@ -59,23 +81,40 @@ func Handler(blobs http.Handler) http.Handler {
 			_ = json.NewEncoder(w).Encode(wire.Problem{Status: http.StatusBadRequest, Detail: err.Error()})
 			return
 		}
-		w.Header().Set("Content-Type", "application/vnd.atoll.parcel")
-		for _, wish := range q.Blobs {
-			if err := writeFrame(w, blobs, r, wish); err != nil {
-				return // the site is gone; it keeps what it has
-			}
+		if all := write(w, blobs, r, q); all != nil {
+			kept.Add(sum, all)
 		}
 	})
 }
 
-// writeFrame asks for one blob as a request of its own would.
-func writeFrame(w io.Writer, blobs http.Handler, r *http.Request, wish Wish) error {
+// write sends a parcel, and returns it if it is short and lacks nothing.
+func write(w io.Writer, blobs http.Handler, r *http.Request, q Request) (all []byte) {
+	keep := true
+	for _, wish := range q.Blobs {
+		frame, found, err := frameOf(blobs, r, wish)
+		if err == nil {
+			_, err = w.Write(frame)
+		}
+		if err != nil {
+			return nil // the site is gone; it keeps what it has
+		}
+		if keep = keep && found && len(all)+len(frame) <= keepBytes; keep {
+			all = append(all, frame...)
+		} else {
+			all = nil
+		}
+	}
+	return all
+}
+
+// frameOf asks for one blob as a request of its own would.
+func frameOf(blobs http.Handler, r *http.Request, wish Wish) (frame []byte, found bool, err error) {
 	h := head{Digest: wish.Digest}
 	answer := &recorder{header: http.Header{}, status: http.StatusOK}
 	if wish.Digest.Valid() {
 		one, err := http.NewRequestWithContext(r.Context(), http.MethodGet, wire.PathBlobs+string(wish.Digest), nil)
 		if err != nil {
-			return err
+			return nil, false, err
 		}
 		var have []string
 		for _, d := range wish.Have[:min(len(wish.Have), 8)] {
@@ -96,16 +135,7 @@ func writeFrame(w io.Writer, blobs http.Handler, r *http.Request, wish Wish) err
 		h.Coding, h.Bytes = answer.header.Get("Content-Encoding"), answer.body.Len()
 	}
 	line, err := json.Marshal(h)
-	if err != nil {
-		return err
-	}
-	if h.Bytes > 0 {
-		line = append(append(line, '\n'), answer.body.Bytes()...)
-	} else {
-		line = append(line, '\n')
-	}
-	_, err = w.Write(line)
-	return err
+	return slices.Concat(line, []byte{'\n'}, answer.body.Bytes()[:h.Bytes]), h.Missing == "", err
 }
 
 // recorder keeps an answer that is short enough.

@@ -80,6 +80,23 @@ func TestParcel(t *testing.T) {
 	}
 }
 
+func TestAWholeParcelIsMadeOnce(t *testing.T) {
+	asked := 0
+	h := parcel.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if asked++; asked == 1 {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		fmt.Fprint(w, "answer ", asked)
+	}))
+	for _, step := range [][2]string{{"a", "missing"}, {"a", "answer 2"}, {"a", "answer 2"}, {"b", "answer 3"}} {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, wire.PathParcel, strings.NewReader(fmt.Sprintf(`{"blobs":[{"digest":%q}]}`, wire.DigestOf([]byte(step[0]))))))
+		if !strings.Contains(w.Body.String(), step[1]) {
+			t.Errorf("%v: %s", step, w.Body)
+		}
+	}
+}
+
 func FuzzRead(f *testing.F) {
 	f.Add([]byte(`{"digest":"` + string(wire.DigestOf(nil)) + `","bytes":1}` + "\nx"))
 	f.Fuzz(func(t *testing.T, data []byte) {

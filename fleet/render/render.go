@@ -69,7 +69,7 @@ type Variant struct {
 // Result is a repository, rendered.
 type Result struct {
 	Bundles  map[wire.Digest][]byte
-	Sites    map[string][]AppAt // by site; apps by name
+	Sites    map[string][]AppAt // by site; apps by name. Sites share what is equal: nobody changes it
 	Variants []Variant
 	Plan     Plan
 	// Missing are apps that could not be rendered now, with the reason, such as an archive that nobody answers for. AppAt has no digest then. Only an
@@ -521,22 +521,10 @@ func (w *work) result() (*Result, error) {
 		made[v] = Variant{App: v.app.Name, Name: v.name(), Digest: digest, Size: int64(len(data)), Sites: count[v], Key: v.key()}
 		r.Variants = append(r.Variants, made[v])
 	}
+	var last []AppAt
 	for _, s := range w.sites {
-		all := make([]AppAt, 0, len(s.apps))
-		for _, a := range s.apps {
-			at := AppAt{App: a.v.app.Name, Digest: made[a.v].Digest, Size: made[a.v].Size}
-			if a.unfit != "" {
-				at.Unfit = a.unfit + ": " + a.remedy
-			}
-			for name, g := range a.values {
-				if at.Variables == nil {
-					at.Variables = map[string]any{}
-				}
-				at.Variables[name] = g.Value
-			}
-			all = append(all, at)
-		}
-		r.Sites[s.name] = all
+		last = shared(s.appsAt(made), last)
+		r.Sites[s.name] = last
 	}
 	return r, nil
 }

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -366,9 +367,9 @@ func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
 // parcel fetches what is missing in one answer, as a site does, and takes from missing what it got.
 func (t *site) parcel(ctx context.Context, missing map[wire.Digest]wire.App, had map[string]wire.Digest) error {
 	var q parcel.Request
-	for d, a := range missing {
+	for _, d := range slices.Sorted(maps.Keys(missing)) {
 		w := parcel.Wish{Digest: d}
-		if old := had[a.Name]; old != "" {
+		if old := had[missing[d].Name]; old != "" {
 			w.Have = []wire.Digest{old}
 		}
 		q.Blobs = append(q.Blobs, w)

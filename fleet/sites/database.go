@@ -9,10 +9,12 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // driver "pgx"
-	_ "modernc.org/sqlite"             // driver "sqlite"
+	"k8s.io/utils/lru"
+	_ "modernc.org/sqlite" // driver "sqlite"
 
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -23,14 +25,16 @@ type database struct {
 	write    *sql.DB // one connection when it is SQLite: it has one writer at a time
 	postgres string  // its URL, or nothing
 
+	rowStmts sync.Map   // *sql.Stmt on read, by query
+	vectors  *lru.Cache // []vectorApp by digest: they never change
+
 	// Of the goroutine that writes, alone:
-	conn    *sql.Conn              // to SQLite
-	stmts   map[string]*sql.Stmt   // on conn
-	vectors map[string][]vectorApp // by digest, some of them
+	conn  *sql.Conn            // to SQLite
+	stmts map[string]*sql.Stmt // on conn
 }
 
 func openDatabase(ctx context.Context, cfg Config) (*database, error) {
-	d := &database{postgres: cfg.Postgres, stmts: map[string]*sql.Stmt{}, vectors: map[string][]vectorApp{}}
+	d := &database{postgres: cfg.Postgres, stmts: map[string]*sql.Stmt{}, vectors: lru.New(mostVectors)}
 	var err error
 	if cfg.Postgres != "" {
 		if d.read, err = sql.Open("pgx", cfg.Postgres); err != nil {
@@ -39,8 +43,9 @@ func openDatabase(ctx context.Context, cfg Config) (*database, error) {
 		d.read.SetMaxOpenConns(8)
 		d.write = d.read
 	} else {
-		// What is sorted and taken back stays in memory: the hub's image has no folder for temporary files.
-		query := url.Values{"_pragma": {"journal_mode(WAL)", "synchronous(FULL)", "busy_timeout(10000)", "foreign_keys(ON)", "cache_size(-8000)", "temp_store(MEMORY)"}, "_txlock": {"immediate"}}
+		// What is sorted and taken back stays in memory: the hub's image has no folder for temporary files. Caches are small: each of five
+		// connections has one, which takes twice what it holds, and those of readers are emptied by every commit.
+		query := url.Values{"_pragma": {"journal_mode(WAL)", "synchronous(FULL)", "busy_timeout(10000)", "foreign_keys(ON)", "cache_size(-2000)", "temp_store(MEMORY)"}, "_txlock": {"immediate"}}
 		dsn := (&url.URL{Scheme: "file", Path: cfg.Path, RawQuery: query.Encode()}).String()
 		if d.write, err = sql.Open("sqlite", dsn); err != nil {
 			return nil, fmt.Errorf("open %s: %w", cfg.Path, err)
@@ -99,9 +104,26 @@ func (d *database) query(ctx context.Context, query string, args ...any) (*sql.R
 	return d.read.QueryContext(ctx, d.q(query), args...)
 }
 
-func (d *database) row(ctx context.Context, query string, args ...any) *sql.Row {
-	return d.read.QueryRowContext(ctx, d.q(query), args...)
+// row reads a single row. The query is a constant: SQLite keeps it parsed.
+func (d *database) row(ctx context.Context, query string, args ...any) scanner {
+	if d.postgres != "" {
+		return d.read.QueryRowContext(ctx, d.q(query), args...)
+	}
+	kept, ok := d.rowStmts.Load(query)
+	if !ok {
+		s, err := d.read.PrepareContext(ctx, query)
+		if err != nil {
+			return failedRow{err}
+		}
+		if kept, ok = d.rowStmts.LoadOrStore(query, s); ok {
+			_ = s.Close()
+		}
+	}
+	return kept.(*sql.Stmt).QueryRowContext(ctx, args...)
 }
+
+// brief is the context of a statement that takes SQLite microseconds. To watch for a cancel would take longer, with goroutines of its own.
+func brief(ctx context.Context) context.Context { return context.WithoutCancel(ctx) }
 
 // tx is one change among those of a transaction.
 type tx struct {
@@ -129,7 +151,7 @@ func (t *tx) exec(ctx context.Context, query string, args ...any) (rows int64, e
 	} else {
 		var s *sql.Stmt
 		if s, err = t.prepared(ctx, query); err == nil {
-			result, err = s.ExecContext(ctx, args...)
+			result, err = s.ExecContext(brief(ctx), args...)
 		}
 	}
 	if err != nil {
@@ -146,7 +168,7 @@ func (t *tx) rows(ctx context.Context, query string, args ...any) (*sql.Rows, er
 	if err != nil {
 		return nil, err
 	}
-	return s.QueryContext(ctx, args...)
+	return s.QueryContext(brief(ctx), args...)
 }
 
 func (t *tx) row(ctx context.Context, query string, args ...any) scanner {
@@ -155,7 +177,7 @@ func (t *tx) row(ctx context.Context, query string, args ...any) scanner {
 		if err != nil {
 			return failedRow{err}
 		}
-		return s.QueryRowContext(ctx, args...)
+		return s.QueryRowContext(brief(ctx), args...)
 	}
 	return t.conn.QueryRowContext(ctx, t.db.q(query), args...)
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -212,11 +211,12 @@ func (t *tx) id(ctx context.Context, site string) (id int64, err error) {
 // Desired returns what a site is to run. Errors: ErrNotFound, also for a site that has never been told anything.
 func (s *Store) Desired(ctx context.Context, site string) (*wire.Desired, error) {
 	var issued int64
-	var apps, own string
+	var vector []byte
+	var own string
 	d := &wire.Desired{Site: site}
-	err := s.db.row(ctx, `SELECT d.generation, d.release, d.source_commit, d.issued, v.apps, d.variables
-		FROM site_desired d JOIN vectors v ON v.digest = d.vector WHERE d.site = (SELECT id FROM sites WHERE name = ?) AND (d.release <> '' OR d.apart <> '')`, site).
-		Scan(&d.Generation, &d.Release, &d.Commit, &issued, &apps, &own)
+	err := s.db.row(ctx, `SELECT d.generation, d.release, d.source_commit, d.issued, d.vector, d.variables
+		FROM site_desired d WHERE d.site = (SELECT id FROM sites WHERE name = ?) AND (d.release <> '' OR d.apart <> '')`, site).
+		Scan(&d.Generation, &d.Release, &d.Commit, &issued, &vector, &own)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, ErrNotFound
 	}
@@ -224,9 +224,12 @@ func (s *Store) Desired(ctx context.Context, site string) (*wire.Desired, error)
 		return nil, err
 	}
 	d.IssuedAt = time.Unix(issued, 0).UTC()
-	var shared []vectorApp
+	shared, err := s.db.vector(ctx, s.db, vector)
+	if err != nil {
+		return nil, fmt.Errorf("what site %s is to run: %w", site, err)
+	}
 	var mine variables
-	if err := errors.Join(json.Unmarshal([]byte(apps), &shared), wire.Unmarshal([]byte(own), &mine)); err != nil {
+	if err := wire.Unmarshal([]byte(own), &mine); err != nil {
 		return nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", site, err)
 	}
 	d.Apps = make([]wire.App, 0, len(shared))
@@ -370,21 +373,18 @@ type Progress struct {
 
 // CountReleases counts sites by the release that they are to run.
 func (s *Store) CountReleases(ctx context.Context) (map[string]Progress, error) {
-	rows, err := s.db.query(ctx, `SELECT status FROM sites`)
-	if err != nil {
+	if err := s.feed.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	defer rows.Close()
+	all, _ := s.AllRemembered()
+	return ProgressOf(all), nil
+}
+
+// ProgressOf is CountReleases for some sites.
+func ProgressOf(sites []*api.Site) map[string]Progress {
 	all := map[string]Progress{}
-	for rows.Next() {
-		var text string
-		if err := rows.Scan(&text); err != nil {
-			return nil, err
-		}
-		var st api.SiteStatus
-		if err := json.Unmarshal([]byte(text), &st); err != nil {
-			return nil, err
-		}
+	for _, site := range sites {
+		st := &site.Status
 		if st.Desired == "" {
 			continue
 		}
@@ -401,27 +401,18 @@ func (s *Store) CountReleases(ctx context.Context) (map[string]Progress, error) 
 		}
 		all[st.Desired] = p
 	}
-	return maps.Clone(all), rows.Err()
+	return all
 }
 
 // CountPhases counts sites by phase.
 func (s *Store) CountPhases(ctx context.Context) (map[api.Phase]int, error) {
-	rows, err := s.db.query(ctx, `SELECT status FROM sites`)
-	if err != nil {
+	if err := s.feed.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	defer rows.Close()
+	sites, _ := s.AllRemembered()
 	all := map[api.Phase]int{}
-	for rows.Next() {
-		var text string
-		if err := rows.Scan(&text); err != nil {
-			return nil, err
-		}
-		var st struct{ Phase api.Phase }
-		if err := json.Unmarshal([]byte(text), &st); err != nil {
-			return nil, err
-		}
-		all[st.Phase]++
+	for _, site := range sites {
+		all[site.Status.Phase]++
 	}
-	return all, rows.Err()
+	return all, nil
 }

@@ -35,9 +35,10 @@ const (
 
 // feed tells watchers about changes, its own process's and others'.
 type feed struct {
-	db    *database
-	log   *slog.Logger
-	wakes chan struct{}
+	db      *database
+	log     *slog.Logger
+	wakes   chan struct{}
+	reading chan struct{} // held by the one who reads changes
 
 	mu       sync.Mutex
 	seen     int64 // version of the newest event
@@ -55,7 +56,7 @@ func known(site *api.Site) *api.Site {
 }
 
 func newFeed(db *database, log *slog.Logger) *feed {
-	return &feed{db: db, log: log, wakes: make(chan struct{}, 1), known: map[string]*api.Site{}, watchers: map[*Watcher]struct{}{}}
+	return &feed{db: db, log: log, wakes: make(chan struct{}, 1), reading: make(chan struct{}, 1), known: map[string]*api.Site{}, watchers: map[*Watcher]struct{}{}}
 }
 
 // load reads all sites, so that later changes are seen as what they are.
@@ -104,15 +105,24 @@ func (f *feed) run(ctx context.Context) {
 		case <-f.wakes:
 		case <-tick:
 		}
-		for {
-			n, err := f.read(ctx)
-			if err != nil && ctx.Err() == nil {
-				f.log.Warn("changes of sites cannot be read", "err", err)
-				time.AfterFunc(time.Second, f.kick)
-			}
-			if err != nil || n < readAtOnce {
-				break
-			}
+		if err := f.catchUp(ctx); err != nil && ctx.Err() == nil {
+			f.log.Warn("changes of sites cannot be read", "err", err)
+			time.AfterFunc(time.Second, f.kick)
+		}
+	}
+}
+
+// catchUp returns when what was committed before the call is remembered.
+func (f *feed) catchUp(ctx context.Context) error {
+	select {
+	case f.reading <- struct{}{}:
+		defer func() { <-f.reading }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for {
+		if n, err := f.read(ctx); err != nil || n < readAtOnce {
+			return err
 		}
 	}
 }

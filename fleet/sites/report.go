@@ -191,7 +191,7 @@ func (t *tx) summarize(ctx context.Context, id int64, site string, accepted int6
 	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
 		return nil, err
 	}
-	want, err := t.vector(ctx, vector)
+	want, err := t.db.vector(ctx, t, vector)
 	if err != nil {
 		return nil, err
 	}
@@ -258,25 +258,27 @@ func has(apps []wire.AppStatus, want []vectorApp) bool {
 // mostVectors bounds how many vectors are remembered: there are as many as there are sets of variants in use.
 const mostVectors = 1000
 
-// vector returns the apps of a vector, which never change.
-func (t *tx) vector(ctx context.Context, digest []byte) ([]vectorApp, error) {
+// rowReader is the database, or a transaction.
+type rowReader interface {
+	row(ctx context.Context, query string, args ...any) scanner
+}
+
+// vector returns the apps of a vector, which nobody changes.
+func (d *database) vector(ctx context.Context, from rowReader, digest []byte) ([]vectorApp, error) {
 	if len(digest) == 0 {
 		return nil, nil
 	}
-	if known, ok := t.db.vectors[string(digest)]; ok {
-		return known, nil
+	if known, ok := d.vectors.Get(string(digest)); ok {
+		return known.([]vectorApp), nil
 	}
 	var text string
-	if err := t.row(ctx, `SELECT apps FROM vectors WHERE digest = ?`, digest).Scan(&text); err != nil {
+	if err := from.row(ctx, `SELECT apps FROM vectors WHERE digest = ?`, digest).Scan(&text); err != nil {
 		return nil, fmt.Errorf("look up a vector: %w", err)
 	}
 	var apps []vectorApp
 	if err := json.Unmarshal([]byte(text), &apps); err != nil {
 		return nil, fmt.Errorf("a vector is damaged: %w", err)
 	}
-	if len(t.db.vectors) >= mostVectors {
-		clear(t.db.vectors)
-	}
-	t.db.vectors[string(digest)] = apps
+	d.vectors.Add(string(digest), apps)
 	return apps, nil
 }

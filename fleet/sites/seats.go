@@ -2,6 +2,7 @@ package sites
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -237,15 +238,18 @@ func (r *seatReader) states(ctx context.Context, ids []int64, byID map[int64]*Se
 		return err
 	}
 	defer rows.Close()
+	var id, state int64 // once, for there is a row for each site and app
+	var app string
+	var bundle, wanted sql.RawBytes
 	for rows.Next() {
-		var id int64
-		var app string
-		var bundle, wanted []byte
-		var state int
 		if err := rows.Scan(&id, &app, &bundle, &wanted, &state); err != nil {
 			return err
 		}
-		byID[id].States = append(byID[id].States, AppState{app, r.digest(bundle), r.digest(wanted), stateOf(state)})
+		seat := byID[id]
+		if seat.States == nil {
+			seat.States = make([]AppState, 0, len(seat.Apps))
+		}
+		seat.States = append(seat.States, AppState{app, r.digest(bundle), r.digest(wanted), stateOf(int(state))})
 	}
 	return rows.Err()
 }
