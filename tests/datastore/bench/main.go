@@ -10,6 +10,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -79,7 +80,7 @@ func run(ctx context.Context) error {
 	for round := range s.rounds {
 		for _, subject := range found {
 			for _, group := range groups {
-				if s.wants(group.name) && (subject.Grouped() || !group.members) {
+				if s.wants(group.name) && (subject.Grouped() || round < group.alone) {
 					results.measure(ctx, s, subject, fmt.Sprintf("round %d: %s", round+1, group.name), group.rows)
 				}
 			}
@@ -108,11 +109,13 @@ func run(ctx context.Context) error {
 
 // groups of rows that are measured in every round, each on a fresh cluster, because what one leaves behind would slow the next.
 var groups = []struct {
-	name    string
-	members bool // says something of a group of members alone
-	rows    func(*bench, context.Context) error
+	name  string
+	alone int // in how many rounds a subject without members takes part
+	rows  func(*bench, context.Context) error
 }{
-	{"load", false, (*bench).load}, {"memory", false, (*bench).memory}, {"failover", true, (*bench).failover},
+	{"load", math.MaxInt, (*bench).load},
+	{"memory", 1, (*bench).memory}, // no mark depends on it, and to fill kine takes long
+	{"failover", 0, (*bench).failover},
 }
 
 func (s settings) wants(group string) bool { return s.only == "" || strings.Contains(s.only, group) }
