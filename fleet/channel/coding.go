@@ -41,20 +41,25 @@ func compress(data []byte) ([]byte, error) {
 
 // decoder is one for all, because to make one takes more memory than the report that it reads.
 var decoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(2), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(8<<20))
+	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(2), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(8<<20), zstd.WithDecodeAllCapLimit(true))
 })
 
-// decompress reads at most limit bytes out of a compressed body, and gives up after 8 MiB.
+// decompress reads at most limit bytes out of a compressed body, and holds no more.
 func decompress(body io.Reader, limit int64) ([]byte, error) {
 	d, err := decoder()
 	if err != nil {
 		return nil, err
 	}
 	data, err := io.ReadAll(io.LimitReader(body, limit))
-	if err == nil {
-		data, err = d.DecodeAll(data, nil)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && int64(len(data)) > limit {
+	var head zstd.Header
+	if head.Decode(data) == nil && head.HasFCS && head.FrameContentSize < uint64(limit) {
+		limit = int64(head.FrameContentSize)
+	}
+	data, err = d.DecodeAll(data, make([]byte, 0, limit))
+	if errors.Is(err, zstd.ErrDecoderSizeExceeded) {
 		err = errors.New("document is too long")
 	}
 	return data, err

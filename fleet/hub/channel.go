@@ -71,7 +71,7 @@ func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
 		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read the hello: %w", err))
 		return
 	}
-	defer p.teller.answer()()
+	defer p.teller.answer(site)()
 	row, err := p.sites.Get(r.Context(), site)
 	if err != nil {
 		p.siteError(w, site, err)
@@ -124,7 +124,7 @@ func (p *parts) seal(ctx context.Context, d *wire.Desired) (wire.Envelope, error
 }
 
 func (p *parts) desired(w http.ResponseWriter, r *http.Request, site string) {
-	defer p.teller.answer()()
+	defer p.teller.answer(site)()
 	d, err := p.sites.Desired(r.Context(), site)
 	if err != nil {
 		p.siteError(w, site, err)
@@ -148,7 +148,7 @@ func (p *parts) report(w http.ResponseWriter, r *http.Request, site string) {
 		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
 		return
 	}
-	defer p.teller.answer()()
+	defer p.teller.answer(site)()
 	hash, err := p.sites.Report(r.Context(), site, &report)
 	if err != nil {
 		p.siteError(w, site, err)

@@ -23,8 +23,8 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// counts keeps the numbers in the status of releases and apps near the truth: they follow what sites report by a few seconds, however many
-// sites report at once.
+// counts keeps the numbers in the status of releases and apps near the truth: they follow what sites report by a few seconds, in a large fleet
+// by up to countAtLeast.
 type counts struct {
 	p     *parts
 	dirty atomic.Bool

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,22 +20,21 @@ type teller struct {
 	p    *parts
 	work workqueue.TypedRateLimitingInterface[string] // sites to look at
 
-	answering atomic.Int32 // requests of sites that have arrived whole, and wait for this hub
-
-	mu   sync.Mutex
-	told map[string]int64 // generation, by site: one that has heard of it needs no second word
+	mu     sync.Mutex
+	told   map[string]int64 // generation, by site: one that has heard of it needs no second word
+	asking map[string]int   // requests that have arrived whole and wait for this hub, by site
 }
 
 const (
 	pokeAtOnce   = 512             // nearly all of them wait for lines, not for this machine
-	answerAtOnce = 64              // enough to fill the transactions of the database
+	answerAtOnce = 64              // sites; enough to fill the transactions of the database
 	pokeWithin   = 5 * time.Second // the first time; then more, for lines that are slow and not dead
 	pokeMost     = 40 * time.Second
 	lookAgain    = 5 * time.Minute // at most, after failures
 )
 
 func newTeller(p *parts) *teller {
-	return &teller{p: p, told: map[string]int64{}, work: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, lookAgain))}
+	return &teller{p: p, told: map[string]int64{}, asking: map[string]int{}, work: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, lookAgain))}
 }
 
 // run looks at sites until ctx ends.
@@ -92,7 +90,7 @@ func (t *teller) lookAtAll(ctx context.Context) {
 		if over {
 			return
 		}
-		t.awaitRoom(ctx)
+		t.awaitRoom(ctx, name)
 		looks.Go(func() error {
 			defer t.work.Done(name)
 			err := t.look(ctx, name)
@@ -108,16 +106,33 @@ func (t *teller) lookAtAll(ctx context.Context) {
 }
 
 // answer counts a request of a site until done is called.
-func (t *teller) answer() (done func()) {
-	t.answering.Add(1)
-	return func() { t.answering.Add(-1) }
+func (t *teller) answer(site string) (done func()) {
+	count := func(n int) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.asking[site] += n; t.asking[site] == 0 {
+			delete(t.asking, site)
+		}
+	}
+	count(1)
+	return func() { count(-1) }
+}
+
+func (t *teller) busy() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.asking) >= answerAtOnce
 }
 
 // awaitRoom lets the hub answer those who have heard of a release before more do. A poke costs a tenth of what follows it: without this
 // thousands of requests wait in memory, run out of time, and come again. It does not wait long, so that sites which flood the hub stop no release.
-func (t *teller) awaitRoom(ctx context.Context) {
+func (t *teller) awaitRoom(ctx context.Context, name string) {
+	row, there := t.p.sites.Remembered(name)
+	if !there || row.Status.DesiredGeneration == row.Status.Generation || t.hasHeard(name, row.Status.DesiredGeneration) {
+		return
+	}
 	for range 10 {
-		if t.answering.Load() < answerAtOnce || !sleep(ctx, 5*time.Millisecond) {
+		if !t.busy() || !sleep(ctx, 5*time.Millisecond) {
 			return
 		}
 	}

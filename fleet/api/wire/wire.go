@@ -147,7 +147,7 @@ type Welcome struct {
 	Patch *Patch `json:"patch,omitempty"`
 }
 
-// Patch is a Desired and its bundles as their difference from those that a site has: its length follows what changes, not the number of apps.
+// Patch is a Desired and its bundles as their difference from those that a site has: its length follows what changes and the secrets, not the number of apps.
 // It has the same apps with the same variables. The site puts the Desired together (package content), and fetches it if the signature is not of that.
 type Patch struct {
 	Release   string            `json:"release"`

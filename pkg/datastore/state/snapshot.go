@@ -147,21 +147,17 @@ func verify(ctx context.Context, path string, more int64) (v Verified, err error
 	return v, nil
 }
 
-// loadAndCheck reads the values beside structure and keys, which take about as long.
+// loadAndCheck reads the values beside the keys, once the structure is known to be sound: pages that point at one another have rows without end.
 func loadAndCheck(ctx context.Context, path string) (d *data, garbage []int64, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	if err := readSnapshot(ctx, path, quickCheck); err != nil {
+		return nil, nil, err
+	}
 	values := make(chan error, 1)
 	go func() { values <- readSnapshot(ctx, path, checkValues) }()
 	err = readSnapshot(ctx, path, func(ctx context.Context, c *conn) (err error) {
-		if err = quickCheck(ctx, c); err == nil {
-			d, garbage, err = load(ctx, c)
-		}
+		d, garbage, err = load(ctx, c)
 		return err
 	})
-	if err != nil {
-		cancel() // pages that point at one another have rows without end
-	}
 	return d, garbage, cmp.Or(err, <-values)
 }
 
