@@ -44,6 +44,7 @@ type SourceSpec struct {
 	// +kubebuilder:validation:MaxLength=1024
 	Path string `json:"path,omitempty"`
 	// Interval between fetches; the hub adds jitter. A webhook makes the next one happen at once.
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s')",message="an interval is a time such as 90s or 5m"
 	Interval *metav1.Duration `json:"interval,omitempty"`
 	// Checksum of an archive, sha256:HEX.
 	// +kubebuilder:validation:Pattern=`^$|^sha256:[0-9a-f]{64}$`

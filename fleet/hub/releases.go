@@ -88,6 +88,11 @@ func (r *releases) sitesChanged(names ...string) {
 	}
 	r.all = r.all || len(names) == 0
 	r.changedMu.Unlock()
+	r.wake()
+}
+
+// wake asks for a look at the source, and at the sites that have changed.
+func (r *releases) wake() {
 	select {
 	case r.wakes <- struct{}{}:
 	default:

@@ -11,12 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/dynamic"
-	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
@@ -39,72 +35,42 @@ func newSources(p *parts, server *git.Server) *sources {
 
 // run follows the objects until ctx ends.
 func (s *sources) run(ctx context.Context, ready func()) error {
-	client, err := dynamic.NewForConfig(s.p.hub.api.Loopback())
+	objects, err := newController[*api.Source, *api.SourceList](s.p, "Source", sourceResource.Resource)
 	if err != nil {
 		return err
 	}
-	factory := dynamicinformer.NewDynamicSharedInformerFactory(client, 10*time.Minute)
-	informer := factory.ForResource(sourceResource).Informer()
-	set := func(o any) {
-		if err := s.set(ctx, o); err != nil && ctx.Err() == nil {
-			s.p.log.Warn("a source is not followed", "err", err)
+	followed := map[string]*api.Source{}
+	return objects.run(ctx, func(ctx context.Context, name string, source *api.Source) error {
+		before := followed[name]
+		delete(followed, name)
+		if source == nil {
+			s.puller.Remove(ctx, name) // its repository stays
+			return nil
 		}
+		if err := s.changed(ctx, before, source); err != nil {
+			return err
+		}
+		followed[name] = source
+		return nil
+	}, func() error { return s.puller.Run(ctx, ready) })
+}
+
+// changed acts on a source. before is nil when it is not followed yet, and the same at the look at everything that comes now and then.
+func (s *sources) changed(ctx context.Context, before, source *api.Source) error {
+	same := before != nil && before.UID == source.UID && before.Generation == source.Generation
+	if same && before.ResourceVersion != source.ResourceVersion {
+		return nil // its status, by the hub itself, which would have no end
 	}
-	_, err = informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: set,
-		UpdateFunc: func(before, o any) {
-			if onlyStatusChanged(before, o) { // by the hub itself, which would have no end
-				return
-			}
-			set(o)
-			if generationOf(before) != generationOf(o) {
-				s.p.releases.sitesChanged() // it may have another commit now: that of an archive is its checksum
-			}
-		},
-		DeleteFunc: func(o any) {
-			if gone, ok := o.(cache.DeletedFinalStateUnknown); ok {
-				o = gone.Obj
-			}
-			if u, ok := o.(*unstructured.Unstructured); ok {
-				s.puller.Remove(ctx, u.GetName()) // its repository stays
-			}
-		},
-	})
-	if err != nil {
+	if err := s.set(ctx, source); err != nil {
 		return err
 	}
-	factory.Start(ctx.Done())
-	defer factory.Shutdown()
-	if !cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
-		return nil // asked to stop
+	if !same && source.Name == DefaultSource {
+		s.p.releases.wake() // it may have another commit now: that of an archive is its checksum
 	}
-	return s.puller.Run(ctx, ready)
+	return nil
 }
 
-// onlyStatusChanged tells an update of a status from others, and from the look at everything that comes now and then.
-func onlyStatusChanged(before, after any) bool {
-	b, ok := before.(*unstructured.Unstructured)
-	a, also := after.(*unstructured.Unstructured)
-	return ok && also && a.GetGeneration() == b.GetGeneration() && a.GetResourceVersion() != b.GetResourceVersion()
-}
-
-func asSource(o any) (*api.Source, error) {
-	u, ok := o.(*unstructured.Unstructured)
-	if !ok {
-		return nil, fmt.Errorf("%T is no source", o)
-	}
-	var source api.Source
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &source); err != nil {
-		return nil, fmt.Errorf("read source %s: %w", u.GetName(), err)
-	}
-	return &source, nil
-}
-
-func (s *sources) set(ctx context.Context, o any) error {
-	source, err := asSource(o)
-	if err != nil {
-		return err
-	}
+func (s *sources) set(ctx context.Context, source *api.Source) error {
 	if source.Name != DefaultSource && source.Spec.Type != typeGit { // which are told of with each pull
 		status := map[string]any{}
 		noteUnused(status)

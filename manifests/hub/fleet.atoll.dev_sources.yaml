@@ -74,6 +74,9 @@ spec:
                 description: Interval between fetches; the hub adds jitter. A webhook
                   makes the next one happen at once.
                 type: string
+                x-kubernetes-validations:
+                - message: an interval is a time such as 90s or 5m
+                  rule: duration(self) >= duration('0s')
               maxBytes:
                 description: MaxBytes bounds what is fetched.
                 format: int64
