@@ -198,13 +198,15 @@ type RolloutList struct {
 	Items           []Rollout `json:"items"`
 }
 
-// Cohort is a named group of sites with a place in the order of waves.
+// Cohort is a named group of sites, for targets, overlays and waves. A change takes effect with the next release.
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:scope=Cluster,categories=fleet
 // +kubebuilder:subresource:status
-// +kubebuilder:printcolumn:name="Order",type=integer,JSONPath=`.spec.order`
+// +kubebuilder:printcolumn:name="Percent",type=integer,JSONPath=`.spec.percent`
 // +kubebuilder:printcolumn:name="Sites",type=integer,JSONPath=`.status.sites`
+// +kubebuilder:printcolumn:name="State",type=string,JSONPath=`.status.state`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:printcolumn:name="Message",type=string,JSONPath=`.status.message`
 type Cohort struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -218,9 +220,8 @@ type Cohort struct {
 // CohortSpec chooses the sites of a cohort.
 type CohortSpec struct {
 	// Selector chooses sites by their labels.
+	// +kubebuilder:validation:XValidation:rule="!has(self.matchExpressions) || self.matchExpressions.all(e, has(e.values) && size(e.values) > 0 ? e.operator == 'In' || e.operator == 'NotIn' : e.operator == 'Exists' || e.operator == 'DoesNotExist')",message="an operator is In or NotIn with values, or Exists or DoesNotExist without"
 	Selector metav1.LabelSelector `json:"selector,omitempty"`
-	// Order of the cohort among the others, lowest first.
-	Order int `json:"order,omitempty"`
 	// Percent takes a part of the chosen sites, always the same ones.
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=100
@@ -230,7 +231,12 @@ type CohortSpec struct {
 // CohortStatus counts.
 type CohortStatus struct {
 	// Sites is how many are in the cohort.
-	Sites int `json:"sites,omitempty"`
+	// +optional
+	Sites int `json:"sites"`
+	// State is Released, Pending or Invalid.
+	State string `json:"state,omitempty"`
+	// Message says why it is not released.
+	Message string `json:"message,omitempty"`
 }
 
 // CohortList is a list of cohorts.

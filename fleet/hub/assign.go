@@ -22,14 +22,7 @@ import (
 // targets lists the sites that a fleet is rendered for. only, when not nil, names them.
 func (r *releases) targets(ctx context.Context, only map[string]bool) ([]render.Site, error) {
 	var out []render.Site
-	if err := r.readCohorts(ctx); err != nil {
-		return nil, err
-	}
-	err := r.eachSite(ctx, only, func(s *api.Site) {
-		t := targetOf(s)
-		t.Cohorts = r.cohortsOf(s.Name, s.Labels)
-		out = append(out, t)
-	})
+	err := r.eachSite(ctx, only, func(s *api.Site) { out = append(out, targetOf(s)) })
 	return out, err
 }
 

@@ -2,67 +2,138 @@ package hub
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
-	"reflect"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
 )
+
+// A release keeps the cohorts that it was made with. One edit of a cohort may give an app to thousands of shops, or take it from them: so it waits for
+// the next release, whose plan shows it and whose waves bring it.
+
+// kindCohorts is a row for each release: an api.CohortSpec by name.
+const kindCohorts sites.Kind = "cohorts"
+
+var cohortResource = api.GroupVersion.WithResource("cohorts")
 
 // cohort is a named part of the sites, which waves and targets of apps name.
 type cohort struct {
 	name     string
+	spec     api.CohortSpec
 	selector labels.Selector
-	percent  int
+	invalid  error // it was stored before selectors were checked, and has no sites
 }
 
-var cohortResource = api.GroupVersion.WithResource("cohorts")
-
-// readCohorts reads the objects anew. A cohort that has changed changes what later renderings and rollouts see, not those that are under way.
-func (r *releases) readCohorts(ctx context.Context) error {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
-	list, err := client.Resource(cohortResource).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return fmt.Errorf("read the cohorts: %w", err)
-	}
-	var all []cohort
-	for i := range list.Items {
-		var c api.Cohort
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &c); err != nil {
-			return fmt.Errorf("read cohort %s: %w", list.Items[i].GetName(), err)
-		}
-		selector, err := metav1.LabelSelectorAsSelector(&c.Spec.Selector)
-		if err != nil {
-			return fmt.Errorf("cohort %s: %w", c.Name, err)
-		}
-		if reflect.DeepEqual(c.Spec.Selector, metav1.LabelSelector{}) {
-			selector = labels.Everything()
-		}
-		all = append(all, cohort{c.Name, selector, c.Spec.Percent})
-	}
-	r.cohortsMu.Lock()
-	defer r.cohortsMu.Unlock()
-	r.cohorts = all
-	return nil
+func newCohort(name string, spec api.CohortSpec) cohort {
+	selector, err := metav1.LabelSelectorAsSelector(&spec.Selector)
+	return cohort{name, spec, selector, err}
 }
 
-// cohortsOf lists the cohorts that a site is in.
-func (r *releases) cohortsOf(site string, siteLabels map[string]string) []string {
-	r.cohortsMu.Lock()
-	defer r.cohortsMu.Unlock()
-	var names []string
-	for _, c := range r.cohorts {
-		if c.selector.Matches(labels.Set(siteLabels)) && rollout.InCohort(c.name, site, c.percent) {
-			names = append(names, c.name)
+func (c *cohort) has(site string, siteLabels map[string]string) bool {
+	return c.invalid == nil && c.selector.Matches(labels.Set(siteLabels)) && rollout.InCohort(c.name, site, c.spec.Percent)
+}
+
+// Cohorts are all cohorts as they were at one time.
+type Cohorts []cohort
+
+// Of lists those that a site is in.
+func (all Cohorts) Of(site string, siteLabels map[string]string) (names []string) {
+	for i := range all {
+		if all[i].has(site, siteLabels) {
+			names = append(names, all[i].name)
 		}
 	}
 	return names
+}
+
+// ReadCohorts returns the cohorts that a hub would make a release with now.
+func ReadCohorts(ctx context.Context, client dynamic.Interface) (Cohorts, error) {
+	list, err := client.Resource(cohortResource).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read the cohorts: %w", err)
+	}
+	var all Cohorts
+	for i := range list.Items {
+		var c api.Cohort
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &c); err != nil {
+			return nil, fmt.Errorf("read cohort %s: %w", list.Items[i].GetName(), err)
+		}
+		all = append(all, newCohort(c.Name, c.Spec))
+	}
+	return all, nil
+}
+
+func (r *releases) cohortsNow(ctx context.Context) (Cohorts, error) {
+	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
+	if err != nil {
+		return nil, err
+	}
+	return ReadCohorts(ctx, client)
+}
+
+// cohortsAt returns the cohorts of a release.
+func (r *releases) cohortsAt(ctx context.Context, release string) (Cohorts, error) {
+	body, err := r.p.sites.Object(ctx, kindCohorts, release)
+	if errors.Is(err, sites.ErrNotFound) {
+		return r.cohortsNow(ctx) // there is none yet, or a hub of before made it
+	}
+	var specs map[string]api.CohortSpec
+	if err == nil {
+		err = json.Unmarshal(body, &specs)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look up the cohorts of %s: %w", release, err)
+	}
+	var all Cohorts
+	for name, spec := range specs {
+		all = append(all, newCohort(name, spec))
+	}
+	return all, nil
+}
+
+// noteCohorts notes the cohorts of a release, before there is one of that name. Where the name is taken, what is noted stays.
+func (r *releases) noteCohorts(ctx context.Context, release string, all Cohorts) error {
+	specs := map[string]api.CohortSpec{}
+	for _, c := range all {
+		specs[c.name] = c.spec
+	}
+	err := r.p.sites.ChangeObject(ctx, kindCohorts, release, func(old []byte) ([]byte, error) {
+		if old != nil {
+			return old, nil
+		}
+		return json.Marshal(specs)
+	})
+	if err != nil {
+		return fmt.Errorf("note the cohorts of %s: %w", release, err)
+	}
+	return nil
+}
+
+// Validate implements admission.ValidationInterface. It checks keys and values of a cohort's selector, whose number has no bound, as a CEL rule would need.
+func (steering) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+	o, ok := a.GetObject().(*unstructured.Unstructured)
+	if !ok || a.GetResource() != cohortResource || a.GetSubresource() != "" {
+		return nil
+	}
+	var c api.Cohort
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &c); err != nil {
+		return apierrors.NewBadRequest(err.Error())
+	}
+	if errs := metavalidation.ValidateLabelSelector(&c.Spec.Selector, metavalidation.LabelSelectorValidationOptions{}, field.NewPath("spec", "selector")); len(errs) > 0 {
+		return apierrors.NewInvalid(a.GetKind().GroupKind(), c.Name, errs)
+	}
+	return nil
 }

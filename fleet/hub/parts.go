@@ -133,6 +133,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{"releases", p.releases.run},
 		{"rollouts", p.rollouts.run},
 		{"sources", p.sources.run},
+		{"cohorts", p.releases.followCohorts},
 		{"counts", p.counts.run},
 		{"unused-bundles", p.collect},
 	}

@@ -13,20 +13,21 @@ import (
 
 // accepted is a commit that was checked and rendered, until the branch has moved to it.
 type accepted struct {
-	commit string
-	made   *render.Result
+	commit  string
+	made    *render.Result
+	cohorts Cohorts
 }
 
-// takeAccepted returns what was rendered when a commit was checked. Sites that have changed since are told again.
-func (r *releases) takeAccepted(commit string) *render.Result {
+// takeAccepted returns what was rendered when a commit was checked, and with which cohorts. Sites that have changed since are told again.
+func (r *releases) takeAccepted(commit string) (*render.Result, Cohorts) {
 	r.acceptedMu.Lock()
 	defer r.acceptedMu.Unlock()
 	a := r.accepted
 	r.accepted = accepted{}
 	if a.commit != commit {
-		return nil
+		return nil, nil
 	}
-	return a.made
+	return a.made, a.cohorts
 }
 
 // check reads and renders a commit as if it were released now. It writes the plan, or returns all that is wrong with it. Nothing is kept but,
@@ -44,7 +45,13 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 	if err != nil {
 		return err
 	}
-	made, findings := r.render.Render(ctx, fleet, to, render.Index{Sites: before, Values: values, Bundle: r.p.blobs.Read})
+	cohorts, err := r.cohortsNow(ctx)
+	if err != nil {
+		return err
+	}
+	renderer := r.render
+	renderer.Cohorts = cohorts.Of
+	made, findings := renderer.Render(ctx, fleet, to, render.Index{Sites: before, Values: values, Bundle: r.p.blobs.Read})
 	if err := findings.Err(); err != nil {
 		return err
 	}
@@ -60,7 +67,7 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 		return err
 	}
 	// Who is in which wave is drawn when the release has its name; how many there are is known now.
-	all, err := r.courses(ctx, fleet, made, commit)
+	all, err := r.courses(ctx, fleet, made, cohorts, commit)
 	if err != nil {
 		return err
 	}
@@ -73,6 +80,6 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 	}
 	r.acceptedMu.Lock()
 	defer r.acceptedMu.Unlock()
-	r.accepted = accepted{commit, made}
+	r.accepted = accepted{commit, made, cohorts}
 	return nil
 }

@@ -74,7 +74,12 @@ func (r *releases) renderer(ctx context.Context, release string) (*render.Render
 	if err != nil {
 		return nil, err
 	}
+	cohorts, err := r.cohortsAt(ctx, release)
+	if err != nil {
+		return nil, err
+	}
 	again := r.accepting
+	again.Cohorts = cohorts.Of
 	again.Made = func(app, key string) ([]byte, error) {
 		digest, ok := made[app][key]
 		if !ok {

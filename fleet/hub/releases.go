@@ -37,7 +37,8 @@ type releases struct {
 	render    render.Renderer // of what is pushed
 	accepting render.Renderer // of what was accepted
 
-	wakes chan struct{}
+	wakes    chan struct{}
+	recounts chan struct{} // of cohorts
 
 	changedMu sync.Mutex
 	changed   map[string]bool // sites to look at again
@@ -50,9 +51,6 @@ type releases struct {
 	ready string // the release of which it is known that it has its rollouts
 	// rendered is what sites get of releases, by release and site, as far as it was asked for since the site changed.
 	rendered map[string]map[string][]render.AppAt
-
-	cohortsMu sync.Mutex
-	cohorts   []cohort
 
 	numbersMu sync.Mutex
 	numbers   map[string]int64 // of all releases, for those who cannot wait until one is made
@@ -78,6 +76,7 @@ type commitInfo struct {
 func (r *releases) init(p *parts) {
 	r.p, r.wakes, r.known, r.changed = p, make(chan struct{}, 1), map[string]api.Release{}, map[string]bool{}
 	r.rendered, r.numbers = map[string]map[string][]render.AppAt{}, map[string]int64{}
+	r.recounts = make(chan struct{}, 1)
 }
 
 // sitesChanged asks for sites to be looked at again; none named means all.
@@ -89,6 +88,7 @@ func (r *releases) sitesChanged(names ...string) {
 	r.all = r.all || len(names) == 0
 	r.changedMu.Unlock()
 	r.wake()
+	r.recountCohorts()
 }
 
 // wake asks for a look at the source, and at the sites that have changed.
@@ -204,6 +204,7 @@ func (r *releases) remember(rel api.Release) {
 	r.numbersMu.Lock()
 	defer r.numbersMu.Unlock()
 	r.numbers[rel.Name] = rel.Spec.Number
+	r.recountCohorts()
 }
 
 // isKnown tells whether there is such a release.
@@ -323,22 +324,12 @@ func (r *releases) publish(ctx context.Context, client dynamic.Interface, source
 	if err := r.declareSites(ctx, fleet); err != nil {
 		return "", err
 	}
-	made := r.takeAccepted(commit)
+	made, cohorts := r.takeAccepted(commit)
 	if made == nil {
-		to, err := r.targets(ctx, nil)
-		if err != nil {
+		if cohorts, err = ReadCohorts(ctx, client); err != nil {
 			return "", err
 		}
-		if isArchive(commit) { // which nobody has pushed, and so nobody has checked
-			strict := render.Renderer{Archives: r.accepting.Archives, Secrets: r.render.Secrets, Apart: r.render.Apart}
-			made, err = r.renderWith(ctx, &strict, fleet, to)
-		} else {
-			made, err = r.renderFor(ctx, fleet, to)
-		}
-		if err == nil {
-			err = missingApps(made)
-		}
-		if err != nil {
+		if made, err = r.renderCommit(ctx, commit, fleet, cohorts); err != nil {
 			return "", fmt.Errorf("render commit %s: %w", short(commit), err)
 		}
 	}
@@ -346,7 +337,7 @@ func (r *releases) publish(ctx context.Context, client dynamic.Interface, source
 	if err != nil {
 		return "", err
 	}
-	if err := r.create(ctx, client, rel); err != nil {
+	if err := r.create(ctx, client, rel, cohorts); err != nil {
 		return "", err
 	}
 	r.remember(*rel)
@@ -371,9 +362,22 @@ func (r *releases) publish(ctx context.Context, client dynamic.Interface, source
 
 func short(commit string) string { return commit[:min(12, len(commit))] }
 
-// renderFor renders a fleet that was accepted, and keeps what came out, before anybody is told of it.
-func (r *releases) renderFor(ctx context.Context, fleet *repo.Fleet, to []render.Site) (*render.Result, error) {
-	return r.renderWith(ctx, &r.accepting, fleet, to)
+// renderCommit renders what a source has for all sites, and keeps what came out, before anybody is told of it.
+func (r *releases) renderCommit(ctx context.Context, commit string, fleet *repo.Fleet, cohorts Cohorts) (*render.Result, error) {
+	to, err := r.targets(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	renderer := r.accepting
+	renderer.Cohorts = cohorts.Of
+	if isArchive(commit) { // which nobody has pushed, and so nobody has checked
+		renderer.Accepted, renderer.Secrets = false, r.render.Secrets
+	}
+	made, err := r.renderWith(ctx, &renderer, fleet, to)
+	if err != nil {
+		return nil, err
+	}
+	return made, missingApps(made)
 }
 
 func (r *releases) renderWith(ctx context.Context, renderer *render.Renderer, fleet *repo.Fleet, to []render.Site) (*render.Result, error) {
@@ -399,13 +403,16 @@ func (r *releases) keep(made *render.Result) error {
 
 // create makes a release object, and gives it its number. A number that another commit has already is passed over: where objects and sites were not
 // saved in the same moment, the count of a restored hub may be behind its releases.
-func (r *releases) create(ctx context.Context, client dynamic.Interface, rel *api.Release) error {
+func (r *releases) create(ctx context.Context, client dynamic.Interface, rel *api.Release, cohorts Cohorts) error {
 	for {
 		number, err := r.p.sites.NextRelease(ctx)
 		if err != nil {
 			return err
 		}
 		rel.Name, rel.Spec.Number = fmt.Sprintf("r-%06d", number), number
+		if err := r.noteCohorts(ctx, rel.Name, cohorts); err != nil {
+			return err
+		}
 		content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(rel)
 		if err != nil {
 			return err

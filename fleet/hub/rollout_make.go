@@ -65,7 +65,7 @@ type membership struct {
 }
 
 // courses finds the rollouts of a release. The last is that of all apps that have no other: there is always one, even if it has nothing to do.
-func (r *releases) courses(ctx context.Context, fleet *repo.Fleet, made *render.Result, seed string) ([]*course, error) {
+func (r *releases) courses(ctx context.Context, fleet *repo.Fleet, made *render.Result, cohorts Cohorts, seed string) ([]*course, error) {
 	past, err := r.past(ctx, seed)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (r *releases) courses(ctx context.Context, fleet *repo.Fleet, made *render.
 	if err != nil {
 		return nil, fmt.Errorf("find out what is on its way: %w", err)
 	}
-	news, err := r.news(ctx, made, open)
+	news, err := r.news(ctx, made, cohorts, open)
 	if err != nil {
 		return nil, err
 	}
@@ -170,17 +170,20 @@ type siteNews struct {
 }
 
 // news finds the sites for which a release is something new, and notes which contents of open are not what sites were told of them.
-func (r *releases) news(ctx context.Context, made *render.Result, open *unfinished) ([]siteNews, error) {
+func (r *releases) news(ctx context.Context, made *render.Result, cohorts Cohorts, open *unfinished) ([]siteNews, error) {
 	var out []siteNews
 	err := r.p.sites.EachSeat(ctx, nil, func(s *sites.Seat) {
 		at, declared := made.Sites[s.Site]
 		if !declared || s.Pin != "" || s.Suspend || s.Phase == api.PhaseRevoked {
 			return
 		}
+		if d := open.now.Site(s.Site); d != nil {
+			s.Labels = d.Labels // while a push is checked, the site has those of before
+		}
 		other, failed := differences(s, at), failedWith(s, at)
 		tries, has := open.note(s, other)
 		if len(other)+len(failed)+len(has) > 0 {
-			out = append(out, siteNews{rollout.Candidate{Name: s.Site, Labels: s.Labels, Cohorts: r.cohortsOf(s.Site, s.Labels), Away: s.Phase != api.PhaseConnected, Tries: tries}, other, open.untried(s, at), failed, has, isAhead(s)})
+			out = append(out, siteNews{rollout.Candidate{Name: s.Site, Labels: s.Labels, Cohorts: cohorts.Of(s.Site, s.Labels), Away: s.Phase != api.PhaseConnected, Tries: tries}, other, open.untried(s, at), failed, has, isAhead(s)})
 		}
 	})
 	return out, err
@@ -265,7 +268,11 @@ func choicesOf(s repo.Strategy) ([]rollout.Choice, error) {
 
 // makeRollouts makes the objects of a release, that of all other apps last: with it they are all there. It is called with mu held.
 func (r *releases) makeRollouts(ctx context.Context, client dynamic.Interface, rel *api.Release, fleet *repo.Fleet, made *render.Result) error {
-	all, err := r.courses(ctx, fleet, made, rel.Name)
+	cohorts, err := r.cohortsAt(ctx, rel.Name)
+	if err != nil {
+		return err
+	}
+	all, err := r.courses(ctx, fleet, made, cohorts, rel.Name)
 	if err != nil {
 		return fmt.Errorf("plan the rollout of %s: %w", rel.Name, err)
 	}

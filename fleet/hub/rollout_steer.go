@@ -107,15 +107,18 @@ func (p *parts) maySteer(ctx context.Context, scope access.Scope, before, now *u
 		releases = append(releases, r.Spec.Undo)
 	}
 	var apps []*repo.App
+	var either Cohorts
 	if r.Spec.Apps != nil {
-		if err := p.releases.readCohorts(ctx); err != nil {
-			return err
-		}
 		for _, name := range releases {
 			fleet, err := p.releases.fleetOf(ctx, name)
 			if err != nil {
 				return err
 			}
+			cohorts, err := p.releases.cohortsAt(ctx, name)
+			if err != nil {
+				return err
+			}
+			either = append(either, cohorts...)
 			for _, app := range fleet.Apps {
 				if slices.Contains(r.Spec.Apps, app.Name) {
 					apps = append(apps, app)
@@ -128,7 +131,7 @@ func (p *parts) maySteer(ctx context.Context, scope access.Scope, before, now *u
 		if others || scope.Allows(access.Operate, labels.Set(s.Labels)) {
 			return
 		}
-		cohorts := p.releases.cohortsOf(s.Site, s.Labels)
+		cohorts := either.Of(s.Site, s.Labels)
 		others = r.Spec.Apps == nil || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return slices.Contains(r.Spec.Apps, a.App) }) ||
 			slices.ContainsFunc(apps, func(a *repo.App) bool { return a.Wants(s.Labels, cohorts) })
 	})

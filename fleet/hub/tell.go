@@ -73,6 +73,9 @@ func (t *teller) follow(ctx context.Context, changes *sites.Watcher) {
 		if !e.Deleted && labelsOrVariablesChanged(e) {
 			t.p.releases.sitesChanged(name)
 		}
+		if e.Deleted {
+			t.p.releases.recountCohorts()
+		}
 		if (e.Deleted || st.Phase != api.PhaseConnected || st.DesiredGeneration != st.Generation) && t.p.channel.Online(name) {
 			t.work.Add(name)
 		}

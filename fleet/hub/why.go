@@ -126,17 +126,19 @@ var errNoApp = errors.New("there is no such app")
 // whyNone says why a site does not have an app; nothing when the newest release brings it. Errors: errNoApp.
 func (p *parts) whyNone(ctx context.Context, q *question, app string) (string, error) {
 	var apps []*repo.App
-	if name := p.rollouts.newest(); name != "" {
+	name := p.rollouts.newest()
+	if name != "" {
 		fleet, err := p.releases.fleetOf(ctx, name)
 		if err != nil {
 			return "", err
 		}
 		apps = fleet.Apps
 	}
-	if err := p.releases.readCohorts(ctx); err != nil {
+	cohorts, err := p.releases.cohortsAt(ctx, name)
+	if err != nil {
 		return "", err
 	}
-	return whyNone(apps, q.seat, p.releases.cohortsOf(q.seat.Site, q.seat.Labels), app)
+	return whyNone(apps, q.seat, cohorts.Of(q.seat.Site, q.seat.Labels), app)
 }
 
 func whyNone(apps []*repo.App, s *sites.Seat, cohorts []string, app string) (string, error) {

@@ -29,7 +29,6 @@ import (
 type Site struct {
 	Name      string
 	Labels    map[string]string
-	Cohorts   []string
 	Variables map[string]any // string, int64, bool or json.Number
 	TimeZone  string
 	// Kubernetes is the version that the site runs, as v1.36.3, when it is known. Objects must suit the oldest.
@@ -83,6 +82,8 @@ type Renderer struct {
 	Archives func(ctx context.Context, url, checksum string) (fs.FS, error)
 	// Secrets opens the values of an object that sops has encrypted, to check them. They go nowhere else. Nil: such objects are not checked.
 	Secrets func(object map[string]any) ([]secrets.Value, error)
+	// Cohorts lists those that a site is in, by the labels that it has with this commit. Nil: there are none.
+	Cohorts func(site string, labels map[string]string) []string
 	// Apart is where Helm and kustomize run, whose input may ask for any amount of memory and time. Nil: in this process.
 	Apart *apart.Child
 	// Accepted tells that the commit was checked when it was pushed and is the fleet's now: it is not checked again, and what is in the way of one app
@@ -207,7 +208,7 @@ func (w *work) add(f repo.Finding) {
 func (w *work) allSites(given []Site) []*place {
 	byName := map[string]*place{}
 	for _, s := range given {
-		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, cohorts: s.Cohorts, timeZone: s.TimeZone, own: map[string]repo.Given{}}
+		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, own: map[string]repo.Given{}}
 		for name, v := range s.Variables {
 			p.own[name] = repo.Given{Value: v, File: p.file, Key: "variables." + name}
 		}
@@ -225,6 +226,11 @@ func (w *work) allSites(given []Site) []*place {
 		p.declared, p.file, p.line, p.labels, p.own, p.timeZone = true, d.File, d.Line, d.Labels, d.Variables, d.TimeZone
 	}
 	all := slices.Collect(maps.Values(byName))
+	if cohorts := w.renderer.Cohorts; cohorts != nil {
+		for _, p := range all {
+			p.cohorts = cohorts(p.name, p.labels)
+		}
+	}
 	slices.SortFunc(all, func(a, b *place) int { return cmp.Compare(a.name, b.name) })
 	return all
 }

@@ -151,6 +151,14 @@ func (f *Fleet) GroupValues(app string) string {
 	return b.String()
 }
 
+// Site returns a site that the repository declares, or nil.
+func (f *Fleet) Site(name string) *Site {
+	if i, ok := slices.BinarySearchFunc(f.Sites, name, func(s *Site, name string) int { return strings.Compare(s.Name, name) }); ok {
+		return f.Sites[i]
+	}
+	return nil
+}
+
 // group returns a group by name, or nil.
 func (f *Fleet) group(name string) *Group {
 	if i := slices.IndexFunc(f.Groups, func(g *Group) bool { return g.Name == name }); i >= 0 {

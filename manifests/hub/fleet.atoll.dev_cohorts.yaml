@@ -17,20 +17,26 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.order
-      name: Order
+    - jsonPath: .spec.percent
+      name: Percent
       type: integer
     - jsonPath: .status.sites
       name: Sites
       type: integer
+    - jsonPath: .status.state
+      name: State
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Cohort is a named group of sites with a place in the order of
-          waves.
+        description: Cohort is a named group of sites, for targets, overlays and waves.
+          A change takes effect with the next release.
         properties:
           apiVersion:
             description: |-
@@ -52,9 +58,6 @@ spec:
           spec:
             description: Spec chooses the sites.
             properties:
-              order:
-                description: Order of the cohort among the others, lowest first.
-                type: integer
               percent:
                 description: Percent takes a part of the chosen sites, always the
                   same ones.
@@ -107,13 +110,22 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-map-type: atomic
+                x-kubernetes-validations:
+                - message: an operator is In or NotIn with values, or Exists or DoesNotExist without
+                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e, has(e.values) && size(e.values) > 0 ? e.operator == ''In'' || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator == ''DoesNotExist'')'
             type: object
           status:
             description: Status counts them.
             properties:
+              message:
+                description: Message says why it is not released.
+                type: string
               sites:
                 description: Sites is how many are in the cohort.
                 type: integer
+              state:
+                description: State is Released, Pending or Invalid.
+                type: string
             type: object
         required:
         - spec

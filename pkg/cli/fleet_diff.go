@@ -165,6 +165,13 @@ func (d *differ) sites(ctx context.Context) ([]render.Site, error) {
 
 func (d *differ) folder(ctx context.Context, folder string, to []render.Site) ([]render.View, error) {
 	renderer := &render.Renderer{}
+	if d.hub != nil {
+		cohorts, err := hub.ReadCohorts(ctx, d.hub.objects)
+		if err != nil {
+			return nil, err
+		}
+		renderer.Cohorts = cohorts.Of
+	}
 	if d.c.Bool("fetch") {
 		if d.cache == "" {
 			var err error

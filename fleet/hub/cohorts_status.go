@@ -1,0 +1,81 @@
+package hub
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/atollhq/atoll/fleet/api"
+)
+
+// recountEvery is how often cohorts are counted at most, however many sites change.
+const recountEvery = time.Second
+
+// recountCohorts is told that a site came, went or has other labels, or that there is a new release.
+func (r *releases) recountCohorts() {
+	select {
+	case r.recounts <- struct{}{}:
+	default:
+	}
+}
+
+// followCohorts keeps the status of cohorts true until ctx ends.
+func (r *releases) followCohorts(ctx context.Context, ready func()) error {
+	objects, err := newController[*api.Cohort, *api.CohortList](r.p, "Cohort", cohortResource.Resource)
+	if err != nil {
+		return err
+	}
+	write := func(ctx context.Context, name string, o *api.Cohort) error {
+		if o == nil {
+			return nil
+		}
+		status, err := r.cohortStatus(ctx, newCohort(name, o.Spec))
+		if err != nil || status == o.Status {
+			return err
+		}
+		o = o.DeepCopy()
+		o.Status = status
+		if _, err = objects.UpdateStatus(o); apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+			return nil // that change comes next
+		}
+		return err
+	}
+	return objects.run(ctx, write, func() error {
+		ready()
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-r.recounts:
+			}
+			for _, name := range objects.Informer().GetStore().ListKeys() {
+				objects.EnqueueAfter(name, recountEvery) // one that waits already is not added again
+			}
+		}
+	})
+}
+
+// cohortStatus counts the sites of a cohort, in memory, and compares it with what the newest release was made with.
+func (r *releases) cohortStatus(ctx context.Context, c cohort) (api.CohortStatus, error) {
+	released, err := r.cohortsAt(ctx, r.newestBefore(math.MaxInt64))
+	if err != nil {
+		return api.CohortStatus{}, err
+	}
+	status := api.CohortStatus{State: "Released"}
+	switch {
+	case c.invalid != nil:
+		status.State, status.Message = "Invalid", c.invalid.Error()
+	case !slices.ContainsFunc(released, func(was cohort) bool { return was.name == c.name && sameJSON(was.spec, c.spec) }):
+		status.State, status.Message = "Pending", "takes effect with the next release: push a commit, an empty one will do"
+	}
+	all, _ := r.p.sites.AllRemembered()
+	for _, s := range all {
+		if c.has(s.Name, s.Labels) {
+			status.Sites++
+		}
+	}
+	return status, nil
+}
