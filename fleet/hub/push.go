@@ -8,7 +8,6 @@ import (
 	"io/fs"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // accepted is a commit that was checked and rendered, until the branch has moved to it.
@@ -33,10 +32,6 @@ func (r *releases) takeAccepted(commit string) (*render.Result, Cohorts) {
 // check reads and renders a commit as if it were released now. It writes the plan, or returns all that is wrong with it. Nothing is kept but,
 // when keep is set, bundles, which nobody is told of yet.
 func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
-	fleet, findings := repo.Load(tree)
-	if err := findings.Err(); err != nil {
-		return err
-	}
 	to, err := r.targets(ctx, nil)
 	if err != nil {
 		return err
@@ -51,7 +46,7 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 	}
 	renderer := r.render
 	renderer.Cohorts = cohorts.Of
-	made, findings := renderer.Render(ctx, fleet, to, render.Index{Sites: before, Values: values, Bundle: r.p.blobs.Read})
+	fleet, made, findings := renderer.Check(ctx, tree, to, render.Index{Sites: before, Values: values, Bundle: r.p.blobs.Read})
 	if err := findings.Err(); err != nil {
 		return err
 	}

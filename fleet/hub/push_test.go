@@ -182,9 +182,9 @@ func TestPushReachesSites(t *testing.T) {
 	}
 
 	// A broken commit is refused with file and line; nothing changes.
-	c.commit("broken", map[string]string{"shop/config.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: settings\n  nonsense: true\n"})
+	c.commit("broken", map[string]string{"typo/app.yaml": "tragets: []\n", "shop/config.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: settings\n  nonsense: true\n"})
 	out, err = c.try("push", "hub", "main")
-	if err == nil || !strings.Contains(out, "shop/config.yaml:5") || releaseOf("push-a", t) != first {
+	if err == nil || !strings.Contains(out, "shop/config.yaml:5") || !strings.Contains(out, "typo/app.yaml:1") || releaseOf("push-a", t) != first {
 		t.Errorf("a broken push: %v\n%s", err, out)
 	}
 	c.git("reset", "-q", "--hard", "HEAD~1")

@@ -402,7 +402,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 	} else if site != nil {
 		return // checked once for all sites
 	}
-	if o.annotation(SchemaAnnotation) == "off" {
+	if o.annotation(SchemaAnnotation) == "off" || w.mayBeDefinedElsewhere(o) {
 		return
 	}
 	if secrets.IsEncrypted(filled) {

@@ -47,6 +47,8 @@ type Fleet struct {
 	Strategy   Strategy // of apps that say nothing
 	Apps       []*App   // by name
 	Sites      []*Site  // that the repository declares, by name
+	// Partial tells that apps are left out because of findings: what others need may be in them.
+	Partial bool
 }
 
 // Group is a named choice of sites, and what they have in common.
@@ -70,12 +72,12 @@ func (g Given) Finding(text, try string) Finding {
 	return Finding{File: g.File, Line: g.Line, Key: g.Key, Text: text, Try: try}
 }
 
-// Load reads a repository. The Fleet is usable only when there are no findings.
+// Load reads a repository. With findings the Fleet is good for nothing but to find more: it has what they do not touch, and is nil when they touch all.
 func Load(files fs.FS) (*Fleet, Findings) {
 	l := &loader{files: files, fleet: &Fleet{Files: files}}
 	l.walk()
 	if len(l.findings) > 0 {
-		return l.fleet, l.findings.Sorted() // what is not safe to walk is not safe to read
+		return nil, l.findings.Sorted() // what is not safe to walk is not safe to read
 	}
 	l.readFleet()
 	for _, file := range l.appFiles {
@@ -85,7 +87,7 @@ func Load(files fs.FS) (*Fleet, Findings) {
 		l.readSites(file)
 	}
 	l.checkTogether()
-	return l.fleet, l.findings.Sorted()
+	return l.sound(), l.findings.Sorted()
 }
 
 type loader struct {
@@ -350,6 +352,9 @@ func (l *loader) checkTogether() {
 		}
 		sites[s.Name] = s
 	}
+	if !l.knowsVariables() {
+		return
+	}
 	for _, g := range f.Groups {
 		l.checkGiven(g.Variables, apps)
 	}
@@ -410,7 +415,7 @@ func (l *loader) checkDependencies(apps map[string]*App) {
 		for _, on := range a.DependsOn {
 			if other := apps[on]; other != nil {
 				visit(other, trail)
-			} else {
+			} else if l.knowsApps() {
 				l.add(a.File, a.DependsLine, "dependsOn", fmt.Sprintf("there is no app %q", on), didYouMean(on, slices.Sorted(maps.Keys(apps)), "name an app of this repository"))
 			}
 		}

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -76,13 +74,9 @@ func renderFolder(ctx context.Context, s Streams, renderer *render.Renderer, fol
 	if info, err := os.Stat(folder); err != nil || !info.IsDir() {
 		return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("%s is no folder", folder), "name the folder that holds fleet.yaml"))
 	}
-	var files fs.FS = os.DirFS(folder)
-	fleet, findings := repo.Load(files)
+	_, result, findings := renderer.Check(ctx, os.DirFS(folder), to, previous)
 	if len(findings) == 0 {
-		var result *render.Result
-		if result, findings = renderer.Render(ctx, fleet, to, previous); len(findings) == 0 {
-			return result, nil
-		}
+		return result, nil
 	}
 	if output != "table" {
 		if err := printAs(s, output, map[string]any{"findings": findings.Sorted()}, nil); err != nil {

@@ -1,0 +1,30 @@
+package render
+
+import (
+	"context"
+	"io/fs"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// Check reads a repository and renders it, or returns all that is wrong with it: apps that could be read are rendered also when others could not.
+func (r *Renderer) Check(ctx context.Context, files fs.FS, sites []Site, previous Index) (*repo.Fleet, *Result, repo.Findings) {
+	fleet, findings := repo.Load(files)
+	if fleet == nil {
+		return nil, nil, findings
+	}
+	if len(findings) > 0 {
+		previous = Index{} // nobody will see the plan
+	}
+	result, more := r.Render(ctx, fleet, sites, previous)
+	if findings = append(findings, more...); len(findings) > 0 {
+		return nil, nil, findings.Sorted()
+	}
+	return fleet, result, nil
+}
+
+// mayBeDefinedElsewhere tells whether the kind of an object may be one of an app that was left out. Groups of custom kinds have a dot.
+func (w *work) mayBeDefinedElsewhere(o *object) bool {
+	return w.fleet.Partial && strings.Contains(o.id().Group, ".") && w.kinds.Lookup(textAt(o.data, "apiVersion"), o.kind()) == nil
+}
