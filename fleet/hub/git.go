@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -110,8 +111,11 @@ func (r *releases) preReceive(ctx context.Context, push git.Push, tree func(hash
 		return remedy.Wrap(fmt.Errorf("the source %s is not pushed to: it comes from %s", source.Name, source.Spec.URL), "push there")
 	}
 	plan := push.Has("plan")
+	if plan && !slices.ContainsFunc(push.Updates, func(u git.Update) bool { return canBePlanned(source, u) }) {
+		return remedy.Wrap(errors.New("there is nothing to plan, and nothing was changed"), "push a branch to the source %s", DefaultSource)
+	}
 	for _, u := range push.Updates {
-		if !isReleased(source, u.Ref) {
+		if checked := isReleased(source, u.Ref) || plan && canBePlanned(source, u); !checked {
 			continue
 		}
 		if isZero(u.New) {
@@ -120,6 +124,9 @@ func (r *releases) preReceive(ctx context.Context, push git.Push, tree func(hash
 		files, err := tree(u.New)
 		if err != nil {
 			return err
+		}
+		if !isReleased(source, u.Ref) {
+			fmt.Fprintf(out, "If %s were %s:\n", strings.TrimPrefix(u.Ref, "refs/heads/"), source.Spec.Branch)
 		}
 		if err := r.check(ctx, u.New, files, !plan, out); err != nil {
 			r.p.metrics.refused.Add(1)
@@ -144,6 +151,11 @@ func branchRef(source *api.Source) string {
 // isReleased tells whether commits of a ref become releases. Other sources than the fleet's are repositories and nothing else.
 func isReleased(source *api.Source, ref string) bool {
 	return source.Name == DefaultSource && ref == branchRef(source)
+}
+
+// canBePlanned tells whether an update brings a commit that may be the fleet's one day.
+func canBePlanned(source *api.Source, u git.Update) bool {
+	return source.Name == DefaultSource && strings.HasPrefix(u.Ref, "refs/heads/") && !isZero(u.New)
 }
 
 // Types of sources.

@@ -294,3 +294,21 @@ func TestOneReleaseOfACommit(t *testing.T) {
 		t.Errorf("%q instead of %s, %v", out.String(), release, err)
 	}
 }
+
+// A branch is reviewed by its plan; without being asked, the hub keeps it whatever it holds.
+func TestAPlanOfAnotherBranch(t *testing.T) {
+	makeSite(t, "branch-a", "branch")
+	c := fleetClone(t, "bea")
+	plan := func(ref, want string) {
+		t.Helper()
+		if out, err := c.try("push", "-o", "plan", "hub", "main:"+ref); err == nil || !strings.Contains(out, want) || c.git("ls-remote", "hub", ref) != "" {
+			t.Errorf("%s: %v, want %q and no ref:\n%s", ref, err, want, out)
+		}
+	}
+	c.commit("feature", map[string]string{"feature/app.yaml": "targets: [{sites: region=branch}]\n", "feature/m.yaml": keptMap("feature", "new")})
+	plan("refs/heads/feature", " of them when they are back")
+	plan("refs/tags/feature", "nothing to plan")
+	c.commit("broken", map[string]string{"feature/app.yaml": "tragets: []\n"})
+	plan("refs/heads/feature", "feature/app.yaml:1")
+	c.git("push", "hub", "main:refs/heads/feature")
+}
