@@ -42,7 +42,7 @@ const (
 // Fleet is a repository that was read.
 type Fleet struct {
 	Files      fs.FS
-	Kubernetes string // oldest version of any site, as "1.36"; empty is the newest that the hub knows
+	Kubernetes string // oldest version of any site, as "1.36"; empty is the oldest that a site reports
 	Groups     []*Group
 	Strategy   Strategy // of apps that say nothing
 	Apps       []*App   // by name

@@ -139,7 +139,8 @@ func hubBackup(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "backup",
 		Usage: "save the whole hub in one file, while it runs or not",
-		Description: "The file holds all keys of the hub: encrypt it for a key of yours (age), or keep it as safe as the hub.\n" +
+		Description: "It reads the data folder: run it on the machine of the hub.\n" +
+			"The file holds all keys of the hub: encrypt it for a key of yours (age), or keep it as safe as the hub.\n" +
 			"With --datastore, objects and sites are in the database: save that first, with its own tools, and then the rest with this.\n\n" +
 			"Examples:\n\n   atoll hub backup --data-dir /var/lib/atoll-hub --to hub.backup --recipient age1...\n   atoll hub backup --to - | ssh vault 'cat > hub.backup'",
 		Flags: []cli.Flag{
