@@ -57,6 +57,9 @@ func (a Authorizer) bound(who user.Info) (Scope, bool) {
 
 // sites judges requests for sites. Whether the single site is one of the user's is seen where its labels are known.
 func (a Authorizer) sites(scope Scope, q authorizer.Attributes, read bool) (authorizer.Decision, string, error) {
+	if q.GetResource() == "appreports" && read {
+		return allow(scope.Anywhere(View))
+	}
 	if q.GetResource() != "sites" {
 		return rbacIf(scope.Everywhere(Administer))
 	}

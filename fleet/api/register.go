@@ -23,7 +23,7 @@ func AddToScheme(s *runtime.Scheme) error {
 		&Cohort{}, &CohortList{}, &Window{}, &WindowList{}, &Grant{}, &GrantList{},
 	)
 	metav1.AddToGroupVersion(s, GroupVersion)
-	s.AddKnownTypes(InventoryVersion, &Site{}, &SiteList{})
+	s.AddKnownTypes(InventoryVersion, &Site{}, &SiteList{}, &AppReport{}, &AppReportList{})
 	metav1.AddToGroupVersion(s, InventoryVersion)
 	return nil
 }

@@ -8,7 +8,11 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/sites"
 )
+
+// Sites are the rows of the hub.
+func (h *Hub) Sites() *sites.Store { return h.sites }
 
 // Pushed is what follows when a commit was accepted.
 func (h *Hub) Pushed(ctx context.Context, commit string, out io.Writer) error {

@@ -163,7 +163,7 @@ func (t *tx) assign(ctx context.Context, a Assignment, now time.Time, known map[
 		return 0, false, err
 	}
 	if !changed { // the same apps under another name: the site may be there already
-		_, err = t.summarize(ctx, id, a.Site, 0)
+		_, err = t.summarize(ctx, id, a.Site, 0, false)
 		return generation, false, err
 	}
 	return generation, true, t.noteDesired(ctx, id, a.Release, generation)

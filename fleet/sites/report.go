@@ -50,7 +50,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 		if err := t.setNodes(ctx, site, r.Nodes); err != nil {
 			return err
 		}
-		apps, err := t.summarize(ctx, id, site, r.Generation)
+		apps, err := t.summarize(ctx, id, site, r.Generation, r.All || len(r.Apps)+len(r.Gone) > 0)
 		hash = wire.StatesHash(apps)
 		return err
 	})
@@ -170,8 +170,8 @@ type prefixed struct {
 func (p prefixed) Scan(into ...any) error { return p.row.Scan(append([]any{p.first}, into...)...) }
 
 // summarize brings a site's own row to what its apps and its desired state say. accepted, when not 0, is the generation that the site
-// says it has.
-func (t *tx) summarize(ctx context.Context, id int64, site string, accepted int64) ([]wire.AppStatus, error) {
+// says it has. When apps were written, the site gets a new version whatever its row says: that is how watchers of apps learn of it.
+func (t *tx) summarize(ctx context.Context, id int64, site string, accepted int64, written bool) ([]wire.AppStatus, error) {
 	apps, err := t.apps(ctx, id)
 	if err != nil {
 		return nil, err
@@ -237,7 +237,7 @@ func (t *tx) summarize(ctx context.Context, id int64, site string, accepted int6
 		if release != "" && st.Generation == generation && settled {
 			st.Current = release
 		}
-		return !reflect.DeepEqual(*st, before), nil
+		return written || !reflect.DeepEqual(*st, before), nil
 	})
 }
 

@@ -58,7 +58,7 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 				accepted = 0
 			}
 		}
-		_, err = t.summarize(ctx, id, site, accepted)
+		_, err = t.summarize(ctx, id, site, accepted, false)
 		return err
 	})
 }

@@ -1,5 +1,6 @@
 // Package siteapi serves the sites of package sites as a resource of the hub's API: get, list with limit and continue, label and field
-// selectors, watch, tables, create, update, every kind of patch, delete, and status as a subresource.
+// selectors, watch, tables, create, update, every kind of patch, delete, and status as a subresource. What they say of their apps is a second
+// resource, which can only be read.
 //
 // Authentication, RBAC, audit, admission, field ownership and discovery are the API server's; here is only what lies below them. Objects
 // are the same Go structs inside and outside, so nothing is converted. Pages of a list are not one snapshot: a site that changes
@@ -32,7 +33,7 @@ func Scheme() (*runtime.Scheme, error) {
 	scheme := runtime.NewScheme()
 	internal := schema.GroupVersion{Group: api.InventoryVersion.Group, Version: runtime.APIVersionInternal}
 	for _, gv := range []schema.GroupVersion{api.InventoryVersion, internal} {
-		scheme.AddKnownTypes(gv, &api.Site{}, &api.SiteList{})
+		scheme.AddKnownTypes(gv, &api.Site{}, &api.SiteList{}, &api.AppReport{}, &api.AppReportList{})
 	}
 	metav1.AddToGroupVersion(scheme, api.InventoryVersion)
 	// Options of requests are looked up under the version that is served in every group.
@@ -73,6 +74,7 @@ func Group(store *sites.Store, rules *access.Rules) (*runtime.Scheme, *genericap
 	info.VersionedResourcesStorageMap[api.InventoryVersion.Version] = map[string]rest.Storage{
 		"sites":        main,
 		"sites/status": &statusStorage{main},
+		"appreports":   &reports{main},
 	}
 	return scheme, &info, nil
 }

@@ -216,7 +216,7 @@ func TestTable(t *testing.T) {
 // kubectl explain has something to say about every field of a site.
 func TestFieldsAreExplained(t *testing.T) {
 	for name, definition := range siteapi.GetOpenAPIDefinitions(func(path string) spec.Ref { return spec.MustCreateRef(path) }) {
-		if name == (api.SiteList{}).OpenAPIModelName() {
+		if strings.HasSuffix(name, "List") {
 			continue
 		}
 		for field, p := range definition.Schema.Properties {

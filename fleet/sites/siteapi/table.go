@@ -30,8 +30,8 @@ var columns = []metav1.TableColumnDefinition{
 	{Name: "Generation", Type: "integer", Priority: 1, Description: "of what the site was told to run, as far as it has accepted it"},
 }
 
-// ConvertToTable implements rest.TableConvertor.
-func (tables) ConvertToTable(_ context.Context, obj, options runtime.Object) (*metav1.Table, error) {
+// emptyTable is the table of an object or a list, without its rows.
+func emptyTable(obj, options runtime.Object, columns []metav1.TableColumnDefinition) *metav1.Table {
 	table := &metav1.Table{}
 	if o, ok := options.(*metav1.TableOptions); !ok || !o.NoHeaders {
 		table.ColumnDefinitions = columns
@@ -41,6 +41,12 @@ func (tables) ConvertToTable(_ context.Context, obj, options runtime.Object) (*m
 	} else if one, err := meta.CommonAccessor(obj); err == nil {
 		table.ResourceVersion = one.GetResourceVersion()
 	}
+	return table
+}
+
+// ConvertToTable implements rest.TableConvertor.
+func (tables) ConvertToTable(_ context.Context, obj, options runtime.Object) (*metav1.Table, error) {
+	table := emptyTable(obj, options, columns)
 	switch o := obj.(type) {
 	case *api.Site:
 		table.Rows = []metav1.TableRow{row(o)}

@@ -23,6 +23,15 @@ const bookmarkEvery = time.Minute
 
 // Watch implements rest.Watcher.
 func (s *storage) Watch(ctx context.Context, o *metainternal.ListOptions) (watch.Interface, error) {
+	return s.watchAs(ctx, o, func(_ context.Context, _ watch.EventType, site *api.Site) (runtime.Object, error) {
+		return site.DeepCopy(), nil // the server writes into it, and the change is everybody's
+	})
+}
+
+// shown makes the object of an event of its site.
+type shown func(ctx context.Context, kind watch.EventType, site *api.Site) (runtime.Object, error)
+
+func (s *storage) watchAs(ctx context.Context, o *metainternal.ListOptions, show shown) (watch.Interface, error) {
 	if o == nil {
 		o = &metainternal.ListOptions{}
 	}
@@ -40,7 +49,7 @@ func (s *storage) Watch(ctx context.Context, o *metainternal.ListOptions) (watch
 			after = s.store.Seen()
 		}
 	}
-	w := &watcher{options: o, guard: s.guard, scope: s.guard.scope(ctx), out: make(chan watch.Event, 100), stopped: make(chan struct{})}
+	w := &watcher{options: o, show: show, guard: s.guard, scope: s.guard.scope(ctx), out: make(chan watch.Event, 100), stopped: make(chan struct{})}
 	var initial *api.SiteList
 	if fromStart {
 		list, err := s.List(ctx, &metainternal.ListOptions{LabelSelector: o.LabelSelector, FieldSelector: o.FieldSelector})
@@ -64,6 +73,7 @@ func (s *storage) Watch(ctx context.Context, o *metainternal.ListOptions) (watch
 // watcher turns changes of sites into the events of one watch.
 type watcher struct {
 	options *metainternal.ListOptions
+	show    shown
 	guard   guard
 	scope   access.Scope // of the user, when the watch began
 	changes *sites.Watcher
@@ -161,8 +171,12 @@ func (w *watcher) expire(ctx context.Context) {
 }
 
 func (w *watcher) send(ctx context.Context, kind watch.EventType, obj runtime.Object) bool {
-	if site, ok := obj.(*api.Site); ok && kind != watch.Bookmark {
-		obj = site.DeepCopy() // the server writes into it, and the change is everybody's
+	if site, ok := obj.(*api.Site); ok {
+		var err error
+		if obj, err = w.show(ctx, kind, site); err != nil {
+			w.send(ctx, watch.Error, &apierrors.NewInternalError(err).ErrStatus)
+			return false
+		}
 	}
 	select {
 	case w.out <- watch.Event{Type: kind, Object: obj}:
