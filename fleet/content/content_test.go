@@ -322,6 +322,9 @@ func TestHandlerForEverybody(t *testing.T) {
 		if resp.StatusCode != row.status || row.want != "" && string(body) != row.want {
 			t.Errorf("%s: %s %.60q", row.name, resp.Status, body)
 		}
+		if cache := resp.Header.Get("Cache-Control"); strings.Contains(cache, "immutable") != (row.status < 400) {
+			t.Errorf("%s: caches are told %q", row.name, cache)
+		}
 	}
 }
 

@@ -4,14 +4,51 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // newest is the release that the source has.
 func newest(h *hubProcess) string {
 	h.t.Helper()
 	return h.kubectl("get", "source", "fleet", "-o", "jsonpath={.status.release}")
+}
+
+func listsApps(t *testing.T, h *hubProcess, release string) {
+	for _, row := range []struct {
+		command, line string
+		times         int
+	}{
+		{"fleet app list", `shop +Raw +` + release + ` +1 +20 +20 +0`, 1},
+		{"fleet app show shop", `sim-\d+ +healthy .*`, 20},
+		{"fleet app show --state failed shop", `sim-.*`, 0},
+		{"fleet app show -o yaml shop", ` +state: healthy`, 20},
+		{"fleet release list", release + ` .* first .*`, 1},
+		{"fleet release list -o yaml", ` +pushedBy: ann`, 1},
+		{"kubectl get appreports -l region=south --chunk-size 7 -o wide", `sim-\d+ +shop +healthy .*`, 20},
+		{"kubectl get appreports -l region=north", `sim-.*`, 0},
+		{"kubectl get appreport sim-00003 -o yaml", ` +state: healthy`, 1},
+		{"kubectl explain appreport.apps", ` +Name of the app.`, 1},
+	} {
+		out, err := h.ask(strings.Fields(row.command)...)
+		if got := len(regexp.MustCompile("(?m)^"+row.line+"$").FindAllString(out, -1)); err != nil || got != row.times {
+			t.Errorf("%s: %d lines are %q, not %d; %v\n%s", row.command, got, row.line, row.times, err, out)
+		}
+	}
+}
+
+func tokenExpires(t *testing.T, h *hubProcess) {
+	h.atoll("fleet", "token", "create", "--group", "brief", "--uses", "500", "--expires", "2h")
+	out := h.atoll("fleet", "token", "list")
+	found := regexp.MustCompile(`group=brief +0/500 +(\S+)`).FindStringSubmatch(out)
+	if found == nil {
+		t.Fatal(out)
+	}
+	if end, err := time.Parse(time.RFC3339, found[1]); err != nil || time.Until(end).Round(10*time.Minute) != 2*time.Hour {
+		t.Errorf("it expires %s, %v", found[1], err)
+	}
 }
 
 func showsDiffs(t *testing.T, h *hubProcess, w *worktree) {

@@ -165,6 +165,8 @@ func TestFleet(t *testing.T) {
 			t.Error(out)
 		}
 	})
+	t.Run("apps and releases are listed", func(t *testing.T) { listsApps(t, h, release) })
+	t.Run("a token expires when it is told to", func(t *testing.T) { tokenExpires(t, h) })
 	t.Run("a broken push is refused with file and line", func(t *testing.T) {
 		w.commit("broken", map[string]string{"shop/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: default}\ndata:\n  version: ${nobody}\n"})
 		out, err := w.try("push", "hub", "main")
@@ -280,12 +282,13 @@ func awaitCommit(w *worktree) (release string) {
 }
 
 // A backup restored elsewhere is the same hub.
-func TestHubMoves(t *testing.T) { hubMoves(t) }
+func TestHubMoves(t *testing.T) { hubMoves(t, "fleet") }
 
 // The same where objects and sites are in Postgres: the folder has the keys, without which the database is of no use.
-func TestHubWithADatabaseMoves(t *testing.T) { hubMoves(t, "--datastore", fleetDatabase(t)) }
+func TestHubWithADatabaseMoves(t *testing.T) { hubMoves(t, "hub", "--datastore", fleetDatabase(t)) }
 
-func hubMoves(t *testing.T, flags ...string) {
+// hubMoves saves with `atoll COMMAND backup`.
+func hubMoves(t *testing.T, command string, flags ...string) {
 	t.Helper()
 	address := freePort(t, "127.0.0.1")
 	h := newHub(t, address, flags...)
@@ -296,7 +299,7 @@ func hubMoves(t *testing.T, flags ...string) {
 	release := w.push()
 	awaitActive(h, release, 5)
 	file := filepath.Join(t.TempDir(), "hub.backup")
-	h.atoll("hub", "backup", "--data-dir", h.dir, "--to", file)
+	h.atoll(command, "backup", "--data-dir", h.dir, "--to", file)
 	// Sites run this one too when the hub has forgotten it.
 	w.commit("lost", map[string]string{"shop/settings.yaml": settings("lost")})
 	awaitActive(h, w.push(), 5)
@@ -350,6 +353,7 @@ func leaveBehind(t *testing.T, dir string, flags ...string) {
 func TestPulledSource(t *testing.T) {
 	h := newHub(t, freePort(t, "127.0.0.1"))
 	t.Setenv("SSL_CERT_FILE", h.caFile()) // "elsewhere" is this hub too, whose certificate nobody but us knows
+	archives := newShelf(t)
 	h.start()
 	w := newWorktree(h, "ann")
 	simulate(h, "sim", 3)
@@ -394,9 +398,12 @@ func TestPulledSource(t *testing.T) {
 	if out, err := w.try("push", "hub", "main:other"); err == nil || !strings.Contains(out, "not pushed to") {
 		t.Errorf("a push to a source that is pulled: %v\n%s", err, out)
 	}
+	webhook := pullWithDeployKey(w)
 	// What is broken there does not come in, and the object says why.
 	w.commit("broken", map[string]string{"shop/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\ndata:\n  version: ${nobody}\n"})
-	w.git("push", upstream, "main")
+	if wrong, right := webhook("a guess"), webhook(webhookSecret); wrong != http.StatusForbidden || right != http.StatusAccepted {
+		t.Errorf("a webhook is answered with %d, a forged one with %d", right, wrong)
+	}
 	eventually(t, 2*time.Minute, "the refusal", func() error {
 		out, err := h.ask("kubectl", "get", "source", "fleet", "-o", "jsonpath={.status.state} {.status.message}")
 		if err != nil || !strings.HasPrefix(out, "Failed ") || !strings.Contains(out, "shop/settings.yaml:5") {
@@ -404,6 +411,7 @@ func TestPulledSource(t *testing.T) {
 		}
 		return nil
 	})
+	t.Run("the fleet is an archive, and its chart another", func(t *testing.T) { releasesArchives(t, h, archives) })
 }
 
 func write(t *testing.T, text string) string {
