@@ -2,18 +2,22 @@ package archive_test
 
 import (
 	"archive/tar"
+	"archive/zip"
 	"bytes"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 
@@ -21,11 +25,11 @@ import (
 )
 
 // tgz packs entries; a size without text is that many zeros.
-func tgz(t *testing.T, entries ...tar.Header) []byte {
+func tgz(t testing.TB, entries ...tar.Header) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	zip := gzip.NewWriter(&b)
-	w := tar.NewWriter(zip)
+	packed := gzip.NewWriter(&b)
+	w := tar.NewWriter(packed)
 	for _, h := range entries {
 		text := h.Uname
 		h.Uname = ""
@@ -45,7 +49,7 @@ func tgz(t *testing.T, entries ...tar.Header) []byte {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := zip.Close(); err != nil {
+	if err := packed.Close(); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -206,4 +210,51 @@ func TestAddressThatIsDead(t *testing.T) {
 	if err := fetch(); err == nil {
 		t.Error("an archive that was changed is taken")
 	}
+}
+
+// Whatever an archive holds, there are plain files within the limits in its own folder afterwards, or nothing.
+func FuzzUnpack(f *testing.F) {
+	for _, h := range []tar.Header{file("chart/a.yaml", "a: 1"), file("../../evil", "x"), {Name: "l", Typeflag: tar.TypeSymlink, Linkname: "/"}} {
+		f.Add("tgz", tgz(f, h))
+		r, err := gzip.NewReader(bytes.NewReader(tgz(f, h)))
+		if err != nil {
+			f.Fatal(err)
+		}
+		plain, _ := io.ReadAll(r) // packed just now
+		f.Add("tar", plain)
+	}
+	var zipped bytes.Buffer
+	w := zip.NewWriter(&zipped)
+	if err := errors.Join(w.AddFS(fstest.MapFS{"a.yaml": {Data: []byte("a: 1"), Mode: 0o644}}), w.Close()); err != nil {
+		f.Fatal(err)
+	}
+	f.Add("zip", zipped.Bytes())
+	f.Add("tzst", []byte("\x28\xb5\x2f\xfd"))
+	f.Add("txz", []byte("\xfd7zXZ\x00"))
+	f.Fuzz(func(t *testing.T, kind string, data []byte) {
+		if kind == "tar" { // packed here, or few changes would get as far as its entries
+			var b bytes.Buffer
+			w := gzip.NewWriter(&b)
+			_, _ = w.Write(data) // into memory
+			_ = w.Close()
+			kind, data = "tgz", b.Bytes()
+		}
+		root, name, left := t.TempDir(), strings.TrimPrefix(sum(data), "sha256:"), int64(1<<16)
+		dir := filepath.Join(root, "hub", "archives")
+		fetcher := archive.New(dir, &http.Client{Transport: new(countedCut)}, archive.Limits{Unpacked: left, Files: 20})
+		fetcher.SetBehind(shelf{name: data})
+		_, refused := fetcher.Fetch(t.Context(), "https://gone.example/x."+kind, sum(data))
+		err := filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+			if err != nil || info.IsDir() {
+				return err
+			}
+			if left -= info.Size(); refused != nil || left < 0 || !info.Mode().IsRegular() || !strings.HasPrefix(path, filepath.Join(dir, name)) {
+				t.Errorf("%s is there, %s with %d bytes, after %v", path, info.Mode(), info.Size(), refused)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -184,3 +184,28 @@ func TestWebhooks(t *testing.T) {
 		}
 	})
 }
+
+// Nothing but the secret opens the door, and only that of its own source.
+func FuzzWebhook(f *testing.F) {
+	const secret = "s3cret"
+	sign := func(body string) string {
+		m := hmac.New(sha256.New, []byte(secret))
+		m.Write([]byte(body))
+		return hex.EncodeToString(m.Sum(nil))
+	}
+	f.Add("/v1/webhooks/fleet", "X-Hub-Signature-256", "sha256="+sign("{}"), "{}")
+	f.Add("/v1/webhooks/fleet", "X-Gitea-Signature", sign("{}"), "[]")
+	f.Add("/v1/webhooks/", "X-Gitlab-Token", secret, "")
+	f.Fuzz(func(t *testing.T, path, header, value, body string) {
+		p := pull.New(pull.Config{})
+		p.Set(t.Context(), "fleet", pull.Source{Secret: secret})
+		r, w := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)), httptest.NewRecorder()
+		r.URL.Path = path
+		r.Header.Set(header, value)
+		p.Handler().ServeHTTP(w, r)
+		may := strings.HasSuffix("/"+path, "/fleet") && (value == secret || strings.HasSuffix(strings.ToLower(value), sign(body)))
+		if w.Code != http.StatusForbidden && (w.Code != http.StatusAccepted || !may) {
+			t.Errorf("answered with %d", w.Code)
+		}
+	})
+}

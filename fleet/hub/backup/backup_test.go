@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -148,6 +149,35 @@ func TestSitesAfterARestore(t *testing.T) {
 	ahead(store, "")
 }
 
+// Whatever a file holds, a restore leaves a folder of plain files or nothing, and nothing beside it.
+func FuzzRestore(f *testing.F) {
+	dir := f.TempDir()
+	write(f, filepath.Join(dir, "server/token"), "a token")
+	var saved bytes.Buffer
+	if err := backup.Save(f.Context(), dir, &saved, backup.Options{Program: "test", Now: time.Now()}); err != nil {
+		f.Fatal(err)
+	}
+	plain, err := zstd.DecodeTo(nil, saved.Bytes())
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(saved.Bytes(), false)
+	f.Add(plain, true)
+	f.Add(plain[:len(plain)/2], true)
+	f.Fuzz(func(t *testing.T, data []byte, pack bool) {
+		if pack { // or few changes would get as far as the entries
+			data = zstd.EncodeTo(nil, data)
+		}
+		root := t.TempDir()
+		_, err := backup.Restore(t.Context(), bytes.NewReader(data), filepath.Join(root, "lib", "hub"), nil)
+		for name, file := range filesIn(t, root) {
+			if err != nil || !strings.HasPrefix(name, "/lib/hub/") || !strings.HasPrefix(file, "-rw-") {
+				t.Errorf("%s is there, %.10s, after %v", name, file, err)
+			}
+		}
+	})
+}
+
 func openSites(t *testing.T, dir string) *sites.Store {
 	t.Helper()
 	store, err := sites.Open(t.Context(), sites.Config{Path: filepath.Join(dir, "sites.db")})
@@ -199,7 +229,7 @@ func TestObjectsThatCannotBeRestored(t *testing.T) {
 	}
 }
 
-func write(t *testing.T, path, text string) {
+func write(t testing.TB, path, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
