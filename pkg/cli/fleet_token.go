@@ -32,7 +32,7 @@ func fleetToken(s Streams) *cli.Command {
 					&cli.StringSliceFlag{Name: "label", Usage: "key=value, for sites that come with it"},
 					&cli.IntFlag{Name: "uses", Usage: "how many sites may use it", Value: 1},
 					&cli.IntFlag{Name: "servers", Usage: "how many boxes form a site: 1, 3 or 5; 0 when they have a token of their own, and need one for the hub", Value: 3},
-					&cli.DurationFlag{Name: "expires", Usage: "how long it is valid; 0 is for ever", Value: 72 * time.Hour},
+					&cli.DurationFlag{Name: "expires", Usage: "how long it is valid, for the boxes of a group up to the next full hour; 0 is for ever", Value: 72 * time.Hour},
 					&cli.StringFlag{Name: "note", Usage: "what it is for"},
 					&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
 				),

@@ -46,7 +46,7 @@ func tokenExpires(t *testing.T, h *hubProcess) {
 	if found == nil {
 		t.Fatal(out)
 	}
-	if end, err := time.Parse(time.RFC3339, found[1]); err != nil || time.Until(end).Round(10*time.Minute) != 2*time.Hour {
+	if end, err := time.Parse(time.RFC3339, found[1]); err != nil || time.Until(end) < 110*time.Minute || time.Until(end) > 3*time.Hour {
 		t.Errorf("it expires %s, %v", found[1], err)
 	}
 }
