@@ -182,9 +182,9 @@ func TestPushReachesSites(t *testing.T) {
 	}
 
 	// A broken commit is refused with file and line; nothing changes.
-	c.commit("broken", map[string]string{"shop/config.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: settings\n  nonsense: true\n"})
+	c.commit("broken", map[string]string{"typo/app.yaml": "tragets: []\n", "shop/config.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: settings\n  nonsense: true\n"})
 	out, err = c.try("push", "hub", "main")
-	if err == nil || !strings.Contains(out, "shop/config.yaml:5") || releaseOf("push-a", t) != first {
+	if err == nil || !strings.Contains(out, "shop/config.yaml:5") || !strings.Contains(out, "typo/app.yaml:1") || releaseOf("push-a", t) != first {
 		t.Errorf("a broken push: %v\n%s", err, out)
 	}
 	c.git("reset", "-q", "--hard", "HEAD~1")
@@ -293,4 +293,22 @@ func TestOneReleaseOfACommit(t *testing.T) {
 	if err := shared.hub.Pushed(t.Context(), strings.TrimSpace(c.git("rev-parse", "HEAD")), &out); err != nil || !strings.Contains(out.String(), release) {
 		t.Errorf("%q instead of %s, %v", out.String(), release, err)
 	}
+}
+
+// A branch is reviewed by its plan; without being asked, the hub keeps it whatever it holds.
+func TestAPlanOfAnotherBranch(t *testing.T) {
+	makeSite(t, "branch-a", "branch")
+	c := fleetClone(t, "bea")
+	plan := func(ref, want string) {
+		t.Helper()
+		if out, err := c.try("push", "-o", "plan", "hub", "main:"+ref); err == nil || !strings.Contains(out, want) || c.git("ls-remote", "hub", ref) != "" {
+			t.Errorf("%s: %v, want %q and no ref:\n%s", ref, err, want, out)
+		}
+	}
+	c.commit("feature", map[string]string{"feature/app.yaml": "targets: [{sites: region=branch}]\n", "feature/m.yaml": keptMap("feature", "new")})
+	plan("refs/heads/feature", " of them when they are back")
+	plan("refs/tags/feature", "nothing to plan")
+	c.commit("broken", map[string]string{"feature/app.yaml": "tragets: []\n"})
+	plan("refs/heads/feature", "feature/app.yaml:1")
+	c.git("push", "hub", "main:refs/heads/feature")
 }
