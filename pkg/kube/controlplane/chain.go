@@ -58,6 +58,9 @@ func newChain(opts options.CompletedOptions, cfg Config) (*chain, error) {
 	if cfg.Authorizer != nil {
 		generic.Authorization.Authorizer = authorizers.New(cfg.Authorizer, generic.Authorization.Authorizer)
 	}
+	if generic.AuditBackend != nil {
+		generic.AuditBackend = anyPatch{generic.AuditBackend}
+	}
 	resolver := webhook.NewDefaultServiceResolver()
 	own, initializers, err := upstream.CreateConfig(opts, generic, informers, storage, resolver, nil)
 	if err != nil {
