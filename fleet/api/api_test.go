@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
@@ -104,5 +105,20 @@ func TestKindsAndDefinitions(t *testing.T) {
 	}
 	for kind := range shipped {
 		t.Errorf("a definition of %s is shipped, but there is no such type", kind)
+	}
+}
+
+func TestParseSelector(t *testing.T) {
+	for text, want := range map[string]string{
+		"region=south,type!=kiosk":    "region=south,type notin (kiosk)",
+		"a in (x,y),b notin (z),c,!d": "a in (x,y),b notin (z),c,!d",
+		"region==south,region=north":  "region=south,region in (north)",
+		"lanes>3":                     "<none>",
+		"region in south":             "<none>",
+	} {
+		selector, err := api.ParseSelector(text)
+		if got := metav1.FormatLabelSelector(selector); got != want || (err != nil) != (want == "<none>") {
+			t.Errorf("%s: %s, %v, want %s", text, got, err, want)
+		}
 	}
 }

@@ -128,7 +128,7 @@ func appSpec(app *repo.App) api.AppSpec {
 	for _, t := range app.Targets {
 		target := api.Target{Cohort: t.Cohort}
 		if t.Sites != nil {
-			if selector, err := metav1.ParseToLabelSelector(t.Sites.String()); err == nil {
+			if selector, err := api.ParseSelector(t.Sites.String()); err == nil {
 				target.Selector = selector
 			}
 		}

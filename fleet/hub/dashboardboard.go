@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/dynamic"
@@ -211,12 +212,7 @@ func showWaveName(w *api.Wave) string {
 	}
 	which := w.Cohort
 	if w.Selector != nil {
-		for _, k := range slices.Sorted(maps.Keys(w.Selector.MatchLabels)) {
-			if which != "" {
-				which += ", "
-			}
-			which += k + "=" + w.Selector.MatchLabels[k]
-		}
+		which = metav1.FormatLabelSelector(w.Selector) // a wave has one or the other
 	}
 	switch {
 	case part != "" && which != "":

@@ -374,7 +374,7 @@ func (c *course) object(release string) *api.Rollout {
 	for _, w := range s.AllWaves() {
 		one := api.Wave{Name: w.Name, Cohort: w.Cohort, Percent: w.Percent, Count: w.Count, AtOnce: w.AtOnce, Approval: w.Approval}
 		if w.Sites != "" {
-			if selector, err := metav1.ParseToLabelSelector(w.Sites); err == nil {
+			if selector, err := api.ParseSelector(w.Sites); err == nil {
 				one.Selector = selector
 			}
 		}

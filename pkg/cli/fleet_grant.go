@@ -28,7 +28,10 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 
 // grantOf reads the flags; nothing when no role is given.
 func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
-	role, sites := c.String("role"), c.String("sites")
+	role, sites := c.String("role"), strings.TrimSpace(c.String("sites"))
+	if c.IsSet("sites") && sites == "" { // as by a variable of a script that is not set
+		return nil, argument.Wrong(remedy.Wrap(errors.New("--sites is empty"), "name labels, such as region=south, or leave it out for all sites"))
+	}
 	if role == "" && sites == "" {
 		return nil, nil
 	}
@@ -41,7 +44,7 @@ func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
 		Spec:       api.GrantSpec{Subjects: []api.Subject{{Kind: kind, Name: name}}, Role: role},
 	}
 	if sites != "" {
-		selector, err := metav1.ParseToLabelSelector(sites)
+		selector, err := api.ParseSelector(sites)
 		if err != nil {
 			return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("%q selects no sites: %w", sites, err), "write it as kubectl does: region=south,type!=kiosk"))
 		}
