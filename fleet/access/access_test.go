@@ -115,7 +115,7 @@ func TestNothingBeforeGrantsAreRead(t *testing.T) {
 }
 
 func TestAuthorizer(t *testing.T) {
-	a := access.Authorizer{Rules: rules(t)}
+	a := access.Authorizer{Rules: rules(t), Source: "fleet"}
 	const sites, fleet = "inventory.atoll.dev", "fleet.atoll.dev"
 	names := map[authorizer.Decision]string{authorizer.DecisionAllow: "yes", authorizer.DecisionDeny: "no", authorizer.DecisionNoOpinion: "rbac"}
 	vera, olaf, boss, ed := person("vera"), person("olaf", "ops"), person("boss"), person("ed")
@@ -149,6 +149,10 @@ func TestAuthorizer(t *testing.T) {
 		{boss, "create", sites, "sites", "", "", "yes"},
 		{boss, "patch", fleet, "rollouts", "", "r-all", "yes"},
 		{boss, "create", fleet, "grants", "", "", "rbac"},
+		{boss, "update", fleet, "sources", "git", "fleet", "yes"},
+		{boss, "get", fleet, "sources", "git", "another", "rbac"},
+		{boss, "update", fleet, "sources", "", "fleet", "rbac"},
+		{person("mix"), "update", fleet, "sources", "git", "fleet", "no"},
 		{ed, "patch", sites, "sites", "", "a", "rbac"},
 		{ed, "patch", fleet, "rollouts", "", "r-all", "rbac"},
 		{person("vera", user.SystemPrivilegedGroup), "delete", sites, "sites", "", "a", "rbac"},

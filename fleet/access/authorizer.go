@@ -13,6 +13,8 @@ import (
 // Authorizer makes the API of the hub keep to the rules. It speaks only about people who are bound by grants, and goes before RBAC.
 type Authorizer struct {
 	Rules *Rules
+	// Source is the repository whose commits sites run. Grants give no right to any other.
+	Source string
 }
 
 var (
@@ -74,6 +76,8 @@ func (a Authorizer) sites(scope Scope, q authorizer.Attributes, read bool) (auth
 // fleet judges requests for the fleet's own kinds. Which rollouts are the user's, and what of them, is seen where the change is known.
 func (a Authorizer) fleet(scope Scope, q authorizer.Attributes, read bool) (authorizer.Decision, string, error) {
 	switch resource := q.GetResource(); {
+	case resource == "sources" && q.GetSubresource() == "git" && q.GetName() == a.Source && givesGit(scope, read):
+		return allow(true)
 	case read && slices.Contains(readable, resource):
 		return allow(scope.Anywhere(View))
 	case read:
@@ -82,6 +86,12 @@ func (a Authorizer) fleet(scope Scope, q authorizer.Attributes, read bool) (auth
 		return allow(scope.Anywhere(Operate))
 	}
 	return rbacIf(scope.Everywhere(Operate)) // what is for all sites is not for those who are bound to some
+}
+
+// givesGit tells whether grants let somebody clone, or push. The repository tells of all sites, and what is pushed is applied on all of them with every
+// right: an operator who could push would be an administrator.
+func givesGit(scope Scope, read bool) bool {
+	return scope.Everywhere(Administer) || read && scope.Everywhere(View)
 }
 
 const bounds = "grants bind you to some sites; kubectl get grants lists them"

@@ -70,7 +70,7 @@ func ensureRepository(server *git.Server, name string) error {
 	return server.Create(name)
 }
 
-// mayGit lets people read and write repositories by the same RBAC as everything else: get and update of sources/git.
+// mayGit lets people read and write repositories by the same grants and RBAC as everything else: get and update of sources/git.
 func (p *parts) mayGit(r *http.Request, repository string, write bool) (string, error) {
 	who, err := p.gate.who(r)
 	if err != nil {

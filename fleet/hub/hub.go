@@ -225,7 +225,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		Front:    h.front,
 		Tokens:   h.parts.users,
 
-		Authorizer: access.Authorizer{Rules: h.parts.rules},
+		Authorizer: access.Authorizer{Rules: h.parts.rules, Source: DefaultSource},
 		Admission:  steering{h.parts},
 	}
 	if h.cfg.Postgres != "" {

@@ -223,7 +223,7 @@ func (p *page) press(step, reason string) {
 // A real hub, real releases, simulated sites.
 func TestHub(t *testing.T) {
 	h := startHub(t)
-	token := h.editor("ann")
+	token := h.atoll("fleet", "user", "create", "ann", "--role", "admin") // a grant alone lets her look, push and steer
 	p := open(t, h.url, 1440, 900)
 	p.must(p.SignIn(h.url+"/", token)) // the address alone leads here
 	p.await(`document.querySelector(".empty")?.textContent.includes("No sites yet")`)
