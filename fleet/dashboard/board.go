@@ -278,10 +278,10 @@ func (f *Fleet) implied(v *Viewer) []Rollout {
 		t := &one.Totals
 		t.Sites++
 		switch {
-		case r.health == Failing:
+		case r.health == Failing && s.AppsFailed > 0:
 			t.Failed++
 			one.Failures++
-		case r.health == RolledBack:
+		case r.health == RolledBack, r.health == Short && s.RolledBack:
 			t.RolledBack++
 			one.Failures++
 		case s.Current == s.Desired:

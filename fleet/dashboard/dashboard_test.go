@@ -54,6 +54,34 @@ func TestHealth(t *testing.T) {
 	}
 }
 
+// A box that dies is trouble, and each change of boxes or of the uplink is sent, for the site's page to ask again.
+func TestBoxes(t *testing.T) {
+	f, all := dashboard.NewFleet(at(noon)), &dashboard.Viewer{}
+	s := dashboard.Site{Name: "a", Phase: "Connected", Since: noon, Boxes: 3}
+	f.Put(s)
+	for _, step := range []struct {
+		name   string
+		change func()
+		health dashboard.Health
+		cause  string
+	}{
+		{"one dies", func() { s.BoxesDown = 1 }, dashboard.Short, "a box is down"},
+		{"another", func() { s.BoxesDown = 2 }, dashboard.Short, "a box is down"},
+		{"an app fails", func() { s.AppsFailed, s.Message = 1, "pos: no room" }, dashboard.Failing, "a box is down; pos: no room"},
+		{"none is left", func() { s.AppsFailed, s.Message, s.BoxesDown = 0, "", 3 }, dashboard.Failing, "no box is ready"},
+		{"cut off: not known any more", func() { s.Phase = "Away" }, dashboard.Away, ""},
+		{"a neighbour vouches", func() { s.Uplink = "the uplink of n1 is gone" }, dashboard.Away, ""},
+		{"all are back", func() { s.Phase, s.BoxesDown = "Connected", 0 }, dashboard.Healthy, ""},
+	} {
+		seen := f.Columns(all)
+		step.change()
+		f.Put(s)
+		if d, _ := f.Since(all, seen.Epoch, seen.Seq); len(d.Sites) != 1 || d.Sites[0].Health != int(step.health) || d.Sites[0].Cause != step.cause {
+			t.Errorf("%s: %+v is sent, want %s and %q", step.name, d.Sites, step.health, step.cause)
+		}
+	}
+}
+
 func TestCause(t *testing.T) {
 	for _, row := range []struct{ name, a, b string }{
 		{"name of the site", "pos: store-0001 has no till", "pos: store-0002 has no till"},
@@ -105,6 +133,7 @@ func TestSentence(t *testing.T) {
 		{"all kinds: what is wrong, the worst first", totals(9942, 10, 7, 38, 3, 2, 1), "7 of 10,003 sites are failing, 3 lost, 38 cut off."},
 		{"one of them", totals(1, 0, 1), "1 of 2 sites is failing."},
 		{"the only one", totals(0, 0, 1), "The one site is failing."},
+		{"a dead box is something wrong", totals(5, 1, 0, 0, 0, 0, 0, 0, 1), "1 of 7 sites is short of a box."},
 		{"the line is down", totals(5, 1, 0, 2), "2 of 8 sites are cut off."},
 		{"nothing wrong", totals(1990, 10, 0, 0, 0, 2, 1), "1,990 of 2,003 sites are healthy, 10 changing, 2 not set up, 1 shut out."},
 		{"some went back", totals(1990, 0, 0, 0, 0, 0, 0, 10), "1,990 of 2,000 sites are healthy, 10 back at the last good release."},

@@ -15,10 +15,11 @@ const (
 	Never                    // has never been there
 	Revoked                  // shut out
 	RolledBack               // reached, well with the last good release after a newer one has failed there
+	Short                    // reached, no app fails, but a box is down: the next one may close the shop
 	healths
 )
 
-var healthNames = [healths]string{"healthy", "changing", "failing", "away", "lost", "new", "revoked", "back"}
+var healthNames = [healths]string{"healthy", "changing", "failing", "away", "lost", "new", "revoked", "back", "short"}
 
 // String returns the word.
 func (h Health) String() string {
@@ -53,6 +54,9 @@ type Site struct {
 	Pinned, Suspended             bool
 	// RolledBack tells that the site has left the newest release of some app by itself. AppsFailed are without those.
 	RolledBack bool
+	// Boxes and BoxesDown are as the site said last. Uplink is on the site's own page alone, which is fetched again when its row is sent.
+	Boxes, BoxesDown int
+	Uplink           string
 }
 
 // Health returns how a site is at a time.
@@ -71,8 +75,10 @@ func (s *Site) Health(now time.Time) Health {
 		return Away
 	case phaseConnected:
 		switch {
-		case s.AppsFailed > 0:
+		case s.AppsFailed > 0, s.Boxes > 0 && s.BoxesDown == s.Boxes:
 			return Failing
+		case s.BoxesDown > 0:
+			return Short
 		case s.RolledBack && s.Generation == s.DesiredGeneration:
 			return RolledBack
 		case s.Generation != s.DesiredGeneration || s.AppsReady < s.Apps:
@@ -86,10 +92,23 @@ func (s *Site) Health(now time.Time) Health {
 // Cause is why a site is not well, in words that are the same for all sites with the same trouble; empty when it is well.
 func (s *Site) Cause(h Health) string {
 	switch h {
-	case Failing, Changing, RolledBack:
-		return Cause(s.Message, s.Name)
+	case Failing, Short, Changing, RolledBack:
+		return s.trouble()
 	case Lost:
 		return "not heard of for longer than it may be away"
 	}
 	return ""
+}
+
+// trouble is the cause at a site that is reached. A box comes first: it may be why an app fails.
+func (s *Site) trouble() string {
+	switch {
+	case s.BoxesDown == 0:
+		return Cause(s.Message, s.Name)
+	case s.BoxesDown == s.Boxes:
+		return "no box is ready"
+	case s.Message != "" && (s.AppsFailed > 0 || s.RolledBack):
+		return "a box is down; " + Cause(s.Message, s.Name)
+	}
+	return "a box is down"
 }

@@ -9,18 +9,19 @@ import (
 // Part is a piece of a sentence with the tone in which it is shown.
 type Part struct {
 	Text string `json:"text"`
-	Tone string `json:"tone,omitempty"` // good, busy, bad, away, lost, back, name
+	Tone string `json:"tone,omitempty"` // good, busy, bad, away, lost, back, short, name
 }
 
 // Tones of a Part.
 const (
-	toneGood = "good"
-	toneBusy = "busy"
-	toneBad  = "bad"
-	toneAway = "away"
-	toneLost = "lost"
-	toneBack = "back"
-	toneName = "name"
+	toneGood  = "good"
+	toneBusy  = "busy"
+	toneBad   = "bad"
+	toneAway  = "away"
+	toneLost  = "lost"
+	toneBack  = "back"
+	toneShort = "short"
+	toneName  = "name"
 )
 
 // clauses are the healths in the order in which they need a person, in the words of the pages: a number that stands in two places is the
@@ -29,7 +30,8 @@ var clauses = []struct {
 	health     Health
 	text, tone string
 }{
-	{Failing, "failing", toneBad}, {Lost, "lost", toneLost}, {Away, "cut off", toneAway}, {RolledBack, "back at the last good release", toneBack}, {Changing, "changing", toneBusy}, {Never, "not set up", ""}, {Revoked, "shut out", ""},
+	{Failing, "failing", toneBad}, {Lost, "lost", toneLost}, {Short, "short of a box", toneShort}, {Away, "cut off", toneAway},
+	{RolledBack, "back at the last good release", toneBack}, {Changing, "changing", toneBusy}, {Never, "not set up", ""}, {Revoked, "shut out", ""},
 }
 
 // Sentence says in one true sentence how the fleet is, the worst first. It is read from across a room: while something is wrong, it tells
@@ -56,12 +58,12 @@ func Sentence(t Totals) []Part {
 			parts = append(parts, Part{Text: ", "}, Part{thousands(count) + " " + text, tone})
 		}
 	}
-	wrong := n[Failing]+n[Lost]+n[Away] > 0
+	wrong := n[Failing]+n[Lost]+n[Short]+n[Away] > 0
 	if !wrong {
 		say(n[Healthy], "healthy", toneGood)
 	}
 	for _, c := range clauses {
-		if !wrong || c.health == Failing || c.health == Lost || c.health == Away {
+		if !wrong || c.health == Failing || c.health == Lost || c.health == Short || c.health == Away {
 			say(n[c.health], c.text, c.tone)
 		}
 	}

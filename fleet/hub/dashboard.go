@@ -147,6 +147,7 @@ func showSite(o *api.Site) dashboard.Site {
 	s := dashboard.Site{
 		Name: o.Name, Labels: o.Labels, Phase: string(st.Phase), Desired: st.Desired, Current: st.Current, Generation: st.Generation, DesiredGeneration: st.DesiredGeneration,
 		Apps: st.Apps.Total, AppsReady: st.Apps.Ready, AppsFailed: st.Apps.Failed - st.Apps.RolledBack, RolledBack: st.Apps.RolledBack > 0, Message: st.Message, Pinned: o.Spec.Pin != "", Suspended: o.Spec.Suspend,
+		Boxes: len(st.Nodes), BoxesDown: len(st.Nodes) - st.ReadyNodes(), Uplink: st.Uplink,
 	}
 	if st.Since != nil {
 		s.Since = st.Since.Time

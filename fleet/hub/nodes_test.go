@@ -72,6 +72,15 @@ func TestSitesAsNodes(t *testing.T) {
 	if code != http.StatusOK || !strings.Contains(body, `"usage":{"cpu":"600m","memory":"3Gi"}`) {
 		t.Errorf("metrics: %d %s", code, body)
 	}
+	t.Run("the dashboard knows of the dead box", func(t *testing.T) {
+		p := signIn(t, "n-dora", "atoll-fleet-viewer")
+		eventually(t, "the site is short of a box", func() string {
+			if _, body, _ := p.ask(http.MethodGet, "/ui/api/sites/node-a", nil); !strings.Contains(body, `"health":"short"`) {
+				return body
+			}
+			return ""
+		})
+	})
 	// The site is silent: what it said last stands.
 	shop.close()
 	eventually(t, "the node of a site that is away", func() string {

@@ -203,7 +203,7 @@ func (h *realHub) simulate(name string, sites int, labels ...string) {
 
 const settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: default}\ndata: {version: %q}\n"
 
-const waves = "fleet: 1\nstrategy:\n  waves:\n    - {name: canary, count: 10, approval: true}\n    - {name: half, percent: 50, bake: 1h}\n  halt: {failures: 3}\n"
+const waves = "fleet: 1\nstrategy:\n  waves:\n    - {sites: region!=south, count: 10, approval: true}\n    - {name: half, percent: 50, bake: 1h}\n  halt: {failures: 3}\n"
 
 // state waits until the rollout on the screen is in a state.
 func (p *page) state(want string) {
@@ -241,10 +241,17 @@ func TestHub(t *testing.T) {
 	p.shot("hub-site")
 	// In waves: a person lets the next one begin, holds it, lets it go on.
 	h.push(dir, token, "shop: second", map[string]string{"fleet.yaml": waves, "shop/settings.yaml": fmt.Sprintf(settings, "2")})
+	// The site on the screen is told nothing, and why changes all the same.
+	p.live(says(".trade", "It is in wave half"))
+	h.atoll("fleet", "rollout", "hold", "r-000002", "--reason", "stocktaking")
+	p.live(says(".trade", "stocktaking"))
+	p.shot("hub-site-held")
+	h.atoll("fleet", "rollout", "resume", "r-000002", "--reason", "all is counted")
 	p.visit("/ui/rollouts", `document.querySelector("tbody")?.textContent.includes("shop: second")`)
 	p.click(`tbody a`)
 	p.await(`document.querySelector(".diff")?.parentElement.textContent.includes('+data: {version: "2"}')`)
 	p.state("waits for approval")
+	p.await(says(".wave", "10 sites of region notin (south)"))
 	p.shot("hub-rollout-approval")
 	p.press("promote", "the canaries look well")
 	p.state("being watched")

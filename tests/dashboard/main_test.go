@@ -119,6 +119,24 @@ func (p *page) await(expression string) {
 	p.must(p.Await(expression))
 }
 
+// mostLive is the mark for a change to take effect and be seen.
+const mostLive = 5 * time.Second
+
+// live awaits what an event is to bring: sooner than the page would have asked by itself.
+func (p *page) live(expression string) {
+	p.t.Helper()
+	began := time.Now()
+	p.await(expression)
+	if took := time.Since(began); took > mostLive {
+		p.t.Errorf("true after %s, the mark is %s: %s", took, mostLive, expression)
+	}
+}
+
+// says is true when an element has a text in it.
+func says(selector, text string) string {
+	return fmt.Sprintf("document.querySelector(%q)?.textContent.includes(%q)", selector, text)
+}
+
 func (p *page) visit(path, wait string) {
 	p.t.Helper()
 	p.must(p.Go(p.base + path))

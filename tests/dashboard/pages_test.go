@@ -34,7 +34,7 @@ func TestPages(t *testing.T) {
 		}
 		// A number of the sentence is the number beside its word in the legend.
 		var differ string
-		p.must(p.Eval(`[...document.querySelectorAll(".legend li")].map((e) => e.textContent.trim()).filter((e) => /failing|lost|cut off/.test(e) && !document.querySelector(".sentence").textContent.replace(" of 10,000 sites are", "").includes(e)).join()`, &differ))
+		p.must(p.Eval(`[...document.querySelectorAll(".legend li")].map((e) => e.textContent.trim()).filter((e) => /failing|lost|short|cut off/.test(e) && !document.querySelector(".sentence").textContent.replace(" of 10,000 sites are", "").includes(e)).join()`, &differ))
 		if differ != "" {
 			t.Errorf("the legend says %s, the sentence %s", differ, p.text(".sentence"))
 		}
@@ -227,6 +227,15 @@ func TestLive(t *testing.T) {
 	p.await(`[...document.querySelectorAll(".chip")].some((e) => e.textContent.startsWith("<img src=x"))`)
 	hub.Fleet.Remove("aaa-new")
 	p.await(`document.querySelector("#shown").textContent === "300 sites"`)
+	// A box dies while the page of its site is open.
+	p.must(p.Run(chromedp.SendKeys("#filter", well()+kb.Enter, chromedp.ByQuery)))
+	p.await(says("[aria-label=Boxes]", "3 of 3 up"))
+	hub.KillBox(well())
+	p.live(says("[aria-label=Boxes]", "2 of 3 up") + " && " + says(".head-line", "short of a box"))
+	p.shot("site-short")
+	p.click(`.crumbs a`)
+	p.await(says(".sentence", "short of a box") + " && " + says(".causes", "a box is down"))
+	p.shot("overview-short")
 	hub.Revoke(dashboardtest.Operator)
 	p.await(`document.querySelector("#token") && document.body.textContent.includes("Your session has ended")`)
 	p.await(`window.untouched`) // the page was not loaded again

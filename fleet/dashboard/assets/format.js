@@ -1,11 +1,11 @@
 // How numbers, times and statuses are written.
 
-export const healths = ["healthy", "changing", "failing", "away", "lost", "new", "revoked", "back"];
+export const healths = ["healthy", "changing", "failing", "away", "lost", "new", "revoked", "back", "short"];
 export const healthWords = {
-  healthy: "healthy", changing: "changing", failing: "failing", away: "cut off", lost: "lost", new: "not set up", revoked: "shut out", back: "rolled back",
+  healthy: "healthy", changing: "changing", failing: "failing", away: "cut off", lost: "lost", new: "not set up", revoked: "shut out", back: "rolled back", short: "short of a box",
 };
 // need is the order of healths in legends, in the grid and in tables: what most needs a person first.
-const need = ["failing", "lost", "away", "back", "changing", "new", "revoked", "healthy"];
+const need = ["failing", "lost", "short", "away", "back", "changing", "new", "revoked", "healthy"];
 export const rank = healths.map((name) => need.indexOf(name));
 
 const grouped = new Intl.NumberFormat("en-US");

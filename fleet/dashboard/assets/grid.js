@@ -230,6 +230,7 @@ function shapes(g, look, list, cell) {
       }
       case "round": g.moveTo(x + s, y + s / 2); g.arc(x + s / 2, y + s / 2, s / 2, 0, 7); break;
       case "pointer": g.moveTo(x + s, y); g.lineTo(x, y + s / 2); g.lineTo(x + s, y + s); g.closePath(); break; // to the left: back
+      case "notch": { const half = Math.round(s / 2); g.rect(x, y, half, s); g.rect(x, y + s - half, s, half); break; } // a piece is missing
       case "dot": { const r = Math.max(0.8, s / 5); g.moveTo(x + s / 2 + r, y + s / 2); g.arc(x + s / 2, y + s / 2, r, 0, 7); break; }
       case "cross": { const t = Math.max(1, s / 6); g.rect(x, y + s / 2 - t / 2, s, t); g.rect(x + s / 2 - t / 2, y, t, s); break; }
       default: if (cell >= 9 && g.roundRect) g.roundRect(x, y, s, s, Math.min(6, s / 5)); else g.rect(x, y, s, s);
@@ -239,7 +240,7 @@ function shapes(g, look, list, cell) {
 }
 
 // shapes of the healths.
-const healthShapes = { healthy: "square", changing: "round", failing: "alarm", away: "hollow", lost: "slash", new: "dot", revoked: "cross", back: "pointer" };
+const healthShapes = { healthy: "square", changing: "round", failing: "alarm", away: "hollow", lost: "slash", new: "dot", revoked: "cross", back: "pointer", short: "notch" };
 
 // painter gives each row its look: by health, by release, or by how long ago a site was heard of. looks are in the order in which the grid
 // shows them; term is the filter for a look, and loud ones are drawn larger.
@@ -277,7 +278,7 @@ export function painter(fleet, by, releases) {
   }
   const looks = [];
   healths.forEach((name, i) => {
-    looks[rank[i]] = { label: healthWords[name], colour: v(name === "healthy" ? "--healthy-cell" : `--${name}`), shape: healthShapes[name], term: { kind: "health", value: name }, loud: name === "failing" || name === "lost" };
+    looks[rank[i]] = { label: healthWords[name], colour: v(name === "healthy" ? "--healthy-cell" : `--${name}`), shape: healthShapes[name], term: { kind: "health", value: name }, loud: ["failing", "lost", "short"].includes(name) };
   });
   return { text, looks, of: (i) => rank[fleet.health[i]] };
 }

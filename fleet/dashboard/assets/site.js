@@ -15,6 +15,8 @@ export function site(root, app, { name }) {
   let failed = null;
   let asking = false;
   let again = false;
+  let closed = false;
+  let gathering = 0;
   const content = h("div", null);
   root.replaceChildren(content);
   let reach = null;
@@ -24,9 +26,12 @@ export function site(root, app, { name }) {
     asking = true;
     try { detail = await call(`/ui/api/sites/${encodeURIComponent(name)}`); failed = null; } catch (err) { failed = err; }
     asking = false;
+    if (closed) return;
     draw();
     if (again) { again = false; load(); }
   }
+  // soon gathers changes of the board: why a site waits follows from the rollouts, whose numbers change all the time.
+  function soon() { gathering ||= setTimeout(() => { gathering = 0; load(); }, 1000); }
 
   function draw() {
     if (failed && (failed.status === 404 || !detail)) {
@@ -47,8 +52,11 @@ export function site(root, app, { name }) {
   }
 
   load();
-  const timer = setInterval(draw, 15000);
-  return { update: (what, data) => { if (what === "sites" ? data?.has(name) : what !== "board") load(); }, close: () => { clearInterval(timer); reach?.close(); } };
+  const timer = setInterval(load, 15000); // for times, and for what no event tells, such as what the boxes use
+  return {
+    update(what, data) { if (what === "board") soon(); else if (what !== "sites" || data.has(name)) load(); },
+    close() { closed = true; clearInterval(timer); clearTimeout(gathering); reach?.close(); },
+  };
 }
 
 const word = (s) => h("span", { class: "quiet" }, s.phase === "Connected" ? `connected${s.since ? ` for ${lasting(s.since)}` : ""}` : s.since ? `last word ${ago(s.since)}` : "never heard of");

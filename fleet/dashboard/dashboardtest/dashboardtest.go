@@ -30,9 +30,11 @@ const Markup = "<img src=x onerror=alert(1)>"
 // Hub implements dashboard.Backend and dashboard.SessionStore.
 type Hub struct {
 	Fleet *dashboard.Fleet
+	began time.Time
 
 	mu       sync.Mutex
-	markup   string // at the end of texts from outside
+	markup   string          // at the end of texts from outside
+	killed   map[string]bool // sites of which a box has died
 	revoked  map[string]bool
 	sessions map[string][]byte
 	rollouts []dashboard.Rollout
@@ -46,10 +48,10 @@ func New(sites int, now func() time.Time) *Hub {
 	if now == nil {
 		now = time.Now
 	}
-	h := &Hub{Fleet: dashboard.NewFleet(now), revoked: map[string]bool{}, sessions: map[string][]byte{}}
+	h := &Hub{Fleet: dashboard.NewFleet(now), began: now(), killed: map[string]bool{}, revoked: map[string]bool{}, sessions: map[string][]byte{}}
 	all := make([]dashboard.Site, 0, sites)
 	for i := range sites {
-		all = append(all, Site(i, now()))
+		all = append(all, Site(i, h.began))
 	}
 	h.Fleet.Replace(all)
 	h.releases = releases(now())
@@ -134,7 +136,7 @@ func waveOf(i int, labels map[string]string) int {
 func Site(i int, now time.Time) dashboard.Site {
 	s := dashboard.Site{
 		Name: fmt.Sprintf("store-%05d", i), Phase: "Connected", Since: now.Add(-time.Duration(mix(i, 1)) * time.Second), Desired: "r-000041", Current: "r-000041",
-		Generation: 7, DesiredGeneration: 7, Apps: 3, AppsReady: 3,
+		Generation: 7, DesiredGeneration: 7, Apps: 3, AppsReady: 3, Boxes: 3,
 		Labels: map[string]string{"region": regions[mix(i, 2)%len(regions)], "format": formats[min(3, mix(i, 3)%7/2)], "brand": brands[mix(i, 4)%2]},
 	}
 	wave := waveOf(i, s.Labels)
@@ -156,6 +158,8 @@ func Site(i int, now time.Time) dashboard.Site {
 		s.Phase, s.Since, s.Current = "Away", now.Add(-90*time.Hour), "r-000038"
 	case n < 53:
 		s.Phase, s.Since, s.Desired, s.Current, s.Generation, s.DesiredGeneration, s.Apps, s.AppsReady = "Pending", time.Time{}, "", "", 0, 0, 0, 0
+	case n < 55:
+		s.BoxesDown = 1
 	}
 	return s
 }
@@ -262,21 +266,44 @@ func (h *Hub) Revoke(token string) {
 	h.revoked[token] = true
 }
 
-// Site implements dashboard.Backend.
-func (h *Hub) Site(_ context.Context, name string) (*dashboard.SiteDetail, error) {
+// KillBox lets a box of a site die that does not speak for it. Nothing else of the site changes.
+func (h *Hub) KillBox(name string) {
+	h.mu.Lock()
+	h.killed[name] = true
+	h.mu.Unlock()
+	if s, ok := h.site(name); ok {
+		h.Fleet.Put(s)
+	}
+}
+
+// site is the one with a name, as it is now.
+func (h *Hub) site(name string) (dashboard.Site, bool) {
 	var n int
 	if _, err := fmt.Sscanf(name, "store-%d", &n); err != nil {
+		return dashboard.Site{}, false
+	}
+	s := Site(n, h.began)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.killed[name] {
+		s.BoxesDown = 1
+	}
+	return s, true
+}
+
+// Site implements dashboard.Backend.
+func (h *Hub) Site(_ context.Context, name string) (*dashboard.SiteDetail, error) {
+	s, ok := h.site(name)
+	if !ok {
 		return nil, dashboard.ErrNotFound
 	}
-	now := time.Now().UTC()
-	s := Site(n, now)
-	since, enrolled := s.Since, now.AddDate(0, -5, 0)
+	since, enrolled := s.Since, h.began.AddDate(0, -5, 0)
 	d := &dashboard.SiteDetail{
 		Name: name, Labels: s.Labels, Phase: s.Phase, Since: &since, LastSeen: &since, EnrolledAt: &enrolled, Desired: s.Desired, Current: s.Current, Generation: s.Generation, DesiredGen: s.DesiredGeneration,
 		Reach: true, Message: s.Message, Kubernetes: "v1.36.3", Agent: "1.0.0", Node: "box-a", Servers: 3, TimeZone: "Europe/Oslo", Variables: map[string]any{"lanes": 4, "currency": "NOK", "shopName": h.outside("Oslo S")},
 	}
 	for i, box := range []string{"box-a", "box-b", "box-c"} {
-		d.Nodes = append(d.Nodes, dashboard.Node{Name: box, Ready: s.AppsFailed == 0 || i != 2, Role: "server", Since: &since, CPU: "4", Memory: "7.6Gi", UsedCPU: "0.6", UsedMemory: "2.1Gi", Pods: (7 - i) / 3})
+		d.Nodes = append(d.Nodes, dashboard.Node{Name: box, Ready: i < s.Boxes-s.BoxesDown, Role: "server", Since: &since, CPU: "4", Memory: "7.6Gi", UsedCPU: "0.6", UsedMemory: "2.1Gi", Pods: (7 - i) / 3})
 	}
 	for _, app := range []string{"ledger", "pos", "screens"} {
 		a := dashboard.SiteApp{Name: app, State: "healthy", Actual: digest(app + "21"), Desired: digest(app + "21"), Objects: 9, Since: &since}
