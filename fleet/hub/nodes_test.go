@@ -81,6 +81,29 @@ func TestSitesAsNodes(t *testing.T) {
 			return ""
 		})
 	})
+	t.Run("apps, and the last word", func(t *testing.T) {
+		later := time.Now().Truncate(time.Second).Add(time.Second) // than what was written down when it connected
+		for want, pos := range map[string]wire.AppStatus{
+			"True 1 of 1 apps are healthy":                {Name: "pos", State: wire.StateHealthy},
+			"False 0 of 1 apps are healthy; pos: no room": {Name: "pos", State: wire.StateDegraded, Text: "no room"},
+		} {
+			eventually(t, want, func() string {
+				report := wire.Report{Epoch: 1, All: true, Apps: []wire.AppStatus{pos}, Time: time.Now()}
+				report.States = wire.StatesHash(report.Apps)
+				if err := shop.ask(t.Context(), http.MethodPost, wire.PathReport, report, &received); err != nil {
+					return err.Error()
+				}
+				n, err := client.Get(t.Context(), "node-a", metav1.GetOptions{})
+				if err != nil {
+					return err.Error()
+				}
+				if got, heard := condition(n, "AppsHealthy"), n.Status.Conditions[0].LastHeartbeatTime.Time; got != want || heard.Before(later) {
+					return fmt.Sprintf("%q, heard of at %s", got, heard)
+				}
+				return ""
+			})
+		}
+	})
 	// The site is silent: what it said last stands.
 	shop.close()
 	eventually(t, "the node of a site that is away", func() string {
@@ -90,6 +113,9 @@ func TestSitesAsNodes(t *testing.T) {
 		}
 		if got := condition(n, corev1.NodeReady); got != "Unknown no box of the site reaches the hub; last known 2 of 3 nodes ready" {
 			return got
+		}
+		if got, heard := condition(n, "AppsHealthy"), n.Status.Conditions[0].LastHeartbeatTime.Time; !strings.HasPrefix(got, "Unknown ") || time.Since(heard) > time.Minute {
+			return fmt.Sprintf("%q, heard of at %s", got, heard)
 		}
 		return ""
 	})

@@ -71,6 +71,32 @@ func few(wave int, kinds string) []rollout.Site {
 	return out
 }
 
+// The distance to a halt is true: with one failure less than it says the rollout goes on, with as many it halts.
+func TestHaltAt(t *testing.T) {
+	for _, row := range []struct {
+		name     string
+		halt     rollout.Halt
+		forgiven int
+		want     int
+	}{
+		{"a number", rollout.Halt{Failures: 3}, 0, 3},
+		{"a share of those that answered", rollout.Halt{FailedPercent: 25}, 0, 5},
+		{"a share of the minimum, while fewer have", rollout.Halt{FailedPercent: 25, MinSites: 40}, 0, 10},
+		{"the nearer of both", rollout.Halt{Failures: 9, FailedPercent: 10}, 0, 2},
+		{"on top of what was forgiven", rollout.Halt{Failures: 3}, 2, 5},
+		{"no rule", rollout.Halt{}, 0, 0},
+	} {
+		policy := rollout.Policy{Waves: []rollout.Wave{{}}, Halt: row.halt, Deadline: hour}
+		for failed := row.forgiven; failed <= 20; failed++ {
+			sites := few(0, strings.Repeat("r", failed)+strings.Repeat("h", 20-failed)+strings.Repeat("wa", 30))
+			st := rollout.Plan(policy, rollout.Status{State: rollout.Running, Forgiven: row.forgiven, Waves: []rollout.WaveState{{Forgiven: row.forgiven}}}, sites, noon).Status
+			if st.HaltAt != row.want || st.Failures != failed || (st.State == rollout.Halted) != (row.want > 0 && failed >= row.want) {
+				t.Errorf("%s, %d have failed: %s with %d of %d, want a halt at %d", row.name, failed, st.State, st.Failures, st.HaltAt, row.want)
+			}
+		}
+	}
+}
+
 func TestPlan(t *testing.T) {
 	two := rollout.Policy{Waves: []rollout.Wave{{Name: "canary", AtOnce: 2, Bake: 30 * time.Minute}, {AtOnce: 10}}, Halt: rollout.Halt{FailedPercent: 10, MinSites: 5}, Deadline: 10 * time.Minute, Grace: 2 * time.Minute}
 	with := func(change func(*rollout.Policy)) rollout.Policy {

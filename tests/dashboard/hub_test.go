@@ -205,6 +205,8 @@ const settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, na
 
 const waves = "fleet: 1\nstrategy:\n  waves:\n    - {sites: region!=south, count: 10, approval: true}\n    - {name: half, percent: 50, bake: 1h}\n  halt: {failures: 3}\n"
 
+const haltPanel = `[aria-label="Distance to a halt"]`
+
 // state waits until the rollout on the screen is in a state.
 func (p *page) state(want string) {
 	p.t.Helper()
@@ -252,6 +254,7 @@ func TestHub(t *testing.T) {
 	p.await(`document.querySelector(".diff")?.parentElement.textContent.includes('+data: {version: "2"}')`)
 	p.state("waits for approval")
 	p.await(says(".wave", "10 sites of region notin (south)"))
+	p.await(says(haltPanel, "0 of 3 failures") + " && " + says(haltPanel, "3 more failures would stop it"))
 	p.shot("hub-rollout-approval")
 	p.press("promote", "the canaries look well")
 	p.state("being watched")
@@ -269,6 +272,7 @@ func TestHub(t *testing.T) {
 	p.state("stopped")
 	p.await(`document.querySelector("[data-step=resume]") && !document.querySelector("[data-step=resume].main")`) // it is not what is asked of whoever looks
 	p.await(`document.querySelector(".wave .step.rolledBack, .wave .step.failed")`)
+	p.await(says(haltPanel, "failures, the limit is 3") + ` && document.querySelectorAll(".halt .on").length === 3`)
 	p.shot("hub-rollout-halted")
 	p.press("undo", "the third is no good")
 	p.state("undone")

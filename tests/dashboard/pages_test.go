@@ -59,6 +59,14 @@ func TestPages(t *testing.T) {
 		p.shot("overview-empty")
 		p.click(`[data-act="clear"]`)
 		p.await(`document.querySelector("#shown").textContent === "10,000 sites"`)
+		p.click(`[data-view="table"]`)
+		p.await(`document.querySelectorAll("tbody tr").length === 200`)
+		p.click(`[data-act="more"]`)
+		p.await(`document.querySelectorAll("tbody tr").length === 400`)
+		p.click(`[aria-label="Keys"]`)
+		p.await(`document.querySelector("dialog[open] .keys")`)
+		p.click(`dialog button`)
+		p.await(`!document.querySelector("dialog")`)
 		p.click(`button.cause`)
 		p.await(`document.querySelector("#filter").value.startsWith("cause=")`)
 	})
@@ -101,7 +109,12 @@ func TestPages(t *testing.T) {
 		p.click(`tbody a`)
 		p.await(`document.querySelectorAll(".wave").length === 4 && document.querySelectorAll(".diff").length === 2`)
 		p.await(`document.querySelectorAll(".wave.passed svg").length === 1 && /passed 1 h [0-9]+ min ago/.test(document.querySelector(".wave.passed").textContent)`)
+		p.await(says(haltPanel, "5 more failures would stop it") + ` && document.querySelectorAll(".halt > :not(.on)").length === 5`)
 		p.shot("rollout-light")
+		p.click(`[data-step="undo"]`)
+		p.must(p.Run(chromedp.SendKeys("#reason", "or rather not", chromedp.ByQuery)))
+		p.click(`dialog button[type=button]`) // Cancel: below, the hub was not asked for it
+		p.await(`!document.querySelector("dialog")`)
 		for _, step := range []struct{ name, state string }{
 			{dashboard.StepHold, "on hold"}, {dashboard.StepResume, "being watched"}, {dashboard.StepPromote, "under way"}, {dashboard.StepUndo, "undone"},
 			{dashboard.StepResume, "being watched"},
@@ -134,6 +147,8 @@ func TestPages(t *testing.T) {
 		p.click(`[data-pod="ledger-0"]`)
 		p.await(`document.querySelector(".log").textContent.split("\n").length > 12 && document.querySelector(".log").textContent.includes("` + dashboardtest.Markup + `")`)
 		p.shot("site-log")
+		p.must(p.Run(chromedp.SendKeys(".logs input", "Receipt 40003", chromedp.ByQuery)))
+		p.await(says(".log", "receipt 40003") + ` && !document.querySelector(".log").textContent.includes("\n")`)
 		p.click(`[data-act="close-log"]`)
 		p.await(`!document.querySelector(".log")`)
 		// Another page of a browser that is signed in cannot open what a site answers, which a hostile site would make a page of this origin.
@@ -155,6 +170,11 @@ func TestPages(t *testing.T) {
 		p.await(`document.querySelector(".version[aria-pressed=true]") && document.querySelectorAll("tbody tr").length === 200`)
 		p.click(`[data-act="more"]`)
 		p.await(`document.querySelectorAll("tbody tr").length === 400`)
+		p.click(`[data-version="1"]`)
+		p.must(p.Run(chromedp.SendKeys("#filter", "Store-0042", chromedp.ByQuery)))
+		p.await(`document.querySelectorAll("tbody tr").length === 10 && ` + says("tbody", "store-00429"))
+		p.must(p.Run(chromedp.KeyEvent("x")))
+		p.await(says("main", "No site matches"))
 	})
 	t.Run("dark, and on a phone", func(t *testing.T) {
 		p.t = t
@@ -193,6 +213,10 @@ func TestPages(t *testing.T) {
 		p.shot("wall")
 		p.must(p.Run(chromedp.KeyEvent(kb.Escape)))
 		p.await(`location.search === "" && document.querySelector("#filter").checkVisibility()`)
+		p.click(`[aria-label="For the wall"]`)
+		p.await(`location.search === "?wall=" && !document.querySelector("#filter").checkVisibility()`)
+		p.must(p.Run(chromedp.KeyEvent("w")))
+		p.await(`location.search === ""`)
 		p.must(p.Size(1440, 900))
 	})
 	t.Run("sign out", func(t *testing.T) {
