@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,6 +89,20 @@ func (s realSite) runs(version string) {
 		now, _, err := s.deployed()
 		if err != nil || len(now) != len(programs) || slices.ContainsFunc(programs, func(p string) bool { return now[p] != version }) {
 			return fmt.Errorf("it has %v, %w", now, err)
+		}
+		return nil
+	})
+}
+
+// tries waits until each program of a site has a pod of a version, and the registry, which is beyond the WAN, has given or refused its image.
+func (s realSite) tries(version string) {
+	s.t.Helper()
+	answered := regexp.MustCompile(`(?m)^` + version + ` .*(sha256:|ImagePull)`)
+	eventually(s.t, time.Minute, fmt.Sprintf("%s tries version %s", s.name, version), func() error {
+		out, err := onNode(s.t, s.boxes[0], "atoll", "kubectl", "get", "pods", "-o",
+			`jsonpath={range .items[*]}{.spec.containers[0].env[0].value} {.status.containerStatuses[*].imageID} {.status.containerStatuses[*].state.waiting.reason}{"\n"}{end}`)
+		if len(answered.FindAllString(out, -1)) != len(programs) {
+			return fmt.Errorf("its pods:\n%s\n%w", out, err)
 		}
 		return nil
 	})
@@ -199,7 +214,21 @@ func TestRealWaves(t *testing.T) {
 		files["scale/program.yaml"] = program("scale", "hello", "3", ", {name: UNHEALTHY, value: 'yes'}]")
 		files["scale/app.yaml"] += strategy(17)
 		w.commit("bad in three ways", files)
+		pushed := time.Now()
 		bad := w.push()
+		one.tries("3")
+		if err := one.site.CutWAN(); err != nil {
+			t.Fatal(err)
+		}
+		cut := time.Since(pushed)
+		one.runs("2")
+		t.Logf("its WAN cut %.1f s after the push, the site runs the good release again %.1f s after the push (deadlines of 15 to 17 s)", cut.Seconds(), time.Since(pushed).Seconds())
+		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack == len(programs) {
+			t.Errorf("the site was back before its line was cut: %+v, %v", st, err)
+		}
+		if err := one.site.HealWAN(); err != nil {
+			t.Fatal(err)
+		}
 		for app, want := range map[string]string{
 			"till":  "till: rolled back: Deployment/default/till: image registry.atoll.test/nothing:1 cannot be pulled: ",
 			"oven":  "oven: rolled back: Deployment/default/oven: container oven ends again and again: Error, exit code 1",

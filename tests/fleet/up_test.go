@@ -2,16 +2,21 @@ package fleet_test
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/cookiejar"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -43,9 +48,14 @@ func TestUpAndDown(t *testing.T) {
 	}
 	t.Cleanup(func() { script("down") }) // a second time it has nothing to do
 
-	if out := script("up", "--id=-1"); !strings.Contains(out, "runs the fleet's apps") {
+	out := script("up", "--id=-1")
+	if !strings.Contains(out, "runs the fleet's apps") {
 		t.Fatalf("it does not say that the site runs:\n%s", out)
 	}
+	if !regexp.MustCompile(`(?s)in waves\n.*sites get something new.*APP +CHANGE.* pos .*WAVE +SITES.* first +15 +5 `).MatchString(out) {
+		t.Errorf("it does not show the plan of the new version, and its waves:\n%s", out)
+	}
+	watchable(t, out, filepath.Join(dir, "hub/data/server/tls/server-ca.crt"))
 	var made struct{ ID int }
 	data, err := os.ReadFile(filepath.Join(dir, "lab.json"))
 	if err != nil || json.Unmarshal(data, &made) != nil {
@@ -76,4 +86,43 @@ func TestUpAndDown(t *testing.T) {
 			t.Errorf("make down leaves a process: %s", strings.ReplaceAll(string(line), "\x00", " "))
 		}
 	}
+}
+
+// watchable signs in at the address and with the token that `make up` has ended with, and finds a rollout under way there.
+func watchable(t *testing.T, out, caFile string) {
+	t.Helper()
+	said := regexp.MustCompile(`(https://\S+)/ +in a browser; sign in with the token (\S+)`).FindStringSubmatch(out)
+	if said == nil {
+		t.Fatalf("it does not say where the dashboard is:\n%s", out)
+	}
+	jar, err := cookiejar.New(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	browser := &http.Client{Jar: jar, Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool(t, caFile)}}}
+	defer browser.CloseIdleConnections()
+	ask := func(method, path, body string, into any) {
+		r, err := http.NewRequestWithContext(t.Context(), method, said[1]+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Origin", said[1])
+		answer, err := browser.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		if err := json.NewDecoder(answer.Body).Decode(into); err != nil || answer.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %s, %v", path, answer.Status, err)
+		}
+	}
+	ask(http.MethodPost, "/ui/login", fmt.Sprintf(`{"token":%q}`, said[2]), &dashboard.Me{})
+	eventually(t, 30*time.Second, "a rollout to watch", func() error {
+		var board dashboard.Board
+		ask(http.MethodGet, "/ui/api/board", "", &board)
+		if news := dashboard.Text(board.News); !strings.Contains(news, "is on its way in wave 1 of 3") {
+			return fmt.Errorf("the dashboard says %q", news)
+		}
+		return nil
+	})
 }
