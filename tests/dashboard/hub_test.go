@@ -171,7 +171,7 @@ func (h *realHub) push(dir, token, message string, files map[string]string) {
 }
 
 // simulate runs sites with labels until the test ends.
-func (h *realHub) simulate(name string, sites int, labels ...string) {
+func (h *realHub) simulate(name string, sites int, labels ...string) *sim.Sim {
 	h.t.Helper()
 	roots, err := os.ReadFile(h.root)
 	if err != nil {
@@ -199,6 +199,7 @@ func (h *realHub) simulate(name string, sites int, labels ...string) {
 			h.t.Errorf("simulated sites: %v", err)
 		}
 	})
+	return s
 }
 
 const settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: default}\ndata: {version: %q}\n"
@@ -213,13 +214,15 @@ func (p *page) state(want string) {
 	p.await(`document.querySelector(".head-line .status")?.textContent === "` + want + `"`)
 }
 
-// press steers the rollout on the screen.
-func (p *page) press(step, reason string) {
+// press steers the rollout on the screen, and returns when that was confirmed.
+func (p *page) press(step, reason string) time.Time {
 	p.t.Helper()
 	p.click(`[data-step="` + step + `"]`)
 	p.must(p.Run(chromedp.SendKeys("#reason", reason, chromedp.ByQuery)))
+	pressed := time.Now()
 	p.click(`dialog button[type=submit]`)
 	p.await(`!document.querySelector("dialog") && document.querySelector("main").textContent.includes("` + reason + `")`)
+	return pressed
 }
 
 // A real hub, real releases, simulated sites.
