@@ -105,11 +105,18 @@ func (h *Hub) apiArgs(etcd string) controlplane.Args {
 	}
 }
 
-// auditPolicy records who changed what, with the change; who read secrets; not what the hub does to itself.
+// auditPolicy records who changed what, with the change; who read secrets; not what the hub does to itself. Rules go by who asks and not by
+// whom he acts as: the first is for the dashboard, where the hub steers in a person's name.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules:
+- level: Request
+  users: ["system:apiserver"]
+  verbs: [patch]
+  resources:
+  - group: fleet.atoll.dev
+    resources: [rollouts]
 - level: None
   users: ["system:apiserver", "system:anonymous"]
 - level: None

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -282,7 +283,7 @@ func TestHub(t *testing.T) {
 	if got := h.atoll("kubectl", "get", "rollouts", "-o", "jsonpath={range .items[*]}{.status.by}: {.spec.reason}; {end}"); !strings.Contains(got, "ann: the third is no good") {
 		t.Errorf("who steered, and why: %q", got)
 	}
-	if log, err := os.ReadFile(filepath.Join(h.dir, "audit.log")); err != nil || !strings.Contains(string(log), `"impersonatedUser":{"username":"ann"`) {
+	if log, err := os.ReadFile(filepath.Join(h.dir, "audit.log")); err != nil || !regexp.MustCompile(`"impersonatedUser":\{"username":"ann".*the third is no good`).Match(log) {
 		t.Errorf("the API's audit log does not name her: %v", err)
 	}
 	// The token goes, and with it the session that is open.
