@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -171,7 +172,7 @@ func (h *realHub) push(dir, token, message string, files map[string]string) {
 }
 
 // simulate runs sites with labels until the test ends.
-func (h *realHub) simulate(name string, sites int, labels ...string) {
+func (h *realHub) simulate(name string, sites int, labels ...string) *sim.Sim {
 	h.t.Helper()
 	roots, err := os.ReadFile(h.root)
 	if err != nil {
@@ -199,11 +200,14 @@ func (h *realHub) simulate(name string, sites int, labels ...string) {
 			h.t.Errorf("simulated sites: %v", err)
 		}
 	})
+	return s
 }
 
 const settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: default}\ndata: {version: %q}\n"
 
-const waves = "fleet: 1\nstrategy:\n  waves:\n    - {name: canary, count: 10, approval: true}\n    - {name: half, percent: 50, bake: 1h}\n  halt: {failures: 3}\n"
+const waves = "fleet: 1\nstrategy:\n  waves:\n    - {sites: region!=south, count: 10, approval: true}\n    - {name: half, percent: 50, bake: 1h}\n  halt: {failures: 3}\n"
+
+const haltPanel = `[aria-label="Distance to a halt"]`
 
 // state waits until the rollout on the screen is in a state.
 func (p *page) state(want string) {
@@ -211,19 +215,21 @@ func (p *page) state(want string) {
 	p.await(`document.querySelector(".head-line .status")?.textContent === "` + want + `"`)
 }
 
-// press steers the rollout on the screen.
-func (p *page) press(step, reason string) {
+// press steers the rollout on the screen, and returns when that was confirmed.
+func (p *page) press(step, reason string) time.Time {
 	p.t.Helper()
 	p.click(`[data-step="` + step + `"]`)
 	p.must(p.Run(chromedp.SendKeys("#reason", reason, chromedp.ByQuery)))
+	pressed := time.Now()
 	p.click(`dialog button[type=submit]`)
 	p.await(`!document.querySelector("dialog") && document.querySelector("main").textContent.includes("` + reason + `")`)
+	return pressed
 }
 
 // A real hub, real releases, simulated sites.
 func TestHub(t *testing.T) {
 	h := startHub(t)
-	token := h.editor("ann")
+	token := h.atoll("fleet", "user", "create", "ann", "--role", "admin") // a grant alone lets her look, push and steer
 	p := open(t, h.url, 1440, 900)
 	p.must(p.SignIn(h.url+"/", token)) // the address alone leads here
 	p.await(`document.querySelector(".empty")?.textContent.includes("No sites yet")`)
@@ -241,10 +247,18 @@ func TestHub(t *testing.T) {
 	p.shot("hub-site")
 	// In waves: a person lets the next one begin, holds it, lets it go on.
 	h.push(dir, token, "shop: second", map[string]string{"fleet.yaml": waves, "shop/settings.yaml": fmt.Sprintf(settings, "2")})
+	// The site on the screen is told nothing, and why changes all the same.
+	p.live(says(".trade", "It is in wave "))
+	h.atoll("fleet", "rollout", "hold", "r-000002", "--reason", "stocktaking")
+	p.live(says(".trade", "stocktaking"))
+	p.shot("hub-site-held")
+	h.atoll("fleet", "rollout", "resume", "r-000002", "--reason", "all is counted")
 	p.visit("/ui/rollouts", `document.querySelector("tbody")?.textContent.includes("shop: second")`)
 	p.click(`tbody a`)
 	p.await(`document.querySelector(".diff")?.parentElement.textContent.includes('+data: {version: "2"}')`)
 	p.state("waits for approval")
+	p.await(says(".wave", "10 sites of region notin (south)"))
+	p.await(says(haltPanel, "0 of 3 failures") + " && " + says(haltPanel, "3 more failures would stop it"))
 	p.shot("hub-rollout-approval")
 	p.press("promote", "the canaries look well")
 	p.state("being watched")
@@ -262,13 +276,14 @@ func TestHub(t *testing.T) {
 	p.state("stopped")
 	p.await(`document.querySelector("[data-step=resume]") && !document.querySelector("[data-step=resume].main")`) // it is not what is asked of whoever looks
 	p.await(`document.querySelector(".wave .step.rolledBack, .wave .step.failed")`)
+	p.await(says(haltPanel, "failures, the limit is 3") + ` && document.querySelectorAll(".halt .on").length === 3`)
 	p.shot("hub-rollout-halted")
 	p.press("undo", "the third is no good")
 	p.state("undone")
 	if got := h.atoll("kubectl", "get", "rollouts", "-o", "jsonpath={range .items[*]}{.status.by}: {.spec.reason}; {end}"); !strings.Contains(got, "ann: the third is no good") {
 		t.Errorf("who steered, and why: %q", got)
 	}
-	if log, err := os.ReadFile(filepath.Join(h.dir, "audit.log")); err != nil || !strings.Contains(string(log), `"impersonatedUser":{"username":"ann"`) {
+	if log, err := os.ReadFile(filepath.Join(h.dir, "audit.log")); err != nil || !regexp.MustCompile(`"impersonatedUser":\{"username":"ann".*the third is no good`).Match(log) {
 		t.Errorf("the API's audit log does not name her: %v", err)
 	}
 	// The token goes, and with it the session that is open.
