@@ -5,8 +5,9 @@
 // clients compare them. Linearizable reads wait until the local state covers everything that was acknowledged before (ReadIndex);
 // serializable ones do not. What only the leader can answer (time left of leases, changes of the members) goes to it in one hop.
 //
-// A learner serves serializable reads, Status and snapshots, and nothing else. Without a leader writes, linearizable reads and streams that
-// ask for a leader fail with etcd's errors for that. Nothing is kept on disk but a snapshot on its way to a client.
+// A learner serves serializable reads, Status and snapshots, and nothing else; with LearnersServe, as in a site, all that a voter does.
+// Without a leader writes, linearizable reads and streams that ask for a leader fail with etcd's errors for that. Nothing is kept on disk
+// but a snapshot on its way to a client.
 package etcdapi
 
 import (
