@@ -248,6 +248,31 @@ func TestMembersAndSnapshots(t *testing.T) {
 	wantValue(t, client3, "/a", "1")
 }
 
+// TestClientCertificates: with an authority for clients, nobody is served without a certificate, and the commands for members work with one.
+func TestClientCertificates(t *testing.T) {
+	authority, certificate, key := certificates(t)
+	secure := []string{"--trusted-ca-file", authority, "--cert-file", certificate, "--key-file", key}
+	client := freeAddress(t)
+	serve(t, append(secure, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", freeAddress(t))...)
+	member := func(words ...string) string {
+		t.Helper()
+		return must(t, slices.Concat([]string{"member"}, words, []string{"--endpoint", client}, secure)...)
+	}
+	member("list") // waits until it serves
+	if err := withoutCertificate(authority, client); err == nil || !strings.Contains(err.Error(), "certificate required") {
+		t.Errorf("a client without a certificate: %v", err)
+	}
+	join(t, client, "n2", freeAddress(t), append(secure, "--data-dir", t.TempDir(), "--listen-client", freeAddress(t))...)
+	promote(t, client, append(secure, "n2")...)
+	if list := member("list"); strings.Count(list, " voter ") != 2 || !strings.Contains(list, "https://"+client) {
+		t.Errorf("members:\n%s", list)
+	}
+	member("remove", "n2")
+	if list := member("list"); strings.Contains(list, " n2 ") {
+		t.Errorf("members after n2 was removed:\n%s", list)
+	}
+}
+
 func connect(t *testing.T, address string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + address}, DialTimeout: 5 * time.Second})
