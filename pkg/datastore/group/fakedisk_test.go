@@ -52,7 +52,7 @@ func (d *disk) on() {
 	defer d.mu.Unlock()
 	d.off, d.fails, d.failed = false, nil, false
 	// A torn write: some of its first records may have made it. Of a real disk later ones may have as well; but each record continues the
-	// checksum of the one before, so reading ends at the first hole (TestWALTornTail makes holes in real files).
+	// checksum of the one before, so reading ends at the first hole (TestWALReordered shows that of real files, whichever sectors are there).
 	d.records = d.records[:d.synced+d.rand.IntN(len(d.records)-d.synced+1)]
 	d.synced = len(d.records)
 }

@@ -29,8 +29,7 @@ const (
 	frameBytes  = 8
 	sectorBytes = 512
 	maxRecord   = 64 << 20
-	smallRecord = 64 // a hard state is no longer than this
-	headRecords = 2  // checksum and metadata, in every file
+	headRecords = 2 // checksum and metadata, in every file
 )
 
 // segment is one file of a log. Its name has the sequence number and the index of the first entry.
@@ -229,11 +228,17 @@ func tornTail(f *os.File, offset, size int64, cause error) (int64, error) {
 	case len(types) == 0 && (known && end < length-padding(rest) || end <= frameBytes):
 		// The end of the last record is missing.
 		return offset + int64(end), nil
-	case known && length > smallRecord && missesSector(rest[:min(length, end)], offset):
+	case known && !isHardState(rest) && missesSector(rest[:min(length, end)], offset):
 		return offset + int64(end), nil
 	}
 	// Files are full of zeroes before they are written, and sectors are written whole: a torn write leaves nothing else.
 	return 0, fmt.Errorf("a bad record: %w", cause)
+}
+
+// isHardState tells whether what is left of a record says that it is one: then whatever follows it is of a later write. Its length would not tell, an
+// entry can be as short. A record begins with a tag and its type, a byte each.
+func isHardState(b []byte) bool {
+	return len(b) > frameBytes+1 && int64(b[frameBytes+1]) == wal.StateType
 }
 
 // missesSector tells whether a whole sector of a record, or all of it that is in a sector, is zero. offset is where it begins in the file.

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -17,6 +19,9 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore/group"
 )
+
+// sector is how many bytes a disk writes whole or not at all.
+const sector = 512
 
 // writtenLog is a log on disk of which every write is known.
 type writtenLog struct {
@@ -43,6 +48,13 @@ func newWrittenLog(t testing.TB) *writtenLog {
 	}
 	w.note()
 	return w
+}
+
+// filesOf sets the size of the files of logs for one test.
+func filesOf(t *testing.T, sizeBytes int64) {
+	usual := wal.SegmentSizeBytes
+	wal.SegmentSizeBytes = sizeBytes
+	t.Cleanup(func() { wal.SegmentSizeBytes = usual })
 }
 
 // save writes entries of the given sizes with one sync.
@@ -187,7 +199,6 @@ func TestWALTornTail(t *testing.T) {
 	for at := begin; at < end; at++ {
 		holes = append(holes, hole{at, end})
 	}
-	const sector = 512
 	for at := begin / sector * sector; at < end; at += sector {
 		holes = append(holes, hole{max(begin, at), min(end, at+sector)})
 	}
@@ -212,6 +223,86 @@ func TestWALTornTail(t *testing.T) {
 			goesOn(t, dir, kept)
 		})
 	}
+}
+
+// TestWALReordered cuts the power of a disk that stores the sectors of a write in any order: any of them may be there. The log then holds all of that write
+// or nothing of it, and all that was before; and it goes on, to the next cut. Each seed is 200 cuts, in 20 writes.
+func TestWALReordered(t *testing.T) {
+	filesOf(t, 256<<10)
+	runs, first := fromEnv(t, "GROUP_SIM_RUNS", 10), fromEnv(t, "GROUP_SIM_SEED", 1)
+	for seed := first; seed < first+runs && !t.Failed(); seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			w, random := newWrittenLog(t), rand.New(rand.NewPCG(uint64(seed), 0))
+			for range 20 {
+				w.save(someSizes(random)...)
+				cutWrite(t, w, random)
+			}
+			w.close()
+		})
+	}
+}
+
+// someSizes are those of the entries of a write: empty as a new leader's, as short as a hard state, or of several sectors.
+func someSizes(random *rand.Rand) []int {
+	sizes := make([]int, random.IntN(8))
+	for i := range sizes {
+		sizes[i] = random.IntN([]int{1, 40, 3 * sector}[random.IntN(3)])
+	}
+	return sizes
+}
+
+// cutWrite makes one more write, reads ten of the logs that a power cut could leave of it, and opens the last.
+func cutWrite(t *testing.T, w *writtenLog, random *rand.Rand) {
+	before := w.whole()
+	w.save(someSizes(random)...)
+	w.close()
+	after, begin, end := w.whole(), w.ends[len(w.ends)-2], w.ends[len(w.ends)-1]
+	file, err := os.ReadFile(w.file())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 10 {
+		left, lost := loseSectors(random, file[begin:end], begin)
+		patch(t, w.file(), begin, left)
+		want := before
+		if bytes.Equal(left, file[begin:end]) {
+			want = after
+		}
+		got, err := w.store.Read()
+		if err != nil || got.HardState != want.HardState || !reflect.DeepEqual(got.Entries, want.Entries) {
+			t.Fatalf("sectors at %v of the last write (%d to %d) lost: not the %d entries and the hard state that were written: %v", lost, begin, end, len(want.Entries), err)
+		}
+		w.next = 2 + uint64(len(want.Entries))
+	}
+	if w.log, err = w.store.Open(walpb.Snapshot{Index: 1, Term: 1}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// loseSectors returns a write that begins at an offset with some sectors as they were before it, and where these are.
+func loseSectors(random *rand.Rand, write []byte, offset int64) (left []byte, lost []int64) {
+	left = slices.Clone(write)
+	share, size := random.Float64(), int64(len(write))
+	for at := -(offset % sector); at < size; at += sector {
+		if random.Float64() < share {
+			clear(left[max(0, at):min(size, at+sector)])
+			lost = append(lost, offset+at)
+		}
+	}
+	return left, lost
+}
+
+// whole reads a log that must hold all that was saved, and nothing after it.
+func (w *writtenLog) whole() *group.Contents {
+	w.t.Helper()
+	c, err := w.store.Read()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	if uint64(len(c.Entries)) != w.next-2 || c.Torn != 0 {
+		w.t.Fatalf("%d entries and %d torn bytes, want %d and none", len(c.Entries), c.Torn, w.next-2)
+	}
+	return c
 }
 
 // goesOn opens a log, appends to it, and reads it back.
@@ -303,6 +394,22 @@ func TestWALDamage(t *testing.T) {
 	}
 }
 
+// A hard state that reaches into a sector of zeroes, with a later write after it, is not the short entry of a torn write.
+func TestWALHardStateCutShort(t *testing.T) {
+	filesOf(t, 256<<10)
+	w := newWrittenLog(t)
+	for size := 0; w.ends[len(w.ends)-1]%sector != 8; size += 8 { // until its last bytes are in the next sector
+		w.save(size)
+	}
+	at := w.ends[len(w.ends)-1] - 8
+	w.save(3 * sector)
+	w.close()
+	patch(t, w.file(), at, make([]byte, sector))
+	if _, err := w.store.Read(); !errors.Is(err, group.ErrDamaged) {
+		t.Errorf("read: %v", err)
+	}
+}
+
 // TestWALFiles removes whole files of a log, and lets go of old ones.
 func TestWALFiles(t *testing.T) {
 	w := newWrittenLog(t)
@@ -374,8 +481,7 @@ func TestWALFiles(t *testing.T) {
 
 // A file that cannot be allocated in the background, as on a disk that is full for a moment, is allocated later.
 func TestWALNextFileLater(t *testing.T) {
-	defer func(size int64) { wal.SegmentSizeBytes = size }(wal.SegmentSizeBytes)
-	wal.SegmentSizeBytes = 4 << 20
+	filesOf(t, 4<<20)
 	w := newWrittenLog(t)
 	w.save(100)
 	w.close()
