@@ -319,5 +319,6 @@ func (c *Cluster) Close() error {
 	for _, unmount := range c.unmounts {
 		errs = append(errs, unmount())
 	}
+	c.ports.release()
 	return errors.Join(errs...)
 }
