@@ -34,6 +34,7 @@ var changingVariablesKnown = exceptions{
 	"pkg/network/dns: dnsserver.Quiet":                                  "as above",
 	"pkg/storage: utilruntime.ErrorHandlers":                            "a test in a synctest bubble, where this handler would sleep for decades",
 	"fleet/hub: shared":                                                 "set by TestMain: the API server in it cannot be started twice in one process",
+	"tests/datastore/robustness: etcdtraffic.RequestTimeout":            "etcd's traffic has no other way to be told",
 	"tests/install: bases":                                              "root folders that the tests share, because they take seconds to make",
 	"tests/install: basesMu":                                            "as above",
 	"tests/install: shared":                                             "set by TestMain",

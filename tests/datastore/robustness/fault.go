@@ -20,7 +20,7 @@ const recoverWithin = 40 * time.Second
 // scene is what a fault acts on.
 type scene struct {
 	cluster *cluster.Cluster
-	disks   map[*cluster.Member]*disk.Disk // empty without root
+	disks   map[string]*disk.Disk // by the member's folder; empty unless a fault needs them
 	random  *rand.Rand
 }
 
@@ -35,6 +35,7 @@ type fault struct {
 // faults are all that is known here.
 func faults() []fault {
 	all := []fault{
+		{name: "none", do: func(context.Context, *scene) error { return nil }},
 		{name: "kill", do: func(_ context.Context, s *scene) error { return s.restart(s.any(), s.hold(1500)) }},
 		{name: "kill-leader", do: func(ctx context.Context, s *scene) error {
 			m, err := s.cluster.Leader(ctx)
@@ -48,7 +49,7 @@ func faults() []fault {
 		}},
 		{name: "isolate-leader", do: isolateLeader},
 		{name: "isolate", do: func(_ context.Context, s *scene) error {
-			return s.cut(func(n *cluster.Net) { n.Isolate(s.size(), s.random.IntN(s.size())) })
+			return s.cut(func(n *cluster.Net) { n.Isolate(s.size(), slices.Index(s.cluster.Members, s.any())) })
 		}},
 		{name: "leader-unheard", do: func(ctx context.Context, s *scene) error { return oneWay(ctx, s, true) }},
 		{name: "leader-deaf", do: func(ctx context.Context, s *scene) error { return oneWay(ctx, s, false) }},
@@ -66,11 +67,11 @@ func faults() []fault {
 		}},
 		{name: "move-leader", do: moveLeader},
 		{name: "replace-member", do: func(ctx context.Context, s *scene) error { // as after the loss of a box
-			_, _, err := s.cluster.Replace(ctx, s.any())
+			_, _, err := s.cluster.Replace(ctx, s.dispensable())
 			return err
 		}},
 		{name: "exchange-member", do: func(ctx context.Context, s *scene) error {
-			_, _, err := s.cluster.Exchange(ctx, s.any())
+			_, _, err := s.cluster.Exchange(ctx, s.dispensable())
 			return err
 		}},
 		{name: "stalled-disk", disks: true, do: func(ctx context.Context, s *scene) error {
@@ -78,21 +79,26 @@ func faults() []fault {
 			if err != nil {
 				return err
 			}
-			if err := s.disks[m].Freeze(); err != nil {
+			if err := s.disks[m.Dir].Freeze(); err != nil {
 				return err
 			}
 			time.Sleep(s.hold(2500))
-			return s.disks[m].Thaw()
+			return s.disks[m.Dir].Thaw()
 		}},
 		{name: "slow-disk", disks: true, do: slowDisk},
 		{name: "full-disk", disks: true, do: fullDisk},
 		{name: "power-cut", disks: true, do: func(_ context.Context, s *scene) error { return s.powerCut(s.any()) }},
-		{name: "power-cut-all", disks: true, do: func(_ context.Context, s *scene) error { return s.powerCut(s.cluster.Members...) }},
+		{name: "power-cut-all", disks: true, do: func(_ context.Context, s *scene) error { return s.powerCut(s.present()...) }},
 	}
 	if runtime.GOARCH == "amd64" { // others: clock.ErrMachine
 		all = append(all, fault{name: "clock", root: true, do: clockJumps})
 	}
 	return all
+}
+
+func named(name string) fault {
+	all := faults()
+	return all[slices.IndexFunc(all, func(f fault) bool { return f.name == name })]
 }
 
 // clockJumps sets the leader's clock or a follower's forth and back, and then right again.
@@ -108,6 +114,20 @@ func clockJumps(_ context.Context, s *scene) error {
 }
 
 func (s *scene) size() int { return len(s.cluster.Members) }
+
+// present are the members that were not replaced, the oldest first.
+func (s *scene) present() []*cluster.Member {
+	return slices.DeleteFunc(slices.Clone(s.cluster.Members), func(m *cluster.Member) bool { return m.Exited() == nil })
+}
+
+// dispensable returns any member but the last of those that began the group: the checks need a log that begins where the history does.
+func (s *scene) dispensable() *cluster.Member {
+	choice := s.present()
+	if !slices.Contains(s.cluster.Members[:members], choice[1]) {
+		choice = choice[1:]
+	}
+	return choice[s.random.IntN(len(choice))]
+}
 
 // any returns one of the members that run.
 func (s *scene) any() *cluster.Member {
@@ -133,10 +153,10 @@ func (s *scene) restart(m *cluster.Member, after time.Duration) error {
 
 func killAll(_ context.Context, s *scene) error {
 	var errs []error
-	for _, m := range s.cluster.Members {
+	for _, m := range s.present() {
 		errs = append(errs, m.Kill())
 	}
-	for _, m := range s.cluster.Members {
+	for _, m := range s.present() {
 		errs = append(errs, m.Start())
 	}
 	return errors.Join(errs...)
@@ -223,11 +243,11 @@ func slowDisk(ctx context.Context, s *scene) error {
 		return err
 	}
 	for end := time.Now().Add(s.hold(4000)); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if err := s.disks[m].Freeze(); err != nil {
+		if err := s.disks[m.Dir].Freeze(); err != nil {
 			return err
 		}
 		time.Sleep(s.hold(400))
-		if err := s.disks[m].Thaw(); err != nil {
+		if err := s.disks[m.Dir].Thaw(); err != nil {
 			return err
 		}
 	}
@@ -237,11 +257,11 @@ func slowDisk(ctx context.Context, s *scene) error {
 // fullDisk leaves a member no room for a while. Whether it ends or waits is up to it; afterwards it is started if it has ended.
 func fullDisk(ctx context.Context, s *scene) error {
 	m := s.any()
-	if err := s.disks[m].Fill(0); err != nil {
+	if err := s.disks[m.Dir].Fill(0); err != nil {
 		return err
 	}
 	time.Sleep(6*time.Second + s.hold(4000)) // the member looks at its space every five seconds
-	if err := s.disks[m].Empty(); err != nil {
+	if err := s.disks[m.Dir].Empty(); err != nil {
 		return err
 	}
 	if !m.Running() {
@@ -258,10 +278,10 @@ func fullDisk(ctx context.Context, s *scene) error {
 func (s *scene) powerCut(members ...*cluster.Member) error {
 	var errs []error
 	for _, m := range members {
-		errs = append(errs, s.disks[m].CutPower(m.PIDs()...))
+		errs = append(errs, s.disks[m.Dir].CutPower(m.PIDs()...))
 	}
 	for _, m := range members {
-		errs = append(errs, m.Kill(), s.disks[m].Unmount(), s.disks[m].Mount())
+		errs = append(errs, m.Kill(), s.disks[m.Dir].Unmount(), s.disks[m.Dir].Mount())
 	}
 	for _, m := range members {
 		errs = append(errs, m.Start())

@@ -5,27 +5,39 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 )
 
-// mostOpen is how many writes without an answer, of kinds that nothing tells from one another afterwards, a history may have to be
-// decided within checkWithin: the checker must try each of them at every later moment. More of them come from a machine that is too busy.
-const mostOpen = 14
+// mostOpen is how many writes without an answer, of kinds that nothing tells from one another afterwards, a history may have within openTogether to be
+// decided within checkWithin: the checker must try them in every order. More of them come from a machine that is too busy.
+const (
+	mostOpen     = 14
+	openTogether = 10 * time.Second
+)
 
-// open counts such writes. Puts are told by their values, which are in the logs.
+// open counts such writes where they are densest. Puts are told by their values, which are in the logs.
 func open(reports []report.ClientReport) int {
-	count := 0
+	var calls []int64
 	for _, r := range reports {
 		for _, op := range r.KeyValue {
 			request, answer := op.Input.(model.EtcdRequest), op.Output.(model.MaybeEtcdResponse)
 			if answer.Error != "" && !request.IsRead() && !unique(request) {
-				count++
+				calls = append(calls, op.Call)
 			}
 		}
 	}
-	return count
+	slices.Sort(calls)
+	most := 0
+	for i, call := range calls {
+		end, _ := slices.BinarySearch(calls, call+openTogether.Nanoseconds())
+		most = max(most, end-i)
+	}
+	return most
 }
 
 func unique(request model.EtcdRequest) bool {
@@ -38,6 +50,49 @@ func unique(request model.EtcdRequest) bool {
 		}
 	}
 	return true
+}
+
+// settle takes failed writes out of a history that cannot have had an effect, as etcd's checks do with puts alone: those that are in no log, and compactions
+// that were refused as being ahead. Each could double the states that the checker carries to the end. That makes the check no milder: if one has had an effect
+// after all, nothing explains it any more. It returns the log without those compactions.
+func settle(reports []report.ClientReport, persisted []model.EtcdRequest) []model.EtcdRequest {
+	logged, ahead := unconfirmed(reports, persisted), map[string]bool{}
+	for i, r := range reports {
+		kept := r.KeyValue[:0]
+		for _, op := range r.KeyValue {
+			request, answer := op.Input.(model.EtcdRequest), op.Output.(model.MaybeEtcdResponse)
+			switch {
+			case request.Type == model.Compact && answer.Error == rpctypes.ErrFutureRev.Error():
+				ahead[text(request)] = true
+			case answer.Error == "" || request.IsRead() || logged[text(request)] > 0:
+				kept = append(kept, op)
+			}
+		}
+		reports[i].KeyValue = kept
+	}
+	return slices.DeleteFunc(persisted, func(request model.EtcdRequest) bool { return ahead[text(request)] })
+}
+
+// unconfirmed counts how much more often each request is in the log than it was confirmed.
+func unconfirmed(reports []report.ClientReport, persisted []model.EtcdRequest) map[string]int {
+	count := map[string]int{}
+	for _, request := range persisted {
+		count[text(request)]++
+	}
+	for _, r := range reports {
+		for _, op := range r.KeyValue {
+			if answer := op.Output.(model.MaybeEtcdResponse); answer.Error == "" && answer.ClientError == "" {
+				count[text(op.Input.(model.EtcdRequest))]--
+			}
+		}
+	}
+	return count
+}
+
+// text is the same for equal requests.
+func text(request model.EtcdRequest) string {
+	data, _ := json.Marshal(request) // strings and numbers
+	return string(data)
 }
 
 // save writes what the clients saw, in the form that etcd's report.LoadClientReports reads.

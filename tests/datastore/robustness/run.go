@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -17,12 +16,10 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
-	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
 	"github.com/atollhq/atoll/tests/datastore/cluster"
 	"github.com/atollhq/atoll/tests/datastore/disk"
@@ -34,13 +31,10 @@ const (
 	afterFault      = 1500 * time.Millisecond
 	checkWithin     = 2 * time.Minute
 	memberDiskMB    = 300
-	progressEvery   = "100ms"
+	longRun         = 30 * time.Second
 	startWithin     = 2 * time.Minute
 	watchedToTheEnd = time.Minute
 )
-
-// ErrNeedsRoot is returned for faults of disks and clocks when nobody may touch them.
-var ErrNeedsRoot = errors.New("a disk or a clock of its own needs root")
 
 // ErrUndecided is returned for a run in which the machine was too busy for a history that can be checked.
 var ErrUndecided = errors.New("nothing can be said about this run")
@@ -51,72 +45,27 @@ var ErrUnanswered = fmt.Errorf("%w: too few requests were answered", ErrUndecide
 // Options choose one run.
 type Options struct {
 	Subject cluster.Subject
-	Traffic string // one of Traffics
-	Fault   string // one of Faults
+	Traffic string   // one of Traffics
+	Faults  []string // of Faults, one after the other
+	Long    bool     // half a minute at least, at a pace at which many runs go side by side
 	Random  *rand.Rand
 	Dir     string
 	Spoil   string // one of Lies, told in place of what the clients saw; "" tells the truth
 }
 
-// load is one kind of traffic of etcd's.
-type load struct {
-	name     string
-	traffic  traffic.Traffic
-	progress bool // the watches that collect everything ask for progress after each message
-}
-
-func loads() []load {
-	return []load{
-		{"kubernetes", traffic.Kubernetes, false},
-		{"kubernetes-create-delete", traffic.KubernetesCreateDelete, true},
-		{"put", traffic.EtcdPut, true},
-		{"put-delete-lease", traffic.EtcdPutDeleteLease, false},
-	}
-}
-
-// guarded reports what makes the traffic itself panic, such as an answer that makes no sense, and lets the rest go on.
-type guarded struct {
-	traffic.Traffic
-	t *testing.T
-}
-
-func (g guarded) guard(loop string) {
-	if reason := recover(); reason != nil {
-		g.t.Errorf("the %s can not go on: %v\n%s", loop, reason, debug.Stack())
-	}
-}
-
-func (g guarded) RunTrafficLoop(ctx context.Context, c *client.RecordingClient, limiter *rate.Limiter, ids identity.Provider, lm identity.LeaseIDStorage, nonUnique traffic.ConcurrencyLimiter, finish <-chan struct{}) {
-	defer g.guard("traffic")
-	g.Traffic.RunTrafficLoop(ctx, c, limiter, ids, lm, nonUnique, finish)
-}
-
-func (g guarded) RunCompactLoop(ctx context.Context, c *client.RecordingClient, period time.Duration, finish <-chan struct{}) {
-	defer g.guard("compaction")
-	g.Traffic.RunCompactLoop(ctx, c, period, finish)
-}
-
-// Traffics are the kinds of traffic.
-func Traffics() []string {
-	var names []string
-	for _, l := range loads() {
-		names = append(names, l.name)
-	}
-	return names
-}
-
-// Faults are the names of all faults, and "none".
+// Faults are the names of all faults, "none" first.
 func Faults() []string {
-	names := []string{"none"}
+	var names []string
 	for _, f := range faults() {
 		names = append(names, f.name)
 	}
 	return names
 }
 
-// profile is gentle: the machine has few cores, and checking must end.
-func profile() traffic.Profile {
-	return traffic.Profile{MinimalQPS: 0, MaximalQPS: 200, BurstableQPS: 1000, ClientCount: 8, MaxNonUniqueRequestConcurrency: 3}
+// Allowed tells whether this user can do a fault: those of disks and clocks need root.
+func Allowed(name string) bool {
+	f := named(name)
+	return !f.disks && !f.root || os.Geteuid() == 0
 }
 
 // process shows a member to etcd's packages, which ask it for nothing but its address.
@@ -127,22 +76,15 @@ type process struct {
 
 func (p process) EndpointsGRPC() []string { return []string{p.member.Endpoint()} }
 
-// Run starts a group, makes traffic, lets the fault happen, and checks. Faults of the subject are reported to t.
+// Run starts a group, makes traffic, lets the faults happen, and checks. Faults of the subject are reported to t.
 func Run(ctx context.Context, t *testing.T, opts Options) error {
 	lg := zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))
 	load := loads()[slices.IndexFunc(loads(), func(l load) bool { return l.name == opts.Traffic })]
-	s := &scene{disks: map[*cluster.Member]*disk.Disk{}, random: opts.Random}
-	do := fault{name: "none", do: func(context.Context, *scene) error { return nil }}
-	if i := slices.IndexFunc(faults(), func(f fault) bool { return f.name == opts.Fault }); i >= 0 {
-		do = faults()[i]
-	}
-	if (do.disks || do.root) && os.Geteuid() != 0 {
-		return ErrNeedsRoot
-	}
-	if err := s.start(ctx, opts, do.disks); err != nil {
+	s := &scene{disks: map[string]*disk.Disk{}, random: opts.Random}
+	if err := s.start(ctx, opts); err != nil {
 		return err
 	}
-	reports := s.trafficAndFault(ctx, t, lg, load, do)
+	reports := s.trafficAndFaults(ctx, t, load, opts)
 	// Down, but with their disks in place: the logs are read from there.
 	for _, m := range s.cluster.Members {
 		if err := m.Kill(); err != nil {
@@ -161,6 +103,8 @@ func Run(ctx context.Context, t *testing.T, opts Options) error {
 	if t.Failed() {
 		return nil
 	}
+	persisted = settle(reports, persisted)
+	t.Logf("%d requests were answered; up to %d writes are open together", answered(reports), open(reports))
 	if count := answered(reports); count < leastAnswered {
 		return fmt.Errorf("%w: %d", ErrUnanswered, count)
 	}
@@ -180,30 +124,25 @@ func Run(ctx context.Context, t *testing.T, opts Options) error {
 	return nil
 }
 
-func (s *scene) start(ctx context.Context, opts Options, disks bool) error {
-	options := cluster.Options{Subject: opts.Subject, Members: members, Dir: opts.Dir, Proxied: true, Progress: progressEvery, Args: opts.Subject.Restless()}
-	var made []*disk.Disk
-	if disks {
+func (s *scene) start(ctx context.Context, opts Options) error {
+	options := cluster.Options{Subject: opts.Subject, Members: members, Dir: opts.Dir, Proxied: true, Progress: opts.pace().progressEvery, Args: opts.Subject.Restless()}
+	if slices.ContainsFunc(opts.Faults, func(name string) bool { return named(name).disks }) {
 		options.Mount = func(at string) (func() error, error) {
 			d, err := disk.Make(filepath.Join(filepath.Dir(at), "image"), at, memberDiskMB)
-			made = append(made, d)
+			s.disks[filepath.Dir(at)] = d
 			return d.Remove, err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	var err error
-	if s.cluster, err = cluster.Start(ctx, options); err != nil {
-		return err
-	}
-	for i, d := range made {
-		s.disks[s.cluster.Members[i]] = d
-	}
-	return nil
+	s.cluster, err = cluster.Start(ctx, options)
+	return err
 }
 
-// trafficAndFault is etcd's runScenario with our faults.
-func (s *scene) trafficAndFault(ctx context.Context, t *testing.T, lg *zap.Logger, load load, do fault) []report.ClientReport {
+// trafficAndFaults is etcd's runScenario with our faults.
+func (s *scene) trafficAndFaults(ctx context.Context, t *testing.T, load load, opts Options) []report.ClientReport {
+	pace := opts.pace()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	clus := &e2e.EtcdProcessCluster{}
@@ -212,34 +151,40 @@ func (s *scene) trafficAndFault(ctx context.Context, t *testing.T, lg *zap.Logge
 	}
 	base := time.Now()
 	ids := identity.NewIDProvider()
-	injected := make(chan report.FailpointInjection, 1)
+	injected := make(chan struct{})
 	lastRevision := make(chan int64, 1)
 	var operations, watches []report.ClientReport
 	var g errgroup.Group
 	g.Go(func() error {
 		defer close(injected)
 		time.Sleep(beforeFault)
-		start := time.Since(base)
-		if err := s.inject(ctx, do); err != nil {
-			t.Error(err)
-			cancel()
-			return err
+		for _, name := range opts.Faults {
+			t.Logf("%s, %.1f s into the history: %s", time.Now().Format(time.TimeOnly), time.Since(base).Seconds(), name)
+			if err := s.inject(ctx, named(name)); err != nil {
+				t.Error(err)
+				cancel()
+				return err
+			}
+			time.Sleep(afterFault)
 		}
-		end := time.Since(base)
-		time.Sleep(afterFault)
-		injected <- report.FailpointInjection{Start: start, End: end, Name: do.name}
+		time.Sleep(pace.atLeast - time.Since(base))
 		return nil
 	})
 	g.Go(func() error {
 		defer close(lastRevision)
-		operations = traffic.SimulateTraffic(ctx, t, lg, clus, profile(), guarded{load.traffic, t}, injected, base, ids)
+		all := clients{endpoints: clus.EndpointsGRPC(), ids: ids, base: base}
+		if err := all.simulate(ctx, guarded{load.traffic, t}, pace.profile, injected); err != nil {
+			t.Error(err)
+			return err
+		}
+		operations = all.reports()
 		lastRevision <- highestRevision(operations)
 		// A watch that never gets to the end would wait for ever.
 		time.AfterFunc(watchedToTheEnd, cancel)
 		return nil
 	})
 	g.Go(func() error {
-		watches = client.CollectClusterWatchEvents(ctx, t, clus, lastRevision, client.WatchConfig{RequestProgress: load.progress}, base, ids)
+		watches = client.CollectClusterWatchEvents(ctx, t, clus, lastRevision, client.WatchConfig{RequestProgress: load.progress && pace.askProgress}, base, ids)
 		return nil
 	})
 	_ = g.Wait() // reported to t
@@ -253,8 +198,7 @@ func (s *scene) inject(ctx context.Context, do fault) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoverWithin)
 	defer cancel()
-	left := slices.DeleteFunc(slices.Clone(s.cluster.Members), func(m *cluster.Member) bool { return m.Exited() == nil })
-	if err := s.cluster.WaitReady(ctx, left...); err != nil {
+	if err := s.cluster.WaitReady(ctx, s.present()...); err != nil {
 		return fmt.Errorf("after fault %s: %w", do.name, err)
 	}
 	return nil
