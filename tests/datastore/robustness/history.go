@@ -73,6 +73,20 @@ func settle(reports []report.ClientReport, persisted []model.EtcdRequest) []mode
 	return slices.DeleteFunc(persisted, func(request model.EtcdRequest) bool { return ahead[text(request)] })
 }
 
+// withoutRepeats leaves a conditional put in a log only once. Kubernetes' compactor repeats one that was not answered, and its condition fails the second
+// time. etcd's checks take all that is logged before the second for done when a watch has seen the first, and so make writes end before they begin.
+func withoutRepeats(persisted []model.EtcdRequest) []model.EtcdRequest {
+	var once []model.EtcdRequest
+	seen := map[string]bool{}
+	for _, request := range persisted {
+		if !seen[text(request)] {
+			once = append(once, request)
+		}
+		seen[text(request)] = unique(request) && len(request.Txn.Conditions) > 0
+	}
+	return once
+}
+
 // unconfirmed counts how much more often each request is in the log than it was confirmed.
 func unconfirmed(reports []report.ClientReport, persisted []model.EtcdRequest) map[string]int {
 	count := map[string]int{}

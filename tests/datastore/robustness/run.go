@@ -103,7 +103,7 @@ func Run(ctx context.Context, t *testing.T, opts Options) error {
 	if t.Failed() {
 		return nil
 	}
-	persisted = settle(reports, persisted)
+	persisted = withoutRepeats(settle(reports, persisted))
 	t.Logf("%d requests were answered; up to %d writes are open together", answered(reports), open(reports))
 	if count := answered(reports); count < leastAnswered {
 		return fmt.Errorf("%w: %d", ErrUnanswered, count)
