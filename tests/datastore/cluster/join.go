@@ -62,6 +62,18 @@ func (c *Cluster) join(ctx context.Context, client *clientv3.Client, m *Member, 
 	return m, time.Since(began), err
 }
 
+// ID asks a member for its id until it answers.
+func (m *Member) ID(ctx context.Context) (id uint64, err error) {
+	err = until(ctx, "ask "+m.Name+" for its id", func() error {
+		status, err := m.Status(ctx)
+		if err == nil {
+			id = status.Header.MemberId
+		}
+		return err
+	})
+	return id, err
+}
+
 // until tries until it works.
 func until(ctx context.Context, what string, try func() error) error {
 	for {
@@ -90,7 +102,7 @@ func (c *Cluster) Exchange(ctx context.Context, old *Member) (*Member, time.Dura
 }
 
 func (c *Cluster) replace(ctx context.Context, old *Member, atOnce bool) (*Member, time.Duration, error) {
-	status, err := old.Status(ctx)
+	id, err := old.ID(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -113,11 +125,11 @@ func (c *Cluster) replace(ctx context.Context, old *Member, atOnce bool) (*Membe
 		return until(ctx, "remove "+old.Name, func() error {
 			try, cancel := context.WithTimeout(ctx, 3*time.Second)
 			defer cancel()
-			_, err := client.MemberRemove(try, status.Header.MemberId)
+			_, err := client.MemberRemove(try, id)
 			return err
 		})
 	}
-	insteadOf := status.Header.MemberId
+	insteadOf := id
 	if !atOnce {
 		insteadOf = 0
 		if err := remove(); err != nil {

@@ -219,7 +219,7 @@ func moveLeader(ctx context.Context, s *scene) error {
 		if err != nil {
 			return err
 		}
-		status, err := others[s.random.IntN(len(others))].Status(ctx)
+		id, err := others[s.random.IntN(len(others))].ID(ctx)
 		if err != nil {
 			return err
 		}
@@ -227,7 +227,7 @@ func moveLeader(ctx context.Context, s *scene) error {
 		if err != nil {
 			return err
 		}
-		_, err = client.MoveLeader(ctx, status.Header.MemberId)
+		_, err = client.MoveLeader(ctx, id)
 		if err := errors.Join(err, client.Close()); err != nil {
 			return fmt.Errorf("move leader: %w", err)
 		}

@@ -151,6 +151,11 @@ func (s *scene) trafficAndFaults(ctx context.Context, t *testing.T, load load, o
 	}
 	base := time.Now()
 	ids := identity.NewIDProvider()
+	all := clients{endpoints: clus.EndpointsGRPC(), ids: ids, base: base}
+	if err := all.put(ctx, "start"); err != nil { // the checks want the first write answered
+		t.Error(err)
+		return nil
+	}
 	injected := make(chan struct{})
 	lastRevision := make(chan int64, 1)
 	var operations, watches []report.ClientReport
@@ -172,7 +177,6 @@ func (s *scene) trafficAndFaults(ctx context.Context, t *testing.T, load load, o
 	})
 	g.Go(func() error {
 		defer close(lastRevision)
-		all := clients{endpoints: clus.EndpointsGRPC(), ids: ids, base: base}
 		if err := all.simulate(ctx, guarded{load.traffic, t}, pace.profile, injected); err != nil {
 			t.Error(err)
 			return err

@@ -92,12 +92,9 @@ type clients struct {
 	made      []*client.RecordingClient
 }
 
-// simulate runs etcd's loops until finish is closed, between the two writes that its checks want first and last. etcd's SimulateTraffic does the same, but makes
+// simulate runs etcd's loops until finish is closed, and ends with a write that is answered, as its checks want. etcd's SimulateTraffic does the same, but makes
 // the last write over the connection of the first, which after ten idle seconds is given up unless a ping is answered in 100 ms.
 func (all *clients) simulate(ctx context.Context, kind traffic.Traffic, profile traffic.Profile, finish <-chan struct{}) error {
-	if err := all.put(ctx, "start"); err != nil {
-		return err
-	}
 	if err := all.loop(ctx, kind, profile, finish); err != nil {
 		return err
 	}
