@@ -111,8 +111,12 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
                 x-kubernetes-validations:
-                - message: an operator is In or NotIn with values, or Exists or DoesNotExist without
-                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e, has(e.values) && size(e.values) > 0 ? e.operator == ''In'' || e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator == ''DoesNotExist'')'
+                - message: an operator is In or NotIn with values, or Exists or DoesNotExist
+                    without
+                  rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
+                    has(e.values) && size(e.values) > 0 ? e.operator == ''In'' ||
+                    e.operator == ''NotIn'' : e.operator == ''Exists'' || e.operator
+                    == ''DoesNotExist'')'
             type: object
           status:
             description: Status counts them.
