@@ -121,6 +121,22 @@ func (s *Sim) Mend() {
 	}
 }
 
+// Progress is how far a release has come at the sites themselves.
+type Progress struct {
+	Accepted     int
+	LastAccepted time.Time
+}
+
+// Progress returns that of a release which sites are told as a whole, not app by app.
+func (s *Sim) Progress(release string) Progress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.releases[release]; p != nil {
+		return Progress{p.accepted, p.last}
+	}
+	return Progress{}
+}
+
 // LastBad is when a site has last accepted an app that fails; zero when none has.
 func (s *Sim) LastBad() time.Time {
 	s.mu.Lock()

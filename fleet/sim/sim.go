@@ -76,6 +76,7 @@ type Sim struct {
 // progress is how far a release has come.
 type progress struct {
 	began            time.Time
+	last             time.Time // when a site accepted it last
 	accepted, active int
 	said             map[string]bool
 }
@@ -345,8 +346,9 @@ func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
 	}
 	bad := slices.ContainsFunc(want.Apps, t.sim.fails)
 	t.sim.count(want.Release, func(p *progress) {
-		if p.accepted++; bad {
-			t.sim.lastBad = time.Now()
+		p.accepted++
+		if p.last = time.Now(); bad {
+			t.sim.lastBad = p.last
 		}
 	})
 	if t.sim.cfg.Healthy > 0 && !sleep(ctx, time.Duration(rand.Int64N(int64(t.sim.cfg.Healthy)))) {
