@@ -113,7 +113,13 @@ func join(t *testing.T, at, name, peer string, flags ...string) (ended <-chan er
 	if printed == nil {
 		t.Fatalf("it does not say how to start the new member:\n%s", said)
 	}
-	return serve(t, strings.Fields(strings.ReplaceAll(printed[1], "\\\n", " "))...)
+	words := strings.Fields(strings.ReplaceAll(printed[1], "\\\n", " "))
+	for _, flag := range []string{"--cert-file", "--key-file", "--trusted-ca-file"} { // in the place of the words in capitals
+		if i := slices.Index(words, flag); i >= 0 {
+			words[i+1] = flags[slices.Index(flags, flag)+1]
+		}
+	}
+	return serve(t, words...)
 }
 
 // promote gives a member a vote once it has caught up.
@@ -259,11 +265,14 @@ func TestClientCertificates(t *testing.T) {
 		return must(t, slices.Concat([]string{"member"}, words, []string{"--endpoint", client}, secure)...)
 	}
 	member("list") // waits until it serves
-	if err := withoutCertificate(authority, client); err == nil || !strings.Contains(err.Error(), "certificate required") {
-		t.Errorf("a client without a certificate: %v", err)
-	}
-	join(t, client, "n2", freeAddress(t), append(secure, "--data-dir", t.TempDir(), "--listen-client", freeAddress(t))...)
+	second := freeAddress(t)
+	join(t, client, "n2", freeAddress(t), append(secure, "--data-dir", t.TempDir(), "--listen-client", second)...)
 	promote(t, client, append(secure, "n2")...)
+	for _, address := range []string{client, second} {
+		if err := withoutCertificate(authority, address); err == nil || !strings.Contains(err.Error(), "certificate required") {
+			t.Errorf("a client without a certificate at %s: %v", address, err)
+		}
+	}
 	if list := member("list"); strings.Count(list, " voter ") != 2 || !strings.Contains(list, "https://"+client) {
 		t.Errorf("members:\n%s", list)
 	}

@@ -33,11 +33,16 @@ func clientFlags() []cli.Flag {
 	}
 }
 
+// secured tells whether the flags of a client ask for TLS.
+func secured(c *cli.Context) bool {
+	return c.String("cert-file") != "" || c.String("trusted-ca-file") != ""
+}
+
 // connect makes a client of the flags.
 func connect(c *cli.Context) (*clientv3.Client, error) {
 	info := transport.TLSInfo{CertFile: c.String("cert-file"), KeyFile: c.String("key-file"), TrustedCAFile: c.String("trusted-ca-file")}
 	cfg := clientv3.Config{DialTimeout: askWithin, Logger: zap.NewNop()} // its errors are returned
-	if info.CertFile != "" || info.TrustedCAFile != "" {
+	if secured(c) {
 		t, err := info.ClientConfig()
 		if err != nil {
 			return nil, argument.Wrong(fmt.Errorf("read certificates: %w", err))
@@ -187,8 +192,8 @@ func addMember(ctx context.Context, c *cli.Context, s Streams, client *clientv3.
 	}
 	fmt.Fprintf(s.Out, "Added %s as learner %x. Start it with:\n\n   %s\n\nand then: atoll datastore member promote %x%s\n",
 		name, added.Member.ID, startCommand(c, name, peer, cluster), added.Member.ID, given(c, "endpoint", "cert-file", "key-file", "trusted-ca-file"))
-	if tls && c.String("peer-cert-file") == "" {
-		fmt.Fprintln(s.Out, "\nPut its certificate, the key and the members' authority in the place of the words in capitals.")
+	if tls && c.String("peer-cert-file") == "" || secured(c) {
+		fmt.Fprintln(s.Out, "\nPut its certificates, their keys and the authorities in the place of the words in capitals.")
 	}
 	return nil
 }
@@ -202,6 +207,13 @@ func startCommand(c *cli.Context, name, peer string, cluster []string) string {
 	if scheme == "https" {
 		command += next + " --peer-cert-file " + cmp.Or(c.String("peer-cert-file"), "CERTIFICATE") + " --peer-key-file " + cmp.Or(c.String("peer-key-file"), "KEY") +
 			" --peer-trusted-ca-file " + cmp.Or(c.String("peer-trusted-ca-file"), "AUTHORITY")
+	}
+	// Clients are to meet it as this one has met the others: else it would give everybody what they guard.
+	if secured(c) {
+		command += next + " --cert-file SERVING_CERTIFICATE --key-file SERVING_KEY"
+	}
+	if c.String("cert-file") != "" {
+		command += " --trusted-ca-file CLIENT_AUTHORITY"
 	}
 	return command
 }
