@@ -216,7 +216,7 @@ func tornTail(f *os.File, offset, size int64, cause error) (int64, error) {
 	}
 	types := followers(rest)
 	for i, t := range types {
-		if (t == wal.StateType || t == wal.SnapshotType) && i < len(types)-1 {
+		if endsWrite(t) && i < len(types)-1 {
 			return 0, fmt.Errorf("a bad record with good ones after it: %w", cause)
 		}
 	}
@@ -228,17 +228,25 @@ func tornTail(f *os.File, offset, size int64, cause error) (int64, error) {
 	case len(types) == 0 && (known && end < length-padding(rest) || end <= frameBytes):
 		// The end of the last record is missing.
 		return offset + int64(end), nil
-	case known && !isHardState(rest) && missesSector(rest[:min(length, end)], offset):
+	case known && !endsWrite(typeOf(rest)) && missesSector(rest[:min(length, end)], offset):
 		return offset + int64(end), nil
 	}
 	// Files are full of zeroes before they are written, and sectors are written whole: a torn write leaves nothing else.
 	return 0, fmt.Errorf("a bad record: %w", cause)
 }
 
-// isHardState tells whether what is left of a record says that it is one: then whatever follows it is of a later write. Its length would not tell, an
-// entry can be as short. A record begins with a tag and its type, a byte each.
-func isHardState(b []byte) bool {
-	return len(b) > frameBytes+1 && int64(b[frameBytes+1]) == wal.StateType
+// endsWrite tells whether a record of a type is synced at once: then whatever follows it is of a later write.
+func endsWrite(recordType int64) bool {
+	return recordType == wal.StateType || recordType == wal.SnapshotType
+}
+
+// typeOf reads the type in what is left of a record, which begins with a tag and that, a byte each; 0 if it is gone. Its length would not tell: an entry
+// can be as short as a hard state.
+func typeOf(b []byte) int64 {
+	if len(b) <= frameBytes+1 {
+		return 0
+	}
+	return int64(b[frameBytes+1])
 }
 
 // missesSector tells whether a whole sector of a record, or all of it that is in a sector, is zero. offset is where it begins in the file.
