@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/component-base/logs"
 	kubectl "k8s.io/kubectl/pkg/cmd"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
@@ -54,6 +55,7 @@ func kubectlCommand(s Streams) *cli.Command {
 				}
 			}
 			cmd := kubectl.NewDefaultKubectlCommand()
+			logs.AddFlags(cmd.PersistentFlags()) // -v, which kubectl's own main adds
 			cmd.SetContext(c.Context)
 			cmd.SetArgs(args) // only now: what is no command of kubectl was a plugin, and is through
 			if err := cmd.ExecuteContext(c.Context); err != nil {

@@ -65,7 +65,7 @@ func TestFleet(t *testing.T) {
 		if out := h.kubectl("get", "sites", "-l", "region=south"); !strings.Contains(out, "store-0421") || !strings.Contains(out, "Pending") {
 			t.Error(out)
 		}
-		if out := h.kubectl("get", "sites", "-l", "region=north"); strings.Contains(out, "store-0421") {
+		if out := h.kubectl("get", "sites", "-v=1", "-l", "region=north"); strings.Contains(out, "store-0421") {
 			t.Error(out)
 		}
 		h.kubectl("patch", "site", "store-0421", "--type", "merge", "-p", `{"spec":{"suspend":true}}`)
