@@ -94,11 +94,16 @@ func (b *bench) bumps(ctx context.Context) error {
 	return nil
 }
 
+// list asks twice: after ten pages of 500, kubectl allows itself five a second.
 func (b *bench) list(ctx context.Context) error {
+	return errors.Join(b.timeList(ctx, "kubectl get sites"), b.timeList(ctx, "kubectl get sites --chunk-size=0"))
+}
+
+func (b *bench) timeList(ctx context.Context, command string) error {
 	var took series
 	for range b.rounds {
 		began := time.Now()
-		out, err := b.hub.client(ctx, b.atoll, "kubectl", "get", "sites")
+		out, err := b.hub.client(ctx, b.atoll, strings.Fields(command)...)
 		if err != nil {
 			return err
 		}
@@ -107,7 +112,7 @@ func (b *bench) list(ctx context.Context) error {
 		}
 		took = append(took, time.Since(began).Seconds())
 	}
-	b.say("`kubectl get sites`, s", "1", "%s", took.text(2))
+	b.say("`"+command+"`, s", "1", "%s", took.text(2))
 	return nil
 }
 
