@@ -288,40 +288,24 @@ func TestFailPoints(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := start(t, 3)
-	var missed, never []string
-	for _, label1 := range labels {
-		if !strings.Contains(label1, *label) {
+	for _, name := range labels {
+		if !strings.Contains(name, *label) {
 			continue
 		}
-		for count := 1; count <= min(*cycles, 3); count++ {
-			reached := false
-			ok := t.Run(fmt.Sprintf("%s/%d", label1, count), func(t *testing.T) { reached = g.with(t).failPoint(label1, count) })
-			if !ok {
-				t.FailNow()
+		t.Run(name, func(t *testing.T) {
+			g := start(t, 3) // of its own: what is written for all labels would leave no room for a snapshot
+			if !g.failPoint(name, 1) {
+				t.Fatal("nothing is known of a crash there: give the member work that goes by")
 			}
-			if !reached {
-				missed = append(missed, fmt.Sprintf("%s:%d", label1, count))
-				if count == 1 {
-					never = append(never, label1)
+			for count := 2; count <= min(*cycles, 3); count++ {
+				if !g.failPoint(name, count) {
+					t.Logf("not reached %d times", count)
+					break
 				}
-				break
 			}
-		}
+			g.soundFiles()
+		})
 	}
-	g.soundFiles()
-	if len(missed) > 0 {
-		t.Logf("not reached: %s", strings.Join(missed, " "))
-	}
-	if len(never) > 0 {
-		t.Errorf("nothing is known of a crash at %s: give the member work that goes by there", strings.Join(never, ", "))
-	}
-}
-
-func (g *group) with(t *testing.T) *group {
-	copied := *g
-	copied.T = t
-	return &copied
 }
 
 // failPoint lets one member fall behind and start anew with a fail point, gives it every kind of work, and reports whether it got there.
