@@ -7,41 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/atollhq/atoll/tests/bench/gauge"
 )
 
 const (
 	fleetBranch = "main"
 	fluxBranch  = "flux" // the hub keeps it, and neither checks nor renders it
 )
-
-// appObjects are those of one app. It has no pods: to start them is the same work whoever delivers.
-const appObjects = `apiVersion: apps/v1
-kind: Deployment
-metadata: {name: NAME}
-spec:
-  replicas: 0
-  selector: {matchLabels: {app: NAME}}
-  template:
-    metadata: {labels: {app: NAME}}
-    spec:
-      containers:
-      - name: main
-        image: registry.example/NAME:VERSION
-        ports: [{containerPort: 8080}]
-        resources: {limits: {memory: 64Mi}, requests: {cpu: 10m}}
----
-apiVersion: v1
-kind: Service
-metadata: {name: NAME}
-spec:
-  selector: {app: NAME}
-  ports: [{port: 80, targetPort: 8080}]
----
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: NAME}
-data: {greeting: "of NAME"}
-`
 
 // change is one commit, and how a site shows that it has it.
 type change struct {
@@ -73,7 +46,7 @@ func bump(round int) change {
 
 func (c change) add(app int, version string) {
 	name := fmt.Sprintf("app%02d", app)
-	c.apps[name] = strings.NewReplacer("NAME", name, "VERSION", version).Replace(appObjects)
+	c.apps[name] = gauge.App(name, version, 0) // no pods: to start them is the same work whoever delivers
 }
 
 // repo is somebody's working copy of one branch.

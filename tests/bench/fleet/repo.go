@@ -7,36 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-)
 
-// objects are those of one app.
-const objects = `apiVersion: apps/v1
-kind: Deployment
-metadata: {name: NAME}
-spec:
-  replicas: 2
-  selector: {matchLabels: {app: NAME}}
-  template:
-    metadata: {labels: {app: NAME}}
-    spec:
-      containers:
-      - name: main
-        image: registry.example/NAME:VERSION
-        ports: [{containerPort: 8080}]
-        resources: {limits: {memory: 64Mi}, requests: {cpu: 10m}}
----
-apiVersion: v1
-kind: Service
-metadata: {name: NAME}
-spec:
-  selector: {app: NAME}
-  ports: [{port: 80, targetPort: 8080}]
----
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: NAME}
-data: {greeting: "of NAME"}
-`
+	"github.com/atollhq/atoll/tests/bench/gauge"
+)
 
 // repo is somebody's working copy of the fleet.
 type repo struct {
@@ -66,7 +39,7 @@ func newRepo(ctx context.Context, h *hub, dir string, apps int) (*repo, error) {
 func (r *repo) write(app int, version string) error {
 	name := fmt.Sprintf("app%02d", app)
 	dir := filepath.Join(r.dir, "apps", name)
-	text := strings.NewReplacer("NAME", name, "VERSION", version).Replace(objects)
+	text := gauge.App(name, version, 2)
 	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "app.yaml"), []byte("description: "+name+"\n"), 0o600),
 		os.WriteFile(filepath.Join(dir, "objects.yaml"), []byte(text), 0o600))
 }

@@ -1,4 +1,4 @@
-// Package gauge reads what nodes of the lab use, and says what it was measured on. The benchmarks of a node and of a site share it.
+// Package gauge reads what nodes of the lab use, and says what it was measured on. The benchmarks share it.
 package gauge
 
 import (
