@@ -66,9 +66,12 @@ func TestACohortChangesWithARelease(t *testing.T) {
 	c.git("commit", "-q", "--allow-empty", "-m", "other pilots")
 	awaitRollout(t, c.release(), api.RolloutDone)
 	late.runs("pilot", "piloted")
-	if got := whyOf(t, "cohort-a", "pilot").Why; !strings.Contains(got, "no target of the app chooses the site") {
-		t.Errorf("of the shop that has left, why says %q", got)
-	}
+	eventually(t, "why of the shop that has left", func() string { // until it has reported, the app is still there
+		if got := whyOf(t, "cohort-a", "pilot").Why; !strings.Contains(got, "no target of the app chooses the site") {
+			return got
+		}
+		return ""
+	})
 	awaitCohort(t, "pilots", "Released", 1)
 	late.close()
 	if err := shared.objects.Resource(sitesResource).Delete(t.Context(), "cohort-b", metav1.DeleteOptions{}); err != nil {

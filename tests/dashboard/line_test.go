@@ -17,6 +17,14 @@ type cable struct {
 	newest atomic.Int64 // when the last one began, UnixNano
 }
 
+// age is how long the last stream has lasted: 0 before the first, which a page opens after it is drawn.
+func (c *cable) age() time.Duration {
+	if c.lines.Load() == 0 {
+		return 0
+	}
+	return time.Since(time.Unix(0, c.newest.Load()))
+}
+
 func (c *cable) wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ui/events" {
@@ -53,7 +61,7 @@ func TestLineThatDiesSilently(t *testing.T) {
 	p.await(drawn)
 	p.must(p.Eval(fmt.Sprintf(`(() => { const real = setTimeout; window.setTimeout = (f, ms, ...more) => real(f, ms / %d, ...more); })()`, faster), nil))
 	// Chromium ends lines when an interface of this machine comes or goes. One of them lasts for twice as long as the page waits for a word.
-	for end := time.Now().Add(time.Minute); time.Since(time.Unix(0, c.newest.Load())) < 80*time.Second/faster; <-time.After(50 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); c.age() < 80*time.Second/faster; <-time.After(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("the page has given up %d lines on which nothing happened", c.lines.Load())
 		}
