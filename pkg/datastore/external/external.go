@@ -1,6 +1,6 @@
 // Package external offers etcd's v3 API on a database that somebody else looks after: Postgres or MySQL, through kine.
 //
-// kine's drivers and its key-value service are used as they are; its watch service is not (watch.go says why). What kine does not have,
+// kine's drivers, reads and transactions are used as they are; its Put and its watch service are not (kv.go and watch.go say why). What kine does not have,
 // this does not have either: leases are times to live, there are no snapshots, no members.
 package external
 
@@ -72,7 +72,7 @@ func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.List
 		return remedy.Wrap(fmt.Errorf("open external datastore: %w", err), "check the endpoint of the datastore, and that the database answers from this machine")
 	}
 	bridge := server.New(backend, "unix", notifyInterval, version)
-	etcdserverpb.RegisterKVServer(g, bridge)
+	etcdserverpb.RegisterKVServer(g, kvServer{bridge, backend})
 	etcdserverpb.RegisterLeaseServer(g, bridge)
 	etcdserverpb.RegisterClusterServer(g, bridge)
 	etcdserverpb.RegisterMaintenanceServer(g, bridge)
