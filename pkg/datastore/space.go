@@ -216,8 +216,10 @@ func (m *member) checkSpace(ctx context.Context) error {
 		m.log.Error("no space left for the datastore: creating and changing objects is refused while a majority of the members lacks it", "freeBytes", free, "usedBytes", used, "quotaBytes", m.cfg.QuotaBytes)
 		return m.setAlarm(ctx, etcdserverpb.AlarmRequest_ACTIVATE, etcdserverpb.AlarmType_NOSPACE, m.state.Identity().MemberID)
 	case lower:
+		if err := m.setAlarm(ctx, etcdserverpb.AlarmRequest_DEACTIVATE, etcdserverpb.AlarmType_NOSPACE, m.state.Identity().MemberID); err != nil {
+			return err
+		}
 		m.log.Info("there is space again", "freeBytes", free, "usedBytes", used)
-		return m.setAlarm(ctx, etcdserverpb.AlarmRequest_DEACTIVATE, etcdserverpb.AlarmType_NOSPACE, m.state.Identity().MemberID)
 	}
 	return nil
 }
