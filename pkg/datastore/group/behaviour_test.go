@@ -151,7 +151,7 @@ func TestFailover(t *testing.T) {
 			<-dead
 		})
 	}
-	if worst > 2500*time.Millisecond {
+	if worst > 2*time.Second {
 		t.Errorf("writes stopped for %v", worst)
 	}
 	t.Logf("at worst %v", worst)
