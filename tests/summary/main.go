@@ -108,8 +108,10 @@ func (t *tally) endOfPackage(e event, key string, w io.Writer) {
 	case "pass":
 		fmt.Fprintf(w, "ok    %s (%.1f s)\n", e.Package, e.Elapsed)
 	case "fail":
-		if !slices.ContainsFunc(t.again, func(test string) bool { return strings.HasPrefix(test, e.Package+" ") }) {
-			t.failed++ // it did not compile, or ended outside a test
+		// Only a program that has run all its tests ends with this word by itself. After a panic or at its time limit, the rest were never run.
+		ranAll := slices.Contains(t.output[key], "FAIL\n")
+		if !ranAll || !slices.ContainsFunc(t.again, func(test string) bool { return strings.HasPrefix(test, e.Package+" ") }) {
+			t.failed++ // it did not compile, ended early, or failed outside a test
 			t.again = append(t.again, e.Package+"\n")
 		}
 		fmt.Fprintf(w, "FAIL  %s\n%s", e.Package, strings.Join(t.output[key], ""))

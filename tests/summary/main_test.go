@@ -13,6 +13,7 @@ func TestCountsWhatRan(t *testing.T) {
 {"Action":"pass","Package":"p","Test":"B"}
 {"Action":"output","Package":"p","Test":"C","Output":"    c_test.go:1: needs root\n"}
 {"Action":"skip","Package":"p","Test":"C"}
+{"Action":"output","Package":"p","Output":"FAIL\n"}
 {"Action":"fail","Package":"p"}
 `
 	count := tally{output: map[string][]string{}}
@@ -50,11 +51,25 @@ func TestPackageThatDoesNotCompileCounts(t *testing.T) {
 	count := tally{output: map[string][]string{}}
 	var out strings.Builder
 	if err := count.read(strings.NewReader(`{"Action":"fail","Package":"other","Test":"A"}
+{"Action":"output","Package":"other","Output":"FAIL\n"}
 {"Action":"fail","Package":"other"}
 {"Action":"fail","Package":"p"}`+"\n"), &out); err != nil {
 		t.Fatal(err)
 	}
 	if count.failed != 2 || !slices.Equal(count.again, []string{"other A\n", "p\n"}) {
 		t.Errorf("%d failures, %q", count.failed, count.again)
+	}
+}
+
+// To run the one test again that has panicked would leave all those after it untried.
+func TestPackageThatEndsEarlyFailsAsAWhole(t *testing.T) {
+	count := tally{output: map[string][]string{}}
+	if err := count.read(strings.NewReader(`{"Action":"fail","Package":"p","Test":"A"}
+{"Action":"output","Package":"p","Output":"FAIL\tp\t366.980s\n"}
+{"Action":"fail","Package":"p"}`+"\n"), &strings.Builder{}); err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Contains(count.again, "p\n") {
+		t.Errorf("failed are %q", count.again)
 	}
 }
