@@ -90,7 +90,7 @@ func memberRemove(s Streams) *cli.Command {
 		Name:        "remove",
 		Usage:       "put a server out of this site; its pods run elsewhere, its node object goes",
 		ArgsUsage:   "NAME",
-		Description: "A server that is dead is put out by itself once a box with its name is there, or after a day. This is for doing it by hand.\nThe box that was put out joins again as a new one when it is started.\n\nExample:\n\n   sudo atoll member remove n3 --yes",
+		Description: "A server that is dead is put out by itself once a blank box has come for it, or after a day. This is for doing it by hand.\nThe box that was put out joins again as a new one when it is started.\n\nExample:\n\n   sudo atoll member remove n3 --yes",
 		Flags:       []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "do it without asking"}},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {

@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,8 @@ type Keeper struct {
 	waits      map[string]Wait
 	leadsSince time.Time            // zero: does not lead
 	knownSince map[uint64]time.Time // members, while this server leads
-	names      map[string]string    // of boxes that were given a seat
+	seated     map[string]seated    // by box
+	replaced   map[uint64]bool      // see Member.Replaced; while this server leads
 	listed     []*etcdserverpb.Member
 	listedAt   time.Time
 	life       life
@@ -117,6 +119,12 @@ type applicant struct {
 	asked time.Time // last
 }
 
+// seated is a box to which this server gave a seat.
+type seated struct {
+	name string
+	at   time.Time
+}
+
 // NewKeeper prepares a keeper. It connects when it is used.
 func NewKeeper(cfg Config, log *slog.Logger) (*Keeper, error) {
 	client, err := clientv3.New(clientv3.Config{
@@ -127,7 +135,8 @@ func NewKeeper(cfg Config, log *slog.Logger) (*Keeper, error) {
 		return nil, fmt.Errorf("make a client of the datastore: %w", err)
 	}
 	return &Keeper{cfg: cfg, log: log.With("component", "members"), client: client, wake: make(chan struct{}, 1),
-		applicants: map[string]applicant{}, waits: map[string]Wait{}, knownSince: map[uint64]time.Time{}, names: map[string]string{}}, nil
+		applicants: map[string]applicant{}, waits: map[string]Wait{}, knownSince: map[uint64]time.Time{},
+		seated: map[string]seated{}, replaced: map[uint64]bool{}}, nil
 }
 
 // Name implements run.Component.
@@ -177,6 +186,7 @@ func (k *Keeper) leads() bool {
 	if view.Leader == 0 || view.Leader != view.Self {
 		k.leadsSince = time.Time{}
 		clear(k.knownSince)
+		clear(k.replaced)
 		clear(k.applicants)
 		clear(k.waits)
 		return false
@@ -216,9 +226,9 @@ func (k *Keeper) look(list []*etcdserverpb.Member, view View) (members []Member,
 		if _, ok := k.knownSince[m.ID]; !ok {
 			k.knownSince[m.ID] = now
 		}
-		member := Member{ID: m.ID, Box: formation.BoxOf(m.PeerURLs), Name: m.Name, Learner: m.IsLearner, Started: len(m.ClientURLs) > 0, Known: now.Sub(k.knownSince[m.ID])}
-		if member.Name == "" {
-			member.Name = k.names[member.Box]
+		member := Member{ID: m.ID, Box: formation.BoxOf(m.PeerURLs), Name: m.Name, Learner: m.IsLearner, Started: len(m.ClientURLs) > 0}
+		if s, ok := k.seated[member.Box]; ok {
+			member.Name, member.TakenIn = cmp.Or(member.Name, s.name), now.Sub(s.at)
 		}
 		peer, heard := view.Peers[m.ID]
 		member.Behind = peer.Behind
@@ -226,10 +236,14 @@ func (k *Keeper) look(list []*etcdserverpb.Member, view View) (members []Member,
 		case m.ID == view.Self:
 			member.Behind = 0
 		case heard && peer.Heard >= 0:
-			member.Silent = peer.Heard
+			member.Silent = min(leads, peer.Heard) // while this server followed, only the leader spoke to it
 		default:
-			member.Silent = min(leads, member.Known)
+			member.Silent = min(leads, now.Sub(k.knownSince[m.ID]))
 		}
+		if member.alive() {
+			delete(k.replaced, m.ID)
+		}
+		member.Replaced = k.replaced[m.ID]
 		members = append(members, member)
 	}
 	for box, a := range k.applicants {
@@ -256,7 +270,7 @@ func (k *Keeper) act(ctx context.Context, a Action) error {
 			return fmt.Errorf("take in %s: %w", a.Name, err)
 		}
 		k.mu.Lock()
-		k.names[a.Box] = a.Name
+		k.seated[a.Box] = seated{a.Name, time.Now()}
 		k.listedAt = time.Time{}
 		k.mu.Unlock()
 		log.Info("a box was taken in as a server; it catches up before it may vote")
@@ -269,6 +283,9 @@ func (k *Keeper) act(ctx context.Context, a Action) error {
 		}
 		log.Info("a server votes from now on")
 		if a.Replaces != nil {
+			k.mu.Lock()
+			k.replaced[a.Replaces.ID] = a.Replaces.Replaced
+			k.mu.Unlock()
 			log.Warn("a server that is silent has no vote any more", "silent", a.Replaces.Name, "silentBox", identity.Short(a.Replaces.Box))
 		}
 	case Remove:

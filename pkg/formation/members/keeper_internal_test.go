@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -63,5 +64,21 @@ func TestABoxWithAnotherIDKeepsItsNode(t *testing.T) {
 	}
 	if !slices.Equal(nodes, []string{once}) {
 		t.Errorf("forgotten are the nodes of %q", nodes)
+	}
+}
+
+// Followers hear each other at elections only. A box that starts again while the leader changes has not been silent since the last one.
+func TestANewLeaderCountsSilenceFromItsElection(t *testing.T) {
+	view := View{Self: 1, Leader: 1, Peers: map[uint64]Peer{2: {Heard: 72 * time.Hour}}}
+	k, err := NewKeeper(Config{Socket: filepath.Join(t.TempDir(), "s"), View: func() View { return view }}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.client.Close()
+	if !k.leads() {
+		t.Fatal("it does not lead")
+	}
+	if members, _ := k.look([]*etcdserverpb.Member{{ID: 1}, {ID: 2}}, view); members[1].Silent > time.Minute {
+		t.Errorf("silent for %s", members[1].Silent)
 	}
 }

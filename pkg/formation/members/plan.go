@@ -3,8 +3,9 @@
 //
 // A box comes in as a learner, which has no vote, so nothing depends on it; all else a server does, pods included, it does too. It is promoted when
 // there is a seat for it and it has what the others have. Boxes beyond the seats stay learners. A voter that has been silent for DeadAfter
-// gives its vote to one of them, at once to a box that has its name and came after its death. Both happens in a single change, so the site never has
-// fewer voters meanwhile. Who lost its vote stays a learner for ForgetAfter: when it was only switched off, it comes back with its node and its pods.
+// gives its vote to one of them, much sooner to a box that came after its death. Both happens in a single change, so the site never has fewer voters
+// meanwhile. Who lost its vote stays a learner for ForgetAfter: when it was only switched off, it comes back with its node and its pods. One for which
+// somebody has plugged in a box is not waited for so long.
 package members
 
 import (
@@ -22,9 +23,11 @@ type Member struct {
 	Name    string // of the node; empty before its first start
 	Learner bool
 	Started bool          // it has run
-	Silent  time.Duration // since it was heard of; since this server leads, when it never was. 0 for the leader
+	Silent  time.Duration // since it was heard of, and at most since this server leads. 0 for the leader
 	Behind  uint64        // entries of the log that it lacks
-	Known   time.Duration // since this server leads and knows of it
+	TakenIn time.Duration // since this server gave it a seat; 0 when it did not
+	// Replaced says that its vote went to a box that came after its death, and that it has not been heard of since.
+	Replaced bool
 }
 
 // Applicant is a blank box that wants to be a server.
@@ -41,16 +44,18 @@ type Policy struct {
 	Learners      int           // servers beyond them, at most
 	DeadAfter     time.Duration // of silence: another server votes in its place
 	SameNameAfter time.Duration // of silence: a box that has its name, and is no spare, takes its place
+	NewBoxAfter   time.Duration // of silence: a box of any name that was taken in meanwhile votes in its place
 	NeverCame     time.Duration // a learner that was added and has never run is put out after it
 	ForgetAfter   time.Duration // of silence: a learner is put out, although nobody wants its place
 }
 
 // DefaultPolicy is that of a shop: a box that is upgraded or starts again keeps its vote, one that is off for a day its node, and one that is replaced
-// by hand loses both at once.
+// by hand loses both soon.
 func DefaultPolicy(seats int) Policy {
 	return Policy{
 		Seats: seats, Learners: 4, // as many as the datastore takes
-		DeadAfter: 5 * time.Minute, SameNameAfter: 10 * time.Second, NeverCame: 2 * time.Minute, ForgetAfter: 24 * time.Hour,
+		DeadAfter: 5 * time.Minute, SameNameAfter: 10 * time.Second, NewBoxAfter: 30 * time.Second,
+		NeverCame: 2 * time.Minute, ForgetAfter: 24 * time.Hour,
 	}
 }
 
@@ -74,7 +79,8 @@ type Action struct {
 	Kind      Kind
 	ID        uint64 // of the member; 0 for Add
 	Box, Name string
-	// Replaces is for Add the dead server of the same name, whose node goes first; for Promote the dead voter that loses its vote in the same change.
+	// Replaces is for Add the dead server of the same name, whose node goes first; for Promote the dead voter that loses its vote in the same change, with
+	// Replaced as it is from then on.
 	Replaces *Member
 	Why      string
 	Quorum   string // the check of the majority, for the log
@@ -100,6 +106,9 @@ type site struct {
 }
 
 func (m Member) alive() bool { return m.Silent < aliveWithin }
+
+// cameAfter tells whether m was taken in while the other one was silent already.
+func (m Member) cameAfter(other Member) bool { return m.TakenIn > 0 && m.TakenIn < other.Silent }
 
 func (m Member) label() string { return cmp.Or(m.Name, "a new box") }
 
@@ -178,7 +187,7 @@ func (s site) forget() *Action {
 	return nil
 }
 
-// keeps is for how long a learner may be silent: for long, unless it never came, or another box has its name or wants its place.
+// keeps is for how long a learner may be silent: for long, unless it never came, was replaced, or another box has its name or wants its place.
 func (s site) keeps(m Member) time.Duration {
 	if !m.Started {
 		return s.NeverCame
@@ -187,6 +196,9 @@ func (s site) keeps(m Member) time.Duration {
 		return s.SameNameAfter
 	}
 	keeps := s.ForgetAfter
+	if m.Replaced {
+		keeps = s.DeadAfter
+	}
 	for _, a := range s.applicants {
 		if a.Name == m.Name {
 			keeps = min(keeps, s.replacedAfter(a))
@@ -226,11 +238,12 @@ func (s site) grow() *Action {
 // exchange lets a learner that has caught up vote in the place of a dead voter, which becomes a learner.
 func (s site) exchange() *Action {
 	for _, learner := range s.ready() {
-		if dead, ok := s.replaceable(learner.Name); ok {
+		if dead, ok := s.replaceable(learner); ok {
 			words, safe := s.check(len(s.voters), s.alive()+1)
 			if !safe {
 				return nil
 			}
+			dead.Replaced = learner.cameAfter(dead)
 			return &Action{Kind: Promote, ID: learner.ID, Box: learner.Box, Name: learner.Name, Replaces: &dead, Quorum: words,
 				Why: fmt.Sprintf("it has caught up, and votes in the place of %s, which has been silent for %s", dead.label(), dead.Silent.Round(time.Second))}
 		}
@@ -243,7 +256,7 @@ func (s site) shrink() *Action {
 	if len(s.voters) <= s.Seats {
 		return nil
 	}
-	dead, ok := s.replaceable("")
+	dead, ok := s.replaceable(Member{})
 	words, safe := s.check(len(s.voters)-1, s.alive())
 	if !ok || !safe {
 		return nil
@@ -252,14 +265,15 @@ func (s site) shrink() *Action {
 		Why: fmt.Sprintf("it has been silent for %s, and others have all seats", dead.Silent.Round(time.Second))}
 }
 
-// replaceable finds the voter in whose place a server of that name may vote: the one of its name first, else the one silent for longest.
-func (s site) replaceable(name string) (Member, bool) {
+// replaceable finds the voter in whose place a server may vote: the one of its name first, else the one silent for longest.
+func (s site) replaceable(by Member) (Member, bool) {
 	var found Member
 	for _, m := range s.voters {
-		if m.Name == name && m.Silent > s.SameNameAfter {
+		if m.Name == by.Name && m.Silent > s.SameNameAfter {
 			return m, true
 		}
-		if m.Silent > s.DeadAfter && m.Silent > found.Silent {
+		dead := m.Silent > s.DeadAfter || m.Silent > s.NewBoxAfter && by.cameAfter(m)
+		if dead && m.Silent > found.Silent {
 			found = m
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func voter(id uint64, silent time.Duration) members.Member {
-	return members.Member{ID: id, Box: fmt.Sprintf("box%d", id), Name: fmt.Sprintf("n%d", id), Started: true, Silent: silent, Known: time.Hour}
+	return members.Member{ID: id, Box: fmt.Sprintf("box%d", id), Name: fmt.Sprintf("n%d", id), Started: true, Silent: silent}
 }
 
 func learner(id uint64, silent time.Duration, behind uint64) members.Member {
@@ -44,7 +44,17 @@ func TestPlan(t *testing.T) {
 	never := learner(9, 3*min, 0)
 	never.Started, never.Name = false, ""
 	fresh := never
-	fresh.Known, fresh.Silent = time.Second, time.Second
+	fresh.Silent = time.Second
+	came := func(id uint64, ago time.Duration) members.Member {
+		m := started(id, 0)
+		m.TakenIn = ago
+		return m
+	}
+	replaced := func(silent time.Duration) []members.Member {
+		m := started(3, silent)
+		m.Replaced = true
+		return []members.Member{voter(1, 0), voter(2, 0), voter(4, 0), m}
+	}
 	for _, row := range []struct {
 		name       string
 		members    []members.Member
@@ -61,6 +71,12 @@ func TestPlan(t *testing.T) {
 		{"a fourth box with a living name", three, []members.Applicant{box(4, "n3")}, "", "a server called n3 is part of this site and alive"},
 		{"silent, but not for long", append(dead(2*min), started(4, 0)), nil, "", ""},
 		{"silent for long: another votes, and the silent one stays", append(dead(6*min), started(4, 0)), nil, "promote n4 for n3", ""},
+		{"a box of another name came for it", append(dead(31*time.Second), came(4, 20*time.Second)), nil, "promote n4 for n3, for good", ""},
+		{"a box came while it starts again", append(dead(20*time.Second), came(4, 10*time.Second)), nil, "", ""},
+		{"a box came before it fell silent", append(dead(2*min), came(4, 3*min)), nil, "", ""},
+		{"a box came before it fell silent for long", append(dead(6*min), came(4, 7*min)), nil, "promote n4 for n3", ""},
+		{"a box came for it, and it may be booting", replaced(2 * min), nil, "", ""},
+		{"a box came for it, and it stays silent", replaced(6 * min), nil, "remove n3", ""},
 		{"it is off over night", []members.Member{voter(1, 0), voter(2, 0), voter(4, 0), started(3, 14*time.Hour)}, nil, "", ""},
 		{"it comes back", []members.Member{voter(1, 0), voter(2, 0), voter(4, 0), started(3, 0)}, nil, "", ""},
 		{"it does not come back", []members.Member{voter(1, 0), voter(2, 0), voter(4, 0), started(3, 25*time.Hour)}, nil, "remove n3", ""},
@@ -99,6 +115,9 @@ func TestPlan(t *testing.T) {
 			got = string(out.Action.Kind) + " " + out.Action.Name
 			if out.Action.Kind == members.Promote && out.Action.Replaces != nil {
 				got += " for " + out.Action.Replaces.Name
+				if out.Action.Replaces.Replaced {
+					got += ", for good"
+				}
 			}
 			if out.Action.Quorum == "" || out.Action.Why == "" {
 				t.Errorf("%s: %+v does not say why", row.name, out.Action)
@@ -156,7 +175,7 @@ func TestPlanNeverLosesTheMajority(t *testing.T) {
 			for i := range list[1:] { // the first leads and lives
 				m := &list[1+i]
 				if step <= 40 {
-					m.Silent = []time.Duration{0, 0, 0, 20 * time.Second, 10 * time.Minute}[random.IntN(5)]
+					m.Silent = []time.Duration{0, 0, 0, 0, 20 * time.Second, time.Minute, 10 * time.Minute}[random.IntN(7)]
 					m.Behind = []uint64{0, 1e6}[random.IntN(2)]
 				} else {
 					m.Behind = 0
@@ -191,7 +210,7 @@ func TestPlanNeverLosesTheMajority(t *testing.T) {
 func apply(t *testing.T, list []members.Member, a members.Action, id uint64) []members.Member {
 	t.Helper()
 	if a.Kind == members.Add {
-		return append(list, members.Member{ID: id, Box: a.Box, Name: a.Name, Learner: true, Started: true, Known: time.Hour})
+		return append(list, members.Member{ID: id, Box: a.Box, Name: a.Name, Learner: true, Started: true, TakenIn: 30 * time.Second})
 	}
 	for i := range list {
 		if list[i].ID == a.ID {
@@ -199,7 +218,7 @@ func apply(t *testing.T, list []members.Member, a members.Action, id uint64) []m
 				list[i].Learner = false
 				if a.Replaces != nil {
 					dead := slices.IndexFunc(list, func(m members.Member) bool { return m.ID == a.Replaces.ID })
-					list[dead].Learner = true
+					list[dead].Learner, list[dead].Replaced = true, a.Replaces.Replaced
 				}
 				return list
 			}
