@@ -213,6 +213,21 @@ func readRecord(file string) (forming.Record, error) {
 	return r, nil
 }
 
+// ForgetIfBlank has a box that is bound to no site forget its key and the boxes that it has met, so that it can be opened with the token of another
+// site. It returns false, and changes nothing, for one that has promised to form a site, is a server of one, or was.
+func ForgetIfBlank(dataDir string) (bool, error) {
+	r, err := readRecord(recordFile(dataDir))
+	if err != nil || r.Vote != forming.Blank || r.Returns {
+		return false, err
+	}
+	for _, file := range []string{directoryFile(dataDir), recordFile(dataDir)} { // without a record OpenBox makes a new key
+		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return false, fmt.Errorf("forget the site for which this box has waited: %w", err)
+		}
+	}
+	return true, nil
+}
+
 // write makes a record durable. Nobody is shown it before.
 func (b *Box) write(r forming.Record) error {
 	data, err := json.MarshalIndent(r, "", "  ")

@@ -23,7 +23,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	if err := n.prepare(ctx, began); err != nil {
 		return err
 	}
-	if err := <-n.machine; err != nil {
+	if err := n.machine(); err != nil {
 		return err
 	}
 	secret, err := n.cfg.JoinToken()

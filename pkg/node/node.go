@@ -74,7 +74,7 @@ type Node struct {
 	// troubles are asked for what works only in part, for the status page.
 	troubles []trouble
 
-	machine chan error // what prepareMachine returned
+	machine func() error // waits for what prepareMachine returns
 
 	mu         sync.Mutex
 	host       []status.Problem // what the check of the machine at the start found
@@ -141,8 +141,8 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	if err := n.chooseName(); err != nil {
 		return err
 	}
-	n.machine = make(chan error, 1)
-	go func() { n.machine <- n.prepareMachine(ctx) }()
+	n.machine = sync.OnceValue(func() error { return n.prepareMachine(ctx) })
+	go n.machine() //nolint:errcheck // for whoever waits for it
 	if err := n.findAddress(ctx, began); err != nil || n.standIn {
 		return err
 	}

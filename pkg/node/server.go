@@ -41,7 +41,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 	if err == nil && site.box.Decided() { // nobody else's authorities will come: make ours while the machine is checked
 		err = n.ensureFiles()
 	}
-	if cause := <-n.machine; cause != nil { // such as a data folder that cannot be written; and the port is among the checks
+	if cause := n.machine(); cause != nil { // such as a data folder that cannot be written; and the port is among the checks
 		return cause
 	}
 	if err != nil {

@@ -79,8 +79,9 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 			return token, false, err
 		}
 		if readErr == nil && strings.TrimSpace(string(kept)) != token.Original().Full() {
-			return token, false, remedy.Wrap(errors.New("the site token that was given is not the one with which this server was started before"),
-				"leave out the token, or give the one in %s; to move this box to another site, remove its data folder first", file)
+			if err := n.giveUpSiteToken(); err != nil {
+				return token, false, err
+			}
 		}
 		return token, exists(n.paths.siteAlone), n.keepSiteToken(token)
 	}
@@ -101,6 +102,25 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 		return token, false, err
 	}
 	return token, true, n.keepSiteToken(token)
+}
+
+// giveUpSiteToken lets a box that was started with a wrong token take the right one. It is an error when the box has anything of a site.
+func (n *Node) giveUpSiteToken() error {
+	if !slices.ContainsFunc([]string{n.paths.datastore, n.paths.ServerCA.Cert, n.paths.siteAlone}, exists) {
+		if err := n.machine(); err != nil { // its port is taken, for one: a server that runs on this folder keeps its key
+			return err
+		}
+		blank, err := formation.ForgetIfBlank(n.cfg.DataDir)
+		if err != nil {
+			return err
+		}
+		if blank {
+			n.log.Info("this box was started with another site token before, and joined no site; it goes on with the new one")
+			return nil
+		}
+	}
+	return remedy.Wrap(errors.New("the site token that was given is not that of the site to which this server belongs"),
+		"leave out the token, or give the one in %s; to move this box to another site, remove its data folder first", n.paths.siteToken)
 }
 
 // SiteToken returns the token with which boxes join the site of the server with this data folder, for at least so long: it is renewed if need be.

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
+	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -89,6 +91,57 @@ func TestWhatClientsMayHaveBeenTold(t *testing.T) {
 	for leader, want := range map[uint64]uint64{1: 7, 2: 9} {
 		if v := viewOf(group.Status{ID: 1, Leader: leader, Term: 3, Index: 9, Committed: 7}); v.Committed != (forming.Entry{Term: 3, Index: want}) {
 			t.Errorf("led by %d: %+v", leader, v.Committed)
+		}
+	}
+}
+
+// A box that was started with the token of another site takes the right one, unless it has something to lose.
+func TestAnotherSiteToken(t *testing.T) {
+	file := func(path func(paths) string) func(*Node, *siteServer) {
+		return func(n *Node, _ *siteServer) {
+			must(t, os.MkdirAll(filepath.Dir(path(n.paths)), 0o700))
+			must(t, os.WriteFile(path(n.paths), nil, 0o600))
+		}
+	}
+	recorded := func(r forming.Record) func(*Node, *siteServer) {
+		return func(n *Node, s *siteServer) {
+			r.Box = s.box.Fingerprint()
+			data, err := json.Marshal(r)
+			must(t, err)
+			must(t, os.WriteFile(filepath.Join(n.cfg.DataDir, "server", "box", "forming.json"), data, 0o600))
+		}
+	}
+	for _, row := range []struct {
+		name  string
+		has   func(*Node, *siteServer)
+		taken bool
+	}{
+		{"nothing", func(*Node, *siteServer) {}, true},
+		{"a datastore", file(func(p paths) string { return p.datastore }), false},
+		{"an authority", file(func(p paths) string { return p.ServerCA.Cert }), false},
+		{"a server that runs", func(n *Node, _ *siteServer) { n.machine = func() error { return errors.New("port 6443 is taken") } }, false},
+		{"a promise", recorded(forming.Record{Vote: forming.Committed, Proposal: &forming.Proposal{ID: 7}}), false},
+		{"a site to return to", recorded(forming.Record{Returns: true}), false},
+	} {
+		dir := t.TempDir()
+		n := &Node{cfg: config.Config{DataDir: dir, NodeName: "n1"}, paths: newPaths(dir), log: slog.New(slog.DiscardHandler), machine: func() error { return nil }}
+		withNewToken := func() (*siteServer, error) {
+			token, err := sitetoken.Generate("shop", 3, time.Time{})
+			must(t, err)
+			n.cfg.Token = config.NewSecret(token.Full())
+			return n.openSite(t.Context())
+		}
+		first, err := withNewToken()
+		must(t, err)
+		row.has(n, first)
+		if _, err := withNewToken(); (err == nil) != row.taken {
+			t.Errorf("a box that has %s: %v", row.name, err)
+		}
+		n.cfg.Token = config.Secret{}
+		now, err := n.openSite(t.Context())
+		must(t, err)
+		if token, key := now.token.Full() != first.token.Full(), now.box.Fingerprint() != first.box.Fingerprint(); token != row.taken || key != row.taken {
+			t.Errorf("a box that has %s: another token: %t, another key: %t", row.name, token, key)
 		}
 	}
 }
