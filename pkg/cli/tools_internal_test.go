@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"errors"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -15,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
@@ -45,11 +45,7 @@ func TestAnyServer(t *testing.T) {
 func TestAnotherServer(t *testing.T) {
 	api := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
-	dead, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dead.Close()
+	dead := porttest.Reserve(t)
 	dir := t.TempDir()
 	write := func(name string, data []byte) string {
 		file := filepath.Join(dir, name)
@@ -61,7 +57,7 @@ func TestAnotherServer(t *testing.T) {
 	authority := write("ca.crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw}))
 	kubeconfig := write("kubeconfig.yaml", []byte("apiVersion: v1\nkind: Config\ncurrent-context: a\ncontexts: [{name: a, context: {cluster: a}}]\n"+
 		"clusters: [{name: a, cluster: {server: 'https://127.0.0.1:6443', certificate-authority: "+authority+"}}]\n"))
-	own := "https://" + dead.Addr().String()
+	own := "https://" + dead.String()
 	ask := func() (url, said string) {
 		var says bytes.Buffer
 		url = orAnother(t.Context(), &says, own, kubeconfig, dir)
@@ -70,7 +66,7 @@ func TestAnotherServer(t *testing.T) {
 	if url, said := ask(); url != own || !strings.Contains(said, "no other server of the site answers") {
 		t.Errorf("with nobody there: %s, %q", url, said)
 	}
-	places := []netip.AddrPort{netip.MustParseAddrPort(dead.Addr().String()), netip.MustParseAddrPort(api.Listener.Addr().String())}
+	places := []netip.AddrPort{netip.MustParseAddrPort(dead.String()), netip.MustParseAddrPort(api.Listener.Addr().String())}
 	known, err := json.Marshal([]formation.Place{{Box: strings.Repeat("ab", 32), Name: "n2", Server: true, Places: places}})
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // isAt tells whether the group knows that a member is at its address.
@@ -28,7 +30,7 @@ func TestAMemberMoves(t *testing.T) {
 	nodes[0].put("/a", "1")
 	n := nodes[2]
 	n.stop()
-	n.peer = freeAddress(t)
+	n.peer = porttest.Reserve(t).String()
 	n.start()
 	n.awaitReady()
 	n.put("/b", "2")
@@ -79,7 +81,7 @@ func TestTwoMembersChangePlaces(t *testing.T) {
 	for _, move := range []struct {
 		who *node
 		to  string
-	}{{b, freeAddress(t)}, {a, placeB}, {b, placeA}} {
+	}{{b, porttest.Reserve(t).String()}, {a, placeB}, {b, placeA}} {
 		move.who.awaitReady()
 		move.who.stop()
 		move.who.peer = move.to

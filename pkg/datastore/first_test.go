@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // A member loses its disk while the only other one that is up lacks what it had confirmed: the two must not elect a leader.
@@ -89,7 +90,7 @@ func TestJoinsThroughAMemberThatIsBehind(t *testing.T) {
 	nodes := cluster(t, 3)
 	behind := nodes[1]
 	behind.stop()
-	joiner := &node{t: t, name: "n4", dir: t.TempDir(), peer: freeAddress(t), join: true}
+	joiner := &node{t: t, name: "n4", dir: t.TempDir(), peer: porttest.Reserve(t).String(), join: true}
 	joiner.words = nodes[0].words + ",n4=" + joiner.peer
 	if _, err := nodes[0].client.MemberAddAsLearner(t.Context(), []string{"http://" + joiner.peer}); err != nil {
 		t.Fatal(err)

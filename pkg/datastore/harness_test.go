@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // node is a member under test, which can be stopped and started again.
@@ -40,10 +40,7 @@ func unstarted(t *testing.T, count int) []*node {
 	var nodes []*node
 	var words []string
 	for i := range count {
-		n := &node{t: t, name: fmt.Sprintf("n%d", i+1), dir: t.TempDir(), peer: freeAddress(t)}
-		for strings.Contains(strings.Join(words, ","), n.peer) { // the port is free again as soon as it is known
-			n.peer = freeAddress(t)
-		}
+		n := &node{t: t, name: fmt.Sprintf("n%d", i+1), dir: t.TempDir(), peer: porttest.Reserve(t).String()}
 		words = append(words, n.name+"="+n.peer)
 		nodes = append(nodes, n)
 	}
@@ -64,16 +61,6 @@ func cluster(t *testing.T, count int) []*node {
 	}
 	wg.Wait()
 	return nodes
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func (n *node) start() {

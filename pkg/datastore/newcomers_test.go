@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // TestComesBackToAStranger: the group is led by a member that joined while this one was off, and that it has never heard of.
@@ -19,7 +20,7 @@ func TestComesBackToAStranger(t *testing.T) {
 	away.stop()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	stranger := &node{t: t, name: "n4", dir: t.TempDir(), peer: freeAddress(t), join: true}
+	stranger := &node{t: t, name: "n4", dir: t.TempDir(), peer: porttest.Reserve(t).String(), join: true}
 	stranger.words = leader.words + ",n4=" + stranger.peer
 	added, err := leader.client.MemberAddAsLearner(ctx, []string{"http://" + stranger.peer})
 	if err != nil {
@@ -51,7 +52,7 @@ func TestComesBackToAStranger(t *testing.T) {
 // A member without a vote stands in no election. It notices all the same that its leader is gone.
 func TestALearnerNoticesThatItsLeaderIsGone(t *testing.T) {
 	lone := cluster(t, 1)[0]
-	learner := &node{t: t, name: "n2", dir: t.TempDir(), peer: freeAddress(t), join: true, adjust: func(c *datastore.Config) { c.LearnersServe = true }}
+	learner := &node{t: t, name: "n2", dir: t.TempDir(), peer: porttest.Reserve(t).String(), join: true, adjust: func(c *datastore.Config) { c.LearnersServe = true }}
 	learner.words = lone.words + ",n2=" + learner.peer
 	if _, err := lone.client.MemberAddAsLearner(t.Context(), []string{"http://" + learner.peer}); err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -286,7 +287,7 @@ func TestRepairRefusesAnOlderState(t *testing.T) {
 	}
 	var joiners []*node
 	for i := 2; i <= 3; i++ {
-		n := &node{t: t, name: fmt.Sprintf("n%d", i), dir: t.TempDir(), peer: freeAddress(t), join: true}
+		n := &node{t: t, name: fmt.Sprintf("n%d", i), dir: t.TempDir(), peer: porttest.Reserve(t).String(), join: true}
 		n.words = one.words + "," + n.name + "=" + n.peer
 		joiners = append(joiners, n)
 	}

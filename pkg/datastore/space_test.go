@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -54,7 +55,7 @@ func TestStartsOnAFullDisk(t *testing.T) {
 func onSmallDisk(t *testing.T) (n *node, disk string) {
 	t.Helper()
 	disk = smallDisk(t)
-	n = &node{t: t, name: "n1", dir: filepath.Join(disk, "db"), peer: freeAddress(t)}
+	n = &node{t: t, name: "n1", dir: filepath.Join(disk, "db"), peer: porttest.Reserve(t).String()}
 	n.words = "n1=" + n.peer
 	n.adjust = func(c *datastore.Config) { c.Socket = filepath.Join(t.TempDir(), "s") }
 	n.start()

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -37,7 +38,7 @@ func TestAnswersNothingOlderThanItsLog(t *testing.T) {
 	for i := range count {
 		n.put("/a", fmt.Sprint(i))
 	}
-	killed := &node{t: t, name: n.name, dir: t.TempDir(), peer: freeAddress(t), words: n.words}
+	killed := &node{t: t, name: n.name, dir: t.TempDir(), peer: porttest.Reserve(t).String(), words: n.words}
 	if err := copyMember(n.dir, killed.dir); err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +206,7 @@ func TestGrowsShrinksAndRefusesTheRemoved(t *testing.T) {
 	defer cancel()
 	var ids []uint64
 	for i := 2; i <= 3; i++ {
-		n := &node{t: t, name: fmt.Sprintf("n%d", i), dir: t.TempDir(), peer: freeAddress(t), join: true}
+		n := &node{t: t, name: fmt.Sprintf("n%d", i), dir: t.TempDir(), peer: porttest.Reserve(t).String(), join: true}
 		n.words = nodes[0].words + "," + n.name + "=" + n.peer
 		added, err := nodes[0].client.MemberAddAsLearner(ctx, []string{"http://" + n.peer})
 		if err != nil {
@@ -256,7 +257,7 @@ func TestReplacesADeadMember(t *testing.T) {
 	leader.put("/a", "1")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	fresh := &node{t: t, name: "n4", dir: t.TempDir(), peer: freeAddress(t), join: true}
+	fresh := &node{t: t, name: "n4", dir: t.TempDir(), peer: porttest.Reserve(t).String(), join: true}
 	fresh.words = leader.words + ",n4=" + fresh.peer
 	added, err := leader.client.MemberAddAsLearner(ctx, []string{"http://" + fresh.peer})
 	if err != nil {
@@ -447,7 +448,7 @@ func TestSaveAndRestore(t *testing.T) {
 	if err := datastore.CheckSnapshot(ctx, file); err != nil {
 		t.Fatal(err)
 	}
-	again := &node{t: t, name: "m", dir: filepath.Join(t.TempDir(), "new"), peer: freeAddress(t)}
+	again := &node{t: t, name: "m", dir: filepath.Join(t.TempDir(), "new"), peer: porttest.Reserve(t).String()}
 	again.words = "m=" + again.peer
 	revision, err := datastore.Restore(ctx, again.dir, file, "m", "http://"+again.peer)
 	if err != nil || revision < datastore.RevisionBump {

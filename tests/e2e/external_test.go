@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore/external/mysqltest"
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -56,7 +57,7 @@ func startEtcd(t *testing.T) string {
 	if _, err := os.Stat(program); err != nil {
 		t.Fatalf("%v\nTry:   scripts/datastore build", err)
 	}
-	clients, peers := "http://"+freeAddress(t), "http://"+freeAddress(t)
+	clients, peers := "http://"+porttest.Reserve(t).String(), "http://"+porttest.Reserve(t).String()
 	etcd := exec.Command(program, "--data-dir", t.TempDir(), "--listen-client-urls", clients, "--advertise-client-urls", clients,
 		"--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers, "--initial-cluster", "default="+peers, "--log-level", "error")
 	etcd.Stderr, etcd.SysProcAttr = t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -70,14 +71,6 @@ func startEtcd(t *testing.T) string {
 		return err
 	})
 	return clients
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // reachable returns an endpoint on this machine's loopback as a node can reach it.

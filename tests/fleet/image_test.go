@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // containers are those of one test: images, and what runs, in folders of its own.
@@ -66,7 +68,7 @@ func TestImage(t *testing.T) {
 	if err := os.Chown(data, 65532, 65532); err != nil {
 		t.Fatal(err)
 	}
-	h := hubIn(t, data, freePort(t, "127.0.0.1"))
+	h := hubIn(t, data, porttest.Reserve(t).String())
 	// The limits are there because podman would raise them otherwise, which not everybody may.
 	h.as = c.podman("run", "--name", "hub", "--network", "host", "--ulimit", "nofile=4096:4096", "--ulimit", "nproc=4096:4096",
 		"--read-only", "--read-only-tmpfs=false", "--cap-drop", "all", "--security-opt", "no-new-privileges", "--volume", data+":/data", "localhost/atoll-hub")

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // balancer passes connections on to the hubs in turn, and to the next one where one does not answer.
@@ -138,7 +139,7 @@ func twoHubs(t *testing.T, database string) (leader, other *hubProcess) {
 	if err := os.WriteFile(secret, []byte("of both hubs, and of nobody else\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	own := []string{freePort(t, "127.0.0.1"), freePort(t, "127.0.0.1")}
+	own := []string{porttest.Reserve(t).String(), porttest.Reserve(t).String()}
 	front := balance(t, own...).listener.Addr().String()
 	hubs := make([]*hubProcess, len(own))
 	for i, listen := range own {

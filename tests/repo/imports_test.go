@@ -77,7 +77,7 @@ func importProblem(dir, path string, inTest bool) string {
 	case layer(dir) == outside:
 		return ""
 	case strings.HasSuffix(to, "test"):
-		if inTest {
+		if inTest || strings.HasSuffix(dir, "test") {
 			return ""
 		}
 		return "a package that ends in test is for tests"
@@ -161,6 +161,7 @@ func TestImportProblem(t *testing.T) {
 		{dir: "pkg/storage", path: "pkg/datastore/group"},
 		{dir: "pkg/network/policy", path: "pkg/network/netnstest"},
 		{dir: "pkg/network/policy", path: "pkg/network/netnstest", inTest: true, ok: true},
+		{dir: "pkg/datastore/external/postgrestest", path: "pkg/network/porttest", ok: true},
 		{dir: "pkg/node", path: "fleet/agent"},
 		{dir: "pkg/cli", path: "fleet/agent", ok: true},
 		{dir: "fleet/hub", path: "fleet/rollout", ok: true},

@@ -31,6 +31,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/cli/datastore"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -134,16 +135,6 @@ func promote(t *testing.T, at string, words ...string) {
 	})
 }
 
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 // eventually repeats what may not work yet.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
@@ -201,7 +192,7 @@ func certificates(t *testing.T) (authority, certificate, key string) {
 func TestMembersAndSnapshots(t *testing.T) {
 	authority, certificate, key := certificates(t)
 	secure := []string{"--peer-trusted-ca-file", authority, "--peer-cert-file", certificate, "--peer-key-file", key}
-	client, peer, metrics := freeAddress(t), freeAddress(t), freeAddress(t)
+	client, peer, metrics := porttest.Reserve(t).String(), porttest.Reserve(t).String(), porttest.Reserve(t).String()
 	serve(t, append(secure, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", peer, "--listen-metrics", metrics)...)
 	eventually(t, func() error { return get("http://"+metrics+"/readyz", "ok") })
 	if err := get("http://"+metrics+"/metrics", "\natoll_datastore_is_leader 1\n"); err != nil {
@@ -215,7 +206,7 @@ func TestMembersAndSnapshots(t *testing.T) {
 	at := []string{"--endpoint", client}
 	start := func(name string, instead ...string) (peer, newClient string, ended <-chan error) {
 		t.Helper()
-		peer, newClient = freeAddress(t), freeAddress(t)
+		peer, newClient = porttest.Reserve(t).String(), porttest.Reserve(t).String()
 		ended = join(t, client, name, peer, append(secure, "--data-dir", t.TempDir(), "--listen-client", newClient)...)
 		promote(t, client, append(instead, name)...)
 		return peer, newClient, ended
@@ -248,7 +239,7 @@ func TestMembersAndSnapshots(t *testing.T) {
 
 	file, dir := filepath.Join(t.TempDir(), "saved"), filepath.Join(t.TempDir(), "restored")
 	must(t, append([]string{"snapshot", "save"}, append(at, file)...)...)
-	client3, peer3 := freeAddress(t), freeAddress(t)
+	client3, peer3 := porttest.Reserve(t).String(), porttest.Reserve(t).String()
 	must(t, "snapshot", "restore", "--data-dir", dir, "--name", "n3", "--listen-peer", peer3, file)
 	serve(t, "--name", "n3", "--data-dir", dir, "--listen-client", client3, "--listen-peer", peer3)
 	wantValue(t, client3, "/a", "1")
@@ -258,15 +249,15 @@ func TestMembersAndSnapshots(t *testing.T) {
 func TestClientCertificates(t *testing.T) {
 	authority, certificate, key := certificates(t)
 	secure := []string{"--trusted-ca-file", authority, "--cert-file", certificate, "--key-file", key}
-	client := freeAddress(t)
-	serve(t, append(secure, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", freeAddress(t))...)
+	client := porttest.Reserve(t).String()
+	serve(t, append(secure, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", porttest.Reserve(t).String())...)
 	member := func(words ...string) string {
 		t.Helper()
 		return must(t, slices.Concat([]string{"member"}, words, []string{"--endpoint", client}, secure)...)
 	}
 	member("list") // waits until it serves
-	second := freeAddress(t)
-	join(t, client, "n2", freeAddress(t), append(secure, "--data-dir", t.TempDir(), "--listen-client", second)...)
+	second := porttest.Reserve(t).String()
+	join(t, client, "n2", porttest.Reserve(t).String(), append(secure, "--data-dir", t.TempDir(), "--listen-client", second)...)
 	promote(t, client, append(secure, "n2")...)
 	for _, address := range []string{client, second} {
 		if err := withoutCertificate(authority, address); err == nil || !strings.Contains(err.Error(), "certificate required") {
@@ -366,7 +357,7 @@ func TestRefuses(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // for one that is not refused
 			defer cancel()
 			app := &cli.App{Name: "atoll", ExitErrHandler: func(*cli.Context, error) {}, Commands: []*cli.Command{datastore.Command(datastore.Streams{Out: io.Discard, Err: io.Discard})}}
-			words := []string{"atoll", "datastore", "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", freeAddress(t), "--listen-peer", freeAddress(t)}
+			words := []string{"atoll", "datastore", "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", porttest.Reserve(t).String(), "--listen-peer", porttest.Reserve(t).String()}
 			err := app.RunContext(ctx, append(words, row.words...))
 			if asked := new(argument.UsageError); !errors.As(err, asked) || !strings.Contains(err.Error(), row.says) || remedy.Of(err) == "" {
 				t.Errorf("%v; want %q in an error of usage with a remedy", err, row.says)
@@ -378,9 +369,9 @@ func TestRefuses(t *testing.T) {
 // A member without an initial cluster begins a group that is no other's, also if a group once began with the same words.
 func TestGroupsOfOneAreNeverTheSame(t *testing.T) {
 	seen := map[uint64]bool{}
-	peer := freeAddress(t)
+	peer := porttest.Reserve(t).String()
 	for range 2 {
-		client := freeAddress(t)
+		client := porttest.Reserve(t).String()
 		cmd := program(t.Context(), "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", peer)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // fromPage returns the words after `atoll datastore` of the line of docs/DATASTORE.md that begins so, with names of this test in the place of the page's.
@@ -50,7 +51,7 @@ func wantValue(t *testing.T, client, key, value string) {
 func TestLastSurvivor(t *testing.T) {
 	var clients, peers, dirs, cluster []string
 	for _, name := range []string{"n1", "n2", "n3"} {
-		clients, peers, dirs = append(clients, freeAddress(t)), append(peers, freeAddress(t)), append(dirs, t.TempDir())
+		clients, peers, dirs = append(clients, porttest.Reserve(t).String()), append(peers, porttest.Reserve(t).String()), append(dirs, t.TempDir())
 		cluster = append(cluster, name+"="+peers[len(peers)-1])
 	}
 	member := func(i int) []string {
@@ -83,14 +84,14 @@ func TestLastSurvivor(t *testing.T) {
 
 // TestSnapshotsByThePage saves and restores as the page says. What is made for a site's server is left to the commands for those.
 func TestSnapshotsByThePage(t *testing.T) {
-	client := freeAddress(t)
-	serve(t, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", freeAddress(t))
+	client := porttest.Reserve(t).String()
+	serve(t, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", porttest.Reserve(t).String())
 	eventually(t, func() error { return tryPut(t, client, "/a", "1") })
 	file, dir := filepath.Join(t.TempDir(), "saved"), filepath.Join(t.TempDir(), "restored")
 	must(t, fromPage(t, "snapshot save", "FILE", file, "[--endpoint ...]", "--endpoint "+client)...)
 	must(t, fromPage(t, "snapshot restore", "FILE", file, "NEW", dir)...)
-	restored := freeAddress(t)
-	serve(t, "--name", "n1", "--data-dir", dir, "--listen-client", restored, "--listen-peer", freeAddress(t))
+	restored := porttest.Reserve(t).String()
+	serve(t, "--name", "n1", "--data-dir", dir, "--listen-client", restored, "--listen-peer", porttest.Reserve(t).String())
 	wantValue(t, restored, "/a", "1")
 
 	site := filepath.Join(t.TempDir(), "site")
@@ -98,7 +99,7 @@ func TestSnapshotsByThePage(t *testing.T) {
 	if out, err := ask(t, fromPage(t, "recover", "/srv/n1", site)...); err == nil || !strings.Contains(out, "Try:   run `atoll member recover") {
 		t.Errorf("recovery of a site's server: %v\n%s", err, out)
 	}
-	if out, err := ask(t, "--data-dir", site, "--listen-client", freeAddress(t), "--listen-peer", freeAddress(t)); err == nil || !strings.Contains(out, "Try:   start it with `atoll server`") {
+	if out, err := ask(t, "--data-dir", site, "--listen-client", porttest.Reserve(t).String(), "--listen-peer", porttest.Reserve(t).String()); err == nil || !strings.Contains(out, "Try:   start it with `atoll server`") {
 		t.Errorf("start of a site's server: %v\n%s", err, out)
 	}
 }
@@ -107,9 +108,9 @@ func TestSnapshotsByThePage(t *testing.T) {
 func TestMovesAndGrows(t *testing.T) {
 	authority, certificate, key := certificates(t)
 	secure := []string{"--peer-trusted-ca-file", authority, "--peer-cert-file", certificate, "--peer-key-file", key}
-	client, moved := freeAddress(t), freeAddress(t)
+	client, moved := porttest.Reserve(t).String(), porttest.Reserve(t).String()
 	member := []string{"--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer"}
-	_, stop := serveUntil(t, append(member, freeAddress(t))...)
+	_, stop := serveUntil(t, append(member, porttest.Reserve(t).String())...)
 	eventually(t, func() error { return tryPut(t, client, "/a", "1") })
 	stop()
 	serve(t, append(append(member, moved), secure...)...)
@@ -130,12 +131,12 @@ func TestMovesAndGrows(t *testing.T) {
 	}
 	list(" n1 ", "https://"+moved)
 
-	others := []string{freeAddress(t), freeAddress(t)}
-	newClient := freeAddress(t)
+	others := []string{porttest.Reserve(t).String(), porttest.Reserve(t).String()}
+	newClient := porttest.Reserve(t).String()
 	join(t, client, "n2", others[0], append(secure, "--data-dir", t.TempDir(), "--listen-client", newClient)...)
 	wantValue(t, client, "/a", "1")
 	promote(t, client, "n2")
-	join(t, client, "n2", others[1], append(secure, "--data-dir", t.TempDir(), "--listen-client", freeAddress(t))...)
+	join(t, client, "n2", others[1], append(secure, "--data-dir", t.TempDir(), "--listen-client", porttest.Reserve(t).String())...)
 	two := regexp.MustCompile(`(?m)^(\w+) +n2 `)
 	var called [][]string
 	eventually(t, func() error {
@@ -155,7 +156,7 @@ func TestMovesAndGrows(t *testing.T) {
 // TestServesPostgres: the command serves somebody else's database, and says when it is ready.
 func TestServesPostgres(t *testing.T) {
 	endpoint := postgrestest.Start(t, "kubernetes")
-	client, metrics := freeAddress(t), freeAddress(t)
+	client, metrics := porttest.Reserve(t).String(), porttest.Reserve(t).String()
 	serve(t, "--endpoint", endpoint, "--listen-client", client, "--listen-metrics", metrics)
 	eventually(t, func() error { return get("http://"+metrics+"/readyz", "ok") })
 	c := connect(t, client)

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
@@ -87,20 +88,10 @@ func TestClientsReachALivingServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	local, other := start(t, dir, "local"), start(t, dir, "other")
-	dead, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dead.Close()
-	at, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	listen := at.Addr().String()
-	at.Close()
+	dead, listen := porttest.Reserve(t), porttest.Reserve(t).String()
 	proxy := apiproxy.New(apiproxy.Config{
 		Listen: listen, Authority: authority, Client: pki.PathsIn(dir).AgentClient, CheckEvery: 20 * time.Millisecond,
-		Servers: func() []string { return []string{local.address(), dead.Addr().String(), other.address()} },
+		Servers: func() []string { return []string{local.address(), dead.String(), other.address()} },
 	}, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 const program = "/usr/sbin/mariadbd"
@@ -28,15 +30,10 @@ func Start(t *testing.T, database string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().(*net.TCPAddr)
-	_ = l.Close()
+	address := porttest.Reserve(t)
 	// It begins with nothing, not even tables of who may do what, so everybody may. As root it runs only when told to.
 	server := exec.Command(program, "--no-defaults", "--skip-grant-tables", "--user="+strconv.Itoa(os.Geteuid()), "--datadir="+dir, "--socket="+filepath.Join(dir, "s"),
-		"--bind-address=127.0.0.1", "--port="+strconv.Itoa(address.Port), "--innodb-flush-log-at-trx-commit=0")
+		"--bind-address=127.0.0.1", "--port="+strconv.Itoa(int(address.Port())), "--innodb-flush-log-at-trx-commit=0")
 	server.Stderr, server.SysProcAttr = t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := server.Start(); err != nil {
 		t.Fatal(err)

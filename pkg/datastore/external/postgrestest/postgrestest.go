@@ -3,7 +3,6 @@ package postgrestest
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -12,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // Start runs a database server of the test's own and returns its URL, with the name of a database that may have to be made yet. Without the
@@ -47,12 +48,7 @@ func Start(t *testing.T, database string) string {
 	if out, err := initdb.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	_ = l.Close()
+	port := int(porttest.Reserve(t).Port())
 	server := exec.Command(found[len(found)-1], "-D", data, "-k", dir, "-p", strconv.Itoa(port), "-c", "listen_addresses=127.0.0.1", "-c", "fsync=off")
 	server.SysProcAttr, server.Dir = attr, dir
 	if err := server.Start(); err != nil {
