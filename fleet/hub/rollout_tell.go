@@ -16,17 +16,41 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// mostTold is how many sites are told between two looks: a hold that comes meanwhile is not waited for longer than that takes.
-const mostTold = 1000
+const (
+	// mostTold is how many sites are told between two looks, and for how many the word may be on its way: all of those begin even if a hold comes now.
+	mostTold = 1000
+	// onItsWayFor is after how long a site that has not heard is no longer waited for.
+	onItsWayFor = 10 * time.Second
+)
+
+// room is how many more sites a rollout may tell now. Rows are written much faster than sites hear of them: without a bound thousands would
+// begin with a release long after it was held. What goes back, or to all at once, does not wait.
+func (w *rollouts) room(p rollout.Policy) int {
+	if p.Undo || p.Immediate {
+		return mostTold
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	room, since := mostTold, time.Now().Add(-onItsWayFor)
+	for _, s := range w.seats {
+		if s.reachable && s.unheard && s.toldAt.After(since) {
+			room--
+		}
+	}
+	return max(room, 0)
+}
 
 // tell gives sites a rollout's release.
 func (w *rollouts) tell(ctx context.Context, client dynamic.Interface, r *rolling, names []string, which []int) error {
 	if len(which) == 0 {
 		return nil
 	}
-	if len(which) > mostTold {
-		which = which[:mostTold]
+	if room := w.room(r.policy); len(which) > room {
 		w.wake()
+		if room == 0 {
+			return nil
+		}
+		which = which[:room]
 	}
 	chosen := make(map[string]bool, len(which))
 	for _, i := range which {

@@ -13,14 +13,15 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/sim"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
-// strategyOf is an app whose first wave waits for a person, and whose others go on by themselves.
+// strategyOf is an app whose first wave waits for a person, and whose others go on by themselves, one after it has baked.
 func strategyOf(canaries, atOnce int) string {
 	return fmt.Sprintf(`strategy:
   waves:
     - {name: canary, count: %d, atOnce: %d, approval: true}
-    - {name: half, percent: 50, atOnce: %d}
+    - {name: half, percent: 50, atOnce: %d, bake: 2s}
   atOnce: %d
   halt: {failedPercent: 10, minSites: 5}
   progressDeadline: 2m
@@ -72,7 +73,7 @@ func TestWaves(t *testing.T) {
 // Sites that are there before the first push, whose apps all come in waves, are at that release in the end, the canaries too.
 func TestFirstPushInWaves(t *testing.T) {
 	const count = 10
-	h := newHub(t, freePort(t, "127.0.0.1"))
+	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")
 	simulate(h, "new", count)
@@ -98,7 +99,7 @@ func TestTenThousandSites(t *testing.T) {
 }
 
 func waves(t *testing.T, count, canaries, atOnce int) {
-	h := newHub(t, freePort(t, "127.0.0.1"))
+	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")
 	sites := simulate(h, "wave", count)
@@ -113,7 +114,10 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 		if !strings.Contains(out, "canary") || !strings.Contains(out, "approval") {
 			t.Errorf("the plan shows no waves:\n%s", out)
 		}
-		name := w.push() + "-till"
+		if out = w.git("push", "hub", "main"); !strings.Contains(out, "canary") {
+			t.Errorf("the push shows no waves:\n%s", out)
+		}
+		name := w.released(out) + "-till"
 		r := h.awaitRollout(name, api.RolloutAwaitingApproval)
 		if r.Status.Waves[0].Healthy != canaries || r.Status.Waves[1].Waiting == 0 {
 			t.Errorf("waves: %+v", r.Status.Waves)
@@ -123,9 +127,18 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 		}
 		began := time.Now()
 		h.atoll("fleet", "rollout", "promote", name, "--reason", "the canaries sell")
+		if out := h.atoll("fleet", "status", "--watch"); !strings.Contains(out, name) {
+			t.Errorf("who watches is told:\n%s", out)
+		}
+		t.Logf("two waves of %d sites, %d at once, with 2 s between them: %.1f s", count-canaries, atOnce, time.Since(began).Seconds())
+		r, err := h.rollout(name)
+		if err != nil || r.Status.State != api.RolloutDone {
+			t.Fatalf("the watch has ended with %+v, %v", r.Status, err)
+		}
+		if half := r.Status.Waves[1]; half.BakeUntil == nil || half.EndedAt == nil || half.EndedAt.Before(half.BakeUntil) {
+			t.Errorf("the wave has not baked: %+v", half)
+		}
 		awaitAll(h, sites, "the second release everywhere", count)
-		t.Logf("two waves of %d sites, %d at once: %.1f s", count-canaries, atOnce, time.Since(began).Seconds())
-		h.awaitRollout(name, api.RolloutDone)
 	})
 
 	var bad string
@@ -217,7 +230,56 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 		h.awaitRollout(name, api.RolloutUndone)
 		t.Logf("undo of %d sites: %.1f s, %d bytes a site both ways", count, took.Seconds(), (sites.Figures().Payload-before.Payload)/int64(count))
 	})
+	t.Run("a hold stops a wave at full speed, and sites that are away keep nobody waiting", func(t *testing.T) { holdsInTime(t, w, sites, count) })
 	decidesQuickly(t, h)
+}
+
+// holdsInTime holds a rollout that may change a third of all sites at once, while every tenth is cut off.
+func holdsInTime(t *testing.T, w *worktree, sites *sim.Sim, count int) {
+	h, there := w.h, count-sites.Cut(10)
+	eventually(t, time.Minute, "every tenth site is cut off", func() error {
+		if f := sites.Figures(); f.Online > int64(there) {
+			return fmt.Errorf("%d are online", f.Online)
+		}
+		return nil
+	})
+	w.commit("fourth", map[string]string{"till/app.yaml": fmt.Sprintf("strategy: {atOnce: %d}\n", count/3), "till/till.yaml": text("four")})
+	before := sites.Running("till")
+	changed := func() (n int) {
+		for bundle, running := range sites.Running("till") {
+			if before[bundle] == 0 {
+				n += running
+			}
+		}
+		return n
+	}
+	name := w.push() + "-till"
+	eventually(t, time.Minute, "the wave is under way", func() error {
+		if n := changed(); n < count/10 {
+			return fmt.Errorf("%d sites have changed", n)
+		}
+		return nil
+	})
+	began := time.Now()
+	h.atoll("fleet", "rollout", "hold", name, "--reason", "the tills beep")
+	const mark = 5 * time.Second
+	seen, last := changed(), time.Now()
+	for ; time.Since(last) < mark; time.Sleep(50 * time.Millisecond) { // what must not happen is looked at for as long as the mark
+		if n := changed(); n != seen {
+			seen, last = n, time.Now()
+		}
+	}
+	t.Logf("held with %d of %d sites changed, the last of them %.1f s after the command began", seen, count, last.Sub(began).Seconds())
+	if last.Sub(began) > mark || seen >= there {
+		t.Errorf("%d sites have changed, the last %s after the hold", seen, last.Sub(began))
+	}
+	h.atoll("fleet", "rollout", "resume", name, "--reason", "they always did")
+	h.awaitRollout(name, api.RolloutDone)
+	if n := changed(); n != there {
+		t.Errorf("done with %d sites, of %d that are there", n, there)
+	}
+	sites.Mend()
+	awaitAll(h, sites, "those that were away have it too", count)
 }
 
 // haltedAt is finer than the rollout's status, which has seconds.
