@@ -335,7 +335,7 @@ func (h *Hub) port() string {
 
 // front sends requests that are not the API's where they belong.
 func (h *Hub) front(api http.Handler) http.Handler {
-	api = nodeapi.Front(api)
+	api = nodeapi.Front(siteapi.WholeTables(api, h.sites.CountRemembered))
 	mux := http.NewServeMux()
 	h.parts.routes(mux)
 	api = h.parts.noteSteering(api)

@@ -2,6 +2,8 @@ package siteapi_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -223,6 +225,30 @@ func TestFieldsAreExplained(t *testing.T) {
 			if p.Description == "" {
 				t.Errorf("nothing about %s of %s: add a comment to the field, then go generate ./fleet/sites/siteapi", field, name)
 			}
+		}
+	}
+}
+
+func TestWholeTables(t *testing.T) {
+	const table = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
+	for _, row := range []struct {
+		name, accept, query string
+		sites               int
+		want                string
+	}{
+		{"kubectl get", table, "labelSelector=a&limit=500", 10_000, "labelSelector=a"},
+		{"a size of pages that somebody chose", table, "limit=7", 10_000, "limit=7"},
+		{"a later page", table, "continue=x&limit=500", 10_000, "continue=x&limit=500"},
+		{"objects", "application/json", "limit=500", 10_000, "limit=500"},
+		{"too many to hold", table, "limit=500", 100_000, "limit=500"},
+	} {
+		r := httptest.NewRequest(http.MethodGet, "/apis/"+api.InventoryVersion.String()+"/sites?"+row.query, nil)
+		r.Header.Set("Accept", row.accept)
+		got := "not passed on"
+		next := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.URL.RawQuery })
+		siteapi.WholeTables(next, func() int { return row.sites }).ServeHTTP(httptest.NewRecorder(), r)
+		if got != row.want {
+			t.Errorf("%s: %q, want %q", row.name, got, row.want)
 		}
 	}
 }

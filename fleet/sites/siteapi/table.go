@@ -3,6 +3,8 @@ package siteapi
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metatable "k8s.io/apimachinery/pkg/api/meta/table"
@@ -28,6 +30,28 @@ var columns = []metav1.TableColumnDefinition{
 	{Name: "Kubernetes", Type: "string", Priority: 1},
 	{Name: "Atoll", Type: "string", Priority: 1},
 	{Name: "Generation", Type: "integer", Priority: 1, Description: "of what the site was told to run, as far as it has accepted it"},
+}
+
+const (
+	kubectlPage = "500"  // the limit that kubectl asks for unless it is told another
+	mostWhole   = 20_000 // sites of which a table is held in memory at once
+)
+
+// WholeTables answers kubectl's usual request for the first page of the table of sites with all of it, as the conventions of the API allow a server to.
+// After ten pages kubectl allows itself five a second, which for 10,000 sites is two seconds of waiting. Other limits and lists of objects are paged, and so
+// is everything when count, the number of sites, is very large.
+func WholeTables(next http.Handler, count func() int) http.Handler {
+	path := "/apis/" + api.InventoryVersion.String() + "/sites"
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == path && strings.Contains(r.Header.Get("Accept"), "as=Table") {
+			if query := r.URL.Query(); query.Get("limit") == kubectlPage && !query.Has("continue") && count() <= mostWhole {
+				query.Del("limit")
+				r = r.Clone(r.Context())
+				r.URL.RawQuery = query.Encode()
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // emptyTable is the table of an object or a list, without its rows.

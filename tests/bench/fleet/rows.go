@@ -94,12 +94,8 @@ func (b *bench) bumps(ctx context.Context) error {
 	return nil
 }
 
-// list asks twice: after ten pages of 500, kubectl allows itself five a second.
 func (b *bench) list(ctx context.Context) error {
-	return errors.Join(b.timeList(ctx, "kubectl get sites"), b.timeList(ctx, "kubectl get sites --chunk-size=0"))
-}
-
-func (b *bench) timeList(ctx context.Context, command string) error {
+	const command = "kubectl get sites"
 	var took series
 	for range b.rounds {
 		began := time.Now()
