@@ -226,24 +226,32 @@ func TestHalfAReleaseChangesNothing(t *testing.T) {
 	s := openShop(t, 1)
 	ns := s.name
 	s.applied(s.hub.Push(t, s.name, nil, bundle("a", agenttest.Namespace(ns), agenttest.ConfigMap(ns, "old", nil))))
-	var asked, cut atomic.Int32
+	small := bundle("a", agenttest.Namespace(ns), agenttest.ConfigMap(ns, "new", nil))
+	_, whole, err := small.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var resumed atomic.Int32
+	var mended atomic.Bool
 	s.hub.CutBlobs(func(r *http.Request) bool {
 		if r.Header.Get("Range") != "" {
-			asked.Add(1)
+			resumed.Add(1)
 		}
-		return cut.Add(1) > 3 // the first three end in the middle
+		return mended.Load() || r.URL.Path == wire.PathBlobs+string(whole)
 	})
 	noise := map[string]any{}
 	for i := range 200 {
 		noise[fmt.Sprint("k", i)] = string(wire.DigestOf([]byte(fmt.Sprint(i)))) // which does not compress well
 	}
-	d := s.hub.Push(t, s.name, nil, bundle("a", agenttest.Namespace(ns), agenttest.ConfigMap(ns, "new", nil)), bundle("b", agenttest.ConfigMap(ns, "noise", noise)))
+	d := s.hub.Push(t, s.name, nil, small, bundle("b", agenttest.ConfigMap(ns, "noise", noise)))
+	s.eventually("it goes on twice where it was cut", func() bool { return resumed.Load() >= 2 })
+	if s.configMap(ns, "new") != nil || s.configMap(ns, "old") == nil {
+		t.Error("the app that has arrived was applied without the other")
+	}
+	mended.Store(true)
 	s.applied(d)
 	if s.configMap(ns, "new") == nil || s.configMap(ns, "noise") == nil {
 		t.Error("not applied")
-	}
-	if asked.Load() == 0 {
-		t.Error("what was fetched before the cut was fetched again")
 	}
 }
 

@@ -1,7 +1,10 @@
 package channel
 
 import (
+	"bytes"
+	"io"
 	"log/slog"
+	"net/http"
 	"testing"
 	"time"
 )
@@ -62,4 +65,27 @@ func TestBackoff(t *testing.T) {
 			t.Errorf("%s: between %s and %s", row.name, least, most)
 		}
 	}
+}
+
+// Whatever comes as a compressed document, no more than its limit comes out.
+func FuzzCoding(f *testing.F) {
+	const limit = 4 << 10
+	for _, plain := range [][]byte{[]byte(`{"text":"{}","signature":"AA==","keyID":"a"}`), make([]byte, limit+1)} {
+		packed, err := compress(plain)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(packed)
+	}
+	f.Fuzz(func(t *testing.T, body []byte) {
+		if data, err := decompress(bytes.NewReader(body), limit); err == nil && len(data) > limit {
+			t.Errorf("%d bytes have come out", len(data))
+		}
+		for _, coding := range []string{"", codingZstd} {
+			answer := &http.Response{Header: http.Header{"Content-Type": {envelopeType}, "Content-Encoding": {coding}}, Body: io.NopCloser(bytes.NewReader(body))}
+			if decodeAnswer(answer, limit) == nil && answer.ContentLength > 8*limit { // JSON writes a byte as six at most
+				t.Errorf("an envelope of %d bytes", answer.ContentLength)
+			}
+		}
+	})
 }

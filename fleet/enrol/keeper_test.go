@@ -207,3 +207,33 @@ func TestSecretsAreSealedToNobodyBetween(t *testing.T) {
 		t.Errorf("renewed without anybody between: %v", err)
 	}
 }
+
+// Nobody has to ask for a new certificate, and the old one is still good when it comes.
+func TestCertificateIsRenewedBeforeItExpires(t *testing.T) {
+	h := startHub(t)
+	s := threeServers(t, h)
+	first, err := s.run(h.token(t, enrol.TokenSpec{Site: "store-1"}), anyIdentity).Leaf()
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.skew.Store(int64(time.Until(first.NotAfter) - enrol.RenewBefore))
+	k, err := enrol.NewKeeper(enrol.KeeperConfig{
+		Client: h.client(), Node: "n0", File: filepath.Join(s.dirs[0], "hub", "identity.json"), Shared: &s.common,
+		Secret: []byte("of the site"), Leading: func() bool { return true }, Now: h.now, Log: quiet,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() { _ = k.Run(ctx, func() {}) })
+	for ; ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
+		id, _ := k.Identity()
+		if now, err := id.Leaf(); err == nil && now.NotAfter.Sub(first.NotAfter) > 24*time.Hour {
+			return
+		}
+	}
+	t.Errorf("not renewed: %v", k.Problem())
+}

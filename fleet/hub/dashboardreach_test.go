@@ -45,6 +45,7 @@ func TestDashboardReachesIntoSites(t *testing.T) {
 		{"a cookie alone, as a link would send", pods, nil, http.StatusUnauthorized},
 		{"a page of another origin", pods, []string{"Origin", "https://evil.example", dashboard.HeaderCSRF, p.csrf}, http.StatusUnauthorized},
 		{"a WebSocket of another origin", pods, []string{"Origin", "https://evil.example", "Upgrade", "websocket", "Connection", "Upgrade"}, http.StatusUnauthorized},
+		{"the same with the session's word", pods, []string{"Origin", "https://evil.example", "Upgrade", "websocket", "Connection", "Upgrade", dashboard.HeaderCSRF, p.csrf}, http.StatusUnauthorized},
 		{"the session's word, from a page of the same site but another origin", pods, []string{"Sec-Fetch-Site", "same-site", dashboard.HeaderCSRF, p.csrf}, http.StatusUnauthorized},
 		{"a site of another region", "/sites/dash-north/k8s/api/v1/pods", p.own(), http.StatusForbidden},
 	} {

@@ -215,7 +215,7 @@ func TestPushReachesSites(t *testing.T) {
 	awaitRelease(t, "push-b", second)
 
 	// Sites in the repository are sites of the hub.
-	c.commit("third", map[string]string{"sites/more.yaml": "site: push-c\nlabels: {push: \"yes\"}\nvariables: {store: push-c}\ntimeZone: Europe/Berlin\n"})
+	c.commit("third", map[string]string{"sites/more.yaml": "site: push-c\nlabels: {push: \"yes\"}\nvariables: {store: push-c}\ntimeZone: Europe/Berlin\nnetwork: {bytesPerSecond: 64000}\n"})
 	third := between(c.git("push", "hub", "main"), "Release ", "\n")
 	eventually(t, "a declared site", func() string {
 		o, err := shared.objects.Resource(sitesResource).Get(ctx, "push-c", metav1.GetOptions{})
@@ -223,6 +223,9 @@ func TestPushReachesSites(t *testing.T) {
 			return err.Error()
 		}
 		if zone, _, _ := unstructured.NestedString(o.Object, "spec", "timeZone"); zone != "Europe/Berlin" || o.GetLabels()["push"] != "yes" {
+			return fmt.Sprint(o.Object)
+		}
+		if rate, _, _ := unstructured.NestedInt64(o.Object, "spec", "network", "bytesPerSecond"); rate != 64000 {
 			return fmt.Sprint(o.Object)
 		}
 		if desired := status(t, "push-c")["desired"]; desired != third {

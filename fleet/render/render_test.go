@@ -519,3 +519,17 @@ func FuzzKustomization(f *testing.F) {
 		}
 	})
 }
+
+func FuzzChart(f *testing.F) {
+	f.Add([]byte("apiVersion: v2\nname: a\nversion: 1.0.0"), []byte("a: b"), []byte("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }}}\ndata: {{ toJson .Values }}"))
+	f.Add([]byte("apiVersion: v2\nname: a\nversion: 1.0.0\ndependencies: [{name: b, import-values: [c]}]"), []byte("a: &a [*a]"), []byte(`{{ define "a" }}{{ include "a" . }}{{ end }}{{ include "a" . }}`))
+	f.Fuzz(func(t *testing.T, chart, values, template []byte) {
+		m := fstest.MapFS{
+			"fleet.yaml": {Data: []byte("fleet: 1")}, "h/app.yaml": {Data: []byte("path: c")},
+			"h/c/Chart.yaml": {Data: chart}, "h/c/values.yaml": {Data: values}, "h/c/templates/m.yaml": {Data: template},
+		}
+		if _, findings := load(m, []render.Site{{Name: "s"}}, render.Index{}); len(findings) > 0 && findings.Error() == "" {
+			t.Error("a finding without text")
+		}
+	})
+}

@@ -110,6 +110,7 @@ func TestPages(t *testing.T) {
 		p.await(`document.querySelectorAll(".wave").length === 4 && document.querySelectorAll(".diff").length === 2`)
 		p.await(`document.querySelectorAll(".wave.passed svg").length === 1 && /passed 1 h [0-9]+ min ago/.test(document.querySelector(".wave.passed").textContent)`)
 		p.await(says(haltPanel, "5 more failures would stop it") + ` && document.querySelectorAll(".halt > :not(.on)").length === 5`)
+		p.await(says(".diff", dashboardtest.Markup))
 		p.shot("rollout-light")
 		p.click(`[data-step="undo"]`)
 		p.must(p.Run(chromedp.SendKeys("#reason", "or rather not", chromedp.ByQuery)))

@@ -73,4 +73,9 @@ func TestDeadBox(t *testing.T) {
 		t.Fatal(err)
 	}
 	says(well)
+
+	if err := site.CutWAN(); err != nil {
+		t.Fatal(err)
+	}
+	says("no box of the site reaches the hub; last known 3 of 3 nodes ready")
 }

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // fill takes all the room that is left in a folder's file system, and returns what gives it back.
@@ -49,7 +51,7 @@ func TestHubDiskFull(t *testing.T) {
 		t.Fatalf("make a small disk: %v", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
-	h := hubIn(t, filepath.Join(dir, "hub"), freePort(t, "127.0.0.1"))
+	h := hubIn(t, filepath.Join(dir, "hub"), porttest.Reserve(t).String())
 	t.Cleanup(func() { h.stop(syscall.SIGKILL) }) // before its disk goes
 	h.start()
 	w := newWorktree(h, "ann")
@@ -69,22 +71,15 @@ func TestHubDiskFull(t *testing.T) {
 	if !strings.Contains(out, "no space left") && !strings.Contains(out, "disk") {
 		t.Error("it does not say why")
 	}
-	ended := false
 	select {
 	case <-h.ended:
-		ended = true
+		t.Fatal("the hub has ended")
 	default:
 	}
-	if ended {
-		t.Log("the hub ended, as it does when a part of it cannot go on")
-	} else if f := s.Figures(); f.Online != count {
+	if f := s.Figures(); f.Online != count {
 		t.Errorf("sites are gone: %+v", f)
 	}
 	giveBack()
-	if ended {
-		h.cmd = nil
-		h.start()
-	}
 	eventually(t, 2*time.Minute, "a push with room again", func() error {
 		if out, err = w.try("push", "hub", "main"); err != nil {
 			return fmt.Errorf("%w\n%s", err, out)

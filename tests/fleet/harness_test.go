@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -16,7 +15,6 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,24 +49,10 @@ type hubProcess struct {
 	flags   []string
 	in      []string // command before all others, which leads into the network that the hub is in
 	as      []string // command that runs the hub and takes its flags, in place of the binary
+	stock   string   // a kubectl for people, in place of that inside the binary
 	log     *os.File
 	cmd     *exec.Cmd
 	ended   chan struct{}
-}
-
-// freePort returns a port for a hub that comes and goes. It is below those that the kernel gives to outgoing connections (32768 and up, unless told
-// otherwise): one of them would sooner or later hold the port while the hub is down.
-func freePort(t *testing.T, host string) string {
-	t.Helper()
-	for range 100 {
-		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(20_000+rand.IntN(12_000))))
-		if err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
-	}
-	t.Fatal("none of a hundred ports is free")
-	return ""
 }
 
 // newHub prepares a hub on an empty folder; it does not run yet.
@@ -313,12 +297,17 @@ const badText = "broken-on-purpose"
 // simulate runs sites against the hub until the test ends, and returns when all are enrolled.
 func simulate(h *hubProcess, name string, count int, labels ...string) *sim.Sim {
 	h.t.Helper()
+	return simulateOver(h, sim.Line{}, name, count, labels...)
+}
+
+func simulateOver(h *hubProcess, line sim.Line, name string, count int, labels ...string) *sim.Sim {
+	h.t.Helper()
 	roots, err := os.ReadFile(h.caFile())
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	s, err := sim.New(sim.Config{
-		Hub: h.url(), Roots: roots, Sites: count, Name: name, Healthy: 200 * time.Millisecond, Bad: badText, Log: slog.New(slog.DiscardHandler),
+		Hub: h.url(), Roots: roots, Sites: count, Name: name, Line: line, Healthy: 200 * time.Millisecond, Bad: badText, Log: slog.New(slog.DiscardHandler),
 		Tokens: func(_ context.Context, uses int) (string, error) {
 			args := []string{"fleet", "token", "create", "--servers", "0", "--uses", fmt.Sprint(uses)}
 			for _, l := range labels {

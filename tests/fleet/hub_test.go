@@ -13,13 +13,16 @@ import (
 	"testing"
 	"time"
 
+	"crypto/rand"
 	"crypto/tls"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 const app = `variables:
@@ -53,7 +56,7 @@ func environmentIn(root string) string {
 // The whole way with the built binary: push, plan, refusal, delivery, and what people see of it.
 func TestFleet(t *testing.T) {
 	t.Parallel()
-	h := newHub(t, freePort(t, "127.0.0.1"))
+	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")
 
@@ -74,8 +77,11 @@ func TestFleet(t *testing.T) {
 		}
 	})
 	t.Run("kubectl explains every kind and field", func(t *testing.T) {
-		for _, kind := range []string{"site", "app", "release", "rollout", "cohort", "source"} {
+		for _, kind := range []string{"site", "app", "release", "rollout", "cohort", "source", "window"} {
 			for _, part := range []string{"", ".spec", ".status"} {
+				if kind+part == "window.status" { // it has none
+					continue
+				}
 				out, err := h.ask("kubectl", "explain", kind+part)
 				if err != nil || strings.Contains(out, "<no description>") || !strings.Contains(out, "FIELDS:") {
 					t.Errorf("%s%s: %v\n%s", kind, part, err, out)
@@ -218,25 +224,19 @@ func TestFleet(t *testing.T) {
 // Whatever was acknowledged is there after a kill, and sites come back by themselves.
 func TestHubKilled(t *testing.T) {
 	t.Parallel()
-	h := newHub(t, freePort(t, "127.0.0.1"))
+	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")
-	s := simulate(h, "sim", 20)
+	s := simulateOver(h, sim.Line{BytesPerSecond: 32 << 10}, "sim", 20)
 	w.commit("first", first())
 	w.push()
-	for i := range 3 {
-		w.commit("next", map[string]string{"shop/settings.yaml": settings(fmt.Sprint("after kill ", i))})
-		release := w.push()
-		h.stop(syscall.SIGKILL)
-		h.start()
-		eventually(t, 2*time.Minute, "sites back", func() error {
-			if f := s.Figures(); f.Online != 20 {
-				return fmt.Errorf("%+v", f)
-			}
-			return nil
-		})
-		awaitActive(h, release, 20)
-	}
+	killInARender(w)
+	killInADelivery(w, s)
+	w.commit("next", map[string]string{"shop/settings.yaml": settings("before the kill")})
+	release := w.push()
+	h.stop(syscall.SIGKILL)
+	h.start()
+	awaitActive(h, release, 20)
 	// Killed after a release was made, before the objects that tell of it were written: they are written at the next start.
 	h.kubectl("patch", "source", "fleet", "--subresource", "status", "--type", "merge", "-p", `{"status":{"commit":"","release":""}}`)
 	h.stop(syscall.SIGKILL)
@@ -266,6 +266,55 @@ func TestHubKilled(t *testing.T) {
 	awaitActive(h, awaitCommit(w), 20)
 }
 
+// killInARender kills the hub while it renders a chart that takes long: nothing of that push stays.
+func killInARender(w *worktree) {
+	t, before := w.h.t, w.git("ls-remote", "hub", "main")
+	w.commit("slow", map[string]string{
+		"slow/app.yaml": "", "slow/Chart.yaml": "apiVersion: v2\nname: slow\nversion: 1.0.0\n",
+		"slow/templates/slow.yaml": "{{ range 100000 }}{{ range 100000 }}{{ end }}{{ end }}\n",
+	})
+	done := make(chan string, 1)
+	go func() {
+		out, _ := w.try("push", "hub", "main")
+		done <- out
+	}()
+	select {
+	case out := <-done:
+		t.Fatalf("the push has ended before the kill:\n%s", out)
+	case <-time.After(2 * time.Second): // many times what a push takes but for its render
+	}
+	w.h.stop(syscall.SIGKILL)
+	<-done
+	w.h.start()
+	if now := w.git("ls-remote", "hub", "main"); now != before {
+		t.Errorf("the branch has moved from %s to %s", before, now)
+	}
+	w.git("reset", "-q", "--hard", "HEAD~1")
+}
+
+// killInADelivery kills the hub while sites fetch what takes seconds on their lines: they get it all the same.
+func killInADelivery(w *worktree, s *sim.Sim) {
+	var noise strings.Builder
+	for range 6000 {
+		noise.WriteString(rand.Text())
+	}
+	w.commit("large", map[string]string{"large/app.yaml": "", "large/noise.yaml": text(noise.String())})
+	before := s.Figures()
+	release := w.push()
+	eventually(w.h.t, time.Minute, "sites are fetching", func() error {
+		if got := s.Figures().Payload - before.Payload; got < int64(before.Sites)*(20<<10) {
+			return fmt.Errorf("%d bytes have come", got)
+		}
+		return nil
+	})
+	w.h.stop(syscall.SIGKILL)
+	if s.Progress(release).Accepted == before.Sites {
+		w.h.t.Error("all had it before the kill")
+	}
+	w.h.start()
+	awaitActive(w.h, release, before.Sites)
+}
+
 // awaitCommit waits until the hub has made a release of the newest commit, and returns that.
 func awaitCommit(w *worktree) (release string) {
 	w.h.t.Helper()
@@ -290,7 +339,7 @@ func TestHubWithADatabaseMoves(t *testing.T) { hubMoves(t, "hub", "--datastore",
 // hubMoves saves with `atoll COMMAND backup`.
 func hubMoves(t *testing.T, command string, flags ...string) {
 	t.Helper()
-	address := freePort(t, "127.0.0.1")
+	address := porttest.Reserve(t).String()
 	h := newHub(t, address, flags...)
 	h.start()
 	w := newWorktree(h, "ann")
@@ -351,7 +400,7 @@ func leaveBehind(t *testing.T, dir string, flags ...string) {
 
 // What is kept elsewhere is pulled, and comes in by the way of a push.
 func TestPulledSource(t *testing.T) {
-	h := newHub(t, freePort(t, "127.0.0.1"))
+	h := newHub(t, porttest.Reserve(t).String())
 	t.Setenv("SSL_CERT_FILE", h.caFile()) // "elsewhere" is this hub too, whose certificate nobody but us knows
 	archives := newShelf(t)
 	h.start()

@@ -102,7 +102,11 @@ func newPerson(h *hubProcess, url, name, role, sites string) *person {
 }
 
 func (p *person) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, binary(p.h.t), args...)
+	program := binary(p.h.t)
+	if p.h.stock != "" && len(args) > 0 && args[0] == "kubectl" {
+		program, args = p.h.stock, args[1:]
+	}
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "KUBECONFIG=") }), "HOME="+p.home, "XDG_CONFIG_HOME="+filepath.Join(p.home, ".config"))
 	if p.kubeconfig != "" {
 		cmd.Env = append(cmd.Env, "KUBECONFIG="+p.kubeconfig)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
 // noise is text that does not get smaller when it is packed.
@@ -65,7 +67,10 @@ func folderBytes(t *testing.T, dir string) (total int64) {
 // A push of 100 MB, by stock git: what is in small files is taken, a large file and too much of all are refused with the limit and the remedy. The hub's
 // memory stays bounded, and of what was refused nothing stays.
 func TestLargePushes(t *testing.T) {
-	h := newHub(t, freePort(t, "127.0.0.1"))
+	if os.Getenv("ATOLL_SOAK") == "" {
+		t.Skip("takes half a minute of both processors; set ATOLL_SOAK to run it")
+	}
+	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")
 	w.git("config", "core.compression", "0") // what is tried is not how fast git packs noise

@@ -54,8 +54,11 @@ spec:
 // People reach a real site through the hub, over a line with 80 ms and 1 % loss.
 func TestReach(t *testing.T) {
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Servers: 1, RestartAfter: time.Second})
-	helm := buildHelm(t) // while nothing runs yet
+	helm := buildTool(t, "helm", "helm", "tool") // while nothing runs yet
 	h := hubInLab(t, l)
+	if os.Getenv("ATOLL_SOAK") != "" { // atoll has the same code inside, and saves the time to link it
+		h.stock = buildTool(t, "kubectl", "../..", "k8s.io/kubernetes/cmd/kubectl")
+	}
 	h.start()
 	token := h.atoll("fleet", "site", "add", "store-1", "--servers", "0", "--label", "region=south")
 	h.atoll("fleet", "site", "add", "store-2", "--label", "region=north")
@@ -335,17 +338,17 @@ func withText(err error, text string) error {
 	return fmt.Errorf("%w: %s", err, text)
 }
 
-// buildHelm builds the program helm from the module that the hub renders charts with. Debian has none.
-func buildHelm(t *testing.T) string {
+// buildTool builds a stock program that Debian does not have, from a package as the module in a folder pins it.
+func buildTool(t *testing.T, name, module, pkg string) string {
 	t.Helper()
-	path, err := filepath.Abs("../../out/bin/helm")
+	path, err := filepath.Abs("../../out/bin/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "build", "-C", "helm", "-tags", "providerless,osusergo,netgo", "-trimpath", "-ldflags=-s -w", "-o", path, "tool")
+	cmd := exec.Command("go", "build", "-C", module, "-tags", "providerless,osusergo,netgo", "-trimpath", "-ldflags=-s -w", "-o", path, pkg)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build helm: %v\n%s", err, out)
+		t.Fatalf("build %s: %v\n%s", name, err, out)
 	}
 	return path
 }
