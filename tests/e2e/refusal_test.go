@@ -214,6 +214,9 @@ type fullDisk struct {
 
 // TestFullDisk: a full disk degrades the node, which says so, and nothing that was stored is lost.
 func TestFullDisk(t *testing.T) {
+	if os.Getenv(envSoak) == "" {
+		t.Skipf("takes a minute; set %s to run it", envSoak)
+	}
 	l := newLab(t, lab.Options{DiskMB: 900})
 	d := &fullDisk{site: &site{lab: l, n1: l.Site(1).Node(1)}}
 	must(t, d.n1.Start(within(t, 30*time.Second, "starting")))

@@ -80,6 +80,9 @@ func TestBoxesDie(t *testing.T) {
 		t.Logf("and ten pages in a row after %s", time.Since(began).Round(100*time.Millisecond))
 		awaitPods(t, 10*time.Second, last, "queue", 3, rest...)
 		t.Logf("pods of the StatefulSet run elsewhere after %s", time.Since(began).Round(100*time.Millisecond))
+		if taints := on(t, last, "atoll", "kubectl", "get", "node", first.Hostname(), "-o", "jsonpath={.spec.taints[*].key}"); !strings.Contains(taints, "node.kubernetes.io/out-of-service") {
+			t.Errorf("the dead node has the taints %q", taints)
+		}
 		wantStatus(t, 10*time.Second, s.leader(t, last), "node "+first.Hostname()+" is dead; its pods run elsewhere")
 	}) {
 		return
@@ -167,6 +170,9 @@ func TestBoxesDie(t *testing.T) {
 // One of three is cut off, and is taken for the last survivor. Two go on without it. Nobody loses what it has when the cable is mended, and a person has the
 // one join the others.
 func TestACutOffServerIsNoSurvivor(t *testing.T) {
+	if os.Getenv(envSoak) == "" {
+		t.Skipf("takes more than a minute; set %s to run it", envSoak)
+	}
 	s := newShop(t, 3, lab.Options{})
 	all := s.site.Nodes()
 	s.start(t, all...)

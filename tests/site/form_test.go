@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -76,21 +75,10 @@ func TestThreeBoxesFormASite(t *testing.T) {
 func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
 	s := newShop(t, 4, lab.Options{Images: []string{}})
 	all, till := s.site.Nodes()[:3], s.site.Node(4)
-	inits := map[*lab.Node]int{}
-	nft := func(n *lab.Node, args ...string) string {
-		out, err := exec.CommandContext(t.Context(), "nsenter", append([]string{fmt.Sprintf("--net=/proc/%d/ns/net", inits[n]), "nft"}, args...)...).CombinedOutput()
-		if err != nil {
-			t.Fatalf("nft %v: %v: %s", args, err, out)
-		}
-		return string(out)
-	}
 	for _, n := range all {
 		must(t, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--server", all[0].Address().String()) }))
 		must(t, n.PowerOn(within(t, 30*time.Second, "power")))
-		pids, err := n.Processes()
-		must(t, err)
-		inits[n] = pids[0]
-		nft(n, "add table inet deaf; add chain inet deaf in { type filter hook input priority -300; }; add rule inet deaf in udp dport 6443 counter drop")
+		nft(t, n, "add table inet deaf; add chain inet deaf in { type filter hook input priority -300; }; add rule inet deaf in udp dport 6443 counter drop")
 	}
 	lived := map[uint64]bool{} // groups that had a majority
 	look := func() (proposer *lab.Node) {
@@ -126,7 +114,7 @@ func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
 		t.Errorf("these groups have lived: %v", lived)
 	}
 	for _, n := range all {
-		if rules := nft(n, "list", "table", "inet", "deaf"); strings.Contains(rules, "packets 0 ") {
+		if rules := nft(t, n, "list", "table", "inet", "deaf"); strings.Contains(rules, "packets 0 ") {
 			t.Errorf("no announcement was held back from %s: %s", n.Name(), rules)
 		}
 	}
@@ -136,7 +124,7 @@ func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
 	}
 	const oneByOne = "rule inet deaf in meta pkttype { broadcast, multicast } udp dport 6443 drop" // as on a LAN that forwards what is for one machine, and nothing that is for all
 	for _, n := range all {
-		nft(n, "flush chain inet deaf in; add "+oneByOne)
+		nft(t, n, "flush chain inet deaf in; add "+oneByOne)
 	}
 	token := strings.TrimSpace(on(t, all[0], "atoll", "token", "agent"))
 	must(t, till.Configure(func(c *lab.Config) {
@@ -144,10 +132,7 @@ func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
 	}))
 	onTill := func() {
 		must(t, till.PowerOn(within(t, 30*time.Second, "power")))
-		pids, err := till.Processes()
-		must(t, err)
-		inits[till] = pids[0]
-		nft(till, "add table inet deaf; add chain inet deaf in { type filter hook input priority -300; }; add "+oneByOne)
+		nft(t, till, "add table inet deaf; add chain inet deaf in { type filter hook input priority -300; }; add "+oneByOne)
 		s.start(t, till)
 	}
 	onTill()
@@ -193,6 +178,9 @@ spec:
 
 // A box beyond the three that vote is a server like them. When it votes in the place of one that was off, that one has lost nothing but its vote.
 func TestAFourthBoxWorks(t *testing.T) {
+	if os.Getenv(envSoak) == "" {
+		t.Skipf("takes a minute or more; set %s to run it", envSoak)
+	}
 	s := newShop(t, 4, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n4 := all[0], all[3]

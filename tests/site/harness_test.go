@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"runtime"
 	"slices"
 	"strconv"
@@ -227,6 +228,18 @@ func try(t *testing.T, n *lab.Node, argv ...string) string {
 		return out + err.Error()
 	}
 	return out
+}
+
+// nft runs this machine's nft in the network of a box that has power.
+func nft(t *testing.T, n *lab.Node, args ...string) string {
+	t.Helper()
+	pids, err := n.Processes()
+	must(t, err)
+	out, err := exec.CommandContext(t.Context(), "nsenter", append([]string{fmt.Sprintf("--net=/proc/%d/ns/net", pids[0]), "nft"}, args...)...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("nft %v: %v: %s", args, err, out)
+	}
+	return string(out)
 }
 
 // wantStatus waits until `atoll status` on a box says something.

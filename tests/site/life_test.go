@@ -316,11 +316,20 @@ func TestWrongLines(t *testing.T) {
 		s.start(t, n3)
 		wantStatus(t, 40*time.Second, n3, "boxes with another token are on this network")
 		wantStatus(t, 20*time.Second, n1, "2 of 3 servers are here (with n2)")
-		t.Run("and the right one afterwards", func(t *testing.T) {
+		if !t.Run("with the right one afterwards it joins", func(t *testing.T) {
+			must(t, n3.Configure(func(c *lab.Config) { c.Args = []string{"--token", s.token} }))
+			must(t, n3.Restart(within(t, 60*time.Second, "starting again")))
+			s.awaitReady(t, 90*time.Second, all...)
+		}) {
+			return
+		}
+		t.Run("and then it takes no other", func(t *testing.T) {
 			must(t, n3.Stop(within(t, 60*time.Second, "the stop")))
-			if out := run(n3, "--token", s.token); !strings.Contains(out, "not the one with which this server was started before") {
+			if out := run(n3, "--token", other); !strings.Contains(out, "not that of the site to which this server belongs") {
 				t.Errorf("it says: %s", out)
 			}
+			s.start(t, n3)
+			s.awaitReady(t, 90*time.Second, n3)
 		})
 	})
 }

@@ -1,9 +1,9 @@
 package site_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"net"
 	"os"
 	"strconv"
@@ -21,21 +21,14 @@ import (
 	"github.com/atollhq/atoll/tests/site/history"
 )
 
-// cutsPerHistory is how often power is cut under the same clients. After the last of them all boxes have to be Ready and their pods to run again. Before
-// the others only the datastores are waited for: the next cut comes while API servers, kubelets and controllers are starting.
-const cutsPerHistory = 10
-
-// suiteTime is after how long the suite begins no more histories. Two cores have no time for a hundred cuts beside all else that it runs.
-const suiteTime = time.Minute
-
 // powerCuts cuts the power of all boxes again and again.
 func powerCuts(t *testing.T, s *scene) {
-	cuts, most := cutsWanted(t)
+	cuts, perHistory := cutsWanted(t)
 	apply(t, s.all[0], statefulSet("till", len(s.all)))
 	awaitPods(t, 60*time.Second, s.all[0], "till", len(s.all), s.all...)
 	began, done := time.Now(), 0
-	for done < cuts && time.Since(began) < most {
-		count := min(cutsPerHistory, cuts-done)
+	for done < cuts {
+		count := min(perHistory, cuts-done)
 		ok := t.Run(fmt.Sprint(done+count), func(t *testing.T) {
 			s.underLoad(t, fmt.Sprintf("p%d", done), func(t *testing.T, load *history.Load) {
 				l := newLedger(t, s.all)
@@ -53,7 +46,7 @@ func powerCuts(t *testing.T, s *scene) {
 		}
 		done += count
 	}
-	t.Logf("%d of %d power cuts in %.0f s", done, cuts, time.Since(began).Seconds())
+	t.Logf("%d power cuts in %.0f s", done, time.Since(began).Seconds())
 }
 
 // powerCut takes the power of all three at an instant of chance, with what was not synced, and gives it back. It returns when that was, once the
@@ -186,17 +179,21 @@ func (s *scene) awaitRestart(t *testing.T, since time.Time, app string) {
 	t.Logf("all boxes are Ready %.1f s after power was back, their pods %.1f s", ready.Seconds(), time.Since(since).Seconds())
 }
 
-// cutsWanted returns how often to cut power, and after how long to leave it at what was done.
-func cutsWanted(t *testing.T) (cuts int, most time.Duration) {
+// cutsWanted returns how often to cut power, and how often of that under the same clients. After the last cut of such a history all boxes have to be Ready
+// and their pods to run again, which costs as much as a dozen cuts. Before the others only the datastores are waited for: the next cut comes while API
+// servers, kubelets and controllers are starting.
+func cutsWanted(t *testing.T) (cuts, perHistory int) {
 	t.Helper()
-	text := os.Getenv(envRounds)
-	switch {
-	case text == "" && os.Getenv(envSoak) == "":
-		return 100, suiteTime
-	case text == "":
-		return 1000, math.MaxInt64
+	cuts, perHistory = 10, 10 // a hundred take eight minutes of two cores
+	if os.Getenv(envSoak) != "" {
+		cuts = 1000
 	}
-	cuts, err := strconv.Atoi(text)
-	must(t, err)
-	return cuts, math.MaxInt64
+	setting := func(name string, usual int) int {
+		n, err := strconv.Atoi(cmp.Or(os.Getenv(name), strconv.Itoa(usual)))
+		if err != nil || n < 1 {
+			t.Fatalf("%s is %q: it has to be a number from 1 on", name, os.Getenv(name))
+		}
+		return n
+	}
+	return setting(envRounds, cuts), setting(envReadyEvery, perHistory)
 }

@@ -258,5 +258,5 @@ func (s *shop) longestPause(ctx context.Context, boxes []*lab.Node) (longest tim
 			longest, last = max(longest, time.Since(last)), time.Now()
 		}
 	}
-	return longest
+	return max(longest, time.Since(last))
 }
