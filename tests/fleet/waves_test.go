@@ -230,7 +230,9 @@ func waves(t *testing.T, count, canaries, atOnce int) {
 		h.awaitRollout(name, api.RolloutUndone)
 		t.Logf("undo of %d sites: %.1f s, %d bytes a site both ways", count, took.Seconds(), (sites.Figures().Payload-before.Payload)/int64(count))
 	})
-	t.Run("a hold stops a wave at full speed, and sites that are away keep nobody waiting", func(t *testing.T) { holdsInTime(t, w, sites, count) })
+	if count >= 1000 { // fewer have all changed before a command has started
+		t.Run("a hold stops a wave at full speed, and sites that are away keep nobody waiting", func(t *testing.T) { holdsInTime(t, w, sites, count) })
+	}
 	decidesQuickly(t, h)
 }
 
@@ -255,7 +257,7 @@ func holdsInTime(t *testing.T, w *worktree, sites *sim.Sim, count int) {
 	}
 	name := w.push() + "-till"
 	eventually(t, time.Minute, "the wave is under way", func() error {
-		if n := changed(); n < count/10 {
+		if n := changed(); n < count*22/100 { // not where a batch ends
 			return fmt.Errorf("%d sites have changed", n)
 		}
 		return nil
@@ -274,7 +276,9 @@ func holdsInTime(t *testing.T, w *worktree, sites *sim.Sim, count int) {
 		t.Errorf("%d sites have changed, the last %s after the hold", seen, last.Sub(began))
 	}
 	h.atoll("fleet", "rollout", "resume", name, "--reason", "they always did")
+	resumed := time.Now()
 	h.awaitRollout(name, api.RolloutDone)
+	t.Logf("done %.1f s after it was resumed", time.Since(resumed).Seconds())
 	if n := changed(); n != there {
 		t.Errorf("done with %d sites, of %d that are there", n, there)
 	}
