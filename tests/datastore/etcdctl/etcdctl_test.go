@@ -2,7 +2,6 @@
 package etcdctl_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"flag"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -346,11 +346,8 @@ func perf(s shell, _ *cluster.Cluster) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Minute)
 	defer cancel()
 	out, err := s.command(ctx, "check", "perf", "--load="+*load).CombinedOutput()
-	lines := bytes.Split(bytes.TrimSpace(out), []byte("\n"))
-	for _, line := range lines {
-		if bytes.HasPrefix(line, []byte("PASS")) || bytes.HasPrefix(line, []byte("FAIL")) {
-			s.t.Logf("%s", line)
-		}
+	for _, verdict := range regexp.MustCompile(`(PASS|FAIL|Slowest|Stddev).*`).FindAll(out, -1) { // the first is behind the bar of progress
+		s.t.Logf("%s", verdict)
 	}
 	if err != nil {
 		s.t.Errorf("check perf --load=%s: %v", *load, err)
