@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/anishathalye/porcupine"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
@@ -71,6 +72,74 @@ func settle(reports []report.ClientReport, persisted []model.EtcdRequest) []mode
 		reports[i].KeyValue = kept
 	}
 	return slices.DeleteFunc(persisted, func(request model.EtcdRequest) bool { return ahead[text(request)] })
+}
+
+// version is one value of a key.
+type version struct {
+	key      string
+	revision int64
+}
+
+// deletes tells which version a request deletes, if it does so as Kubernetes does: on the condition that it is the newest.
+func deletes(request model.EtcdRequest) (version, bool) {
+	txn := request.Txn
+	if txn == nil || len(txn.Conditions) != 1 || len(txn.OperationsOnSuccess) != 1 || txn.OperationsOnSuccess[0].Type != model.DeleteOperation {
+		return version{}, false
+	}
+	return version{txn.Conditions[0].Key, txn.Conditions[0].ExpectedRevision}, true
+}
+
+// deletion is what watches have seen of the end of a version.
+type deletion struct {
+	revision int64
+	seen     time.Duration // first
+}
+
+func deletions(reports []report.ClientReport) map[version]deletion {
+	all := map[version]deletion{}
+	for _, r := range reports {
+		for _, watch := range r.Watch {
+			newest := map[string]int64{}
+			for _, response := range watch.Responses {
+				for _, e := range response.Events {
+					v := version{e.Key, newest[e.Key]}
+					newest[e.Key] = e.Revision
+					if e.Type != model.DeleteOperation || v.revision == 0 { // written before this watch began
+						continue
+					}
+					if known, ok := all[v]; !ok || response.Time < known.seen {
+						all[v] = deletion{e.Revision, response.Time}
+					}
+				}
+			}
+		}
+	}
+	return all
+}
+
+// pinDeletes gives deletes without an answer the revision and the time at which a watch has seen them, as etcd's checks do with puts alone. Without that
+// the eight that wait for a leader's stalled disk are tried in every order, for longer than checkWithin. It only takes possibilities from the checker. Of several
+// requests to delete one version the first is taken for the one that did it: if any could have, that one could.
+func pinDeletes(reports []report.ClientReport) {
+	seen, first := deletions(reports), map[version]*porcupine.Operation{}
+	for _, r := range reports {
+		for i := range r.KeyValue {
+			op := &r.KeyValue[i]
+			v, ok := deletes(op.Input.(model.EtcdRequest))
+			switch answer := op.Output.(model.MaybeEtcdResponse); {
+			case !ok:
+			case answer.Error != "" && (first[v] == nil || op.Call < first[v].Call):
+				first[v] = op
+			case answer.Txn != nil && !answer.Txn.Failure:
+				delete(seen, v) // this one did it
+			}
+		}
+	}
+	for v, op := range first {
+		if d, ok := seen[v]; ok && op.Call < d.seen.Nanoseconds() {
+			op.Output, op.Return = model.MaybeEtcdResponse{Persisted: true, PersistedRevision: d.revision}, min(op.Return, d.seen.Nanoseconds())
+		}
+	}
 }
 
 // withoutRepeats leaves a conditional put in a log only once. Kubernetes' compactor repeats one that was not answered, and its condition fails the second

@@ -108,6 +108,7 @@ func Run(ctx context.Context, t *testing.T, opts Options) error {
 	if count := answered(reports); count < leastAnswered {
 		return fmt.Errorf("%w: %d", ErrUnanswered, count)
 	}
+	pinDeletes(reports)
 	if count := open(reports); count > mostOpen {
 		return fmt.Errorf("%w: %d writes without an answer", ErrUndecided, count)
 	}
