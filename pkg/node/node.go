@@ -142,7 +142,7 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 		return err
 	}
 	n.machine = sync.OnceValue(func() error { return n.prepareMachine(ctx) })
-	go n.machine() //nolint:errcheck // for whoever waits for it
+	go func() { _ = n.machine() }() // the error is for whoever waits for it
 	if err := n.findAddress(ctx, began); err != nil || n.standIn {
 		return err
 	}
