@@ -226,6 +226,9 @@ func (s *shop) move(t *testing.T, d time.Duration, boxes []*lab.Node) {
 
 // A site of one box grows to three while it runs, and a spare box waits for a seat.
 func TestASiteOfOneGrows(t *testing.T) {
+	if os.Getenv(envSoak) == "" {
+		t.Skipf("takes most of a minute; set %s to run it", envSoak)
+	}
 	s := newShop(t, 3, lab.Options{})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]

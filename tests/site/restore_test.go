@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +16,9 @@ import (
 
 // A shop burns down. Three blank boxes of other names become the old site again, by one command on one of them.
 func TestSnapshotRestore(t *testing.T) {
+	if os.Getenv(envSoak) == "" {
+		t.Skipf("takes two minutes; set %s to run it", envSoak)
+	}
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]
