@@ -107,7 +107,7 @@ func (i Identity) renewAt() time.Time {
 		return time.Time{}
 	}
 	sum := sha256.Sum256(i.Certificate)
-	jitter := time.Duration(int(sum[0])<<8|int(sum[1])) * (RenewBefore / 10) / (1 << 16)
+	jitter := RenewBefore / 10 / (1 << 16) * time.Duration(int(sum[0])<<8|int(sum[1])) // divided first: the product would overflow
 	return cert.NotAfter.Add(-RenewBefore - jitter)
 }
 

@@ -237,3 +237,32 @@ func TestCertificateIsRenewedBeforeItExpires(t *testing.T) {
 	}
 	t.Errorf("not renewed: %v", k.Problem())
 }
+
+// Sites that were enrolled at the same moment renew within three days, and none with less than RenewBefore left.
+func TestRenewalsAreSpreadAndNeverLate(t *testing.T) {
+	h := startHub(t)
+	id, err := h.enrol(t, newIdentity(t, h), h.token(t, enrol.TokenSpec{Site: "store-1"}), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	days := map[time.Duration]bool{}
+	for range 60 {
+		answer, err := h.client().Renew(t.Context(), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		id.Certificate = answer.Certificate
+		leaf, err := id.Leaf()
+		if err != nil {
+			t.Fatal(err)
+		}
+		early := leaf.NotAfter.Sub(id.RenewAt()) - enrol.RenewBefore
+		if early < 0 || early > enrol.RenewBefore/10 {
+			t.Fatalf("it is renewed %s before it has to be", early)
+		}
+		days[early/(24*time.Hour)] = true
+	}
+	if len(days) != 3 {
+		t.Errorf("all renew on %d of three days", len(days))
+	}
+}
