@@ -112,7 +112,7 @@ func (h *hubProcess) start() {
 	started := make(chan error, 1)
 	go func(cmd *exec.Cmd, ended chan struct{}) {
 		defer close(ended)
-		// The signal comes when the thread ends that started the process, and the lab ends threads.
+		// The signal comes when the thread ends that started the process, and dialIn and proxyIn end threads.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()

@@ -24,27 +24,39 @@ func (ns Namespace) Do(f func() error) error {
 		return fmt.Errorf("enter network namespace: %w", err)
 	}
 	defer target.Close()
-	return onThreadOfItsOwn(func() error {
-		if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("enter network namespace: %w", err)
-		}
-		return f()
-	})
+	return onOtherThread(func() error { return visit(target, f) })
 }
 
-// onThreadOfItsOwn runs f on a thread that ends with it, so that nobody else gets it in the wrong namespace.
-func onThreadOfItsOwn(f func() error) error {
+// visit takes its thread to a namespace and back. A thread that ended instead would take along the children with a Pdeathsig that it has
+// started for other goroutines.
+func visit(target *os.File, f func() error) error {
+	home, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return fmt.Errorf("enter network namespace: %w", err)
+	}
+	defer home.Close()
+	if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("enter network namespace: %w", err)
+	}
+	err = f()
+	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
+		runtime.LockOSThread() // once more than it is unlocked: it ends, and nobody gets it in the wrong namespace
+		return errors.Join(err, fmt.Errorf("leave network namespace: %w", back))
+	}
+	return err
+}
+
+// onOtherThread runs f locked to a thread that is not the first one, which stands for the whole process in /proc/self.
+func onOtherThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
 		if unix.Gettid() == unix.Getpid() {
-			// The process' first thread cannot end, and stands for the whole process in /proc/self. Keep it busy, so that the next
-			// try gets another one.
-			done <- onThreadOfItsOwn(f)
-			runtime.UnlockOSThread()
+			done <- onOtherThread(f) // it is kept busy, so that the next try gets another one
 			return
 		}
-		done <- f() // still locked: the thread ends here
+		done <- f()
 	}()
 	return <-done
 }

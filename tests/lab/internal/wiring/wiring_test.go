@@ -4,7 +4,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -30,6 +32,24 @@ func emptyNamespace(t *testing.T) wiring.Namespace {
 		_ = cmd.Wait()
 	})
 	return wiring.Namespace{PID: cmd.Process.Pid}
+}
+
+// Tests start servers that end with them, by a signal that comes when the thread ends that started them.
+func TestDoEndsNoChild(t *testing.T) {
+	all := []wiring.Namespace{emptyNamespace(t)}
+	for range 20 {
+		// The first thread never ends: it is kept busy, if this is it, while another goroutine starts the child.
+		runtime.LockOSThread()
+		var starting sync.WaitGroup
+		starting.Go(func() { all = append(all, emptyNamespace(t)) })
+		starting.Wait()
+		runtime.UnlockOSThread()
+		for _, ns := range all {
+			if err := ns.Do(func() error { return nil }); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 }
 
 func TestRangeInUse(t *testing.T) {
