@@ -182,9 +182,9 @@ func (w *Watcher) round(ctx context.Context) bool {
 	}
 	w.slew(local, v)
 	if v.Action == Step && steps < mostSteps && (w.lastStep.IsZero() || time.Since(w.lastStep) >= stepPause) {
-		return !w.step(local, v) && v.Known && v.Kept // after a step look at once whether it is right now
+		w.step(local, v)
 	}
-	return v.Known && (v.Kept || local.Synchronised)
+	return v.Known && (v.Kept || local.Synchronised) && v.Action != Step // look soon whether it is right now, by our step or a person's
 }
 
 // notBackYet has a clock that is ahead of a site where nothing is kept right wait before it is set back. After a power cut boxes without a clock of their
@@ -203,8 +203,8 @@ func (w *Watcher) notBackYet(local Local, v Verdict) Verdict {
 	return v
 }
 
-// step sets the clock, and reports whether that worked.
-func (w *Watcher) step(local Local, v Verdict) bool {
+// step sets the clock.
+func (w *Watcher) step(local Local, v Verdict) {
 	w.lastStep = time.Now()
 	to := w.cfg.Now().Add(v.Offset)
 	err := w.cfg.Set(to)
@@ -216,13 +216,12 @@ func (w *Watcher) step(local Local, v Verdict) bool {
 	w.mu.Unlock()
 	if err != nil {
 		w.log.Warn("the clock cannot be set", "to", to, "err", err)
-		return false
+		return
 	}
 	w.log.Warn("the clock was set", "from", local.Now.UTC(), "to", to.UTC(), "sources", v.Agree)
 	if w.cfg.Stepped != nil {
 		w.cfg.Stepped()
 	}
-	return true
 }
 
 // slew has the clock run faster or slower, or no more so when that is not due, such as since a time service keeps it.

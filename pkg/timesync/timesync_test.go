@@ -231,6 +231,23 @@ func TestAClockThatCannotBeSet(t *testing.T) {
 }
 
 // TestPeers has two watchers talk over HTTP.
+// Who does what the status says should not have to read it for ten minutes more.
+func TestAClockThatIsSetByHand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &machine{name: "a", off: -3 * days, err: errors.New("not permitted")}
+		w := start(t, m, &machine{name: "ntp", ntp: true})
+		time.Sleep(time.Minute)
+		if len(w.Problems()) != 1 {
+			t.Fatalf("its problems are %v", w.Problems())
+		}
+		m.change(func() { m.off = 0 })
+		time.Sleep(10 * sec)
+		if len(w.Problems()) != 0 {
+			t.Errorf("with the right time its problems are %v", w.Problems())
+		}
+	})
+}
+
 func TestPeers(t *testing.T) {
 	ahead := 5 * year
 	other := timesync.New(timesync.Config{Now: func() time.Time { return time.Now().Add(ahead) }, Synchronised: func() bool { return true }}, slog.New(slog.DiscardHandler))
