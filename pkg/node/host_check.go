@@ -84,6 +84,9 @@ func (n *Node) checkHost(ctx context.Context) error {
 	for _, r := range results {
 		if r.Level == hostcheck.Warn || r.Level == hostcheck.Fail {
 			n.log.Warn("host check", "check", r.Name, "finding", r.Detail, "try", r.Remedy)
+			if r.Name == "clock" { // it is put right a moment later, and the status page looks at it by itself
+				continue
+			}
 			n.host = append(n.host, status.Problem{Severity: status.Note, Text: r.Name + ": " + r.Detail, Remedy: r.Remedy})
 		}
 	}
