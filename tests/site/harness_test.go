@@ -230,12 +230,17 @@ func try(t *testing.T, n *lab.Node, argv ...string) string {
 	return out
 }
 
+// inNetworkOf is a program of this machine in the network of a process.
+func inNetworkOf(t *testing.T, pid int, argv ...string) *exec.Cmd {
+	return exec.CommandContext(t.Context(), "nsenter", append([]string{fmt.Sprintf("--net=/proc/%d/ns/net", pid)}, argv...)...)
+}
+
 // nft runs this machine's nft in the network of a box that has power.
 func nft(t *testing.T, n *lab.Node, args ...string) string {
 	t.Helper()
 	pids, err := n.Processes()
 	must(t, err)
-	out, err := exec.CommandContext(t.Context(), "nsenter", append([]string{fmt.Sprintf("--net=/proc/%d/ns/net", pids[0]), "nft"}, args...)...).CombinedOutput()
+	out, err := inNetworkOf(t, pids[0], append([]string{"nft"}, args...)...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("nft %v: %v: %s", args, err, out)
 	}

@@ -51,6 +51,7 @@ func TestSnapshotRestore(t *testing.T) {
 	}) {
 		return
 	}
+	t.Run("prune leaves the newest, on all boxes", func(t *testing.T) { pruneSnapshots(t, follower, all) })
 	saved, err := n2.ReadFile(file) // the copies are as good
 	must(t, err)
 	key := on(t, n3, "atoll", "snapshot", "key")
@@ -150,4 +151,28 @@ func flipped(data []byte) []byte {
 	data = slices.Clone(data)
 	data[len(data)/2] ^= 1
 	return data
+}
+
+// pruneSnapshots saves two of one name, and has the older one removed.
+func pruneSnapshots(t *testing.T, asked *lab.Node, all []*lab.Node) {
+	save := func() string {
+		return strings.TrimSuffix(filepath.Base(strings.TrimSpace(on(t, asked, "atoll", "snapshot", "save", "--name", "twice"))), ".atollsnap")
+	}
+	older := save()
+	sleep(t, time.Second) // names tell the second
+	newer := save()
+	want := func(olderToo bool) {
+		t.Helper()
+		for _, n := range all {
+			eventually(t, 90*time.Second, "the snapshots of "+n.Name(), func(context.Context) error {
+				if out := try(t, n, "atoll", "snapshot", "list"); !strings.Contains(out, newer) || strings.Contains(out, older) != olderToo {
+					return fmt.Errorf("it has %s", out)
+				}
+				return nil
+			})
+		}
+	}
+	want(true)
+	on(t, asked, "atoll", "snapshot", "prune", "--keep", "1")
+	want(false)
 }
