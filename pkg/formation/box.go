@@ -126,9 +126,18 @@ var unread = forming.Entry{Term: math.MaxUint64}
 type cloned struct {
 	from netip.AddrPort // where it was heard last; that may have been a record of this box, from before it was started again
 	last time.Time
+	said []netip.Addr // what it announced as its addresses
 	// Where and when it showed that it has the key and is another one.
 	at     netip.Addr
 	proven time.Time
+}
+
+// known is the address by which people know the clone that answered at one: not a link-local one, over which it may have been heard.
+func (c cloned) known(at netip.Addr) netip.Addr {
+	if at.IsLinkLocalUnicast() && len(c.said) > 0 {
+		return c.said[0]
+	}
+	return at
 }
 
 func boxDir(dataDir string) string { return filepath.Join(dataDir, "server", "box") }

@@ -488,7 +488,7 @@ func (b *Box) heard(a discovery.Announcement, from netip.Addr) {
 	self := b.now()
 	if a.Box == self.Box {
 		if a.Instance != b.instance {
-			b.heardClone(netip.AddrPortFrom(from, a.Port))
+			b.heardClone(netip.AddrPortFrom(from, a.Port), a.Addresses...)
 			poke(b.clones)
 		}
 		return
@@ -517,10 +517,10 @@ func (b *Box) heard(a discovery.Announcement, from netip.Addr) {
 	}
 }
 
-func (b *Box) heardClone(from netip.AddrPort) {
+func (b *Box) heardClone(from netip.AddrPort, said ...netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.clone.last, b.clone.from = time.Now(), from
+	b.clone.last, b.clone.from, b.clone.said = time.Now(), from, said
 }
 
 // keepAskingClones asks those who are heard under the key of this box. Without proof anybody on the LAN could repeat what this box said before it was
@@ -554,7 +554,7 @@ func (b *Box) proveClone(ctx context.Context, at netip.AddrPort) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now := time.Now(); v.Box == b.record.Box { // else there is a new key since
-		b.clone = cloned{from: at, last: now, at: at.Addr(), proven: now}
+		b.clone = cloned{from: at, last: now, said: b.clone.said, at: b.clone.known(at.Addr()), proven: now}
 		poke(b.wake)
 	}
 }

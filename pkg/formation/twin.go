@@ -97,7 +97,7 @@ func (b *Box) findTwin(ctx context.Context) (other boxView, at netip.Addr, found
 	ctx, cancel := context.WithTimeout(ctx, fenceWithin)
 	defer cancel()
 	other, err := b.http.viewAt(ctx, heard.from)
-	return other, heard.from.Addr(), err == nil && other.Instance != b.instance
+	return other, heard.known(heard.from.Addr()), err == nil && other.Instance != b.instance
 }
 
 func (b *Box) lookForTwin(yes bool) {
