@@ -31,13 +31,15 @@ import (
 const ownProgram = "/proc/self/exe"
 
 const (
-	healthyWithin = 4 * time.Minute // a new program has so long to show that it works
-	guardWithin   = 5 * time.Minute // after that it hangs, for it has not said that it does not
-	healthyLook   = time.Second
-	healthyLooks  = 5 // in a row
-	recordAgain   = time.Minute
-	uploadWithin  = 20 * time.Minute
-	othersWithin  = 20 * time.Second
+	// The old program has to be back before the site gives up on a node without a kubelet, and moves the pods that still run there: three minutes.
+	healthyWithin = 2 * time.Minute                // a new program has so long to show that it works
+	guardWithin   = healthyWithin + 15*time.Second // after that it hangs, for it has not said that it does not
+
+	healthyLook  = time.Second
+	healthyLooks = 5 // in a row
+	recordAgain  = time.Minute
+	uploadWithin = 20 * time.Minute
+	othersWithin = 20 * time.Second
 )
 
 // errLater says that an upgrade has to wait for something that passes.

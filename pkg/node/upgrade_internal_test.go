@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade"
@@ -314,3 +315,14 @@ type neighbour struct {
 func (n neighbour) Fingerprint() string     { return n.name }
 func (n neighbour) Client() *http.Client    { return &http.Client{Transport: n.site} }
 func (n neighbour) Transfers() *http.Client { return n.Client() }
+
+func TestAVersionThatHangsIsGivenUpBeforeItsPodsAre(t *testing.T) {
+	grace, err := time.ParseDuration(failover.Upstream().ControllerManager["node-monitor-grace-period"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	const lastLease, restart = 10 * time.Second, 30 * time.Second
+	if silent := lastLease + guardWithin + restart; silent > grace {
+		t.Errorf("its node is silent for %s, and loses its pods after %s", silent, grace)
+	}
+}

@@ -52,9 +52,9 @@ func TestASiteLives(t *testing.T) {
 	}
 	if !t.Run("a version that hangs is tried by one box", func(t *testing.T) {
 		if os.Getenv(envSoak) == "" {
-			t.Skipf("takes five minutes; set %s to run it", envSoak)
+			t.Skipf("takes three minutes; set %s to run it", envSoak)
 		}
-		refuseVersion(t, s, badVersion(t, "yes"), "it was not healthy within 5m0s", 8*time.Minute)
+		refuseVersion(t, s, badVersion(t, "yes"), "it was not healthy within 2m15s", 4*time.Minute)
 	}) {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 var hangs string
@@ -17,7 +18,7 @@ func main() {
 	}
 	if hangs == "yes" {
 		signal.Ignore(syscall.SIGTERM)
-		select {}
+		time.Sleep(time.Hour) // an empty select would end it, as a deadlock
 	}
 	os.Exit(1)
 }
