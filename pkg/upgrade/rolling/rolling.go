@@ -425,6 +425,9 @@ func (u *Upgrade) call(ctx context.Context, method, path string, body io.Reader,
 	case http.StatusOK:
 		return json.Unmarshal(text, answer)
 	case http.StatusServiceUnavailable, http.StatusBadGateway:
+		if json.Valid(text) { // not from the part that upgrades, which answers in words
+			return later("it is starting")
+		}
 		return later(text)
 	case http.StatusUnprocessableEntity:
 		return said{string(text), upgrade.ErrNotIt}
