@@ -19,6 +19,7 @@ type variant struct {
 	objects  []*object
 	missing  string // why it could not be built
 	made     []byte // the bundle that it was before; nil when it is built now
+	requires int    // the capability level that a site needs for it
 	greedy   bool   // it needs more memory or time than it may have
 }
 
@@ -63,7 +64,7 @@ func (r *Renderer) reuse(v *variant) (findings repo.Findings, reused bool) {
 	if err != nil {
 		return repo.Findings{{File: v.app.File, Text: err.Error()}}, true
 	}
-	v.made = data
+	v.made, v.requires = data, b.Requires
 	for _, o := range b.Objects {
 		v.objects = append(v.objects, &object{data: o, file: v.app.File})
 	}

@@ -93,6 +93,8 @@ type Renderer struct {
 	// released stays the same under a hub whose libraries write a byte differently, and when an archive is not there any more. With an error the app is
 	// missing for now.
 	Made func(app, key string) ([]byte, error)
+	// Remote supplies the charts and kustomize bases that fleet.lock pins. Nil: none can be fetched.
+	Remote Remote
 }
 
 // Render is Renderer.Render without archives.
@@ -540,6 +542,7 @@ func (w *work) bundle(v *variant) ([]byte, wire.Digest, error) {
 		return v.made, wire.DigestOf(v.made), nil
 	}
 	b := wire.Bundle{App: v.app.Name, DependsOn: slices.Sorted(slices.Values(v.app.DependsOn)), Guards: v.app.Guards, Progress: wire.Progress{Deadline: v.app.Strategy.Deadline, Hold: v.app.Strategy.Hold}, Health: v.app.Health, Variables: map[string]wire.Variable{}}
+	b.Requires = v.requires
 	for _, o := range v.objects {
 		b.Objects = append(b.Objects, o.data)
 	}

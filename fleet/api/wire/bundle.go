@@ -23,6 +23,17 @@ type Bundle struct {
 	// Objects are Kubernetes objects in the order in which they are applied; names of variables are still in them.
 	Objects   []map[string]any    `json:"objects"`
 	Variables map[string]Variable `json:"variables,omitempty"`
+
+	// Requires is the lowest capability level of a site that applies the bundle correctly.
+	Requires int `json:"requires,omitempty"`
+	// Namespace, if set, is created before the objects.
+	Namespace *Namespace `json:"namespace,omitempty"`
+	// Hooks are in the order in which they run: by weight, then as Helm sorts them.
+	Hooks []Hook `json:"hooks,omitempty"`
+	// Chart, if set, is rendered by the site, in place of Objects and Hooks.
+	Chart *Chart `json:"chart,omitempty"`
+	// KeepPods leaves pods running when a release changes a ConfigMap or Secret that they read.
+	KeepPods bool `json:"keepPods,omitempty"`
 }
 
 // Progress is how a site judges a release of an app.
@@ -73,6 +84,7 @@ type JobRule struct {
 // Encode returns the bytes of b and their digest.
 func (b Bundle) Encode() ([]byte, Digest, error) {
 	b.Kind = "Bundle"
+	b.Variables = b.withUpgradeVariable()
 	if b.Objects == nil {
 		b.Objects = []map[string]any{}
 	}
@@ -94,6 +106,9 @@ func DecodeBundle(data []byte) (*Bundle, error) {
 	}
 	if err := b.check(); err != nil {
 		return nil, fmt.Errorf("read bundle: %w", err)
+	}
+	if b.Requires > 0 {
+		delete(b.Variables, upgradeVariable)
 	}
 	return &b, nil
 }
@@ -132,7 +147,7 @@ func (b *Bundle) check() error {
 			return fmt.Errorf("health rule %q needs a name and one of cel, http, job", clip(h.Name))
 		}
 	}
-	return nil
+	return b.checkLifecycle()
 }
 
 func text(v any) string { s, _ := v.(string); return s }

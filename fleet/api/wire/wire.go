@@ -128,6 +128,8 @@ type Versions struct {
 	Atoll      string `json:"atoll,omitempty"`
 	Kubernetes string `json:"kubernetes,omitempty"`
 	Wire       int    `json:"wire"`
+	// Capability is the level of the site's agent: see the constant Capability.
+	Capability int `json:"capability,omitempty"`
 }
 
 // Welcome is the answer to a Hello.

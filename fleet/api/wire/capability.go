@@ -1,0 +1,41 @@
+package wire
+
+import (
+	"fmt"
+	"maps"
+)
+
+// Capability levels say what a site's agent understands. Each level includes those below it. A site announces its level in
+// Versions.Capability, a bundle names the level that it needs in Bundle.Requires, and the hub holds back an app from a site
+// whose level is too low. A site that announces nothing has level 0.
+const (
+	// CapabilityLifecycle adds Helm hooks, charts rendered at the site, helm.sh/resource-policy and namespace labels.
+	CapabilityLifecycle = 1
+
+	// Capability is the level of this binary.
+	Capability = CapabilityLifecycle
+)
+
+// upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,
+// or before the hub has learned the site's level. They fail on a required variable without a value before they change any
+// object, and they quote its name.
+const upgradeVariable = "this_site_needs_an_atoll_upgrade"
+
+// Supported returns an error if this binary would misapply the bundle.
+func (b *Bundle) Supported() error {
+	if b.Requires > Capability {
+		return fmt.Errorf("the app needs capability level %d and this site has level %d: upgrade atoll on the site",
+			b.Requires, Capability)
+	}
+	return nil
+}
+
+// withUpgradeVariable returns the variables as they are encoded.
+func (b *Bundle) withUpgradeVariable() map[string]Variable {
+	if b.Requires == 0 {
+		return b.Variables
+	}
+	variables := map[string]Variable{upgradeVariable: {Type: TypeBool, Required: true}}
+	maps.Copy(variables, b.Variables)
+	return variables
+}
