@@ -1,0 +1,148 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/secrets"
+)
+
+// applyAll applies an app in full, deletes what it has left behind, and writes down both before and after.
+func (w *worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key string, s *appState) error {
+	if a.Unfit != "" {
+		return errors.New(a.Unfit)
+	}
+	hidden, err := secretsOf(w.cfg.Identity, a, b)
+	if err != nil {
+		return err
+	}
+	if err := w.applyObjects(ctx, a, b, hidden, key, s); err != nil {
+		return redacted(err, hidden)
+	}
+	return nil
+}
+
+func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, hidden []secrets.Value, key string, s *appState) error {
+	objects, err := w.c.objectsOf(b, a.Variables, hidden)
+	if err != nil {
+		return err
+	}
+	w.c.place(objects)
+	inv, revision, err := readInventory(ctx, w.cfg.KV, a.Name)
+	if err != nil {
+		return err
+	}
+	if inv.Epoch > w.epoch {
+		return errDeposed
+	}
+	if inv.Lost {
+		w.log.Warn("the inventory of an app is damaged and is made anew; what left the app in this release is not deleted", "app", a.Name)
+	}
+	var now []ref
+	sources := map[ref]*unstructured.Unstructured{}
+	for _, o := range objects {
+		now = append(now, refOf(o))
+	}
+	old := inv
+	write := inv.Want != key || inv.Epoch != w.epoch || len(inv.Objects) != len(now)
+	if write {
+		inv = inventory{App: a.Name, Objects: union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch}
+		if old.Want == key { // nothing else takes its place
+			inv.Bundle, inv.Want = old.Bundle, old.Want
+		}
+		if revision, err = writeInventory(ctx, w.cfg.KV, inv, revision); err != nil {
+			return err
+		}
+	}
+	for _, o := range objects {
+		sources[refOf(o).same()] = o.DeepCopy()
+	}
+	s.mu.Lock()
+	clear(s.dirty)
+	s.mu.Unlock()
+	w.watch.follow(a.Name, now)
+	did, err := w.c.apply(ctx, objects)
+	if err != nil {
+		return err
+	}
+	for _, o := range objects { // definitions may have made their kinds known only now
+		r := refOf(o)
+		if sources[r.same()] == nil {
+			sources[r.same()] = o.DeepCopy()
+		}
+	}
+	now = now[:0]
+	for _, o := range objects {
+		now = append(now, refOf(o))
+	}
+	w.watch.follow(a.Name, now)
+	mine, later, err := w.handOver(ctx, a.Name, old.Objects, now)
+	if err != nil {
+		return err
+	}
+	p := plan(mine, now, b.Guards, false)
+	if err := w.prune(ctx, a.Name, &p, s); err != nil {
+		return err
+	}
+	if write {
+		inv = inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.keep, later), Guards: b.Guards, Epoch: w.epoch}
+		if p.held != "" {
+			inv.Objects = union(old.Objects, now)
+		}
+		if _, err := writeInventory(ctx, w.cfg.KV, inv, revision); err != nil {
+			return err
+		}
+	}
+	if s.done != key {
+		s.pulled, s.pullsAt = 0, time.Time{}
+	}
+	if s.done != key || len(did.changed) > 0 {
+		w.log.Info("app applied", "app", a.Name, "objects", len(now), "changed", len(did.changed), "deleted", len(p.delete))
+		s.at = time.Now()
+	}
+	s.alone = did.alone
+	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, b.Health, hidden
+	return nil
+}
+
+// putRight applies again what somebody else has changed or deleted.
+func (w *worker) putRight(ctx context.Context, app string, s *appState) error {
+	s.mu.Lock()
+	dirty := s.dirty
+	s.dirty = map[ref]bool{}
+	s.mu.Unlock()
+	var objects []*unstructured.Unstructured
+	for r := range dirty {
+		if o := s.sources[r]; o != nil {
+			objects = append(objects, o.DeepCopy())
+		}
+	}
+	if len(objects) == 0 {
+		return nil
+	}
+	// What looks like a change by somebody else may be a newer release that another server has accepted.
+	if err := fence(ctx, w.cfg.KV, app, w.epoch); err != nil {
+		return err
+	}
+	did, err := w.c.apply(ctx, objects)
+	if err != nil {
+		s.mu.Lock()
+		for r := range dirty {
+			s.dirty[r] = true
+		}
+		s.mu.Unlock()
+		return redacted(fmt.Errorf("put right what was changed: %w", err), s.hidden)
+	}
+	if n := len(did.changed); n > 0 {
+		w.log.Warn("objects of an app were changed by somebody else and put right", "app", app, "objects", strings.Join(did.changed[:min(5, n)], ", "), "count", n)
+	}
+	s.leave(objects, did.alone)
+	return nil
+}
