@@ -17,6 +17,8 @@ type variant struct {
 	files    fs.FS  // the repository, or an archive
 	path     string // in files
 	objects  []*object
+	hooks    []hook
+	helm     helmResult
 	missing  string // why it could not be built
 	made     []byte // the bundle that it was before; nil when it is built now
 	requires int    // the capability level that a site needs for it

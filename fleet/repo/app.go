@@ -43,6 +43,7 @@ type App struct {
 	Health    []wire.HealthRule
 	Guards    wire.Guards
 	Strategy  Strategy
+	Adaptation
 
 	DependsLine, HealthLine int
 }
@@ -60,6 +61,7 @@ type Values struct {
 	File   string
 	Inline map[string]any
 	Line   int
+	Text   string // Inline as YAML, for Helm's own parser
 }
 
 // Target is a choice of sites: those that match the selector and are in the cohort, where one is named.
@@ -75,6 +77,8 @@ type Overlay struct {
 	Path   string // kustomize: built in place of the app's path; raw: its objects replace those of the same name, or come in addition
 	Values []Values
 	Line   int
+
+	Patches []Patch // applied after the app's own
 }
 
 // Variable declares what sites may say, and what values make sense.
@@ -134,7 +138,8 @@ func (l *loader) readApp(file string) {
 	}
 	a := &App{Dir: path.Dir(file), File: file, Namespace: l.defaults.namespace, Guards: l.defaults.guards, Strategy: l.fleet.Strategy, Variables: map[string]Variable{}}
 	a.Name = path.Base(a.Dir)
-	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy")
+	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
+		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow")
 	if f, ok := fields["name"]; ok {
 		a.Name = f.name()
 	}
@@ -175,6 +180,7 @@ func (l *loader) readApp(file string) {
 		}
 	}
 	l.readEngine(a, v, fields)
+	l.readAdaptation(a, fields)
 	if f, ok := fields["overlays"]; ok {
 		for _, o := range f.list() {
 			l.readOverlay(a, o)
@@ -260,7 +266,7 @@ func (l *loader) readValues(a *App, fields map[string]value) []Values {
 	}
 	if f, ok := fields["values"]; ok {
 		if m, ok := f.any().(map[string]any); ok {
-			all = append(all, Values{Inline: m, Line: f.node.Line})
+			all = append(all, Values{Inline: m, Line: f.node.Line, Text: yamlText(f.node)})
 		} else {
 			f.finding("must be a mapping", "write values as in values.yaml of the chart")
 		}
@@ -331,7 +337,7 @@ func (l *loader) readTarget(v value, fields map[string]value) Target {
 }
 
 func (l *loader) readOverlay(a *App, v value) {
-	fields := v.fields("name", "sites", "group", "cohort", "path", "values", "valuesFiles")
+	fields := v.fields("name", "sites", "group", "cohort", "path", "values", "valuesFiles", "patches")
 	o := Overlay{Target: l.readTarget(v, fields), Line: v.node.Line}
 	if f, ok := fields["name"]; ok {
 		o.Name = f.name()
@@ -349,8 +355,9 @@ func (l *loader) readOverlay(a *App, v value) {
 	if len(o.Values) > 0 && a.Engine != Helm {
 		v.finding("has values, and the engine is "+string(a.Engine), "use path")
 	}
-	if len(o.Values) == 0 && o.Path == "" {
-		v.finding("changes nothing", "add path (raw, kustomize) or values (helm)")
+	o.Patches = l.readPatches(a, fields)
+	if len(o.Values) == 0 && o.Path == "" && len(o.Patches) == 0 {
+		v.finding("changes nothing", "add path (raw, kustomize), values (helm) or patches")
 	}
 	a.Overlays = append(a.Overlays, o)
 }
