@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -58,16 +59,7 @@ func (r *releases) eachSite(ctx context.Context, only map[string]bool, do func(*
 	}
 }
 
-func targetOf(s *api.Site) render.Site {
-	t := render.Site{
-		Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone, Offline: s.Status.Phase != api.PhaseConnected,
-		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
-	}
-	for name, v := range s.Spec.Variables {
-		t.Variables[name] = v.Any()
-	}
-	return t
-}
+func targetOf(s *api.Site) render.Site { return hubapi.TargetOf(s) }
 
 // appsOf turns what was rendered for a site into what the site is told.
 func appsOf(at []render.AppAt) []wire.App {

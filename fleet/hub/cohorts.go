@@ -7,17 +7,15 @@ import (
 	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -29,51 +27,12 @@ const kindCohorts sites.Kind = "cohorts"
 
 var cohortResource = api.GroupVersion.WithResource("cohorts")
 
-// cohort is a named part of the sites, which waves and targets of apps name.
-type cohort struct {
-	name     string
-	spec     api.CohortSpec
-	selector labels.Selector
-	invalid  error // it was stored before selectors were checked, and has no sites
-}
-
-func newCohort(name string, spec api.CohortSpec) cohort {
-	selector, err := metav1.LabelSelectorAsSelector(&spec.Selector)
-	return cohort{name, spec, selector, err}
-}
-
-func (c *cohort) has(site string, siteLabels map[string]string) bool {
-	return c.invalid == nil && c.selector.Matches(labels.Set(siteLabels)) && rollout.InCohort(c.name, site, c.spec.Percent)
-}
-
 // Cohorts are all cohorts as they were at one time.
-type Cohorts []cohort
-
-// Of lists those that a site is in.
-func (all Cohorts) Of(site string, siteLabels map[string]string) (names []string) {
-	for i := range all {
-		if all[i].has(site, siteLabels) {
-			names = append(names, all[i].name)
-		}
-	}
-	return names
-}
+type Cohorts = cohort.Set
 
 // ReadCohorts returns the cohorts that a hub would make a release with now.
 func ReadCohorts(ctx context.Context, client dynamic.Interface) (Cohorts, error) {
-	list, err := client.Resource(cohortResource).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("read the cohorts: %w", err)
-	}
-	var all Cohorts
-	for i := range list.Items {
-		var c api.Cohort
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &c); err != nil {
-			return nil, fmt.Errorf("read cohort %s: %w", list.Items[i].GetName(), err)
-		}
-		all = append(all, newCohort(c.Name, c.Spec))
-	}
-	return all, nil
+	return cohort.Read(ctx, client)
 }
 
 func (r *releases) cohortsNow(ctx context.Context) (Cohorts, error) {
@@ -99,7 +58,7 @@ func (r *releases) cohortsAt(ctx context.Context, release string) (Cohorts, erro
 	}
 	var all Cohorts
 	for name, spec := range specs {
-		all = append(all, newCohort(name, spec))
+		all = append(all, cohort.New(name, spec))
 	}
 	return all, nil
 }
@@ -108,7 +67,7 @@ func (r *releases) cohortsAt(ctx context.Context, release string) (Cohorts, erro
 func (r *releases) noteCohorts(ctx context.Context, release string, all Cohorts) error {
 	specs := map[string]api.CohortSpec{}
 	for _, c := range all {
-		specs[c.name] = c.spec
+		specs[c.Name] = c.Spec
 	}
 	err := r.p.sites.ChangeObject(ctx, kindCohorts, release, func(old []byte) ([]byte, error) {
 		if old != nil {

@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
 )
 
 // recountEvery is how often cohorts are counted at most, however many sites change.
@@ -32,7 +33,7 @@ func (r *releases) followCohorts(ctx context.Context, ready func()) error {
 		if o == nil {
 			return nil
 		}
-		status, err := r.cohortStatus(ctx, newCohort(name, o.Spec))
+		status, err := r.cohortStatus(ctx, cohort.New(name, o.Spec))
 		if err != nil || status == o.Status {
 			return err
 		}
@@ -59,21 +60,21 @@ func (r *releases) followCohorts(ctx context.Context, ready func()) error {
 }
 
 // cohortStatus counts the sites of a cohort, in memory, and compares it with what the newest release was made with.
-func (r *releases) cohortStatus(ctx context.Context, c cohort) (api.CohortStatus, error) {
+func (r *releases) cohortStatus(ctx context.Context, c cohort.Cohort) (api.CohortStatus, error) {
 	released, err := r.cohortsAt(ctx, r.newestBefore(math.MaxInt64))
 	if err != nil {
 		return api.CohortStatus{}, err
 	}
 	status := api.CohortStatus{State: "Released"}
 	switch {
-	case c.invalid != nil:
-		status.State, status.Message = "Invalid", c.invalid.Error()
-	case !slices.ContainsFunc(released, func(was cohort) bool { return was.name == c.name && sameJSON(was.spec, c.spec) }):
+	case c.Invalid != nil:
+		status.State, status.Message = "Invalid", c.Invalid.Error()
+	case !slices.ContainsFunc(released, func(was cohort.Cohort) bool { return was.Name == c.Name && sameJSON(was.Spec, c.Spec) }):
 		status.State, status.Message = "Pending", "takes effect with the next release: push a commit, an empty one will do"
 	}
 	all, _ := r.p.sites.AllRemembered()
 	for _, s := range all {
-		if c.has(s.Name, s.Labels) {
+		if c.Has(s.Name, s.Labels) {
 			status.Sites++
 		}
 	}

@@ -156,44 +156,16 @@ func withZeros(status any) any {
 	return status
 }
 
-// Status is the fleet in a few numbers, for atoll fleet status.
-type Status struct {
-	Sites    map[api.Phase]int         `json:"sites"`
-	Total    int                       `json:"total"`
-	Releases map[string]sites.Progress `json:"releases"`
-	Newest   string                    `json:"newest,omitempty"`
-	Rollouts []Rollout                 `json:"rollouts,omitempty"` // of the newest release; none while they are made
-	Apps     map[string]api.AppCounts  `json:"apps"`
-	Hub      string                    `json:"hub"`
-	Sessions int                       `json:"sessions"`
-	// Troubles are sites on which some app has failed, by name, with the worst of it; of many the first.
-	Troubles []Trouble `json:"troubles,omitempty"`
-}
-
-// Rollout is how far a rollout is.
-type Rollout struct {
-	Name    string `json:"name"`
-	State   string `json:"state"`
-	Message string `json:"message"`
-	Left    int    `json:"left"` // sites that can be reached and have not settled
-}
-
 // of tells how far the rollouts of the newest release are.
 func (w *rollouts) of(newest string) (out []Rollout) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, r := range w.active {
 		if r.spec.Release == newest { // a newer one may have just been made
-			out = append(out, Rollout{r.name, string(r.status.State), r.status.Message, r.status.Totals.Waiting + r.status.Totals.Changing})
+			out = append(out, Rollout{Name: r.name, State: string(r.status.State), Message: r.status.Message, Left: r.status.Totals.Waiting + r.status.Totals.Changing})
 		}
 	}
 	return out
-}
-
-// Trouble is what is wrong at a site.
-type Trouble struct {
-	Site    string `json:"site"`
-	Message string `json:"message"`
 }
 
 // mostTroubles is how many sites a status names.
@@ -204,7 +176,7 @@ func (p *parts) troubles(sees func(*api.Site) bool) (out []Trouble) {
 	all, _ := p.sites.AllRemembered()
 	for _, site := range all {
 		if site.Status.Apps.Failed > 0 && site.Status.Message != "" && sees(site) {
-			out = append(out, Trouble{site.Name, site.Status.Message})
+			out = append(out, Trouble{Site: site.Name, Message: site.Status.Message})
 		}
 	}
 	slices.SortFunc(out, func(a, b Trouble) int { return strings.Compare(a.Site, b.Site) })

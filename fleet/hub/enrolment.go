@@ -169,40 +169,6 @@ func newSite(name string) *api.Site {
 	}
 }
 
-// NewToken is what POST /v1/enrol-tokens takes.
-type NewToken struct {
-	Site    string            `json:"site,omitempty"`
-	Labels  map[string]string `json:"labels,omitempty"`
-	Uses    int               `json:"uses,omitempty"`
-	Expires time.Time         `json:"expires,omitzero"`
-	Note    string            `json:"note,omitempty"`
-	Text    string            `json:"text,omitempty"` // enrol.FromSiteToken of the site's own; empty: the hub makes one
-}
-
-// MadeToken is the answer.
-type MadeToken struct {
-	enrol.Token
-	Text string `json:"text"`
-	URL  string `json:"url"`
-}
-
-// Approval is what POST /v1/waiting/CODE/approve takes.
-type Approval struct {
-	Site   string            `json:"site"`
-	Labels map[string]string `json:"labels,omitempty"`
-}
-
-// Revocation is what POST /v1/sites/NAME/revoke takes.
-type Revocation struct {
-	Reason    string `json:"reason,omitempty"`
-	KeepToken bool   `json:"keepToken,omitempty"` // the token of a group with which the site came goes on
-}
-
-// Revoked is the answer.
-type Revoked struct {
-	Ended *enrol.Token `json:"ended,omitempty"` // the token of a group that ended with the site
-}
-
 func (p *parts) enrolRoutes(mux *http.ServeMux) {
 	for _, path := range []string{"/v1/enrol", "/v1/renew", "/v1/trust"} {
 		mux.Handle(path, p.enrol)
@@ -221,7 +187,7 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 			return
 		}
 		p.audit.record("enrol-token.create", who.GetName(), "token", t.ID, "site", t.Site, "uses", t.MaxUses)
-		writeJSON(w, http.StatusCreated, MadeToken{t, text, p.hub.URL()})
+		writeJSON(w, http.StatusCreated, MadeToken{Token: t, Text: text, URL: p.hub.URL()})
 	}))
 	mux.HandleFunc("GET /v1/enrol-tokens", p.gate.require("list", "enroltokens", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		tokens, err := enrolStore{p.sites}.Tokens(r.Context())
@@ -264,7 +230,7 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 			return
 		}
 		p.audit.record("site.revoke", who.GetName(), "site", site, "reason", v.Reason)
-		writeJSON(w, http.StatusOK, Revoked{ended})
+		writeJSON(w, http.StatusOK, Revoked{Ended: ended})
 	}))
 }
 

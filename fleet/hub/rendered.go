@@ -15,17 +15,6 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// Rendered is a release as it is for sites as they are now: GET /v1/releases/NAME/rendered?site=&app=. NAME "newest" is the newest.
-type Rendered struct {
-	Release string        `json:"release"`
-	Commit  string        `json:"commit"`
-	Before  string        `json:"before,omitempty"` // the release before it
-	Apps    []render.View `json:"apps"`
-}
-
-// Newest names the newest release in a path.
-const Newest = "newest"
-
 // TargetOf is a site as it is rendered for.
 func TargetOf(s *api.Site) render.Site { return targetOf(s) }
 

@@ -162,20 +162,6 @@ func readJSON(r *http.Request, into any) error {
 	return json.Unmarshal(data, into)
 }
 
-// NewUserToken is what POST /v1/user-tokens takes.
-type NewUserToken struct {
-	User   string        `json:"user"`
-	Groups []string      `json:"groups,omitempty"`
-	Note   string        `json:"note,omitempty"`
-	For    time.Duration `json:"for,omitempty"` // nanoseconds; 0 is for ever
-}
-
-// MadeUserToken is the answer.
-type MadeUserToken struct {
-	sites.UserToken
-	Token string `json:"token"`
-}
-
 func (p *parts) userRoutes(mux *http.ServeMux) {
 	// A token can carry any group, so to make one is to be able to do anything: its verb is one of its own.
 	mux.HandleFunc("POST /v1/user-tokens", p.gate.require("create", "usertokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
@@ -200,7 +186,7 @@ func (p *parts) userRoutes(mux *http.ServeMux) {
 			return
 		}
 		p.audit.record("user-token.create", who.GetName(), "token", made.ID, "for", made.User)
-		writeJSON(w, http.StatusCreated, MadeUserToken{made, text})
+		writeJSON(w, http.StatusCreated, MadeUserToken{UserToken: made, Token: text})
 	}))
 	mux.HandleFunc("GET /v1/user-tokens", p.gate.require("list", "usertokens", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		all, err := p.sites.UserTokens(r.Context())

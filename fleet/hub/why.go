@@ -23,17 +23,6 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// Why is the answer to why a site, or an app of it, is not on the newest release.
-type Why struct {
-	Why     string `json:"why"`
-	Site    string `json:"site"`
-	App     string `json:"app,omitempty"`
-	Desired string `json:"desired,omitempty"`
-	Current string `json:"current,omitempty"`
-	Newest  string `json:"newest,omitempty"`
-	Rollout string `json:"rollout,omitempty"`
-}
-
 func (p *parts) rolloutRoutes(mux *http.ServeMux) {
 	mux.Handle("GET /v1/fleet/why", p.byLeader(p.gate.require("get", "sites/apps", p.serveWhy)))
 }

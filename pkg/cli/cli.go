@@ -14,6 +14,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	fleetcli "github.com/atollhq/atoll/fleet/cli"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/cli/datastore"
 	"github.com/atollhq/atoll/pkg/cli/snapshot"
@@ -24,10 +26,7 @@ import (
 )
 
 // Streams are where a command reads and writes.
-type Streams struct {
-	In       io.Reader
-	Out, Err io.Writer
-}
+type Streams = term.Streams
 
 // Exit codes of every command.
 const (
@@ -38,7 +37,7 @@ const (
 )
 
 // errProblems is returned by checks that ran and found something; what they found is already on the page.
-var errProblems = errors.New("problems found")
+var errProblems = term.ErrProblems
 
 // Main runs one command line, the program's name first, and returns the exit code.
 func Main(ctx context.Context, s Streams, args []string) int {
@@ -87,7 +86,7 @@ func newApp(s Streams) *cli.App {
 		tokenCommand(s), memberCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),
 		volumeCommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
-		hubCommand(s), fleetCommand(s),
+		hubCommand(s), fleetcli.Command(s, hubBackup(s)),
 		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), renderCommand(s),
 	}
 	app.Action = func(c *cli.Context) error {
@@ -101,22 +100,10 @@ func newApp(s Streams) *cli.App {
 		return cli.ShowAppHelp(c)
 	}
 	for _, c := range app.Commands {
-		setUsageErrors(c)
+		term.ReportUsageErrors(c)
 		argument.InAnyOrder(c)
 	}
 	return app
-}
-
-// setUsageErrors makes every command that has no handler of its own report wrong flags like the others.
-func setUsageErrors(c *cli.Command) {
-	if c.OnUsageError == nil {
-		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
-			return argument.Wrong(remedy.Wrap(err, "see `%s --help`", c.HelpName))
-		}
-	}
-	for _, sub := range c.Subcommands {
-		setUsageErrors(sub)
-	}
 }
 
 func unknownCommand(app *cli.App, name string) error {

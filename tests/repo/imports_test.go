@@ -17,7 +17,7 @@ const (
 )
 
 // leaves know nothing of Kubernetes sites; anything may use them.
-var leaves = []string{"pkg/argument", "pkg/atomicfile", "pkg/config", "pkg/lean", "pkg/remedy", "pkg/retry", "pkg/run", "pkg/status", "pkg/version", "pkg/vfs", "manifests"}
+var leaves = []string{"internal/term", "pkg/argument", "pkg/atomicfile", "pkg/config", "pkg/lean", "pkg/remedy", "pkg/retry", "pkg/run", "pkg/status", "pkg/version", "pkg/vfs", "manifests"}
 
 // neighbours may import one another although both are features. The key is "importer -> imported".
 var neighbours = exceptions{
@@ -36,6 +36,7 @@ var neighbours = exceptions{
 	"pkg/kube/controlplane -> pkg/kube/boot":     "as above",
 	"pkg/kube/apiserver -> pkg/pki":              "certificates say of which node an agent is",
 	"pkg/kube/apiserver -> pkg/datastore":        "its test runs on a real one",
+	"fleet/cli -> pkg/formation/sitetoken":       "the client generates the site token, so that the hub never sees it",
 	"fleet/agent -> pkg/kube/apiserver":          "its test wants the API of a site, with Deployments and Jobs",
 	"fleet/agent -> pkg/kube/controllers":        "as above",
 }

@@ -18,7 +18,6 @@ import (
 	"io/fs"
 	"os/exec"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -104,7 +103,7 @@ func (c *Child) Call(ctx context.Context, work, answer any, files fs.FS) error {
 
 func start(command []string) (*process, error) {
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	dieWithParent(cmd)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
-	"runtime/debug"
-	"syscall"
 )
 
 // mostAnswer is how large an answer may be: the caller has it in its own memory, several times.
@@ -58,14 +55,4 @@ func result(do func(json.RawMessage, fs.FS) (any, error), work json.RawMessage, 
 		return message{Failed: &failure{Text: err.Error(), Missing: errors.Is(err, fs.ErrNotExist)}}
 	}
 	return m
-}
-
-// bound limits the memory of this process, and offers it first to a kernel that has none left.
-func bound() error {
-	debug.SetMemoryLimit(MemoryBytes / 4 * 3)
-	if err := syscall.Setrlimit(syscall.RLIMIT_DATA, &syscall.Rlimit{Cur: MemoryBytes, Max: MemoryBytes}); err != nil {
-		return fmt.Errorf("limit the memory of this process: %w", err)
-	}
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0) // the limit holds without it
-	return nil
 }

@@ -11,9 +11,15 @@ import (
 
 	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
+
+// repositoryCommands are the commands that render a working copy of the fleet repository.
+func repositoryCommands(s Streams) []*cli.Command {
+	return []*cli.Command{fleetPlan(s), fleetDiff(s)}
+}
 
 func fleetPlan(s Streams) *cli.Command {
 	return &cli.Command{
@@ -82,9 +88,9 @@ func renderFolder(ctx context.Context, s Streams, renderer *render.Renderer, fol
 		if err := printAs(s, output, map[string]any{"findings": findings.Sorted()}, nil); err != nil {
 			return nil, err
 		}
-		return nil, errProblems
+		return nil, term.ErrProblems
 	}
 	fmt.Fprintln(s.Out, findings)
 	fmt.Fprintf(s.Err, "%d problems in %s\n", len(findings), folder)
-	return nil, errProblems
+	return nil, term.ErrProblems
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -77,7 +77,7 @@ func siteAdd(s Streams) *cli.Command {
 			&cli.IntFlag{Name: "servers", Usage: "how many boxes form the site: 1, 3 or 5; 0 when they have a token of their own, and need one for the hub", Value: 3},
 			&cli.StringFlag{Name: "timezone", Usage: "of the shop, like America/Chicago"},
 			&cli.DurationFlag{Name: "expires", Usage: "how long the token lets the site in; 0 is for ever", Value: 30 * 24 * time.Hour},
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "site")
@@ -89,7 +89,7 @@ func siteAdd(s Streams) *cli.Command {
 				return err
 			}
 			var added addedSite
-			wish := hub.NewToken{Site: name}
+			wish := hubapi.NewToken{Site: name}
 			if d := c.Duration("expires"); d > 0 {
 				wish.Expires = time.Now().Add(d).UTC()
 			}
@@ -118,7 +118,7 @@ func siteAdd(s Streams) *cli.Command {
 // addedSite is what a new site needs: the token by which the hub knows it, and the one of which that was made, by which its boxes know each other.
 // They need the second alone, and the hub does not see it.
 type addedSite struct {
-	hub.MadeToken
+	hubapi.MadeToken
 	SiteToken string `json:"siteToken,omitempty"`
 }
 
@@ -161,7 +161,7 @@ func typed(text string) api.Value {
 //
 // That of a group is the same for many shops: each has a LAN of its own, and there the boxes form the site. It must not be good for longer than
 // the hub takes it, for it lets a box into the site of any of these shops.
-func forBoxes(wish *hub.NewToken, servers int) (siteToken string, err error) {
+func forBoxes(wish *hubapi.NewToken, servers int) (siteToken string, err error) {
 	if servers == 0 {
 		return "", nil
 	}
@@ -238,7 +238,7 @@ func siteList(s Streams) *cli.Command {
 		Flags: hubFlags(
 			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "labels, such as region=south,!lab"},
 			&cli.StringFlag{Name: "phase", Usage: "Pending, Connected, Away or Revoked"},
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
 			h, err := connectHub(c)
@@ -305,7 +305,7 @@ func siteShow(s Streams) *cli.Command {
 		Usage:       "tell how one site and each of its apps is doing",
 		ArgsUsage:   "NAME",
 		Description: "Example:\n\n   atoll fleet site show store-0421",
-		Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "site")
 			if err != nil {
@@ -347,7 +347,7 @@ func siteWaiting(s Streams) *cli.Command {
 		Name:        "waiting",
 		Usage:       "list sites that asked to be let in without a token",
 		Description: "Example:\n\n   atoll fleet site waiting",
-		Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
 			h, err := connectHub(c)
 			if err != nil {
@@ -395,7 +395,7 @@ func siteApprove(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := h.do(c.Context, http.MethodPost, "/v1/waiting/"+url.PathEscape(code)+"/approve", hub.Approval{Site: c.String("site"), Labels: labels}, nil); err != nil {
+			if err := h.do(c.Context, http.MethodPost, "/v1/waiting/"+url.PathEscape(code)+"/approve", hubapi.Approval{Site: c.String("site"), Labels: labels}, nil); err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "%s may come in; it asks again within seconds\n", c.String("site"))
@@ -429,8 +429,8 @@ func siteRevoke(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			var done hub.Revoked
-			wish := hub.Revocation{Reason: c.String("reason"), KeepToken: c.Bool("keep-token")}
+			var done hubapi.Revoked
+			wish := hubapi.Revocation{Reason: c.String("reason"), KeepToken: c.Bool("keep-token")}
 			if err := h.do(c.Context, http.MethodPost, "/v1/sites/"+url.PathEscape(name)+"/revoke", wish, &done); err != nil {
 				return err
 			}

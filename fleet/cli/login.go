@@ -22,7 +22,6 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -122,7 +121,7 @@ func saveLogin(hub, token string, ca []byte) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return "", err
 	}
-	if err := atomicfile.Write(secret, []byte(token), 0o600); err != nil {
+	if err := writeFile(secret, []byte(token), 0o600); err != nil {
 		return "", fmt.Errorf("keep the token: %w", err)
 	}
 	return path, clientcmd.WriteToFile(*config, path)

@@ -16,25 +16,11 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
-	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
-
-func fleetCommand(s Streams) *cli.Command {
-	return &cli.Command{
-		Name:  "fleet",
-		Usage: "look after sites through the hub",
-		Description: "The hub is the one of `atoll fleet login`, or of the kubeconfig that --kubeconfig or ATOLL_FLEET_KUBECONFIG names.\n\n" +
-			"Examples:\n\n   atoll fleet login https://hub.example --token atollu_...\n   atoll fleet site add store-0421 --label region=south --timezone America/Chicago\n   atoll fleet status",
-		Subcommands: []*cli.Command{
-			fleetLogin(s), fleetStatus(s), fleetSite(s), fleetApp(s), fleetRelease(s), fleetRollout(s), fleetWhy(s), fleetPlan(s), fleetDiff(s), fleetSecret(s),
-			fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), hubBackup(s),
-		},
-	}
-}
 
 // hubFlags are those of every command that asks a hub.
 func hubFlags(more ...cli.Flag) []cli.Flag {
@@ -150,25 +136,3 @@ func (h *hubClient) do(ctx context.Context, method, path string, in, out any) er
 	}
 	return nil
 }
-
-// printAs writes v as JSON or YAML, or calls table.
-func printAs(s Streams, format string, v any, table func(w io.Writer) error) error {
-	switch format {
-	case "json":
-		out := json.NewEncoder(s.Out)
-		out.SetIndent("", "  ")
-		return out.Encode(v)
-	case "yaml":
-		data, err := yaml.Marshal(v)
-		if err != nil {
-			return err
-		}
-		_, err = s.Out.Write(data)
-		return err
-	case "table":
-		return table(s.Out)
-	}
-	return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no output format %q", format), "use table, json or yaml"))
-}
-
-const allFormats = "table, json or yaml"

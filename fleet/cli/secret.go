@@ -11,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/secrets"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -38,7 +37,7 @@ func fleetSecret(s Streams) *cli.Command {
 				Name:        "recipient",
 				Usage:       "print the age key of the hub, to which sops encrypts",
 				Description: "Example:\n\n   sops encrypt --in-place --age $(atoll fleet secret recipient) --encrypted-regex '^(data|stringData)$' apps/pos/db.yaml",
-				Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
 					r, err := recipientOf(c)
 					if err != nil {
@@ -111,7 +110,7 @@ func encryptFile(s Streams, file string, recipients []string, keys string) error
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.Write(path, out, mode); err != nil {
+	if err := writeFile(path, out, mode); err != nil {
 		return err
 	}
 	fmt.Fprintf(s.Err, "%s is encrypted\n", file)

@@ -6,20 +6,19 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/term"
 )
 
-func (h *hubClient) status(ctx context.Context) (hub.Status, error) {
-	var st hub.Status
+func (h *hubClient) status(ctx context.Context) (hubapi.Status, error) {
+	var st hubapi.Status
 	return st, h.do(ctx, http.MethodGet, "/v1/status", nil, &st)
 }
 
@@ -31,9 +30,11 @@ const (
 	failuresInARow = 30
 )
 
-// watchStatus follows the newest release until none of its rollouts goes on by itself. Errors: errProblems when one has not brought it everywhere.
-func watchStatus(ctx context.Context, s Streams, format string, ask func(context.Context) (hub.Status, error)) error {
-	p := &progress{w: s.Out, format: format, inPlace: format == "table" && isTerminal(s.Out), began: time.Now()}
+// watchStatus follows the newest release until none of its rollouts goes on by itself. Errors: term.ErrProblems when one has not brought it everywhere.
+func watchStatus(ctx context.Context, s Streams, format string, ask func(context.Context) (hubapi.Status, error)) error {
+	// A Windows console prints escape sequences literally unless a program enables them.
+	inPlace := format == "table" && term.IsTerminal(s.Out) && runtime.GOOS != "windows"
+	p := &progress{w: s.Out, format: format, inPlace: inPlace, began: time.Now()}
 	failures := 0
 	for {
 		st, err := ask(ctx)
@@ -72,12 +73,12 @@ type progress struct {
 	began   time.Time
 	none    time.Time // since when the newest release, noneOf, is there without rollouts; zero while it has some
 	noneOf  string
-	last    *hub.Status
+	last    *hubapi.Status
 	lines   int // that are on the terminal
 }
 
 // show writes what is new, or on a terminal all of it over what was there.
-func (p *progress) show(s Streams, st hub.Status) error {
+func (p *progress) show(s Streams, st hubapi.Status) error {
 	if !p.inPlace && p.last != nil && reflect.DeepEqual(p.last.Releases, st.Releases) && reflect.DeepEqual(p.last.Rollouts, st.Rollouts) && p.last.Newest == st.Newest {
 		return nil
 	}
@@ -114,7 +115,7 @@ func (p *progress) show(s Streams, st hub.Status) error {
 }
 
 // over tells whether nothing goes on by itself: all sites that can be reached have settled, or a person has to act.
-func (p *progress) over(st hub.Status) bool {
+func (p *progress) over(st hubapi.Status) bool {
 	if len(st.Rollouts) == 0 { // none is made yet, or there is no release
 		if p.none.IsZero() || p.noneOf != st.Newest {
 			p.none, p.noneOf = time.Now(), st.Newest
@@ -122,7 +123,7 @@ func (p *progress) over(st hub.Status) bool {
 		return st.Total == 0 || time.Since(p.none) > startWithin
 	}
 	p.none = time.Time{}
-	return !slices.ContainsFunc(st.Rollouts, func(r hub.Rollout) bool {
+	return !slices.ContainsFunc(st.Rollouts, func(r hubapi.Rollout) bool {
 		switch r.State {
 		case api.RolloutHalted, api.RolloutHeld:
 			return false
@@ -134,7 +135,7 @@ func (p *progress) over(st hub.Status) bool {
 }
 
 // end says which rollouts have not brought the release everywhere.
-func (p *progress) end(st hub.Status) error {
+func (p *progress) end(st hubapi.Status) error {
 	left := unfinished(st)
 	if len(left) == 0 {
 		return nil
@@ -144,7 +145,7 @@ func (p *progress) end(st hub.Status) error {
 			fmt.Fprintln(p.w, rolloutLine(r))
 		}
 	}
-	return errProblems
+	return term.ErrProblems
 }
 
 const barWidth = 30
@@ -155,14 +156,4 @@ func bar(part, of int) string {
 		full = part * barWidth / of
 	}
 	return "[" + strings.Repeat("#", full) + strings.Repeat(".", barWidth-full) + "]"
-}
-
-// isTerminal tells whether a person is at the other end of a stream.
-func isTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
 }

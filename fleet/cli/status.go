@@ -18,7 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -31,7 +31,7 @@ func fleetStatus(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet status\n   atoll fleet status --watch\n   atoll fleet status --watch -o json",
 		Flags: hubFlags(
 			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "go on until the rollouts of the newest release have ended"},
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
 			h, err := connectHub(c)
@@ -50,24 +50,24 @@ func fleetStatus(s Streams) *cli.Command {
 	}
 }
 
-func progressLine(st hub.Status) string {
+func progressLine(st hubapi.Status) string {
 	n := st.Releases[st.Newest]
 	return fmt.Sprintf("%s: %d of %d sites active, %d with failures, %d away", st.Newest, n.Active, n.Sites, n.Failed, n.Away)
 }
 
 // unfinished are the rollouts that have not brought the newest release everywhere.
-func unfinished(st hub.Status) []hub.Rollout {
-	return slices.DeleteFunc(slices.Clone(st.Rollouts), func(r hub.Rollout) bool { return r.State == api.RolloutDone })
+func unfinished(st hubapi.Status) []hubapi.Rollout {
+	return slices.DeleteFunc(slices.Clone(st.Rollouts), func(r hubapi.Rollout) bool { return r.State == api.RolloutDone })
 }
 
-func rolloutLine(r hub.Rollout) string {
+func rolloutLine(r hubapi.Rollout) string {
 	if r.Message == "" {
 		return r.Name + ": " + r.State
 	}
 	return r.Name + ": " + r.State + ", " + r.Message
 }
 
-func printStatus(w io.Writer, st hub.Status) error {
+func printStatus(w io.Writer, st hubapi.Status) error {
 	fmt.Fprintf(w, "%d sites: %d connected, %d away, %d pending, %d revoked\n", st.Total,
 		st.Sites[api.PhaseConnected], st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Sites[api.PhaseRevoked])
 	if st.Newest != "" {
@@ -105,7 +105,7 @@ func fleetApp(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list apps",
 				Description: "Example:\n\n   atoll fleet app list",
-				Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
 					list, err := listObjects[api.App](c, "apps")
 					if err != nil {
@@ -129,7 +129,7 @@ func fleetApp(s Streams) *cli.Command {
 				Description: "Examples:\n\n   atoll fleet app show pos\n   atoll fleet app show --state failed pos",
 				Flags: hubFlags(
 					&cli.StringSliceFlag{Name: "state", Usage: "healthy, progressing, waiting, pending, held, rolledBack, degraded or failed"},
-					&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+					outputFlag(allFormats),
 				),
 				Action: func(c *cli.Context) error {
 					name, err := oneArgument(c, "app")
@@ -169,7 +169,7 @@ func fleetRelease(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list releases, the newest last",
 				Description: "Example:\n\n   atoll fleet release list",
-				Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
 					list, err := listObjects[api.Release](c, "releases")
 					if err != nil {

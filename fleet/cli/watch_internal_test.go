@@ -10,44 +10,45 @@ import (
 	"testing/synctest"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/term"
 )
 
 // A watch begins before there is a rollout, waits for the waves that have not begun, and ends when nothing goes on by itself: those who are away or have gone
 // back do not count.
 func TestWatchStatus(t *testing.T) {
-	told := func(n sites.Progress, rollouts ...hub.Rollout) hub.Status {
-		return hub.Status{Newest: "r-2", Total: 20, Releases: map[string]sites.Progress{"r-2": n}, Rollouts: rollouts}
+	told := func(n sites.Progress, rollouts ...hubapi.Rollout) hubapi.Status {
+		return hubapi.Status{Newest: "r-2", Total: 20, Releases: map[string]sites.Progress{"r-2": n}, Rollouts: rollouts}
 	}
-	canaries := told(sites.Progress{Sites: 15, Active: 15}, hub.Rollout{Name: "r-2", State: api.RolloutAwaitingApproval, Message: "wave canary is through", Left: 5})
+	canaries := told(sites.Progress{Sites: 15, Active: 15}, hubapi.Rollout{Name: "r-2", State: api.RolloutAwaitingApproval, Message: "wave canary is through", Left: 5})
 	// Somebody else pushes after more than startWithin.
-	another := append(slices.Repeat([]hub.Status{canaries}, 15), hub.Status{}, hub.Status{Newest: "r-3", Total: 20},
-		hub.Status{Newest: "r-3", Total: 20, Rollouts: []hub.Rollout{{Name: "r-3", State: api.RolloutDone}}})
+	another := append(slices.Repeat([]hubapi.Status{canaries}, 15), hubapi.Status{}, hubapi.Status{Newest: "r-3", Total: 20},
+		hubapi.Status{Newest: "r-3", Total: 20, Rollouts: []hubapi.Rollout{{Name: "r-3", State: api.RolloutDone}}})
 	for _, row := range []struct {
 		name    string
-		answers []hub.Status // an empty one is none
+		answers []hubapi.Status // an empty one is none
 		want    error
 		last    string
 	}{
-		{"everywhere but at a shop that went back", []hub.Status{
+		{"everywhere but at a shop that went back", []hubapi.Status{
 			{Newest: "r-2", Total: 20, Releases: map[string]sites.Progress{"r-1": {Sites: 20, Active: 20}}}, {}, canaries,
-			told(sites.Progress{Sites: 20, Active: 15, Away: 1}, hub.Rollout{Name: "r-2", State: api.RolloutDone, Left: 4}),
-			told(sites.Progress{Sites: 20, Active: 18, Failed: 1, Away: 1}, hub.Rollout{Name: "r-2", State: api.RolloutDone}),
+			told(sites.Progress{Sites: 20, Active: 15, Away: 1}, hubapi.Rollout{Name: "r-2", State: api.RolloutDone, Left: 4}),
+			told(sites.Progress{Sites: 20, Active: 18, Failed: 1, Away: 1}, hubapi.Rollout{Name: "r-2", State: api.RolloutDone}),
 		}, nil, "r-2: 18 of 20 sites active, 1 with failures, 1 away"},
-		{"halted", []hub.Status{canaries, told(sites.Progress{Sites: 18, Active: 15, Failed: 3},
-			hub.Rollout{Name: "r-2", State: api.RolloutDone}, hub.Rollout{Name: "r-2-pos", State: api.RolloutHalted, Message: "halted in wave 2", Left: 2})},
-			errProblems, "r-2: 15 of 18 sites active, 3 with failures, 0 away; r-2-pos: Halted, halted in wave 2"},
+		{"halted", []hubapi.Status{canaries, told(sites.Progress{Sites: 18, Active: 15, Failed: 3},
+			hubapi.Rollout{Name: "r-2", State: api.RolloutDone}, hubapi.Rollout{Name: "r-2-pos", State: api.RolloutHalted, Message: "halted in wave 2", Left: 2})},
+			term.ErrProblems, "r-2: 15 of 18 sites active, 3 with failures, 0 away; r-2-pos: Halted, halted in wave 2"},
 		{"another release meanwhile", another, nil, "r-3: 0 of 0 sites active, 0 with failures, 0 away"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var out, errs bytes.Buffer
 				asked := 0
-				err := watchStatus(t.Context(), Streams{Out: &out, Err: &errs}, "table", func(context.Context) (hub.Status, error) {
+				err := watchStatus(t.Context(), Streams{Out: &out, Err: &errs}, "table", func(context.Context) (hubapi.Status, error) {
 					asked++
 					if row.answers[asked-1].Newest == "" {
-						return hub.Status{}, errors.New("connection refused")
+						return hubapi.Status{}, errors.New("connection refused")
 					}
 					return row.answers[asked-1], nil
 				})

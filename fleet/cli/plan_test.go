@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/pkg/cli"
+	"github.com/atollhq/atoll/fleet/cli"
 )
 
 func TestFleetPlan(t *testing.T) {

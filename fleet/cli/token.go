@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -34,7 +34,7 @@ func fleetToken(s Streams) *cli.Command {
 					&cli.IntFlag{Name: "servers", Usage: "how many boxes form a site: 1, 3 or 5; 0 when they have a token of their own, and need one for the hub", Value: 3},
 					&cli.DurationFlag{Name: "expires", Usage: "how long it is valid, for the boxes of a group up to the next full hour; 0 is for ever", Value: 72 * time.Hour},
 					&cli.StringFlag{Name: "note", Usage: "what it is for"},
-					&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+					outputFlag(allFormats),
 				),
 				Action: func(c *cli.Context) error {
 					labels, err := pairs(c.StringSlice("label"))
@@ -44,7 +44,7 @@ func fleetToken(s Streams) *cli.Command {
 					if g := c.String("group"); g != "" {
 						labels["group"] = g
 					}
-					wish := hub.NewToken{Site: c.String("site"), Labels: labels, Uses: c.Int("uses"), Note: c.String("note")}
+					wish := hubapi.NewToken{Site: c.String("site"), Labels: labels, Uses: c.Int("uses"), Note: c.String("note")}
 					if d := c.Duration("expires"); d > 0 {
 						wish.Expires = time.Now().Add(d).UTC()
 					}
@@ -66,7 +66,7 @@ func fleetToken(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list tokens; their secrets are not kept",
 				Description: "Example:\n\n   atoll fleet token list",
-				Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
 					h, err := connectHub(c)
 					if err != nil {
@@ -145,7 +145,7 @@ func fleetUser(s Streams) *cli.Command {
 					&cli.StringSliceFlag{Name: "group", Usage: "group of the user, for role bindings and grants"},
 					&cli.DurationFlag{Name: "expires", Usage: "how long it is valid; 0 is for ever"},
 					&cli.StringFlag{Name: "note", Usage: "what it is for"},
-					&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+					outputFlag(allFormats),
 				)...),
 				Action: func(c *cli.Context) error {
 					name, err := oneArgument(c, "user")
@@ -165,8 +165,8 @@ func fleetUser(s Streams) *cli.Command {
 							return err
 						}
 					}
-					var made hub.MadeUserToken
-					wish := hub.NewUserToken{User: name, Groups: c.StringSlice("group"), Note: c.String("note"), For: c.Duration("expires")}
+					var made hubapi.MadeUserToken
+					wish := hubapi.NewUserToken{User: name, Groups: c.StringSlice("group"), Note: c.String("note"), For: c.Duration("expires")}
 					if err := h.do(c.Context, http.MethodPost, "/v1/user-tokens", wish, &made); err != nil {
 						return err
 					}
@@ -181,7 +181,7 @@ func fleetUser(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list the tokens of users",
 				Description: "Example:\n\n   atoll fleet user list",
-				Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
 					h, err := connectHub(c)
 					if err != nil {

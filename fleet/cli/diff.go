@@ -20,7 +20,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/archive"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -112,7 +113,7 @@ func (d *differ) sides(ctx context.Context) (before, after []render.View, err er
 	if err != nil {
 		return nil, nil, err
 	}
-	if before, _, err = d.release(ctx, hub.Newest); err != nil {
+	if before, _, err = d.release(ctx, hubapi.Newest); err != nil {
 		return nil, nil, err
 	}
 	after, err = d.folder(ctx, folder, to)
@@ -131,7 +132,7 @@ func (d *differ) release(ctx context.Context, name string) (apps []render.View, 
 	if err := d.connect(); err != nil {
 		return nil, "", err
 	}
-	var out hub.Rendered
+	var out hubapi.Rendered
 	query := url.Values{}
 	if d.site != "" {
 		query.Set("site", d.site)
@@ -158,7 +159,7 @@ func (d *differ) sites(ctx context.Context) ([]render.Site, error) {
 	}
 	var to []render.Site
 	for i := range list {
-		to = append(to, hub.TargetOf(&list[i]))
+		to = append(to, hubapi.TargetOf(&list[i]))
 	}
 	return to, nil
 }
@@ -166,7 +167,7 @@ func (d *differ) sites(ctx context.Context) ([]render.Site, error) {
 func (d *differ) folder(ctx context.Context, folder string, to []render.Site) ([]render.View, error) {
 	renderer := &render.Renderer{}
 	if d.hub != nil {
-		cohorts, err := hub.ReadCohorts(ctx, d.hub.objects)
+		cohorts, err := cohort.Read(ctx, d.hub.objects)
 		if err != nil {
 			return nil, err
 		}

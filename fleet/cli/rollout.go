@@ -20,7 +20,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -76,7 +77,7 @@ func rolloutList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list rollouts, the newest last",
 		Description: "Example:\n\n   atoll fleet rollout list",
-		Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
 			list, err := listObjects[api.Rollout](c, "rollouts")
 			if err != nil {
@@ -103,7 +104,7 @@ func rolloutShow(s Streams) *cli.Command {
 		Usage:       "tell how far a rollout is, wave by wave",
 		ArgsUsage:   "NAME",
 		Description: "Examples:\n\n   atoll fleet rollout show r-000012\n   atoll fleet rollout show r-000012 -o json",
-		Flags:       hubFlags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"}),
+		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "rollout")
 			if err != nil {
@@ -205,7 +206,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 			if err != nil {
 				return err
 			}
-			if spec["reason"], err = reasonFrom(s, c.String("reason"), isTerminal(s.In)); err != nil {
+			if spec["reason"], err = reasonFrom(s, c.String("reason"), term.IsTerminal(s.In)); err != nil {
 				return err
 			}
 			body, err := json.Marshal(map[string]any{"spec": spec})
@@ -269,7 +270,7 @@ func fleetWhy(s Streams) *cli.Command {
 		Description: "Examples:\n\n   atoll fleet why store-0421\n   atoll fleet why store-0421 --app pos",
 		Flags: hubFlags(
 			&cli.StringFlag{Name: "app", Usage: "of this app alone"},
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + allFormats, Value: "table"},
+			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
 			site, err := oneArgument(c, "site")
@@ -287,7 +288,7 @@ func fleetWhy(s Streams) *cli.Command {
 			if app := c.String("app"); app != "" {
 				query.Set("app", app)
 			}
-			var why hub.Why
+			var why hubapi.Why
 			if err := h.do(c.Context, http.MethodGet, "/v1/fleet/why?"+query.Encode(), nil, &why); err != nil {
 				return err
 			}

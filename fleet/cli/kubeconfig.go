@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -14,9 +15,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -62,7 +61,7 @@ func fleetKubeconfig(s Streams) *cli.Command {
 				return err
 			}
 			if to := c.String("to"); to != "" {
-				if err := atomicfile.Write(to, data, 0o600); err != nil {
+				if err := writeFile(to, data, 0o600); err != nil {
 					return err
 				}
 				fmt.Fprintf(s.Err, "%d contexts written to %s\n", len(names), to)
@@ -117,13 +116,18 @@ func sitesConfig(file string, names []string, namespace string) (*clientcmdapi.C
 	config.AuthInfos["hub"] = me
 	for _, name := range names {
 		config.Clusters[name] = &clientcmdapi.Cluster{
-			Server: reach.URL(hub.Server, name), CertificateAuthority: hub.CertificateAuthority, CertificateAuthorityData: hub.CertificateAuthorityData,
+			Server: siteURL(hub.Server, name), CertificateAuthority: hub.CertificateAuthority, CertificateAuthorityData: hub.CertificateAuthorityData,
 			TLSServerName: hub.TLSServerName, ProxyURL: hub.ProxyURL,
 		}
 		config.Contexts[name] = &clientcmdapi.Context{Cluster: name, AuthInfo: "hub", Namespace: namespace}
 	}
 	config.CurrentContext = names[0]
 	return config, nil
+}
+
+// siteURL equals reach.URL, which the client cannot import: that package builds on Linux only.
+func siteURL(hub, site string) string {
+	return strings.TrimSuffix(hub, "/") + "/sites/" + site + "/k8s"
 }
 
 // credentialPlugin makes kubectl ask this program for what is in file.

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"runtime"
+
+	"github.com/urfave/cli/v2"
+	"sigs.k8s.io/yaml"
+
+	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+func outputFlag(formats string) *cli.StringFlag {
+	return &cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + formats, Value: "table"}
+}
+
+// printAs writes v as JSON or YAML, or calls table.
+func printAs(s Streams, format string, v any, table func(w io.Writer) error) error {
+	switch format {
+	case "json":
+		out := json.NewEncoder(s.Out)
+		out.SetIndent("", "  ")
+		return out.Encode(v)
+	case "yaml":
+		data, err := yaml.Marshal(v)
+		if err != nil {
+			return err
+		}
+		_, err = s.Out.Write(data)
+		return err
+	case "table":
+		return table(s.Out)
+	}
+	return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no output format %q", format), "use table, json or yaml"))
+}
+
+const allFormats = "table, json or yaml"
+
+// writeFile replaces a file, atomically except on Windows, which cannot sync a directory as atomicfile does.
+func writeFile(path string, data []byte, perm fs.FileMode) error {
+	if runtime.GOOS == "windows" {
+		return os.WriteFile(path, data, perm)
+	}
+	return atomicfile.Write(path, data, perm)
+}

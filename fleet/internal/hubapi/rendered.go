@@ -1,0 +1,29 @@
+package hubapi
+
+import (
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/render"
+)
+
+// Newest stands for the newest release in a path.
+const Newest = "newest"
+
+// Rendered is the response of GET /v1/releases/NAME/rendered?site=&app=: the release, rendered for today's sites.
+type Rendered struct {
+	Release string        `json:"release"`
+	Commit  string        `json:"commit"`
+	Before  string        `json:"before,omitempty"` // the release before it
+	Apps    []render.View `json:"apps"`
+}
+
+// TargetOf converts a site to the renderer's input. The hub and `atoll fleet diff` must render for the same input.
+func TargetOf(s *api.Site) render.Site {
+	t := render.Site{
+		Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone, Offline: s.Status.Phase != api.PhaseConnected,
+		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
+	}
+	for name, v := range s.Spec.Variables {
+		t.Variables[name] = v.Any()
+	}
+	return t
+}

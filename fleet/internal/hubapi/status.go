@@ -1,0 +1,48 @@
+// Package hubapi holds the request and response bodies of the hub's HTTP routes under /v1/.
+//
+// The hub and `atoll fleet` share these types, so the client builds without the hub. JSON keys are a stable interface.
+package hubapi
+
+import (
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Status is the response of GET /v1/status.
+type Status struct {
+	Sites    map[api.Phase]int         `json:"sites"`
+	Total    int                       `json:"total"`
+	Releases map[string]sites.Progress `json:"releases"`
+	Newest   string                    `json:"newest,omitempty"`
+	Rollouts []Rollout                 `json:"rollouts,omitempty"` // of the newest release; empty while the hub creates them
+	Apps     map[string]api.AppCounts  `json:"apps"`
+	Hub      string                    `json:"hub"`
+	Sessions int                       `json:"sessions"`
+	// Troubles lists the first few sites, by name, on which an app has failed.
+	Troubles []Trouble `json:"troubles,omitempty"`
+}
+
+// Rollout is the progress of one rollout.
+type Rollout struct {
+	Name    string `json:"name"`
+	State   string `json:"state"`
+	Message string `json:"message"`
+	Left    int    `json:"left"` // reachable sites that have not settled
+}
+
+// Trouble is the worst problem at a site.
+type Trouble struct {
+	Site    string `json:"site"`
+	Message string `json:"message"`
+}
+
+// Why explains why a site, or one of its apps, is not on the newest release.
+type Why struct {
+	Why     string `json:"why"`
+	Site    string `json:"site"`
+	App     string `json:"app,omitempty"`
+	Desired string `json:"desired,omitempty"`
+	Current string `json:"current,omitempty"`
+	Newest  string `json:"newest,omitempty"`
+	Rollout string `json:"rollout,omitempty"`
+}

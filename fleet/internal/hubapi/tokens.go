@@ -1,0 +1,56 @@
+package hubapi
+
+import (
+	"time"
+
+	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// NewToken is the request of POST /v1/enrol-tokens.
+type NewToken struct {
+	Site    string            `json:"site,omitempty"`
+	Labels  map[string]string `json:"labels,omitempty"`
+	Uses    int               `json:"uses,omitempty"`
+	Expires time.Time         `json:"expires,omitzero"`
+	Note    string            `json:"note,omitempty"`
+	Text    string            `json:"text,omitempty"` // enrol.FromSiteToken of the site token; if empty, the hub generates one
+}
+
+// MadeToken is the response to NewToken.
+type MadeToken struct {
+	enrol.Token
+	Text string `json:"text"`
+	URL  string `json:"url"`
+}
+
+// Approval is the request of POST /v1/waiting/CODE/approve.
+type Approval struct {
+	Site   string            `json:"site"`
+	Labels map[string]string `json:"labels,omitempty"`
+}
+
+// Revocation is the request of POST /v1/sites/NAME/revoke.
+type Revocation struct {
+	Reason    string `json:"reason,omitempty"`
+	KeepToken bool   `json:"keepToken,omitempty"` // keep the group token that the site enrolled with valid
+}
+
+// Revoked is the response to Revocation.
+type Revoked struct {
+	Ended *enrol.Token `json:"ended,omitempty"` // the group token that was revoked with the site
+}
+
+// NewUserToken is the request of POST /v1/user-tokens.
+type NewUserToken struct {
+	User   string        `json:"user"`
+	Groups []string      `json:"groups,omitempty"`
+	Note   string        `json:"note,omitempty"`
+	For    time.Duration `json:"for,omitempty"` // nanoseconds; 0 never expires
+}
+
+// MadeUserToken is the response to NewUserToken.
+type MadeUserToken struct {
+	sites.UserToken
+	Token string `json:"token"`
+}

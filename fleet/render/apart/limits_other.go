@@ -1,0 +1,13 @@
+//go:build !linux
+
+package apart
+
+import (
+	"errors"
+	"os/exec"
+)
+
+func dieWithParent(*exec.Cmd) {}
+
+// bound refuses to serve without a memory limit. Only the hub renders in a subprocess, and the hub runs on Linux.
+func bound() error { return errors.New("rendering in a memory-limited subprocess needs Linux") }

@@ -1,0 +1,41 @@
+// Package term holds what the command trees of the full binary and of the fleet client share.
+package term
+
+import (
+	"errors"
+	"io"
+	"os"
+
+	"github.com/urfave/cli/v2"
+	"golang.org/x/term"
+
+	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// Streams are the standard input, output and error of a command.
+type Streams struct {
+	In       io.Reader
+	Out, Err io.Writer
+}
+
+// ErrProblems is returned by a check that ran and has printed the problems it found. It means exit code 3.
+var ErrProblems = errors.New("problems found")
+
+// IsTerminal reports whether a stream is a terminal.
+func IsTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// ReportUsageErrors makes c and its subcommands report a wrong flag as a usage error, unless they have their own handler.
+func ReportUsageErrors(c *cli.Command) {
+	if c.OnUsageError == nil {
+		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
+			return argument.Wrong(remedy.Wrap(err, "see `%s --help`", c.HelpName))
+		}
+	}
+	for _, sub := range c.Subcommands {
+		ReportUsageErrors(sub)
+	}
+}
