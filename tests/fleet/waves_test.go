@@ -90,7 +90,7 @@ func TestFirstPushInWaves(t *testing.T) {
 	})
 }
 
-// The figures of docs/BENCHMARKS.md come from here.
+// The figures of docs/project/benchmarks-fleet.md come from here.
 func TestTenThousandSites(t *testing.T) {
 	if os.Getenv("ATOLL_SOAK") == "" {
 		t.Skip("ten thousand sites take many minutes to come in; set ATOLL_SOAK to run it")
@@ -303,7 +303,7 @@ func haltedAt(t *testing.T, h *hubProcess, rollout string) time.Time {
 	return time.Time{}
 }
 
-// decidesQuickly holds the mark of docs/BENCHMARKS.md: a person who holds a rollout does not wait for a decision.
+// decidesQuickly holds the mark of docs/project/benchmarks-fleet.md: a person who holds a rollout does not wait for a decision.
 func decidesQuickly(t *testing.T, h *hubProcess) {
 	t.Helper()
 	took := map[string]float64{}

@@ -16,16 +16,15 @@ import (
 	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
-// fromPage returns the words after `atoll datastore` of the line of docs/DATASTORE.md that begins so, with names of this test in the place of the page's.
+// fromPage returns the words after `atoll datastore` of the line of docs/reference/datastore.md that begins so, with names of this test in the place of the page's.
 func fromPage(t *testing.T, begins string, names ...string) []string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/DATASTORE.md")
+	page, err := os.ReadFile("../../../docs/reference/datastore.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(page)) {
-		if command, found := strings.CutPrefix(line, "    atoll datastore "); found && strings.HasPrefix(command, begins) {
-			command, _, _ = strings.Cut(strings.TrimSpace(command), "  ") // what it is for
+		if command, found := strings.CutPrefix(line, "atoll datastore "); found && strings.HasPrefix(command, begins) {
 			return strings.Fields(strings.NewReplacer(names...).Replace(command))
 		}
 	}
@@ -88,8 +87,8 @@ func TestSnapshotsByThePage(t *testing.T) {
 	serve(t, "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", client, "--listen-peer", porttest.Reserve(t).String())
 	eventually(t, func() error { return tryPut(t, client, "/a", "1") })
 	file, dir := filepath.Join(t.TempDir(), "saved"), filepath.Join(t.TempDir(), "restored")
-	must(t, fromPage(t, "snapshot save", "FILE", file, "[--endpoint ...]", "--endpoint "+client)...)
-	must(t, fromPage(t, "snapshot restore", "FILE", file, "NEW", dir)...)
+	must(t, fromPage(t, "snapshot save", "n1.snapshot", file, "10.0.0.1:2379", client)...)
+	must(t, fromPage(t, "snapshot restore", "n1.snapshot", file, "/srv/restored", dir)...)
 	restored := porttest.Reserve(t).String()
 	serve(t, "--name", "n1", "--data-dir", dir, "--listen-client", restored, "--listen-peer", porttest.Reserve(t).String())
 	wantValue(t, restored, "/a", "1")

@@ -1,5 +1,5 @@
 // Command delivery measures the way from git push to one real site, by atoll and by Flux, in the same lab, and writes the table into
-// docs/BENCHMARKS.md. scripts/bench-delivery runs it.
+// docs/project/benchmarks-fleet.md. scripts/bench-delivery runs it.
 package main
 
 import (
@@ -28,7 +28,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.atoll, "atoll", "bin/atoll", "the atoll to measure")
 	flag.StringVar(&o.flux, "flux", "out/bench/flux", "the folder of Flux's controllers and definitions")
-	flag.StringVar(&o.doc, "doc", "docs/BENCHMARKS.md", "the page that the table is written into; empty for none")
+	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks-fleet.md", "the page that the table is written into; empty for none")
 	flag.IntVar(&o.bumps, "bumps", 5, "pushes that change one image")
 	flag.IntVar(&o.polls, "polls", 2, "idle bytes are counted for as long as Flux takes to ask so often")
 	flag.BoolVar(&o.busy, "busy", false, "measure although the machine does other work")

@@ -86,7 +86,7 @@ func run(s settings) (err error) {
 }
 
 func (b *bench) measure(ctx context.Context) error {
-	fmt.Fprintf(&b.table, "%s, %s, commit %s. %d sites, %d apps, the hub limited to %d MiB. With a range: median of %d (least to most).\n\n| | mark | measured |\n|---|---|---|\n",
+	fmt.Fprintf(&b.table, "%s, %s, commit %s. %d sites, %d apps, the hub limited to %d MiB. With a range: median of %d (min to max).\n\n| | target | measured |\n|---|---|---|\n",
 		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, b.sites, b.apps, b.memoryMiB, b.rounds)
 	for _, step := range []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.list, b.storms, b.rest, b.sizes} {
 		if err := step(ctx); err != nil {

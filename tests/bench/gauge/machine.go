@@ -42,7 +42,7 @@ func Machine() string {
 }
 
 // String is the cell of a table.
-func (c Conditions) String() string { return fmt.Sprintf("%s, %.1f", c.Commit, c.Load) }
+func (c Conditions) String() string { return fmt.Sprintf("%.1f", c.Load) }
 
 // Now is what is measured now, and how busy the machine is.
 func Now() Conditions {

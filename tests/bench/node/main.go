@@ -1,5 +1,5 @@
 // Command node measures one server node of atoll beside the same upstream components as separate processes on etcd, in the same lab,
-// and writes the table into docs/BENCHMARKS.md. scripts/bench-node runs it.
+// and writes the table into docs/project/benchmarks.md. scripts/bench-node runs it.
 package main
 
 import (
@@ -56,7 +56,7 @@ func main() {
 	flag.DurationVar(&o.settle, "settle", 5*time.Minute, "time between Ready and the reading of memory")
 	flag.DurationVar(&o.idle, "idle", 2*time.Minute, "time over which CPU and disk are read after that")
 	flag.StringVar(&o.record, "record", "out/bench/node.json", "where the figures are kept")
-	flag.StringVar(&o.doc, "doc", "docs/BENCHMARKS.md", "the page that the table is written into; empty for none")
+	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks.md", "the page that the table is written into; empty for none")
 	flag.Parse()
 	if err := run(context.Background(), []subject{{"atoll", *atoll, ""}, {"peer", *peer, *programs}}, o); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)

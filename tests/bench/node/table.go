@@ -41,15 +41,15 @@ func load(file string) (*results, error) {
 // table is what goes into the page.
 func (r *results) table() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s. Starts: median of %d (least to most).\n\n", r.Date.Format(time.DateOnly), gauge.Machine(), len(r.Starts["atoll"]))
-	b.WriteString("| | mark | atoll | separate processes on etcd |\n|---|---|---|---|\n")
+	fmt.Fprintf(&b, "%s, %s. Starts: median of %d (min to max).\n\n", r.Date.Format(time.DateOnly), gauge.Machine(), len(r.Starts["atoll"]))
+	b.WriteString("| | target | atoll | separate processes on etcd |\n|---|---|---|---|\n")
 	row := func(name, mark string, cell func(subject string) string) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", name, mark, cell("atoll"), cell("peer"))
 	}
 	times := func(get func(start) time.Duration) func(string) string {
 		return func(subject string) string { return spread(r.Starts[subject], get) }
 	}
-	row("starts: commit, load of the machine", "", func(subject string) string {
+	row("machine load during the starts", "", func(subject string) string {
 		if all := r.Starts[subject]; len(all) > 0 {
 			return all[len(all)-1].Conditions.String()
 		}
@@ -67,7 +67,7 @@ func (r *results) table() string {
 			return fmt.Sprintf(format, get(one))
 		}
 	}
-	row("at idle: commit, load of the machine", "", func(subject string) string { return r.Idle[subject].Conditions.String() })
+	row("machine load at idle", "", func(subject string) string { return r.Idle[subject].Conditions.String() })
 	row("memory, Pss of all processes without pods, MiB", "350", figure("%.0f", func(i rest) float64 { return i.PSS }))
 	row("of that anonymous, MiB", "", figure("%.0f", func(i rest) float64 { return i.Anon }))
 	row("processes", "", figure("%.0f", func(i rest) float64 { return float64(i.Processes) }))

@@ -1,5 +1,5 @@
 // Command site measures a site of three boxes, atoll's and one of the same upstream components on etcd, in the same lab, and writes the table into
-// docs/BENCHMARKS.md. scripts/bench-site runs it.
+// docs/project/benchmarks.md. scripts/bench-site runs it.
 package main
 
 import (
@@ -59,7 +59,7 @@ func main() {
 	flag.DurationVar(&o.settle, "settle", 5*time.Minute, "time between Ready and the reading of memory")
 	flag.DurationVar(&o.idle, "idle", 2*time.Minute, "time over which CPU and disk are read after that")
 	flag.StringVar(&o.record, "record", "out/bench/site.json", "where the figures are kept")
-	flag.StringVar(&o.doc, "doc", "docs/BENCHMARKS.md", "the page that the table is written into; empty for none")
+	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks.md", "the page that the table is written into; empty for none")
 	flag.BoolVar(&o.patient, "busy", false, "measure although the machine does other work")
 	flag.Parse()
 	if err := run(context.Background(), []subject{{"atoll", *atoll, ""}, {"peer", *peer, *programs}}, o); err != nil {

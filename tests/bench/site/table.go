@@ -18,14 +18,14 @@ const (
 
 // rows of times, in the order of the table.
 var rows = []struct{ key, name, mark string }{
-	{"forming", "three blank boxes to three Ready, s", "25"},
+	{"forming", "three blank nodes to three Ready, s", "25"},
 	{"leader, first server", "the leader loses power, to the first write that the API acknowledges, s", ""},
 	{"leader, all servers", "the same, to writes at all API servers that are left, s", "2"},
-	{"vip", "the leader loses power, to the site's address answering again, s", "5"},
+	{"vip", "the leader loses power, to the virtual IP answering again, s", "5"},
 	{"node", "a node loses power, to its pods Ready elsewhere, s", "30"},
 	{"power, three Ready", "all three lose power, to three Ready, s", ""},
 	{"power, pods Running", "the same, to their pods Running, s", "30"},
-	{"replacement", "a blank box in the place of a burnt one, to voter, s", "60"},
+	{"replacement", "a blank node replaces a dead one, to voter, s", "60"},
 }
 
 // rowsOf are the rows that a step fills.
@@ -62,8 +62,8 @@ func load(file string) (*results, error) {
 // table is what goes into the page.
 func (r *results) table() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s. Median (least to most) of as many runs as the third figure says; commit and load at the last one.\n\n", r.Date.Format(time.DateOnly), gauge.Machine())
-	b.WriteString("| | mark | atoll | the same parts on etcd |\n|---|---|---|---|\n")
+	fmt.Fprintf(&b, "%s, %s. Median (min to max), number of runs; machine load at the last run.\n\n", r.Date.Format(time.DateOnly), gauge.Machine())
+	b.WriteString("| | target | atoll | separate processes on etcd |\n|---|---|---|---|\n")
 	for _, row := range rows {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.name, row.mark, cell(r.Times[row.key]["atoll"]), cell(r.Times[row.key]["peer"]))
 	}

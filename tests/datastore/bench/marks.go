@@ -52,7 +52,7 @@ func (r *results) verdict() string {
 			unknown = append(unknown, strings.TrimSuffix(m.row+", "+m.unit, ", ")+": "+m.String())
 		}
 	}
-	text := "\n" + list("Behind etcd", behind) + list("Marks that are missed", missed) + list("Marks that were not measured", unknown)
+	text := "\n" + list("Behind etcd", behind) + list("Targets missed", missed) + list("Targets not measured", unknown)
 	if len(r.gaps) > 0 {
 		text += list("Failed, so that its rows have fewer rounds or none", r.gaps)
 	}

@@ -27,10 +27,10 @@ func TestVerdict(t *testing.T) {
 	}
 	const want = `
 - Behind etcd: get, one client, per second (0.90).
-- Marks that are missed: at rest, 1.9 writes/s, each member, flushes a second: 4.00 instead of at most 3; ` +
+- Targets missed: at rest, 1.9 writes/s, each member, flushes a second: 4.00 instead of at most 3; ` +
 		`at rest, 1.9 writes/s, each member, flushes a second: 1.50 times instead of 2 times better than etcd; ` +
 		`watch: write to event, p50, ms: 4.00 times instead of 5 times better than kine.
-- Marks that were not measured: leader killed, s: at most 2; memory (Pss) with 100000 keys, MB, highest member: at most 120.
+- Targets not measured: leader killed, s: at most 2; memory (Pss) with 100000 keys, MB, highest member: at most 120.
 `
 	if got := r.verdict(); got != want {
 		t.Errorf("got %s\nwant %s", got, want)
