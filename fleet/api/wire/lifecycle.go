@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Manifest is a Kubernetes object of any kind, as decoded JSON.
@@ -72,7 +73,7 @@ type Chart struct {
 	APIVersions []string    `json:"apiVersions,omitempty"`
 	Files       []ChartFile `json:"files"`
 	// Values are JSON objects; later ones win. One that sops has encrypted stays encrypted here, and its secrets are sealed to
-	// the site as those of the object at the index len(Bundle.Objects) plus its own.
+	// the site like those of an object.
 	Values  []json.RawMessage `json:"values,omitempty"`
 	Patches []ObjectPatch     `json:"patches,omitempty"`
 	// Substitution says which ${names} in the chart's output are variables.
@@ -134,4 +135,20 @@ func (b *Bundle) checkLifecycle() error {
 		return errors.New("the chart has no files")
 	}
 	return nil
+}
+
+// HookAnnotation names the events of a Helm hook.
+const HookAnnotation = "helm.sh/hook"
+
+// UninstallHook reports whether an object is a Helm hook for deletion or rollback only. No site applies one as an ordinary
+// object, although bundles made before CapabilityLifecycle hold them as such.
+func UninstallHook(object Manifest) bool {
+	metadata, _ := object["metadata"].(Manifest)
+	annotations, _ := metadata["annotations"].(Manifest)
+	for event := range strings.SplitSeq(text(annotations[HookAnnotation]), ",") {
+		if !slices.Contains([]HookEvent{PreDelete, PostDelete, PreRollback, PostRollback}, HookEvent(strings.ToLower(strings.TrimSpace(event)))) {
+			return false
+		}
+	}
+	return true
 }
