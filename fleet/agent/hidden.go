@@ -10,7 +10,7 @@ import (
 
 // secretsOf opens the secrets of an app. They are in memory alone; on the site's disks they are sealed.
 func secretsOf(who Identity, a wire.App, b *wire.Bundle) ([]secrets.Value, error) {
-	if !slices.ContainsFunc(b.Objects, secrets.IsEncrypted) {
+	if !slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted) {
 		return nil, nil
 	}
 	id, ok := who.Identity()

@@ -67,7 +67,7 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 		return nil, err
 	}
 	var all []secrets.Value
-	for i, o := range b.Objects {
+	for i, o := range secrets.Documents(b) {
 		if !secrets.IsEncrypted(o) {
 			continue
 		}

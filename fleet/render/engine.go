@@ -12,17 +12,21 @@ import (
 
 // variant is an app with some of its overlays.
 type variant struct {
-	app      *repo.App
-	overlays []int
-	files    fs.FS  // the repository, or an archive
-	path     string // in files
-	objects  []*object
-	hooks    []hook
-	helm     helmResult
-	missing  string // why it could not be built
-	made     []byte // the bundle that it was before; nil when it is built now
-	requires int    // the capability level that a site needs for it
-	greedy   bool   // it needs more memory or time than it may have
+	app           *repo.App
+	overlays      []int
+	files         fs.FS  // the repository, or an archive
+	path          string // in files
+	objects       []*object
+	hooks         []hook
+	helm          helmResult
+	namespace     *wire.Namespace // that the site creates
+	warnings      []repo.Finding
+	findings      repo.Findings // of its last build
+	missing       string        // why it could not be built
+	made          []byte        // the bundle that it was before; nil when it is built now
+	madeVariables []string      // of that bundle
+	requires      int           // the capability level that a site needs for it
+	greedy        bool          // it needs more memory or time than it may have
 }
 
 func (v *variant) applied() []repo.Overlay {
@@ -69,6 +73,13 @@ func (r *Renderer) reuse(v *variant) (findings repo.Findings, reused bool) {
 	v.made, v.requires = data, b.Requires
 	for _, o := range b.Objects {
 		v.objects = append(v.objects, &object{data: o, file: v.app.File})
+	}
+	v.namespace = b.Namespace
+	for _, h := range b.Hooks {
+		v.hooks = append(v.hooks, hook{&object{data: h.Object, file: v.app.File}, h})
+	}
+	for name := range b.Variables {
+		v.madeVariables = append(v.madeVariables, name)
 	}
 	return nil, true
 }

@@ -1,14 +1,45 @@
 package render
 
-import "github.com/atollhq/atoll/fleet/api/wire"
+import (
+	"fmt"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
 
 // hook is an object of a chart that runs at certain events only.
 type hook struct {
 	*object
-	spec wire.Hook // without Object
+	spec wire.Hook
 }
 
-// helmResult is what a variant knows about its chart besides the objects.
-type helmResult struct {
-	siteChart *wire.Chart // set when the site renders the chart
+// all returns a variant's objects and those of its hooks.
+func (v *variant) all() []*object {
+	all := slices.Clone(v.objects)
+	for _, h := range v.hooks {
+		all = append(all, h.object)
+	}
+	return all
+}
+
+func (v *variant) bundleHooks() []wire.Hook {
+	var all []wire.Hook
+	for _, h := range v.hooks {
+		h.spec.Object = h.data
+		all = append(all, h.spec)
+	}
+	return all
+}
+
+// dropUninstallHooks takes delete and rollback hooks out of manifests that `helm template` wrote. kubectl would apply them,
+// and so run an uninstaller on every site.
+func (v *variant) dropUninstallHooks() {
+	v.objects = slices.DeleteFunc(v.objects, func(o *object) bool {
+		if !wire.UninstallHook(o.data) {
+			return false
+		}
+		v.warnings = append(v.warnings, o.finding(nil, fmt.Sprintf("is left out: it is a %s hook of Helm, and only engine: helm runs hooks at their event",
+			o.annotation(wire.HookAnnotation)), ""))
+		return true
+	})
 }

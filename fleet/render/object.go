@@ -27,6 +27,9 @@ type object struct {
 	text []string   // lines of a template, which has no node
 	more []source   // patches, which may have set a key that node does not have
 
+	rendered  string // the YAML that a template gave for it
+	unchecked bool   // app.yaml says that its kind is defined elsewhere, or allows what the checks find
+
 	opened  bool // what sops has encrypted in it could be read
 	secrets []secrets.Value
 }

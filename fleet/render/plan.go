@@ -39,6 +39,10 @@ type AppPlan struct {
 	Deleted []Removal `json:"deleted,omitempty"`
 	// Values counts sites where the bundle stays and values of variables change.
 	Values int `json:"values,omitempty"`
+	// Hooks are those of the app's chart that this commit makes sites run.
+	Hooks []HookRun `json:"hooks,omitempty"`
+	// AtSite reports that each site renders the chart, with its own generated values.
+	AtSite bool `json:"atSite,omitempty"`
 }
 
 // Removal is an object that goes from some sites.
@@ -64,7 +68,9 @@ func makePlan(w *work, r *Result, previous Index) Plan {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.changes)) {
-		p.Apps = append(p.Apps, c.app(name))
+		app := c.app(name)
+		c.addLifecycle(&app)
+		p.Apps = append(p.Apps, app)
 	}
 	return p
 }
@@ -73,6 +79,7 @@ type comparison struct {
 	r        *Result
 	previous Index
 	changes  map[string]map[[2]wire.Digest]int // by app: sites that go from one bundle to another
+	revalued map[string]map[wire.Digest]int    // by app: the same, by bundle
 	values   map[string]int                    // by app: sites where only values change
 	decoded  map[wire.Digest]map[id]string
 	bytes    map[[2]wire.Digest]int64
@@ -102,6 +109,7 @@ func (c *comparison) site(name string) (bytes int64, changed bool) {
 		count(a.App, before[a.App], a.Digest)
 		if old, known := c.previous.Values[name][a.App]; before[a.App] == a.Digest && c.previous.Values != nil && (known || len(a.Variables) > 0) && !sameValues(old, a.Variables) {
 			c.values[a.App]++
+			c.noteNewValues(a)
 			changed = true
 		}
 	}
@@ -303,6 +311,9 @@ func (p Plan) String() string {
 			}
 			b.WriteString("\n")
 		}
+	}
+	for _, a := range p.Apps {
+		writeLifecycle(&b, a)
 	}
 	for i, text := range p.Warnings {
 		if i == 0 {

@@ -117,6 +117,9 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if err := w.addOwnKind(); err != nil {
 		return nil, repo.Findings{{File: repo.FleetFile, Text: err.Error()}}
 	}
+	if w.apis, err = builtinAPIs(fleet); err != nil {
+		return nil, repo.Findings{{File: repo.FleetFile, Key: "kubernetes", Text: err.Error()}}
+	}
 	w.sites = w.allSites(sites)
 	for _, app := range fleet.Apps {
 		if ctx.Err() != nil {
@@ -124,6 +127,8 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 		}
 		w.planApp(ctx, app)
 	}
+	w.offerCustomAPIs(ctx)
+	w.finishBuilds()
 	w.addCustomKinds()
 	for _, v := range w.variants {
 		w.checkObjects(v)
@@ -189,6 +194,7 @@ type work struct {
 	renderer *Renderer
 	fleet    *repo.Fleet
 	kinds    *schema.Kinds
+	apis     chartAPIs
 	server   server
 	sites    []*place
 	offline  map[string]bool
@@ -266,16 +272,10 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		v := byKey[key]
-		findings, reused := w.renderer.reuse(v)
-		if !reused {
-			findings = w.renderer.build(ctx, w.fleet, v)
-		}
-		if len(findings) > 0 && w.renderer.Accepted {
-			v.missing = findings[0].Text
-			w.incomplete = true
-		}
-		for _, f := range findings {
-			w.add(f)
+		var reused bool
+		if v.findings, reused = w.renderer.reuse(v); !reused {
+			v.helm.apis = w.apis
+			w.build(ctx, v)
 		}
 		w.variants = append(w.variants, v)
 		if v.greedy && !w.renderer.Accepted {
@@ -287,7 +287,7 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 // addCustomKinds learns the kinds that apps of this repository bring.
 func (w *work) addCustomKinds() {
 	for _, v := range w.variants {
-		for _, o := range v.objects {
+		for _, o := range v.all() {
 			if o.kind() != "CustomResourceDefinition" || o.data["apiVersion"] != "apiextensions.k8s.io/v1" {
 				continue
 			}
@@ -308,10 +308,13 @@ func (w *work) checkObjects(v *variant) {
 	if !w.renderer.Accepted {
 		w.openSecrets(v)
 	}
-	for _, o := range v.objects {
+	for _, o := range v.all() {
 		if v.made == nil {
 			w.setNamespace(v, o)
+			w.settleBooleans(v, o)
 		}
+	}
+	for _, o := range v.objects {
 		if other := seen[o.id()]; other != nil {
 			w.add(o.finding([]string{"metadata", "name"}, fmt.Sprintf("%s is also in %s", o.id(), other.file), "keep one of them"))
 		}
@@ -330,7 +333,7 @@ func (w *work) checkObjects(v *variant) {
 		sample[name] = sampleValue(d)
 		guessed[name] = d.Default == nil
 	}
-	for _, o := range v.objects {
+	for _, o := range v.all() {
 		w.checkFilled(o, sample, guessed, nil)
 	}
 }
@@ -346,6 +349,10 @@ func (w *work) setNamespace(v *variant, o *object) {
 	k := w.kinds.Lookup(apiVersion, o.kind())
 	namespace, _ := m["namespace"].(string)
 	switch {
+	case k == nil && (o.unchecked || definedElsewhere(app, o)):
+		if o.unchecked = true; namespace == "" { // the site takes it away if the kind has none
+			m["namespace"] = app.Namespace
+		}
 	case k == nil:
 		if w.incomplete && v.missing == "" && namespace == "" && o.annotation(SchemaAnnotation) != "off" {
 			v.missing = "whether " + o.kind() + " has a namespace is not known until all apps can be rendered"
@@ -404,7 +411,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 	} else if site != nil {
 		return // checked once for all sites
 	}
-	if o.annotation(SchemaAnnotation) == "off" || w.mayBeDefinedElsewhere(o) {
+	if o.unchecked || o.annotation(SchemaAnnotation) == "off" || w.mayBeDefinedElsewhere(o) {
 		return
 	}
 	if secrets.IsEncrypted(filled) {
@@ -422,7 +429,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 		w.warnOfPulls(o, filled, g)
 	}
 	for _, p := range w.objections(o, filled, g) {
-		f := o.finding(p.Path, p.Text, p.Try)
+		f := o.finding(p.Path, p.Text, p.Try+o.allowHint(p.Key() == "kind"))
 		if site != nil {
 			f.Text += " (with the variables of site " + site.name + ")"
 		}
@@ -542,7 +549,10 @@ func (w *work) bundle(v *variant) ([]byte, wire.Digest, error) {
 		return v.made, wire.DigestOf(v.made), nil
 	}
 	b := wire.Bundle{App: v.app.Name, DependsOn: slices.Sorted(slices.Values(v.app.DependsOn)), Guards: v.app.Guards, Progress: wire.Progress{Deadline: v.app.Strategy.Deadline, Hold: v.app.Strategy.Hold}, Health: v.app.Health, Variables: map[string]wire.Variable{}}
-	b.Requires = v.requires
+	b.Requires, b.Namespace, b.Hooks, b.KeepPods = v.requires, v.namespace, v.bundleHooks(), v.app.KeepPods
+	if v.helm.atSite {
+		b.Chart = &v.helm.chart
+	}
 	for _, o := range v.objects {
 		b.Objects = append(b.Objects, o.data)
 	}
@@ -557,32 +567,4 @@ func (w *work) bundle(v *variant) ([]byte, wire.Digest, error) {
 		err = fmt.Errorf("the bundle of %s has %d bytes, more than %d", v.app.Name, len(data), wire.MaxBundle)
 	}
 	return data, digest, err
-}
-
-// builtins tells which of the variables that need no declaration the objects use.
-func (w *work) builtins(v *variant) map[string]bool {
-	used := map[string]bool{}
-	var walk func(any)
-	walk = func(node any) {
-		switch x := node.(type) {
-		case map[string]any:
-			for _, c := range x {
-				walk(c)
-			}
-		case []any:
-			for _, c := range x {
-				walk(c)
-			}
-		case string:
-			for _, name := range []string{repo.VariableSite, repo.VariableTimeZone} {
-				used[name] = used[name] || strings.Contains(x, "${"+name+"}")
-			}
-		}
-	}
-	for _, o := range v.objects {
-		if !wire.Untouched(o.data) {
-			walk(o.data)
-		}
-	}
-	return used
 }

@@ -270,8 +270,8 @@ func TestPlanOfAChange(t *testing.T) {
 	after := mustRender(t, m, nil, before.Index())
 	text := after.Plan.String()
 	for _, want := range []string{
-		"3 of 3 sites get something new; at most", "pos         changed  3", "+0 ~1 -1", "signage     removed  2", "ledger      same     3", "- Service shop/pos on 3 sites\n",
-		"- Namespace shop on 3 sites (kept: guards.allowDelete does not name Namespace)", "warning: apps/base/limits.yaml: LimitRange defaults: no app of site store-0107 makes namespace shop",
+		"3 of 3 sites get something new; at most", "pos         changed  3", "+0 ~1 -1", "signage     removed  2", "ledger      changed  3", "- Service shop/pos on 3 sites\n",
+		"- Namespace shop on 3 sites (kept: guards.allowDelete does not name Namespace)", "no app of site store-0107 makes namespace signage",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
@@ -303,14 +303,14 @@ func TestFindings(t *testing.T) {
 		"kind":                       {edit(t, copyOf(t), deployment, "kind: Deployment", "kind: Deploymnet"), "apps/pos/base/deployment.yaml:2: kind: Kubernetes v1.36.3 has no kind Deploymnet in apps/v1\n  try: did you mean Deployment?"},
 		"version":                    {edit(t, copyOf(t), "apps/ledger/ledger.yaml", "apps/v1", "apps/v1beta1"), "apps/ledger/ledger.yaml:11: apiVersion: Kubernetes v1.36.3 has no kind StatefulSet in apps/v1beta1\n  try: use apiVersion apps/v1"},
 		"selector":                   {edit(t, copyOf(t), "apps/ledger/ledger.yaml", "matchLabels: {app: ledger}", "matchLabels: {app: leger}"), "apps/ledger/ledger.yaml:23: spec.template.metadata.labels: `selector` does not match template `labels`\n  try: "},
-		"unknown variable":           {edit(t, copyOf(t), "apps/ledger/ledger.yaml", "${site}", "${sitename}"), "apps/ledger/ledger.yaml:31: spec.template.spec.containers[0].env[0].value: ${sitename} is no variable of the app\n  try: declare it under variables in app.yaml (there are ledgerSize, site, timezone), or write $${sitename} for the text itself"},
+		"unknown variable":           {edit(t, copyOf(t), "apps/ledger/ledger.yaml", "${site}", "${ledgerSise}"), "apps/ledger/ledger.yaml:31: spec.template.spec.containers[0].env[0].value: ${ledgerSise} is no variable of the app\n  try: did you mean ${ledgerSize}?"},
 		"variable of the wrong type": {edit(t, copyOf(t), "apps/ledger/ledger.yaml", "replicas: 1", "replicas: ${ledgerSize}"), "apps/ledger/ledger.yaml:18: spec.replicas: is \"2Gi\", must be a whole number\n  try: write a number, or the ${name} of a variable of type int"},
 		"value that breaks an object": {edit(t, edit(t, edit(t, copyOf(t), "apps/ledger/ledger.yaml", "${ledgerSize}", "${room}"), "apps/ledger/app.yaml", "variables:", "variables:\n  room: {type: string, default: 1Gi}"), "sites/north.yaml", "currency: NOK", "currency: NOK\n  room: lots"),
 			"apps/ledger/ledger.yaml:49: spec.volumeClaimTemplates[0].spec.resources.requests.storage: \"lots\" is no quantity (with the variables of site store-0107)\n  try: write it as 500m, 2 or 128Mi"},
 		"value out of bounds":           {edit(t, copyOf(t), "sites/south.yaml", "lanes: 14", "lanes: 41"), "sites/south.yaml:7: variables.lanes: variable lanes of app pos: 41 is out of bounds\n  try: stay within min and max of the variable"},
 		"value missing":                 {edit(t, copyOf(t), "sites/south.yaml", "  shopName: Ostia Lido\n", "  lanes: 3\n"), "sites/south.yaml:12: variables: site store-0422 has no value for shopName, which app pos requires\n  try: add `shopName:` under variables of the site or of one of its groups"},
 		"secret":                        {copyOf(t, "apps/base/s.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: s, namespace: shop}\nstringData:\n  password: hunter2\n"), "apps/base/s.yaml:5: stringData.password: a Secret in clear text"},
-		"private key":                   {copyOf(t, "apps/pos/notes.txt", "a\n-----BEGIN RSA "+"PRIVATE KEY-----\n"), "apps/pos/notes.txt:2: holds a private key in clear text"},
+		"private key":                   {copyOf(t, "apps/pos/notes.txt", "a\n-----BEGIN RSA "+"PRIVATE KEY-----\n"+strings.Repeat("MIIE", 16)), "apps/pos/notes.txt:2: holds a private key in clear text"},
 		"password in env":               {edit(t, copyOf(t), deployment, "{name: VERSION,", "{name: DB_PASSWORD,"), "apps/pos/base/deployment.yaml:19: spec.template.spec.containers[0].env[0].value: DB_PASSWORD looks like a secret in clear text"},
 		"twice in an app":               {copyOf(t, "apps/base/zz.yaml", "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: shop\n"), "apps/base/zz.yaml:4: metadata.name: Namespace shop is also in apps/base/namespaces.yaml\n  try: keep one of them"},
 		"two apps, one object":          {copyOf(t, "apps/price-sync/manifests/l.yaml", "apiVersion: v1\nkind: Service\nmetadata:\n  name: ledger\nspec: {clusterIP: None}\n"), "apps/price-sync/manifests/l.yaml:4: metadata.name: Service shop/ledger is also in app ledger (apps/ledger/ledger.yaml), and site store-0107 has both\n  try: keep it in one app, and let the other depend on it"},
@@ -321,7 +321,6 @@ func TestFindings(t *testing.T) {
 		"template gives no YAML":        {edit(t, copyOf(t), chart+"playlist.yaml", "data:", "data: x: y"), "apps/signage/chart/templates/playlist.yaml: "},
 		"template key":                  {edit(t, copyOf(t), chart+"player.yaml", "replicas:", "replicsa:"), "apps/signage/chart/templates/player.yaml:8: spec.replicsa: Deployment signage/signage: there is no such key\n  try: did you mean replicas?"},
 		"template of any size":          {edit(t, copyOf(t), chart+"playlist.yaml", "\ndata:", "\ndata:\n  x: {{ repeat 1000000000 \"ab\" }}"), "apps/signage/chart/templates/playlist.yaml:8: repeat makes more than"},
-		"chance":                        {edit(t, copyOf(t), chart+"playlist.yaml", "\ndata:", "\ndata:\n  x: {{ randAlphaNum 9 | quote }}"), "apps/signage/chart/templates/playlist.yaml:8: randAlphaNum gives something else each time"},
 		"kustomize from elsewhere":      {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "  - service.yaml", "  - https://example.com/x.yaml\n  - github.com/a/b\n  - service.yaml"), "apps/pos/base/kustomization.yaml:6: resources[1]: \"https://example.com/x.yaml\" is on another machine"},
 		"kustomize file from elsewhere": {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "files: [settings.ini]", "files: [a=HTTPS://example.com/x]"), "apps/pos/base/kustomization.yaml:10: configMapGenerator.files: \"a=HTTPS://example.com/x\" is on another machine"},
 		"kustomize outside":             {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "service.yaml", "../../../../etc/passwd"), "apps/pos/base/kustomization.yaml:6: resources[1]: \"../../../../etc/passwd\" leads out of the repository"},

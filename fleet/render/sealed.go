@@ -16,8 +16,8 @@ const (
 
 // openSecrets opens what sops has encrypted, to see that sites will be able to use it. What is wrong is said without quoting values.
 func (w *work) openSecrets(v *variant) {
-	total := 0
-	for _, o := range v.objects {
+	total := v.helm.secretBytes
+	for _, o := range v.all() {
 		if !secrets.IsEncrypted(o.data) || !w.onlyValues(o) || w.renderer.Secrets == nil {
 			continue
 		}

@@ -159,7 +159,7 @@ func (w *work) checkWithValues(s *place, a *onSite) {
 		}
 	}
 	before := len(w.findings)
-	for _, o := range a.v.objects {
+	for _, o := range a.v.all() {
 		w.checkFilled(o, values, nil, s)
 	}
 	// What is wrong whatever the values are was found before.
@@ -215,6 +215,9 @@ func (w *work) clashesOf(s *place) (all []clash) {
 	for _, a := range s.apps {
 		app := a.v.app
 		apps[app.Name] = true
+		if a.v.namespace != nil {
+			namespaces[a.v.namespace.Name] = true
+		}
 		for _, o := range a.v.objects {
 			i := o.id()
 			if i.Kind == "Namespace" {

@@ -14,6 +14,7 @@ type View struct {
 	Digest  wire.Digest      `json:"digest"`
 	Sites   int              `json:"sites,omitempty"` // that have this variant
 	Objects []map[string]any `json:"objects"`
+	Hooks   []wire.Hook      `json:"hooks,omitempty"` // of a chart, in the order in which they run
 }
 
 // Views shows what was rendered. With a site: its apps, with its variables in place of their names. Without: every variant that some site has, with
@@ -27,7 +28,7 @@ func (r *Result) Views(site, app string) ([]View, error) {
 			}
 			v := View{App: at.App, Variant: r.variantOf(at), Digest: at.Digest}
 			var err error
-			if v.Objects, err = r.objects(at.Digest, at.Variables, true); err != nil {
+			if v.Objects, v.Hooks, err = r.objects(at.Digest, at.Variables, true); err != nil {
 				return nil, fmt.Errorf("app %s at %s: %w", at.App, site, err)
 			}
 			out = append(out, v)
@@ -38,11 +39,11 @@ func (r *Result) Views(site, app string) ([]View, error) {
 		if app != "" && one.App != app {
 			continue
 		}
-		objects, err := r.objects(one.Digest, nil, false)
+		objects, hooks, err := r.objects(one.Digest, nil, false)
 		if err != nil {
 			return nil, fmt.Errorf("app %s: %w", one.App, err)
 		}
-		out = append(out, View{one.App, one.Name, one.Digest, one.Sites, objects})
+		out = append(out, View{one.App, one.Name, one.Digest, one.Sites, objects, hooks})
 	}
 	return out, nil
 }
@@ -55,27 +56,29 @@ func (r *Result) variantOf(at AppAt) string {
 	return r.Variants[i].Name
 }
 
-func (r *Result) objects(digest wire.Digest, given map[string]any, fill bool) ([]map[string]any, error) {
+func (r *Result) objects(digest wire.Digest, given map[string]any, fill bool) ([]map[string]any, []wire.Hook, error) {
 	b, err := wire.DecodeBundle(r.Bundles[digest])
-	if err != nil || !fill {
-		if err != nil {
-			return nil, err
-		}
-		return b.Objects, nil
+	if err != nil {
+		return nil, nil, err
+	}
+	if !fill {
+		return b.Objects, b.Hooks, nil
 	}
 	values, err := wire.Resolve(b.Variables, given)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	for i, o := range b.Objects {
+	all := slices.Clone(b.Objects)
+	for _, h := range b.Hooks {
+		all = append(all, h.Object)
+	}
+	for _, o := range all {
 		if wire.Untouched(o) {
 			continue
 		}
-		tree, err := wire.Fill(o, values)
-		if err != nil {
-			return nil, err
+		if _, err := wire.Fill(o, values); err != nil { // in place
+			return nil, nil, err
 		}
-		b.Objects[i], _ = tree.(map[string]any)
 	}
-	return b.Objects, nil
+	return b.Objects, b.Hooks, nil
 }

@@ -32,8 +32,8 @@ type Patch struct {
 	Line int
 }
 
-// Allowances are patterns, as for path.Match, of what the checks let pass: Kind/name for objects, and paths from the
-// directory of app.yaml for files.
+// Allowances are patterns, as for path.Match, of what the checks let pass: Kind/name for objects, and paths for files, from
+// the directory of app.yaml or, with a leading slash, from the repository's root.
 type Allowances struct {
 	ClearText []string
 	Schema    []string

@@ -19,7 +19,7 @@ func InBundle(data []byte) (*wire.Bundle, error) {
 		return nil, nil
 	}
 	b, err := wire.DecodeBundle(data)
-	if err != nil || !slices.ContainsFunc(b.Objects, IsEncrypted) {
+	if err != nil || !slices.ContainsFunc(Documents(b), IsEncrypted) {
 		return nil, err
 	}
 	return b, nil

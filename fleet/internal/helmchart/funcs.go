@@ -1,4 +1,4 @@
-package render
+package helmchart
 
 import (
 	"fmt"
@@ -11,11 +11,11 @@ import (
 // maxRepeat bounds what one call in a template can make.
 const maxRepeat = 1 << 20
 
-// templateFuncs take the place of functions of Helm whose results are another each time, or of any size.
-func templateFuncs() template.FuncMap {
-	funcs := template.FuncMap{
+// boundedFuncs replace the functions of Helm whose results have no size limit or no fixed order.
+func boundedFuncs() template.FuncMap {
+	return template.FuncMap{
 		"repeat": func(n int, s string) (string, error) {
-			if n < 0 || n*len(s) > maxRepeat {
+			if n < 0 || n > maxRepeat || n*len(s) > maxRepeat {
 				return "", fmt.Errorf("repeat makes more than %d characters", maxRepeat)
 			}
 			return strings.Repeat(s, n), nil
@@ -29,15 +29,15 @@ func templateFuncs() template.FuncMap {
 			out, err := indent(n, s)
 			return "\n" + out, err
 		},
-		// Helm's own give the order of Go's maps, which is another each time.
-		"keys": func(all ...map[string]any) []string {
+		// Helm's own return the order of a Go map, which changes from run to run.
+		"keys": func(all ...Values) []string {
 			var out []string
 			for _, m := range all {
 				out = append(out, slices.Sorted(maps.Keys(m))...)
 			}
 			return out
 		},
-		"values": func(m map[string]any) []any {
+		"values": func(m Values) []any {
 			var out []any
 			for _, k := range slices.Sorted(maps.Keys(m)) {
 				out = append(out, m[k])
@@ -45,15 +45,6 @@ func templateFuncs() template.FuncMap {
 			return out
 		},
 	}
-	for _, name := range []string{
-		"randAlphaNum", "randAlpha", "randAscii", "randNumeric", "randBytes", "randInt", "shuffle", "uuidv4", "now", "ago", "htpasswd", "bcrypt",
-		"genPrivateKey", "genCA", "genCAWithKey", "genSelfSignedCert", "genSelfSignedCertWithKey", "genSignedCert", "genSignedCertWithKey", "encryptAES",
-	} {
-		funcs[name] = func(...any) (string, error) {
-			return "", fmt.Errorf("%s gives something else each time, so that equal commits would not be equal", name)
-		}
-	}
-	return funcs
 }
 
 func steps(from, to, step int) ([]int, error) {

@@ -1,0 +1,138 @@
+package helmchart
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	chart "helm.sh/helm/v4/pkg/chart/v2"
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// Request asks for the hub's rendering of a chart.
+type Request struct {
+	Chart wire.Chart `json:"chart"`
+	// CustomAPIs are the API versions and kinds that the repository defines. Those whose group the chart mentions are added
+	// to its capabilities; the others cannot matter, and would change its bundle whenever another app gains a CRD.
+	CustomAPIs      []string `json:"customAPIs,omitempty"`
+	SkipKubeVersion bool     `json:"skipKubeVersion,omitempty"`
+	SkipSchema      bool     `json:"skipSchema,omitempty"`
+}
+
+// Preview is the hub's rendering of a chart, as for a first installation.
+type Preview struct {
+	Output
+	// APIVersions are the capabilities that the templates saw.
+	APIVersions []string `json:"apiVersions"`
+	// Generates reports that the output holds placeholders for generated values: only a site can render the real one.
+	Generates bool `json:"generates,omitempty"`
+	// Varies reports that the chart looks at the cluster, or renders an upgrade differently from an installation.
+	Varies bool `json:"varies,omitempty"`
+	// Words are the domain-like words of the chart's source, among which are the API groups that it can ask for.
+	Words []string `json:"words,omitempty"`
+	// Defaults are the values of the chart itself, as JSON.
+	Defaults json.RawMessage `json:"defaults,omitempty"`
+}
+
+// Render makes the preview. Equal requests give equal previews.
+func (r *Request) Render() (*Preview, error) {
+	c, err := load(r.Chart.Files)
+	if err == nil {
+		err = r.checkChart(c)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s%w", InvalidChart, err)
+	}
+	text := source(c, r.Chart.Values)
+	p := &Preview{Words: dottedWords(text)}
+	if p.Defaults, err = json.Marshal(c.Values); err != nil {
+		return nil, err
+	}
+	spec := r.Chart
+	spec.APIVersions = slices.Concat(spec.APIVersions, Mentioned(r.CustomAPIs, p.Words))
+	slices.Sort(spec.APIVersions)
+	spec.APIVersions = slices.Compact(spec.APIVersions)
+	p.APIVersions = spec.APIVersions
+
+	var warnings []Note
+	calls := &placeholders{}
+	first := pass{revision: 1, generate: calls.generate, lookup: func(_, _, _, _ string) (wire.Manifest, error) {
+		p.Varies = true
+		return wire.Manifest{}, nil
+	}}
+	if !r.SkipSchema {
+		first.check = func(c *chart.Chart, values Values) (err error) {
+			warnings, err = checkValues(c, values)
+			return err
+		}
+	}
+	rendered, err := first.run(&spec)
+	if err != nil {
+		return nil, err
+	}
+	p.Output = split(rendered)
+	p.Warnings = append(warnings, p.Warnings...)
+
+	changes := func(again pass) bool {
+		again.lookup = first.lookup
+		other, err := again.run(&spec)
+		return err != nil || differ(rendered, other)
+	}
+	if len(calls.names) > 0 {
+		p.Generates = changes(pass{revision: 1, generate: (&placeholders{vary: func(int) bool { return true }}).generate})
+	}
+	if !p.Generates && !p.Varies && mentionsAny(text, "IsUpgrade", "IsInstall", "Release.Revision") {
+		p.Varies = changes(pass{upgrade: true, revision: 2, generate: (&placeholders{}).generate})
+	}
+	return p, nil
+}
+
+// InvalidChart begins the text of errors about the chart as a whole. Errors cross a process boundary as text.
+const InvalidChart = "cannot install the chart: "
+
+func (r *Request) checkChart(c *chart.Chart) error {
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	if c.Metadata.Type == "library" {
+		return errors.New("it is a library chart")
+	}
+	if name := missingDependency(c); name != "" {
+		return fmt.Errorf("its dependency %q is not in charts/", name)
+	}
+	if want := c.Metadata.KubeVersion; want != "" && !r.SkipKubeVersion && !chartutil.IsCompatibleRange(want, "v"+r.Chart.Kubernetes+".0") {
+		return fmt.Errorf("it requires kubeVersion %s, and the fleet runs Kubernetes %s", want, r.Chart.Kubernetes)
+	}
+	return nil
+}
+
+func mentionsAny(text string, words ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(text, word) })
+}
+
+// Mentioned returns the API versions whose group is among a preview's Words.
+func Mentioned(apiVersions, words []string) []string {
+	return slices.DeleteFunc(slices.Clone(apiVersions), func(api string) bool {
+		group, _, _ := strings.Cut(api, "/")
+		_, found := slices.BinarySearch(words, group)
+		return !found
+	})
+}
+
+// dottedWords returns, sorted, the words of a text that could be the group of a custom resource.
+func dottedWords(text string) []string {
+	var words []string
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool {
+		return (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '.' && r != '-'
+	}) {
+		if len(word) > 3 && word[0] != '.' && strings.Contains(word[:len(word)-1], ".") {
+			words = append(words, word)
+		}
+	}
+	slices.Sort(words)
+	return slices.Compact(words)
+}

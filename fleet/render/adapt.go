@@ -1,0 +1,162 @@
+package render
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	kjson "k8s.io/apimachinery/pkg/util/json"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/patch"
+	"github.com/atollhq/atoll/fleet/render/apart"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// build runs a variant's engine, then the patches of app.yaml. It may be called again.
+func (w *work) build(ctx context.Context, v *variant) {
+	v.objects, v.hooks, v.warnings, v.helm = nil, nil, nil, helmResult{apis: v.helm.apis}
+	if v.findings = w.renderer.build(ctx, w.fleet, v); len(v.findings) == 0 {
+		v.findings = w.renderer.patch(ctx, v)
+	}
+}
+
+// finishBuilds reports what the builds found, and prepares the variants for the checks.
+func (w *work) finishBuilds() {
+	for _, v := range w.variants {
+		if len(v.findings) > 0 && w.renderer.Accepted {
+			v.missing, w.incomplete = v.findings[0].Text, true
+		}
+		for _, f := range v.findings {
+			w.add(f)
+		}
+		if v.made != nil {
+			continue
+		}
+		v.dropUninstallHooks()
+		w.protectText(v)
+		v.namespace = w.namespaceOf(v)
+		for _, o := range v.all() {
+			o.unchecked = allowed(v.app.Allow.Schema, o)
+		}
+		keeps := slices.ContainsFunc(v.objects, func(o *object) bool { return o.annotation(wire.ResourcePolicyAnnotation) == "keep" })
+		if len(v.hooks) > 0 || v.helm.siteOnly || keeps || len(v.app.NamespaceLabels) > 0 {
+			v.requires = wire.CapabilityLifecycle
+		}
+		for _, f := range v.warnings {
+			w.warn(f.String())
+		}
+	}
+}
+
+// allowed reports whether one of the patterns of app.yaml's allow names an object.
+func allowed(patterns []string, o *object) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		matches, _ := path.Match(pattern, o.allowKey()) // repo has checked the pattern
+		return matches
+	})
+}
+
+func (o *object) allowKey() string { return o.kind() + "/" + o.id().Name }
+
+// allowHint ends the remedy of a finding in a file that the user may not be able to edit.
+func (o *object) allowHint(unknownKind bool) string {
+	switch {
+	case unknownKind && o.id().Group != "":
+		return fmt.Sprintf("; if sites have this kind from elsewhere, add `apiVersions: [%s/%s]` to app.yaml", textAt(o.data, "apiVersion"), o.kind())
+	case o.node == nil:
+		return fmt.Sprintf("; app.yaml can correct it with `patches`, or let it pass with `allow: {schema: [%s]}`", o.allowKey())
+	}
+	return ""
+}
+
+// definedElsewhere reports whether app.yaml's apiVersions vouch for an object's kind.
+func definedElsewhere(app *repo.App, o *object) bool {
+	apiVersion := textAt(o.data, "apiVersion")
+	return slices.Contains(app.APIVersions, apiVersion) || slices.Contains(app.APIVersions, apiVersion+"/"+o.kind())
+}
+
+// namespaceOf returns the namespace that a site creates for a variant; nil when the site has it anyway.
+func (w *work) namespaceOf(v *variant) *wire.Namespace {
+	app := v.app
+	for _, other := range w.fleet.Apps {
+		for _, key := range slices.Sorted(maps.Keys(app.NamespaceLabels)) {
+			if value, set := other.NamespaceLabels[key]; set && other.Namespace == app.Namespace && value != app.NamespaceLabels[key] {
+				w.add(repo.Finding{File: app.File, Key: "namespaceLabels." + key, Try: "give both apps the same value, or separate namespaces",
+					Text: fmt.Sprintf("app %s sets this label of namespace %s to %q", other.Name, app.Namespace, value)})
+			}
+		}
+	}
+	defined := slices.ContainsFunc(w.variants, func(other *variant) bool {
+		onSameSites := other == v || other.app != app && (len(other.app.Targets) == 0 || slices.Contains(app.DependsOn, other.app.Name))
+		return onSameSites && slices.ContainsFunc(other.objects, func(o *object) bool {
+			return o.id() == id{Kind: "Namespace", Name: app.Namespace}
+		})
+	})
+	builtin := slices.Contains([]string{"", "default", "kube-system", "kube-public", "kube-node-lease"}, app.Namespace)
+	if len(app.NamespaceLabels) == 0 && (defined || builtin) {
+		return nil
+	}
+	return &wire.Namespace{Name: app.Namespace, Labels: app.NamespaceLabels}
+}
+
+// patchWork is a job for Renderer.Apart: a JSON patch can double an object again and again.
+type patchWork struct {
+	Objects   []json.RawMessage
+	Patches   []wire.ObjectPatch
+	Namespace string
+}
+
+func (p *patchWork) apply() patch.Result { return patch.Apply(p.Objects, p.Patches, p.Namespace) }
+
+func (r *Renderer) patch(ctx context.Context, v *variant) (findings repo.Findings) {
+	patches := slices.Clone(v.app.Patches)
+	for _, o := range v.applied() {
+		patches = append(patches, o.Patches...)
+	}
+	if len(patches) == 0 {
+		return nil
+	}
+	objects, job := v.all(), &patchWork{Namespace: v.app.Namespace}
+	for _, o := range objects {
+		text, _ := json.Marshal(o.data) // it holds JSON's types only
+		job.Objects = append(job.Objects, text)
+	}
+	for _, p := range patches {
+		job.Patches = append(job.Patches, p.ObjectPatch)
+	}
+	v.helm.chart.Patches = job.Patches
+	var result patch.Result
+	if r.Apart == nil {
+		result = job.apply()
+	} else if err := r.Apart.Call(ctx, engineWork{Patch: job}, &result, nil); err != nil {
+		v.greedy = errors.Is(err, apart.ErrTooMuch)
+		return repo.Findings{{File: v.app.File, Key: "patches", Text: err.Error(), Try: "look for a patch that copies a value into itself"}}
+	}
+	for i, p := range patches {
+		f := repo.Finding{File: p.File, Line: p.Line, Key: "patches", Text: result.Failed[i], Try: "write it as an entry of a kustomization's patches"}
+		unused := slices.Contains(result.Unused, i)
+		switch {
+		case f.Text != "":
+			findings = append(findings, f)
+		case unused && p.Target == nil:
+			f.Text, f.Try = "the app has no object of this patch's kind and name", "see the app's objects with `atoll fleet diff`"
+			findings = append(findings, f)
+		case unused:
+			f.Text, f.Try = "the target selects no object in variant "+v.name(), ""
+			v.warnings = append(v.warnings, f)
+		}
+	}
+	for i, text := range result.Changed {
+		if objects[i].data = nil; !patch.Deleted(text) {
+			_ = kjson.Unmarshal(text, &objects[i].data) // kustomize wrote an object
+		}
+	}
+	v.objects = slices.DeleteFunc(v.objects, func(o *object) bool { return o.data == nil })
+	v.hooks = slices.DeleteFunc(v.hooks, func(h hook) bool { return h.data == nil })
+	return findings
+}
