@@ -82,6 +82,7 @@ rules:
   - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list, watch, create, patch, update, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [patch, update]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]} # the capacity of a claim that has grown
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch, update]}
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch, update]}

@@ -8,4 +8,4 @@ metadata:
 provisioner: atoll.dev/local-path
 reclaimPolicy: Delete
 volumeBindingMode: WaitForFirstConsumer
-allowVolumeExpansion: false
+allowVolumeExpansion: true

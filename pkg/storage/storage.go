@@ -17,7 +17,7 @@
 //
 // Access modes that a folder on one node cannot give (ReadWriteMany, ReadOnlyMany), raw block volumes, copies of other volumes,
 // unknown class parameters, and a request that is larger than the free space. The size is not enforced afterwards: that would need
-// project quotas, which not every file system has.
+// project quotas, which not every file system has. For the same reason a claim can always grow; growth beyond the free space gets a warning event.
 //
 // # When a node is gone
 //
@@ -144,6 +144,8 @@ func (v *Volumes) Run(ctx context.Context, ready func()) error {
 	workers.Go(func() { v.emptyTrash(ctx, folders, removed) })
 	if cache.WaitForCacheSync(ctx.Done(), claims.Informer().HasSynced, volumes.Informer().HasSynced, classes.Informer().HasSynced) {
 		ready()
+		resizer := &resizer{node: v.cfg.NodeName, client: v.cfg.Client, claims: claims.Lister(), roomFor: folders.roomFor, events: recorder, log: v.log}
+		workers.Go(func() { resizer.run(ctx, claims.Informer(), retries(time.Second)) })
 		workers.Go(func() { v.checkAll(ctx, folders, volumes.Lister(), recorder) })
 	}
 	<-ctx.Done()
