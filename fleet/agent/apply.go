@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	ssautils "github.com/fluxcd/pkg/ssa/utils"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -51,6 +53,9 @@ func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, h
 		now = append(now, refOf(o))
 	}
 	old := inv
+	if s.done != key { // after a partial apply, a rollback has to apply the last good release in full
+		s.done, s.repairs, s.replaced = "", nil, nil
+	}
 	write := inv.Want != key || inv.Epoch != w.epoch || len(inv.Objects) != len(now)
 	if write {
 		inv = inventory{App: a.Name, Objects: union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch}
@@ -61,14 +66,29 @@ func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, h
 			return err
 		}
 	}
+	s.mu.Lock()
+	clear(s.dirty)
+	s.reads = foreignReads(b, objects) // before their configuration is read, so that no change is missed
+	s.mu.Unlock()
+	changedConfig, err := w.c.markChanges(ctx, objects, old.Want != key, len(old.Objects) > 0)
+	if err != nil {
+		return err
+	}
+	if err := w.c.stampWorkloads(ctx, objects, b.KeepPods); err != nil {
+		return err
+	}
 	for _, o := range objects {
 		sources[refOf(o).same()] = o.DeepCopy()
 	}
-	s.mu.Lock()
-	clear(s.dirty)
-	s.mu.Unlock()
 	w.watch.follow(a.Name, now)
-	did, err := w.c.apply(ctx, objects)
+	did, err := w.c.apply(ctx, objects, policy{guards: w.recreationGuards(a, b), pruned: sync.OnceValues(func() ([]ref, error) {
+		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, b.Guards, false)
+		if p.held != "" {
+			return nil, err
+		}
+		return p.delete, err
+	})})
+	w.restartReaders(changedConfig)
 	if err != nil {
 		return err
 	}
@@ -83,11 +103,10 @@ func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, h
 		now = append(now, refOf(o))
 	}
 	w.watch.follow(a.Name, now)
-	mine, later, err := w.handOver(ctx, a.Name, old.Objects, now)
+	p, later, err := w.planPruning(ctx, a.Name, old.Objects, now, b.Guards, false)
 	if err != nil {
 		return err
 	}
-	p := plan(mine, now, b.Guards, false)
 	if err := w.prune(ctx, a.Name, &p, s); err != nil {
 		return err
 	}
@@ -107,17 +126,33 @@ func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, h
 		w.log.Info("app applied", "app", a.Name, "objects", len(now), "changed", len(did.changed), "deleted", len(p.delete))
 		s.at = time.Now()
 	}
-	s.alone = did.alone
+	s.alone, s.remarks, s.guards = did.alone, did.remarks, b.Guards
 	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, b.Health, hidden
 	return nil
 }
 
+// recreationGuards returns the guards for recreating objects of a release. A rollback may also recreate what the failed
+// release was allowed to: the last good release usually predates that permission.
+func (w *worker) recreationGuards(run wire.App, b *wire.Bundle) wire.Guards {
+	guards := b.Guards
+	for _, wanted := range w.depot.current().Apps {
+		if wanted.Name != run.Name || wanted.Bundle == run.Bundle {
+			continue
+		}
+		data, err := w.depot.store.Read(wanted.Bundle)
+		if err != nil {
+			break // the stricter guards hold
+		}
+		if failed, err := wire.DecodeBundle(data); err == nil {
+			guards.AllowDelete = slices.Concat(guards.AllowDelete, failed.Guards.AllowDelete)
+		}
+	}
+	return guards
+}
+
 // putRight applies again what somebody else has changed or deleted.
 func (w *worker) putRight(ctx context.Context, app string, s *appState) error {
-	s.mu.Lock()
-	dirty := s.dirty
-	s.dirty = map[ref]bool{}
-	s.mu.Unlock()
+	dirty := w.dueRepairs(app, s)
 	var objects []*unstructured.Unstructured
 	for r := range dirty {
 		if o := s.sources[r]; o != nil {
@@ -131,7 +166,7 @@ func (w *worker) putRight(ctx context.Context, app string, s *appState) error {
 	if err := fence(ctx, w.cfg.KV, app, w.epoch); err != nil {
 		return err
 	}
-	did, err := w.c.apply(ctx, objects)
+	did, err := w.c.apply(ctx, objects, policy{guards: s.guards})
 	if err != nil {
 		s.mu.Lock()
 		for r := range dirty {
@@ -143,6 +178,32 @@ func (w *worker) putRight(ctx context.Context, app string, s *appState) error {
 	if n := len(did.changed); n > 0 {
 		w.log.Warn("objects of an app were changed by somebody else and put right", "app", app, "objects", strings.Join(did.changed[:min(5, n)], ", "), "count", n)
 	}
+	for _, o := range objects {
+		if r := refOf(o).same(); slices.Contains(did.changed, ssautils.FmtUnstructured(o)) {
+			s.repairs.note(r, did.editors[r], time.Now())
+		}
+	}
 	s.leave(objects, did.alone)
 	return nil
+}
+
+// dueRepairs takes the drifted objects of an app, except for those whose repair is backing off.
+func (w *worker) dueRepairs(app string, s *appState) map[ref]bool {
+	if s.repairs == nil {
+		s.repairs = repairs{}
+	}
+	now := time.Now()
+	s.repairs.expire(w.cfg.Pace.Retry, now)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	due := map[ref]bool{}
+	for r := range s.dirty {
+		if pause := s.repairs.pause(r, w.cfg.Pace.Retry, now); pause > 0 {
+			w.queue.AddAfter(app, pause)
+			continue
+		}
+		due[r] = true
+		delete(s.dirty, r)
+	}
+	return due
 }

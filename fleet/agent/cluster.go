@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/fluxcd/cli-utils/pkg/kstatus/polling"
-	"github.com/fluxcd/cli-utils/pkg/object"
 	"github.com/fluxcd/pkg/ssa"
+	"github.com/fluxcd/pkg/ssa/normalize"
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -49,7 +49,6 @@ type cluster struct {
 const (
 	applyAtOnce  = 4
 	applyTimeout = 15 * time.Minute // ten thousand objects take a while on a small box
-	waitDefined  = time.Minute      // for a namespace or a definition to be usable
 )
 
 func connect(cfg *rest.Config) (*cluster, error) {
@@ -102,6 +101,13 @@ func (c *cluster) objectsOf(b *wire.Bundle, given map[string]any, hidden []secre
 		}
 		plainNumbers(content)
 		o := &unstructured.Unstructured{Object: content}
+		// Server-side apply never removes a key that came as stringData. Other kinds stay as written: the round trip
+		// through their Go types would add empty fields.
+		if refOf(o).groupKind() == "/Secret" {
+			if err := normalize.Unstructured(o); err != nil {
+				return nil, fmt.Errorf("%s: %w", refOf(o), err)
+			}
+		}
 		unstructured.RemoveNestedField(o.Object, "status")
 		unstructured.RemoveNestedField(o.Object, "metadata", "creationTimestamp")
 		labels := o.GetLabels()
@@ -159,7 +165,7 @@ func plainNumbers(node any) any {
 
 // apply brings objects into the cluster: definitions and namespaces first, then, when those can be used, the rest. Within each step all are
 // tried before the first is changed.
-func (c *cluster) apply(ctx context.Context, objects []*unstructured.Unstructured) (did applied, err error) {
+func (c *cluster) apply(ctx context.Context, objects []*unstructured.Unstructured, p policy) (did applied, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	var first, rest []*unstructured.Unstructured
@@ -170,60 +176,55 @@ func (c *cluster) apply(ctx context.Context, objects []*unstructured.Unstructure
 			rest = append(rest, o)
 		}
 	}
-	for i, step := range [][]*unstructured.Unstructured{first, rest} {
-		if len(step) == 0 {
-			continue
-		}
-		c.place(step)
-		others, anew, err := c.splitJobs(ctx, step)
-		if err != nil {
-			return did, err
-		}
-		if err := c.takeOver(ctx, others); err != nil {
-			return did, err
-		}
-		made, err := c.applyAll(ctx, others, &did)
-		if err != nil {
-			return did, err
-		}
-		if len(anew) > 0 {
-			if err := c.dropJobs(ctx, anew); err != nil {
-				return did, err
-			}
-			if _, err := c.applyAll(ctx, anew, &did); err != nil {
-				return did, err
-			}
-		}
-		if i == 0 && len(made) > 0 {
-			if err := c.manager.WaitForSetWithContext(ctx, made, ssa.WaitOptions{Interval: 500 * time.Millisecond, Timeout: waitDefined}); err != nil {
-				return did, err
-			}
-		}
+	did.editors = map[ref]string{}
+	if err := c.applyStep(ctx, first, p, &did); err != nil {
+		return did, err
 	}
-	return did, nil
+	if err := awaitBriefly(ctx, first, c.unusable); err != nil {
+		return did, err
+	}
+	err = c.applyStep(ctx, rest, p, &did)
+	return did, err
+}
+
+// unusable says why objects cannot be created yet in a Namespace, or of a CustomResourceDefinition.
+func (c *cluster) unusable(ctx context.Context, o *unstructured.Unstructured) (reason string, err error) {
+	if !ssautils.IsCRD(o) && !ssautils.IsNamespace(o) {
+		return "", nil
+	}
+	live, err := c.get(ctx, o.GroupVersionKind(), "", o.GetName())
+	if err != nil || live == nil {
+		return "", err
+	}
+	if live.GetDeletionTimestamp() != nil {
+		return c.deletionStatus(ctx, live), nil
+	}
+	return judge(refOf(live), live).text, nil
 }
 
 // applied is what came of applying objects.
 type applied struct {
 	changed []string // created or changed, as KIND/NAMESPACE/NAME
 	alone   []string // left as they are, because they say so
+	remarks []string // where a manifest could not be followed
+
+	editors map[ref]string // the field manager, other than the agent, that last changed an object
 }
 
-func (c *cluster) applyAll(ctx context.Context, objects []*unstructured.Unstructured, did *applied) (made object.ObjMetadataSet, err error) {
+func (c *cluster) applyAll(ctx context.Context, objects []*unstructured.Unstructured, did *applied) error {
 	set, err := c.manager.ApplyAll(ctx, objects, applyOptions())
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, e := range set.Entries {
 		switch e.Action {
 		case ssa.CreatedAction, ssa.ConfiguredAction:
 			did.changed = append(did.changed, e.Subject)
-			made = append(made, e.ObjMetadata)
 		case ssa.SkippedAction:
 			did.alone = append(did.alone, e.Subject)
 		}
 	}
-	return made, nil
+	return nil
 }
 
 // delete removes what an app has left behind, if it is still that app's. Kinds that are gone are gone.
@@ -236,7 +237,8 @@ func (c *cluster) delete(ctx context.Context, app string, refs []ref) error {
 		objects = append(objects, r.object())
 	}
 	_, err := c.manager.DeleteAll(ctx, objects, ssa.DeleteOptions{
-		PropagationPolicy: metav1.DeletePropagationBackground, Inclusions: map[string]string{LabelApp: app}, Exclusions: map[string]string{LabelPrune: "never", annotationDrift: "ignore"},
+		PropagationPolicy: metav1.DeletePropagationBackground, Inclusions: map[string]string{LabelApp: app},
+		Exclusions: map[string]string{LabelPrune: "never", wire.ResourcePolicyAnnotation: "keep", annotationDrift: "ignore"},
 	})
 	return err
 }

@@ -2,19 +2,14 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/fluxcd/pkg/ssa"
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
-	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/util/retry"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // What people change by hand on objects of the fleet is taken back, also what they add: server-side apply alone would leave that, for it is somebody
@@ -41,7 +36,6 @@ func peoplesTools() (all []ssa.FieldManager) {
 func applyOptions() ssa.ApplyOptions {
 	o := ssa.DefaultApplyOptions()
 	o.ExclusionSelector = leftAlone
-	o.ForceSelector = map[string]string{annotationForce: "enabled"}
 	return o
 }
 
@@ -52,51 +46,22 @@ var whatOthersAdd = map[string]string{annotationDrift: "merge", LabelPrune: "nev
 var restartedAt = []string{"spec", "template", "metadata", "annotations", "kubectl.kubernetes.io/restartedAt"}
 
 // takeOver makes what people have changed on objects the agent's, so that it goes when they are applied, and keeps what they have only done.
-func (c *cluster) takeOver(ctx context.Context, objects []*unstructured.Unstructured) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(applyAtOnce)
-	for _, o := range objects {
-		g.Go(func() error {
-			err := retry.RetryOnConflict(retry.DefaultBackoff, func() error { return c.takeOverOne(ctx, o) })
-			if err != nil {
-				return fmt.Errorf("look at %s: %w", refOf(o), err)
-			}
-			return nil
-		})
-	}
-	return g.Wait()
-}
-
-func (c *cluster) takeOverOne(ctx context.Context, o *unstructured.Unstructured) error {
-	there, err := c.get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
-	if err != nil || there == nil {
-		return err
-	}
+func (c *cluster) takeOver(ctx context.Context, o, there *unstructured.Unstructured) error {
 	if r := refOf(o); r.Group == "apps" && r.hasPods() {
 		_, wanted, _ := unstructured.NestedString(o.Object, restartedAt...)
 		if at, ok, _ := unstructured.NestedString(there.Object, restartedAt...); ok && !wanted {
 			_ = unstructured.SetNestedField(o.Object, at, restartedAt...) // fails only where the API will say what is wrong
 		}
 	}
-	for _, stays := range []map[string]string{leftAlone, whatOthersAdd} {
-		if ssautils.AnyInMetadata(o, stays) || ssautils.AnyInMetadata(there, stays) {
-			return nil
-		}
+	if marked(whatOthersAdd, o, there) || marked(neverDeleted, there) && !marked(neverDeleted, o) {
+		return nil
 	}
 	patches, err := ssa.PatchReplaceFieldsManagers(there, peoplesTools(), fieldManager)
 	if err != nil || len(patches) == 0 {
 		return err
 	}
 	// Only as it was read: what somebody has changed meanwhile would be nobody's, and stay for ever. That is why this is not left to the library.
-	body, err := json.Marshal([]map[string]any{
-		{"op": "replace", "path": patches[0].Path, "value": patches[0].Value},
-		{"op": "replace", "path": "/metadata/resourceVersion", "value": there.GetResourceVersion()},
-	})
-	if err != nil {
-		return err
-	}
-	err = c.client.Patch(ctx, there, client.RawPatch(types.JSONPatchType, body), client.FieldOwner(fieldManager))
-	return client.IgnoreNotFound(err)
+	return c.setManagedFields(ctx, there, patches[0].Value)
 }
 
 // leave notes which of some objects are left alone now.
@@ -110,12 +75,18 @@ func (s *appState) leave(of []*unstructured.Unstructured, alone []string) {
 
 // remark is what there is to say of an app that is well.
 func (s *appState) remark() string {
+	note := joinTexts(append([]string{s.note}, s.remarks...)...)
 	if len(s.alone) == 0 {
-		return s.note
+		return note
 	}
 	text := fmt.Sprintf("left as they are (%s: ignore): %s", annotationDrift, strings.Join(s.alone[:min(3, len(s.alone))], ", "))
 	if more := len(s.alone) - 3; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
-	return strings.TrimPrefix(s.note+"; "+text, "; ")
+	return joinTexts(note, text)
+}
+
+// joinTexts joins the parts of a status that are not empty.
+func joinTexts(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
 }

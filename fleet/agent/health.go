@@ -61,13 +61,19 @@ type findings struct {
 
 // findings looks at an app. Its objects and rules may take most unless a rule says otherwise.
 func (c *cluster) findings(ctx context.Context, refs []ref, rules []wire.HealthRule, most time.Duration) (f findings) {
+	var addresses []verdict // named last: without ready pods a Service may have no address, and the pods know why
 	for _, r := range refs {
 		if withoutStatus[r.Group+"/"+r.Kind] {
 			continue
 		}
 		v, pulls := c.objectHealth(ctx, r)
+		if r.Kind == "Service" || r.Kind == "Ingress" || r.Kind == "APIService" {
+			addresses = append(addresses, v)
+			continue
+		}
 		f.objects, f.pulls = append(f.objects, v), f.pulls || pulls
 	}
+	f.objects = append(f.objects, addresses...)
 	for _, rule := range rules {
 		f.rules, f.times = append(f.rules, c.ruleHealth(ctx, rule)), append(f.times, cmp.Or(rule.Timeout, most))
 	}
@@ -107,8 +113,11 @@ func (c *cluster) objectHealth(ctx context.Context, r ref) (v verdict, pulls boo
 	if o == nil {
 		return verdict{wire.StateProgressing, fmt.Sprintf("%s is not there", r)}, false
 	}
-	v = judge(r, o)
-	if v.state != wire.StateHealthy && r.hasPods() {
+	if marked(unjudged, o) {
+		return verdict{state: wire.StateHealthy}, false
+	}
+	v = c.judgeKind(ctx, r, o, judge(r, o))
+	if v.state != wire.StateHealthy && r.hasPods() && o.GetDeletionTimestamp() == nil {
 		var text string
 		if text, pulls = c.podTrouble(ctx, o); text != "" {
 			v.text = fmt.Sprintf("%s: %s", r, text)

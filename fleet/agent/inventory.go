@@ -32,6 +32,18 @@ func refOf(o *unstructured.Unstructured) ref {
 // same tells objects apart; the version of the API in which they were written does not.
 func (r ref) same() ref { r.Version = ""; return r }
 
+// is reports whether two refs name the same object.
+func (r ref) is(other ref) bool { return r.same() == other.same() }
+
+// groupKind returns the kind with its group, as "apps/Deployment" or "/Secret".
+func (r ref) groupKind() string { return r.Group + "/" + r.Kind }
+
+func (r ref) isClaim() bool { return r.groupKind() == "/PersistentVolumeClaim" }
+
+func (r ref) wire() wire.Object {
+	return wire.Object{Group: r.Group, Kind: r.Kind, Namespace: r.Namespace, Name: r.Name}
+}
+
 func (r ref) gvk() schema.GroupVersionKind {
 	return schema.GroupVersionKind{Group: r.Group, Version: r.Version, Kind: r.Kind}
 }
@@ -230,7 +242,7 @@ func plan(old, now []ref, guards wire.Guards, removed bool) pruning {
 	for _, r := range old {
 		switch {
 		case stays[r.same()]:
-		case guards.Keeps(wire.Object{Group: r.Group, Kind: r.Kind, Namespace: r.Namespace, Name: r.Name}, removed) != "":
+		case guards.Keeps(r.wire(), removed) != "":
 			p.keep = append(p.keep, r)
 		default:
 			p.delete = append(p.delete, r)

@@ -48,7 +48,9 @@ func (c *cluster) podTrouble(ctx context.Context, workload *unstructured.Unstruc
 	})
 	var image string
 	for i := range pods.Items {
-		text = cmp.Or(text, troubleOf(&pods.Items[i]))
+		if trouble := troubleOf(&pods.Items[i]); text == "" && trouble != "" {
+			text = cmp.Or(c.livenessCause(ctx, &pods.Items[i]), trouble)
+		}
 		image = cmp.Or(image, pullOf(&pods.Items[i]))
 	}
 	switch {
@@ -57,11 +59,21 @@ func (c *cluster) podTrouble(ctx context.Context, workload *unstructured.Unstruc
 	case image != "":
 		return fmt.Sprintf("image %s is being pulled", image), true
 	}
+	for i := range pods.Items {
+		if cause := c.unreadyCause(ctx, &pods.Items[i]); cause != "" {
+			return cause, false
+		}
+	}
 	if o, err := status.GetObjectWithConditions(workload.Object); err == nil {
 		for _, c := range o.Status.Conditions {
 			if c.Type == string(appsv1.DeploymentReplicaFailure) && c.Status == corev1.ConditionTrue {
 				return "its pods cannot be made: " + c.Message, false
 			}
+		}
+	}
+	if len(pods.Items) == 0 { // the other workloads have no condition for this
+		if message := c.lastEvent(ctx, workload, "FailedCreate"); message != "" {
+			return "its pods cannot be made: " + message, false
 		}
 	}
 	return "", false

@@ -45,9 +45,9 @@ func (w *worker) remove(ctx context.Context, name string, s *appState) {
 		return
 	}
 	if err == nil {
-		var mine, later []ref
-		if mine, later, err = w.handOver(ctx, name, inv.Objects, nil); err == nil {
-			p := plan(mine, nil, inv.Guards, true)
+		var p pruning
+		var later []ref
+		if p, later, err = w.planPruning(ctx, name, inv.Objects, nil, inv.Guards, true); err == nil {
 			err = w.prune(ctx, name, &p, s)
 			if err == nil && len(later) > 0 { // and this is where they are remembered until then
 				w.states.set(wire.AppStatus{Name: name, State: wire.StateWaiting, Text: "removed as soon as another app has taken over " + later[0].String()})

@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -55,8 +57,16 @@ type appState struct {
 	pulled   time.Duration // that pods have waited for images since another release was applied
 	pullsAt  time.Time     // when they were seen to wait last; zero: they do not
 
+	guards   wire.Guards // of the release that is applied
+	remarks  []string    // where that release could not be followed
+	blockage blockage
+	repairs  repairs
+	replaced sets.Set[string] // stuck pods that were deleted for that release
+	stale    atomic.Bool      // another app has changed configuration that this one reads
+
 	mu    sync.Mutex
 	dirty map[ref]bool
+	reads []reader
 }
 
 const (
@@ -303,9 +313,16 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if errors.Is(err, errDeposed) || errors.Is(err, errOvertaken) { // says nothing about the release
 		return st, 0, err
 	}
+	blocked := s.blockage.tolerates(err, wantKey(run), deadline(s.progress), time.Now())
 	switch {
 	case err != nil && !back && s.trial.Trying == key && !s.progress.Hold && s.spent(deadline(s.progress)) > deadline(s.progress) && ctx.Err() == nil:
 		return st, 0, w.goBack(ctx, a, key, shorten(err), s, &st)
+	case blocked:
+		st.State, st.Text = wire.StateProgressing, shorten(err)
+		if back {
+			st.Text = "rolling back: " + s.trial.Reason + "; and now: " + st.Text
+		}
+		return st, w.cfg.Pace.Health, nil
 	case err != nil:
 		return st, 0, err
 	}
@@ -323,6 +340,7 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	case v.state == wire.StateHealthy:
 		st.Text = s.remark()
 	}
+	st.Text = joinTexts(st.Text, s.repairs.report())
 	switch {
 	case back:
 	case v.state == wire.StateHealthy:
@@ -332,6 +350,7 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	}
 	again = w.cfg.Pace.Probe
 	if v.state != wire.StateHealthy {
+		w.replaceStuckPods(ctx, a.Name, s)
 		again = w.cfg.Pace.Health
 	}
 	return st, again, err
@@ -341,6 +360,9 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 func (w *worker) judge(ctx context.Context, key string, s *appState) verdict {
 	most := deadline(s.progress)
 	f := w.c.findings(ctx, s.objects, s.rules, most)
+	if s.trial.Trying == key || s.trial.watched(key) {
+		f.objects = append(f.objects, w.readersHealth(ctx, s)...)
+	}
 	s.waitForImages(f.pulls, time.Now())
 	v := f.verdict(most, s.late(key))
 	if trying := s.trial.Trying == key; trying || s.trial.watched(key) {
@@ -352,6 +374,10 @@ func (w *worker) judge(ctx context.Context, key string, s *appState) verdict {
 // whileWaiting looks after the release that runs, while the wanted one waits for another app.
 func (w *worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.App, on string, s *appState, st wire.AppStatus) (wire.AppStatus, time.Duration, error) {
 	st.State, st.Text = wire.StateWaiting, "waits for "+on+" to be healthy"
+	// The dependency's deadline is the deadline of this wait: once that app has failed, only a new release ends the wait.
+	if other, _ := w.states.of(on); slices.Contains([]wire.State{wire.StateDegraded, wire.StateFailed, wire.StateRolledBack}, other.State) {
+		st.Text += fmt.Sprintf("; %s has failed: %s", on, other.Text)
+	}
 	good := s.trial.Good
 	if good == nil {
 		return st, w.cfg.Pace.Probe, nil
@@ -393,6 +419,9 @@ func rolledBack(v verdict, reason string) (wire.State, string) {
 // bring applies what is to run, in full or what has changed of it. waits names an app that has to be healthy first.
 func (w *worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App, back bool, s *appState, st wire.AppStatus) (waits string, err error) {
 	key := wantKey(run)
+	if s.stale.Swap(false) {
+		s.verified = time.Time{}
+	}
 	if s.done == key && time.Since(s.verified) <= w.cfg.Pace.Verify {
 		return "", w.putRight(ctx, a.Name, s)
 	}
