@@ -1,0 +1,82 @@
+package scaffold
+
+import (
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+func schemas() map[string]schema {
+	return map[string]schema{"fleet": fleetSchema(), "app": appSchema(), "site": siteSchema()}
+}
+
+func fleetSchema() schema {
+	return object("The root file of an atoll fleet repository.", properties{
+		"fleet":      oneOf("Version of the repository format.", 1),
+		"kubernetes": matching(`Oldest Kubernetes version that any site runs, in quotes: "1.36".`, `^1\.[0-9]{1,3}$`),
+		"namespace":  name("Default namespace of all apps."),
+		"groups": mapOf("Named sets of sites, for targets, overlays and waves.", object("A group of sites.", properties{
+			"sites":     selector(),
+			"variables": variableValues(),
+		}, "sites")),
+		"guards":   guards(),
+		"strategy": strategy(),
+	}, "fleet")
+}
+
+func siteSchema() schema {
+	return orEmpty(object("One site. A file may hold several, separated by ---.", properties{
+		"site":      name("Name of the site."),
+		"labels":    mapOf("Labels that groups, targets, overlays and waves select by.", text("")),
+		"variables": variableValues(),
+		"timeZone":  text("IANA time zone, such as Europe/Rome."),
+		"network": object("The site's uplink.", properties{
+			"bytesPerSecond": integer("Bandwidth that the hub may use for this site. 0 is unlimited.", 0, 1<<40),
+			"mayBeAwayFor":   duration("How long the site may be offline before it counts as lost. The default is 24h."),
+		}),
+	}, "site"))
+}
+
+func selector() schema {
+	return text("Label selector in kubectl's syntax, such as region=south,format in (large,small).")
+}
+
+// withTarget adds the three ways to select sites.
+func withTarget(keys properties) properties {
+	keys["sites"] = selector()
+	keys["group"] = text("A group from fleet.yaml.")
+	keys["cohort"] = name("A Cohort object on the hub.")
+	return keys
+}
+
+func variableValues() schema {
+	return mapOf("Values for the variables that apps declare. APP.NAME sets a variable for one app only.", scalar(""))
+}
+
+func guards() schema {
+	return object("Limits on what a release may delete at a site.", properties{
+		"keepOnRemoval":    boolean("Keep the app's objects when a site no longer gets the app."),
+		"allowDelete":      list("Protected kinds that a release may delete anyway.", oneOf("", wire.GuardedKinds()...)),
+		"maxDeletePercent": integer("Hold a release that would delete more than this share of the app's objects.", 1, 100),
+	})
+}
+
+func strategy() schema {
+	return object("How releases reach sites. Without a strategy, all sites get a release at once.", properties{
+		"waves": list("The waves, in order. The remaining sites form a final wave.", object("A wave.", withTarget(properties{
+			"name":     name("Name shown in the plan, the CLI and the dashboard."),
+			"percent":  integer("Share of the selected sites; without a selection, of all sites, earlier waves included.", 1, 100),
+			"count":    integer("Number of sites in the wave.", 1, repo.MaxSites),
+			"atOnce":   integer("How many sites of the wave change at a time.", 0, repo.MaxSites),
+			"bake":     duration("How long the wave's sites must stay healthy before the next wave."),
+			"approval": boolean("The next wave waits for `atoll fleet rollout promote`."),
+		}))),
+		"atOnce": integer("How many sites change at a time. 0 is unlimited.", 0, repo.MaxSites),
+		"halt": object("When the rollout halts.", properties{
+			"failedPercent": integer("Halt when this share of the sites that answered has failed.", 0, 100),
+			"failures":      integer("Halt at this number of failed sites.", 0, repo.MaxSites),
+			"minSites":      integer("How many sites must have answered before failedPercent applies.", 0, repo.MaxSites),
+		}),
+		"progressDeadline": duration("How long a site has to become healthy."),
+		"rollback":         oneOf("auto: a failing site rolls back by itself. hold: it keeps the failing release.", "auto", "hold"),
+	})
+}

@@ -1,0 +1,7 @@
+# yaml-language-server: $schema=.atoll/fleet.schema.json
+fleet: 1
+
+# Without a strategy, a release goes to all sites at once. To try each release on one site first:
+# strategy:
+#   waves:
+#     - {name: canary, count: 1, bake: 10m}
