@@ -21,8 +21,8 @@ import (
 // grantFlags say which role somebody gets where.
 func grantFlags(more ...cli.Flag) []cli.Flag {
 	return append(more,
-		&cli.StringFlag{Name: "role", Usage: "viewer, operator or admin, as a grant"},
-		&cli.StringFlag{Name: "sites", Usage: "where, by labels such as region=south; everywhere without it"},
+		&cli.StringFlag{Name: "role", Usage: "role to grant: viewer, operator or admin"},
+		&cli.StringFlag{Name: "sites", Usage: "label selector for the sites of the grant, such as region=south; all sites if omitted"},
 	)
 }
 
@@ -69,7 +69,7 @@ func makeGrant(ctx context.Context, h *hubClient, g *api.Grant) error {
 	unstructured.RemoveNestedField(content, "metadata", "creationTimestamp")
 	_, err = h.objects.Resource(api.GroupVersion.WithResource("grants")).Apply(ctx, g.Name, &unstructured.Unstructured{Object: content}, metav1.ApplyOptions{FieldManager: "atoll-fleet", Force: true})
 	if err != nil {
-		return fmt.Errorf("make the grant %s: %w", g.Name, err)
+		return fmt.Errorf("create grant %s: %w", g.Name, err)
 	}
 	return nil
 }
@@ -77,11 +77,11 @@ func makeGrant(ctx context.Context, h *hubClient, g *api.Grant) error {
 func userGrant(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "grant",
-		Usage:     "give a user, or a group, a role at some sites",
+		Usage:     "grant a user or group a role at some sites",
 		ArgsUsage: "NAME",
-		Description: "Whom a grant names, grants bind: at sites of no grant the user may do nothing, whatever RBAC says. It is an object: kubectl get grants.\n\n" +
+		Description: "A user who has any grant can act only at the sites that grants select, whatever RBAC allows.\nGrants are API objects: kubectl get grants.\n\n" +
 			"Examples:\n\n   atoll fleet user grant ann --role viewer --sites region=south\n   atoll fleet user grant --of-group support --role operator --sites 'region in (south,east)'",
-		Flags: hubFlags(grantFlags(&cli.StringFlag{Name: "of-group", Usage: "a group, in place of a user"})...),
+		Flags: hubFlags(grantFlags(&cli.StringFlag{Name: "of-group", Usage: "grant the role to this group instead of a user"})...),
 		Action: func(c *cli.Context) error {
 			kind, name := "Group", c.String("of-group")
 			if name == "" {

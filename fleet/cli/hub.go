@@ -24,14 +24,14 @@ import (
 
 // hubFlags are those of every command that asks a hub.
 func hubFlags(more ...cli.Flag) []cli.Flag {
-	return append(more, &cli.StringFlag{Name: "kubeconfig", Usage: "credentials for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}})
+	return append(more, &cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig file for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}})
 }
 
 // loginFile is where atoll fleet login keeps what it was given.
 func loginFile() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
-		return "", remedy.Wrap(fmt.Errorf("find the folder for settings: %w", err), "set HOME, or name a kubeconfig with --kubeconfig")
+		return "", remedy.Wrap(fmt.Errorf("find the user's configuration directory: %w", err), "set HOME, or name a kubeconfig with --kubeconfig")
 	}
 	return filepath.Join(dir, "atoll", "hub.kubeconfig"), nil
 }
@@ -111,7 +111,7 @@ func (h *hubClient) do(ctx context.Context, method, path string, in, out any) er
 	}
 	answer, err := h.http.Do(r)
 	if err != nil {
-		return remedy.Wrap(fmt.Errorf("ask the hub: %w", err), "check that %s can be reached from here", h.config.Host)
+		return remedy.Wrap(fmt.Errorf("contact the hub: %w", err), "check that %s can be reached from here", h.config.Host)
 	}
 	defer answer.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(answer.Body, 64<<20))

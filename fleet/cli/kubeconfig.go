@@ -22,22 +22,22 @@ import (
 func fleetKubeconfig(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "kubeconfig",
-		Usage: "write a kubeconfig with which kubectl and helm reach sites through the hub",
-		Description: "Each site is a context. The file holds no secret: it points to what `atoll fleet login` keeps.\n\n" +
+		Usage: "write a kubeconfig that lets kubectl and helm reach sites through the hub",
+		Description: "Each site is a context. The file holds no secret: it refers to the credentials saved by `atoll fleet login`.\n\n" +
 			"Examples:\n\n   atoll fleet kubeconfig --site store-0421 >store.yaml; kubectl --kubeconfig store.yaml get pods -A\n" +
 			"   atoll fleet kubeconfig --all --to ~/.kube/fleet; kubectl --kubeconfig ~/.kube/fleet --context store-0421 logs -f deployment/pos",
 		Flags: hubFlags(
-			&cli.StringSliceFlag{Name: "site", Usage: "a site; may be given more than once"},
-			&cli.BoolFlag{Name: "all", Usage: "all sites that you may see"},
-			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "sites by their labels, such as region=south"},
-			&cli.StringFlag{Name: "namespace", Usage: "that commands are in when they name none"},
-			&cli.StringFlag{Name: "to", Usage: "file to write; standard output without it"},
+			&cli.StringSliceFlag{Name: "site", Usage: "site to include; repeatable"},
+			&cli.BoolFlag{Name: "all", Usage: "include every site that you may view"},
+			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "include the sites that match this label selector, such as region=south"},
+			&cli.StringFlag{Name: "namespace", Usage: "default namespace of the contexts"},
+			&cli.StringFlag{Name: "to", Usage: "file to write; standard output if omitted"},
 		),
 		Action: func(c *cli.Context) error {
 			names := c.StringSlice("site")
 			chosen := c.Bool("all") || c.String("selector") != ""
 			if (len(names) > 0) == chosen || c.NArg() > 0 {
-				return argument.Wrong(remedy.Wrap(errors.New("say which sites"), "atoll fleet kubeconfig --site NAME, or --selector region=south, or --all"))
+				return argument.Wrong(remedy.Wrap(errors.New("no sites are selected, or --site is combined with --selector or --all"), "atoll fleet kubeconfig --site NAME, or --selector region=south, or --all"))
 			}
 			path, err := hubFile(c)
 			if err != nil {
@@ -141,7 +141,7 @@ func credentialPlugin(file string) (*clientcmdapi.ExecConfig, error) {
 	}
 	return &clientcmdapi.ExecConfig{
 		APIVersion: clientauthentication.SchemeGroupVersion.String(), Command: program, Args: []string{"fleet", "credential", "--kubeconfig", file},
-		InteractiveMode: clientcmdapi.NeverExecInteractiveMode, InstallHint: "atoll is not where it was when the kubeconfig was written; write it again",
+		InteractiveMode: clientcmdapi.NeverExecInteractiveMode, InstallHint: "the atoll binary has moved; run `atoll fleet kubeconfig` again",
 	}, nil
 }
 

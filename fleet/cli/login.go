@@ -28,16 +28,16 @@ import (
 func fleetLogin(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "login",
-		Usage:     "remember a hub and a token for the other commands, and for kubectl and git",
+		Usage:     "save a hub's URL and your token for the other commands and for kubectl",
 		ArgsUsage: "URL",
-		Description: "A token is made by an administrator: atoll fleet user create NAME. A hub whose certificate no public authority has signed is known by\n" +
-			"--ca-file, or by the hash of its authority: --ca-hash, which the hub's machine prints with\n`openssl x509 -noout -fingerprint -sha256 -in DATA-DIR/server/tls/server-ca.crt`.\n\n" +
+		Description: "An administrator creates your token with `atoll fleet user create NAME`.\nIf no public CA signed the hub's certificate, pass the hub's CA with\n" +
+			"--ca-file, or its fingerprint with --ca-hash. On the hub's machine, print the fingerprint with\n`openssl x509 -noout -fingerprint -sha256 -in DATA-DIR/server/tls/server-ca.crt`.\n\n" +
 			"Examples:\n\n   atoll fleet login https://hub.example --token atollu_...\n   atoll fleet login https://hub.example --token-file ~/hub-token --ca-file hub-ca.crt",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "token", Usage: "who you are", EnvVars: []string{"ATOLL_FLEET_TOKEN"}},
-			&cli.StringFlag{Name: "token-file", Usage: "file with the token"},
-			&cli.StringFlag{Name: "ca-file", Usage: "file with the hub's authority"},
-			&cli.StringFlag{Name: "ca-hash", Usage: "SHA-256 of the hub's authority, in hex"},
+			&cli.StringFlag{Name: "token", Usage: "your user token", EnvVars: []string{"ATOLL_FLEET_TOKEN"}},
+			&cli.StringFlag{Name: "token-file", Usage: "file that holds your user token"},
+			&cli.StringFlag{Name: "ca-file", Usage: "file that holds the hub's CA certificate"},
+			&cli.StringFlag{Name: "ca-hash", Usage: "SHA-256 fingerprint of the hub's CA certificate, in hex"},
 		},
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "hub")
@@ -46,7 +46,7 @@ func fleetLogin(s Streams) *cli.Command {
 			}
 			hub := strings.TrimSuffix(name, "/")
 			if u, err := url.Parse(hub); err != nil || u.Scheme != "https" || u.Host == "" {
-				return argument.Wrong(remedy.Wrap(fmt.Errorf("%q is no address of a hub", hub), "write it like https://hub.example"))
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("%q is not an HTTPS URL", hub), "write it like https://hub.example"))
 			}
 			token := c.String("token")
 			if file := c.String("token-file"); file != "" {
@@ -57,7 +57,7 @@ func fleetLogin(s Streams) *cli.Command {
 				token = string(data)
 			}
 			if token = strings.TrimSpace(token); token == "" {
-				return argument.Wrong(remedy.Wrap(errors.New("there is no token"), "give --token or --token-file; an administrator makes one with `atoll fleet user create NAME`"))
+				return argument.Wrong(remedy.Wrap(errors.New("no token is given"), "give --token or --token-file; an administrator creates one with `atoll fleet user create NAME`"))
 			}
 			ca, err := authorityOf(c.Context, hub, c.String("ca-file"), c.String("ca-hash"))
 			if err != nil {
@@ -89,19 +89,19 @@ func authorityOf(ctx context.Context, hub, file, hash string) ([]byte, error) {
 	}
 	answer, err := client.Do(r)
 	if err != nil {
-		return nil, fmt.Errorf("fetch the hub's authority: %w", err)
+		return nil, fmt.Errorf("fetch the hub's CA: %w", err)
 	}
 	defer answer.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
 	if err != nil {
-		return nil, fmt.Errorf("fetch the hub's authority: %w", err)
+		return nil, fmt.Errorf("fetch the hub's CA: %w", err)
 	}
 	block, _ := pem.Decode(data)
 	if block == nil {
-		return nil, errors.New("fetch the hub's authority: the answer is no certificate")
+		return nil, errors.New("fetch the hub's CA: the response is not a certificate")
 	}
 	if sum := sha256.Sum256(block.Bytes); hex.EncodeToString(sum[:]) != want {
-		return nil, remedy.Wrap(errors.New("the hub's authority is not the one of --ca-hash"), "compare the hash with the hub's; if it is right, somebody stands between you and the hub")
+		return nil, remedy.Wrap(errors.New("the hub's CA does not match --ca-hash"), "check the fingerprint on the hub's machine; if you typed it correctly, the connection is being intercepted")
 	}
 	return pem.EncodeToMemory(block), nil
 }
@@ -122,7 +122,7 @@ func saveLogin(hub, token string, ca []byte) (string, error) {
 		return "", err
 	}
 	if err := writeFile(secret, []byte(token), 0o600); err != nil {
-		return "", fmt.Errorf("keep the token: %w", err)
+		return "", fmt.Errorf("save the token: %w", err)
 	}
 	return path, clientcmd.WriteToFile(*config, path)
 }
@@ -140,7 +140,7 @@ func sayWho(ctx context.Context, s Streams, path string) error {
 	err = h.do(ctx, http.MethodGet, "/v1/whoami", nil, &who)
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
-		return remedy.Wrap(err, "name the hub's authority with --ca-file or --ca-hash")
+		return remedy.Wrap(err, "pass the hub's CA with --ca-file or --ca-hash")
 	}
 	if err != nil {
 		return err

@@ -31,13 +31,13 @@ var rolloutsResource = api.GroupVersion.WithResource("rollouts")
 func fleetRollout(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "rollout",
-		Usage: "look at rollouts, hold, resume, promote and undo them",
+		Usage: "inspect, hold, resume, promote and undo rollouts",
 		Subcommands: []*cli.Command{
 			rolloutList(s), rolloutShow(s),
-			rolloutSteer(s, "hold", "stop telling further sites; those that were told go on", func(*api.Rollout, string) (map[string]any, string, error) {
+			rolloutSteer(s, "hold", "stop assigning the release to more sites; sites that have it keep applying it", func(*api.Rollout, string) (map[string]any, string, error) {
 				return map[string]any{"hold": true}, "held", nil
 			}),
-			rolloutSteer(s, "resume", "go on with a rollout that is held, undone or has halted; failures so far are forgiven", func(r *api.Rollout, _ string) (map[string]any, string, error) {
+			rolloutSteer(s, "resume", "continue a held, halted or undone rollout; earlier failures no longer count", func(r *api.Rollout, _ string) (map[string]any, string, error) {
 				if r.Status.State == api.RolloutUndone {
 					return map[string]any{"hold": false, "undo": ""}, "resumed", nil
 				}
@@ -46,9 +46,9 @@ func fleetRollout(s Streams) *cli.Command {
 				}
 				return map[string]any{"hold": false}, "resumed", nil
 			}),
-			rolloutSteer(s, "promote", "let the wave that goes on pass, whatever it waits for", func(r *api.Rollout, _ string) (map[string]any, string, error) {
+			rolloutSteer(s, "promote", "pass the current wave without waiting for its sites, bake time or approval", func(r *api.Rollout, _ string) (map[string]any, string, error) {
 				if slices.Contains([]string{api.RolloutDone, api.RolloutSuperseded, api.RolloutUndone}, r.Status.State) {
-					return nil, "", fmt.Errorf("%s has no wave that could pass: it is %s", r.Name, r.Status.State)
+					return nil, "", fmt.Errorf("%s has no wave to promote: it is %s", r.Name, r.Status.State)
 				}
 				said := fmt.Sprintf("wave %d passes", r.Status.Wave+1)
 				if r.Status.Wave == len(r.Status.Waves)-1 {
@@ -56,7 +56,7 @@ func fleetRollout(s Streams) *cli.Command {
 				}
 				return map[string]any{"promote": r.Status.Wave + 1}, said, nil
 			}),
-			rolloutSteer(s, "undo", "bring all sites back to the release before, at once", undoOf, &cli.StringFlag{Name: "to", Usage: "release to go back to; the one that was approved before, when not given"}),
+			rolloutSteer(s, "undo", "roll all sites back to the previous release at once", undoOf, &cli.StringFlag{Name: "to", Usage: "release to roll back to; the previously approved release if omitted"}),
 		},
 	}
 }
@@ -69,13 +69,13 @@ func undoOf(r *api.Rollout, to string) (map[string]any, string, error) {
 	case to == "":
 		return nil, "", remedy.Wrap(fmt.Errorf("no release was approved before %s", r.Name), "name one with --to")
 	}
-	return map[string]any{"undo": to}, "all sites go back to " + to, nil
+	return map[string]any{"undo": to}, "all sites roll back to " + to, nil
 }
 
 func rolloutList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "list",
-		Usage:       "list rollouts, the newest last",
+		Usage:       "list rollouts, newest last",
 		Description: "Example:\n\n   atoll fleet rollout list",
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
@@ -101,7 +101,7 @@ func rolloutList(s Streams) *cli.Command {
 func rolloutShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
-		Usage:       "tell how far a rollout is, wave by wave",
+		Usage:       "show the progress of a rollout, wave by wave",
 		ArgsUsage:   "NAME",
 		Description: "Examples:\n\n   atoll fleet rollout show r-000012\n   atoll fleet rollout show r-000012 -o json",
 		Flags:       hubFlags(outputFlag(allFormats)),
@@ -126,7 +126,7 @@ func rolloutShow(s Streams) *cli.Command {
 func (h *hubClient) rollout(ctx context.Context, name string) (*api.Rollout, error) {
 	o, err := h.objects.Resource(rolloutsResource).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("look at rollout %s: %w", name, err)
+		return nil, fmt.Errorf("get rollout %s: %w", name, err)
 	}
 	r := &api.Rollout{}
 	return r, convert(*o, r)
@@ -150,7 +150,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		fmt.Fprintf(w, "%d failures; it halts at %d\n", st.Failures, st.HaltAt)
 	}
 	if st.Previous != "" {
-		fmt.Fprintf(w, "undo goes back to %s\n", st.Previous)
+		fmt.Fprintf(w, "undo rolls back to %s\n", st.Previous)
 	}
 	fmt.Fprintln(w)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -162,7 +162,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		row(cmp.Or(wave.Name, fmt.Sprint(i+1)), wave.SiteCounts, waveNote(wave))
 	}
 	if st.Later.Sites > 0 {
-		row("later", st.Later, "came after it began, or had nothing to change")
+		row("later", st.Later, "joined after the rollout started, or had nothing to change")
 	}
 	row("all", st.Totals, "")
 	return tw.Flush()
@@ -186,9 +186,9 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 		Name:      verb,
 		Usage:     usage,
 		ArgsUsage: "NAME",
-		Description: "It takes effect within seconds. Who did it, and the reason, are in the hub's audit log. Without --reason, a terminal is asked for one.\n\n" +
-			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"tills restart\"", verb),
-		Flags: hubFlags(append(more, &cli.StringFlag{Name: "reason", Aliases: []string{"m"}, Usage: "why, for the others and for later"})...),
+		Description: "The change takes effect within seconds. The hub's audit log records the user and the reason.\nWithout --reason, the command prompts for one on a terminal.\n\n" +
+			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
+		Flags: hubFlags(append(more, &cli.StringFlag{Name: "reason", Aliases: []string{"m"}, Usage: "reason, saved in the rollout and the audit log"})...),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "rollout")
 			if err != nil {
@@ -239,7 +239,7 @@ func (h *hubClient) rolloutNow(ctx context.Context, name string) (*api.Rollout, 
 		}
 		// The rollout of all other apps is made last: with it the newer release has taken over.
 		if len(other.Spec.Apps) == 0 && other.Spec.Release > r.Spec.Release {
-			return nil, remedy.Wrap(fmt.Errorf("%s is over: a newer release has taken its place", name), "steer the rollouts of the newest release: atoll fleet rollout list")
+			return nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "choose a rollout of the newest release: atoll fleet rollout list")
 		}
 	}
 	return r, nil
@@ -249,7 +249,7 @@ func (h *hubClient) rolloutNow(ctx context.Context, name string) (*api.Rollout, 
 func reasonFrom(s Streams, given string, ask bool) (string, error) {
 	reason := strings.TrimSpace(given)
 	if reason == "" && ask {
-		fmt.Fprint(s.Err, "Why? It is kept with the rollout and in the audit log: ")
+		fmt.Fprint(s.Err, "Reason (saved in the rollout and the audit log): ")
 		line, err := bufio.NewReader(s.In).ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", fmt.Errorf("read the reason: %w", err)
@@ -257,7 +257,7 @@ func reasonFrom(s Streams, given string, ask bool) (string, error) {
 		reason = strings.TrimSpace(line)
 	}
 	if reason == "" {
-		return "", argument.Wrong(remedy.Wrap(errors.New("no reason is given"), `say why, for the audit log: --reason "tills restart"`))
+		return "", argument.Wrong(remedy.Wrap(errors.New("no reason is given"), `give one for the audit log: --reason "checkout pods restart"`))
 	}
 	return reason, nil
 }
@@ -265,11 +265,11 @@ func reasonFrom(s Streams, given string, ask bool) (string, error) {
 func fleetWhy(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "why",
-		Usage:       "tell why a site is not on the newest release",
+		Usage:       "explain why a site is not on the newest release",
 		ArgsUsage:   "SITE",
 		Description: "Examples:\n\n   atoll fleet why store-0421\n   atoll fleet why store-0421 --app pos",
 		Flags: hubFlags(
-			&cli.StringFlag{Name: "app", Usage: "of this app alone"},
+			&cli.StringFlag{Name: "app", Usage: "explain this app only"},
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {

@@ -64,7 +64,7 @@ func TestSteerRollout(t *testing.T) {
 		{"resume", "r-000003", "Undone", "it was the printer", 0, `{"spec":{"hold":false,"reason":"it was the printer","undo":""}}`},
 		{"promote", "r-000003", "Waiting", "nobody is there", 0, `{"spec":{"promote":1,"reason":"nobody is there"}}`},
 		{"undo", "r-000003", "Done", "prices", 0, `{"spec":{"reason":"prices","undo":"r-000001"}}`},
-		{"undo", "r-000002", "Done", "prices", 1, "r-000002 is over: a newer release has taken its place"},
+		{"undo", "r-000002", "Done", "prices", 1, "r-000002 is superseded by a newer release"},
 	} {
 		t.Run(row.verb+" "+row.state+" "+row.reason, func(t *testing.T) {
 			kubeconfig, patches := rolloutHub(t, map[string]string{"r-000002": "Done", "r-000003": row.state})

@@ -31,11 +31,11 @@ func recipientOf(c *cli.Context) (hubRecipient, error) {
 func fleetSecret(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "secret",
-		Usage: "encrypt secrets for the repository; only the hub and the sites that they are for can read them",
+		Usage: "encrypt Secrets for the repository, so that only the hub and the target sites can read them",
 		Subcommands: []*cli.Command{
 			{
 				Name:        "recipient",
-				Usage:       "print the age key of the hub, to which sops encrypts",
+				Usage:       "print the hub's public age key, for use with sops",
 				Description: "Example:\n\n   sops encrypt --in-place --age $(atoll fleet secret recipient) --encrypted-regex '^(data|stringData)$' apps/pos/db.yaml",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
@@ -53,11 +53,11 @@ func fleetSecret(s Streams) *cli.Command {
 				Name:      "encrypt",
 				Usage:     "encrypt data and stringData of the objects in a file, as sops does",
 				ArgsUsage: "FILE",
-				Description: "The file is replaced, or with - the standard input is encrypted to the standard output. sops can open and change what comes out, for whoever has the\n" +
-					"key of one of the recipients.\n\nExamples:\n\n   atoll fleet secret encrypt apps/pos/db.yaml\n   kubectl create secret generic db --from-literal password=... --dry-run=client -o yaml | atoll fleet secret encrypt - > apps/pos/db.yaml",
+				Description: "The file is replaced. With -, standard input is encrypted to standard output.\n" +
+					"Anyone who holds a recipient's private key can edit the result with sops.\n\nExamples:\n\n   atoll fleet secret encrypt apps/pos/db.yaml\n   kubectl create secret generic db --from-literal password=... --dry-run=client -o yaml | atoll fleet secret encrypt - > apps/pos/db.yaml",
 				Flags: hubFlags(
-					&cli.StringSliceFlag{Name: "recipient", Usage: "age1...: who else can read it"},
-					&cli.StringFlag{Name: "encrypted-regex", Usage: "keys whose values are encrypted", Value: secrets.EncryptedKeys},
+					&cli.StringSliceFlag{Name: "recipient", Usage: "additional public age key (age1...) that can decrypt the file; repeatable"},
+					&cli.StringFlag{Name: "encrypted-regex", Usage: "regular expression for the keys whose values are encrypted", Value: secrets.EncryptedKeys},
 				),
 				Action: func(c *cli.Context) error {
 					file, err := oneArgument(c, "file")

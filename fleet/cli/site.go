@@ -57,7 +57,7 @@ func pairs(words []string) (map[string]string, error) {
 	for _, w := range words {
 		k, v, ok := strings.Cut(w, "=")
 		if !ok || k == "" {
-			return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("%q is no pair", w), "write it like region=south"))
+			return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("%q is not a key=value pair", w), "write it like region=south"))
 		}
 		out[k] = v
 	}
@@ -67,16 +67,16 @@ func pairs(words []string) (map[string]string, error) {
 func siteAdd(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "add",
-		Usage:     "declare a site and print the token that lets it in, and the line that installs its boxes",
+		Usage:     "create a site, and print its token and the command that installs its nodes",
 		ArgsUsage: "NAME",
-		Description: "The token is shown once. The same line installs each of the site's boxes.\n\n" +
+		Description: "The token is shown once. Run the same install command on every node of the site.\n\n" +
 			"Examples:\n\n   atoll fleet site add store-0421 --label region=south --timezone America/Chicago\n   atoll fleet site add store-0422 --variable tills=4 --variable name=\"Main St\"",
 		Flags: hubFlags(
-			&cli.StringSliceFlag{Name: "label", Usage: "key=value, by which apps choose sites"},
-			&cli.StringSliceFlag{Name: "variable", Usage: "key=value, filled into the apps of the site; 12 and true are a number and a truth value, \"12\" is text"},
-			&cli.IntFlag{Name: "servers", Usage: "how many boxes form the site: 1, 3 or 5; 0 when they have a token of their own, and need one for the hub", Value: 3},
-			&cli.StringFlag{Name: "timezone", Usage: "of the shop, like America/Chicago"},
-			&cli.DurationFlag{Name: "expires", Usage: "how long the token lets the site in; 0 is for ever", Value: 30 * 24 * time.Hour},
+			&cli.StringSliceFlag{Name: "label", Usage: "site label, key=value, that apps and waves select by; repeatable"},
+			&cli.StringSliceFlag{Name: "variable", Usage: "site variable, key=value; 12 is an integer, true a boolean, \"12\" a string; repeatable"},
+			&cli.IntFlag{Name: "servers", Usage: "number of server nodes: 1, 3 or 5; 0 creates only a hub token, for nodes that already have a site token", Value: 3},
+			&cli.StringFlag{Name: "timezone", Usage: "the site's IANA time zone, such as America/Chicago"},
+			&cli.DurationFlag{Name: "expires", Usage: "how long the token can enrol the site; 0 never expires", Value: 30 * 24 * time.Hour},
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
@@ -183,23 +183,23 @@ func forBoxes(wish *hubapi.NewToken, servers int) (siteToken string, err error) 
 
 // printToken prints the token alone for programs, and to people the line that a box needs.
 func printToken(w, toPeople io.Writer, made addedSite) error {
-	variable, token, where := "ATOLL_TOKEN", made.SiteToken, "On each box of the site:"
+	variable, token, where := "ATOLL_TOKEN", made.SiteToken, "Run on each node of the site:"
 	switch {
 	case token == "":
-		variable, token, where = "ATOLL_HUB_TOKEN", made.Text, "On each box of a site that has formed, or has a site token:"
+		variable, token, where = "ATOLL_HUB_TOKEN", made.Text, "Run on each node of a site that has already formed or has a site token:"
 	case made.Site == "":
-		where = "On each box of each shop:"
+		where = "Run on each node of each site:"
 	}
-	fmt.Fprintln(toPeople, "This is shown only now.", where)
+	fmt.Fprintln(toPeople, "The token is shown only once.", where)
 	fmt.Fprintf(toPeople, "\n   curl -fsSL --cacert hub-ca.crt %s/install.sh | sudo %s=%s sh -\n\n", made.URL, variable, token)
 	if made.Site == "" {
-		fmt.Fprintf(toPeople, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on all boxes of that shop.\n",
+		fmt.Fprintf(toPeople, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on every node of that site.\n",
 			cmp.Or(made.Labels["group"], enrol.Nameless))
 	}
 	if made.Site == "" && made.SiteToken != "" {
-		fmt.Fprintln(toPeople, "Boxes find each other on the LAN: each shop needs one of its own. Shops with another number of boxes need another token: --servers.")
+		fmt.Fprintln(toPeople, "Nodes discover each other on the LAN, so each site needs its own LAN. Sites with another number of servers need another token: see --servers.")
 	}
-	fmt.Fprintf(toPeople, "hub-ca.crt is DATA-DIR/server/tls/server-ca.crt of the hub. Where a public authority has signed the certificate at that address, leave out --cacert.\n")
+	fmt.Fprintf(toPeople, "hub-ca.crt is a copy of DATA-DIR/server/tls/server-ca.crt on the hub. If a public CA signed the hub's certificate, omit --cacert.\n")
 	_, err := fmt.Fprintln(w, token)
 	return err
 }
@@ -236,8 +236,8 @@ func siteList(s Streams) *cli.Command {
 		Usage:       "list sites",
 		Description: "Examples:\n\n   atoll fleet site list -l region=south\n   atoll fleet site list -o json",
 		Flags: hubFlags(
-			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "labels, such as region=south,!lab"},
-			&cli.StringFlag{Name: "phase", Usage: "Pending, Connected, Away or Revoked"},
+			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "label selector, such as region=south,!lab"},
+			&cli.StringFlag{Name: "phase", Usage: "only sites in this phase: Pending, Connected, Away (offline) or Revoked"},
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
@@ -302,7 +302,7 @@ type siteDetails struct {
 func siteShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
-		Usage:       "tell how one site and each of its apps is doing",
+		Usage:       "show the status of a site and its apps",
 		ArgsUsage:   "NAME",
 		Description: "Example:\n\n   atoll fleet site show store-0421",
 		Flags:       hubFlags(outputFlag(allFormats)),
@@ -345,7 +345,7 @@ func siteShow(s Streams) *cli.Command {
 func siteWaiting(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "waiting",
-		Usage:       "list sites that asked to be let in without a token",
+		Usage:       "list sites that wait for approval to enrol",
 		Description: "Example:\n\n   atoll fleet site waiting",
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
@@ -359,7 +359,7 @@ func siteWaiting(s Streams) *cli.Command {
 			}
 			return printAs(s, c.String("output"), list.Items, func(w io.Writer) error {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(tw, "CODE\tWISH\tNODE\tFROM\tSINCE\tAPPROVED AS\tNOTE")
+				fmt.Fprintln(tw, "CODE\tREQUESTED NAME\tNODE\tFROM\tSINCE\tAPPROVED AS\tNOTE")
 				for _, x := range list.Items {
 					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Wish, x.Node, x.From, x.Since.Format(time.RFC3339), x.Site, x.Note)
 				}
@@ -372,12 +372,12 @@ func siteWaiting(s Streams) *cli.Command {
 func siteApprove(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "approve",
-		Usage:       "let a waiting site in; compare the code with the one that the box shows",
+		Usage:       "approve a waiting site; first compare the code with the one that its node shows",
 		ArgsUsage:   "CODE",
 		Description: "Example:\n\n   atoll fleet site approve --site store-0421 --label region=south abcd-efgh",
 		Flags: hubFlags(
-			&cli.StringFlag{Name: "site", Usage: "its name"},
-			&cli.StringSliceFlag{Name: "label", Usage: "key=value"},
+			&cli.StringFlag{Name: "site", Usage: "name to enrol the site under"},
+			&cli.StringSliceFlag{Name: "label", Usage: "site label, key=value; repeatable"},
 		),
 		Action: func(c *cli.Context) error {
 			code, err := oneArgument(c, "code")
@@ -398,7 +398,7 @@ func siteApprove(s Streams) *cli.Command {
 			if err := h.do(c.Context, http.MethodPost, "/v1/waiting/"+url.PathEscape(code)+"/approve", hubapi.Approval{Site: c.String("site"), Labels: labels}, nil); err != nil {
 				return err
 			}
-			fmt.Fprintf(s.Err, "%s may come in; it asks again within seconds\n", c.String("site"))
+			fmt.Fprintf(s.Err, "%s is approved and will enrol within seconds\n", c.String("site"))
 			return nil
 		},
 	}
@@ -407,15 +407,15 @@ func siteApprove(s Streams) *cli.Command {
 func siteRevoke(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "revoke",
-		Usage:     "put the key of a site out and end its connection, such as after a theft",
+		Usage:     "revoke a site's key and disconnect the site, for example after a theft",
 		ArgsUsage: "NAME",
-		Description: "The site keeps running what it runs. To let it in again, make a new token for it.\n\n" +
-			"If it came with the token of a group, that ends too, for it is saved on the boxes. Sites that are in stay; others that show it wait for an approval.\n\n" +
+		Description: "The site's apps keep running. To enrol the site again, create a new token for it.\n\n" +
+			"If the site enrolled with a group token, that token is revoked too, because the nodes store it.\nEnrolled sites are unaffected; new sites that present the token wait for approval.\n\n" +
 			"Examples:\n\n   atoll fleet site revoke store-0421 --reason stolen --yes\n   atoll fleet site revoke store-0422 --reason rebuilt --keep-token --yes",
 		Flags: hubFlags(
-			&cli.StringFlag{Name: "reason", Usage: "for the audit log, and shown to the site"},
-			&cli.BoolFlag{Name: "keep-token", Usage: "let the token of its group go on: the boxes are in good hands"},
-			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
+			&cli.StringFlag{Name: "reason", Usage: "reason, saved in the audit log and shown to the site"},
+			&cli.BoolFlag{Name: "keep-token", Usage: "keep the group token valid; use only if the nodes are not compromised"},
+			&cli.BoolFlag{Name: "yes", Usage: "confirm the operation"},
 		),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "site")
@@ -423,7 +423,7 @@ func siteRevoke(s Streams) *cli.Command {
 				return err
 			}
 			if !c.Bool("yes") {
-				return argument.Wrong(remedy.Wrap(fmt.Errorf("the hub would not reach %s any more, until it comes with a new token", name), "say --yes if that is meant"))
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("this disconnects %s from the hub until it enrols with a new token", name), "add --yes to confirm"))
 			}
 			h, err := connectHub(c)
 			if err != nil {
@@ -448,35 +448,35 @@ const mostLetIn = 20
 
 // printEnded tells who else came with the token that a revoked site had: a thief may have been faster.
 func printEnded(w io.Writer, site string, t enrol.Token) {
-	fmt.Fprintf(w, "Token %s, with which it came, has ended: who shows it now waits for `atoll fleet site approve`.\n", t.ID)
+	fmt.Fprintf(w, "Its group token %s is revoked too: a site that presents it now waits for `atoll fleet site approve`.\n", t.ID)
 	others := slices.DeleteFunc(t.Uses, func(u enrol.Use) bool { return u.Site == site })
 	if len(others) == 0 {
 		return
 	}
 	slices.Reverse(others)
-	fmt.Fprintln(w, "It has let in these too, the newest first. Revoke those that you do not know:")
+	fmt.Fprintln(w, "These sites also enrolled with that token, newest first. Revoke any that you do not recognise:")
 	for _, u := range others[:min(len(others), mostLetIn)] {
 		fmt.Fprintf(w, "   %s  %s\n", u.At.Format(time.RFC3339), u.Site)
 	}
 	if more := len(others) - mostLetIn; more > 0 {
-		fmt.Fprintf(w, "   and %d before; atoll fleet token list -o json has them all\n", more)
+		fmt.Fprintf(w, "   and %d more; `atoll fleet token list -o json` lists them all\n", more)
 	}
 }
 
 func siteDelete(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "delete",
-		Usage:       "forget a site: its labels, variables, key and states",
+		Usage:       "delete a site's labels, variables, key and status from the hub",
 		ArgsUsage:   "NAME",
-		Description: "What runs on the site keeps running. A site that a repository declares comes back with the next push.\n\nExample:\n\n   atoll fleet site delete --yes store-0421",
-		Flags:       hubFlags(&cli.BoolFlag{Name: "yes", Usage: "do not ask"}),
+		Description: "The site's apps keep running. The next push recreates a site that the repository declares.\n\nExample:\n\n   atoll fleet site delete --yes store-0421",
+		Flags:       hubFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm the operation"}),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "site")
 			if err != nil {
 				return err
 			}
 			if !c.Bool("yes") {
-				return argument.Wrong(remedy.Wrap(errors.New("the site's labels, variables, key and states would be lost"), "say --yes if that is meant"))
+				return argument.Wrong(remedy.Wrap(errors.New("this deletes the site's labels, variables, key and status"), "add --yes to confirm"))
 			}
 			h, err := connectHub(c)
 			if err != nil {
@@ -485,7 +485,7 @@ func siteDelete(s Streams) *cli.Command {
 			if err := h.objects.Resource(sitesResource).Delete(c.Context, name, metav1.DeleteOptions{}); err != nil {
 				return err
 			}
-			fmt.Fprintf(s.Err, "%s is forgotten\n", name)
+			fmt.Fprintf(s.Err, "%s is deleted\n", name)
 			return nil
 		},
 	}

@@ -25,12 +25,12 @@ import (
 func fleetStatus(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "status",
-		Usage: "the fleet in a few lines: sites, releases, apps",
-		Description: "With --watch, follows the rollouts of the newest release until all of them are done, or wait for somebody who resumes them: on a terminal in place, otherwise a\n" +
-			"line for each change. The exit code is then 3 when one was halted, held or undone.\n\n" +
+		Usage: "summarise the fleet's sites, newest release and apps",
+		Description: "With --watch, follow the newest release until each of its rollouts is done, halted, held or undone.\n" +
+			"The exit code is then 3 unless all of them are done. Without a terminal, each change prints one line.\n\n" +
 			"Examples:\n\n   atoll fleet status\n   atoll fleet status --watch\n   atoll fleet status --watch -o json",
 		Flags: hubFlags(
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "go on until the rollouts of the newest release have ended"},
+			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep updating until the rollouts of the newest release have ended"},
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
@@ -99,7 +99,7 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 func fleetApp(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "app",
-		Usage: "look at apps",
+		Usage: "inspect apps",
 		Subcommands: []*cli.Command{
 			{
 				Name:        "list",
@@ -124,11 +124,11 @@ func fleetApp(s Streams) *cli.Command {
 			},
 			{
 				Name:        "show",
-				Usage:       "tell how an app is doing on each site",
+				Usage:       "show the status of an app on each site",
 				ArgsUsage:   "NAME",
 				Description: "Examples:\n\n   atoll fleet app show pos\n   atoll fleet app show --state failed pos",
 				Flags: hubFlags(
-					&cli.StringSliceFlag{Name: "state", Usage: "healthy, progressing, waiting, pending, held, rolledBack, degraded or failed"},
+					&cli.StringSliceFlag{Name: "state", Usage: "only sites in this state: healthy, progressing, waiting, pending, held, rolledBack, degraded or failed"},
 					outputFlag(allFormats),
 				),
 				Action: func(c *cli.Context) error {
@@ -162,12 +162,12 @@ func fleetApp(s Streams) *cli.Command {
 func fleetRelease(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "release",
-		Usage: "look at releases",
+		Usage: "inspect releases",
 		Subcommands: []*cli.Command{
 			releaseShow(s),
 			{
 				Name:        "list",
-				Usage:       "list releases, the newest last",
+				Usage:       "list releases, newest last",
 				Description: "Example:\n\n   atoll fleet release list",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
@@ -178,7 +178,7 @@ func fleetRelease(s Streams) *cli.Command {
 					slices.SortFunc(list, func(a, b api.Release) int { return int(a.Spec.Number - b.Spec.Number) })
 					return printAs(s, c.String("output"), list, func(w io.Writer) error {
 						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-						fmt.Fprintln(tw, "RELEASE\tCOMMIT\tAUTHOR\tMESSAGE\tSITES\tACTIVE\tFAILED\tMADE")
+						fmt.Fprintln(tw, "RELEASE\tCOMMIT\tAUTHOR\tMESSAGE\tSITES\tACTIVE\tFAILED\tCREATED")
 						for i := range list {
 							r := &list[i]
 							fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Spec.ShortCommit, r.Spec.Author, r.Spec.Title,
@@ -195,7 +195,7 @@ func fleetRelease(s Streams) *cli.Command {
 func releaseShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
-		Usage:       "tell what is in a release, and how far it is",
+		Usage:       "show the contents and progress of a release",
 		ArgsUsage:   "NAME",
 		Description: "`atoll fleet diff NAME` shows what it changes.\n\nExample:\n\n   atoll fleet release show r-000012",
 		Flags:       hubFlags(outputFlag(allFormats)),
@@ -210,7 +210,7 @@ func releaseShow(s Streams) *cli.Command {
 			}
 			o, err := h.objects.Resource(api.GroupVersion.WithResource("releases")).Get(c.Context, name, metav1.GetOptions{})
 			if err != nil {
-				return fmt.Errorf("look at release %s: %w", name, err)
+				return fmt.Errorf("get release %s: %w", name, err)
 			}
 			var r api.Release
 			if err := convert(*o, &r); err != nil {

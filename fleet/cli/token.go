@@ -18,22 +18,22 @@ import (
 func fleetToken(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "token",
-		Usage: "manage the tokens with which sites enrol",
+		Usage: "manage site enrolment tokens",
 		Subcommands: []*cli.Command{
 			{
 				Name:  "create",
-				Usage: "make a token for one site, or for many of a group",
-				Description: "It prints the line for blank boxes. The one of a group is the same for all boxes of all its shops: those on one LAN form a site, which gets a name of its own.\n\n" +
+				Usage: "create an enrolment token for one site or for a group of sites",
+				Description: "Prints the install command for new nodes. A group token uses one command for all its sites:\nthe nodes on each LAN form one site, and the hub names it.\n\n" +
 					"Examples:\n\n   atoll fleet token create --site store-0421\n   atoll fleet token create --group south --uses 500 --servers 3 --expires 72h\n" +
 					"   atoll fleet token create --site store-0422 --servers 0",
 				Flags: hubFlags(
-					&cli.StringFlag{Name: "site", Usage: "the one site that may use it"},
-					&cli.StringFlag{Name: "group", Usage: "sites that come with it get the label group=..."},
-					&cli.StringSliceFlag{Name: "label", Usage: "key=value, for sites that come with it"},
-					&cli.IntFlag{Name: "uses", Usage: "how many sites may use it", Value: 1},
-					&cli.IntFlag{Name: "servers", Usage: "how many boxes form a site: 1, 3 or 5; 0 when they have a token of their own, and need one for the hub", Value: 3},
-					&cli.DurationFlag{Name: "expires", Usage: "how long it is valid, for the boxes of a group up to the next full hour; 0 is for ever", Value: 72 * time.Hour},
-					&cli.StringFlag{Name: "note", Usage: "what it is for"},
+					&cli.StringFlag{Name: "site", Usage: "the only site that may use the token"},
+					&cli.StringFlag{Name: "group", Usage: "give sites that enrol with the token the label group=VALUE"},
+					&cli.StringSliceFlag{Name: "label", Usage: "label, key=value, for sites that enrol with the token; repeatable"},
+					&cli.IntFlag{Name: "uses", Usage: "how many sites may use the token", Value: 1},
+					&cli.IntFlag{Name: "servers", Usage: "server nodes per site: 1, 3 or 5; 0 creates only a hub token, for nodes that already have a site token", Value: 3},
+					&cli.DurationFlag{Name: "expires", Usage: "how long the token is valid; a group's site token is rounded up to a full hour; 0 never expires", Value: 72 * time.Hour},
+					&cli.StringFlag{Name: "note", Usage: "free text that describes the token"},
 					outputFlag(allFormats),
 				),
 				Action: func(c *cli.Context) error {
@@ -64,7 +64,7 @@ func fleetToken(s Streams) *cli.Command {
 			},
 			{
 				Name:        "list",
-				Usage:       "list tokens; their secrets are not kept",
+				Usage:       "list tokens; the hub does not store their secrets",
 				Description: "Example:\n\n   atoll fleet token list",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
@@ -86,7 +86,7 @@ func fleetToken(s Streams) *cli.Command {
 					})
 				},
 			},
-			deleteThing(s, "token", "make a token worthless; sites that came with it stay", "/v1/enrol-tokens/"),
+			deleteThing(s, "token", "delete a token; sites that enrolled with it stay enrolled", "/v1/enrol-tokens/"),
 		},
 	}
 }
@@ -133,18 +133,18 @@ func deleteThing(s Streams, what, usage, path string) *cli.Command {
 func fleetUser(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "user",
-		Usage: "manage the tokens of people and programs",
+		Usage: "manage user tokens and grants",
 		Subcommands: []*cli.Command{
 			{
 				Name:      "create",
-				Usage:     "make a token for a user; a role, or RBAC, says what the user may do",
+				Usage:     "create a user token; --role or RBAC sets the user's permissions",
 				ArgsUsage: "NAME",
 				Description: "The token works for atoll fleet login, for kubectl, and as the password of git.\n\n" +
 					"Examples:\n\n   atoll fleet user create alice --role operator --sites region=south\n   atoll fleet user create --expires 720h --note CI ci-pusher\n   kubectl create clusterrolebinding alice --clusterrole atoll-fleet-editor --user alice",
 				Flags: hubFlags(grantFlags(
-					&cli.StringSliceFlag{Name: "group", Usage: "group of the user, for role bindings and grants"},
-					&cli.DurationFlag{Name: "expires", Usage: "how long it is valid; 0 is for ever"},
-					&cli.StringFlag{Name: "note", Usage: "what it is for"},
+					&cli.StringSliceFlag{Name: "group", Usage: "group of the user, for role bindings and grants; repeatable"},
+					&cli.DurationFlag{Name: "expires", Usage: "how long the token is valid; 0 never expires"},
+					&cli.StringFlag{Name: "note", Usage: "free text that describes the token"},
 					outputFlag(allFormats),
 				)...),
 				Action: func(c *cli.Context) error {
@@ -171,7 +171,7 @@ func fleetUser(s Streams) *cli.Command {
 						return err
 					}
 					return printAs(s, c.String("output"), made, func(w io.Writer) error {
-						fmt.Fprintf(s.Err, "The token of %s is shown only now.\n", made.User)
+						fmt.Fprintf(s.Err, "The token of %s is shown only once.\n", made.User)
 						_, err := fmt.Fprintln(w, made.Token)
 						return err
 					})
@@ -179,7 +179,7 @@ func fleetUser(s Streams) *cli.Command {
 			},
 			{
 				Name:        "list",
-				Usage:       "list the tokens of users",
+				Usage:       "list user tokens",
 				Description: "Example:\n\n   atoll fleet user list",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
@@ -202,7 +202,7 @@ func fleetUser(s Streams) *cli.Command {
 				},
 			},
 			userGrant(s),
-			deleteThing(s, "user", "make a token worthless within ten seconds", "/v1/user-tokens/"),
+			deleteThing(s, "user", "delete a user token; it stops working within ten seconds", "/v1/user-tokens/"),
 		},
 	}
 }

@@ -54,7 +54,7 @@ func watchStatus(ctx context.Context, s Streams, format string, ask func(context
 				return err
 			}
 			if failures == 1 {
-				fmt.Fprintf(s.Err, "the hub does not answer, trying again: %v\n", err)
+				fmt.Fprintf(s.Err, "the hub does not respond, trying again: %v\n", err)
 			}
 		}
 		select {
