@@ -1,26 +1,30 @@
 #!/bin/sh
-# Installs atoll on this machine, or upgrades it in place.
+# Installs a node or a hub of atoll as a service on this machine, or upgrades it in place.
 #
 # Usage: curl -sfL https://HUB/install.sh | sudo INSTALL_ATOLL_URL=https://HUB sh -
-#   curl -sfL https://HUB/install.sh | ATOLL_URL=https://SERVER:6443 ATOLL_TOKEN=... sh -       (workloads only)
+#   curl -sfL https://HUB/install.sh | ATOLL_URL=https://SERVER:6443 ATOLL_TOKEN=... sh -       (an agent)
 #   curl -sfL https://HUB/install.sh | sh -s - server --tls-san shop.example                    (with flags)
+#   sudo INSTALL_ATOLL_LOCAL_FILE=./atoll-linux-amd64 sh install.sh hub --url https://hub.example   (a hub)
 #
-# Run it again to upgrade: settings of the first time stay, unless they are given anew. Given empty, they are forgotten.
-# Nothing is replaced before the new program is downloaded, verified and has told its version.
+# Run it again to upgrade; for a hub, with the argument hub. Earlier settings stay unless you give them again, and an
+# empty value removes one. Nothing is replaced until the new binary is downloaded, verified and has printed its version.
 #
-#   ATOLL_*, CONTAINERD_*, *_proxy        saved for the service, readable by root alone; ATOLL_URL makes this node an agent
-#   INSTALL_ATOLL_URL                     folder (http, https) that holds atoll-linux-ARCH and sha256sum-ARCH.txt
-#   INSTALL_ATOLL_VERSION                 subfolder of that folder; not kept
-#   INSTALL_ATOLL_LOCAL_FILE              install this file, download nothing; checked if sha256sum-ARCH.txt lies beside it
-#   INSTALL_ATOLL_SKIP_DOWNLOAD=true      use the program that is in INSTALL_ATOLL_BIN_DIR already
-#   INSTALL_ATOLL_EXEC                    command and flags of the service, as do the arguments of this script
-#   INSTALL_ATOLL_SKIP_START=true         do not start the service     INSTALL_ATOLL_SKIP_ENABLE=true  neither enable nor start it
-#   INSTALL_ATOLL_FORCE_RESTART=true      restart the service though nothing changed
-#   INSTALL_ATOLL_BIN_DIR                 /usr/local/bin               INSTALL_ATOLL_SYSTEMD_DIR       /etc/systemd/system
-#   INSTALL_ATOLL_NAME                    service atoll-NAME           INSTALL_ATOLL_TYPE              systemd type (notify; agent: exec)
-#   INSTALL_ATOLL_SYMLINK                 kubectl and ctr: skip, force, or (default) only where no such command exists
-#   INSTALL_ATOLL_WAIT                    seconds to wait for the service (120)
-#   INSTALL_ATOLL_ROOT                    install below this folder, for images: enabled there, not started
+#   ATOLL_*, CONTAINERD_*, *_proxy  saved in the service's environment, readable by root only; ATOLL_URL makes the node an agent
+#   INSTALL_ATOLL_URL               HTTP or HTTPS directory that holds atoll-linux-ARCH and sha256sum-ARCH.txt
+#   INSTALL_ATOLL_VERSION           subdirectory of INSTALL_ATOLL_URL to download from; not saved
+#   INSTALL_ATOLL_LOCAL_FILE        install this file and download nothing; verified if sha256sum-ARCH.txt is next to it
+#   INSTALL_ATOLL_SKIP_DOWNLOAD     true: use the binary that is already in INSTALL_ATOLL_BIN_DIR
+#   INSTALL_ATOLL_EXEC              command (server, agent or hub) and flags of the service; the script's arguments are appended
+#   INSTALL_ATOLL_SKIP_START        true: enable the service, but do not start it
+#   INSTALL_ATOLL_SKIP_ENABLE       true: neither enable nor start the service
+#   INSTALL_ATOLL_FORCE_RESTART     true: restart the service even if nothing changed
+#   INSTALL_ATOLL_BIN_DIR           directory for the binary and the scripts (default /usr/local/bin)
+#   INSTALL_ATOLL_SYSTEMD_DIR       directory for the systemd unit (default /etc/systemd/system)
+#   INSTALL_ATOLL_NAME              name the service atoll-NAME (default atoll, atoll-agent or atoll-hub)
+#   INSTALL_ATOLL_TYPE              systemd service type (default notify for a server, otherwise exec)
+#   INSTALL_ATOLL_SYMLINK           links for kubectl and ctr: skip or force (default: only where the command is missing)
+#   INSTALL_ATOLL_WAIT              seconds to wait for the service to start (default 120)
+#   INSTALL_ATOLL_ROOT              install under this directory, for OS images; the service is enabled, not started
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
 
@@ -84,7 +88,11 @@ check_variables() {
 read_settings() {
     root=${INSTALL_ATOLL_ROOT:-}
     root=${root%/}
-    etc=$root/etc/atoll
+    # A hub has its own settings and its own copy of the binary, so that upgrading or uninstalling a node on the same
+    # machine leaves the hub alone.
+    binary=atoll
+    case $(printf '%s' "${INSTALL_ATOLL_EXEC:-${1:-}}" | awk '{ print $1; exit }') in hub) binary=atoll-hub ;; esac
+    etc=$root/etc/$binary
     conf=$etc/install.conf
     pending=$etc/install.pending
     saved_args="" saved_role="" saved_name="" saved_type="" saved_bin_dir="" saved_systemd_dir="" saved_symlink="" saved_url=""
@@ -105,7 +113,7 @@ read_settings() {
     read_args "$@"
     read_role
     service=atoll
-    [ "$role" = server ] || service=atoll-agent
+    [ "$role" = server ] || service=atoll-$role
     [ -z "$name" ] || service=atoll-$name
     # A server tells when it is ready. An agent may wait for its server for hours, which is no failure to start.
     if [ -z "$type" ] && [ "$role" = server ]; then type=notify; fi
@@ -120,6 +128,7 @@ secret_variable() {
     --hub-token | -hub-token) echo ATOLL_HUB_TOKEN ;;
     --hub-proxy | -hub-proxy) echo ATOLL_HUB_PROXY ;;
     --datastore-endpoint | -datastore-endpoint) echo ATOLL_DATASTORE_ENDPOINT ;;
+    --datastore | -datastore) echo ATOLL_HUB_DATASTORE ;;
     esac
 }
 
@@ -136,6 +145,8 @@ read_args() {
             args=$args${args:+$newline}$ra_arg
         done
     fi
+    # A hub is always named, so the word alone means "upgrade", not "drop the saved flags".
+    [ "$args" != hub ] || args=${saved_args:-hub}
     ra_kept="" ra_next=""
     while IFS= read -r ra_arg; do
         if [ -n "$ra_next" ]; then
@@ -166,6 +177,7 @@ read_role() {
                 "run $bin_dir/atoll-uninstall.sh first, or say INSTALL_ATOLL_EXEC=server to keep it a server that joins another"
         fi
         ;;
+    hub) role=hub ;;
     "" | -*)
         role=server
         if [ -n "$saved_role" ]; then
@@ -175,7 +187,7 @@ read_role() {
         fi
         args=$role${args:+$newline$args}
         ;;
-    *) fatal "'$rr_first' is not something to run as a service" "begin with server or agent, or with a flag" ;;
+    *) fatal "'$rr_first' is not something to run as a service" "begin with server or agent, with hub, or with a flag" ;;
     esac
 }
 
@@ -218,7 +230,7 @@ is_saved() {
 check_environment() {
     env_text=$(environment) || exit 1
     case $role:$env_text$newline$args$(cat "$etc/config.yaml" "$etc"/config.yaml.d/*.yaml 2>/dev/null) in
-    server:* | *ATOLL_TOKEN* | *token*) ;;
+    server:* | hub:* | *ATOLL_TOKEN* | *token*) ;;
     *) fatal "an agent needs the token of its server" "set ATOLL_TOKEN (on a server: sudo atoll token agent) and run this again" ;;
     esac
 }
@@ -249,7 +261,7 @@ check_machine() {
         have "$cm_tool" || fatal "the command $cm_tool is missing" "install it (Debian: coreutils, findutils, mawk; Alpine: busybox)"
     done
     check_folder "$etc"
-    env_file=/etc/atoll/$service.env
+    env_file=/etc/$binary/$service.env
     if [ "$init" = systemd ]; then
         env_file=$systemd_dir/$service.service.env
         check_folder "$root$systemd_dir"
@@ -272,7 +284,7 @@ find_init() {
         init=none
     else
         fatal "neither systemd nor OpenRC runs this machine" \
-            "set INSTALL_ATOLL_SKIP_ENABLE=true to install the program alone, and let your own init system run '$bin_dir/atoll $role'"
+            "set INSTALL_ATOLL_SKIP_ENABLE=true to install the program alone, and let your own init system run '$bin_dir/$binary $role'"
     fi
 }
 
@@ -381,7 +393,7 @@ obtain_binary() {
         ob_sums=$(dirname "$ob_from")/sha256sum-$arch.txt
         [ ! -f "$ob_sums" ] || ob_want=$(wanted_sum "$ob_sums")
     elif case ${INSTALL_ATOLL_SKIP_DOWNLOAD:-} in true | yes | 1 | binary) true ;; *) false ;; esac then
-        [ -x "$root$bin_dir/atoll" ] || fatal "INSTALL_ATOLL_SKIP_DOWNLOAD is set, but there is no program $bin_dir/atoll" "put it there, or set INSTALL_ATOLL_LOCAL_FILE"
+        [ -x "$root$bin_dir/$binary" ] || fatal "INSTALL_ATOLL_SKIP_DOWNLOAD is set, but there is no program $bin_dir/$binary" "put it there, or set INSTALL_ATOLL_LOCAL_FILE"
         return 0
     else
         download || return 0
@@ -415,7 +427,7 @@ download() {
     ob_want=$(wanted_sum "$work/sums")
     [ -n "$ob_want" ] || fatal "$do_base/sha256sum-$arch.txt names no checksum of atoll-linux-$arch" \
         "check INSTALL_ATOLL_URL; a login page of the network may have answered in its place"
-    if [ "$ob_want" = "$saved_source_sha" ] && [ -x "$root$bin_dir/atoll" ] && [ "$(sha256 "$root$bin_dir/atoll")" = "$saved_binary_sha" ]; then
+    if [ "$ob_want" = "$saved_source_sha" ] && [ -x "$root$bin_dir/$binary" ] && [ "$(sha256 "$root$bin_dir/$binary")" = "$saved_binary_sha" ]; then
         say "the program is up to date"
         return 1
     fi
@@ -461,18 +473,24 @@ unpack() {
 
 install_binary() {
     [ -e "$work/atoll" ] || return 0
-    if [ -x "$root$bin_dir/atoll" ] && [ "$(sha256 "$root$bin_dir/atoll")" = "$binary_sha" ]; then
+    # A link to the hub's binary is replaced: the node upgrades its own file.
+    if [ -x "$root$bin_dir/$binary" ] && [ "$(readlink "$root$bin_dir/$binary")" != atoll-hub ] &&
+        [ "$(sha256 "$root$bin_dir/$binary")" = "$binary_sha" ]; then
         return 0
     fi
     sync
     mark_pending
-    mv -f "$work/atoll" "$root$bin_dir/atoll"
+    mv -f "$work/atoll" "$root$bin_dir/$binary"
     sync
-    if have restorecon; then restorecon "$root$bin_dir/atoll" 2>/dev/null || true; fi
-    say "installed $bin_dir/atoll: ${version%%"$newline"*}"
+    if have restorecon; then restorecon "$root$bin_dir/$binary" 2>/dev/null || true; fi
+    say "installed $bin_dir/$binary: ${version%%"$newline"*}"
 }
 
 install_links() {
+    if [ "$role" = hub ]; then   # for `atoll fleet`
+        [ -e "$root$bin_dir/atoll" ] || ln -sf atoll-hub "$root$bin_dir/atoll"
+        return 0
+    fi
     for il_name in kubectl ctr; do
         il_path=$root$bin_dir/$il_name
         case $symlink in
@@ -531,13 +549,39 @@ WantedBy=multi-user.target
 EOF
 }
 
+hub_unit() {
+    cat <<EOF
+[Unit]
+Description=atoll: fleet hub
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+Type=$type
+EnvironmentFile=-$env_file
+ExecStart=$bin_dir/$binary$(each_arg unit_quote)
+# The hub runs as root so that it can read any file that its flags name. It keeps no other privilege but low ports.
+CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_DAC_READ_SEARCH
+NoNewPrivileges=yes
+ProtectSystem=full
+LimitNOFILE=1048576
+Restart=always
+RestartSec=5s
+
+[Install]
+WantedBy=multi-user.target
+EOF
+}
+
 openrc_script() {
+    os_what="Kubernetes node ($role)" os_modules="br_netfilter overlay nf_conntrack vxlan"
+    [ "$role" != hub ] || os_what="fleet hub" os_modules=""
     cat <<EOF
 #!/sbin/openrc-run
-description="atoll: Kubernetes node ($role)"
+description="atoll: $os_what"
 supervisor=supervise-daemon
 name=$service
-command=$(quote "$bin_dir/atoll")
+command=$(quote "$bin_dir/$binary")
 command_args=$(quote "$(each_arg quote)")
 output_log=/var/log/$service.log
 error_log=/var/log/$service.log
@@ -554,7 +598,7 @@ depend() {
 }
 
 start_pre() {
-    for m in br_netfilter overlay nf_conntrack vxlan; do modprobe -q \$m 2>/dev/null || true; done
+    for m in $os_modules; do modprobe -q \$m 2>/dev/null || true; done
 }
 
 set -o allexport
@@ -567,7 +611,9 @@ EOF
 install_service() {
     # The new file must be complete before the old one goes: it holds what was kept.
     printf '%s\n' "$env_text" | sed '/^$/d' | write_file "$root$env_file" 0600
-    if [ "$init" = systemd ]; then
+    if [ "$init:$role" = systemd:hub ]; then
+        hub_unit | write_file "$root$systemd_dir/$service.service" 0644
+    elif [ "$init" = systemd ]; then
         systemd_unit | write_file "$root$systemd_dir/$service.service" 0644
     elif [ "$init" = openrc ]; then
         openrc_script | write_file "$root/etc/init.d/$service" 0755
@@ -588,7 +634,7 @@ remove_service() {
         rc-service "$1" stop >/dev/null 2>&1 9>&- || true
         rc-update del "$1" default >/dev/null 2>&1 || true
     fi
-    rm -f "$root$saved_systemd_dir/$1.service" "$root$saved_systemd_dir/$1.service.env" "$root/etc/init.d/$1" "$root/etc/atoll/$1.env" "$root/etc/logrotate.d/$1" \
+    rm -f "$root$saved_systemd_dir/$1.service" "$root$saved_systemd_dir/$1.service.env" "$root/etc/init.d/$1" "$etc/$1.env" "$root/etc/logrotate.d/$1" \
         "$root$systemd_dir/multi-user.target.wants/$1.service"
 }
 
@@ -622,13 +668,15 @@ start_service() {
         say "nothing changed: $service runs on"
         return 0
     fi
-    say "starting $service; pods that run already go on running"
+    if [ "$role" = hub ]; then say "starting $service"; else say "starting $service; pods that run already go on running"; fi
     if [ "$init" = systemd ]; then
         systemctl restart --no-block "$service"
     else
         rc-service "$service" restart 9>&- >&2 || fatal "rc-service $service restart did not work" "see /var/log/$service.log"
     fi
     rm -f "$pending"
+    # A hub does not signal readiness. Give a wrong flag or a busy port the time to end the process.
+    [ "$role" != hub ] || sleep 3
     wait_active
 }
 
@@ -643,9 +691,11 @@ wait_active() {
         if [ "$init" = systemd ]; then
             case $(systemctl show -p SubState "$service") in
             *auto-restart* | *failed*)
+                wa_settings="/etc/atoll/config.yaml and $env_file"
+                [ "$role" != hub ] || wa_settings="the arguments of this script and $env_file"
                 journalctl -u "$service" -n 15 --no-pager -o cat >&2 2>/dev/null || true
                 fatal "$service was installed, but does not stay up" \
-                    "see journalctl -u $service; settings are in /etc/atoll/config.yaml and $env_file; it is started again every 5 s"
+                    "see journalctl -u $service; settings are in $wa_settings; it is started again every 5 s"
                 ;;
             esac
         fi
@@ -658,6 +708,7 @@ wait_active() {
     done
     say "$service runs"
     if [ "$role" = server ]; then say "next: $bin_dir/atoll status, $bin_dir/atoll kubectl get nodes"; fi
+    if [ "$role" = hub ]; then say "next: $bin_dir/atoll fleet status"; fi
 }
 
 # ------------------------------------------------------------------------------------------ the scripts that undo it
@@ -922,6 +973,41 @@ main "$@"
 EOF
 }
 
+# hub_uninstall_script never deletes the data directory: it holds the CA that every enrolled site trusts.
+hub_uninstall_script() {
+    cat <<EOF
+#!/bin/sh
+# Written by the installer of atoll. Removes the hub's service, settings and binary, and keeps its data directory.
+set -u
+PATH=\$PATH:/usr/sbin:/sbin
+service=$(quote "$service")
+init=$init
+bin_dir=$(quote "$bin_dir")
+systemd_dir=$(quote "$systemd_dir")
+EOF
+    cat <<'EOF'
+[ $# = 0 ] || { printf 'Error: unknown argument %s\nTry:   run it without arguments\n' "$1" >&2; exit 2; }
+[ "$(id -u)" = 0 ] || { printf 'Error: this needs root\nTry:   run: sudo %s\n' "$0" >&2; exit 1; }
+case $init in
+systemd)
+    systemctl disable --now "$service" >/dev/null 2>&1
+    rm -f "$systemd_dir/$service.service" "$systemd_dir/$service.service.env"
+    systemctl daemon-reload
+    ;;
+openrc)
+    rc-service "$service" stop >/dev/null 2>&1
+    rc-update del "$service" default >/dev/null 2>&1
+    rm -f "/etc/init.d/$service" "/etc/logrotate.d/$service" "/var/log/$service.log"*
+    ;;
+esac
+rm -f /etc/atoll-hub/install.* /etc/atoll-hub/hub-ca.crt "/etc/atoll-hub/$service.env"
+rmdir /etc/atoll-hub 2>/dev/null
+[ "$(readlink "$bin_dir/atoll")" != atoll-hub ] || rm -f "$bin_dir/atoll"
+rm -f "$bin_dir/atoll-hub" "$bin_dir/atoll-hub-uninstall.sh"
+echo "[atoll] the hub is removed; its data directory (by default /var/lib/atoll-hub) is kept" >&2
+EOF
+}
+
 main() {
     umask 022
     [ "$(id -u)" = 0 ] || fatal "this needs root" "pipe it into 'sudo sh -' instead, with the variables after sudo: curl -sfL ... | sudo ATOLL_TOKEN=... sh -"
@@ -930,14 +1016,18 @@ main() {
     check_environment
     check_machine
     take_lock
-    rm -rf "$root$bin_dir"/.atoll-install.*   # left by a run that was cut short
-    work=$(mktemp -d "$root$bin_dir/.atoll-install.XXXXXX")
+    rm -rf "$root$bin_dir/.$binary-install".*   # left by a run that was cut short
+    work=$(mktemp -d "$root$bin_dir/.$binary-install.XXXXXX")
     trap 'rm -rf "$work"' EXIT
     trap 'exit 130' INT TERM HUP
     obtain_binary
     # First what undoes an installation, last what would make the init system start it.
-    killall_script | write_file "$root$bin_dir/atoll-killall.sh" 0755
-    uninstall_script | write_file "$root$bin_dir/atoll-uninstall.sh" 0755
+    if [ "$role" = hub ]; then
+        hub_uninstall_script | write_file "$root$bin_dir/atoll-hub-uninstall.sh" 0755
+    else
+        killall_script | write_file "$root$bin_dir/atoll-killall.sh" 0755
+        uninstall_script | write_file "$root$bin_dir/atoll-uninstall.sh" 0755
+    fi
     [ -z "$default_ca" ] || printf '%s\n' "$default_ca" | write_file "$etc/hub-ca.crt" 0644
     install_binary
     install_links
