@@ -92,6 +92,8 @@ type SiteStatus struct {
 	Kubernetes string `json:"kubernetes,omitempty"`
 	// Agent is the version of atoll.
 	Agent string `json:"agent,omitempty"`
+	// Capability is the capability level that the site announced last. Apps that need a higher level are held back.
+	Capability int `json:"capability,omitempty"`
 	// Node is the box of the site that speaks to the hub.
 	Node string `json:"node,omitempty"`
 	// Servers is how many servers the site has.

@@ -256,7 +256,7 @@ func followed(w http.ResponseWriter, r *http.Request) {
 func (t *site) hello() wire.Hello {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := wire.Hello{Site: t.name, Node: "sim", Epoch: 1, Versions: wire.Versions{Atoll: "sim", Wire: wire.Version}, States: wire.StatesHash(t.apps), Patches: true, Time: time.Now().UTC()}
+	h := wire.Hello{Site: t.name, Node: "sim", Epoch: 1, Versions: wire.Versions{Atoll: "sim", Wire: wire.Version, Capability: wire.Capability}, States: wire.StatesHash(t.apps), Patches: true, Time: time.Now().UTC()}
 	if t.now != nil {
 		h.Generation = t.now.Generation
 	}

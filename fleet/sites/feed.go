@@ -23,6 +23,8 @@ type Event struct {
 	Created bool
 	// SpecChanged tells that what people decide about the site is not what it was.
 	SpecChanged bool
+	// CapabilityChanged reports that the site was upgraded or downgraded to another capability level.
+	CapabilityChanged bool
 }
 
 const (
@@ -175,6 +177,7 @@ func (f *feed) read(ctx context.Context) (int, error) {
 		e.Created = !there
 		if there {
 			e.Before, e.SpecChanged = before.Labels, before.Generation != e.Site.Generation
+			e.CapabilityChanged = before.Status.AssumedCapability() != e.Site.Status.AssumedCapability()
 		}
 		if e.Deleted {
 			if !there { // made and deleted since the last reading

@@ -39,7 +39,7 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			news = accepted > st.Generation && accepted == st.DesiredGeneration // not after a restore: it has nothing newer then, whatever its apps say
 			s.setPhase(st, api.PhaseConnected)
 			st.Hub, st.Node = hub, hello.Node
-			st.Kubernetes, st.Agent = hello.Versions.Kubernetes, hello.Versions.Atoll
+			st.Kubernetes, st.Agent, st.Capability = hello.Versions.Kubernetes, hello.Versions.Atoll, hello.Versions.Capability
 			st.Uplink = uplink(st)
 			return !reflect.DeepEqual(*st, before), nil
 		})

@@ -84,7 +84,7 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		a, err = agent.New(agent.Config{
 			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Proxy: proxy, Reach: most, Log: log,
 			Kube:     &rest.Config{Host: host.API, TLSClientConfig: rest.TLSClientConfig{CAFile: host.APIAuthority, CertFile: host.APICertificate, KeyFile: host.APICertificate}},
-			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes")},
+			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
 		if err != nil {
 			return nil, nil, err

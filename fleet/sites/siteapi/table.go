@@ -30,6 +30,7 @@ var columns = []metav1.TableColumnDefinition{
 	{Name: "Kubernetes", Type: "string", Priority: 1},
 	{Name: "Atoll", Type: "string", Priority: 1},
 	{Name: "Generation", Type: "integer", Priority: 1, Description: "of what the site was told to run, as far as it has accepted it"},
+	{Name: "Capability", Type: "integer", Priority: 1, Description: "level that the site announced; apps that need a higher one are held back"},
 }
 
 const (
@@ -102,7 +103,7 @@ func row(s *api.Site) metav1.TableRow {
 	return metav1.TableRow{
 		Cells: []any{
 			s.Name, string(st.Phase), release, apps, since, metatable.ConvertToHumanReadableDateType(s.CreationTimestamp), st.Message,
-			s.Spec.TimeZone, st.Node, st.Kubernetes, st.Agent, st.Generation,
+			s.Spec.TimeZone, st.Node, st.Kubernetes, st.Agent, st.Generation, st.Capability,
 		},
 		Object: runtime.RawExtension{Object: s},
 	}

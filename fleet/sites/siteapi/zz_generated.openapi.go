@@ -628,6 +628,13 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Format:      "",
 						},
 					},
+					"capability": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Capability is the capability level that the site announced last. Apps that need a higher level are held back.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
 					"node": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Node is the box of the site that speaks to the hub.",
