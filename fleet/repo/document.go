@@ -18,8 +18,8 @@ import (
 
 // Limits of one YAML file. They are far above what people write, and keep a file from costing more than it is worth.
 const (
-	maxDocuments = 5_000
-	maxNodes     = 500_000
+	maxDocuments = MaxSites
+	maxNodes     = 500_000 // plus one for every four bytes, so that only aliases reach the limit
 	maxDepth     = 100
 )
 
@@ -31,9 +31,9 @@ type Document struct {
 
 // ParseYAML splits a file into documents. Aliases are resolved (within limits), so that what follows never sees one.
 func ParseYAML(file string, data []byte) ([]Document, Findings) {
-	dec := yaml.NewDecoder(bytes.NewReader(data))
+	dec := yaml.NewDecoder(bytes.NewReader(withoutInnerMarks(data)))
 	var docs []Document
-	budget := maxNodes
+	budget := maxNodes + len(data)/4
 	for {
 		var n yaml.Node
 		err := dec.Decode(&n)
@@ -41,6 +41,9 @@ func ParseYAML(file string, data []byte) ([]Document, Findings) {
 			return docs, nil
 		}
 		if err != nil {
+			if f, found := encodingFinding(file, data); found {
+				return docs, Findings{f}
+			}
 			return docs, Findings{syntaxFinding(file, err)}
 		}
 		if len(docs) == maxDocuments {
@@ -164,6 +167,8 @@ func (v value) null() bool {
 	return v.node == nil || v.node.Kind == yaml.ScalarNode && v.node.Tag == "!!null"
 }
 
+const noSuchKey = "there is no such key"
+
 // fields returns the entries of a mapping, each once. known are the keys that exist; none means any.
 func (v value) fields(known ...string) map[string]value {
 	if v.null() {
@@ -184,9 +189,9 @@ func (v value) fields(known ...string) map[string]value {
 			at.finding("stands twice", "keep one of them")
 		case len(known) > 0 && !slices.Contains(known, key.Value):
 			if near := config.Nearest(key.Value, known); near != "" {
-				at.finding("there is no such key", "did you mean %s?", near)
+				at.finding(noSuchKey, "did you mean %s?", near)
 			} else {
-				at.finding("there is no such key", "use one of %s", strings.Join(known, ", "))
+				at.finding(noSuchKey, "use one of %s", strings.Join(known, ", "))
 			}
 		default:
 			all[key.Value] = child

@@ -2,7 +2,7 @@
 //
 // The convention is in docs/FLEET.md: fleet.yaml at the root, a folder with app.yaml is an app, sites/*.yaml declare sites.
 // Load is a pure function of the files. It reports everything that is wrong at once, each with file, line and key, and never reads outside of
-// the repository, follows links, or spends more than the limits below, because whoever may push is not therefore to be trusted with the hub.
+// the repository, follows links out of it, or spends more than the limits below, because whoever may push is not therefore to be trusted with the hub.
 // Manifests themselves are the business of package render.
 package repo
 
@@ -25,7 +25,7 @@ import (
 // Limits of a repository.
 const (
 	MaxFiles     = 50_000
-	MaxFileBytes = 4 << 20   // of a file that is read
+	MaxFileBytes = 8 << 20   // of a file that is read
 	MaxBytes     = 512 << 20 // of all files
 	MaxPath      = 1024
 	MaxApps      = 500
@@ -49,6 +49,10 @@ type Fleet struct {
 	Sites      []*Site  // that the repository declares, by name
 	// Partial tells that apps are left out because of findings: what others need may be in them.
 	Partial bool
+	// Objections refuse a new commit, but do not keep one from loading: an older hub may have released it.
+	Objections Findings
+	// Warnings name files that seem meant to be read, and are not.
+	Warnings Findings
 }
 
 // Group is a named choice of sites, and what they have in common.
@@ -74,29 +78,58 @@ func (g Given) Finding(text, try string) Finding {
 
 // Load reads a repository. With findings the Fleet is good for nothing but to find more: it has what they do not touch, and is nil when they touch all.
 func Load(files fs.FS) (*Fleet, Findings) {
-	l := &loader{files: files, fleet: &Fleet{Files: files}}
-	l.walk()
-	if len(l.findings) > 0 {
-		return nil, l.findings.Sorted() // what is not safe to walk is not safe to read
+	walked := &loader{files: files}
+	links := walked.walk()
+	if len(links) > 0 && len(walked.findings) == 0 {
+		walked.followLinks(links)
+	}
+	if len(links) > 0 && len(walked.findings) == 0 {
+		walked.layout = layout{warnings: walked.layout.warnings}
+		walked.walk() // once more, for what the links add
+	}
+	if len(walked.findings) > 0 {
+		return nil, walked.findings.Sorted() // what is not safe to walk is not safe to read
+	}
+	l := walked.readAll(nil)
+	others, warnings := l.otherSpellings(l.layout.namedApp)
+	if len(others) > 0 {
+		if with := walked.readAll(others); len(with.findings) == 0 || len(l.findings) > 0 {
+			l = with
+		} else { // an older hub overlooked these files, and may have released the commit
+			l.fleet.Objections = with.findings
+		}
+	}
+	l.fleet.Warnings = slices.Concat(l.layout.warnings, warnings).Sorted()
+	return l.sound(), l.findings.Sorted()
+}
+
+// readAll reads the files that the walk has found. others are definitions of apps that are not named exactly app.yaml.
+func (l *loader) readAll(others []string) *loader {
+	l = &loader{files: l.files, layout: l.layout, fleet: &Fleet{Files: l.files}}
+	strays := l.findApps(l.layout.namedApp, others)
+	if len(l.appFiles) > MaxApps {
+		l.add(l.appFiles[MaxApps], 0, "", fmt.Sprintf("more than %d apps", MaxApps), "join small apps that always go together")
+		return l
 	}
 	l.readFleet()
 	for _, file := range l.appFiles {
 		l.readApp(file)
 	}
-	for _, file := range l.siteFiles {
+	for _, file := range l.layout.siteFiles {
 		l.readSites(file)
 	}
+	l.refuseStrays(strays)
 	l.checkTogether()
-	return l.sound(), l.findings.Sorted()
+	return l
 }
 
 type loader struct {
-	files     fs.FS
-	fleet     *Fleet
-	defaults  defaults
-	appFiles  []string
-	siteFiles []string
-	findings  Findings
+	files    fs.FS
+	layout   layout
+	fleet    *Fleet
+	defaults defaults
+	appFiles []string
+	findings Findings
 }
 
 // defaults are what fleet.yaml says for all apps.
@@ -110,18 +143,24 @@ func (l *loader) add(file string, line int, key, text, try string) {
 }
 
 // walk looks at every name once: it finds the files of the convention and refuses what no repository should hold.
-func (l *loader) walk() {
-	count, total := 0, int64(0)
+func (l *loader) walk() (links []string) {
+	count, entries, total := 0, 0, int64(0)
 	err := fs.WalkDir(l.files, ".", func(name string, e fs.DirEntry, err error) error {
-		switch {
+		switch entries++; {
 		case err != nil:
 			return err
+		case entries > 4*MaxFiles || e.IsDir() && len(name) > 4*MaxPath: // links to directories multiply them
+			l.add(name[:min(80, len(name))], 0, "", "the repository has too many directories", "look for symbolic links that go in a circle")
+			return fs.SkipAll
 		case e.IsDir() && name != "." && hidden(name):
 			return fs.SkipDir
 		case e.IsDir() || hidden(name):
 			return nil
 		case len(name) > MaxPath:
 			l.add(name[:80]+"...", 0, "", fmt.Sprintf("path of more than %d characters", MaxPath), "use shorter names")
+			return nil
+		case e.Type()&fs.ModeSymlink != 0:
+			links = append(links, name)
 			return nil
 		case !e.Type().IsRegular():
 			l.add(name, 0, "", "is "+kindOf(e.Type())+": only plain files are allowed", "replace it by a copy of what it stands for")
@@ -137,30 +176,20 @@ func (l *loader) walk() {
 				return fs.SkipAll
 			}
 		}
-		switch {
-		case path.Base(name) == AppFile:
-			l.appFiles = append(l.appFiles, name)
-		case strings.HasPrefix(name, SitesFolder+"/") && isYAML(name):
-			l.siteFiles = append(l.siteFiles, name)
-		}
+		l.layout.note(name)
 		return nil
 	})
 	if err != nil {
 		l.add(".", 0, "", "read the repository: "+err.Error(), "")
 	}
-	if len(l.appFiles) > MaxApps {
-		l.add(l.appFiles[MaxApps], 0, "", fmt.Sprintf("more than %d apps", MaxApps), "join small apps that always go together")
-	}
+	return links
 }
 
 // hidden names belong to tools: .git, .github, .gitignore, editors.
 func hidden(name string) bool { return strings.HasPrefix(path.Base(name), ".") }
 
 func kindOf(mode fs.FileMode) string {
-	switch {
-	case mode&fs.ModeSymlink != 0:
-		return "a symbolic link"
-	case mode&fs.ModeIrregular != 0:
+	if mode&fs.ModeIrregular != 0 {
 		return "a submodule"
 	}
 	return "a special file"
@@ -213,7 +242,7 @@ func (l *loader) single(name string) (value, bool) {
 	}
 	docs, findings := ParseYAML(name, data)
 	l.findings = append(l.findings, findings...)
-	docs = slices.DeleteFunc(docs, func(d Document) bool { return d.Root == nil })
+	docs = withContent(docs)
 	if len(findings) > 0 {
 		return value{}, false
 	}
@@ -224,17 +253,19 @@ func (l *loader) single(name string) (value, bool) {
 	if len(docs) == 0 {
 		return value{file: name, out: &l.findings}, true
 	}
-	return value{file: name, node: docs[0].Root, out: &l.findings}, true
+	v := value{file: name, node: docs[0].Root, out: &l.findings}
+	l.objectToOctals(v)
+	return v, true
 }
 
 var versionPattern = regexp.MustCompile(`^1\.\d{1,3}$`)
 
 func (l *loader) readFleet() {
-	if _, err := fs.Stat(l.files, FleetFile); err != nil {
+	if l.layout.fleetFile == "" {
 		l.add(FleetFile, 0, "", "there is no fleet.yaml at the root", "write one with the line `fleet: 1`")
 		return
 	}
-	v, ok := l.single(FleetFile)
+	v, ok := l.single(l.layout.fleetFile)
 	if !ok {
 		return
 	}
@@ -315,6 +346,10 @@ func readGiven(v value) map[string]Given {
 		case string, int64, bool:
 			out[name] = Given{Value: x, File: f.file, Line: f.node.Line, Key: f.key}
 		default:
+			if leadingZero.MatchString(f.node.Value) { // 0489, which is not octal either
+				f.finding(f.node.Value+" has a leading zero, so YAML does not read it as a whole number", "leave out the zero for a number, or put it in quotes for text")
+				return
+			}
 			f.finding("must be text, a whole number, true or false", "put other things in quotes")
 		}
 	})
@@ -355,21 +390,21 @@ func (l *loader) checkTogether() {
 	if !l.knowsVariables() {
 		return
 	}
-	for _, g := range f.Groups {
-		l.checkGiven(g.Variables, apps)
-	}
-	for _, s := range f.Sites {
-		l.checkGiven(s.Variables, apps)
-	}
-}
-
-// checkGiven finds values that no app asks for: mostly a slip of the pen.
-func (l *loader) checkGiven(given map[string]Given, apps map[string]*App) {
 	var declared []string
 	for _, a := range apps {
 		declared = append(declared, slices.Collect(maps.Keys(a.Variables))...)
 	}
 	slices.Sort(declared)
+	for _, g := range f.Groups {
+		l.checkGiven(g.Variables, apps, declared)
+	}
+	for _, s := range f.Sites {
+		l.checkGiven(s.Variables, apps, declared)
+	}
+}
+
+// checkGiven finds values that no app asks for: mostly a slip of the pen.
+func (l *loader) checkGiven(given map[string]Given, apps map[string]*App, declared []string) {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		at := given[name]
 		app, short, dotted := strings.Cut(name, ".")

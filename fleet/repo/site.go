@@ -36,10 +36,7 @@ func (l *loader) readSites(name string) {
 	}
 	docs, findings := ParseYAML(name, data)
 	l.findings = append(l.findings, findings...)
-	for _, d := range docs {
-		if d.Root == nil {
-			continue
-		}
+	for _, d := range withContent(docs) {
 		if len(l.fleet.Sites) == MaxSites {
 			l.add(name, d.Root.Line, "", fmt.Sprintf("more than %d sites", MaxSites), "")
 			return
@@ -50,6 +47,7 @@ func (l *loader) readSites(name string) {
 
 func (l *loader) readSite(v value) {
 	s := &Site{File: v.file, Line: v.node.Line, Labels: map[string]string{}}
+	l.objectToOctals(v)
 	fields := v.fields("site", "labels", "variables", "timeZone", "network")
 	if f, ok := fields["site"]; ok {
 		s.Name = f.name()

@@ -23,14 +23,14 @@ func (l *loader) knowsVariables() bool {
 func (l *loader) sound() *Fleet {
 	broken := map[string]bool{}
 	for _, f := range l.findings {
-		if f.File == FleetFile && slices.Contains([]string{"", "kubernetes", "namespace"}, f.Key) {
+		if (f.File == FleetFile || f.File == l.layout.fleetFile) && slices.Contains([]string{"", "kubernetes", "namespace"}, f.Key) {
 			return nil
 		}
 		broken[f.File] = true
 	}
 	f := l.fleet
 	// Sites take values from the groups of fleet.yaml.
-	f.Sites = slices.DeleteFunc(f.Sites, func(s *Site) bool { return broken[s.File] || broken[FleetFile] })
+	f.Sites = slices.DeleteFunc(f.Sites, func(s *Site) bool { return broken[s.File] || broken[l.layout.fleetFile] })
 	f.Apps = slices.DeleteFunc(f.Apps, func(a *App) bool { // its own app.yaml, or one that is nested in it
 		return slices.ContainsFunc(l.appFiles, func(file string) bool { return broken[file] && (a.Dir == "." || strings.HasPrefix(file, a.Dir+"/")) })
 	})
