@@ -28,3 +28,13 @@ func (r *Renderer) Check(ctx context.Context, files fs.FS, sites []Site, previou
 func (w *work) mayBeDefinedElsewhere(o *object) bool {
 	return w.fleet.Partial && strings.Contains(o.id().Group, ".") && w.kinds.Lookup(textAt(o.data, "apiVersion"), o.kind()) == nil
 }
+
+// addLayoutFindings takes over what package repo holds against a new commit only.
+func (w *work) addLayoutFindings() {
+	for _, f := range w.fleet.Objections {
+		w.add(f)
+	}
+	for _, f := range w.fleet.Warnings {
+		w.warnOf(f)
+	}
+}

@@ -249,7 +249,7 @@ func manifests(files fs.FS, dir string, skip ...string) ([]string, error) {
 		if e.IsDir() && name != dir && slices.Contains(skip, name) {
 			return fs.SkipDir
 		}
-		if ext := path.Ext(name); !e.IsDir() && (ext == ".yaml" || ext == ".yml" || ext == ".json") && path.Base(name) != repo.AppFile {
+		if ext := strings.ToLower(path.Ext(name)); !e.IsDir() && (ext == ".yaml" || ext == ".yml" || ext == ".json") && !repo.IsAppFile(files, name) {
 			all = append(all, name)
 		}
 		return nil

@@ -50,12 +50,18 @@ type Removal struct {
 	Object string `json:"object"`
 	Sites  int    `json:"sites"`
 	Held   string `json:"held,omitempty"` // why it is kept until somebody allows it
+	// Kept reports that the object itself asks to stay; Held says how.
+	Kept bool `json:"kept,omitempty"`
+	// Replaced reports that the object is deleted and created again, because an update is forced.
+	Replaced bool `json:"replaced,omitempty"`
 }
 
 // makePlan compares what sites were told before with what they are told now.
 func makePlan(w *work, r *Result, previous Index) Plan {
-	p := Plan{Sites: len(w.sites), Warnings: w.warnings}
-	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]map[id]string{}, bytes: map[[2]wire.Digest]int64{}}
+	p := Plan{Sites: len(w.sites)}
+	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]*contents{}, bytes: map[[2]wire.Digest]int64{}}
+	c.replaced, p.Warnings = checkUpdates(w, c)
+	p.Warnings = append(p.Warnings, w.warnings...)
 	for _, s := range w.sites {
 		total, changed := c.site(s.name)
 		p.BytesPerSite = max(p.BytesPerSite, total)
@@ -81,7 +87,8 @@ type comparison struct {
 	changes  map[string]map[[2]wire.Digest]int // by app: sites that go from one bundle to another
 	revalued map[string]map[wire.Digest]int    // by app: the same, by bundle
 	values   map[string]int                    // by app: sites where only values change
-	decoded  map[wire.Digest]map[id]string
+	decoded  map[wire.Digest]*contents
+	replaced map[string][]Removal // by app
 	bytes    map[[2]wire.Digest]int64
 }
 
@@ -162,22 +169,6 @@ func (c *comparison) old(d wire.Digest) []byte {
 	return data
 }
 
-// objects returns the objects of a bundle as canonical text.
-func (c *comparison) objects(d wire.Digest) map[id]string {
-	if got, ok := c.decoded[d]; ok {
-		return got
-	}
-	out := map[id]string{}
-	if b, err := wire.DecodeBundle(c.old(d)); err == nil {
-		for _, data := range b.Objects {
-			text, _ := wire.Canonical(data) // it was decoded from JSON
-			out[(&object{data: data}).id()] = string(text)
-		}
-	}
-	c.decoded[d] = out
-	return out
-}
-
 func (c *comparison) app(name string) AppPlan {
 	p := AppPlan{Name: name}
 	for _, v := range c.r.Variants {
@@ -202,7 +193,7 @@ func (c *comparison) app(name string) AppPlan {
 		}
 		p.Changed += sites
 		p.Bytes = max(p.Bytes, c.cost(from, to))
-		before, after := c.objects(from), c.objects(to)
+		before, after := c.contents(from).text, c.contents(to).text
 		for i, text := range after {
 			if old, ok := before[i]; !ok {
 				added[i.String()] = true
@@ -229,44 +220,13 @@ func (c *comparison) app(name string) AppPlan {
 	for _, d := range deleted {
 		p.Deleted = append(p.Deleted, *d)
 	}
-	slices.SortFunc(p.Deleted, func(a, b Removal) int { return cmp.Compare(a.Object, b.Object) })
+	p.Deleted = append(p.Deleted, c.replaced[name]...)
+	slices.SortStableFunc(p.Deleted, func(a, b Removal) int { return cmp.Compare(a.Object, b.Object) })
 	return p
 }
 
-// removals collects what sites lose when they go from one bundle to another, and what the guards will say.
-func (c *comparison) removals(deleted map[string]*Removal, from, to wire.Digest, sites int) {
-	before, after := c.objects(from), c.objects(to)
-	guards := wire.Guards{}
-	for _, d := range []wire.Digest{from, to} { // the newer guards count; a removed app has only its old ones
-		if b, err := wire.DecodeBundle(c.old(d)); err == nil {
-			guards = b.Guards
-		}
-	}
-	removed := to == ""
-	kept, goes := map[id]string{}, 0
-	for i := range before {
-		if _, stays := after[i]; !stays {
-			if kept[i] = guards.Keeps(wire.Object(i), removed); kept[i] == "" {
-				goes++
-			}
-		}
-	}
-	held := guards.Holds(goes, len(before), removed)
-	for i, why := range kept {
-		r := deleted[i.String()]
-		if r == nil {
-			r = &Removal{Object: i.String()}
-			deleted[i.String()] = r
-		}
-		r.Sites += sites
-		if why = cmp.Or(why, held); why != "" {
-			r.Held = why
-		}
-	}
-}
-
-// maxListed objects of an app are named in the text of a plan.
-const maxListed = 12
+// maxListed warnings are in the text of a plan.
+const maxListed = 50
 
 // String is the plan for a terminal of 80 columns or more.
 func (p Plan) String() string {
@@ -285,7 +245,7 @@ func (p Plan) String() string {
 		bytes, objects := "-", "-"
 		if a.Changed > 0 {
 			bytes = size(a.Bytes)
-			objects = fmt.Sprintf("+%d ~%d -%d", len(a.Added), len(a.Altered), len(a.Deleted))
+			objects = fmt.Sprintf("+%d ~%d -%d", len(a.Added), len(a.Altered), len(a.removals(false)))
 		}
 		sites := fmt.Sprint(a.Sites)
 		if a.Changed != a.Sites && a.Changed > 0 {
@@ -297,20 +257,7 @@ func (p Plan) String() string {
 	}
 	_ = tw.Flush() // into memory
 	for _, a := range p.Apps {
-		for i, d := range a.Deleted {
-			if i == 0 {
-				fmt.Fprintf(&b, "\n%s deletes:\n", a.Name)
-			}
-			if i == maxListed {
-				fmt.Fprintf(&b, "  and %d more\n", len(a.Deleted)-maxListed)
-				break
-			}
-			fmt.Fprintf(&b, "  - %s on %s", d.Object, plural(d.Sites, "site"))
-			if d.Held != "" {
-				fmt.Fprintf(&b, " (kept: %s)", d.Held)
-			}
-			b.WriteString("\n")
-		}
+		a.writeRemovals(&b)
 	}
 	for _, a := range p.Apps {
 		writeLifecycle(&b, a)

@@ -34,6 +34,8 @@ type Site struct {
 	// Kubernetes is the version that the site runs, as v1.36.3, when it is known. Objects must suit the oldest.
 	Kubernetes string
 	Offline    bool // for the plan: it will get this later
+	// Capability is the site's capability level. Nil is the level of this binary.
+	Capability *int
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -42,6 +44,8 @@ type Index struct {
 	// Values are those of variables, by site and app, as AppAt has them. Without them the plan does not see where only values change.
 	Values map[string]map[string]map[string]any
 	Bundle func(wire.Digest) ([]byte, error)
+	// Running says what a site runs of an app, for the check of updates. Nil: every site runs what Sites has.
+	Running func(site, app string) Running
 }
 
 // AppAt is one app on one site.
@@ -120,6 +124,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if w.apis, err = builtinAPIs(fleet); err != nil {
 		return nil, repo.Findings{{File: repo.FleetFile, Key: "kubernetes", Text: err.Error()}}
 	}
+	w.addLayoutFindings()
 	w.sites = w.allSites(sites)
 	for _, app := range fleet.Apps {
 		if ctx.Err() != nil {
@@ -144,7 +149,9 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if err != nil {
 		return nil, repo.Findings{{File: ".", Text: err.Error()}}
 	}
-	result.Plan = makePlan(w, result, previous)
+	if result.Plan = makePlan(w, result, previous); len(w.findings) > 0 { // updates that no site can carry out
+		return nil, w.findings.Sorted()
+	}
 	return result, nil
 }
 
@@ -178,6 +185,8 @@ type place struct {
 	cohorts  []string
 	own      map[string]repo.Given
 	timeZone string
+	level    *int   // as Site.Capability
+	lineup   string // equal for sites with the same variants
 	apps     []*onSite
 }
 
@@ -216,7 +225,7 @@ func (w *work) add(f repo.Finding) {
 func (w *work) allSites(given []Site) []*place {
 	byName := map[string]*place{}
 	for _, s := range given {
-		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, own: map[string]repo.Given{}}
+		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability, own: map[string]repo.Given{}}
 		for name, v := range s.Variables {
 			p.own[name] = repo.Given{Value: v, File: p.file, Key: "variables." + name}
 		}

@@ -37,14 +37,20 @@ func (w *work) checkSites() {
 			}
 		}
 		key := combination(s)
+		s.lineup = key
 		clashes, known := combinations[key]
 		if !known {
 			clashes = w.clashesOf(s)
 			combinations[key] = clashes
 		}
 		w.blame(s, clashes)
+		w.holdBack(s)
 	}
+	general := w.warnings
+	w.warnings = nil // the plan shows the first warnings only, and those about sites matter most
 	w.warnOfUnfit()
+	w.checkLineups()
+	w.warnings = append(w.warnings, general...)
 }
 
 // authors tells whether what is wrong at a site refuses the commit.

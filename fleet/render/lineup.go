@@ -1,0 +1,117 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+// placed is an object of an app at a site.
+type placed struct {
+	*object
+	at *onSite
+}
+
+// checkLineups checks what depends on the other objects of a site, once for each distinct set of variants.
+func (w *work) checkLineups() {
+	if w.renderer.Accepted {
+		return
+	}
+	sites := w.sites
+	if len(sites) == 0 {
+		sites = []*place{w.siteWithoutLabels()}
+	}
+	pods, ports := newPodSecurity(w), newPortCheck(w)
+	checked := map[string]bool{}
+	for _, s := range sites {
+		ports.check(s)
+		if checked[s.lineup] {
+			continue
+		}
+		checked[s.lineup] = true
+		var objects []placed
+		for _, a := range s.apps {
+			for _, o := range a.v.objects {
+				objects = append(objects, placed{o, a})
+			}
+		}
+		pods.check(s, objects)
+		w.warnOfIngresses(objects)
+		w.warnOfReplicas(objects)
+	}
+}
+
+// siteWithoutLabels stands for the first site of a fleet that has none yet.
+func (w *work) siteWithoutLabels() *place {
+	s := &place{declared: true}
+	for _, v := range w.variants {
+		if v.app.Wants(nil, nil) && slices.Equal(v.overlays, v.app.OverlaysFor(nil, nil)) {
+			s.apps = append(s.apps, &onSite{v: v, values: w.fleet.ValuesFor(v.app, nil, nil)})
+		}
+	}
+	return s
+}
+
+// valuesAt returns the values of an app's variables at a site, with samples where the site has none.
+func (w *work) valuesAt(a *onSite) map[string]any {
+	values := map[string]any{}
+	for name, d := range w.declared(a.v.app) {
+		values[name] = sampleValue(d)
+		if g, ok := a.values[name]; ok {
+			values[name] = g.Value
+		}
+	}
+	return values
+}
+
+func (w *work) warnOf(f repo.Finding) { w.warn(f.String()) }
+
+func (o *object) is(group, kind string) bool { return o.kind() == kind && o.id().Group == group }
+
+// warnOfIngresses takes an IngressClass as the sign of an ingress controller: every current controller brings one.
+func (w *work) warnOfIngresses(objects []placed) {
+	var classes []string
+	for _, o := range objects {
+		if o.is("networking.k8s.io", "IngressClass") {
+			classes = append(classes, o.id().Name)
+		}
+	}
+	for _, o := range objects {
+		if !o.is("networking.k8s.io", "Ingress") {
+			continue
+		}
+		at := []string{"spec", "ingressClassName"}
+		switch class := textAt(o.data, at...); {
+		case len(classes) == 0:
+			w.warnOf(namedFinding(o.object, nil, "nothing serves it: atoll has no ingress controller, and no app of the site "+
+				"brings an IngressClass", "add an ingress controller as an app, or use a Service of type LoadBalancer"))
+		case class != "" && !hasHoles(class) && !hasHoles(fmt.Sprint(classes)) && !slices.Contains(classes, class):
+			w.warnOf(namedFinding(o.object, at, fmt.Sprintf("no app of the site brings the IngressClass %q", class),
+				fmt.Sprintf("use one of %q, or add that controller as an app", classes)))
+		}
+	}
+}
+
+// warnOfReplicas finds workloads whose number of replicas both the repository and an autoscaler set.
+func (w *work) warnOfReplicas(objects []placed) {
+	for _, scaler := range objects {
+		if !scaler.is("autoscaling", "HorizontalPodAutoscaler") && !scaler.is("keda.sh", "ScaledObject") {
+			continue
+		}
+		kind := cmp.Or(textAt(scaler.data, "spec", "scaleTargetRef", "kind"), "Deployment")
+		name := textAt(scaler.data, "spec", "scaleTargetRef", "name")
+		at := []string{"spec", "replicas"}
+		for _, o := range objects {
+			if o.kind() != kind || dryrun.At(o.data, at) == nil {
+				continue
+			}
+			if i := o.id(); i.Name == name && i.Namespace == scaler.id().Namespace {
+				w.warnOf(namedFinding(o.object, at, "sets replicas, although "+scaler.id().String()+" scales it",
+					"remove spec.replicas (directly or through patches in "+o.at.v.app.File+"), so that only the autoscaler decides"))
+			}
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// Markers are annotations or labels that tell a site how to treat an object.
+const (
+	pruneMarker = "fleet.atoll.dev/prune" // never
+	forceMarker = "fleet.atoll.dev/force" // enabled
+	driftMarker = "fleet.atoll.dev/drift" // ignore
+)
+
+func (o *object) marked(name, value string) bool {
+	return o.annotation(name) == value || textAt(o.data, "metadata", "labels", name) == value
+}
+
+// keptBy names the marker that leaves an object on the site after the object has left its app, if there is one.
+func (o *object) keptBy() string {
+	switch {
+	case o.marked(wire.ResourcePolicyAnnotation, "keep"):
+		return wire.ResourcePolicyAnnotation + ": keep"
+	case o.marked(pruneMarker, "never"):
+		return pruneMarker + ": never"
+	case o.marked(driftMarker, "ignore"):
+		return driftMarker + ": ignore"
+	}
+	return ""
+}
+
+// contents is a decoded bundle. A bundle that cannot be read any more has no objects.
+type contents struct {
+	bundle  *wire.Bundle // nil if unreadable
+	objects map[id]*object
+	text    map[id]string // canonical JSON
+	hooks   map[id]bool
+}
+
+func (c *comparison) contents(d wire.Digest) *contents {
+	if got, ok := c.decoded[d]; ok {
+		return got
+	}
+	out := &contents{objects: map[id]*object{}, text: map[id]string{}, hooks: map[id]bool{}}
+	c.decoded[d] = out
+	b, err := wire.DecodeBundle(c.old(d))
+	if err != nil {
+		return out
+	}
+	out.bundle = b
+	for _, data := range b.Objects {
+		o := &object{data: data}
+		text, _ := wire.Canonical(data) // it was decoded from JSON
+		out.objects[o.id()], out.text[o.id()] = o, string(text)
+	}
+	for _, h := range b.Hooks {
+		out.hooks[(&object{data: h.Object}).id()] = true
+	}
+	return out
+}
+
+// removals collects what sites lose when they go from one bundle to another, and what the guards will say.
+func (c *comparison) removals(deleted map[string]*Removal, from, to wire.Digest, sites int) {
+	before, after := c.contents(from), c.contents(to)
+	if before.bundle == nil {
+		return
+	}
+	guards := cmp.Or(after.bundle, before.bundle).Guards // a removed app has only its old guards
+	removed := to == ""
+	var leaving []Removal
+	goes := 0
+	for i, o := range before.objects {
+		if after.objects[i] != nil || after.hooks[i] {
+			continue
+		}
+		marker := o.keptBy()
+		r := Removal{Object: i.String(), Held: cmp.Or(marker, guards.Keeps(wire.Object(i), removed)), Kept: marker != ""}
+		if leaving = append(leaving, r); r.Held == "" {
+			goes++
+		}
+	}
+	held := guards.Holds(goes, len(before.objects), removed)
+	for _, r := range leaving {
+		// An object may be kept in one variant and deleted in another.
+		key := fmt.Sprint(r.Object, r.Kept)
+		if deleted[key] == nil {
+			deleted[key] = &Removal{Object: r.Object, Kept: r.Kept}
+		}
+		deleted[key].Sites += sites
+		deleted[key].Held = cmp.Or(r.Held, held, deleted[key].Held)
+	}
+}
+
+// removals returns the objects that ask to be kept, or the others.
+func (a AppPlan) removals(kept bool) []Removal {
+	return slices.DeleteFunc(slices.Clone(a.Deleted), func(r Removal) bool { return r.Kept != kept })
+}
+
+// writeRemovals lists every object, however many: a deletion must not be overlooked.
+func (a AppPlan) writeRemovals(out io.Writer) {
+	for _, section := range []struct {
+		verb    string
+		objects []Removal
+	}{{"deletes", a.removals(false)}, {"leaves in place", a.removals(true)}} {
+		if len(section.objects) > 0 {
+			fmt.Fprintf(out, "\n%s %s:\n", a.Name, section.verb)
+		}
+		for _, r := range section.objects {
+			note := ""
+			switch {
+			case r.Replaced:
+				note = " (created again, because of " + forceMarker + ")"
+			case r.Held != "":
+				note = " (kept: " + r.Held + ")"
+			}
+			fmt.Fprintf(out, "  - %s on %s%s\n", r.Object, plural(r.Sites, "site"), note)
+		}
+	}
+}

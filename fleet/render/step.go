@@ -1,0 +1,115 @@
+package render
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+// step is the way from one bundle of an app to another.
+type step struct {
+	server        *dryrun.Server
+	app           *repo.App
+	before, after *contents
+	// known are the outcomes of objects without variables, which are the same at every site.
+	known map[id]objectStep
+}
+
+// objectStep is what a step means for an object that both bundles have.
+type objectStep struct {
+	problems []dryrun.Problem // why the object cannot be changed in place
+	forced   bool             // the object asks to be deleted and created again in that case
+	keptBy   string           // the marker that forbids a site to delete the object
+}
+
+// outcome returns the objects that cannot be changed in place, given the values of variables before and after.
+func (s *step) outcome(old, now map[string]any) map[id]objectStep {
+	old, now = valuesIn(s.before.bundle, old), valuesIn(s.after.bundle, now)
+	sameValues := maps.Equal(old, now)
+	out := map[id]objectStep{}
+	for i, after := range s.after.objects {
+		before := s.before.objects[i]
+		if before == nil {
+			continue
+		}
+		result, known := s.known[i]
+		if !known {
+			if s.before.text[i] != s.after.text[i] || !sameValues {
+				result = s.compare(before, after, old, now)
+			}
+			if !strings.Contains(s.before.text[i], "${") && !strings.Contains(s.after.text[i], "${") {
+				s.known[i] = result
+			}
+		}
+		if len(result.problems) > 0 {
+			out[i] = result
+		}
+	}
+	return out
+}
+
+func (s *step) compare(before, after *object, old, now map[string]any) objectStep {
+	i := after.id()
+	switch {
+	case i.Group == "batch" && i.Kind == "Job": // a site runs a changed Job again
+		return objectStep{}
+	case before.marked(driftMarker, "ignore"), after.marked(driftMarker, "ignore"): // a site does not apply it
+		return objectStep{}
+	case after.annotation(SchemaAnnotation) == "off", allowed(s.app.Allow.Schema, after):
+		return objectStep{}
+	}
+	from, to := withValues(before.data, old), withValues(after.data, now)
+	encrypted := secrets.IsEncrypted(from) || secrets.IsEncrypted(to)
+	if i.Group == "" && i.Kind == "Secret" && (encrypted || s.before.bundle.Chart != nil || s.after.bundle.Chart != nil) {
+		from, to = withoutSecretData(from), withoutSecretData(to) // ciphertext and placeholders say nothing about a change
+	} else if encrypted {
+		return objectStep{}
+	}
+	if reflect.DeepEqual(from, to) {
+		return objectStep{}
+	}
+	return objectStep{
+		problems: s.server.Update(from, to),
+		forced:   before.marked(forceMarker, "enabled") || after.marked(forceMarker, "enabled"),
+		keptBy:   cmp.Or(before.keptBy(), after.keptBy()),
+	}
+}
+
+// valuesIn resolves a bundle's variables as a site does, and passes over values that the bundle does not take.
+func valuesIn(b *wire.Bundle, given map[string]any) map[string]any {
+	values := map[string]any{}
+	for name, v := range b.Variables {
+		if typed, err := wire.Typed(v.Type, given[name]); err == nil {
+			values[name] = typed
+		} else if resolved, err := wire.Resolve(map[string]wire.Variable{name: v}, nil); err == nil {
+			values[name] = resolved[name]
+		}
+	}
+	return values
+}
+
+// withValues returns the object with its variables filled in, or as it is where that fails.
+func withValues(data, values map[string]any) map[string]any {
+	if wire.Untouched(data) || !hasHoles(data) {
+		return data
+	}
+	tree, err := wire.Fill(deepCopy(data), values)
+	if filled, ok := tree.(map[string]any); ok && err == nil {
+		return filled
+	}
+	return data
+}
+
+func withoutSecretData(secret map[string]any) map[string]any {
+	out := maps.Clone(secret)
+	for _, key := range []string{"data", "stringData", "sops"} {
+		delete(out, key)
+	}
+	return out
+}

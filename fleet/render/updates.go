@@ -1,0 +1,261 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+// Running is what a site runs of an app.
+type Running struct {
+	// Bundle is the one that the site applied last in full. Without one, updates at the site are not checked.
+	Bundle wire.Digest
+	// Behind reports that the site does not run the app as the newest release has it: the release failed there, was
+	// halted or has not arrived yet.
+	Behind bool
+	// Unapplied reports that the site does not run what was assigned, so Index.Values does not describe the site.
+	Unapplied bool
+}
+
+// transition is what sites have in common that take the same step.
+type transition struct {
+	from, to      wire.Digest
+	valuesChange  bool
+	behind        bool
+	assignedAgain bool // the commit changes nothing for the site, which has not reached its assignment
+}
+
+// transitionSites are the sites of a transition, by their values before and after.
+type transitionSites struct {
+	transition
+	v       *variant
+	byKey   map[string]*valueGroup
+	ordered []*valueGroup
+}
+
+type valueGroup struct {
+	old, now map[string]any
+	first    string // site
+	sites    int
+}
+
+// checkUpdates checks the step from what each site runs to what the commit gives it, and adds a finding for each object
+// that cannot be updated. It returns the objects that force replaces, by app, and warnings.
+func checkUpdates(w *work, c *comparison) (replaced map[string][]Removal, warnings []string) {
+	if w.renderer.Accepted || len(c.previous.Sites) == 0 {
+		return nil, nil
+	}
+	all := transitions(w, c)
+	steps := map[[2]wire.Digest]*step{}
+	tally := updateTally{}
+	var outcomes []groupOutcome
+	for _, t := range all {
+		if t.from == t.to && !t.valuesChange {
+			continue
+		}
+		pair := [2]wire.Digest{t.from, t.to}
+		if steps[pair] == nil {
+			steps[pair] = &step{w.server.Server, t.v.app, c.contents(t.from), c.contents(t.to), map[id]objectStep{}}
+		}
+		if s := steps[pair]; s.before.bundle != nil && s.after.bundle != nil {
+			for _, g := range t.ordered {
+				o := groupOutcome{t, g, s.outcome(g.old, g.now)}
+				tally.addBlocked(o)
+				outcomes = append(outcomes, o)
+			}
+		}
+	}
+	if len(tally) == 0 {
+		return nil, nil
+	}
+	for _, t := range all {
+		if t.from == t.to && !t.valuesChange {
+			outcomes = append(outcomes, groupOutcome{t: t})
+		}
+	}
+	for _, o := range outcomes {
+		tally.addPossible(c, o)
+	}
+	return tally.report(w)
+}
+
+// transitions groups the sites, so that the cost of the check does not grow with the fleet.
+func transitions(w *work, c *comparison) []*transitionSites {
+	byTransition := map[transition]*transitionSites{}
+	var all []*transitionSites
+	for _, s := range w.sites {
+		for n, at := range c.r.Sites[s.name] {
+			assigned := c.previous.Sites[s.name][at.App]
+			run := Running{Bundle: assigned}
+			if c.previous.Running != nil {
+				run = c.previous.Running(s.name, at.App)
+			}
+			if run.Bundle == "" || at.Digest == "" || at.Unfit != "" {
+				continue
+			}
+			old := c.previous.Values[s.name][at.App]
+			same := c.previous.Values == nil || sameValues(old, at.Variables)
+			t := transition{run.Bundle, at.Digest, !same && !run.Unapplied, run.Behind, same && assigned == at.Digest}
+			if !t.valuesChange {
+				old = at.Variables
+			}
+			if byTransition[t] == nil {
+				byTransition[t] = &transitionSites{transition: t, v: s.apps[n].v, byKey: map[string]*valueGroup{}}
+				all = append(all, byTransition[t])
+			}
+			byTransition[t].add(s.name, s.apps[n].key, old, at.Variables)
+		}
+	}
+	return all
+}
+
+// add counts a site. Beyond valueSetsChecked distinct sets of values, the first set stands for the rest.
+func (t *transitionSites) add(site, key string, old, now map[string]any) {
+	if t.valuesChange {
+		key += fmt.Sprint(old)
+	}
+	g := t.byKey[key]
+	switch {
+	case g != nil:
+	case len(t.ordered) == valueSetsChecked:
+		g = t.ordered[0]
+	default:
+		g = &valueGroup{old: old, now: now, first: site}
+		t.byKey[key], t.ordered = g, append(t.ordered, g)
+	}
+	g.sites++
+}
+
+// groupOutcome are the objects that a group of sites cannot change in place.
+type groupOutcome struct {
+	t       *transitionSites
+	g       *valueGroup
+	blocked map[id]objectStep
+}
+
+type appObject struct {
+	app string
+	id
+}
+
+// updateTally has the objects that some site cannot change in place.
+type updateTally map[appObject]*blockedUpdate
+
+type blockedUpdate struct {
+	replaced int // sites where force replaces the object
+
+	sites int // where the update fails; the following fields describe the first of them
+	first string
+	v     *variant
+	objectStep
+
+	// failsCurrent and failsBehind: the commit assigns the failing update to such a site.
+	failsCurrent, failsBehind bool
+	// worksCurrent and worksBehind: such a site has the object and can take the step.
+	worksCurrent, worksBehind bool
+}
+
+func (u updateTally) addBlocked(o groupOutcome) {
+	app := o.t.v.app
+	for i, step := range o.blocked {
+		key := appObject{app.Name, i}
+		if u[key] == nil {
+			u[key] = &blockedUpdate{}
+		}
+		b := u[key]
+		if step.forced && step.keptBy == "" && app.Guards.Keeps(wire.Object(i), false) == "" {
+			b.replaced += o.g.sites
+			continue
+		}
+		if b.sites == 0 {
+			b.first, b.v, b.objectStep = o.g.first, o.t.v, step
+		}
+		b.sites += o.g.sites
+		if !o.t.assignedAgain {
+			b.failsBehind, b.failsCurrent = b.failsBehind || o.t.behind, b.failsCurrent || !o.t.behind
+		}
+	}
+}
+
+func (u updateTally) addPossible(c *comparison, o groupOutcome) {
+	for key, b := range u {
+		if _, blocked := o.blocked[key.id]; blocked || key.app != o.t.v.app.Name {
+			continue
+		}
+		if c.contents(o.t.from).objects[key.id] != nil && c.contents(o.t.to).objects[key.id] != nil {
+			b.worksBehind, b.worksCurrent = b.worksBehind || o.t.behind, b.worksCurrent || !o.t.behind
+		}
+	}
+}
+
+// refuses decides between a finding and a warning. A step that works at a site that is behind is a revert, which must
+// always be possible. A site that is behind does not keep a step from the sites that can take it.
+func (b *blockedUpdate) refuses() bool {
+	return !b.worksBehind && (b.failsCurrent || b.failsBehind && !b.worksCurrent)
+}
+
+func (u updateTally) report(w *work) (replaced map[string][]Removal, warnings []string) {
+	replaced = map[string][]Removal{}
+	for _, key := range slices.SortedFunc(maps.Keys(u), func(a, b appObject) int {
+		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.String(), b.String()))
+	}) {
+		b := u[key]
+		if b.replaced > 0 {
+			replaced[key.app] = append(replaced[key.app], Removal{Object: key.String(), Sites: b.replaced, Replaced: true})
+		}
+		for _, p := range b.problems {
+			if f := b.finding(key.id, p); b.refuses() {
+				w.add(f)
+			} else {
+				warnings = append(warnings, f.String())
+			}
+		}
+	}
+	return replaced, warnings
+}
+
+func (b *blockedUpdate) finding(i id, p dryrun.Problem) repo.Finding {
+	app := b.v.app
+	where := "site " + b.first
+	if b.sites > 1 {
+		where += fmt.Sprintf(" and %d more", b.sites-1)
+	}
+	text := "cannot be changed at " + where + ": " + p.Text
+	try := fmt.Sprintf("keep the old value, or give the %s a new name, or annotate it with `%s: enabled` "+
+		"(directly or through patches in %s) to have it deleted and created again", i.Kind, forceMarker, app.File)
+	allow := fmt.Sprintf("`guards: {allowDelete: [%s]}` in %s", i.Kind, app.File)
+	switch {
+	case b.keptBy != "":
+		try = fmt.Sprintf("keep the old value, or give the %s a new name; %s can replace it only after a release has removed `%s`",
+			i.Kind, forceMarker, b.keptBy)
+	case b.forced:
+		text = fmt.Sprintf("%s would delete the %s at %s, and guards.allowDelete does not name that kind: %s",
+			forceMarker, i.Kind, where, p.Text)
+		try = "keep the old value, or allow the deletion with " + allow
+	case app.Guards.Keeps(wire.Object(i), false) != "":
+		try += "; that also needs " + allow
+	}
+	if i.Kind == "PersistentVolumeClaim" {
+		try += "; the data of a deleted claim is lost"
+	}
+	o := &object{file: app.File}
+	if n := slices.IndexFunc(b.v.objects, func(o *object) bool { return o.id() == i }); n >= 0 {
+		o = b.v.objects[n]
+	}
+	return namedFinding(o, p.Path, text, try)
+}
+
+// namedFinding is a finding that always names its object, for causes that the line in the file does not show.
+func namedFinding(o *object, at []string, text, try string) repo.Finding {
+	f := o.finding(at, text, try)
+	if name := o.id().String() + ": "; !strings.HasPrefix(f.Text, name) {
+		f.Text = name + f.Text
+	}
+	return f
+}
