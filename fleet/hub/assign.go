@@ -189,6 +189,9 @@ func (r *releases) renderAgain(ctx context.Context, name string, members map[str
 	if err := findings.Err(); err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
+	if err := r.dropUnreleased(ctx, name, fleet); err != nil {
+		return nil, err
+	}
 	to, err := r.targets(ctx, members)
 	if err != nil {
 		return nil, err

@@ -84,7 +84,8 @@ func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
 	}
 	// A hub that the others took for dead, or whose database failed when the site came, has it as away.
 	away := row.Status.Phase != api.PhaseConnected || row.Status.Hub != p.hub.id
-	if away || hello.Generation != row.Status.Generation || hello.Node != row.Status.Node || hello.Versions.Atoll != row.Status.Agent {
+	upgraded := hello.Versions.Atoll != row.Status.Agent || hello.Versions.Capability != row.Status.Capability
+	if away || upgraded || hello.Generation != row.Status.Generation || hello.Node != row.Status.Node {
 		if err := p.sites.Connected(r.Context(), site, p.hub.id, hello); err != nil {
 			p.siteError(w, site, err)
 			return

@@ -15,6 +15,7 @@ type accepted struct {
 	commit  string
 	made    *render.Result
 	cohorts Cohorts
+	sites   []render.Site // as they were at the check
 }
 
 // takeAccepted returns what was rendered when a commit was checked, and with which cohorts. Sites that have changed since are told again.
@@ -23,7 +24,7 @@ func (r *releases) takeAccepted(commit string) (*render.Result, Cohorts) {
 	defer r.acceptedMu.Unlock()
 	a := r.accepted
 	r.accepted = accepted{}
-	if a.commit != commit {
+	if a.commit != commit || r.capabilityChanged(a.sites) {
 		return nil, nil
 	}
 	return a.made, a.cohorts
@@ -44,9 +45,13 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 	if err != nil {
 		return err
 	}
+	running, err := r.running(ctx)
+	if err != nil {
+		return err
+	}
 	renderer := r.render
 	renderer.Cohorts = cohorts.Of
-	fleet, made, findings := renderer.Check(ctx, tree, to, render.Index{Sites: before, Values: values, Bundle: r.p.blobs.Read})
+	fleet, made, findings := renderer.Check(ctx, tree, to, render.Index{Sites: before, Values: values, Bundle: r.p.blobs.Read, Running: running})
 	if err := findings.Err(); err != nil {
 		return err
 	}
@@ -75,6 +80,6 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 	}
 	r.acceptedMu.Lock()
 	defer r.acceptedMu.Unlock()
-	r.accepted = accepted{commit, made, cohorts}
+	r.accepted = accepted{commit, made, cohorts, to}
 	return nil
 }

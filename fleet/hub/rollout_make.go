@@ -196,7 +196,7 @@ func failedWith(s *sites.Seat, at []render.AppAt) []string {
 	for _, st := range s.States {
 		switch stateOf(st, true) {
 		case rollout.RolledBack, rollout.Failed, rollout.Failing:
-			if slices.ContainsFunc(at, func(a render.AppAt) bool {
+			if s.Unfit[st.App] == "" && slices.ContainsFunc(at, func(a render.AppAt) bool {
 				return a.App == st.App && a.Digest == st.Wanted && valuesOf(a) == string(own[a.App])
 			}) {
 				out = append(out, st.App)
@@ -339,6 +339,9 @@ func (r *releases) renderAll(ctx context.Context, source *api.Source, rel api.Re
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {
 		return nil, nil, fmt.Errorf("read commit %s: %w", short(commit), err)
+	}
+	if err := r.dropUnreleased(ctx, rel.Name, fleet); err != nil {
+		return nil, nil, err
 	}
 	to, err := r.targets(ctx, nil)
 	if err != nil {

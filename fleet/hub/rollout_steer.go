@@ -182,5 +182,5 @@ func (r *releases) fleetOf(ctx context.Context, release string) (*repo.Fleet, er
 	if err := findings.Err(); err != nil {
 		return nil, fmt.Errorf("read %s: %w", release, err)
 	}
-	return fleet, nil
+	return fleet, r.dropUnreleased(ctx, release, fleet)
 }

@@ -284,7 +284,7 @@ func (r *rolling) verdict(s *sites.Seat) rollout.Verdict {
 func (r *rolling) busy(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool {
 		i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App })
-		if !r.judges(a.App) {
+		if !r.judges(a.App) || s.Unfit[a.App] != "" {
 			return false
 		}
 		if i < 0 {
@@ -304,6 +304,9 @@ func (r *rolling) isAbout(s *sites.Seat) bool {
 // judging tells whether a site says of an app that it was told that it starts, or waits for another one.
 func (r *rolling) judging(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.States, func(st sites.AppState) bool {
+		if s.Unfit[st.App] != "" {
+			return false
+		}
 		return (st.State == wire.StateProgressing || st.State == wire.StateWaiting) && r.judges(st.App) && slices.Contains(s.Apps, sites.ToldApp{App: st.App, Bundle: st.Wanted})
 	})
 }

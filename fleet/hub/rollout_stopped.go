@@ -167,6 +167,9 @@ func (r *releases) stopped(ctx context.Context, past []*rolling, made *render.Re
 	failed := map[string]bool{}
 	err := r.p.sites.EachSeat(ctx, nil, func(s *sites.Seat) {
 		for _, st := range s.States {
+			if s.Unfit[st.App] != "" {
+				continue // the site never tried the bundle
+			}
 			if st.State == wire.StateRolledBack || st.State == wire.StateFailed || st.State == wire.StateDegraded {
 				failed[st.App+" "+string(st.Wanted)] = true
 			}

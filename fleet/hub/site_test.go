@@ -39,6 +39,7 @@ type shop struct {
 	bundles map[wire.Digest][]byte
 	sick    map[string]string // app, why
 	failed  error
+	old     bool // announces no capability level
 }
 
 // enrolShop lets a site in with a token.
@@ -121,6 +122,9 @@ func (s *shop) hello() wire.Hello {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := wire.Hello{Site: s.id.Site, Node: "n1", Epoch: 1, Versions: wire.Versions{Atoll: "test", Wire: wire.Version}, Time: time.Now()}
+	if !s.old {
+		h.Versions.Capability = wire.Capability
+	}
 	if s.desired != nil {
 		h.Generation = s.desired.Generation
 	}

@@ -72,7 +72,7 @@ func (t *teller) follow(ctx context.Context, changes *sites.Watcher) {
 		}
 		t.p.counts.touch() // another hub may have taken the report
 		name, st := e.Site.Name, e.Site.Status
-		if !e.Deleted && labelsOrVariablesChanged(e) {
+		if !e.Deleted && (e.CapabilityChanged || labelsOrVariablesChanged(e)) {
 			t.p.releases.sitesChanged(name)
 		}
 		if e.Deleted {

@@ -21,6 +21,7 @@ func TargetOf(s *api.Site) render.Site {
 	t := render.Site{
 		Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone, Offline: s.Status.Phase != api.PhaseConnected,
 		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
+		Capability: new(s.Status.AssumedCapability()),
 	}
 	for name, v := range s.Spec.Variables {
 		t.Variables[name] = v.Any()

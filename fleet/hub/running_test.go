@@ -1,0 +1,124 @@
+package hub_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// announce makes the shop say hello as an old or as a current atoll.
+func (s *shop) announce(old bool) {
+	s.t.Helper()
+	s.mu.Lock()
+	s.old = old
+	s.mu.Unlock()
+	if err := s.ask(s.t.Context(), "POST", wire.PathHello, s.hello(), &wire.Welcome{}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// awaitHeld waits until the shop has been assigned an app, held back or not.
+func (s *shop) awaitHeld(app string, held bool) {
+	s.t.Helper()
+	eventually(s.t, fmt.Sprintf("%s has %s, held back: %v", s.id.Site, app, held), func() string {
+		d, err := s.now()
+		for _, a := range d.Apps {
+			if a.Name == app && strings.HasPrefix(a.Unfit, "the site needs an upgrade") == held {
+				return ""
+			}
+		}
+		return fmt.Sprintf("%+v, %v", d, err)
+	})
+}
+
+func TestAnAppWaitsForTheUpgradeOfASite(t *testing.T) {
+	old, current := joinShop(t, "level-old", "level"), joinShop(t, "level-new", "level")
+	old.announce(true)
+	const targets = "targets: [{sites: level=yes}]\nstrategy: {waves: [{percent: 100}], halt: {failures: 1}}\n"
+	c := fleetClone(t, "lena")
+	c.commit("levels", map[string]string{
+		"level-high/app.yaml": targets + "namespace: level\nnamespaceLabels: {team: tills}\n", "level-high/m.yaml": keptMap("level-high", "one"),
+		"level-low/app.yaml": targets, "level-low/m.yaml": keptMap("level-low", "one"),
+	})
+	out := c.git("push", "hub", "main")
+	if !strings.Contains(out, "app level-high stays as it is on 1 site (level-old): the site needs an upgrade") {
+		t.Errorf("the push does not warn:\n%s", out)
+	}
+	if r := awaitRollout(t, between(out, "Release ", "\n")+"-level-high", api.RolloutDone); r.Status.Totals.Failed > 0 {
+		t.Errorf("the rollout counts a failure: %+v", r.Status)
+	}
+	current.awaitHeld("level-high", false)
+	old.awaitHeld("level-high", true)
+	old.awaitHeld("level-low", false)
+	if got := whyOf(t, "level-old", "level-high").Why; !strings.HasPrefix(got, "the site needs an upgrade") {
+		t.Errorf("why says %q", got)
+	}
+	if st := status(t, "level-old"); !strings.Contains(fmt.Sprint(st["message"]), "needs an upgrade") || st["capability"] != nil {
+		t.Errorf("status of the old site: %v", st)
+	}
+
+	old.announce(false)
+	old.awaitHeld("level-high", false)
+	if got := status(t, "level-old")["capability"]; got != int64(wire.Capability) {
+		t.Errorf("the status has the level %v", got)
+	}
+	old.announce(true)
+	old.awaitHeld("level-high", true)
+}
+
+func TestAPushChecksTheStepFromWhatSitesRun(t *testing.T) {
+	claim := func(size string) map[string]string {
+		return map[string]string{"steps/app.yaml": "targets: [{sites: steps=yes}]\n", "steps/m.yaml": "apiVersion: v1\n" +
+			"kind: PersistentVolumeClaim\nmetadata: {name: steps}\nspec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: " + size + "}}}\n"}
+	}
+	shop := joinShop(t, "steps-a", "steps")
+	c := fleetClone(t, "stef")
+	c.commit("2Gi", claim("2Gi"))
+	awaitRelease(t, "steps-a", c.release())
+	first, err := shared.hub.Sites().Apps(t.Context(), "steps-a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.commit("3Gi", claim("3Gi"))
+	awaitRelease(t, "steps-a", c.release())
+	c.commit("back to 2Gi", claim("2Gi"))
+	if out, err := c.try("push", "hub", "main"); err == nil || !strings.Contains(out, "cannot be changed at site steps-a") {
+		t.Fatalf("a claim shrinks: %v\n%s", err, out)
+	}
+
+	// The same commit is a revert once the site reports that 3Gi failed.
+	shop.close()
+	now, _ := shop.now()
+	for i, st := range first {
+		for _, a := range now.Apps {
+			if a.Name == st.Name && a.Bundle != st.Bundle {
+				first[i].Wanted, first[i].State = a.Bundle, wire.StateRolledBack
+			}
+		}
+	}
+	if _, err := shared.hub.Sites().Report(t.Context(), "steps-a", &wire.Report{Generation: now.Generation, All: true, Apps: first}); err != nil {
+		t.Fatal(err)
+	}
+	c.release()
+}
+
+func TestOtherSpellingsAndLinksAtTheHub(t *testing.T) {
+	const app = "targets: [{sites: spelt=yes}]\n"
+	shop := joinShop(t, "spelt-a", "spelt")
+	c := fleetClone(t, "sven")
+	c.write(map[string]string{"spelt/app.yml": app, "spelt-shared/m.yaml": keptMap("spelt", "linked")})
+	if err := os.Symlink("../spelt-shared/m.yaml", filepath.Join(c.dir, "spelt/m.yaml")); err != nil {
+		t.Fatal(err)
+	}
+	c.commit("spelt", nil)
+	awaitRollout(t, c.release(), api.RolloutDone)
+	shop.runs("spelt", "linked")
+	c.git("rm", "-q", "-r", "spelt", "spelt-shared")
+	c.commit("no links for other tests", nil)
+	c.release()
+}
