@@ -238,13 +238,20 @@ type place struct{ app, variant, object string }
 func byName(views []render.View, byVariant bool) map[place]string {
 	out := map[place]string{}
 	for _, v := range views {
-		for _, o := range v.Objects {
+		objects := slices.Clone(v.Objects)
+		for _, h := range v.Hooks {
+			objects = append(objects, h.Object)
+		}
+		for i, o := range objects {
 			metadata, _ := o["metadata"].(map[string]any)
 			name := fmt.Sprint(o["kind"])
 			if ns, _ := metadata["namespace"].(string); ns != "" {
 				name += "." + ns
 			}
 			k := place{app: v.App, object: name + "." + fmt.Sprint(metadata["name"])}
+			if i >= len(v.Objects) {
+				k.object += fmt.Sprintf(" (hook %v)", v.Hooks[i-len(v.Objects)].Events)
+			}
 			if byVariant {
 				k.variant = v.Variant
 			}

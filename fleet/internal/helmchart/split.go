@@ -101,7 +101,7 @@ func documentsOf(text string) []string {
 	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
 	all := make([]string, len(keys))
 	for i, key := range keys {
-		all[i] = parts[key]
+		all[i] = parts[key] + "\n" // as Helm joins them, which a block of text at the end shows
 	}
 	return all
 }
