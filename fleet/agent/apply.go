@@ -10,32 +10,34 @@ import (
 	"time"
 
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/secrets"
 )
 
 // applyAll applies an app in full, deletes what it has left behind, and writes down both before and after.
-func (w *worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key string, s *appState) error {
+func (w *worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key string, why purpose, s *appState) error {
 	if a.Unfit != "" {
 		return errors.New(a.Unfit)
+	}
+	if err := b.Supported(); err != nil {
+		return err
 	}
 	hidden, err := secretsOf(w.cfg.Identity, a, b)
 	if err != nil {
 		return err
 	}
-	if err := w.applyObjects(ctx, a, b, hidden, key, s); err != nil {
-		return redacted(err, hidden)
+	in := &releaseInput{app: a, key: key, bundle: b, hidden: hidden}
+	if s.done != key { // after a partial apply or a failed hook, a rollback has to take the last good release from the start
+		s.done, s.repairs, s.replaced = "", nil, nil
 	}
-	return nil
+	err = w.applyRelease(ctx, in, why, s)
+	return redacted(err, in.hidden)
 }
 
-func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, hidden []secrets.Value, key string, s *appState) error {
-	objects, err := w.c.objectsOf(b, a.Variables, hidden)
-	if err != nil {
-		return err
-	}
+func (w *worker) applyObjects(ctx context.Context, in *releaseInput, rel *release, s *appState) error {
+	a, b, key, objects := in.app, in.bundle, in.key, rel.objects()
 	w.c.place(objects)
 	inv, revision, err := readInventory(ctx, w.cfg.KV, a.Name)
 	if err != nil {
@@ -53,9 +55,7 @@ func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, h
 		now = append(now, refOf(o))
 	}
 	old := inv
-	if s.done != key { // after a partial apply, a rollback has to apply the last good release in full
-		s.done, s.repairs, s.replaced = "", nil, nil
-	}
+	old.Objects = rel.withoutHooks(w.c, slices.Clone(inv.Objects), now)
 	write := inv.Want != key || inv.Epoch != w.epoch || len(inv.Objects) != len(now)
 	if write {
 		inv = inventory{App: a.Name, Objects: union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch}
@@ -127,7 +127,7 @@ func (w *worker) applyObjects(ctx context.Context, a wire.App, b *wire.Bundle, h
 		s.at = time.Now()
 	}
 	s.alone, s.remarks, s.guards = did.alone, did.remarks, b.Guards
-	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, b.Health, hidden
+	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, rel.rules(w.c, b.Health), in.hidden
 	return nil
 }
 
@@ -173,6 +173,9 @@ func (w *worker) putRight(ctx context.Context, app string, s *appState) error {
 			s.dirty[r] = true
 		}
 		s.mu.Unlock()
+		if apierrors.IsNotFound(err) { // the app's namespace may be gone, which only a full apply creates
+			s.verified = time.Time{}
+		}
 		return redacted(fmt.Errorf("put right what was changed: %w", err), s.hidden)
 	}
 	if n := len(did.changed); n > 0 {

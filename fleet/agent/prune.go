@@ -44,6 +44,11 @@ func (w *worker) remove(ctx context.Context, name string, s *appState) {
 	if err == nil && inv.Epoch > w.epoch {
 		return
 	}
+	var uninstall *hookRun
+	if err == nil {
+		s.run = nil
+		uninstall, err = w.beginUninstall(ctx, inv, s)
+	}
 	if err == nil {
 		var p pruning
 		var later []ref
@@ -58,6 +63,15 @@ func (w *worker) remove(ctx context.Context, name string, s *appState) {
 				w.log.Info("app removed", "app", name, "deleted", len(p.delete), "kept", len(p.keep))
 			}
 		}
+	}
+	if err == nil {
+		err = w.finishUninstall(ctx, uninstall, s)
+	}
+	if w.awaitsHook(name, err) {
+		return
+	}
+	if err == nil && uninstall != nil {
+		err = w.cfg.KV.Delete(ctx, keyLifecycle+name)
 	}
 	if err == nil {
 		err = errors.Join(w.cfg.KV.Delete(ctx, keyTrial+name), deleteInventory(ctx, w.cfg.KV, name))

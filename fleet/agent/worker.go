@@ -64,6 +64,9 @@ type appState struct {
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
 
+	run       *hookRun // the applied release's action, until its post hooks have run
+	hookClock hookClock
+
 	mu    sync.Mutex
 	dirty map[ref]bool
 	reads []reader
@@ -313,6 +316,9 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if errors.Is(err, errDeposed) || errors.Is(err, errOvertaken) { // says nothing about the release
 		return st, 0, err
 	}
+	if hook, ok := errors.AsType[*hookError](err); ok {
+		return w.stoppedByHook(ctx, a, err, hook, s, st)
+	}
 	blocked := s.blockage.tolerates(err, wantKey(run), deadline(s.progress), time.Now())
 	switch {
 	case err != nil && !back && s.trial.Trying == key && !s.progress.Hold && s.spent(deadline(s.progress)) > deadline(s.progress) && ctx.Err() == nil:
@@ -330,7 +336,10 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if err := w.settle(ctx, a.Name, key, s); err != nil {
 		return st, 0, err
 	}
-	v := w.judge(ctx, key, s)
+	v, err := w.finishHooks(ctx, w.judge(ctx, key, s), s)
+	if err != nil {
+		return st, 0, err
+	}
 	st.State, st.Text = v.state, v.text
 	switch {
 	case back:
@@ -462,7 +471,13 @@ func (w *worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		s.fresh = false
 		w.states.set(st)
 	}
-	return "", w.applyAll(ctx, run, b, key, s)
+	why := toRelease
+	if back && s.trial.Bad == wantKey(a) {
+		why = toRollBack
+	} else if back {
+		why = toMaintain
+	}
+	return "", w.applyAll(ctx, run, b, key, why, s)
 }
 
 // waitsFor names an app that has to be healthy first, or nothing.

@@ -318,7 +318,7 @@ func (h *Hub) seal(d *wire.Desired) error {
 			return err
 		}
 		doc := secrets.Document{Site: d.Site, Bundle: d.Apps[i].Bundle}
-		for n, o := range b.Objects {
+		for n, o := range secrets.Documents(b) {
 			if !secrets.IsEncrypted(o) {
 				continue
 			}

@@ -21,6 +21,8 @@ type Rules struct {
 	Declared []string
 	// Requested are the Builtin names that the user's own text uses. They are variables in foreign text too.
 	Requested []string
+	// Unavailable are the Builtin names that have no value.
+	Unavailable []string
 	// Verbatim are secrets. A string that holds one with ${ in it stays as it is.
 	Verbatim []string
 }
@@ -84,7 +86,7 @@ func (r Rules) verbatim(s string) bool {
 
 // variablesIn returns the names that are variables in an object with these strings.
 func (r Rules) variablesIn(texts []string) (variables []string, foreign bool) {
-	builtin := slices.DeleteFunc(Builtin(), func(name string) bool { return assigned(name, texts) })
+	builtin := slices.DeleteFunc(Builtin(), func(name string) bool { return slices.Contains(r.Unavailable, name) || assigned(name, texts) })
 	foreign = r.Mode != wire.SubstituteAuto
 	for _, s := range texts {
 		scan(s, func(_ int, ref Reference) {

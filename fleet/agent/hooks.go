@@ -1,0 +1,255 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	ssautils "github.com/fluxcd/pkg/ssa/utils"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// annotationHookRun holds lifecycle.runID on a hook's object.
+const annotationHookRun = "fleet.atoll.dev/hook-run"
+
+// retryHooksAfter is the pause before a failed installation or deletion runs its hooks again, in units of Pace.Retry.
+const retryHooksAfter = 120
+
+// hookError says that an action cannot go on: a hook is running, or has failed.
+type hookError struct {
+	text   string
+	failed bool
+}
+
+func (e *hookError) Error() string { return e.text }
+
+// hookRun is an action on one app that has not reached its end.
+type hookRun struct {
+	*lifecycle
+	app    string
+	hooks  []wire.Hook // with their variables and secrets in place
+	guards wire.Guards
+}
+
+// hookClock measures how long this server has waited for one hook. The time in which its image is pulled does not count.
+type hookClock struct {
+	hook        string
+	since, last time.Time
+	pulled      time.Duration
+}
+
+func (c *hookClock) spent(hook string, pulls bool, now time.Time) time.Duration {
+	if c.hook != hook {
+		*c = hookClock{hook: hook, since: now, last: now}
+	}
+	if pulls {
+		c.pulled = min(c.pulled+now.Sub(c.last), wire.PullMost)
+	}
+	c.last = now
+	return now.Sub(c.since) - c.pulled
+}
+
+// runPhase runs the hooks of the present phase one after the other, and ends the phase. It never waits for a hook: a
+// *hookError says which one to come back for.
+func (w *worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
+	if r.Failure != "" && !r.survivesFailure() {
+		if !r.retries() || time.Since(r.FailedAt).Abs() < retryHooksAfter*w.cfg.Pace.Retry {
+			return &hookError{r.Failure, true}
+		}
+		r.Failure, r.Next, r.Attempt = "", 0, r.Attempt+1
+	}
+	hooks := wire.HooksAt(r.hooks, r.event())
+	for r.Next < len(hooks) {
+		o := w.hookObject(r, hooks[r.Next])
+		if created := refOf(o); r.Running == nil || *r.Running != created {
+			r.Running, r.Created = &created, union(r.Created, []ref{created})
+			if err := r.write(ctx, w.cfg.KV, r.app, w.epoch); err != nil {
+				return err
+			}
+		}
+		v, pulls := w.c.stepHook(ctx, o, hooks[r.Next], r.guards)
+		limit := deadline(wire.Progress{Deadline: r.Deadline})
+		late := s.hookClock.spent(fmt.Sprint(r.runID(), r.Next), pulls, time.Now()) > limit
+		text := fmt.Sprintf("%s hook %s", r.event(), v.text)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case v.state == wire.StateHealthy:
+			r.Next, r.Running = r.Next+1, nil
+		case v.state == wire.StateDegraded:
+			return w.hookFailed(ctx, r, hooks, text, hooks[r.Next].Deletes(wire.HookFailed))
+		case late: // a Job that stayed could start long after the site has rolled back
+			return w.hookFailed(ctx, r, hooks, fmt.Sprintf("%s; gave up after %s", text, limit), runsToEnd(o))
+		default:
+			return &hookError{text: text}
+		}
+	}
+	// The success is stored first, because a hook whose object is missing is run again.
+	if len(hooks) > 0 {
+		if err := r.write(ctx, w.cfg.KV, r.app, w.epoch); err != nil {
+			return err
+		}
+	}
+	if err := w.deleteSucceeded(ctx, r, hooks); err != nil {
+		return err
+	}
+	r.advance()
+	return r.write(ctx, w.cfg.KV, r.app, w.epoch)
+}
+
+func (w *worker) hookFailed(ctx context.Context, r *hookRun, hooks []wire.Hook, text string, remove bool) error {
+	failed, earlier := w.hookObject(r, hooks[r.Next]), *r.lifecycle
+	r.Failure, r.FailedAt, r.Running = wire.OneLine(text), time.Now().UTC(), nil
+	goesOn := r.survivesFailure()
+	if goesOn {
+		r.advance()
+	}
+	if err := r.write(ctx, w.cfg.KV, r.app, w.epoch); err != nil {
+		return err
+	}
+	w.log.Warn("hook failed", "app", r.app, "event", earlier.event(), "hook", refOf(failed).String())
+	err := w.deleteSucceeded(ctx, &hookRun{&earlier, r.app, r.hooks, r.guards}, hooks[:earlier.Next])
+	if remove && err == nil {
+		err = w.c.deleteHook(ctx, failed, r.guards)
+	}
+	if err != nil {
+		w.log.Warn("hook objects not deleted", "app", r.app, "err", err)
+	}
+	if goesOn {
+		return nil
+	}
+	return &hookError{r.Failure, true}
+}
+
+// deleteSucceeded runs at the end of a phase, as in Helm: a Job needs the ServiceAccount of an earlier hook.
+func (w *worker) deleteSucceeded(ctx context.Context, r *hookRun, hooks []wire.Hook) error {
+	for _, h := range slices.Backward(hooks) {
+		if !h.Deletes(wire.HookSucceeded) {
+			continue
+		}
+		if err := w.c.deleteHook(ctx, w.hookObject(r, h), r.guards); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hookObject returns a hook's object for the present run.
+func (w *worker) hookObject(r *hookRun, h wire.Hook) *unstructured.Unstructured {
+	o := (&unstructured.Unstructured{Object: h.Object}).DeepCopy()
+	if o.GetName() == "" { // a name that the run decides lets the next leader find the object
+		o.SetName(o.GetGenerateName() + r.runID()[:5])
+	}
+	_ = setAnnotation(o, r.runID(), "metadata", "annotations", annotationHookRun) // the API server reports malformed metadata
+	w.c.place([]*unstructured.Unstructured{o})
+	return o
+}
+
+func runsToEnd(o *unstructured.Unstructured) bool { return isJob(o) || refOf(o).groupKind() == "/Pod" }
+
+// stepHook creates a hook's object unless this run has done so, and reports its state: healthy when it has succeeded,
+// degraded when it has failed. An error of the API is a reason to wait.
+func (c *cluster) stepHook(ctx context.Context, o *unstructured.Unstructured, h wire.Hook, guards wire.Guards) (v verdict, pulls bool) {
+	waiting := func(cause string) (verdict, bool) {
+		return verdict{wire.StateProgressing, fmt.Sprintf("%s: %s", refOf(o), cause)}, false
+	}
+	live, err := c.get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
+	if err != nil {
+		return waiting(shorten(err))
+	}
+	if live != nil && live.GetAnnotations()[annotationHookRun] == o.GetAnnotations()[annotationHookRun] {
+		return c.hookState(ctx, live)
+	}
+	if live != nil && (runsToEnd(o) || h.Deletes(wire.BeforeHookCreation) && !protectedHook(live, guards)) {
+		err := c.deleteObject(ctx, live)
+		if err == nil {
+			err = awaitBriefly(ctx, []*unstructured.Unstructured{o}, c.stillThere)
+		}
+		if err != nil {
+			return waiting(shorten(err))
+		}
+	}
+	err = c.client.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.ForceOwnership, client.FieldOwner(fieldManager))
+	if err != nil {
+		return waiting(shorten(err))
+	}
+	return c.hookState(ctx, o)
+}
+
+func (c *cluster) stillThere(ctx context.Context, o *unstructured.Unstructured) (reason string, err error) {
+	live, err := c.get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
+	if live != nil {
+		reason = "the object of its last run is being deleted"
+	}
+	return reason, err
+}
+
+// hookState waits for Jobs and Pods only, as Helm does.
+func (c *cluster) hookState(ctx context.Context, live *unstructured.Unstructured) (v verdict, pulls bool) {
+	v, cause := verdict{state: wire.StateHealthy}, ""
+	switch {
+	case isJob(live):
+		if v = judge(refOf(live), live); v.state != wire.StateHealthy {
+			cause, pulls = c.podTrouble(ctx, live)
+		}
+	case runsToEnd(live):
+		var pod corev1.Pod
+		_ = runtime.DefaultUnstructuredConverter.FromUnstructured(live.Object, &pod) // the API server has accepted it
+		switch pod.Status.Phase {
+		case corev1.PodSucceeded:
+		case corev1.PodFailed:
+			v.state, cause = wire.StateDegraded, failureOf(&pod)
+		default:
+			v.state, cause, pulls = wire.StateProgressing, troubleOf(&pod), pullOf(&pod) != ""
+		}
+	}
+	switch {
+	case v.state == wire.StateDegraded:
+		v.text = fmt.Sprintf("%s failed: %s", refOf(live), cmp.Or(cause, v.text))
+	case cause != "":
+		v.text = fmt.Sprintf("%s: %s", refOf(live), cause)
+	default:
+		v.text = refOf(live).String() + hookIsRunning
+	}
+	return v, pulls
+}
+
+// hookIsRunning ends the text of a hook that has no trouble.
+const hookIsRunning = " is running"
+
+// protectedHook reports whether a hook's object holds data that no delete policy may remove.
+func protectedHook(live *unstructured.Unstructured, guards wire.Guards) bool {
+	return ssautils.IsCRD(live) || guards.Keeps(refOf(live).wire(), false) != "" || marked(neverDeleted, live) && !runsToEnd(live)
+}
+
+func (c *cluster) deleteHook(ctx context.Context, o *unstructured.Unstructured, guards wire.Guards) error {
+	live, err := c.get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
+	if err != nil || live == nil || live.GetAnnotations()[annotationHookRun] == "" || protectedHook(live, guards) {
+		return err
+	}
+	return c.deleteObject(ctx, live)
+}
+
+// deleteObject lets a Job go only after its pods, so that two runs of a migration never overlap.
+func (c *cluster) deleteObject(ctx context.Context, live *unstructured.Unstructured) error {
+	if live.GetDeletionTimestamp() != nil {
+		return nil
+	}
+	uid, propagation := live.GetUID(), metav1.DeletePropagationBackground
+	if isJob(live) {
+		propagation = metav1.DeletePropagationForeground
+	}
+	err := c.client.Delete(ctx, live, client.Preconditions{UID: &uid}, client.PropagationPolicy(propagation))
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("delete %s: %w", refOf(live), err)
+	}
+	return nil
+}
