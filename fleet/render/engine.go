@@ -86,11 +86,29 @@ func (r *Renderer) reuse(v *variant) (findings repo.Findings, reused bool) {
 
 // build runs the app's engine.
 func (r *Renderer) build(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
+	if findings := r.locate(ctx, fleet, v); len(findings) > 0 {
+		return findings
+	}
+	sources := r.pinned(fleet.Files)
+	switch v.app.Engine {
+	case repo.Kustomize:
+		return r.buildKustomize(ctx, fleet, v, sources)
+	case repo.Helm:
+		if findings := assembleChart(ctx, v, sources); len(findings) > 0 {
+			return findings
+		}
+		return r.buildHelm(ctx, fleet, v)
+	}
+	return buildRaw(fleet, v)
+}
+
+// locate points the variant at the app's files, in the repository or in an archive.
+func (r *Renderer) locate(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
 	v.files, v.path = fleet.Files, v.app.Path
 	if a := v.app.Archive; a != nil {
 		at := repo.Finding{File: v.app.File, Line: a.Line, Key: "archive"}
 		if r.Archives == nil {
-			at.Text, at.Try = "archives cannot be fetched here", "push to a hub, or plan with --fetch"
+			at.Text, at.Try = "archives cannot be fetched here", "push to a hub, or run `atoll fleet plan`"
 			return repo.Findings{at}
 		}
 		files, err := r.Archives(ctx, a.URL, a.Checksum)
@@ -100,13 +118,7 @@ func (r *Renderer) build(ctx context.Context, fleet *repo.Fleet, v *variant) rep
 		}
 		v.files, v.path = files, a.Path
 	}
-	switch v.app.Engine {
-	case repo.Kustomize:
-		return r.buildKustomize(ctx, fleet, v)
-	case repo.Helm:
-		return r.buildHelm(ctx, fleet, v)
-	}
-	return buildRaw(fleet, v)
+	return nil
 }
 
 // buildRaw reads manifests as they are. An overlay's objects replace those of the same name, or come in addition.

@@ -10,51 +10,87 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 	kyaml "sigs.k8s.io/kustomize/kyaml/yaml"
 
+	"github.com/atollhq/atoll/fleet/internal/kustomization"
+	"github.com/atollhq/atoll/fleet/internal/layerfs"
+	"github.com/atollhq/atoll/fleet/internal/remote"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
 const originAnnotation = "config.kubernetes.io/origin"
 
-// kustomizationNames are those that kustomize looks for.
-func kustomizationNames() []string {
-	return []string{"kustomization.yaml", "kustomization.yml", "Kustomization"}
-}
+// rootAlias is where kustomize sees a file system whose root is the kustomization. kustomize refuses a base that
+// contains the directory which names it, and runKustomize names the base from a directory at the root.
+const rootAlias = "@root"
 
-// buildKustomize builds the app's folder, or that of the last overlay that applies. Nothing is fetched: whatever names another machine is refused
-// before kustomize sees it.
-func (r *Renderer) buildKustomize(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
+// prepareKustomize checks the kustomization of the app's folder, or that of the last overlay that applies, and adds
+// what it names by URL. Nothing in the result makes kustomize reach the network.
+func (r *Renderer) prepareKustomize(ctx context.Context, fleet *repo.Fleet, v *variant, sources *remote.Session) (*kustomization.Prepared, repo.Findings) {
 	files, target := v.files, v.path
 	for _, o := range v.applied() {
-		files, target = fleet.Files, o.Path
+		if o.Path != "" { // an overlay may have only patches
+			files, target = fleet.Files, o.Path
+		}
 	}
-	scan := kustomizeScan{files: files, seen: map[string]bool{}}
-	scan.folder(target, repo.Finding{File: v.app.File, Key: "path"})
-	if len(scan.findings) > 0 {
-		return scan.findings
+	if target == "." {
+		aliased := layerfs.New(nil)
+		aliased.Mount(rootAlias, files)
+		files, target = aliased, rootAlias
 	}
+	build := func(files fs.FS, dir string) ([]map[string]any, error) {
+		built, err := r.kustomize(ctx, files, dir)
+		v.greedy = errors.Is(err, apart.ErrTooMuch)
+		var objects []map[string]any
+		for _, one := range built {
+			if object, ok := one.Value.(map[string]any); ok {
+				objects = append(objects, object)
+			}
+		}
+		return objects, err
+	}
+	prepared, findings := kustomization.Prepare(ctx, kustomization.Input{
+		Files: files, Dir: target, NamedAt: repo.Finding{File: v.app.File, Key: "path"}, Sources: sources, Build: build,
+	})
+	for i := range findings {
+		findings[i] = withoutRootAlias(findings[i])
+	}
+	return prepared, findings
+}
+
+func withoutRootAlias(f repo.Finding) repo.Finding {
+	plain := strings.NewReplacer(rootAlias+"/", "", rootAlias, ".")
+	f.File, f.Text, f.Try = plain.Replace(f.File), plain.Replace(f.Text), plain.Replace(f.Try)
+	return f
+}
+
+// buildKustomize builds what prepareKustomize has prepared.
+func (r *Renderer) buildKustomize(ctx context.Context, fleet *repo.Fleet, v *variant, sources *remote.Session) repo.Findings {
+	scan, findings := r.prepareKustomize(ctx, fleet, v, sources)
+	if len(findings) > 0 {
+		return findings
+	}
+	files, target := scan.Files, scan.Dir
 	built, err := r.kustomize(ctx, files, target)
 	if err != nil {
 		v.greedy = errors.Is(err, apart.ErrTooMuch)
-		return repo.Findings{kustomizeFinding(v.app, target, &scan, err)}
+		return repo.Findings{withoutRootAlias(kustomizeFinding(v.app, target, scan, err))}
 	}
 	origins := originCache{files: files, docs: map[string][]*object{}}
 	var patches []source
-	for _, p := range scan.patches {
+	for _, p := range scan.Patches {
 		if data, err := repo.ReadFile(files, p); err == nil {
-			patches = append(patches, source{p, strings.Split(string(data), "\n")})
+			patches = append(patches, source{strings.TrimPrefix(p, rootAlias+"/"), strings.Split(string(data), "\n")})
 		}
 	}
 	for _, one := range built {
 		o := &object{data: one.Value.(map[string]any), more: patches}
 		origins.place(o, target)
+		o.file = strings.TrimPrefix(o.file, rootAlias+"/")
 		v.objects = append(v.objects, o)
 	}
 	return nil
@@ -63,7 +99,7 @@ func (r *Renderer) buildKustomize(ctx context.Context, fleet *repo.Fleet, v *var
 var quotedPath = regexp.MustCompile(`'/([^']+)'|"/([^"]+)"`)
 
 // kustomizeFinding finds the file that an error of kustomize is about.
-func kustomizeFinding(app *repo.App, target string, scan *kustomizeScan, err error) repo.Finding {
+func kustomizeFinding(app *repo.App, target string, scan *kustomization.Prepared, err error) repo.Finding {
 	text := err.Error()
 	if i := strings.LastIndex(text, "accumulating resources"); i >= 0 && len(text)-i < len(text) {
 		text = strings.TrimPrefix(text[i:], "accumulating resources: ")
@@ -72,13 +108,13 @@ func kustomizeFinding(app *repo.App, target string, scan *kustomizeScan, err err
 	if errors.Is(err, apart.ErrTooMuch) {
 		f.Try = "look for folders that include each other's many times, and for replacements that double a text"
 	}
-	for _, file := range scan.named {
+	for _, file := range scan.Named {
 		if strings.Contains(err.Error(), path.Base(file)) {
 			f.File = file
 		}
 	}
 	if m := quotedPath.FindStringSubmatch(err.Error()); m != nil {
-		if name := strings.TrimPrefix(m[1]+m[2], ".atoll-build/"); fileExists(scan.files, name) {
+		if name := strings.TrimPrefix(m[1]+m[2], ".atoll-build/"); fileExists(scan.Files, name) {
 			f.File = name
 		}
 	}
@@ -88,133 +124,6 @@ func kustomizeFinding(app *repo.App, target string, scan *kustomizeScan, err err
 func fileExists(files fs.FS, name string) bool {
 	info, err := fs.Stat(files, path.Clean(name))
 	return err == nil && info.Mode().IsRegular()
-}
-
-// kustomizeScan walks through kustomizations before they are built.
-type kustomizeScan struct {
-	files    fs.FS
-	seen     map[string]bool
-	named    []string // kustomizations and the files that they name
-	patches  []string
-	findings repo.Findings
-}
-
-func (s *kustomizeScan) folder(dir string, from repo.Finding) {
-	if s.seen[dir] {
-		return
-	}
-	s.seen[dir] = true
-	for _, name := range kustomizationNames() {
-		file := path.Join(dir, name)
-		data, err := repo.ReadFile(s.files, file)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			s.findings = append(s.findings, repo.Finding{File: file, Text: err.Error()})
-			return
-		}
-		docs, findings := repo.ParseYAML(file, data)
-		s.findings = append(s.findings, findings...)
-		for _, d := range docs {
-			if d.Root != nil {
-				s.kustomization(dir, file, d.Root)
-			}
-		}
-		return
-	}
-	from.Text, from.Try = fmt.Sprintf("there is no kustomization.yaml in %s", dir), "add one, or name another folder"
-	s.findings = append(s.findings, from)
-}
-
-func (s *kustomizeScan) add(file string, n *yaml.Node, key, text, try string) {
-	s.findings = append(s.findings, repo.Finding{File: file, Line: n.Line, Key: key, Text: text, Try: try})
-}
-
-func (s *kustomizeScan) kustomization(dir, file string, root *yaml.Node) {
-	s.named = append(s.named, file)
-	for i := 0; root.Kind == yaml.MappingNode && i+1 < len(root.Content); i += 2 {
-		key, value := root.Content[i], root.Content[i+1]
-		switch key.Value {
-		case "generators", "transformers", "validators", "helmCharts", "helmChartInflationGenerator", "helmGlobals":
-			s.add(file, key, key.Value, "is not available on the hub", "use the fields of the kustomization itself; for charts use engine: helm")
-		case "resources", "components", "bases":
-			for j, item := range value.Content {
-				s.entry(dir, file, item, fmt.Sprintf("%s[%d]", key.Value, j))
-			}
-		default:
-			s.remotes(file, key.Value, value)
-		}
-	}
-}
-
-// entry checks a file or folder that a kustomization builds on.
-func (s *kustomizeScan) entry(dir, file string, n *yaml.Node, key string) {
-	p := path.Join(dir, n.Value)
-	info, err := fs.Stat(s.files, p)
-	switch {
-	case remoteEntry.MatchString(n.Value) || strings.HasPrefix(strings.ToLower(n.Value), "github.com"):
-		s.add(file, n, key, fmt.Sprintf("%q is on another machine", n.Value), "copy it into this repository: a release must not depend on what others change")
-	case path.IsAbs(n.Value) || !fs.ValidPath(p):
-		s.add(file, n, key, fmt.Sprintf("%q leads out of the repository", n.Value), "name a file of this repository")
-	case err != nil:
-		s.add(file, n, key, fmt.Sprintf("there is no %s", p), "add the file, or take the line away")
-	case info.IsDir():
-		s.folder(p, repo.Finding{File: file, Line: n.Line, Key: key})
-	default:
-		s.manifest(p)
-	}
-}
-
-// manifest reads a file as kustomize will: what is wrong with it has a line here, and aliases that grow without bounds never reach kustomize.
-func (s *kustomizeScan) manifest(name string) {
-	if s.seen[name] {
-		return
-	}
-	s.seen[name] = true
-	s.named = append(s.named, name)
-	data, err := repo.ReadFile(s.files, name)
-	if err != nil {
-		s.findings = append(s.findings, repo.Finding{File: name, Text: err.Error(), Try: "keep manifests in files that can be read"})
-		return
-	}
-	_, bad := repo.ParseYAML(name, data)
-	s.findings = append(s.findings, bad...)
-}
-
-// remoteEntry is what kustomize could take for a repository to clone or a file to fetch; a path has none of these.
-var remoteEntry = regexp.MustCompile(`[:@?\\]|//|\.git(/|$)|_git`)
-
-// remotes refuses addresses where kustomize would fetch a file. Text that it only copies may hold any.
-func (s *kustomizeScan) remotes(file, key string, n *yaml.Node) {
-	last := key[strings.LastIndexAny(key, ".]")+1:]
-	if slices.Contains([]string{"literals", "labels", "commonLabels", "commonAnnotations", "annotations", "patch", "pairs", "value", "sourceValue"}, last) {
-		return
-	}
-	switch n.Kind {
-	case yaml.ScalarNode:
-		value := n.Value
-		if _, after, ok := strings.Cut(value, "="); ok && last != "path" {
-			value = after // key=file of generators
-		}
-		if lower := strings.ToLower(strings.TrimSpace(value)); strings.HasPrefix(lower, "http:") || strings.HasPrefix(lower, "https:") {
-			s.add(file, n, key, fmt.Sprintf("%q is on another machine", n.Value), "copy it into this repository")
-		}
-		if last == "path" {
-			p := path.Join(path.Dir(file), n.Value)
-			if s.patches = append(s.patches, p); fileExists(s.files, p) {
-				s.manifest(p)
-			}
-		}
-	case yaml.SequenceNode:
-		for _, c := range n.Content {
-			s.remotes(file, key, c)
-		}
-	case yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			s.remotes(file, key+"."+n.Content[i].Value, n.Content[i+1])
-		}
-	}
 }
 
 // originCache finds the manifest that an object began as.
@@ -353,9 +262,9 @@ func (k *kustomizeFS) CleanedAbs(name string) (filesys.ConfirmedDir, string, err
 	}
 	switch {
 	case k.IsDir(name):
-		return filesys.ConfirmedDir(p), "", nil
+		return filesys.ConfirmedDir(filepath.FromSlash(p)), "", nil
 	case k.Exists(name):
-		return filesys.ConfirmedDir(path.Dir(p)), path.Base(p), nil
+		return filesys.ConfirmedDir(filepath.FromSlash(path.Dir(p))), path.Base(p), nil
 	}
 	return "", "", fmt.Errorf("'%s' doesn't exist", name)
 }

@@ -2,11 +2,128 @@ package render
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io/fs"
+	"sync"
+
+	"github.com/atollhq/atoll/fleet/archive"
+	"github.com/atollhq/atoll/fleet/internal/chartdeps"
+	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/fleet/internal/remote"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// Remote supplies what an app names by reference.
-type Remote interface {
-	// Files returns the content that fleet.lock pins under a digest.
-	Files(ctx context.Context, digest string) (fs.FS, error)
+// Remote fetches and keeps the charts, kustomize bases and files that fleet.lock pins.
+type Remote = *remote.Fetcher
+
+// LockFile is the path of the lock in a fleet repository.
+const LockFile = lockfile.Name
+
+// ForWorkstation returns a Renderer that fetches with the user's own credentials into the user's cache directory.
+// With offline set it reads that cache and makes no request.
+func ForWorkstation(offline bool) *Renderer {
+	cfg := remote.Workstation()
+	cfg.Offline = offline
+	r := &Renderer{Remote: remote.New(cfg)}
+	r.Archives = archive.New(cfg.Dir, r.Remote.Client(), archive.Limits{}).Fetch
+	if cfg.Dir == "" {
+		r.Archives = func(context.Context, string, string) (fs.FS, error) { return nil, remote.NoCache() }
+	}
+	return r
+}
+
+// pinned returns the sources that a repository's lock allows.
+func (r *Renderer) pinned(files fs.FS) *remote.Session {
+	return remote.Pinned(r.Remote, sync.OnceValues(func() (lockfile.Lock, error) { return readLock(files) }))
+}
+
+// readLock returns an empty lock for a repository that has none.
+func readLock(files fs.FS) (lockfile.Lock, error) {
+	var lock lockfile.Lock
+	data, err := repo.ReadFile(files, LockFile)
+	if err == nil {
+		lock, err = lockfile.Parse(data)
+	}
+	switch {
+	case err == nil, errors.Is(err, fs.ErrNotExist):
+		return lock, nil
+	case errors.Is(err, lockfile.ErrNewer):
+		return lock, remedy.Wrap(fmt.Errorf("%s %w", LockFile, err), "upgrade atoll")
+	}
+	return lock, remedy.Wrap(fmt.Errorf("%s: %w", LockFile, err),
+		"restore it from Git (after a merge conflict, either side will do), then run `atoll fleet lock`")
+}
+
+// assembleChart points the variant at a chart that has all of its dependencies in charts/.
+func assembleChart(ctx context.Context, v *variant, sources *remote.Session) repo.Findings {
+	if c := v.app.Chart; c != nil {
+		chart, err := sources.Chart(ctx, lockfile.ChartRef{Repository: c.Repository, Name: c.Name, Version: c.Version})
+		if err != nil {
+			return repo.Findings{{File: v.app.File, Line: c.Line, Key: "chart", Text: err.Error(), Try: remedy.Of(err)}}
+		}
+		v.files, v.path = chartdeps.Unpack(c.Name, chart)
+	}
+	files, findings := chartdeps.Complete(ctx, v.files, v.path, sources)
+	if len(findings) == 0 {
+		v.files = files
+	}
+	return findings
+}
+
+// PinChange says what locking did to one pin.
+type PinChange = lockfile.Change
+
+// Locked is the result of Renderer.Lock.
+type Locked struct {
+	Content []byte      // of fleet.lock
+	Pins    []PinChange // of the old lock and the new one
+}
+
+// Lock pins everything that a repository names by reference, in every overlay, and fetches it. Pins in the
+// repository's current lock are kept unless update is set; pins that nothing uses are dropped.
+func (r *Renderer) Lock(ctx context.Context, files fs.FS, update bool) (*Locked, repo.Findings) {
+	fleet, findings := repo.Load(files)
+	if len(findings) > 0 {
+		return nil, findings
+	}
+	old, err := readLock(files)
+	if err != nil && (!update || errors.Is(err, lockfile.ErrNewer)) {
+		return nil, repo.Findings{{File: LockFile, Text: err.Error(), Try: remedy.Of(err)}}
+	}
+	kept := old
+	if update {
+		kept = lockfile.Lock{}
+	}
+	sources := remote.Resolving(r.Remote, kept)
+	for _, app := range fleet.Apps {
+		findings = append(findings, r.resolveApp(ctx, fleet, app, sources)...)
+	}
+	if len(findings) > 0 {
+		return nil, findings.Sorted()
+	}
+	content, err := sources.Used().Encode()
+	if err != nil {
+		return nil, repo.Findings{{File: LockFile, Text: err.Error()}}
+	}
+	return &Locked{content, lockfile.Changes(old, sources.Used())}, nil
+}
+
+// resolveApp takes the same steps as build, up to where the engine would run, so both see the same references.
+func (r *Renderer) resolveApp(ctx context.Context, fleet *repo.Fleet, app *repo.App, sources *remote.Session) repo.Findings {
+	v := &variant{app: app}
+	if findings := r.locate(ctx, fleet, v); len(findings) > 0 || app.Engine == repo.Raw {
+		return findings
+	}
+	if app.Engine == repo.Helm {
+		return assembleChart(ctx, v, sources)
+	}
+	_, findings := r.prepareKustomize(ctx, fleet, v, sources)
+	for i := range app.Overlays { // a variant builds the path of one overlay at most
+		v.overlays = []int{i}
+		_, more := r.prepareKustomize(ctx, fleet, v, sources)
+		findings = append(findings, more...)
+	}
+	return findings
 }

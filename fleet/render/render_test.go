@@ -321,10 +321,10 @@ func TestFindings(t *testing.T) {
 		"template gives no YAML":        {edit(t, copyOf(t), chart+"playlist.yaml", "data:", "data: x: y"), "apps/signage/chart/templates/playlist.yaml: "},
 		"template key":                  {edit(t, copyOf(t), chart+"player.yaml", "replicas:", "replicsa:"), "apps/signage/chart/templates/player.yaml:8: spec.replicsa: Deployment signage/signage: there is no such key\n  try: did you mean replicas?"},
 		"template of any size":          {edit(t, copyOf(t), chart+"playlist.yaml", "\ndata:", "\ndata:\n  x: {{ repeat 1000000000 \"ab\" }}"), "apps/signage/chart/templates/playlist.yaml:8: repeat makes more than"},
-		"kustomize from elsewhere":      {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "  - service.yaml", "  - https://example.com/x.yaml\n  - github.com/a/b\n  - service.yaml"), "apps/pos/base/kustomization.yaml:6: resources[1]: \"https://example.com/x.yaml\" is on another machine"},
-		"kustomize file from elsewhere": {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "files: [settings.ini]", "files: [a=HTTPS://example.com/x]"), "apps/pos/base/kustomization.yaml:10: configMapGenerator.files: \"a=HTTPS://example.com/x\" is on another machine"},
+		"kustomize from elsewhere":      {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "  - service.yaml", "  - https://example.com/x.yaml\n  - github.com/a/b\n  - service.yaml"), "apps/pos/base/kustomization.yaml:6: resources[1]: https://example.com/x.yaml is not pinned in fleet.lock"},
+		"kustomize file from elsewhere": {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "files: [settings.ini]", "files: [a=HTTPS://example.com/x]"), "apps/pos/base/kustomization.yaml:10: configMapGenerator.files: HTTPS://example.com/x is not pinned in fleet.lock"},
 		"kustomize outside":             {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "service.yaml", "../../../../etc/passwd"), "apps/pos/base/kustomization.yaml:6: resources[1]: \"../../../../etc/passwd\" leads out of the repository"},
-		"kustomize plugin":              {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "resources:", "generators: [x]\nresources:"), "apps/pos/base/kustomization.yaml:4: generators: is not available on the hub"},
+		"kustomize plugin":              {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "resources:", "generators: [service.yaml]\nresources:"), "apps/pos/base/kustomization.yaml:4: generators[0]: Service of v1 is not a builtin plugin"},
 		"kustomize no file":             {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "service.yaml", "sevice.yaml"), "apps/pos/base/kustomization.yaml:6: resources[1]: there is no apps/pos/base/sevice.yaml"},
 		"kustomize YAML":                {edit(t, copyOf(t), "apps/pos/base/service.yaml", "spec:", "spec: x: y"), "apps/pos/base/service.yaml:5: not YAML: mapping values are not allowed in this context"},
 		"kustomize aliases":             {copyOf(t, "apps/pos/base/service.yaml", bomb()), "apps/pos/base/service.yaml:1: more than 500000 values, aliases counted"},
@@ -507,6 +507,7 @@ func FuzzRaw(f *testing.F) {
 func FuzzKustomization(f *testing.F) {
 	f.Add([]byte("resources: [m.yaml]\nnamePrefix: a-\npatches: [{patch: '[]', target: {kind: ConfigMap}}]"))
 	f.Add([]byte("resources: [m.yaml, ../../raw]\nconfigMapGenerator: [{name: x, files: [m.yaml], literals: ['a=http://x']}]"))
+	f.Add([]byte("resources: [m.yaml]\ntransformers: ['{apiVersion: builtin, kind: PatchTransformer, metadata: {name: p}, path: m.yaml}']"))
 	f.Add([]byte("bases: [.]\nreplacements: [{source: {kind: ConfigMap}, targets: [{select: {name: a}, fieldPaths: [data.a]}]}]"))
 	f.Fuzz(func(t *testing.T, kustomization []byte) {
 		m := fstest.MapFS{

@@ -34,6 +34,7 @@ type App struct {
 	Engine    Engine
 	Path      string // folder or chart, from the root of the repository
 	Archive   *Archive
+	Chart     *Chart // nil unless the chart is in a chart repository or a registry
 	Release   string // Helm's name for what it installs
 	Values    []Values
 	Targets   []Target // none: every site
@@ -138,7 +139,7 @@ func (l *loader) readApp(file string) {
 	}
 	a := &App{Dir: path.Dir(file), File: file, Namespace: l.defaults.namespace, Guards: l.defaults.guards, Strategy: l.fleet.Strategy, Variables: map[string]Variable{}}
 	a.Name = path.Base(a.Dir)
-	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
+	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "chart", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
 		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow")
 	if f, ok := fields["name"]; ok {
 		a.Name = f.name()
@@ -194,6 +195,7 @@ func (l *loader) readEngine(a *App, v value, fields map[string]value) {
 	if f, ok := fields["archive"]; ok {
 		a.Archive = readArchive(f)
 	}
+	a.Chart = readChart(fields)
 	if f, ok := fields["path"]; ok {
 		if a.Archive != nil {
 			f.finding("says nothing when there is an archive", "write path below archive")
@@ -206,6 +208,8 @@ func (l *loader) readEngine(a *App, v value, fields map[string]value) {
 		if !slices.Contains([]Engine{Raw, Kustomize, Helm}, a.Engine) {
 			f.finding(fmt.Sprintf("there is no engine %q", a.Engine), "use raw, kustomize or helm")
 		}
+	} else if a.Chart != nil {
+		a.Engine = Helm
 	} else if a.Archive == nil {
 		a.Engine = l.guessEngine(a.Path)
 	} else {

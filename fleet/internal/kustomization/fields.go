@@ -1,0 +1,88 @@
+package kustomization
+
+import (
+	"context"
+	"io/fs"
+	"path"
+	"strings"
+
+	"sigs.k8s.io/kustomize/api/types"
+
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// fileFields prepares the fields of a kustomization that name single files. TestEveryFieldIsKnown fails when kustomize
+// gains a field, so that somebody decides whether it belongs here.
+func (p *preparer) fileFields(ctx context.Context, d *document, k *types.Kustomization) {
+	each := func(key string, names []string, prepare func(context.Context, *document, repo.Finding, string) string) {
+		for i, name := range names {
+			names[i] = prepare(ctx, d, d.at(key, name), name)
+		}
+	}
+	each("crds", k.Crds, p.file)
+	each("configurations", k.Configurations, p.file)
+	if name, ok := k.OpenAPI["path"]; ok {
+		k.OpenAPI["path"] = p.file(ctx, d, d.at("openapi.path", name), name)
+	}
+	//lint:ignore SA1019 kustomize still reads the deprecated fields
+	merges, jsonPatches := k.PatchesStrategicMerge, k.PatchesJson6902
+	for i, patch := range merges {
+		merges[i] = types.PatchStrategicMerge(p.patch(ctx, d, d.at("patchesStrategicMerge", string(patch)), string(patch)))
+	}
+	for i, patch := range jsonPatches {
+		jsonPatches[i].Path = p.patch(ctx, d, d.at("patchesJson6902.path", patch.Path), patch.Path)
+	}
+	for i, patch := range k.Patches {
+		k.Patches[i].Path = p.patch(ctx, d, d.at("patches.path", patch.Path), patch.Path)
+	}
+	for i, replacement := range k.Replacements {
+		k.Replacements[i].Path = p.patch(ctx, d, d.at("replacements.path", replacement.Path), replacement.Path)
+	}
+	generator := func(key string, sources *types.KvPairSources) {
+		each(key+".files", sources.FileSources, p.keyedFile)
+		each(key+".envs", sources.EnvSources, p.file)
+		sources.EnvSource = p.file(ctx, d, d.at(key+".env", sources.EnvSource), sources.EnvSource)
+	}
+	for i := range k.ConfigMapGenerator {
+		generator("configMapGenerator", &k.ConfigMapGenerator[i].KvPairSources)
+	}
+	for i := range k.SecretGenerator {
+		generator("secretGenerator", &k.SecretGenerator[i].KvPairSources)
+	}
+}
+
+// file returns a local path for a URL, and any other name as it is: kustomize confines those itself.
+func (p *preparer) file(ctx context.Context, d *document, at repo.Finding, name string) string {
+	if !isURL(name) {
+		return name
+	}
+	local, err := p.fetchFile(ctx, d, name)
+	if err != nil {
+		p.refuse(at, err)
+		return name
+	}
+	return local
+}
+
+// keyedFile is file for a generator's [KEY=]FILE, where the key defaults to the file's name.
+func (p *preparer) keyedFile(ctx context.Context, d *document, at repo.Finding, source string) string {
+	key, name, ok := strings.Cut(source, "=")
+	if !ok {
+		key, name = path.Base(source), source
+	}
+	if !isURL(name) {
+		return source
+	}
+	return key + "=" + p.file(ctx, d, at, name)
+}
+
+// patch is file for YAML that changes objects, and that findings about those objects may therefore point to.
+func (p *preparer) patch(ctx context.Context, d *document, at repo.Finding, name string) string {
+	name = p.file(ctx, d, at, name)
+	full := path.Join(d.dir, name)
+	if info, err := fs.Stat(p.files, full); err == nil && info.Mode().IsRegular() {
+		p.patches = append(p.patches, full)
+		p.checkManifest(full)
+	}
+	return name
+}
