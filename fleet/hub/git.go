@@ -44,7 +44,8 @@ func newReleases(p *parts) (*releases, error) {
 	if err := ensureRepository(server, DefaultSource); err != nil {
 		return nil, err
 	}
-	archives := archive.New(p.hub.paths.archives, nil, archive.Limits{})
+	remotes := newRemoteFetcher(p)
+	archives := archive.New(p.hub.paths.archives, remotes.Client(), archive.Limits{})
 	if p.together != nil {
 		archives.SetBehind(sharedArchives{p.sites})
 	}
@@ -53,6 +54,7 @@ func newReleases(p *parts) (*releases, error) {
 		r.render.Apart = &apart.Child{Command: command}
 	}
 	r.accepting = render.Renderer{Archives: archives.FetchAtTimes, Accepted: true, Apart: r.render.Apart}
+	r.render.Remote, r.accepting.Remote = remotes, remotes.WithBackoff()
 	r.git, r.trees = server, hosted{server, archives}
 	p.sources = newSources(p, server)
 	return r, nil
