@@ -19,7 +19,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/render"
@@ -31,20 +30,19 @@ func fleetDiff(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "diff",
 		Usage:     "show what a working copy or a release changes in the objects of apps",
-		ArgsUsage: "[FOLDER | RELEASE [RELEASE]]",
-		Description: "A folder is compared with the newest release of the hub, or with the folder that --against names; a release with the one before it, or the first with the second.\n" +
+		ArgsUsage: "[DIR | RELEASE [RELEASE]]",
+		Description: "A directory is compared with the newest release of the hub, or with the directory that --against names; a release with the one before it, or the first with the second.\n" +
 			"Without --site, variants are compared, with names of variables in place of values; with it, the objects of that site. What is encrypted stays so.\n\n" +
 			"Examples:\n\n   atoll fleet diff .\n   atoll fleet diff --site store-0421 --app pos .\n   atoll fleet diff r-000012\n   atoll fleet diff r-000010 r-000012\n   atoll fleet diff --against ../fleet-before .",
 		Flags: hubFlags(
 			outputFlag("table (the diff alone), json or yaml"),
 			&cli.StringFlag{Name: "site", Usage: "for one site, with its variables"},
 			&cli.StringFlag{Name: "app", Usage: "of one app"},
-			&cli.StringFlag{Name: "against", Usage: "folder with the repository as it was, in place of the newest release"},
-			&cli.BoolFlag{Name: "fetch", Usage: "fetch the archives that apps of a folder name"},
+			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, in place of the newest release"},
+			fetchFlag(),
 		),
 		Action: func(c *cli.Context) error {
 			d := differ{c: c, s: s, site: c.String("site"), app: c.String("app")}
-			defer d.close()
 			before, after, err := d.sides(c.Context)
 			if err != nil {
 				return err
@@ -71,13 +69,6 @@ type differ struct {
 	s         Streams
 	site, app string
 	hub       *hubClient
-	cache     string
-}
-
-func (d *differ) close() {
-	if d.cache != "" {
-		_ = os.RemoveAll(d.cache)
-	}
 }
 
 var releasePattern = regexp.MustCompile(`^r-\d+$`)
@@ -165,22 +156,13 @@ func (d *differ) sites(ctx context.Context) ([]render.Site, error) {
 }
 
 func (d *differ) folder(ctx context.Context, folder string, to []render.Site) ([]render.View, error) {
-	renderer := &render.Renderer{}
+	renderer := localRenderer(d.c)
 	if d.hub != nil {
 		cohorts, err := cohort.Read(ctx, d.hub.objects)
 		if err != nil {
 			return nil, err
 		}
 		renderer.Cohorts = cohorts.Of
-	}
-	if d.c.Bool("fetch") {
-		if d.cache == "" {
-			var err error
-			if d.cache, err = os.MkdirTemp("", "atoll-diff-"); err != nil {
-				return nil, fmt.Errorf("diff: %w", err)
-			}
-		}
-		renderer.Archives = archive.New(d.cache, nil, archive.Limits{}).Fetch
 	}
 	result, err := renderFolder(ctx, d.s, renderer, folder, to, render.Index{}, d.c.String("output"))
 	if err != nil {

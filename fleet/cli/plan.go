@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -18,21 +18,21 @@ import (
 
 // repositoryCommands are the commands that render a working copy of the fleet repository.
 func repositoryCommands(s Streams) []*cli.Command {
-	return []*cli.Command{fleetPlan(s), fleetDiff(s)}
+	return []*cli.Command{fleetPlan(s), fleetDiff(s), fleetLock(s)}
 }
 
 func fleetPlan(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "plan",
 		Usage:     "check a fleet repository as the hub would, without pushing it",
-		ArgsUsage: "[FOLDER]",
-		Description: "Renders every app for every group of sites that the repository declares, and checks kinds, keys, variables and secrets. All that is wrong is listed with file and\n" +
+		ArgsUsage: "[DIR]",
+		Description: "Renders every app for every group of sites that the repository declares, and checks kinds, keys, variables and secrets. Every problem is listed with its file and\n" +
 			"line, and the exit code is then 3. `git push -o plan` asks the hub instead, which also knows the sites that are not in the repository.\n\n" +
 			"Examples:\n\n   atoll fleet plan .\n   atoll fleet plan --against ../fleet-before .\n   atoll fleet plan -o json manifests/examples/fleet",
 		Flags: []cli.Flag{
 			outputFlag("table, json or yaml"),
-			&cli.StringFlag{Name: "against", Usage: "folder with the repository as it was, to show what changes"},
-			&cli.BoolFlag{Name: "fetch", Usage: "fetch the archives that apps name"},
+			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, to show what changes"},
+			fetchFlag(),
 		},
 		Action: func(c *cli.Context) error {
 			if c.Args().Len() > 1 {
@@ -42,16 +42,7 @@ func fleetPlan(s Streams) *cli.Command {
 			if folder == "" {
 				folder = "."
 			}
-			renderer := &render.Renderer{}
-			if c.Bool("fetch") {
-				cache, err := os.MkdirTemp("", "atoll-plan-")
-				if err != nil {
-					return fmt.Errorf("plan: %w", err)
-				}
-				defer os.RemoveAll(cache)
-				renderer.Archives = archive.New(cache, nil, archive.Limits{}).Fetch
-			}
-			return planFolder(c.Context, s, renderer, folder, c.String("against"), c.String("output"))
+			return planFolder(c.Context, s, localRenderer(c), folder, c.String("against"), c.String("output"))
 		},
 	}
 }
@@ -84,13 +75,18 @@ func renderFolder(ctx context.Context, s Streams, renderer *render.Renderer, fol
 	if len(findings) == 0 {
 		return result, nil
 	}
+	return nil, printFindings(s, output, folder, findings)
+}
+
+// printFindings returns the error that gives exit code 3.
+func printFindings(s Streams, output, folder string, findings repo.Findings) error {
 	if output != "table" {
 		if err := printAs(s, output, map[string]any{"findings": findings.Sorted()}, nil); err != nil {
-			return nil, err
+			return err
 		}
-		return nil, term.ErrProblems
+		return term.ErrProblems
 	}
 	fmt.Fprintln(s.Out, findings)
 	fmt.Fprintf(s.Err, "%d problems in %s\n", len(findings), folder)
-	return nil, term.ErrProblems
+	return term.ErrProblems
 }
