@@ -27,23 +27,23 @@ import (
 func hubCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "hub",
-		Usage: "run the fleet service: Git, API and channel for thousands of sites",
-		Description: "Everything is in the data folder. The first start makes an authority and writes admin.kubeconfig there.\n\n" +
+		Usage: "run the hub: the fleet's Git repository, its API, and the connections to its sites",
+		Description: "The hub keeps its state in the data directory. The first start creates a CA and writes admin.kubeconfig there.\n\n" +
 			"Examples:\n\n   atoll hub --data-dir /var/lib/atoll-hub --url https://hub.example --binaries dist\n   atoll hub --data-dir ./hub --listen 127.0.0.1:8443\n" +
 			"   atoll hub --data-dir /var/lib/atoll-hub --datastore postgres://atoll:secret@db/atoll",
 		Subcommands: []*cli.Command{hubBackup(s), hubRestore(s)},
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "folder that holds all state", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
-			&cli.StringFlag{Name: "listen", Usage: "address of the one port", Value: ":443", EnvVars: []string{"ATOLL_HUB_LISTEN"}},
-			&cli.StringFlag{Name: "url", Usage: "how sites and people reach the hub: https://hub.example", EnvVars: []string{"ATOLL_HUB_URL"}},
-			&cli.StringFlag{Name: "url-ca-file", Usage: "authority of the certificate that sites see there, where a balancer shows another than the hub's own", EnvVars: []string{"ATOLL_HUB_URL_CA_FILE"}},
-			&cli.StringSliceFlag{Name: "tls-san", Usage: "further name or address for the certificate"},
-			&cli.StringFlag{Name: "datastore", Usage: "postgres://user:password@host/database, for several hubs; files when empty", EnvVars: []string{"ATOLL_HUB_DATASTORE"}},
-			&cli.StringFlag{Name: "secret-file", Usage: "file with what several hubs on one --datastore have in common: any long text", EnvVars: []string{"ATOLL_HUB_SECRET_FILE"}},
-			&cli.StringFlag{Name: "peer-url", Usage: "where those hubs reach this one: https://address:port; the first address of the machine when empty", EnvVars: []string{"ATOLL_HUB_PEER_URL"}},
-			&cli.StringFlag{Name: "binaries", Usage: "folder with atoll-linux-ARCH, which new boxes download; when empty they get the running program, which is three times as large, and for its own architecture alone"},
+			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "directory that holds all state", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
+			&cli.StringFlag{Name: "listen", Usage: "address to listen on; Git, the API, the dashboard and sites share one port", Value: ":443", EnvVars: []string{"ATOLL_HUB_LISTEN"}},
+			&cli.StringFlag{Name: "url", Usage: "URL at which sites and users reach the hub, such as https://hub.example", EnvVars: []string{"ATOLL_HUB_URL"}},
+			&cli.StringFlag{Name: "url-ca-file", Usage: "CA of the certificate at --url, if a load balancer terminates TLS with a certificate of its own", EnvVars: []string{"ATOLL_HUB_URL_CA_FILE"}},
+			&cli.StringSliceFlag{Name: "tls-san", Usage: "additional name or IP address for the hub's certificate"},
+			&cli.StringFlag{Name: "datastore", Usage: "PostgreSQL URL (postgres://user:password@host/database), required for replicas; the default is files in the data directory", EnvVars: []string{"ATOLL_HUB_DATASTORE"}},
+			&cli.StringFlag{Name: "secret-file", Usage: "file with the secret, of 20 characters or more, that all replicas on one --datastore share", EnvVars: []string{"ATOLL_HUB_SECRET_FILE"}},
+			&cli.StringFlag{Name: "peer-url", Usage: "URL at which other replicas reach this one (https://address:port); the default is the machine's first address", EnvVars: []string{"ATOLL_HUB_PEER_URL"}},
+			&cli.StringFlag{Name: "binaries", Usage: "directory with the atoll-linux-ARCH files that new nodes download; without it they get the hub's own binary, which is three times as large and suits one architecture only"},
 			&cli.StringSliceFlag{Name: "api-arg", Usage: "flag for the API server, name=value, such as oidc-issuer-url=https://id.example"},
-			&cli.BoolFlag{Name: "debug", Usage: "log more"},
+			&cli.BoolFlag{Name: "debug", Usage: "log debug messages"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
@@ -81,7 +81,7 @@ func hubCommand(s Streams) *cli.Command {
 			}
 			log.Info("starting", "role", "hub", "version", version.Version, "dataDir", c.String("data-dir"))
 			if c.String("binaries") == "" {
-				log.Warn("new boxes download this program as it is, three times what is needed, and those with another processor find none: see --binaries in docs/HUB.md")
+				log.Warn("--binaries is not set: new nodes download the hub's own binary, which is three times as large as a release download, and nodes of another architecture cannot install")
 			}
 			if err := h.Run(c.Context); err != nil {
 				return fmt.Errorf("run hub: %w", err)
@@ -128,11 +128,11 @@ func secretFile(path string) (string, error) {
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return "", fmt.Errorf("read the secret of the hubs: %w", err)
+		return "", fmt.Errorf("read --secret-file: %w", err)
 	}
 	text := strings.TrimSpace(string(data))
 	if len(text) < leastSecret {
-		return "", argument.Wrong(remedy.Wrap(fmt.Errorf("the secret in %s is shorter than %d characters", path, leastSecret), "make one: openssl rand -hex 32 > %s", path))
+		return "", argument.Wrong(remedy.Wrap(fmt.Errorf("the secret in %s is shorter than %d characters", path, leastSecret), "generate one: openssl rand -hex 32 > %s", path))
 	}
 	return text, nil
 }
@@ -140,19 +140,19 @@ func secretFile(path string) (string, error) {
 func hubBackup(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "backup",
-		Usage: "save the whole hub in one file, while it runs or not",
-		Description: "It reads the data folder: run it on the machine of the hub.\n" +
-			"The file holds all keys of the hub: encrypt it for a key of yours (age), or keep it as safe as the hub.\n" +
-			"With --datastore, objects and sites are in the database: save that first, with its own tools, and then the rest with this.\n\n" +
+		Usage: "back up the hub to one file, whether or not it is running",
+		Description: "The command reads the data directory, so run it on the hub's machine.\n" +
+			"The backup contains all of the hub's keys: encrypt it with --recipient, or protect it as you protect the hub.\n" +
+			"If the hub uses --datastore, API objects and sites are in the database: back that up first with its own tools, then run this command.\n\n" +
 			"Examples:\n\n   atoll hub backup --data-dir /var/lib/atoll-hub --to hub.backup --recipient age1...\n   atoll hub backup --to - | ssh vault 'cat > hub.backup'",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "data folder of the hub", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
-			&cli.StringFlag{Name: "to", Usage: "file to write, - for the standard output"},
-			&cli.StringSliceFlag{Name: "recipient", Usage: "age1...: who can open it"},
+			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "data directory of the hub", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
+			&cli.StringFlag{Name: "to", Usage: "file to write, or - for standard output"},
+			&cli.StringSliceFlag{Name: "recipient", Usage: "age public key (age1...) to encrypt the backup to"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.String("to") == "" {
-				return argument.Wrong(remedy.Wrap(errors.New("there is no place for the backup"), "add --to FILE, or --to - for the standard output"))
+				return argument.Wrong(remedy.Wrap(errors.New("--to is missing"), "add --to FILE, or --to - for standard output"))
 			}
 			o := backup.Options{Program: version.Version, Now: time.Now()}
 			for _, text := range c.StringSlice("recipient") {
@@ -163,7 +163,7 @@ func hubBackup(s Streams) *cli.Command {
 				o.Recipients = append(o.Recipients, r)
 			}
 			if elsewhere, err := backup.UsesDatabase(c.String("data-dir")); err == nil && elsewhere {
-				fmt.Fprintln(s.Err, "Objects and sites are in the database of this hub, and not in this backup. One of the database, such as pg_dump makes it, belongs to it: from just before.")
+				fmt.Fprintln(s.Err, "API objects and sites are in the hub's database, not in this backup. Keep it together with a database dump (pg_dump) taken just before.")
 			}
 			if c.String("to") == "-" {
 				return backup.Save(c.Context, c.String("data-dir"), s.Out, o)
@@ -191,16 +191,16 @@ func hubBackup(s Streams) *cli.Command {
 func hubRestore(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "restore",
-		Usage:       "make the data folder of a hub from a backup",
-		Description: "The folder must be empty or not be there. Start the hub on it afterwards, with the same URL.\n\nExample:\n\n   atoll hub restore --from hub.backup --data-dir /var/lib/atoll-hub --identity key.txt",
+		Usage:       "create a hub's data directory from a backup",
+		Description: "The directory must be empty or must not exist. Afterwards, start the hub on it with the same --url as before.\n\nExample:\n\n   atoll hub restore --from hub.backup --data-dir /var/lib/atoll-hub --identity key.txt",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "folder to make", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
-			&cli.StringFlag{Name: "from", Usage: "file to read, - for the standard input"},
-			&cli.StringFlag{Name: "identity", Usage: "file with the age key that opens it"},
+			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "data directory to create", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
+			&cli.StringFlag{Name: "from", Usage: "file to read, or - for standard input"},
+			&cli.StringFlag{Name: "identity", Usage: "file with the age private key that decrypts the backup"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.String("from") == "" {
-				return argument.Wrong(remedy.Wrap(errors.New("no backup is named"), "add --from FILE, or --from - for the standard input"))
+				return argument.Wrong(remedy.Wrap(errors.New("--from is missing"), "add --from FILE, or --from - for standard input"))
 			}
 			var ids []age.Identity
 			if file := c.String("identity"); file != "" {
@@ -226,10 +226,10 @@ func hubRestore(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(s.Err, "restored to %s what the hub was on %s\n", c.String("data-dir"), m.Created.Format(time.RFC3339))
-			fmt.Fprintln(s.Err, "Revoke again the sites, delete again the tokens, and take back again the rights, for which that was done since: the hub has forgotten it, and lets them in.")
+			fmt.Fprintf(s.Err, "restored to %s from the backup of %s\n", c.String("data-dir"), m.Created.Format(time.RFC3339))
+			fmt.Fprintln(s.Err, "Sites that were revoked, tokens that were deleted and grants that were removed after the backup are valid again. Revoke, delete and remove them once more.")
 			if m.Database {
-				fmt.Fprintln(s.Err, "Objects and sites are in the database: restore that too if it is lost, and start the hub with --datastore as before.")
+				fmt.Fprintln(s.Err, "API objects and sites are in the database: restore that too if it is lost, and start the hub with --datastore as before.")
 			}
 			return nil
 		},
