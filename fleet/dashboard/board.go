@@ -121,7 +121,7 @@ func (w *Wish) Check() error {
 		return fmt.Errorf("%w: %q is nothing that a rollout does", ErrWrong, w.Step)
 	}
 	if n := len([]rune(w.Reason)); n < minReason || n > mostReason {
-		return fmt.Errorf("%w: a reason has %d to %d characters: whoever looks at the audit log will want to know", ErrWrong, minReason, mostReason)
+		return fmt.Errorf("%w: a reason has %d to %d characters: it is recorded in the audit log", ErrWrong, minReason, mostReason)
 	}
 	if w.Step == StepUndo && w.To == "" {
 		return fmt.Errorf("%w: undo needs the release to go back to", ErrWrong)

@@ -65,10 +65,10 @@ func TestBoxes(t *testing.T) {
 		health dashboard.Health
 		cause  string
 	}{
-		{"one dies", func() { s.BoxesDown = 1 }, dashboard.Short, "a box is down"},
-		{"another", func() { s.BoxesDown = 2 }, dashboard.Short, "a box is down"},
-		{"an app fails", func() { s.AppsFailed, s.Message = 1, "pos: no room" }, dashboard.Failing, "a box is down; pos: no room"},
-		{"none is left", func() { s.AppsFailed, s.Message, s.BoxesDown = 0, "", 3 }, dashboard.Failing, "no box is ready"},
+		{"one dies", func() { s.BoxesDown = 1 }, dashboard.Short, "a node is down"},
+		{"another", func() { s.BoxesDown = 2 }, dashboard.Short, "a node is down"},
+		{"an app fails", func() { s.AppsFailed, s.Message = 1, "pos: no room" }, dashboard.Failing, "a node is down; pos: no room"},
+		{"none is left", func() { s.AppsFailed, s.Message, s.BoxesDown = 0, "", 3 }, dashboard.Failing, "no node is ready"},
 		{"cut off: not known any more", func() { s.Phase = "Away" }, dashboard.Away, ""},
 		{"a neighbour vouches", func() { s.Uplink = "the uplink of n1 is gone" }, dashboard.Away, ""},
 		{"all are back", func() { s.Phase, s.BoxesDown = "Connected", 0 }, dashboard.Healthy, ""},
@@ -130,12 +130,12 @@ func TestSentence(t *testing.T) {
 		{"nothing yet", totals(), "There are no sites yet."},
 		{"one", totals(1), "The one site is healthy."},
 		{"all well", totals(2000), "All 2,000 sites are healthy."},
-		{"all kinds: what is wrong, the worst first", totals(9942, 10, 7, 38, 3, 2, 1), "7 of 10,003 sites are failing, 3 lost, 38 cut off."},
+		{"all kinds: what is wrong, the worst first", totals(9942, 10, 7, 38, 3, 2, 1), "7 of 10,003 sites are failing, 3 lost, 38 away."},
 		{"one of them", totals(1, 0, 1), "1 of 2 sites is failing."},
 		{"the only one", totals(0, 0, 1), "The one site is failing."},
-		{"a dead box is something wrong", totals(5, 1, 0, 0, 0, 0, 0, 0, 1), "1 of 7 sites is short of a box."},
-		{"the line is down", totals(5, 1, 0, 2), "2 of 8 sites are cut off."},
-		{"nothing wrong", totals(1990, 10, 0, 0, 0, 2, 1), "1,990 of 2,003 sites are healthy, 10 changing, 2 not set up, 1 shut out."},
+		{"a dead box is something wrong", totals(5, 1, 0, 0, 0, 0, 0, 0, 1), "1 of 7 sites is missing a node."},
+		{"the line is down", totals(5, 1, 0, 2), "2 of 8 sites are away."},
+		{"nothing wrong", totals(1990, 10, 0, 0, 0, 2, 1), "1,990 of 2,003 sites are healthy, 10 changing, 2 not enrolled, 1 revoked."},
 		{"some went back", totals(1990, 0, 0, 0, 0, 0, 0, 10), "1,990 of 2,000 sites are healthy, 10 back at the last good release."},
 		{"all on their way", totals(0, 100), "100 of 100 sites are changing."},
 	} {
@@ -158,12 +158,12 @@ func TestNews(t *testing.T) {
 	}{
 		{"none", nil, ""},
 		{"over", rollout(dashboard.StateDone), ""},
-		{"under way", rollout(dashboard.StateRunning), "Release r-000009 is on its way in wave 2 of 2: 1,200 of 2,000 sites have it."},
+		{"under way", rollout(dashboard.StateRunning), "Release r-000009 is rolling out in wave 2 of 2: 1,200 of 2,000 sites have it."},
 		{"held", rollout(dashboard.StateHeld), "Release r-000009 is on hold in wave 2 of 2, reason: lunch."},
-		{"halted", rollout(dashboard.StateHalted), "Release r-000009 has stopped by itself in wave 2 of 2 after 1 failure."},
+		{"halted", rollout(dashboard.StateHalted), "Release r-000009 has halted in wave 2 of 2 after 1 failure."},
 		{"approval", rollout(dashboard.StateAwaitingApproval), "Release r-000009 waits for approval in wave 2 of 2."},
 		{"waiting", rollout(dashboard.StateWaiting), "Release r-000009 waits for sites: wave rest: nobody answers."},
-		{"baking", rollout(dashboard.StateBaking), "Release r-000009 is being watched in wave 2 of 2 for another 21 min."},
+		{"baking", rollout(dashboard.StateBaking), "Release r-000009 is baking in wave 2 of 2 for another 21 min."},
 		{"two", append(rollout(dashboard.StateHeld), rollout(dashboard.StateRunning)...), "Release r-000009 is on hold in wave 2 of 2, reason: lunch; 1 more under way."},
 	} {
 		if got := dashboard.Text(dashboard.News(row.rollouts, noon)); got != row.want {
@@ -352,12 +352,12 @@ func TestHubHasJustStarted(t *testing.T) {
 		t.Error(got)
 	}
 	now = noon.Add(2 * time.Minute)
-	if got := say(); got != "2 of 3 sites are cut off." {
+	if got := say(); got != "2 of 3 sites are away." {
 		t.Error(got)
 	}
 	now = noon.Add(time.Minute)
 	f.Put(dashboard.Site{Name: "a", Phase: "Connected"})
-	if got := say(); got != "1 of 3 sites is cut off." {
+	if got := say(); got != "1 of 3 sites is away." {
 		t.Error(got)
 	}
 }
@@ -374,24 +374,24 @@ func TestCanTrade(t *testing.T) {
 		name, answer, part string
 		site               dashboard.SiteDetail
 	}{
-		{"well", "yes", "3 of 3 boxes up, all 2 apps are healthy", dashboard.SiteDetail{Phase: "Connected", Nodes: three, Apps: []dashboard.SiteApp{app("a", "healthy"), app("b", "healthy")}}},
-		{"a box is dead", "yes", "2 of 3 boxes up", dashboard.SiteDetail{Phase: "Connected", Nodes: []dashboard.Node{node(true), node(true), node(false)}, Apps: []dashboard.SiteApp{app("a", "healthy")}}},
+		{"well", "yes", "3 of 3 nodes up, all 2 apps are healthy", dashboard.SiteDetail{Phase: "Connected", Nodes: three, Apps: []dashboard.SiteApp{app("a", "healthy"), app("b", "healthy")}}},
+		{"a box is dead", "yes", "2 of 3 nodes up", dashboard.SiteDetail{Phase: "Connected", Nodes: []dashboard.Node{node(true), node(true), node(false)}, Apps: []dashboard.SiteApp{app("a", "healthy")}}},
 		{"an app is not well", "partly", "pos", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "degraded"), app("b", "healthy")}}},
-		{"no app is well", "no", "No app is well", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "failed")}}},
-		{"no box is up", "no", "No box", dashboard.SiteDetail{Phase: "Connected", Nodes: []dashboard.Node{node(false)}, Apps: []dashboard.SiteApp{app("pos", "healthy")}}},
+		{"no app is well", "no", "No app is healthy", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "failed")}}},
+		{"no box is up", "no", "No node", dashboard.SiteDetail{Phase: "Connected", Nodes: []dashboard.Node{node(false)}, Apps: []dashboard.SiteApp{app("pos", "healthy")}}},
 		{"on the way", "yes", "1 app on the way: pos", dashboard.SiteDetail{Phase: "Connected", Current: "r-000001", Apps: []dashboard.SiteApp{app("pos", "progressing"), app("b", "healthy")}}},
 		{"all change at once", "yes", "2 apps on the way: pos, b", dashboard.SiteDetail{Phase: "Connected", Current: "r-000001", Apps: []dashboard.SiteApp{app("pos", "progressing"), app("b", "pending")}}},
 		{"a new app", "yes", "1 app on the way: pos", dashboard.SiteDetail{Phase: "Connected", Current: "r-000001", Apps: []dashboard.SiteApp{fresh("pos", "pending"), app("b", "healthy")}}},
 		{"a new shop", "no", "no app has run here yet, 2 apps on the way: pos, b", dashboard.SiteDetail{Phase: "Connected", Nodes: three, Apps: []dashboard.SiteApp{fresh("pos", "pending"), app("b", "progressing")}}},
 		{"a new shop in part", "partly", "1 app never ran here and is on the way: pos", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "progressing"), app("b", "healthy")}}},
-		{"a new shop with a bad app", "no", "No app is well", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "degraded"), fresh("b", "pending")}}},
+		{"a new shop with a bad app", "no", "No app is healthy", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "degraded"), fresh("b", "pending")}}},
 		{"apps for a shop that had none", "no", "No app has run here yet", dashboard.SiteDetail{Phase: "Connected", Current: "r-000001", Apps: []dashboard.SiteApp{fresh("pos", "pending")}}},
 		{"a guard keeps something", "yes", "All 2 apps are healthy", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "held"), app("b", "healthy")}}},
 		{"went back", "yes", "1 app back at the last good version: pos", dashboard.SiteDetail{Phase: "Connected", Apps: []dashboard.SiteApp{app("pos", "rolledBack"), app("b", "healthy")}}},
-		{"cut off", "unknown", "No word for 3 h; the shop does not need the line to trade. When last heard: all 1", dashboard.SiteDetail{Phase: "Away", Since: &since, Apps: []dashboard.SiteApp{app("a", "healthy")}}},
+		{"cut off", "unknown", "No report for 3 h; the site keeps running without its uplink. Last report: all 1", dashboard.SiteDetail{Phase: "Away", Since: &since, Apps: []dashboard.SiteApp{app("a", "healthy")}}},
 		{"nothing to run", "yes", "no apps to run", dashboard.SiteDetail{Phase: "Connected"}},
-		{"never there", "no", "never been set up", dashboard.SiteDetail{Phase: "Pending"}},
-		{"shut out", "unknown", "shut this site out", dashboard.SiteDetail{Phase: "Revoked"}},
+		{"never there", "no", "never enrolled", dashboard.SiteDetail{Phase: "Pending"}},
+		{"shut out", "unknown", "is revoked", dashboard.SiteDetail{Phase: "Revoked"}},
 	} {
 		got := dashboard.CanTrade(&row.site, noon)
 		if row.name == "cut off" {

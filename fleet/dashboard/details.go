@@ -88,9 +88,9 @@ func CanTrade(s *SiteDetail, now time.Time) Trade {
 	switch s.Phase {
 	case phaseConnected, phaseAway:
 	case phaseRevoked:
-		return Trade{"unknown", "The hub has shut this site out. What runs there goes on, but nobody here can see it."}
+		return Trade{"unknown", "This site is revoked. Its apps keep running, but the hub cannot see them."}
 	default:
-		return Trade{"no", "The site has never been set up."}
+		return Trade{"no", "The site has never enrolled."}
 	}
 	trade := judge(s)
 	if s.Phase == phaseConnected {
@@ -100,7 +100,7 @@ func CanTrade(s *SiteDetail, now time.Time) Trade {
 	if s.Since != nil {
 		when = Span(now.Sub(*s.Since))
 	}
-	return Trade{"unknown", fmt.Sprintf("No word for %s; the shop does not need the line to trade. When last heard: %s", when, lower(trade.Because))}
+	return Trade{"unknown", fmt.Sprintf("No report for %s; the site keeps running without its uplink. Last report: %s", when, lower(trade.Because))}
 }
 
 func judge(s *SiteDetail) Trade {
@@ -127,23 +127,22 @@ func judge(s *SiteDetail) Trade {
 	}
 	boxes := ""
 	if len(s.Nodes) > 0 {
-		boxes = fmt.Sprintf("%d of %s up", len(s.Nodes)-down, plural(len(s.Nodes), "box")) + ", "
-		boxes = strings.Replace(boxes, "boxs", "boxes", 1)
+		boxes = fmt.Sprintf("%d of %s up", len(s.Nodes)-down, plural(len(s.Nodes), "node")) + ", "
 	}
 	say := func(answer, format string, args ...any) Trade {
 		return Trade{answer, upper(boxes + fmt.Sprintf(format, args...))}
 	}
 	switch {
 	case len(s.Nodes) > 0 && down == len(s.Nodes):
-		return Trade{"no", "No box of the site is up."}
+		return Trade{"no", "No node of the site is up."}
 	case len(s.Apps) == 0:
 		return say("yes", "and no apps to run.")
 	case len(first) == len(s.Apps):
 		return say("no", "no app has run here yet, %s on the way: %s.", plural(len(first), "app"), list(first))
 	case len(bad)+len(first) == len(s.Apps):
-		return say("no", "no app is well.")
+		return say("no", "no app is healthy.")
 	case len(bad) > 0:
-		return say("partly", "%s not well: %s.", plural(len(bad), "app"), list(bad))
+		return say("partly", "%s unhealthy: %s.", plural(len(bad), "app"), list(bad))
 	case len(first) > 0 && s.Current == "":
 		return say("partly", "%s never ran here and %s on the way: %s.", plural(len(first), "app"), are(len(first)), list(first))
 	case len(busy)+len(first) > 0:

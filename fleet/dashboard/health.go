@@ -95,7 +95,7 @@ func (s *Site) Cause(h Health) string {
 	case Failing, Short, Changing, RolledBack:
 		return s.trouble()
 	case Lost:
-		return "not heard of for longer than it may be away"
+		return "away for longer than allowed"
 	}
 	return ""
 }
@@ -106,9 +106,9 @@ func (s *Site) trouble() string {
 	case s.BoxesDown == 0:
 		return Cause(s.Message, s.Name)
 	case s.BoxesDown == s.Boxes:
-		return "no box is ready"
+		return "no node is ready"
 	case s.Message != "" && (s.AppsFailed > 0 || s.RolledBack):
-		return "a box is down; " + Cause(s.Message, s.Name)
+		return "a node is down; " + Cause(s.Message, s.Name)
 	}
-	return "a box is down"
+	return "a node is down"
 }

@@ -30,8 +30,8 @@ var clauses = []struct {
 	health     Health
 	text, tone string
 }{
-	{Failing, "failing", toneBad}, {Lost, "lost", toneLost}, {Short, "short of a box", toneShort}, {Away, "cut off", toneAway},
-	{RolledBack, "back at the last good release", toneBack}, {Changing, "changing", toneBusy}, {Never, "not set up", ""}, {Revoked, "shut out", ""},
+	{Failing, "failing", toneBad}, {Lost, "lost", toneLost}, {Short, "missing a node", toneShort}, {Away, "away", toneAway},
+	{RolledBack, "back at the last good release", toneBack}, {Changing, "changing", toneBusy}, {Never, "not enrolled", ""}, {Revoked, "revoked", ""},
 }
 
 // Sentence says in one true sentence how the fleet is, the worst first. It is read from across a room: while something is wrong, it tells
@@ -124,7 +124,7 @@ func way(r *Rollout, now time.Time) []Part {
 	}
 	switch r.State {
 	case StateHalted:
-		return about(Part{"has stopped by itself", toneBad}, Part{Text: where + " after " + plural(r.Failures, "failure")})
+		return about(Part{"has halted", toneBad}, Part{Text: where + " after " + plural(r.Failures, "failure")})
 	case StateHeld:
 		text := where
 		if r.Reason != "" {
@@ -140,11 +140,11 @@ func way(r *Rollout, now time.Time) []Part {
 				text += " for another " + Span(left)
 			}
 		}
-		return about(Part{"is being watched", toneBusy}, Part{Text: text})
+		return about(Part{"is baking", toneBusy}, Part{Text: text})
 	case StateWaiting:
 		return about(Part{"waits for sites", toneBusy}, Part{Text: ": " + r.Message})
 	}
-	return about(Part{"is on its way", toneBusy}, Part{Text: where + ": " + thousands(r.Totals.Healthy) + " of " + plural(r.Totals.Sites, "site") + " have it"})
+	return about(Part{"is rolling out", toneBusy}, Part{Text: where + ": " + thousands(r.Totals.Healthy) + " of " + plural(r.Totals.Sites, "site") + " have it"})
 }
 
 // Text is the sentence without tones.

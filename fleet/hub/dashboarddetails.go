@@ -115,7 +115,7 @@ func siteApps(said []wire.AppStatus, told *wire.Desired) []dashboard.SiteApp {
 	if told != nil {
 		for _, a := range told.Apps { // told, and no word yet
 			if bundle, ok := desired[a.Name]; ok {
-				out = append(out, dashboard.SiteApp{Name: a.Name, State: string(wire.StatePending), Text: "the site has not said anything about it yet", Desired: string(bundle)})
+				out = append(out, dashboard.SiteApp{Name: a.Name, State: string(wire.StatePending), Text: "the site has not reported on it yet", Desired: string(bundle)})
 			}
 		}
 	}

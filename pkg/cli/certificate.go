@@ -34,11 +34,11 @@ func dataDirOf(c *cli.Context) (string, error) {
 func certificateCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "certificate",
-		Usage: "look at the certificates of this node, or make new ones",
+		Usage: "check or rotate the certificates of this node",
 		Subcommands: []*cli.Command{
 			{
 				Name:        "check",
-				Usage:       "list all certificates with their ends; exit code 3 when one is not good",
+				Usage:       "list all certificates with their expiry; exit code 3 if one needs attention",
 				Description: "Examples:\n\n   sudo atoll certificate check\n   sudo atoll certificate check -o json",
 				Flags:       append([]cli.Flag{outputFlag("table or json")}, config.FlagsNamed("data-dir")...),
 				Action: func(c *cli.Context) error {
@@ -51,7 +51,7 @@ func certificateCommand(s Streams) *cli.Command {
 			},
 			{
 				Name:        "rotate",
-				Usage:       "make new keys and certificates; a running node does it within a minute, without a restart",
+				Usage:       "issue new keys and certificates; a running node does so within a minute, without a restart",
 				Description: "Example:\n\n   sudo atoll certificate rotate",
 				Flags:       config.FlagsNamed("data-dir"),
 				Action: func(c *cli.Context) error {
@@ -62,7 +62,7 @@ func certificateCommand(s Streams) *cli.Command {
 					if err := pki.Rotate(dir); err != nil {
 						return err
 					}
-					fmt.Fprintln(s.Err, "A running node makes new certificates within a minute; a stopped one when it starts. The authorities stay.")
+					fmt.Fprintln(s.Err, "A running node issues new certificates within a minute, a stopped node when it starts. The CAs do not change.")
 					return nil
 				},
 			},

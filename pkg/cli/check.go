@@ -22,7 +22,7 @@ func checkConfigCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "check-config",
 		Usage:       "check the settings and whether this machine can run a node",
-		Description: "Exit code 2 when the settings are wrong, 3 when something keeps a node from working. Run it as root: some checks try things out.\n\nExamples:\n\n   sudo atoll check-config\n   sudo atoll check-config --role agent -o json",
+		Description: "Exit code 2 if the settings are invalid, 3 if something prevents a node from working. Run as root: some checks probe the kernel.\n\nExamples:\n\n   sudo atoll check-config\n   sudo atoll check-config --role agent -o json",
 		Flags: append([]cli.Flag{
 			outputFlag("table or json"),
 			roleFlag(),

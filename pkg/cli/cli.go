@@ -70,7 +70,7 @@ func run(ctx context.Context, s Streams, args []string) error {
 func newApp(s Streams) *cli.App {
 	app := cli.NewApp()
 	app.Name = "atoll"
-	app.Usage = "a Kubernetes site of small boxes that lives on its own"
+	app.Usage = "self-managing Kubernetes for small sites"
 	// containerd's own commands, which are linked, set the library's printer of versions to one of theirs.
 	app.HideVersion = true
 	app.Flags = []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version", DisableDefaultText: true}}
@@ -126,7 +126,7 @@ func unknownCommand(app *cli.App, name string) error {
 func versionCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "version",
-		Usage: "print the version of atoll and of what it carries",
+		Usage: "print the version of atoll and of its embedded components",
 		Action: func(*cli.Context) error {
 			printVersion(s.Out)
 			return nil

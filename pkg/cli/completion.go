@@ -20,7 +20,7 @@ complete -o bashdefault -o default -F _atoll atoll
 `
 
 const zshCompletion = `#compdef atoll
-# zsh completion for atoll: put it into a folder of $fpath as _atoll, or run  source <(atoll completion zsh)
+# zsh completion for atoll: put it into a directory of $fpath as _atoll, or run  source <(atoll completion zsh)
 _atoll() {
 	local -a words_
 	words_=("${(@f)$(${words[1]} ${words[2,CURRENT]} --generate-bash-completion 2>/dev/null)}")

@@ -13,7 +13,7 @@ import (
 )
 
 func roleFlag() cli.Flag {
-	return &cli.StringFlag{Name: "role", Usage: "server or agent; by default what is installed here, else server"}
+	return &cli.StringFlag{Name: "role", Usage: "server or agent; defaults to the installed role, else server"}
 }
 
 func roleOf(c *cli.Context) config.Role {
@@ -26,11 +26,11 @@ func roleOf(c *cli.Context) config.Role {
 func configCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "config",
-		Usage: "look at the settings of this node",
+		Usage: "inspect the settings of this node",
 		Subcommands: []*cli.Command{{
 			Name:  "view",
-			Usage: "print every setting with its value and where that came from",
-			Description: "With sudo it also shows what the installed service is given on its command line and in its environment, which only root can read.\n\n" +
+			Usage: "print every setting with its value and its source",
+			Description: "With sudo, the output includes the flags and environment of the installed service, which only root can read.\n\n" +
 				"Examples:\n\n   sudo atoll config view\n   atoll config view --role agent -o json",
 			Flags: append([]cli.Flag{
 				outputFlag("table or json"),

@@ -26,7 +26,7 @@ const memberWithin = 15 * time.Second
 func memberCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "member",
-		Usage:       "look at and change the servers of this site",
+		Usage:       "list, remove and recover the servers of this site",
 		Subcommands: []*cli.Command{memberList(s), memberRemove(s), memberRecover(s), memberRejoin(s)},
 	}
 }
@@ -43,7 +43,7 @@ func siteServers(ctx context.Context) ([]status.Server, error) {
 		return nil, err
 	}
 	if len(report.Servers) == 0 {
-		return nil, remedy.Wrap(errors.New("this machine does not know the servers of its site"), "run this on a server of the site; if this is one, `atoll status` tells what it waits for")
+		return nil, remedy.Wrap(errors.New("this machine does not know the servers of its site"), "run this on a server of the site; if this is one, `atoll status` shows what it is waiting for")
 	}
 	return report.Servers, nil
 }
@@ -67,13 +67,13 @@ func memberList(s Streams) *cli.Command {
 				return out.Encode(views)
 			}
 			tw := tabwriter.NewWriter(s.Out, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(tw, "NAME\tBOX\tROLE\tVERSION\tSTATE")
+			fmt.Fprintln(tw, "NAME\tID\tROLE\tVERSION\tSTATE")
 			for _, v := range views {
 				var notes []string
 				for _, n := range []struct {
 					yes  bool
 					text string
-				}{{v.Here, "this box"}, {v.Leader, "leads"}, {v.State == "silent", "silent"}} {
+				}{{v.Here, "this node"}, {v.Leader, "leader"}, {v.State == "silent", "silent"}} {
 					if n.yes {
 						notes = append(notes, n.text)
 					}
@@ -88,10 +88,10 @@ func memberList(s Streams) *cli.Command {
 func memberRemove(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "remove",
-		Usage:       "put a server out of this site; its pods run elsewhere, its node object goes",
+		Usage:       "remove a server from this site; its Node object is deleted and its pods move to other nodes",
 		ArgsUsage:   "NAME",
-		Description: "A server that is dead is put out by itself once a blank box has come for it, or after a day. This is for doing it by hand.\nThe box that was put out joins again as a new one when it is started.\n\nExample:\n\n   sudo atoll member remove n3 --yes",
-		Flags:       []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "do it without asking"}},
+		Description: "A dead server is removed automatically when a blank replacement joins, or after a day. This command removes it now.\nA removed server joins again as a new node when it is started.\n\nExample:\n\n   sudo atoll member remove n3 --yes",
+		Flags:       []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm the change"}},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
 				return argument.Wrong(remedy.Wrap(errors.New("name one server"), "`atoll member list` shows them"))
@@ -113,7 +113,7 @@ func removeMember(ctx context.Context, s Streams, views []status.Server, name st
 	for i, v := range views {
 		if v.Name == name || (len(name) >= 6 && (strings.HasPrefix(v.Box, name) || v.ID == name)) {
 			if found != nil {
-				return remedy.Wrap(fmt.Errorf("%s fits more than one server", name), "give the beginning of its box, as `atoll member list` shows it")
+				return remedy.Wrap(fmt.Errorf("%s fits more than one server", name), "give a prefix of its ID, as `atoll member list` shows it")
 			}
 			found = &views[i]
 		}
@@ -132,11 +132,11 @@ func removeMember(ctx context.Context, s Streams, views []status.Server, name st
 	if found.Role == "voter" {
 		fmt.Fprintf(s.Err, "Without %s: %d of %d voters alive, %d needed.\n", found.Name, alive, voters, voters/2+1)
 		if alive < voters/2+1 {
-			return remedy.Wrap(fmt.Errorf("without %s the site would have no majority", found.Name), "switch the other servers on first; if they are lost for good, see `atoll member recover --help`")
+			return remedy.Wrap(fmt.Errorf("without %s the site would have no quorum", found.Name), "switch the other servers on first; if they are lost for good, see `atoll member recover --help`")
 		}
 	}
 	if !yes {
-		return argument.Wrong(remedy.Wrap(fmt.Errorf("%s would be put out: its copy of the site's data is worth nothing afterwards, and its pods end", found.Name), "add --yes to do it"))
+		return argument.Wrong(remedy.Wrap(fmt.Errorf("%s would be removed: its copy of the site's data becomes unusable, and its pods stop", found.Name), "add --yes to do it"))
 	}
 	var id uint64
 	if _, err := fmt.Sscanf(found.ID, "%x", &id); err != nil {
@@ -148,25 +148,25 @@ func removeMember(ctx context.Context, s Streams, views []status.Server, name st
 	}
 	defer client.Close()
 	if _, err := client.MemberRemove(ctx, id); err != nil {
-		return fmt.Errorf("put %s out: %w", found.Name, err)
+		return fmt.Errorf("remove %s: %w", found.Name, err)
 	}
-	fmt.Fprintf(s.Err, "%s was put out of the site.\n", found.Name)
+	fmt.Fprintf(s.Err, "%s was removed from the site.\n", found.Name)
 	return nil
 }
 
 func memberRecover(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
-		Usage: "make the last server that is left a site of its own, when the majority is lost for good",
-		Description: "Run it on the server that is left, on one only if there are more, with `atoll server` stopped. Everything that this server has is kept. What the others\n" +
-			"had and this one had not heard of is lost. It first looks for the others, and changes nothing while enough for a majority answer: then the cable is at fault.\n" +
-			"Nor does it while one with later changes answers: run it on that one.\n" +
-			"Others that come back later join as new boxes; one that has what this server lacks says so instead, and waits for you.\n\n" +
+		Usage: "restore quorum from the last surviving server, when the majority is permanently lost",
+		Description: "Run this on exactly one surviving server, with `atoll server` stopped. That server keeps all its data; changes that only\n" +
+			"the lost servers had are gone. The command first searches for the other servers. It changes nothing if enough for a quorum\nanswer (check the network instead), " +
+			"or if one with newer data answers (run it on that server).\n" +
+			"Servers that return later join as new nodes. One that holds data which the survivor lacks reports that and waits for you.\n\n" +
 			"Example:\n\n   " + config.InstalledService(config.ServiceFile).WhileStopped("atoll member recover --last-survivor --yes"),
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "last-survivor", Usage: "this server is the only one that is left"},
-			&cli.BoolFlag{Name: "leave-living", Usage: "do it although other servers of the site answer: afterwards there are two sites"},
-			&cli.BoolFlag{Name: "yes", Usage: "do it without asking"},
+			&cli.BoolFlag{Name: "last-survivor", Usage: "confirm that this server is the only one left"},
+			&cli.BoolFlag{Name: "leave-living", Usage: "proceed although other servers of the site answer; the result is two separate sites"},
+			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			dir, err := dataDirOf(c)
@@ -174,7 +174,7 @@ func memberRecover(s Streams) *cli.Command {
 				return err
 			}
 			if !c.Bool("last-survivor") || !c.Bool("yes") {
-				return argument.Wrong(remedy.Wrap(errors.New("this server would leave the others behind: changes that only they have are lost, and they join as new boxes if they come back"),
+				return argument.Wrong(remedy.Wrap(errors.New("this server would continue without the others: changes that only they have are lost, and they join as new nodes if they return"),
 					"if no majority of the servers can be switched on again, run `atoll member recover --last-survivor --yes`"))
 			}
 			said, err := node.RecoverSurvivor(c.Context, dir, c.Bool("leave-living"))
@@ -190,20 +190,20 @@ func memberRecover(s Streams) *cli.Command {
 func memberRejoin(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "rejoin",
-		Usage: "have this server give up its group and join the other one, when `atoll status` says that the site runs twice",
-		Description: "That happens when a server was made the last survivor while others lived, or when servers come back after the site was restored\n" +
-			"from a snapshot. Decide whose data the site goes on with. Run this on the servers of the other group, with `atoll server` stopped on all of\n" +
-			"them. They join as new boxes: their pods end, and what only they have is kept aside on their disks.\n" +
-			"A used box from another shop whose token is the same joins the site here in the same way.\n\n" +
+		Usage: "discard this server's datastore cluster and join the other one, when `atoll status` reports a split brain",
+		Description: "A split brain arises when a server was recovered as the last survivor while others were alive, or when servers return after\n" +
+			"the site was restored from a snapshot. Decide which side's data to keep. Stop `atoll server` on all servers of the other side\n" +
+			"and run this on each. They join as new nodes: their pods stop, and their old data is moved aside on their disks.\n" +
+			"A used machine from another site with the same token joins this site in the same way.\n\n" +
 			"Example:\n\n   " + config.InstalledService(config.ServiceFile).WhileStopped("atoll member rejoin --yes"),
-		Flags: append([]cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "do it without asking"}}, config.FlagsNamed("data-dir")...),
+		Flags: append([]cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm the change"}}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			dir, err := dataDirOf(c)
 			if err != nil {
 				return err
 			}
 			if !c.Bool("yes") {
-				return argument.Wrong(remedy.Wrap(errors.New("this server would join the other group: changes that only its own group has are no part of the site any more"), "add --yes to do it"))
+				return argument.Wrong(remedy.Wrap(errors.New("this server would join the other datastore cluster: changes that only its own cluster has are dropped from the site"), "add --yes to do it"))
 			}
 			said, err := node.Rejoin(c.Context, dir)
 			if err != nil {

@@ -25,11 +25,11 @@ func TestMemberRemoveRefuses(t *testing.T) {
 	}{
 		{"nobody", well, "n4", true, "no server of this site is called n4", ""},
 		{"two of one name", append(well[:2:2], server("n1", "learner", "silent")), "n1", true, "fits more than one", ""},
-		{"without --yes", well, "n3", false, "n3 would be put out", "Without n3: 2 of 2 voters alive, 2 needed."},
-		{"the dead one, by its box", oneSilent, "n3n3n3", false, "n3 would be put out", "Without n3: 2 of 2 voters alive, 2 needed."},
-		{"a living one while another is dead", oneSilent, "n2", true, "no majority", "Without n2: 1 of 2 voters alive, 2 needed."},
-		{"one of two dead", twoSilent, "n3", true, "no majority", "Without n3: 1 of 2 voters alive, 2 needed."},
-		{"a learner has no vote", append(well[:3:3], server("n4", "learner", "silent")), "n4", false, "n4 would be put out", ""},
+		{"without --yes", well, "n3", false, "n3 would be removed", "Without n3: 2 of 2 voters alive, 2 needed."},
+		{"the dead one, by its box", oneSilent, "n3n3n3", false, "n3 would be removed", "Without n3: 2 of 2 voters alive, 2 needed."},
+		{"a living one while another is dead", oneSilent, "n2", true, "no quorum", "Without n2: 1 of 2 voters alive, 2 needed."},
+		{"one of two dead", twoSilent, "n3", true, "no quorum", "Without n3: 1 of 2 voters alive, 2 needed."},
+		{"a learner has no vote", append(well[:3:3], server("n4", "learner", "silent")), "n4", false, "n4 would be removed", ""},
 	} {
 		var said strings.Builder
 		err := removeMember(t.Context(), Streams{Out: &said, Err: &said}, row.servers, row.who, row.yes)

@@ -22,7 +22,7 @@ func serverCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:         "server",
 		Usage:        "run a server: control plane, datastore and workloads",
-		Description:  "Examples:\n\n   atoll server                                       a site of one box\n   atoll server --token \"$(cat site-token)\"           the same line on each box of a site; see atoll token generate\n   atoll server --tls-san shop.example --node-label zone=till",
+		Description:  "Examples:\n\n   atoll server                               # a single-node site\n   atoll server --token \"$(cat site-token)\"   # the same command on each server; see atoll token generate\n   atoll server --tls-san shop.example --node-label zone=till",
 		Flags:        config.Flags(config.Server),
 		BashComplete: completeSettings(s, config.Server),
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
@@ -42,7 +42,7 @@ func agentCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:         "agent",
 		Usage:        "run an agent: workloads only, joined to a server",
-		Description:  "Examples:\n\n   atoll agent --token \"$(cat agent-token)\"             finds the site on the LAN; see atoll token agent\n   atoll agent --server https://10.0.0.11:6443 --token-file /etc/atoll/token",
+		Description:  "Examples:\n\n   atoll agent --token \"$(cat agent-token)\"   # finds the site on the LAN; see atoll token agent\n   atoll agent --server https://10.0.0.11:6443 --token-file /etc/atoll/token",
 		Flags:        config.Flags(config.Agent),
 		BashComplete: completeSettings(s, config.Agent),
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
@@ -114,7 +114,7 @@ func checkTokens(role config.Role, cfg config.Config) error {
 			}
 			if role == config.Server && token.OfAgents() {
 				return remedy.Wrap(errors.New("the token is for agents, and this is a server"),
-					"to make this box an agent, run the installer with that word: `curl -sfL .../install.sh | sudo ATOLL_TOKEN=... sh -s - agent`; if it is to be a server, give it the token that `sudo atoll token site` prints on one")
+					"to make this node an agent, run the installer with that argument: `curl -sfL .../install.sh | sudo ATOLL_TOKEN=... sh -s - agent`; to make it a server, give it the token that `sudo atoll token site` prints on a server")
 			}
 			continue
 		}
@@ -131,7 +131,7 @@ func logOutput(cfg config.Config, stderr io.Writer) (io.Writer, error) {
 	}
 	f, err := os.OpenFile(cfg.LogFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("open log file: %w", err), "make its folder, or choose another file with --log")
+		return nil, remedy.Wrap(fmt.Errorf("open log file: %w", err), "make its directory, or choose another file with --log")
 	}
 	if cfg.AlsoLogToStderr {
 		return io.MultiWriter(f, stderr), nil

@@ -65,11 +65,11 @@ func siteAPI(c *cli.Context) (client kubernetes.Interface, dataDir string, err e
 func tokenCreate(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "create",
-		Usage:       "make a token that lets agents join until it expires",
+		Usage:       "create an expiring token that lets agents join",
 		Description: "Examples:\n\n   sudo atoll token create\n   sudo atoll token create --ttl 30m --description \"new till\"",
 		Flags: append([]cli.Flag{
-			&cli.DurationFlag{Name: "ttl", Usage: "how long it is valid; 0 is for ever", Value: 24 * time.Hour},
-			&cli.StringFlag{Name: "description", Usage: "what it is for"},
+			&cli.DurationFlag{Name: "ttl", Usage: "lifetime of the token; 0 never expires", Value: 24 * time.Hour},
+			&cli.StringFlag{Name: "description", Usage: "what the token is for"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			store, dir, err := tokenStore(c)
@@ -97,7 +97,7 @@ func tokenCreate(s Streams) *cli.Command {
 func tokenList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "list",
-		Usage:       "list tokens that expire; their secrets are not shown",
+		Usage:       "list expiring tokens, without their secrets",
 		Description: "Example:\n\n   sudo atoll token list",
 		Flags:       append([]cli.Flag{outputFlag("table or json")}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
@@ -134,7 +134,7 @@ func tokenList(s Streams) *cli.Command {
 func tokenDelete(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "delete",
-		Usage:       "make a token worthless; nodes that joined with it stay",
+		Usage:       "revoke a token; nodes that joined with it stay",
 		ArgsUsage:   "ID",
 		Description: "Example:\n\n   sudo atoll token delete abcdef",
 		Flags:       config.FlagsNamed("data-dir"),
@@ -159,12 +159,12 @@ func tokenGenerate(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "generate",
 		Usage: "print a new token; nothing is stored",
-		Description: "With --site, the one line that all boxes of a new site are given. Without, a secret for the first server of a site that begins with one box.\n\n" +
+		Description: "With --site, prints the site token to give to every node of a new site. Without it, prints a secret for the first server\nof a site that starts with one node.\n\n" +
 			"Examples:\n\n   atoll token generate --site shop-0421 --servers 3\n   atoll token generate",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "site", Usage: "name of the site: lower-case letters, digits and dashes"},
-			&cli.IntFlag{Name: "servers", Usage: "how many servers form the site: 1, 3 or 5", Value: 3},
-			&cli.DurationFlag{Name: "ttl", Usage: "how long a site can be formed and joined with it; 0 is for ever. Afterwards a server of the site renews it: atoll token site"},
+			&cli.IntFlag{Name: "servers", Usage: "number of servers in the site: 1, 3 or 5", Value: 3},
+			&cli.DurationFlag{Name: "ttl", Usage: "how long the token can form or join the site; 0 never expires. Renew it on a server with atoll token site"},
 		},
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("site") {
@@ -196,10 +196,10 @@ const renewFor = 24 * time.Hour
 func tokenSite(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "site",
-		Usage:       "print the token with which further boxes join this site; one that has expired is renewed",
+		Usage:       "print the token with which more nodes join this site, renewed if it has expired",
 		Description: "Examples:\n\n   sudo atoll token site\n   sudo atoll token site --ttl 2h",
 		Flags: append([]cli.Flag{
-			&cli.DurationFlag{Name: "ttl", Usage: "how long it is good at least", Value: renewFor},
+			&cli.DurationFlag{Name: "ttl", Usage: "minimum remaining lifetime of the token", Value: renewFor},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			dir, err := dataDirOf(c)
@@ -219,12 +219,12 @@ func tokenSite(s Streams) *cli.Command {
 func tokenAgent(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "agent",
-		Usage:     "print the token with which agents find and join this site; no server can be started with it",
+		Usage:     "print the token with which agents find and join this site; it cannot start a server",
 		ArgsUsage: "[SITE-TOKEN]",
-		Description: "It is made from the site's token, for boxes that anybody can carry away. With SITE-TOKEN that works on any machine, before there is a site.\n\n" +
+		Description: "The agent token is derived from the site token. Use it on nodes that are not physically secure.\nWith SITE-TOKEN, the command works on any machine, before the site exists.\n\n" +
 			"Examples:\n\n   sudo atoll token agent\n   atoll token agent \"$(cat site-token)\"",
 		Flags: append([]cli.Flag{
-			&cli.DurationFlag{Name: "ttl", Usage: "how long it is good at least", Value: renewFor},
+			&cli.DurationFlag{Name: "ttl", Usage: "minimum remaining lifetime of the token", Value: renewFor},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			if text := c.Args().First(); text != "" {
@@ -253,11 +253,11 @@ func tokenRotate(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "rotate",
 		Usage: "replace the secret of the server or agent token; nodes that have joined stay",
-		Description: "The new token is made up unless --new-token-file names one. It counts on this server alone; for the other servers of the site, the command prints a line to run there.\n" +
-			"Of the tokens that `atoll token agent` has ever printed, only those from after the rotation let an agent join.\n\n" +
+		Description: "The new token is random unless --new-token-file is given. It takes effect on this server only; the output includes\na command to run on the other servers of the site.\n" +
+			"Tokens that `atoll token agent` printed before the rotation no longer let an agent join.\n\n" +
 			"Example:\n\n   sudo atoll token rotate",
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "agent", Usage: "replace the agent token; the server's changes with it while both are the same"},
+			&cli.BoolFlag{Name: "agent", Usage: "replace the agent token; the server token changes too if both are the same"},
 			&cli.StringFlag{Name: "new-token-file", Usage: "file with the new secret"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {

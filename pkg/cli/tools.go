@@ -31,7 +31,7 @@ import (
 func kubectlCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:            "kubectl",
-		Usage:           "talk to the site's own Kubernetes API",
+		Usage:           "run kubectl against this site's Kubernetes API",
 		SkipFlagParsing: true,
 		Action: func(c *cli.Context) error {
 			// kubectl reads os.Args and the environment itself.
@@ -107,12 +107,12 @@ func orAnother(ctx context.Context, says io.Writer, url, kubeconfig, dataDir str
 	for _, p := range formation.OtherServers(dataDir) {
 		for _, at := range p.Places {
 			if other := "https://" + at.String(); answers(ctx, kubeconfig, other) {
-				fmt.Fprintf(says, "The API of this machine does not run (`atoll status` tells more). Asking %s at %s.\n", p.Name, at)
+				fmt.Fprintf(says, "The API of this machine does not run (see `atoll status`). Asking %s at %s.\n", p.Name, at)
 				return other
 			}
 		}
 	}
-	fmt.Fprintln(says, "The API of this machine does not run (`atoll status` tells more), and no other server of the site answers.")
+	fmt.Fprintln(says, "The API of this machine does not run (see `atoll status`), and no other server of the site answers.")
 	return url
 }
 
@@ -143,7 +143,7 @@ func answers(ctx context.Context, kubeconfig, url string) bool {
 func ctrCommand() *cli.Command {
 	return &cli.Command{
 		Name:            "ctr",
-		Usage:           "look into this node's containerd",
+		Usage:           "run ctr against this node's containerd",
 		SkipFlagParsing: true,
 		Action: func(c *cli.Context) error {
 			return containerd.Ctr(c.Context, node.ContainerdSocket, c.Args().Slice())

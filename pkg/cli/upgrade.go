@@ -26,13 +26,13 @@ import (
 func upgradeCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "upgrade",
-		Usage: "roll another version of atoll through the boxes of this site, one at a time",
-		Description: "Run it on one server; it saves the site first. Servers come first, then agents. Pods run on. A box on which the new version does not\n" +
-			"become healthy goes back to the one before by itself, and then no further box is touched. Safe to interrupt, to repeat, and to run on\n" +
-			"several servers at once. An agent that is off is upgraded when it comes back.\n\nExample:\n\n   sudo atoll upgrade --to ./atoll-linux-amd64 --yes",
+		Usage: "upgrade the nodes of this site to another version of atoll, one at a time",
+		Description: "Run this on one server. It takes a snapshot, then upgrades the servers, then the agents. Pods keep running. A node that does\n" +
+			"not become healthy rolls back automatically, and the upgrade stops there. Safe to interrupt, to repeat, and to run on\n" +
+			"several servers at once. An agent that is offline is upgraded when it returns.\n\nExample:\n\n   sudo atoll upgrade --to ./atoll-linux-amd64 --yes",
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "to", Usage: "file of the new version"},
-			&cli.BoolFlag{Name: "yes", Usage: "do it without asking"},
+			&cli.StringFlag{Name: "to", Usage: "binary of the new version"},
+			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			file := c.String("to")
@@ -69,7 +69,7 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 	}
 	u.Say("the new version is " + staged.Version)
 	if !c.Bool("yes") {
-		return argument.Wrong(remedy.Wrap(fmt.Errorf("%d boxes would be upgraded, one after the other; their pods run on", servers), "add --yes to do it"))
+		return argument.Wrong(remedy.Wrap(fmt.Errorf("%d nodes would be upgraded, one after the other; their pods run on", servers), "add --yes to do it"))
 	}
 	u.Sums = map[string]string{runtime.GOARCH: staged.Sum}
 	if report.Role == string(config.Server) {
@@ -82,7 +82,7 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 	if err = cmp.Or(err, did.Agents); err != nil {
 		return err
 	}
-	u.Say(fmt.Sprintf("all %d boxes run the new version", did.Boxes))
+	u.Say(fmt.Sprintf("all %d nodes run the new version", did.Boxes))
 	return nil
 }
 

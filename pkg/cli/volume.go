@@ -22,7 +22,7 @@ const resetWithin = 3 * time.Minute
 func volumeCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "volume",
-		Usage:       "look after the local volumes of this site",
+		Usage:       "manage the local volumes of this site",
 		Subcommands: []*cli.Command{volumeReset(s)},
 	}
 }
@@ -30,12 +30,12 @@ func volumeCommand(s Streams) *cli.Command {
 func volumeReset(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "reset",
-		Usage:     "let pods go on with empty volumes where theirs are lost",
+		Usage:     "replace lost volumes with empty ones so that their pods can start",
 		ArgsUsage: "[NAMESPACE/CLAIM ...]",
-		Description: "Without names: all volumes of boxes that the site does not know any more, after a fire or when a box was replaced.\n" +
-			"Pods that use them are started again. No data is deleted: if the old disk turns up, its folder is still there. Safe to interrupt and to repeat.\n\n" +
+		Description: "Without arguments, resets the volumes of all nodes that no longer belong to the site, for example after a replacement.\n" +
+			"Pods that use them are restarted. No data is deleted: if the old disk turns up, the volume's directory is still on it.\nSafe to interrupt and to repeat.\n\n" +
 			"Examples:\n\n   sudo atoll volume reset\n   sudo atoll volume reset --yes\n   sudo atoll volume reset --yes shop/data-till-0",
-		Flags: append([]cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "do it without asking"}}, config.FlagsNamed("data-dir")...),
+		Flags: append([]cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm the change"}}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			client, _, err := siteAPI(c)
 			if err != nil {
@@ -46,14 +46,14 @@ func volumeReset(s Streams) *cli.Command {
 				return err
 			}
 			if len(volumes) == 0 {
-				fmt.Fprintln(s.Err, "No pod waits for a volume of a box that is gone.")
+				fmt.Fprintln(s.Err, "No pod waits for a volume of a node that is gone.")
 				return nil
 			}
 			for _, pv := range volumes {
 				fmt.Fprintf(s.Out, "%s\t%s\n", storage.ClaimOf(&pv), storage.NodeOf(&pv))
 			}
 			if !c.Bool("yes") {
-				return argument.Wrong(remedy.Wrap(errors.New("these claims would begin again with empty volumes; what was in them stays on the disk of the node beside them"), "add --yes to do it"))
+				return argument.Wrong(remedy.Wrap(errors.New("these claims would begin again with empty volumes; their old contents stay on the disk of the node listed with each"), "add --yes to do it"))
 			}
 			return resetVolumes(c.Context, s, client, volumes)
 		},

@@ -74,7 +74,7 @@ func listDropIns(folder string) ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, &problem{"config", remedy.Wrap(fmt.Errorf("list drop-ins: %w", err), "make %s a folder that root can read, or remove it", folder)}
+		return nil, &problem{"config", remedy.Wrap(fmt.Errorf("list drop-ins: %w", err), "make %s a directory that root can read, or remove it", folder)}
 	}
 	var files []string
 	for _, e := range entries {

@@ -120,7 +120,7 @@ func TestWrongCommandLine(t *testing.T) {
 		{"one letter off", config.Server, []string{"--tls-sam", "x"}, []string{"flag --tls-sam is not known, the nearest is tls-san"}},
 		{"nothing near", config.Server, []string{"--pizza"}, []string{"flag --pizza is not known", "atoll server --help"}},
 		{"flag of the other role", config.Agent, []string{"--cluster-cidr", "10.0.0.0/16"}, []string{"flag --cluster-cidr belongs to atoll server"}},
-		{"K3s flag", config.Server, []string{"--cluster-init"}, []string{"flag --cluster-init: cluster-init is not supported: atoll has no etcd", "starts a cluster by itself"}},
+		{"K3s flag", config.Server, []string{"--cluster-init"}, []string{"flag --cluster-init: cluster-init is not supported: atoll does not embed etcd", "starts a cluster by itself"}},
 		{"K3s flag with a value", config.Agent, []string{"--vpn-auth", "name=x"}, []string{"flag --vpn-auth: vpn-auth is not supported"}},
 		{"several at once", config.Server, []string{"--docker", "--rootless", "--v=x"}, []string{"docker is not supported", "rootless is not supported", `v is "x"`}},
 		{"no value", config.Server, []string{"--data-dir"}, []string{"flag --data-dir needs a value"}},

@@ -27,17 +27,17 @@ func foreigners() []foreign {
 	off := []string{"false"}
 	either := []string{"true", "false"}
 	const (
-		noEtcd     = "atoll has no etcd inside; its datastore is SQLite, or the database that datastore-endpoint names"
+		noEtcd     = "atoll does not embed etcd; its datastore is SQLite, or the database that datastore-endpoint names"
 		noS3       = "atoll has one setting for the place of a bucket, and its keys in a file"
 		noCloud    = "atoll has no cloud controller manager"
 		noHelm     = "atoll has no Helm controller"
 		noTunnel   = "the API server of atoll reaches kubelets directly and has no tunnel"
-		oneRuntime = "atoll carries its own containerd and runs pods with nothing else"
-		ownProxy   = "programs of a node always reach the servers of the site through the balancer on 127.0.0.1:6444"
+		oneRuntime = "atoll bundles containerd and supports no other runtime"
+		ownProxy   = "a node's components always reach the servers through the load balancer on 127.0.0.1:6444"
 		allInOne   = "every atoll server runs the whole control plane and workloads"
 		noVPN      = "atoll does not set up a VPN"
 		remove     = "remove it"
-		backup     = "remove it, and set snapshot-s3 to https://ENDPOINT/BUCKET/FOLDER and snapshot-s3-credentials to a file with the keys"
+		backup     = "remove it, and set snapshot-s3 to https://ENDPOINT/BUCKET/PREFIX and snapshot-s3-credentials to a file with the keys"
 	)
 	list := []foreign{
 		{"cluster-init", false, off, noEtcd, "remove it: a server that is given no --server starts a cluster by itself"},
@@ -45,7 +45,7 @@ func foreigners() []foreign {
 		{"cluster-reset-restore-path", true, nil, "a cluster is not restored by a start flag", "use atoll snapshot restore"},
 		{"cluster-secret", true, nil, "K3s itself gave it up", "use token"},
 		{"etcd-arg", true, nil, noEtcd, remove},
-		{"etcd-expose-metrics", false, off, noEtcd, "remove it; atoll status tells how the datastore does"},
+		{"etcd-expose-metrics", false, off, noEtcd, "remove it; atoll status reports the health of the datastore"},
 		{"disable-etcd", false, off, noEtcd, remove},
 		{"kine-tls", false, off, "the datastore listens on a Unix socket of this machine only", remove},
 		{"secrets-encryption-provider", true, nil, "atoll chooses the cipher for Secret objects itself", "remove it, and keep secrets-encryption at true"},
@@ -76,18 +76,18 @@ func foreigners() []foreign {
 		{"kube-cloud-controller-arg", true, nil, noCloud, remove},
 		{"kube-controller-arg", true, nil, "K3s itself renamed it", "use kube-controller-manager-arg"},
 		{"helm-job-image", true, nil, noHelm, remove},
-		{"embedded-registry", false, off, "atoll has no registry mirror between nodes", "remove it, and put image archives into agent/images of the data folder or name a mirror in registries.yaml"},
-		{"supervisor-metrics", false, off, "the metrics of Kubernetes' parts are at /metrics of the API for those who may read them", remove},
+		{"embedded-registry", false, off, "atoll has no registry mirror between nodes", "remove it, and put image archives into agent/images of the data directory or name a mirror in registries.yaml"},
+		{"supervisor-metrics", false, off, "the metrics of the Kubernetes components are at /metrics of the API server, for authorised users", remove},
 
 		{"docker", false, off, oneRuntime, "remove it; images of Docker can be loaded with docker save and atoll ctr images import"},
 		{"container-runtime-endpoint", true, nil, oneRuntime, remove},
 		{"image-service-endpoint", true, nil, oneRuntime, remove},
-		{"default-runtime", true, []string{"runc"}, "atoll runs pods with the runc that it carries", remove},
+		{"default-runtime", true, []string{"runc"}, "atoll runs pods with its bundled runc", remove},
 		{"nonroot-devices", false, off, "the containerd of atoll keeps the owner of devices", "remove it, and grant the group of the device in the pod with supplementalGroups"},
 		{"disable-default-registry-endpoint", false, off, "atoll asks the registry itself when no mirror has an image", remove},
 		{"system-default-registry", true, nil, "atoll pulls no system images", "remove it; for images of workloads name a mirror in registries.yaml"},
 		{"airgap-extra-registry", true, nil, "archives in agent/images keep the names that they were saved with", "save the archive with the names that the pods use"},
-		{"image-credential-provider-bin-dir", true, nil, "atoll has no setting of its own for it", "use kubelet-arg: image-credential-provider-bin-dir=FOLDER"},
+		{"image-credential-provider-bin-dir", true, nil, "atoll has no setting of its own for it", "use kubelet-arg: image-credential-provider-bin-dir=DIR"},
 		{"image-credential-provider-config", true, nil, "atoll has no setting of its own for it", "use kubelet-arg: image-credential-provider-config=FILE"},
 		{"selinux", false, off, "atoll brings no SELinux policy yet", "remove it, and run the machine with SELinux permissive"},
 		{"disable-selinux", false, either, "atoll does not use SELinux", remove},

@@ -11,12 +11,12 @@ func Reference() string {
 	var b strings.Builder
 	b.WriteString(`# Settings
 
-<!-- Made from the struct in pkg/config by: go test ./pkg/config -run TestReference -update -->
+<!-- Generated from the struct in pkg/config by scripts/reference. Do not edit. -->
 
 Every setting is a flag of ` + "`atoll server`" + ` or ` + "`atoll agent`" + `, a key of the configuration file, and, where the table names one, an
 environment variable. Highest wins: flag, file, environment, default. ` + "`atoll config view`" + ` prints each value and where it came from.
 
-The file is ` + "`" + DefaultFile + "`" + `, or the one that ` + "`--config`" + ` or ` + "`" + fileVariable + "`" + ` names. After it come the files of the folder with the same name and
+The file is ` + "`" + DefaultFile + "`" + `, or the one that ` + "`--config`" + ` or ` + "`" + fileVariable + "`" + ` names. After it come the files of the directory with the same name and
 ` + "`.d`" + ` at its end, in name order. A key in a later file replaces the one before; ` + "`key+`" + ` appends to a list instead.
 
 ` + "```yaml" + `
@@ -48,7 +48,7 @@ An unknown key, a value of the wrong type and a key that is there twice are erro
 	b.WriteString(`
 ## Settings of K3s that atoll does not have
 
-Each is an error with the reason, wherever it stands: nothing is ignored in silence. A value in the second column asks for what atoll does
+Each is rejected with its reason, as a flag, key or variable: none is silently ignored. A value in the second column asks for what atoll does
 anyway and is accepted with a warning. In ` + "`disable`" + ` that holds for ` + code(strings.Join(absentParts(), ", ")) + `.
 
 | name | accepted | why not | instead |

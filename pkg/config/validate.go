@@ -125,7 +125,7 @@ func (v *validator) paths() {
 		}
 	}
 	if v.DataDir == "/" {
-		v.fail("data-dir", "name a folder of its own, such as "+DefaultDataDir, "data-dir is the root folder")
+		v.fail("data-dir", "name a directory of its own, such as "+DefaultDataDir, "data-dir is the root directory")
 	}
 }
 

@@ -23,6 +23,6 @@ func (v *validator) hub() {
 		v.fail("hub-proxy", "write hub-proxy as http://USER:PASSWORD@ADDRESS:PORT", "hub-proxy is not the address of a proxy") // not quoted: it holds a password
 	}
 	if !v.DatastoreEndpoint.IsEmpty() {
-		v.fail("hub", "remove datastore-endpoint, to use the datastore inside, or hub", "hub needs the datastore inside: its leader is who works for the hub")
+		v.fail("hub", "remove hub, or remove datastore-endpoint to use the built-in datastore", "hub needs the built-in datastore: the datastore leader holds the connection to the hub")
 	}
 }

@@ -69,7 +69,7 @@ func (c Config) RangesFree(lan ...netip.Addr) error {
 	}{{"cluster-cidr", "pods", c.ClusterCIDR}, {"service-cidr", "Services", c.ServiceCIDR}} {
 		if i := slices.IndexFunc(lan, r.prefix.Contains); i >= 0 {
 			return remedy.Wrap(fmt.Errorf("the LAN of this machine lies in a range that the cluster has for itself: %s is in %s, which is for %s (%s)", lan[i], r.prefix, r.of, r.setting),
-				"choose ranges that the LAN does not have, alike on all servers of the site: %s", freeRanges(lan))
+				"choose ranges that the LAN does not use, the same on all servers of the site: %s", freeRanges(lan))
 		}
 	}
 	return nil
@@ -104,10 +104,10 @@ func (v *validator) components() {
 		}
 		try := "disable takes: " + strings.Join(known, ", ")
 		if near := Nearest(name, known); near != "" {
-			v.fail("disable", try, "disable names %q, which is no part of atoll; the nearest is %s", clip(name), near)
+			v.fail("disable", try, "disable names %q, which is not a component of atoll; the nearest is %s", clip(name), near)
 			continue
 		}
-		v.fail("disable", try, "disable names %q, which is no part of atoll", clip(name))
+		v.fail("disable", try, "disable names %q, which is not a component of atoll", clip(name))
 	}
 	for _, list := range []struct {
 		setting string
@@ -146,7 +146,7 @@ func (v *validator) datastore() {
 	// The endpoint holds a password: no part of it but the scheme is quoted. MySQL's form has parentheses that net/url refuses.
 	scheme, _, ok := strings.Cut(v.DatastoreEndpoint.Reveal(), "://")
 	known := []string{"postgres", "postgresql", "mysql", "http", "https"}
-	const try = "write datastore-endpoint as postgres://USER:PASSWORD@ADDRESS:5432/DATABASE, mysql:// or https:// of etcd, or remove it to use the datastore inside"
+	const try = "write datastore-endpoint as postgres://USER:PASSWORD@ADDRESS:5432/DATABASE, mysql:// or https:// of etcd, or remove it to use the built-in datastore"
 	if !ok || !slices.Contains(known, scheme) {
 		v.fail("datastore-endpoint", try, "datastore-endpoint does not start with one of: %s://", strings.Join(known, "://, "))
 		return
@@ -175,7 +175,7 @@ func (c Config) warnings() []string {
 		if u, err := url.Parse(serverAsURL(server)); err != nil || u.Port() != "" {
 			continue
 		}
-		out = append(out, fmt.Sprintf("server %s has no port, so 443 is used; atoll servers listen on 6443 unless told otherwise", server))
+		out = append(out, fmt.Sprintf("server %s has no port, so 443 is used; atoll servers listen on 6443 by default", server))
 	}
 	if c.KubeconfigMode&0o022 != 0 {
 		out = append(out, fmt.Sprintf("write-kubeconfig-mode %s lets others change the file with which root runs kubectl", c.KubeconfigMode))

@@ -15,7 +15,7 @@ func (v *validator) vip() {
 	}
 	const try = "set vip to a free address of the LAN, or to auto"
 	if !v.DatastoreEndpoint.IsEmpty() {
-		v.fail("vip", "remove one of the two", "vip needs the datastore inside, whose leader holds the address, and datastore-endpoint names another")
+		v.fail("vip", "remove one of the two", "vip needs the built-in datastore, whose leader holds the address, but datastore-endpoint is set")
 	}
 	if v.VIP == AutoVIP {
 		return
@@ -51,7 +51,7 @@ func (v *validator) snapshots() {
 
 // bucket checks the place of copies that is one.
 func (v *validator) bucket() {
-	const try = "write snapshot-s3 as https://ENDPOINT/BUCKET/FOLDER"
+	const try = "write snapshot-s3 as https://ENDPOINT/BUCKET/PREFIX"
 	if v.SnapshotS3 == "" {
 		return
 	}

@@ -30,7 +30,7 @@ func TestValidate(t *testing.T) {
 
 		{"no data folder", func(c *config.Config) { c.DataDir = "" }, "data-dir is empty"},
 		{"relative data folder", func(c *config.Config) { c.DataDir = "data" }, `data-dir "data" is not an absolute path`},
-		{"root as data folder", func(c *config.Config) { c.DataDir = "/" }, "data-dir is the root folder"},
+		{"root as data directory", func(c *config.Config) { c.DataDir = "/" }, "data-dir is the root directory"},
 		{"relative token file", func(c *config.Config) { c.TokenFile = "token" }, "token-file"},
 		{"no kubeconfig", func(c *config.Config) { c.Kubeconfig = "" }, "write-kubeconfig is empty"},
 
@@ -138,7 +138,7 @@ func TestValidate(t *testing.T) {
 		}, "vip 192.168.1.9 is an address of this machine itself"},
 		{"an address of the site with another datastore", func(c *config.Config) {
 			c.VIP, c.DatastoreEndpoint = "auto", config.NewSecret("https://a:2379")
-		}, "vip needs the datastore inside"},
+		}, "vip needs the built-in datastore"},
 		{"no snapshot kept", func(c *config.Config) { c.SnapshotRetention = 0 }, "snapshot-retention is 0"},
 		{"copies of snapshots somewhere", func(c *config.Config) { c.SnapshotCopies = []string{"share"} }, `snapshot-copy "share" is not an absolute path`},
 		{"a bucket without keys", func(c *config.Config) { c.SnapshotS3 = "https://s3.example/backups" }, "snapshot-s3 needs keys"},
@@ -149,7 +149,7 @@ func TestValidate(t *testing.T) {
 		{"keys of a bucket somewhere", func(c *config.Config) { c.SnapshotS3, c.SnapshotS3Keys = "https://s3.example/backups", "keys" }, `"keys" is not an absolute path`},
 		{"a secret in place of a key", func(c *config.Config) { c.SnapshotRecipients = []string{"AGE-SECRET-KEY-1XYZ"} }, "snapshot-recipient is a secret key"},
 
-		{"disable one letter off", disable("corends"), `disable names "corends", which is no part of atoll; the nearest is coredns`},
+		{"disable one letter off", disable("corends"), `disable names "corends", which is not a component of atoll; the nearest is coredns`},
 		{"disable nothing near", disable("pizza"), "disable takes: coredns, servicelb, local-storage, metrics-server, network-policy"},
 		{"disable what K3s has", disable("traefik"), ""},
 		{"disable everything", disable("coredns", "servicelb", "local-storage", "metrics-server", "network-policy"), ""},

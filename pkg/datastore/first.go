@@ -89,7 +89,7 @@ func (c card) others() []*etcdserverpb.Member {
 func (s *Store) prepare(ctx context.Context) error {
 	dir := s.cfg.Dir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return remedy.Wrap(fmt.Errorf("make datastore folder: %w", err), "make %s writable, or choose another data folder", dir)
+		return remedy.Wrap(fmt.Errorf("make datastore directory: %w", err), "make %s writable, or choose another data directory", dir)
 	}
 	if err := UseReserve(dir, s.log); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (s *Store) prepare(ctx context.Context) error {
 	clearIncoming(dir)
 	if unfinished(dir) {
 		if !state.Exists(dir) {
-			return remedy.Wrap(fmt.Errorf("a restore into %s was interrupted", dir), "run `atoll datastore snapshot restore` again; to begin with nothing, delete that folder")
+			return remedy.Wrap(fmt.Errorf("a restore into %s was interrupted", dir), "run `atoll datastore snapshot restore` again; to begin with nothing, delete that directory")
 		}
 		if err := os.RemoveAll(restoringDir(dir)); err != nil { // it was through but for this
 			return fmt.Errorf("finish a restore: %w", err)

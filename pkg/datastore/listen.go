@@ -37,7 +37,7 @@ var ErrCertificates = errors.New("certificates")
 func ListenPeers(ctx context.Context, address string, info transport.TLSInfo) (*Peers, error) {
 	server, client, err := peerConfigs(info)
 	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("%w for the members: %w", ErrCertificates, err), "give certificate, key and authority: --peer-cert-file, --peer-key-file, --peer-trusted-ca-file; or none of them")
+		return nil, remedy.Wrap(fmt.Errorf("%w for the members: %w", ErrCertificates, err), "give certificate, key and CA: --peer-cert-file, --peer-key-file, --peer-trusted-ca-file; or none of them")
 	}
 	config := net.ListenConfig{Control: quickToNotice, KeepAliveConfig: keepAlive}
 	listener, err := config.Listen(ctx, "tcp", hostOf(address))
@@ -63,7 +63,7 @@ func peerConfigs(info transport.TLSInfo) (server, client *tls.Config, err error)
 	case info.Empty():
 		return nil, nil, errAuthorityAlone
 	case info.TrustedCAFile == "": // Go would trust every authority that this machine trusts
-		return nil, nil, errors.New("without an authority of their own anybody with a certificate could pass for a member")
+		return nil, nil, errors.New("without a CA of their own anybody with a certificate could pass for a member")
 	}
 	if server, err = info.ServerConfig(); err != nil {
 		return nil, nil, err
@@ -76,7 +76,7 @@ func peerConfigs(info transport.TLSInfo) (server, client *tls.Config, err error)
 	return server, client, nil
 }
 
-var errAuthorityAlone = errors.New("an authority without a certificate would leave the port plain, and open to everybody")
+var errAuthorityAlone = errors.New("a CA without a certificate would leave the port plain, and open to everybody")
 
 // dialAny connects to the first of a member's addresses that answers.
 func dialAny(ctx context.Context, m *etcdserverpb.Member, dial func(ctx context.Context, network, address string) (net.Conn, error)) (net.Conn, error) {
@@ -157,5 +157,5 @@ func ListenUnix(ctx context.Context, path string) (net.Listener, error) {
 }
 
 func listenError(whom string, err error) error {
-	return remedy.Wrap(fmt.Errorf("listen for %s of the datastore: %w", whom, err), "stop the program that uses this address, or choose another one")
+	return remedy.Wrap(fmt.Errorf("listen for %s of the datastore: %w", whom, err), "stop the process that uses this address, or choose another one")
 }

@@ -165,7 +165,7 @@ func (m *member) caughtUp(ctx context.Context) error {
 // explain adds what a person can do to the errors with which a member ends.
 func explain(err error) error {
 	if errors.Is(err, group.ErrRemoved) && remedy.Of(err) == "" {
-		return remedy.Wrap(err, "to use this machine again, empty its datastore folder and add it as a new member")
+		return remedy.Wrap(err, "to use this machine again, empty its datastore directory and add it as a new member")
 	}
 	return err
 }

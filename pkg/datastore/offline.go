@@ -29,7 +29,7 @@ const RevisionBump = 1_000_000_000
 // not know whether the group had committed them. The group gets a new id. It returns a sentence for the person who asked.
 func Recover(ctx context.Context, dir string) (string, error) {
 	if !state.Exists(dir) {
-		return "", remedy.Wrap(fmt.Errorf("there is no datastore in %s", dir), "name the data folder of the survivor")
+		return "", remedy.Wrap(fmt.Errorf("there is no datastore in %s", dir), "name the data directory of the survivor")
 	}
 	if err := group.Recover(ctx, dir, RevisionBump, slog.New(slog.DiscardHandler)); err != nil {
 		return "", fmt.Errorf("recover %s: %w", dir, err)
@@ -59,14 +59,14 @@ func Recover(ctx context.Context, dir string) (string, error) {
 // afterRecovery says what is to be done next. That depends on what the disk has lost, which may still be elsewhere.
 func afterRecovery(dir string, lost []string) string {
 	if len(lost) == 0 {
-		return "Start it, then add new members with empty folders."
+		return "Start it, then add new members with empty directories."
 	}
 	kept := ""
 	if damaged := damagedFile(dir); exists(damaged) {
 		kept = fmt.Sprintf(" The damaged file is kept as %s.", damaged)
 	}
 	return fmt.Sprintf("Its disk has lost the values of %d keys, which are listed below: whoever reads them gets an error, and no new member can be filled, until all of them are made again or deleted. "+
-		"The disks of the other members may still have them: neither start those members nor empty their disks before that.%s Start this one, see to these keys, then add new members with empty folders.\n%s",
+		"The disks of the other members may still have them: neither start those members nor empty their disks before that.%s Start this one, see to these keys, then add new members with empty directories.\n%s",
 		len(lost), kept, strings.Join(lost, "\n"))
 }
 
@@ -214,14 +214,14 @@ func Restore(ctx context.Context, dir, path, name, peerURL string) (revision int
 // restoreSteps is Restore with a place to fail after each step. Everything is built in a folder of its own; one rename makes it the state.
 func restoreSteps(ctx context.Context, dir, path, name, peerURL string, failPoint func(label string)) (revision int64, err error) {
 	if _, err := os.Stat(cardFile(dir)); (err == nil || state.Exists(dir)) && !unfinished(dir) {
-		return 0, remedy.Wrap(fmt.Errorf("%s holds a datastore already", dir), "choose an empty folder; nothing was changed")
+		return 0, remedy.Wrap(fmt.Errorf("%s holds a datastore already", dir), "choose an empty directory; nothing was changed")
 	}
 	work := restoringDir(dir)
 	if err := os.RemoveAll(work); err != nil {
 		return 0, fmt.Errorf("remove what an interrupted restore has left: %w", err)
 	}
 	if err := os.MkdirAll(work, 0o700); err != nil {
-		return 0, fmt.Errorf("make datastore folder: %w", err)
+		return 0, fmt.Errorf("make datastore directory: %w", err)
 	}
 	defer os.RemoveAll(work)
 	defer func() {

@@ -54,7 +54,7 @@ func UseReserve(dir string, log *slog.Logger) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("make room in the datastore's folder: %w", err)
+		return fmt.Errorf("make room in the datastore's directory: %w", err)
 	}
 	log.Warn("the disk is full, this server starts on its reserve", "freeBytes", left, "reserveBytes", reserve)
 	return nil
@@ -106,7 +106,7 @@ func makeRoom(dir string, bytes int64, whole func() bool, log *slog.Logger) erro
 		err = errors.Join(err, os.RemoveAll(path))
 	}
 	if err != nil {
-		return fmt.Errorf("make room in the datastore's folder: %w", err)
+		return fmt.Errorf("make room in the datastore's directory: %w", err)
 	}
 	log.Warn("removed to make room for data from another member", "paths", unneeded)
 	return nil

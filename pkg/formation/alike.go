@@ -37,7 +37,7 @@ func (b *Box) unlike() error {
 	}
 	slices.Sort(all)
 	return remedy.Wrap(fmt.Errorf("%s; all servers of a site need the same", strings.Join(all, ", ")),
-		"set it alike on all servers, on the command line or in /etc/atoll/config.yaml, and start those again that had it otherwise")
+		"use the same value on every server, on the command line or in /etc/atoll/config.yaml, then restart those you changed")
 }
 
 func orNotSet(value string) string {

@@ -22,7 +22,7 @@ func TestServersAreSetAlike(t *testing.T) {
 	}
 	odd.waitsFor(t, "vip is 10.0.0.9 on n1 and not set here, vip is 10.0.0.9 on n2 and not set here; all servers of a site need the same")
 	s.list[0].waitsFor(t, "vip is not set on n3 and 10.0.0.9 here")
-	if try := remedy.Of(odd.Problem()); !strings.Contains(try, "set it alike on all servers") {
+	if try := remedy.Of(odd.Problem()); !strings.Contains(try, "use the same value on every server") {
 		t.Errorf("the remedy is %q", try)
 	}
 

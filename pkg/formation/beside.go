@@ -15,7 +15,7 @@ import (
 )
 
 // ErrTwoGroups tells that servers of one site run as two groups, each with data of its own.
-var ErrTwoGroups = errors.New("the site runs twice")
+var ErrTwoGroups = errors.New("split brain")
 
 const (
 	besideFor   = 30 * time.Second // an answer counts: they are asked again all the time
@@ -47,7 +47,7 @@ func (b *Box) beside() error {
 	if len(others) == 0 {
 		return nil
 	}
-	where := "the servers of the group that is to give way"
+	where := "the servers of the cluster to discard"
 	switch ours := b.standing(); {
 	case slices.ContainsFunc(others, func(v seen) bool { return !v.proven }): // blank boxes have formed a site while the one with the data was off: which is which?
 	case ours.Voters < 2 && slices.ContainsFunc(others, func(v seen) bool { return v.Lives && v.Voters > 1 }):
@@ -55,7 +55,7 @@ func (b *Box) beside() error {
 	case ours.Lives && ours.Voters > 1 && !slices.ContainsFunc(others, func(v seen) bool { return v.Voters > 1 }):
 		where = "each of those"
 	}
-	return remedy.Wrap(fmt.Errorf("%w: beside the group of this server there is another one, with data of its own, on %s", ErrTwoGroups, b.nameAll(others)),
+	return remedy.Wrap(fmt.Errorf("%w: this site has a second datastore cluster, with its own data, on %s", ErrTwoGroups, b.nameAll(others)),
 		"on %s %s: it joins the others, and its own data is kept aside", where, rejoin())
 }
 
@@ -82,7 +82,7 @@ func (b *Box) Visitors() error {
 		which = b.nameAll(others)
 	}
 	return remedy.Wrap(fmt.Errorf("another site that has the same token is on this network: %s", b.nameAll(others)),
-		"if %s came here from another shop, %s there, and nowhere else: it joins the others as a new box, and its own data is kept aside", which, rejoin())
+		"if %s came here from another shop, %s there, and nowhere else: it joins the others as a new node, and its own data is kept aside", which, rejoin())
 }
 
 // weight tells a site that runs from a box that was taken out of one: that has no majority, or was alone.

@@ -47,9 +47,9 @@ func TestTwoGroupsBesideEachOther(t *testing.T) {
 		{"one that has gone", three, other(8, 1, time.Hour, time.Minute), ""},
 		{"a server that was recovered while others lived", three, other(8, 1, time.Hour, 0), "on each of those run"},
 		{"and what it says itself", one, other(8, 3, time.Hour, 0), "on this server run"},
-		{"blank boxes have formed the site again while this server was off, which has the data", cut, stranger, "on the servers of the group that is to give way run"},
-		{"the same, and it was made the last survivor", one, stranger, "on the servers of the group that is to give way run"},
-		{"two of one server each", one, other(8, 1, time.Hour, 0), "on the servers of the group that is to give way run"},
+		{"blank boxes have formed the site again while this server was off, which has the data", cut, stranger, "on the servers of the cluster to discard run"},
+		{"the same, and it was made the last survivor", one, stranger, "on the servers of the cluster to discard run"},
+		{"two of one server each", one, other(8, 1, time.Hour, 0), "on the servers of the cluster to discard run"},
 	} {
 		b := &Box{record: record(7), views: map[string]seen{"c": row.other}, seats: standingOf{now: row.ours}}
 		err := b.Problem()

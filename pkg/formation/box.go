@@ -159,7 +159,7 @@ func OpenBox(c BoxConfig, log *slog.Logger) (*Box, error) {
 		reached: unread,
 	}
 	if err := os.MkdirAll(boxDir(c.DataDir), 0o700); err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("make the folder of this box: %w", err), "check that the data folder is writable and the disk is not full")
+		return nil, remedy.Wrap(fmt.Errorf("make the directory of this node: %w", err), "check that the data directory is writable and the disk is not full")
 	}
 	var err error
 	if b.record, err = readRecord(recordFile(c.DataDir)); err != nil {
@@ -175,13 +175,13 @@ func OpenBox(c BoxConfig, log *slog.Logger) (*Box, error) {
 	case err != nil:
 		return nil, err
 	case b.record.Box != b.id.Fingerprint():
-		return nil, remedy.Wrap(errors.New("the key of this box is not the one in its record"), "put back the folder %s whole, or remove the data folder to join as a new box", boxDir(c.DataDir))
+		return nil, remedy.Wrap(errors.New("the key of this node is not the one in its record"), "put back the directory %s whole, or remove the data directory to join as a new node", boxDir(c.DataDir))
 	}
 	if _, err := os.Stat(fencedFile(c.DataDir)); err == nil {
 		if c.Wipe == nil {
-			return nil, remedy.Wrap(errors.New("the site went on without this server"), "start it: it joins as a new box")
+			return nil, remedy.Wrap(errors.New("the site went on without this server"), "start it: it joins as a new node")
 		}
-		b.log.Warn("the site went on without this server; it joins as a new box")
+		b.log.Warn("the site went on without this server; it joins as a new node")
 		if err := b.startOver(); err != nil {
 			return nil, err
 		}
@@ -216,8 +216,8 @@ func readRecord(file string) (forming.Record, error) {
 		err = errors.New("it makes no sense")
 	}
 	if err != nil {
-		return r, remedy.Wrap(fmt.Errorf("read what this box has promised, in %s: %w", file, err),
-			"if other servers of the site are well, remove the data folder of this box and start it again: it joins as a new one")
+		return r, remedy.Wrap(fmt.Errorf("read this node's formation record in %s: %w", file, err),
+			"if other servers of the site are healthy, remove the data directory of this node and start it again: it joins as a new node")
 	}
 	return r, nil
 }
@@ -231,7 +231,7 @@ func ForgetIfBlank(dataDir string) (bool, error) {
 	}
 	for _, file := range []string{directoryFile(dataDir), recordFile(dataDir)} { // without a record OpenBox makes a new key
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return false, fmt.Errorf("forget the site for which this box has waited: %w", err)
+			return false, fmt.Errorf("forget the site for which this node has waited: %w", err)
 		}
 	}
 	return true, nil
@@ -244,7 +244,7 @@ func (b *Box) write(r forming.Record) error {
 		return err
 	}
 	if err := atomicfile.Write(recordFile(b.DataDir), append(data, '\n'), 0o600); err != nil {
-		return fmt.Errorf("write down what this box promises: %w", err)
+		return fmt.Errorf("write this node's formation record: %w", err)
 	}
 	return nil
 }
@@ -483,15 +483,15 @@ func (b *Box) ownProblem() error {
 		return err
 	}
 	if time.Since(b.clone.proven) < time.Minute {
-		return remedy.Wrap(fmt.Errorf("another machine, at %s, runs with a copy of this box's disk", b.clone.at),
-			"switch one of the two off, remove its data folder, and start it again: it joins as a new box")
+		return remedy.Wrap(fmt.Errorf("another machine, at %s, runs with a copy of this node's disk", b.clone.at),
+			"switch one of the two off, remove its data directory, and start it again: it joins as a new node")
 	}
 	if b.status.text == "" {
 		return nil
 	}
 	text, try := b.status.text, b.status.try
 	if others := b.strangers(); b.member == nil && others != "" {
-		text += "; boxes with another token are on this network: " + others
+		text += "; nodes with another token are on this network: " + others
 		if try == "" {
 			try = "if they belong to this site, compare the tokens"
 		} else {
@@ -499,7 +499,7 @@ func (b *Box) ownProblem() error {
 		}
 	}
 	if try == "" {
-		try = "nothing: this goes on by itself"
+		try = "wait: this resolves automatically"
 	}
 	return remedy.Wrap(errors.New(text), "%s", try)
 }

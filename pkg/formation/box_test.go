@@ -255,8 +255,8 @@ func TestAnotherTokenStaysOutside(t *testing.T) {
 	s.start(a, hints...)
 	s.start(b, hints...)
 	other.start(stranger, hints...)
-	stranger.waitsFor(t, "1 of 3 servers are here, waiting for the others; boxes with another token are on this network: 127.0.0.1")
-	a.waitsFor(t, "2 of 3 servers are here (with n2), waiting for the others; boxes with another token")
+	stranger.waitsFor(t, "1 of 3 servers are here, waiting for the others; nodes with another token are on this network: 127.0.0.1")
+	a.waitsFor(t, "2 of 3 servers are here (with n2), waiting for the others; nodes with another token")
 	for _, p := range a.Boxes() {
 		if p.Box == stranger.Fingerprint() {
 			t.Error("the stranger is known")

@@ -132,7 +132,7 @@ func (b *Box) view() boxView {
 // check refuses what no box says of itself, asked or unasked: whoever has the token may be on the other side.
 func (v boxView) check(box string) error {
 	if v.Box != box || v.Port == 0 || len(v.Name) > 253 || len(v.Addresses) > maxNodeAddresses || len(v.Alike) > maxAlike || (v.Vote != forming.Blank && v.Proposal == nil) {
-		return remedy.Wrap(fmt.Errorf("%w: a box that makes no sense", ErrBadRequest), "use the same version of atoll on all boxes")
+		return remedy.Wrap(fmt.Errorf("%w: a node that makes no sense", ErrBadRequest), "use the same version of atoll on all nodes")
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (b *Box) serve(ctx context.Context, ready func()) error {
 				answer, err = handler(r.WithContext(ctx))
 			}
 			if err != nil {
-				b.log.Debug("request of a box refused", "path", r.URL.Path, "peer", identity.Short(boxOf(r)), "err", err)
+				b.log.Debug("request of a node refused", "path", r.URL.Path, "peer", identity.Short(boxOf(r)), "err", err)
 				writeProblem(w, err)
 				return
 			}
@@ -182,7 +182,7 @@ func (b *Box) serve(ctx context.Context, ready func()) error {
 	if ctx.Err() != nil && errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
-	return fmt.Errorf("serve boxes: %w", err)
+	return fmt.Errorf("serve nodes: %w", err)
 }
 
 func (b *Box) handleBox(r *http.Request) (any, error) {
@@ -224,7 +224,7 @@ func (b *Box) news(ctx context.Context, seats SeatGiver, box string) (removed bo
 func (b *Box) handleShared(r *http.Request) (any, error) {
 	self, box := b.now(), boxOf(r)
 	if self.Vote != forming.Committed {
-		return nil, notReady(errors.New("this box is no member itself"))
+		return nil, notReady(errors.New("this node is not a datastore member itself"))
 	}
 	first := !self.Joined && slices.ContainsFunc(self.Proposal.Members, func(m forming.Member) bool { return m.Box == box })
 	if !first {
@@ -235,7 +235,7 @@ func (b *Box) handleShared(r *http.Request) (any, error) {
 			return nil, notReady(errors.New("the datastore does not run yet"))
 		}
 		if has, err := seats.Has(r.Context(), box); err != nil || !has {
-			return nil, notReady(errors.Join(errors.New("the box has no seat"), err))
+			return nil, notReady(errors.Join(errors.New("node is not a datastore member"), err))
 		}
 	}
 	shared, err := b.Shared()
@@ -352,7 +352,7 @@ func (b *Box) handleSite(r *http.Request) (any, error) {
 	if err := b.admitAgent(r); err != nil {
 		facts.Token, facts.Refused, facts.Try = "", err.Error(), remedy.Of(err)
 		if errors.Is(err, sitetoken.ErrExpired) { // the remedy is for servers
-			facts.Try = "run `sudo atoll token agent` on a server of the site, and give this box the token that it prints"
+			facts.Try = "run `sudo atoll token agent` on a server of the site, and give this node the token that it prints"
 		}
 	}
 	return facts, nil
@@ -410,7 +410,7 @@ func newBoxClient(b *Box) *boxClient {
 			},
 			ResponseHeaderTimeout: 15 * time.Second, IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: 1,
 		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return errors.New("the box sends elsewhere") },
+		CheckRedirect: func(*http.Request, []*http.Request) error { return errors.New("the node sends elsewhere") },
 	}
 	return c
 }
@@ -507,7 +507,7 @@ func (c *boxClient) call(ctx context.Context, box, method, path string, body, an
 		return readProblem(response)
 	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(answer); err != nil {
-		return fmt.Errorf("read the answer of a box: %w", err)
+		return fmt.Errorf("read the answer of a node: %w", err)
 	}
 	return nil
 }
@@ -515,7 +515,7 @@ func (c *boxClient) call(ctx context.Context, box, method, path string, body, an
 // firstOf tries places one after the other, each a little later than the one before, and returns the first connection.
 func firstOf(ctx context.Context, places []netip.AddrPort, dial func(context.Context, netip.AddrPort) (net.Conn, error)) (net.Conn, netip.AddrPort, error) {
 	if len(places) == 0 {
-		return nil, netip.AddrPort{}, errors.New("nobody knows where the box is")
+		return nil, netip.AddrPort{}, errors.New("nobody knows where the node is")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	type outcome struct {

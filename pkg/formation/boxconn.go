@@ -36,7 +36,7 @@ const (
 )
 
 // ErrOtherToken tells that a box has another site token.
-var ErrOtherToken = errors.New("the box has another site token")
+var ErrOtherToken = errors.New("the node has another site token")
 
 func proof(key []byte, role string, state tls.ConnectionState, client, server string) ([]byte, error) {
 	secret, err := state.ExportKeyingMaterial(proofLabel, nil, 32)
@@ -57,7 +57,7 @@ func dialBox(ctx context.Context, id identity.Identity, key []byte, address neti
 	dialer := &tls.Dialer{Config: id.ClientTLS(FormProtocol, fingerprint)}
 	raw, err := dialer.DialContext(ctx, "tcp", address.String())
 	if err != nil {
-		return nil, "", fmt.Errorf("reach a box at %s: %w", address, err)
+		return nil, "", fmt.Errorf("reach a node at %s: %w", address, err)
 	}
 	conn = raw
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
@@ -82,19 +82,19 @@ func dialBox(ctx context.Context, id identity.Identity, key []byte, address neti
 		return nil, "", err
 	}
 	if _, err := raw.Write(ours); err != nil {
-		return nil, "", fmt.Errorf("prove the token to the box at %s: %w", address, err)
+		return nil, "", fmt.Errorf("prove the token to the node at %s: %w", address, err)
 	}
 	answer := make([]byte, 1+proofBytes)
 	if _, err := io.ReadFull(raw, answer[:1]); err != nil {
-		return nil, "", fmt.Errorf("the box at %s does not answer: %w", address, err)
+		return nil, "", fmt.Errorf("the node at %s does not answer: %w", address, err)
 	}
 	if answer[0] == proofGood {
 		if _, err := io.ReadFull(raw, answer[1:]); err != nil {
-			return nil, "", fmt.Errorf("the box at %s does not prove its token: %w", address, err)
+			return nil, "", fmt.Errorf("the node at %s does not prove its token: %w", address, err)
 		}
 	}
 	if answer[0] != proofGood || !hmac.Equal(answer[1:], theirs) {
-		return nil, "", remedy.Wrap(fmt.Errorf("%w: %s", ErrOtherToken, address), "compare the tokens of the two boxes; those of one site are equal in every character")
+		return nil, "", remedy.Wrap(fmt.Errorf("%w: %s", ErrOtherToken, address), "compare the tokens of the two nodes; those of one site are equal in every character")
 	}
 	return conn, box, nil
 }
@@ -218,7 +218,7 @@ func noAgent(r *http.Request) error {
 	if conn, ok := r.Context().Value(boxConnKey{}).(*boxConn); ok && !conn.agent {
 		return nil
 	}
-	return remedy.Wrap(ErrAgentToken, "start this box with `atoll agent`; or, if it is to be a server, give it the token that `sudo atoll token site` prints on one")
+	return remedy.Wrap(ErrAgentToken, "start this node with `atoll agent`; or, if it is to be a server, give it the token that `sudo atoll token site` prints on one")
 }
 
 func addrOf(a net.Addr) netip.Addr {

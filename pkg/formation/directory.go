@@ -153,7 +153,7 @@ func (d *directory) save() error {
 		return err
 	}
 	if _, err := atomicfile.WriteIfChanged(d.file, append(data, '\n'), 0o600); err != nil {
-		return fmt.Errorf("remember the boxes of the site: %w", err)
+		return fmt.Errorf("remember the nodes of the site: %w", err)
 	}
 	return nil
 }

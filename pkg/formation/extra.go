@@ -27,7 +27,7 @@ func (b *Box) Handle(pattern string, members bool, handler http.Handler) {
 	b.extras = append(b.extras, extra{pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if members {
 			if err := b.isMember(r); err != nil {
-				b.log.Debug("request of a box refused", "path", r.URL.Path, "peer", identity.Short(boxOf(r)), "err", err)
+				b.log.Debug("request of a node refused", "path", r.URL.Path, "peer", identity.Short(boxOf(r)), "err", err)
 				writeProblem(w, err)
 				return
 			}
@@ -55,7 +55,7 @@ func (b *Box) isMember(r *http.Request) error {
 	}
 	has, err := seats.Has(r.Context(), boxOf(r))
 	if err == nil && !has {
-		err = errors.New("the box has no seat")
+		err = errors.New("node is not a datastore member")
 	}
 	if err != nil {
 		return notReady(err)

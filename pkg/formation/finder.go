@@ -144,7 +144,7 @@ func (f *Finder) Find(ctx context.Context) (server string, token pki.Token, err 
 		text := "no server of this site is heard"
 		f.box.mu.Lock()
 		if others := f.box.strangers(); others != "" {
-			text += "; boxes with another token are on this network: " + others
+			text += "; nodes with another token are on this network: " + others
 		}
 		f.box.mu.Unlock()
 		problems = append(problems, remedy.Wrap(errors.New(text), "start the servers with the same token; where multicast is blocked, add --server ADDRESS"))

@@ -67,7 +67,7 @@ func (b *Box) form(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		case <-b.reset:
-			return fmt.Errorf("the group that this box had agreed to never came to life: starting again as a blank box")
+			return fmt.Errorf("the datastore cluster that this node agreed to form never started: starting again as a blank node")
 		case <-b.wake:
 		case <-time.After(b.pace()):
 		}
@@ -116,13 +116,13 @@ func (b *Box) wait(text, try string) {
 }
 
 // ErrFenced tells that the site goes on without this server. The process has to start again, as a new box.
-var ErrFenced = errors.New("the site goes on without this server, which starts again as a new box")
+var ErrFenced = errors.New("the site goes on without this server, which starts again as a new node")
 
 // decide takes one decision and carries it out.
 func (b *Box) decide(ctx context.Context, unchanged time.Duration, listened bool) error {
 	self := b.now()
 	if self.Vote == forming.Blank && b.isClone() {
-		b.log.Warn("another machine has the key of this box, as a copy of its disk: making a new key")
+		b.log.Warn("another machine has the key of this node, as a copy of its disk: making a new key")
 		return b.renew(self.Returns)
 	}
 	if self.Vote != forming.Committed {
@@ -384,11 +384,11 @@ func (b *Box) exchangeAll(ctx context.Context) {
 			defer cancel()
 			var v boxView
 			if err := b.http.call(ctx, p.Box, "POST", "/v1/box", b.view(), &v); err != nil {
-				b.log.Debug("box not reached", "peer", p.Name, "err", err)
+				b.log.Debug("node not reached", "peer", p.Name, "err", err)
 				return
 			}
 			if err := v.check(p.Box); err != nil {
-				b.log.Debug("answer of a box not taken", "peer", p.Name, "err", err)
+				b.log.Debug("answer of a node not taken", "peer", p.Name, "err", err)
 				return
 			}
 			v.Removed = v.Removed && !led // who has a leader learns it from the log

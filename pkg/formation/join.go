@@ -173,11 +173,11 @@ func fetchAuthority(ctx context.Context, base *url.URL, now func() time.Time) (*
 func parseAuthority(text []byte) (*x509.Certificate, error) {
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != "CERTIFICATE" {
-		return nil, errors.New("no certificate of an authority")
+		return nil, errors.New("no certificate of a CA")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err == nil && !cert.IsCA {
-		err = errors.New("the certificate is not that of an authority")
+		err = errors.New("the certificate is not that of a CA")
 	}
 	return cert, err
 }
@@ -188,14 +188,14 @@ func certificatePEM(cert *x509.Certificate) []byte {
 
 func checkAuthority(base *url.URL, authority *x509.Certificate, token pki.Token, known []byte) error {
 	if hash := token.CAHash(); hash != "" && hash != pki.Hash(authority) {
-		return remedy.Wrap(fmt.Errorf("%w: the authority of %s has a hash that starts with %.12s, the token says %.12s", ErrOtherSite, base.Host, pki.Hash(authority), hash),
+		return remedy.Wrap(fmt.Errorf("%w: the CA of %s has a hash that starts with %.12s, the token says %.12s", ErrOtherSite, base.Host, pki.Hash(authority), hash),
 			"copy the token again from a server of the site, and check that %s is one of them; if both are right, something between them answers in its place", base.Host)
 	}
 	if known == nil {
 		return nil
 	}
 	if before, err := parseAuthority(known); err == nil && pki.Hash(before) != pki.Hash(authority) {
-		return remedy.Wrap(fmt.Errorf("%w: the authority of %s is not the one that this node has joined", ErrOtherSite, base.Host),
+		return remedy.Wrap(fmt.Errorf("%w: the CA of %s is not the one that this node has joined", ErrOtherSite, base.Host),
 			"if the node is to leave its site for this one, remove <data-dir>/agent/tls on it and start it again")
 	}
 	return nil
@@ -289,7 +289,7 @@ func (c *client) explain(err error) error {
 		return remedy.Wrap(fmt.Errorf("%w: the certificate of %s is good until %s, and by the clock of this machine it is %s", ErrClock, c.base.Host,
 			invalid.Cert.NotAfter.UTC().Format(time.DateOnly), c.now().UTC().Format(time.DateOnly)), "check `date` on this machine and on the server")
 	case errors.As(err, &unknown), errors.As(err, &name):
-		return remedy.Wrap(fmt.Errorf("%w: the certificate of %s is not signed by the authority of this site", ErrOtherSite, c.base.Host),
+		return remedy.Wrap(fmt.Errorf("%w: the certificate of %s is not signed by the CA of this site", ErrOtherSite, c.base.Host),
 			"check that %s is a server of this site", c.base.Host)
 	case errors.As(err, &noTLS), errors.Is(err, http.ErrSchemeMismatch), errors.Is(err, io.EOF),
 		errors.As(err, &op) && op.Op == "remote error": // a TLS alert: it does not know the protocol

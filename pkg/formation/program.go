@@ -17,7 +17,7 @@ import (
 func (s *Supervisor) handleProgram(w http.ResponseWriter, r *http.Request) {
 	node, _, err := s.member(r, false)
 	if err == nil && s.Program == nil {
-		err = fmt.Errorf("%w: this server offers no program", ErrBadRequest)
+		err = fmt.Errorf("%w: this server offers no binary", ErrBadRequest)
 	}
 	if err != nil {
 		s.logFailure(r, err)
@@ -26,7 +26,7 @@ func (s *Supervisor) handleProgram(w http.ResponseWriter, r *http.Request) {
 	}
 	program, err := s.Program(r.URL.Query().Get("sum"))
 	if errors.Is(err, fs.ErrNotExist) { // nothing to write down: the node asks every server, and again
-		err = fmt.Errorf("%w: this server does not have that program", ErrBadRequest)
+		err = fmt.Errorf("%w: this server does not have that binary", ErrBadRequest)
 	} else if err != nil {
 		s.logFailure(r, err)
 	}
@@ -39,7 +39,7 @@ func (s *Supervisor) handleProgram(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, err)
 		return
 	}
-	s.log.Info("a node fetches a program", "node", node)
+	s.log.Info("a node fetches a binary", "node", node)
 	_, _ = io.Copy(w, program) // whoever reads it finds out what is missing
 }
 

@@ -31,7 +31,7 @@ func (s *Secrets) PutOut(ctx context.Context, node, revision string) error {
 	// The mark first: it says nothing while there is a password.
 	mark := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: node + outSuffix, Namespace: namespace}, Type: outType}
 	if _, err := s.client.Secrets(namespace).Create(ctx, mark, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("put out the node %s: %w", node, err)
+		return fmt.Errorf("revoke the node %s: %w", node, err)
 	}
 	asSeen := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &password.UID}}
 	if err := s.client.Secrets(namespace).Delete(ctx, password.Name, asSeen); err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
@@ -47,7 +47,7 @@ func (s *Secrets) IsOut(ctx context.Context, node string) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look up whether the node %s was put out: %w", node, err)
+		return false, fmt.Errorf("look up whether the node %s was revoked: %w", node, err)
 	}
 	known, err := s.Known(ctx, node, "")
 	return !known, err

@@ -181,7 +181,7 @@ func (s *Supervisor) logFailure(r *http.Request, err error) {
 func (s *Supervisor) handleCA(*http.Request) (any, error) {
 	authority, err := os.ReadFile(s.paths.ServerCA.Cert)
 	if err != nil {
-		return nil, fmt.Errorf("read the server authority: %w", err)
+		return nil, fmt.Errorf("read the server CA: %w", err)
 	}
 	return caAnswer{ServerCA: string(authority)}, nil
 }

@@ -48,7 +48,7 @@ func (b *Box) awaitNoTwin(ctx context.Context) error {
 		b.twin.at, b.twin.yields = at, other.Runs
 		b.mu.Unlock()
 		if news {
-			b.log.Error("another machine runs with a copy of this box's disk; the datastore is not started", "at", at)
+			b.log.Error("another machine runs with a copy of this node's disk; the datastore is not started", "at", at)
 		}
 		var again <-chan time.Time // never, once the other one runs: it may only be starting again when it is not found
 		if !other.Runs {
@@ -111,8 +111,8 @@ func (t twin) problem() error {
 	if !t.at.IsValid() {
 		return nil
 	}
-	return remedy.Wrap(fmt.Errorf("another machine, at %s, runs with a copy of this box's disk; the datastore of this one is not started", t.at),
-		"switch one of the two off, remove its data folder, and start it again: it joins as a new box. To go on with this one, switch the other off and restart atoll here")
+	return remedy.Wrap(fmt.Errorf("another machine, at %s, runs with a copy of this node's disk; the datastore of this one is not started", t.at),
+		"switch one of the two off, remove its data directory, and start it again: it joins as a new node. To go on with this one, switch the other off and restart atoll here")
 }
 
 // viewAt asks the box at an address what it is, which has to have the key of this one.
@@ -126,7 +126,7 @@ func (c *boxClient) viewAt(ctx context.Context, at netip.AddrPort) (v boxView, e
 		return v, err
 	}
 	if v.Box != self {
-		return v, errors.New("the box says that it is another one")
+		return v, errors.New("the node says that it is another one")
 	}
 	return v, nil
 }

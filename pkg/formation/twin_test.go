@@ -47,7 +47,7 @@ func TestACopiedDiskDoesNotStart(t *testing.T) {
 	defer cancel()
 	fenced := make(chan error, 1)
 	go func() { fenced <- spare.Fence(ctx) }()
-	spare.waitsFor(t, "runs with a copy of this box's disk; the datastore of this one is not started")
+	spare.waitsFor(t, "runs with a copy of this node's disk; the datastore of this one is not started")
 	if err := original.stop(); err != nil {
 		t.Fatal(err)
 	}

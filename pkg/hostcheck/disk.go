@@ -23,12 +23,12 @@ func checkDataFolder(ctx context.Context, m *machine) finding {
 		f.minor = true // a node that runs can still make room
 		return f
 	case errors.Is(err, syscall.EROFS):
-		return fail("look into `dmesg` for errors of the disk, then mount -o remount,rw, or choose another folder with --data-dir", "%s is on a file system that is mounted read-only", m.DataDir)
+		return fail("check `dmesg` for disk errors, then mount -o remount,rw, or choose another directory with --data-dir", "%s is on a file system that is mounted read-only", m.DataDir)
 	case err != nil:
-		return fail("make it a folder that root can write to, or choose another with --data-dir", "cannot write into %s: %v", dir, err)
+		return fail("make it a directory that root can write to, or choose another with --data-dir", "cannot write into %s: %v", dir, err)
 	}
 	if space, err := m.System.Statfs(dir); err == nil && space.NoExec {
-		return fail("mount it with exec, or choose another folder with --data-dir", "%s is on a file system that is mounted noexec, and programs are started from there", m.DataDir)
+		return fail("mount it with exec, or choose another directory with --data-dir", "%s is on a file system that is mounted noexec, and binaries are started from there", m.DataDir)
 	}
 	return ok("%s can be written to", m.DataDir)
 }
@@ -43,7 +43,7 @@ func checkSpace(_ context.Context, m *machine) finding {
 		return finding{}
 	}
 	space, err := m.System.Statfs(m.existing(m.DataDir))
-	const try = "free some space, or choose a folder on another disk with --data-dir"
+	const try = "free some space, or choose a directory on another disk with --data-dir"
 	switch {
 	case err != nil:
 		return warn("check the disk", "cannot tell how full it is: %v", err)
@@ -66,7 +66,7 @@ func checkInodes(_ context.Context, m *machine) finding {
 	case space.Inodes == 0:
 		return ok("not limited")
 	case space.FreeNodes*100 < space.Inodes*evictsBelow:
-		return warn("remove what has many small files, or choose a folder on another disk with --data-dir", "%d free of %d: below %d %% pods are evicted", space.FreeNodes, space.Inodes, evictsBelow)
+		return warn("remove what has many small files, or choose a directory on another disk with --data-dir", "%d free of %d: below %d %% pods are evicted", space.FreeNodes, space.Inodes, evictsBelow)
 	}
 	return ok("%d free of %d", space.FreeNodes, space.Inodes)
 }
@@ -83,7 +83,7 @@ func checkOverlay(ctx context.Context, m *machine) finding {
 	if unanswered(err) {
 		return busy()
 	}
-	what, try := "does not work on the file system of "+m.DataDir+": "+err.Error(), "choose a folder on ext4 or XFS (made with ftype=1) with --data-dir, or use --snapshotter native, which needs more disk"
+	what, try := "does not work on the file system of "+m.DataDir+": "+err.Error(), "choose a directory on ext4 or XFS (made with ftype=1) with --data-dir, or use --snapshotter native, which needs more disk"
 	switch {
 	case missing(err):
 		what, try = "the kernel does not have it", "modprobe overlay, boot a kernel with CONFIG_OVERLAY_FS, or use --snapshotter native, which needs more disk"

@@ -17,7 +17,7 @@ func (n *Node) again(ctx context.Context, err error) error {
 	if !errors.Is(err, errAgain) || ctx.Err() != nil {
 		return err
 	}
-	n.log.Warn("all parts have ended to start again", "why", err)
+	n.log.Warn("all components have stopped for a restart", "why", err)
 	return fmt.Errorf("%w: %w", err, syscall.Exec(programFile(), os.Args, n.environ))
 }
 

@@ -90,11 +90,11 @@ func (n *Node) finder(text string) (*formation.Finder, error) {
 		return nil, err
 	}
 	if !token.OfAgents() {
-		n.log.Warn("this agent has the token of servers: who takes the box can become one, and gets all keys of the site", "try", "give it what `sudo atoll token agent` prints on a server")
+		n.log.Warn("this agent has the token of servers: whoever steals the node can make it a server and get all keys of the site", "try", "give it what `sudo atoll token agent` prints on a server")
 	}
 	folder := filepath.Join(n.cfg.DataDir, "agent", "etc")
 	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return nil, fmt.Errorf("make folder: %w", err)
+		return nil, fmt.Errorf("make directory: %w", err)
 	}
 	return formation.NewFinder(formation.FinderConfig{Token: token, Name: n.cfg.NodeName, Folder: folder, Hints: n.cfg.ServerAddresses(), SkipLink: notOfLAN}, n.log)
 }

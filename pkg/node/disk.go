@@ -13,7 +13,7 @@ import (
 func DiskProblems(dir string) []status.Problem {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return []status.Problem{{Severity: status.Failing, Text: fmt.Sprintf("the data folder %s cannot be read: %v", dir, err), Remedy: "check the disk: `dmesg` names its errors"}}
+		return []status.Problem{{Severity: status.Failing, Text: fmt.Sprintf("the data directory %s cannot be read: %v", dir, err), Remedy: "check the disk: `dmesg` names its errors"}}
 	}
 	free, total := fs.Bavail*uint64(fs.Bsize), fs.Blocks*uint64(fs.Bsize) //nolint:gosec // block sizes are positive
 	switch {
@@ -25,7 +25,7 @@ func DiskProblems(dir string) []status.Problem {
 	case free < total*15/100, free < full:
 		return []status.Problem{littleSpace(dir, free, total)}
 	case fs.Files > 0 && fs.Ffree < fs.Files/50:
-		return []status.Problem{{Severity: status.Degraded, Text: "the disk of " + dir + " has hardly any inodes left", Remedy: "delete folders with very many small files"}}
+		return []status.Problem{{Severity: status.Degraded, Text: "the disk of " + dir + " has hardly any inodes left", Remedy: "delete directories with very many small files"}}
 	}
 	return nil
 }

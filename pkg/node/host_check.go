@@ -23,7 +23,7 @@ func CheckMachine(ctx context.Context, cfg config.Config, built time.Time, log *
 	nft, remove, err := carriedNFT(cfg.DataDir, log)
 	defer remove()
 	if err != nil {
-		log.Warn("the carried nft cannot be used, trying the machine's", "err", err, "try", remedy.Of(err))
+		log.Warn("the bundled nft cannot be used, trying the machine's", "err", err, "try", remedy.Of(err))
 	} else {
 		check.NFT = nft
 	}

@@ -23,7 +23,7 @@ func writeAdminKubeconfig(cfg config.Config, p paths) error {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(cfg.Kubeconfig), 0o755); err != nil {
-		return remedy.Wrap(fmt.Errorf("make folder for the kubeconfig: %w", err), "make it writable, or set --write-kubeconfig")
+		return remedy.Wrap(fmt.Errorf("make directory for the kubeconfig: %w", err), "make it writable, or set --write-kubeconfig")
 	}
 	if _, err := atomicfile.WriteIfChanged(cfg.Kubeconfig, pki.Kubeconfig(cfg.LocalURL(), "admin", creds), os.FileMode(cfg.KubeconfigMode)); err != nil {
 		return remedy.Wrap(err, "make %s writable, or set --write-kubeconfig", cfg.Kubeconfig)

@@ -37,8 +37,8 @@ type lanStep string
 
 const (
 	lanStay      lanStep = "stay"
-	lanStandIn   lanStep = "put up the stand-in"
-	lanBack      lanStep = "take away the stand-in"
+	lanStandIn   lanStep = "add the fallback address"
+	lanBack      lanStep = "remove the fallback address"
 	lanElsewhere lanStep = "start again"
 )
 

@@ -110,11 +110,11 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	}
 	lean.Start(lean.Room)
 	if err := os.MkdirAll(n.cfg.DataDir, 0o755); err != nil {
-		return remedy.Wrap(fmt.Errorf("make the data folder: %w", err), "make it writable, or choose another with --data-dir")
+		return remedy.Wrap(fmt.Errorf("make the data directory: %w", err), "make it writable, or choose another with --data-dir")
 	}
 	for _, dir := range []string{RunDir, n.paths.staticPods, filepath.Dir(n.paths.kubeletConfig)} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
-			return remedy.Wrap(fmt.Errorf("make folder: %w", err), "check that the file system is writable and not full")
+			return remedy.Wrap(fmt.Errorf("make directory: %w", err), "check that the file system is writable and not full")
 		}
 	}
 	var err error

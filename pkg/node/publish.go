@@ -138,7 +138,7 @@ func (n *Node) claim(box string) run.Component {
 		err := claimNode(within, n.asKubelet, n.cfg.NodeName, box)
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			n.log.Warn("the node object may still be that of a former box", "err", err)
+			n.log.Warn("the node object may still be that of a former node", "err", err)
 		}
 		ready()
 		<-ctx.Done()

@@ -19,7 +19,7 @@ func (n *Node) checkRanges(addr netip.Addr) error {
 // rangesTrouble is for the status page.
 func (n *Node) rangesTrouble() []error {
 	if err := n.cfg.RangesFree(lanOf(n.addr)...); err != nil {
-		return []error{remedy.Instead(fmt.Errorf("%w; what is sent there does not reach the LAN", err), "give the LAN another range, in its router: the boxes find each other again by themselves")}
+		return []error{remedy.Instead(fmt.Errorf("%w; what is sent there does not reach the LAN", err), "give the LAN another range, in its router: the nodes find each other again by themselves")}
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func openStopped(ctx context.Context, dataDir string) (*formation.Box, error) {
 	p := newPaths(dataDir)
 	text, err := os.ReadFile(p.siteToken)
 	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("this machine is no server of a site: %w", err), "name its data folder with --data-dir")
+		return nil, remedy.Wrap(fmt.Errorf("this machine is no server of a site: %w", err), "name its data directory with --data-dir")
 	}
 	token, err := sitetoken.Parse(string(text))
 	if err != nil {
@@ -86,7 +86,7 @@ func RecoverSurvivor(ctx context.Context, dataDir string, leaveLiving bool) (str
 	}
 	said, err := recoverBox(ctx, newPaths(dataDir), box, same.Boxes)
 	if err == nil && same.Names != "" {
-		said = "Too few for a majority are left with this server: " + same.Names + ". They join it as new boxes; `atoll status` tells if one has what this server lacks. " + said // which may end with a list of keys
+		said = "Too few for a majority are left with this server: " + same.Names + ". They join it as new nodes; `atoll status` reports if one has data that this server lacks. " + said // which may end with a list of keys
 	}
 	return said, err
 }
@@ -179,15 +179,15 @@ func Rejoin(ctx context.Context, dataDir string) (string, error) {
 	}
 	switch {
 	case around.Same.Names != "":
-		return "", remedy.Wrap(fmt.Errorf("this server still belongs to a group with %s; nothing was changed", around.Same.Names),
-			"if that group is to give way to another one, stop atoll on all of its servers first; if not, start atoll here again")
+		return "", remedy.Wrap(fmt.Errorf("this server still belongs to a datastore cluster with %s; nothing was changed", around.Same.Names),
+			"to discard that cluster, stop atoll on all of its servers first; otherwise start atoll here again")
 	case other.Names == "":
-		return "", remedy.Wrap(errors.New("no other group of the site answers that this server could join; nothing was changed"), "switch its servers on, and check the cables between them and this one")
+		return "", remedy.Wrap(errors.New("no other datastore cluster of the site answers that this server could join; nothing was changed"), "switch its servers on, and check the cables between them and this one")
 	}
 	if err := box.StartOver(); err != nil {
 		return "", err
 	}
-	said := fmt.Sprintf("This server gives up its group. Start it: it joins the site on %s as a new box, and keeps what it has aside, in %s-given-up-of-...", other.Names, newPaths(dataDir).datastore)
+	said := fmt.Sprintf("This server leaves its datastore cluster. Start it: it joins the site on %s as a new node, and moves its data aside to %s-given-up-of-...", other.Names, newPaths(dataDir).datastore)
 	return said, audit(newPaths(dataDir), "member rejoin", said)
 }
 
@@ -220,7 +220,7 @@ func (n *Node) finishRecovery(ctx context.Context) error {
 		}
 		if back {
 			said := remedy.Wrap(fmt.Errorf("`atoll member recover` was interrupted and is taken back, for other servers answer: %s", same.Names),
-				"nothing, if they are well; to leave them behind all the same, stop atoll here and run it again with --leave-living")
+				"nothing, if they are healthy; to continue without them, stop atoll here and run it again with --leave-living")
 			n.log.Warn(said.Error())
 			n.advise(func() []error { return []error{said} })
 			return os.Remove(recoveringFile(n.paths))

@@ -74,7 +74,7 @@ func (n *Node) forgetFormerBoxes(site *siteServer) run.Component {
 			if err == nil {
 				break
 			}
-			n.log.Debug("boxes of before are not forgotten yet", "err", err)
+			n.log.Debug("nodes of before are not forgotten yet", "err", err)
 			select {
 			case <-ctx.Done():
 				return nil
@@ -112,7 +112,7 @@ func (n *Node) forgetOnce(ctx context.Context, site *siteServer) error {
 			continue
 		}
 		if node.Name == n.cfg.NodeName { // ours by now; it says so as soon as it is Ready
-			errs = append(errs, errors.New("the node object of this box is still that of another one"))
+			errs = append(errs, errors.New("the node object of this node is still that of another one"))
 			continue
 		}
 		errs = append(errs, kube.Forget(ctx, node.Name, box))

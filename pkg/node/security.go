@@ -66,7 +66,7 @@ plugins:
 func writeServerFiles(cfg config.Config, p paths) error {
 	for _, dir := range []string{filepath.Dir(p.auditPolicy), filepath.Dir(p.auditLog), p.manifests} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return fmt.Errorf("make folder: %w", err)
+			return fmt.Errorf("make directory: %w", err)
 		}
 	}
 	if _, err := atomicfile.WriteIfChanged(p.auditPolicy, []byte(auditPolicy), 0o600); err != nil {

@@ -277,7 +277,7 @@ func (n *Node) listen(ctx context.Context) (net.Listener, error) {
 	addr := net.JoinHostPort(n.cfg.BindAddress.String(), strconv.Itoa(n.cfg.HTTPSPort))
 	l, err := (&net.ListenConfig{KeepAlive: 30 * time.Second}).Listen(ctx, "tcp", addr)
 	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("listen on %s: %w", addr, err), "stop the program that holds port %d (`ss -ltnp` names it), or set --https-listen-port", n.cfg.HTTPSPort)
+		return nil, remedy.Wrap(fmt.Errorf("listen on %s: %w", addr, err), "stop the process that holds port %d (`ss -ltnp` names it), or set --https-listen-port", n.cfg.HTTPSPort)
 	}
 	return l, nil
 }

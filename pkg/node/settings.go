@@ -57,7 +57,7 @@ func AskSettings(ctx context.Context, socket string) (s Settings, err error) {
 	defer answer.Body.Close()
 	err = json.NewDecoder(io.LimitReader(answer.Body, 64<<10)).Decode(&s)
 	if err == nil && s.DataDir == "" { // an older node takes every path for another question
-		err = errors.New("the node does not tell its settings")
+		err = errors.New("the node does not report its settings")
 	}
 	return s, err
 }

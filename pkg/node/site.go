@@ -96,7 +96,7 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 		return token, false, err
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return token, false, fmt.Errorf("make folder: %w", err)
+		return token, false, fmt.Errorf("make directory: %w", err)
 	}
 	if err := atomicfile.Write(n.paths.siteAlone, []byte("this server began its site alone\n"), 0o600); err != nil {
 		return token, false, err
@@ -115,12 +115,12 @@ func (n *Node) giveUpSiteToken() error {
 			return err
 		}
 		if blank {
-			n.log.Info("this box was started with another site token before, and joined no site; it goes on with the new one")
+			n.log.Info("this node was started with another site token before, and joined no site; it goes on with the new one")
 			return nil
 		}
 	}
 	return remedy.Wrap(errors.New("the site token that was given is not that of the site to which this server belongs"),
-		"leave out the token, or give the one in %s; to move this box to another site, remove its data folder first", n.paths.siteToken)
+		"leave out the token, or give the one in %s; to move this node to another site, remove its data directory first", n.paths.siteToken)
 }
 
 // SiteToken returns the token with which boxes join the site of the server with this data folder, for at least so long: it is renewed if need be.
@@ -165,7 +165,7 @@ func keptToken(dataDir string) (sitetoken.Token, error) {
 
 func (n *Node) keepSiteToken(token sitetoken.Token) error {
 	if err := os.MkdirAll(filepath.Dir(n.paths.siteToken), 0o700); err != nil {
-		return remedy.Wrap(fmt.Errorf("make folder: %w", err), "make the data folder writable, or choose another with --data-dir")
+		return remedy.Wrap(fmt.Errorf("make directory: %w", err), "make the data directory writable, or choose another with --data-dir")
 	}
 	_, err := atomicfile.WriteIfChanged(n.paths.siteToken, []byte(token.Original().Full()+"\n"), 0o600)
 	return err
@@ -504,10 +504,10 @@ func (n *Node) runStore(ctx context.Context, s *siteServer, ready func()) error 
 		case err == nil || ctx.Err() != nil:
 			return err
 		case goesOnWithout(err, attempt):
-			n.log.Warn("the site goes on without this server; it joins again as a new box", "err", err)
-			return errors.Join(remedy.Instead(fmt.Errorf("start again as a blank box: %w", err), "start it again, if no init system does: it then joins its site as a new server"), s.box.StartOver())
+			n.log.Warn("the site goes on without this server; it joins again as a new node", "err", err)
+			return errors.Join(remedy.Instead(fmt.Errorf("start again as a blank node: %w", err), "start it again, if no init system does: it then joins its site as a new server"), s.box.StartOver())
 		case errors.Is(err, datastore.ErrNotMember):
-			n.log.Debug("the seat of this server is not known everywhere yet", "err", err)
+			n.log.Debug("the membership of this server is not known everywhere yet", "err", err)
 		default:
 			return err
 		}

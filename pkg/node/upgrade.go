@@ -77,7 +77,7 @@ type upgrades struct {
 func newUpgrades(dataDir string, ails func() string) (*upgrades, error) {
 	exe, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("find the file of this program: %w", err)
+		return nil, fmt.Errorf("find the file of this binary: %w", err)
 	}
 	u := &upgrades{
 		slot: upgrade.Slot{
@@ -110,7 +110,7 @@ func (u *upgrades) starting(ctx context.Context, log *slog.Logger) (trying bool,
 	if err := u.slot.StartGuard(ctx, os.Getpid()); err != nil {
 		return false, err
 	}
-	return false, fmt.Errorf("start the new program: %w", syscall.Exec(u.slot.Next(), os.Args, os.Environ()))
+	return false, fmt.Errorf("start the new binary: %w", syscall.Exec(u.slot.Next(), os.Args, os.Environ()))
 }
 
 // problems are for the status page.
@@ -182,7 +182,7 @@ func (u *upgrades) routes() map[string]http.Handler {
 // An errLater while another server of the site is away, or about to be.
 func (u *upgrades) begin(ctx context.Context, want, wish string) error {
 	if !u.work.TryLock() {
-		return fmt.Errorf("%w: this box is being upgraded", errLater)
+		return fmt.Errorf("%w: this node is being upgraded", errLater)
 	}
 	u.setBusy(true) // before the others are asked: of two that begin at the same time, at least one hears of the other
 	err := u.tryStaged(context.WithoutCancel(ctx), want, wish)
@@ -211,13 +211,13 @@ func (u *upgrades) tryStaged(ctx context.Context, want, wish string) error {
 	u.mu.Unlock()
 	switch {
 	case now.State == upgrade.Trying:
-		return fmt.Errorf("%w: this box has begun another version, which is to show that it works", errLater)
+		return fmt.Errorf("%w: this node has begun another version, which is to show that it works", errLater)
 	case want != "" && want != staged.Sum && want == now.Kept:
 		if staged, err = u.stagePrevious(ctx, want); err != nil {
 			return err
 		}
 	case staged.Sum == "" || (want != "" && want != staged.Sum):
-		return fmt.Errorf("%w: this box does not have the program yet", errLater)
+		return fmt.Errorf("%w: this node does not have the binary yet", errLater)
 	}
 	if err := u.othersAreWell(ctx); err != nil {
 		return err
@@ -266,7 +266,7 @@ func (u *upgrades) othersAreWell(ctx context.Context) error {
 		there, err := u.statusOn(ctx, s.Box)
 		switch {
 		case err != nil:
-			return fmt.Errorf("%w: server %s does not answer; if it is gone for good, put it out with `atoll member remove %s`: %w", errLater, s.Name, s.Name, err)
+			return fmt.Errorf("%w: server %s does not answer; if it is gone for good, remove it with `atoll member remove %s`: %w", errLater, s.Name, s.Name, err)
 		case there.Busy || there.State == upgrade.Trying:
 			return fmt.Errorf("%w: server %s is being upgraded", errLater, s.Name)
 		case !there.Healthy:
@@ -299,7 +299,7 @@ func (u *upgrades) statusOn(ctx context.Context, box string) (s rolling.Status, 
 // stage keeps a program for begin.
 func (u *upgrades) stage(ctx context.Context, from io.Reader, want string) (upgrade.Program, error) {
 	if !u.work.TryLock() {
-		return upgrade.Program{}, fmt.Errorf("%w: this box is being given a program already", errLater)
+		return upgrade.Program{}, fmt.Errorf("%w: this node is being given a binary already", errLater)
 	}
 	defer u.work.Unlock()
 	program, err := u.slot.Stage(ctx, from, want)
@@ -403,7 +403,7 @@ func (u *upgrades) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Transport: client.Transport,
 		Rewrite:   func(p *httputil.ProxyRequest) { p.Out.URL, p.Out.Host = there, to },
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			http.Error(w, fmt.Sprintf("the box does not answer: %v", err), http.StatusBadGateway)
+			http.Error(w, fmt.Sprintf("the node does not answer: %v", err), http.StatusBadGateway)
 		},
 	}).ServeHTTP(w, r.WithContext(ctx))
 }

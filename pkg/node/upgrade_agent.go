@@ -53,7 +53,7 @@ func (n *Node) followUpgrades(fetch fetchProgram) run.Component {
 			}
 			said, err := f.follow(ctx, node.Annotations[rolling.ToAnnotation], node.Annotations[rolling.AnswerAnnotation])
 			if err != nil && ctx.Err() == nil {
-				n.log.Warn("the program that the site wishes does not run here", "err", err)
+				n.log.Warn("the binary that the site requests does not run here", "err", err)
 			}
 			if said != "" && said != node.Annotations[rolling.AnswerAnnotation] {
 				if err := n.say(ctx, said); err != nil {

@@ -45,7 +45,7 @@ func TestAgentFollowsTheWish(t *testing.T) {
 		}
 	}
 	step("no wish", "", "", false, 0)
-	step("it is not what was announced", want+" 1", want+" 1 the file is not the program", true, 1)
+	step("it is not what was announced", want+" 1", want+" 1 the file is not the binary", true, 1)
 	f.failedAt = time.Now().Add(-2 * fetchAgain)
 	step("that was the answer", want+" 1", "", false, 1)
 	offered = ""

@@ -83,7 +83,7 @@ func (n *Node) versionProblems(ctx context.Context, r *status.Report) (out []sta
 		r.Servers[i].Version = runs[r.Servers[i].Name]
 	}
 	if text := otherVersions(runs, r.Version); text != "" {
-		out = append(out, status.Problem{Severity: status.Note, Text: "other boxes run another version of atoll: " + text, Remedy: "wait if the site is being upgraded or a box is off; else upgrade it again"})
+		out = append(out, status.Problem{Severity: status.Note, Text: "other nodes run another version of atoll: " + text, Remedy: "wait if the site is being upgraded or a node is off; else upgrade it again"})
 	}
 	return out
 }

@@ -60,7 +60,7 @@ func (n *Node) programs() run.Component {
 		case <-ctx.Done():
 		case <-time.After(20 * time.Second):
 			if err := n.bundle.Settle(); err != nil {
-				n.log.Warn("carried programs not verified", "err", err)
+				n.log.Warn("bundled binaries not verified", "err", err)
 			}
 		}
 		<-ctx.Done()
@@ -184,7 +184,7 @@ func (n *Node) writeRegistries() error {
 	}
 	imports := filepath.Dir(n.paths.containerdImports)
 	if err := os.MkdirAll(imports, 0o700); err != nil {
-		return fmt.Errorf("make containerd's folder: %w", err)
+		return fmt.Errorf("make containerd's directory: %w", err)
 	}
 	_, err = r.WriteAuth(filepath.Join(imports, "registries.toml"))
 	return err

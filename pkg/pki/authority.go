@@ -33,12 +33,12 @@ func ensureAuthority(name string, files KeyPair, used bool, at Reading) (*author
 	if haveCert || (haveKey && used) {
 		a, err := loadAuthority(files)
 		if err != nil {
-			return nil, lostRoot(fmt.Errorf("load the authority %s: %w", name, err), files.Cert+" and "+files.Key)
+			return nil, lostRoot(fmt.Errorf("load the CA %s: %w", name, err), files.Cert+" and "+files.Key)
 		}
 		return a, nil
 	}
 	if used {
-		return nil, lostRoot(fmt.Errorf("the authority %s is gone, but certificates that it signed are here", name), files.Cert+" and "+files.Key)
+		return nil, lostRoot(fmt.Errorf("the CA %s is gone, but certificates that it signed are here", name), files.Cert+" and "+files.Key)
 	}
 	var key *ecdsa.PrivateKey
 	var err error
@@ -48,11 +48,11 @@ func ensureAuthority(name string, files KeyPair, used bool, at Reading) (*author
 		key, err = newKeyFile(files.Key)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create the authority %s: %w", name, err)
+		return nil, fmt.Errorf("create the CA %s: %w", name, err)
 	}
 	a, err := newAuthority(name, key, at.Effective)
 	if err != nil {
-		return nil, fmt.Errorf("create the authority %s: %w", name, err)
+		return nil, fmt.Errorf("create the CA %s: %w", name, err)
 	}
 	return a, atomicfile.Write(files.Cert, a.certPEM, 0o644)
 }
@@ -91,14 +91,14 @@ func loadAuthority(files KeyPair) (*authority, error) {
 		return nil, fmt.Errorf("%s is not the key of %s", files.Key, files.Cert)
 	}
 	if !cert.IsCA {
-		return nil, fmt.Errorf("%s is not the certificate of an authority", files.Cert)
+		return nil, fmt.Errorf("%s is not the certificate of a CA", files.Cert)
 	}
 	return &authority{cert: cert, certPEM: certificatePEM(cert.Raw), key: key}, nil
 }
 
 // lostRoot adds what a person can do about something that cannot be made again.
 func lostRoot(err error, files string) error {
-	return remedy.Wrap(err, "put back %s from a backup of this site; only to start a new, empty cluster remove the whole folder `server` of the data folder", files)
+	return remedy.Wrap(err, "put back %s from a backup of this site; only to start a new, empty cluster remove the whole directory `server` of the data directory", files)
 }
 
 // newKeyFile makes a key and writes it. P-256 is what every client of Kubernetes can verify, and is made in microseconds.
@@ -129,7 +129,7 @@ func ensureServiceAccountKey(path string, begun bool) error {
 
 func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return remedy.Wrap(fmt.Errorf("make the folder %s: %w", dir, err), "check that the data folder is writable and the disk is not full")
+		return remedy.Wrap(fmt.Errorf("make the directory %s: %w", dir, err), "check that the data directory is writable and the disk is not full")
 	}
 	return tightenTo(dir, 0o700)
 }

@@ -98,7 +98,7 @@ func (r Reading) problems() []Problem {
 	switch {
 	case r.Now.Before(r.Floor.Add(-behindTolerance)) && r.Floor.Equal(r.Built):
 		return []Problem{{
-			Text:   fmt.Sprintf("the clock is behind: it says %s, but this program was built on %s", day(r.Now), day(r.Floor)),
+			Text:   fmt.Sprintf("the clock is behind: it says %s, but this binary was built on %s", day(r.Now), day(r.Floor)),
 			Remedy: set,
 		}}
 	case r.Now.Before(r.Floor.Add(-behindTolerance)):
@@ -108,7 +108,7 @@ func (r Reading) problems() []Problem {
 		}}
 	case r.ahead(r.Now):
 		return []Problem{{
-			Text:   fmt.Sprintf("the clock is probably ahead: it says %s, and this program was built on %s", day(r.Now), day(r.Built)),
+			Text:   fmt.Sprintf("the clock is probably ahead: it says %s, and this binary was built on %s", day(r.Now), day(r.Built)),
 			Remedy: set + "; if it is right, install a newer version",
 		}}
 	}

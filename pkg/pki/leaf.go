@@ -157,7 +157,7 @@ func whyReissue(spec leafSpec, cert, ca *x509.Certificate, at Reading) (why stri
 	left := cert.NotAfter.Sub(at.Effective)
 	switch {
 	case cert.CheckSignatureFrom(ca) != nil:
-		return "signed by another authority", false
+		return "signed by another CA", false
 	case cert.Subject.CommonName != spec.cn || !slices.Equal(cert.Subject.Organization, spec.orgs):
 		return "issued for another name", false
 	case !slices.Equal(cert.ExtKeyUsage, []x509.ExtKeyUsage{spec.usage}):

@@ -132,7 +132,7 @@ func (c NodeCertificates) Save(dataDir string, k NodeKeys) error {
 	for file, text := range map[string]string{p.AgentServerCA: c.ServerCA, p.AgentClientCA: c.ClientCA} {
 		cert, _, err := parsePEM([]byte(text))
 		if err != nil || cert == nil || !cert.IsCA {
-			return fmt.Errorf("the server sent no authority for %s", filepath.Base(file))
+			return fmt.Errorf("the server sent no CA for %s", filepath.Base(file))
 		}
 		if err := writeFile(file, certificatePEM(cert.Raw), 0o644); err != nil {
 			return err
@@ -219,13 +219,13 @@ func SignNode(dataDir, node string, addrs []netip.Addr, requests NodeRequests, n
 	for _, name := range []string{clientCA, kubeletCA} {
 		a, err := loadAuthority(p.authority(name))
 		if err != nil {
-			return NodeCertificates{}, fmt.Errorf("load the authority %s: %w", name, err)
+			return NodeCertificates{}, fmt.Errorf("load the CA %s: %w", name, err)
 		}
 		authorities[name] = a
 	}
 	server, err := ReadCertificate(p.ServerCA.Cert)
 	if err != nil {
-		return NodeCertificates{}, fmt.Errorf("load the authority %s: %w", serverCA, err)
+		return NodeCertificates{}, fmt.Errorf("load the CA %s: %w", serverCA, err)
 	}
 	answer := NodeCertificates{ServerCA: string(certificatePEM(server.Raw)), ClientCA: string(authorities[clientCA].certPEM)}
 	for i, spec := range nodeLeaves(p, node, addrs) {

@@ -145,7 +145,7 @@ func TestSaveRefusesWhatIsNotForItsKeys(t *testing.T) {
 		{"garbage", func(c *pki.NodeCertificates) {
 			c.KubeProxy = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 		}, keys, "kube-proxy.pem"},
-		{"leaf as authority", func(c *pki.NodeCertificates) { c.ServerCA = c.KubeProxy }, keys, "no authority"},
+		{"leaf as authority", func(c *pki.NodeCertificates) { c.ServerCA = c.KubeProxy }, keys, "no CA"},
 	} {
 		answer, err := pki.SignNode(serverDir, "n2", agentAddrs, requests, today)
 		if err != nil {

@@ -222,7 +222,7 @@ func authorityProblem(name string, cert *x509.Certificate, at Reading) (Problem,
 		return Problem{}, false
 	}
 	return Problem{
-		Text:   fmt.Sprintf("the authority %s is valid until %s; by the clock of this machine it is %s", name, day(cert.NotAfter), day(at.Now)),
+		Text:   fmt.Sprintf("the CA %s is valid until %s; by the clock of this machine it is %s", name, day(cert.NotAfter), day(at.Now)),
 		Remedy: "compare the clock with `date`; if it is right, plan a new cluster for this site before that day",
 	}, true
 }
@@ -239,7 +239,7 @@ func CAHash(dataDir string) (string, error) {
 	p := PathsIn(dataDir)
 	cert, err := ReadCertificate(p.ServerCA.Cert)
 	if err != nil {
-		return "", remedy.Wrap(fmt.Errorf("read the server authority: %w", err), "start `atoll server` once on this machine; it makes the authority")
+		return "", remedy.Wrap(fmt.Errorf("read the server CA: %w", err), "start `atoll server` once on this machine; it makes the CA")
 	}
 	return Hash(cert), nil
 }

@@ -383,7 +383,7 @@ func TestRootsAreNeverReplaced(t *testing.T) {
 		{"leaf in place of an authority", func(t *testing.T, p pki.Paths) {
 			write(t, p.ServerCA.Cert, read(t, p.Admin))
 			write(t, p.ServerCA.Key, read(t, p.Admin))
-		}, "not the certificate of an authority"},
+		}, "not the certificate of a CA"},
 		{"service account key half written", func(t *testing.T, p pki.Paths) { halve(t, p.ServiceAccountKey) }, "service account key"},
 		{"service account key lost", func(t *testing.T, p pki.Paths) { remove(t, p.ServiceAccountKey) }, "service account key"},
 		{"encryption key half written", func(t *testing.T, p pki.Paths) { halve(t, p.EncryptionConfig) }, "encrypts secrets"},

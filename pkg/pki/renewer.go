@@ -125,7 +125,7 @@ func NewRenewer(dataDir string, subject func() Subject, after func(Set), clock *
 func Rotate(dataDir string) error {
 	marker := PathsIn(dataDir).RotateMarker
 	if _, err := os.Stat(filepath.Dir(marker)); errors.Is(err, os.ErrNotExist) {
-		return remedy.Wrap(fmt.Errorf("no certificates in %s", dataDir), "name the data folder of this node with --data-dir")
+		return remedy.Wrap(fmt.Errorf("no certificates in %s", dataDir), "name the data directory of this node with --data-dir")
 	}
 	if err := atomicfile.Write(marker, nil, 0o600); err != nil {
 		return fmt.Errorf("ask for new keys: %w", err)

@@ -78,9 +78,9 @@ func (r Roots) check() error {
 		cert, key, err := parsePEM([]byte(r[name+".crt"] + r[name+".key"]))
 		switch {
 		case err != nil:
-			return fmt.Errorf("the authority %s: %w", name, err)
+			return fmt.Errorf("the CA %s: %w", name, err)
 		case cert == nil || key == nil || !cert.IsCA || !key.PublicKey.Equal(cert.PublicKey):
-			return fmt.Errorf("the authority %s is not whole", name)
+			return fmt.Errorf("the CA %s is not whole", name)
 		}
 	}
 	if _, key, err := parsePEM([]byte(r["service-account"])); err != nil || key == nil {

@@ -37,7 +37,7 @@ func TestClock(t *testing.T) {
 	}{
 		{name: "right", now: today, effective: today, saved: "2026-10-01T12:00:00Z"},
 		{name: "right, seen earlier", remembered: "2026-09-01T00:00:00Z", now: today, effective: today, saved: "2026-10-01T12:00:00Z"},
-		{name: "1970", now: y1970, effective: built, problem: "this program was built on 2026-04-01", saved: "2026-04-01T12:00:00Z"},
+		{name: "1970", now: y1970, effective: built, problem: "this binary was built on 2026-04-01", saved: "2026-04-01T12:00:00Z"},
 		{name: "1970 after a normal life", remembered: "2026-09-01T00:00:00Z", now: y1970,
 			effective: time.Date(2026, 9, 1, 0, 0, 0, 0, time.UTC), problem: "it has been 2026-09-01 before", saved: "2026-09-01T00:00:00Z"},
 		{name: "some hours back", remembered: "2026-10-01T20:00:00Z", now: today,

@@ -43,7 +43,7 @@ type Token struct {
 
 // ParseToken reads a token in either form. White space around it is ignored. Errors never contain the token.
 func ParseToken(s string) (Token, error) {
-	const again = "copy the whole line from <data-dir>/server/token of a server, or make one there with `atoll token create`"
+	const again = "copy the whole token from <data-dir>/server/token of a server, or create one there with `atoll token create`"
 	s = strings.TrimSpace(s)
 	switch {
 	case s == "":

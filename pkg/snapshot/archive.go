@@ -152,7 +152,7 @@ func (m manifest) check() error {
 		}
 		for dir := path.Dir(f.Path); dir != "."; dir = path.Dir(dir) {
 			if seen[dir] {
-				return fmt.Errorf("%w: %q is a file and a folder", ErrDamaged, dir)
+				return fmt.Errorf("%w: %q is a file and a directory", ErrDamaged, dir)
 			}
 		}
 		seen[f.Path] = true

@@ -72,7 +72,7 @@ const answerWithin = time.Minute
 func NewBucket(address, region string, keys func() (Keys, error), transport *http.Transport) (*Bucket, error) {
 	u, err := url.Parse(strings.TrimSuffix(address, "/"))
 	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || len(u.Path) < 2 || u.User != nil || u.RawQuery != "" {
-		return nil, remedy.Wrap(errors.New("the address of the bucket is not complete"), "write it as https://ENDPOINT/BUCKET/FOLDER, without keys")
+		return nil, remedy.Wrap(errors.New("the address of the bucket is not complete"), "write it as https://ENDPOINT/BUCKET/PREFIX, without keys")
 	}
 	transport.ResponseHeaderTimeout = answerWithin
 	return &Bucket{URL: u, Region: region, Keys: keys, Now: time.Now, Client: &http.Client{
@@ -298,7 +298,7 @@ func refusal(answer *http.Response, method string) error {
 	case said.Code == "AuthorizationHeaderMalformed", answer.StatusCode/100 == 3:
 		return remedy.Wrap(err, "set snapshot-s3-region to the region of the bucket, and snapshot-s3 to its endpoint")
 	case answer.StatusCode == http.StatusForbidden:
-		return remedy.Wrap(err, "check the keys in the file that snapshot-s3-credentials names, and that they may list, read, write and delete in this folder")
+		return remedy.Wrap(err, "check the keys in the file that snapshot-s3-credentials names, and that they may list, read, write and delete in this directory")
 	}
 	return err
 }

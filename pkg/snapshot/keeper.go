@@ -208,7 +208,7 @@ func (k *Keeper) Problems() []error {
 	}
 	out = append(out, k.placeProblems()...)
 	if k.cfg.Schedule.Missed(k.newest, k.started, k.cfg.Now()) && k.saveErr == nil {
-		out = append(out, remedy.Wrap(fmt.Errorf("the newest snapshot is of %s", day(k.newest)), "look whether the site has a leader: `atoll status`"))
+		out = append(out, remedy.Wrap(fmt.Errorf("the newest snapshot is of %s", day(k.newest)), "check that the site has quorum: `atoll status`"))
 	}
 	return out
 }
@@ -220,7 +220,7 @@ func (k *Keeper) Notes() []error {
 	if !k.keyless {
 		return nil
 	}
-	return []error{remedy.Wrap(errors.New("copies of snapshots are kept outside of this site, but the key that opens them is only in it: after a fire they are worth nothing"),
+	return []error{remedy.Wrap(errors.New("copies of snapshots are kept off site, but the key that decrypts them is only at the site: if the site is lost, they are useless"),
 		"keep what `sudo atoll snapshot key` prints away from the site, or name a key of your own with --snapshot-recipient")}
 }
 

@@ -140,7 +140,7 @@ func (k *Keeper) taken(ctx context.Context, name string, there Signer) error {
 	if err != nil || there == "" || here == there {
 		return nil //nolint:nilerr // it is not known whose one of them is
 	}
-	return remedy.Wrap(fmt.Errorf("another site has a snapshot there with the name %s", name), "give each site a folder of its own")
+	return remedy.Wrap(fmt.Errorf("another site has a snapshot there with the name %s", name), "give each site a directory of its own")
 }
 
 // fetch takes over what only another server has, such as one that somebody has saved there: it would be lost with that box.

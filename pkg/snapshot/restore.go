@@ -66,7 +66,7 @@ func (r Restorer) restore(ctx context.Context, file string) (res Result, err err
 	defer from.Close()
 	target := filepath.Join(r.DataDir, "server")
 	if _, err := os.Lstat(target); err == nil && !r.Replace {
-		return res, remedy.Wrap(fmt.Errorf("%s exists", target), "restore on a blank box, or add --replace, which moves it aside")
+		return res, remedy.Wrap(fmt.Errorf("%s exists", target), "restore on a blank node, or add --replace, which moves it aside")
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return res, err
 	}
@@ -144,7 +144,7 @@ func (r Restorer) swap(res *Result, from, target string) error {
 		}
 		if err := unix.Renameat2(unix.AT_FDCWD, other, unix.AT_FDCWD, target, unix.RENAME_EXCHANGE); err != nil {
 			_ = os.RemoveAll(other)
-			return remedy.Wrap(fmt.Errorf("exchange %s: %w", target, err), "move that folder away yourself, and restore again")
+			return remedy.Wrap(fmt.Errorf("exchange %s: %w", target, err), "move that directory away yourself, and restore again")
 		}
 		r.at("restore:swapped")
 		if res.Aside, err = r.moveAside(); err != nil {

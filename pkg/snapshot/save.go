@@ -69,7 +69,7 @@ func (m Maker) save(ctx context.Context, series string) (Header, error) {
 		with.recipients = []age.Recipient{key.Identity.Recipient()}
 	}
 	if err := os.MkdirAll(m.Folder.Dir, 0o700); err != nil {
-		return Header{}, fmt.Errorf("make the folder for snapshots: %w", err)
+		return Header{}, fmt.Errorf("make the directory for snapshots: %w", err)
 	}
 	spool, err := os.CreateTemp(m.Folder.Dir, partial+"datastore-*")
 	if err != nil {
@@ -182,7 +182,7 @@ func SiteFiles(dataDir string) ([]File, error) {
 	}
 	for _, must := range []string{"server/tls/server-ca.key", "server/cred/encryption-config.json"} {
 		if !slices.ContainsFunc(out, func(f File) bool { return f.Path == must }) {
-			return nil, remedy.Wrap(fmt.Errorf("%s has no %s, without which a site cannot be restored", dataDir, must), "name the data folder of the server that runs: --data-dir FOLDER")
+			return nil, remedy.Wrap(fmt.Errorf("%s has no %s, without which a site cannot be restored", dataDir, must), "name the data directory of the server that runs: --data-dir DIR")
 		}
 	}
 	manifests := filepath.Join(dataDir, "server", "manifests")

@@ -107,7 +107,7 @@ func (f Folder) create(target string, fill func(io.Writer) error) (err error) {
 		return err
 	}
 	if err := os.MkdirAll(f.Dir, 0o700); err != nil {
-		return fmt.Errorf("make the folder for snapshots: %w", err)
+		return fmt.Errorf("make the directory for snapshots: %w", err)
 	}
 	out, err := os.CreateTemp(f.Dir, partial+"*")
 	if err != nil {
@@ -137,7 +137,7 @@ func (f Folder) mounted() error {
 		return nil
 	}
 	if _, err := os.Stat(f.Dir); err != nil {
-		return remedy.Wrap(err, "mount what belongs there, or make the folder")
+		return remedy.Wrap(err, "mount what belongs there, or make the directory")
 	}
 	table, _ := os.ReadFile("/etc/fstab") // a machine without one has no share that comes back by itself
 	now, err := os.ReadFile("/proc/self/mounts")

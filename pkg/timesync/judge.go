@@ -116,7 +116,7 @@ func (s Settings) Judge(local Local, samples []Sample) Verdict {
 		case len(voters) > 1:
 			v.Action, v.Why = Tell, "the sources of time contradict one another"
 		case len(voters) == 1:
-			v.Action, v.Why = Tell, fmt.Sprintf("the clocks of this machine and of %s are %s apart, and nobody tells which is right", voters[0].Source, span(voters[0].Offset))
+			v.Action, v.Why = Tell, fmt.Sprintf("the clocks of this machine and of %s are %s apart, and no time source says which is right", voters[0].Source, span(voters[0].Offset))
 		}
 		return v
 	}

@@ -20,7 +20,7 @@ func (s Slot) StartGuard(ctx context.Context, pid int) error {
 	cmd := exec.CommandContext(ctx, s.Running, GuardCommand, s.Dir, s.Exe, strconv.Itoa(pid))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("start the guard of the new program: %w: %s", err, out)
+		return fmt.Errorf("start the guard of the new binary: %w: %s", err, out)
 	}
 	return nil
 }

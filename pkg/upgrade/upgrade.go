@@ -40,8 +40,8 @@ import (
 
 // Errors on which callers decide.
 var (
-	ErrRestart = errors.New("another version of the program is to run") // of Begin and Back: end the process, to be started again
-	ErrNotIt   = errors.New("the file is not the program that was announced")
+	ErrRestart = errors.New("another version of the binary is to run") // of Begin and Back: end the process, to be started again
+	ErrNotIt   = errors.New("the file is not the binary that was announced")
 	ErrRecord  = errors.New("the record of the last upgrade is of no use") // the program that runs goes on as ever
 )
 
@@ -131,7 +131,7 @@ func (s Slot) write(r Record) error {
 		return err
 	}
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
-		return fmt.Errorf("make the folder for upgrades: %w", err)
+		return fmt.Errorf("make the directory for upgrades: %w", err)
 	}
 	write := s.Write
 	if write == nil {
@@ -143,21 +143,21 @@ func (s Slot) write(r Record) error {
 // Stage keeps a program for Begin. want is its SHA-256; empty for whatever it is. It is executed to say its version.
 func (s Slot) Stage(ctx context.Context, from io.Reader, want string) (p Program, err error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
-		return p, fmt.Errorf("make the folder for upgrades: %w", err)
+		return p, fmt.Errorf("make the directory for upgrades: %w", err)
 	}
 	if err := s.Room(); err != nil {
 		return p, err
 	}
 	file, err := os.CreateTemp(s.Dir, ".staged-*")
 	if err != nil {
-		return p, fmt.Errorf("keep the new program: %w", err)
+		return p, fmt.Errorf("keep the new binary: %w", err)
 	}
 	defer os.Remove(file.Name())
 	h := sha256.New() // on the way: a slow disk takes ten seconds to read it once more
 	_, err = io.Copy(io.MultiWriter(file, h), from)
 	written, statErr := file.Stat()
 	if err = errors.Join(err, statErr, file.Chmod(0o755), file.Sync(), file.Close()); err != nil {
-		return p, remedy.Wrap(fmt.Errorf("keep the new program: %w", err), "free space on the disk of the data folder")
+		return p, remedy.Wrap(fmt.Errorf("keep the new binary: %w", err), "free space on the disk of the data directory")
 	}
 	p.Sum = hex.EncodeToString(h.Sum(nil))
 	if p.Version, err = says(ctx, file.Name()); err != nil { // a download unpacks itself by that
@@ -168,13 +168,13 @@ func (s Slot) Stage(ctx context.Context, from io.Reader, want string) (p Program
 			return p, err
 		}
 	} else if packed(file.Name()) { // it ran from elsewhere
-		return p, remedy.Wrap(errors.New("the new version could not unpack itself"), "free space on the disk of the data folder")
+		return p, remedy.Wrap(errors.New("the new version could not unpack itself"), "free space on the disk of the data directory")
 	}
 	if want != "" && p.Sum != want {
 		return p, fmt.Errorf("%w: it was changed on its way", ErrNotIt)
 	}
 	if err := os.Rename(file.Name(), s.staged()); err != nil {
-		return p, fmt.Errorf("keep the new program: %w", err)
+		return p, fmt.Errorf("keep the new binary: %w", err)
 	}
 	return p, atomicfile.SyncDir(s.Dir)
 }
@@ -236,7 +236,7 @@ func (s Slot) Room() error {
 func room(dir string, need uint64) error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {
-		return fmt.Errorf("look for room for the new program: %w", err)
+		return fmt.Errorf("look for room for the new binary: %w", err)
 	}
 	if free := disk.Bavail * uint64(disk.Bsize); free < need { //nolint:gosec // as above
 		return remedy.Wrap(fmt.Errorf("there is no room for another version: %d MiB are free in %s and %d are needed", free>>20, dir, need>>20), "free space on the disk of %s", dir)
@@ -257,14 +257,14 @@ func (s Slot) Begin(p Program, wish string, now time.Time) error {
 	// Somebody may have put another program into the file. The one that is known to work is to look after the trial.
 	if !sameFile(s.running(), s.Exe) {
 		if err := copyTo(s.running(), s.Exe, from); err != nil {
-			return fmt.Errorf("put the program that runs in its place again: %w", err)
+			return fmt.Errorf("put the binary that runs in its place again: %w", err)
 		}
 	}
 	if err := linkTo(s.Exe, s.Previous(), from); err != nil {
-		return fmt.Errorf("keep the program of before: %w", err)
+		return fmt.Errorf("keep the previous binary: %w", err)
 	}
 	if err := copyTo(s.staged(), s.Next(), p.Sum); err != nil {
-		return fmt.Errorf("put the new program beside the old one: %w", err)
+		return fmt.Errorf("put the new binary beside the old one: %w", err)
 	}
 	if err := s.write(Record{State: Trying, From: from, To: p.Sum, Version: p.Version, Began: now, Wish: wish}); err != nil {
 		return err
@@ -278,8 +278,8 @@ type Start string
 // The answers of Starting.
 const (
 	AsEver Start = "as ever"
-	Become Start = "become the new program" // the one in Next
-	Trial  Start = "trial"                  // it is the new program, and has to show that it works
+	Become Start = "become the new binary" // the one in Next
+	Trial  Start = "trial"                 // it is the new program, and has to show that it works
 )
 
 // Starting is called first of all. A record that cannot be read or written keeps no node from starting: the program that the init system starts is
@@ -306,9 +306,9 @@ func (s Slot) Starting() (Start, error) {
 	case self == r.To:
 		return Trial, nil
 	case self != r.From:
-		return AsEver, s.End(Failed, "somebody has put another program in its place")
+		return AsEver, s.End(Failed, "somebody has put another binary in its place")
 	case err != nil:
-		return AsEver, s.End(Failed, "the file of the new program is not there any more")
+		return AsEver, s.End(Failed, "the file of the new binary is not there any more")
 	case r.Attempts >= mostAttempts:
 		return AsEver, s.End(Failed, fmt.Sprintf("it ended %d times before it was healthy", mostAttempts))
 	}
@@ -335,7 +335,7 @@ func (s Slot) clean() {
 // Works is told that the new program is healthy: it takes its place. It has done so when the error is an ErrRecord; End is to be tried again.
 func (s Slot) Works() error {
 	if err := os.Rename(s.Next(), s.Exe); err != nil {
-		return fmt.Errorf("put the new program in place: %w", err)
+		return fmt.Errorf("put the new binary in place: %w", err)
 	}
 	if err := atomicfile.SyncDir(filepath.Dir(s.Exe)); err != nil {
 		return err
@@ -371,7 +371,7 @@ func (s Slot) End(state State, why string) error {
 }
 
 func unwritten(err error) error {
-	return remedy.Wrap(fmt.Errorf("%w: %w", ErrRecord, err), "free space on the disk of the data folder, then upgrade again if `atoll version` does not show the version that you want")
+	return remedy.Wrap(fmt.Errorf("%w: %w", ErrRecord, err), "free space on the disk of the data directory, then upgrade again if `atoll version` does not show the version that you want")
 }
 
 // Sum is the SHA-256 of a file, in hexadecimal.

@@ -68,7 +68,7 @@ func TestLineThatDiesSilently(t *testing.T) {
 	}
 	p.must(p.Eval(`new MutationObserver(() => { window.said ??= document.querySelector(".line-state").textContent; }).observe(document.querySelector(".line-state"), {attributes: true})`, nil))
 	c.dead.Store(c.lines.Load())
-	p.await(`window.said === "no line to the hub"`)
+	p.await(`window.said === "no connection to the hub"`)
 	p.await(`document.querySelector(".line-state").textContent === "live"`)
 	hub.Fleet.Remove(well())
 	p.await(`document.querySelector("#shown").textContent === "49 sites"`)

@@ -34,7 +34,7 @@ func TestPages(t *testing.T) {
 		}
 		// A number of the sentence is the number beside its word in the legend.
 		var differ string
-		p.must(p.Eval(`[...document.querySelectorAll(".legend li")].map((e) => e.textContent.trim()).filter((e) => /failing|lost|short|cut off/.test(e) && !document.querySelector(".sentence").textContent.replace(" of 10,000 sites are", "").includes(e)).join()`, &differ))
+		p.must(p.Eval(`[...document.querySelectorAll(".legend li")].map((e) => e.textContent.trim()).filter((e) => /failing|lost|missing|away/.test(e) && !document.querySelector(".sentence").textContent.replace(" of 10,000 sites are", "").includes(e)).join()`, &differ))
 		if differ != "" {
 			t.Errorf("the legend says %s, the sentence %s", differ, p.text(".sentence"))
 		}
@@ -109,7 +109,7 @@ func TestPages(t *testing.T) {
 		p.click(`tbody a`)
 		p.await(`document.querySelectorAll(".wave").length === 4 && document.querySelectorAll(".diff").length === 2`)
 		p.await(`document.querySelectorAll(".wave.passed svg").length === 1 && /passed 1 h [0-9]+ min ago/.test(document.querySelector(".wave.passed").textContent)`)
-		p.await(says(haltPanel, "5 more failures would stop it") + ` && document.querySelectorAll(".halt > :not(.on)").length === 5`)
+		p.await(says(haltPanel, "5 more failures would halt it") + ` && document.querySelectorAll(".halt > :not(.on)").length === 5`)
 		p.await(says(".diff", dashboardtest.Markup))
 		p.shot("rollout-light")
 		p.click(`[data-step="undo"]`)
@@ -117,8 +117,8 @@ func TestPages(t *testing.T) {
 		p.click(`dialog button[type=button]`) // Cancel: below, the hub was not asked for it
 		p.await(`!document.querySelector("dialog")`)
 		for _, step := range []struct{ name, state string }{
-			{dashboard.StepHold, "on hold"}, {dashboard.StepResume, "being watched"}, {dashboard.StepPromote, "under way"}, {dashboard.StepUndo, "undone"},
-			{dashboard.StepResume, "being watched"},
+			{dashboard.StepHold, "on hold"}, {dashboard.StepResume, "baking"}, {dashboard.StepPromote, "under way"}, {dashboard.StepUndo, "undone"},
+			{dashboard.StepResume, "baking"},
 		} {
 			p.click(`[data-step="` + step.name + `"]`)
 			p.await(`document.querySelector("dialog[open]")`)
@@ -254,12 +254,12 @@ func TestLive(t *testing.T) {
 	p.await(`document.querySelector("#shown").textContent === "300 sites"`)
 	// A box dies while the page of its site is open.
 	p.must(p.Run(chromedp.SendKeys("#filter", well()+kb.Enter, chromedp.ByQuery)))
-	p.await(says("[aria-label=Boxes]", "3 of 3 up"))
+	p.await(says("[aria-label=Nodes]", "3 of 3 up"))
 	hub.KillBox(well())
-	p.live(says("[aria-label=Boxes]", "2 of 3 up") + " && " + says(".head-line", "short of a box"))
+	p.live(says("[aria-label=Nodes]", "2 of 3 up") + " && " + says(".head-line", "missing a node"))
 	p.shot("site-short")
 	p.click(`.crumbs a`)
-	p.await(says(".sentence", "short of a box") + " && " + says(".causes", "a box is down"))
+	p.await(says(".sentence", "missing a node") + " && " + says(".causes", "a node is down"))
 	p.shot("overview-short")
 	hub.Revoke(dashboardtest.Operator)
 	p.await(`document.querySelector("#token") && document.body.textContent.includes("Your session has ended")`)

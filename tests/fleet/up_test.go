@@ -120,7 +120,7 @@ func watchable(t *testing.T, out, caFile string) {
 	eventually(t, 30*time.Second, "a rollout to watch", func() error {
 		var board dashboard.Board
 		ask(http.MethodGet, "/ui/api/board", "", &board)
-		if news := dashboard.Text(board.News); !strings.Contains(news, "is on its way in wave 1 of 3") {
+		if news := dashboard.Text(board.News); !strings.Contains(news, "is rolling out in wave 1 of 3") {
 			return fmt.Errorf("the dashboard says %q", news)
 		}
 		return nil

@@ -177,7 +177,7 @@ spec: {version: %s, programs: {%s: {sha256: %s}}}
 	w.commit("a version that does not work", clusterVersion("v99.0.0", broken))
 	pushed = time.Now()
 	release = w.push()
-	awaitVersion("and the box is back on the one before: it ended 3 times before it was healthy")
+	awaitVersion("and the node is back on the one before: it ended 3 times before it was healthy")
 	h.awaitRollout(release+"-atoll", "Halted")
 	t.Logf("from push to what was good: %s\n%s", time.Since(pushed).Round(time.Second), h.atoll("fleet", "why", name, "--app", "atoll"))
 	wantPrograms(next)

@@ -37,7 +37,7 @@ func TestAgentIsUpgraded(t *testing.T) {
 	next := strings.Fields(on(t, server, "sha256sum", "/etc/next"))[0]
 	out := on(t, server, "sh", "-c", "atoll upgrade --to /etc/next --yes 2>&1")
 	t.Log(out)
-	for _, want := range []string{agent.Hostname() + " runs it and is healthy", off.Hostname() + " is not there; it is upgraded when it comes back", "all 2 boxes run the new version"} {
+	for _, want := range []string{agent.Hostname() + " runs it and is healthy", off.Hostname() + " is not there; it is upgraded when it comes back", "all 2 nodes run the new version"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("it does not say %q", want)
 		}
@@ -53,7 +53,7 @@ func TestAgentIsUpgraded(t *testing.T) {
 		return nil
 	})
 	s.awaitReady(t, 90*time.Second, off)
-	if out := on(t, server, "sh", "-c", "atoll upgrade --to /etc/next --yes 2>&1"); !strings.Contains(out, "all 3 boxes run the new version") {
+	if out := on(t, server, "sh", "-c", "atoll upgrade --to /etc/next --yes 2>&1"); !strings.Contains(out, "all 3 nodes run the new version") {
 		t.Errorf("asked again it says:\n%s", out)
 	}
 }
@@ -130,7 +130,7 @@ func TestABurntAgentIsReplaced(t *testing.T) {
 	// As if the site had given its name away while it was cut off: it is not to be a second node of that name.
 	on(t, agent, "sh", "-c", "echo 0123456789abcdef0123456789abcdef >/var/lib/atoll/agent/cred/node-password")
 	eventually(t, 150*time.Second, "the agent giving up its name", func(context.Context) error {
-		if text := try(t, agent, "atoll", "status"); !strings.Contains(text, "the name is taken by another machine") || strings.Contains(text, "kubelet") {
+		if text := try(t, agent, "atoll", "status", "--verbose"); !strings.Contains(text, "the name is taken by another machine") || strings.Contains(text, "kubelet") {
 			return fmt.Errorf("it says:\n%s", text)
 		}
 		return nil

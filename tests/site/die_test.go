@@ -105,6 +105,9 @@ func TestBoxesDie(t *testing.T) {
 		must(t, second.Kill(within(t, 60*time.Second, "the power cut")))
 		wantStatus(t, 40*time.Second, last, "all pods of this node go on")
 		wantStatus(t, 10*time.Second, last, "1 of 3 servers reach each other, 2 are needed; nothing can be changed, and what is read may be old")
+		if text := try(t, last, "atoll", "status"); strings.HasPrefix(text, "OK") || !strings.Contains(text, "the site has no quorum") {
+			t.Errorf("status without quorum:\n%s", text)
+		}
 		took := awaitPages(t, 30*time.Second, last.Address(), customer, 1) // nobody holds the site's address
 		t.Logf("a customer gets a page from the last one's own address after %s", took.Round(100*time.Millisecond))
 		if now := append(mine(t, "queue"), mine(t, "web")...); !slices.Equal(now, before) || len(now) == 0 {
@@ -267,7 +270,7 @@ func wantTwice(t *testing.T, d time.Duration, n *lab.Node, others ...*lab.Node) 
 		r, err := report(ctx, n)
 		for _, p := range r.Problems {
 			missing := slices.ContainsFunc(others, func(o *lab.Node) bool { return !strings.Contains(p.Text, o.Hostname()+" ("+o.Address().String()+")") })
-			if p.Severity == status.Failing && strings.Contains(p.Text, "the site runs twice") && !missing && strings.Contains(p.Remedy, "atoll member rejoin --yes") {
+			if p.Severity == status.Failing && strings.Contains(p.Text, "split brain") && !missing && strings.Contains(p.Remedy, "atoll member rejoin --yes") {
 				return nil
 			}
 		}

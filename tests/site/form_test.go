@@ -233,7 +233,7 @@ func TestAFourthBoxWorks(t *testing.T) {
 		for _, n := range without(all, out) {
 			want = append(want, n.Hostname())
 		}
-		if said := try(t, leader, "sh", "-c", "atoll member remove "+out.Hostname()+" --yes 2>&1"); !strings.Contains(said, "was put out") {
+		if said := try(t, leader, "sh", "-c", "atoll member remove "+out.Hostname()+" --yes 2>&1"); !strings.Contains(said, "was removed") {
 			t.Fatalf("it says: %s", said)
 		}
 		s.awaitVoters(t, 120*time.Second, leader, want...)

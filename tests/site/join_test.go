@@ -83,7 +83,7 @@ func ownAPIDown(t *testing.T, n *lab.Node) {
 // lateAgent has a server become an agent, with the token of the site alone.
 func (s *shop) lateAgent(t *testing.T, server, n *lab.Node) {
 	must(t, n.Blank(within(t, 60*time.Second, "a new disk")))
-	if said := try(t, server, "sh", "-c", "atoll member remove "+n.Hostname()+" --yes 2>&1"); !strings.Contains(said, "was put out") {
+	if said := try(t, server, "sh", "-c", "atoll member remove "+n.Hostname()+" --yes 2>&1"); !strings.Contains(said, "was removed") {
 		t.Fatalf("it says: %s", said)
 	}
 	must(t, n.Configure(func(c *lab.Config) { c.Role = "agent" }))
@@ -118,7 +118,7 @@ func (s *shop) copied(t *testing.T, from, to *lab.Node) {
 	_, err := to.ExecInput(within(t, 60*time.Second, "the copy"), []byte(disk), "sh", "-c", "mkdir -p /var/lib/atoll && tar -C /var/lib/atoll -xzf -")
 	must(t, err)
 	s.start(t, to)
-	wantStatus(t, 60*time.Second, to, "another machine, at "+from.Address().String()+", runs with a copy of this box's disk")
+	wantStatus(t, 60*time.Second, to, "another machine, at "+from.Address().String()+", runs with a copy of this node's disk")
 	if err := from.Ready(within(t, 20*time.Second, "the first one")); err != nil {
 		t.Errorf("the one that was copied: %v", err)
 	}

@@ -124,7 +124,7 @@ func TestASiteLives(t *testing.T) {
 			must(t, err)
 			logs += text
 		}
-		for _, part := range []string{"a server was put out", "a server votes from now on", "quorum=", "a server that is gone was forgotten"} {
+		for _, part := range []string{"a server was removed", "a server votes from now on", "quorum=", "a server that is gone was forgotten"} {
 			if !strings.Contains(logs, part) {
 				t.Errorf("the logs of the others do not say %q", part)
 			}
@@ -264,7 +264,7 @@ func TestASiteOfOneGrows(t *testing.T) {
 		s.start(t, n1)
 		s.awaitReady(t, 90*time.Second, n1)
 		before := s.box(t, n1)
-		if said := try(t, n2, "sh", "-c", "atoll member remove n1 --yes 2>&1"); !strings.Contains(said, "was put out") {
+		if said := try(t, n2, "sh", "-c", "atoll member remove n1 --yes 2>&1"); !strings.Contains(said, "was removed") {
 			t.Fatalf("it says: %s", said)
 		}
 		eventually(t, 120*time.Second, "n1 voting as a new box", func(context.Context) error {
@@ -317,7 +317,7 @@ func TestWrongLines(t *testing.T) {
 		other := strings.TrimSpace(on(t, n3, "atoll", "token", "generate", "--site", "shop"))
 		must(t, n3.Configure(func(c *lab.Config) { c.Args = []string{"--token", other} }))
 		s.start(t, n3)
-		wantStatus(t, 40*time.Second, n3, "boxes with another token are on this network")
+		wantStatus(t, 40*time.Second, n3, "nodes with another token are on this network")
 		wantStatus(t, 20*time.Second, n1, "2 of 3 servers are here (with n2)")
 		if !t.Run("with the right one afterwards it joins", func(t *testing.T) {
 			must(t, n3.Configure(func(c *lab.Config) { c.Args = []string{"--token", s.token} }))

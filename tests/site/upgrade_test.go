@@ -45,7 +45,7 @@ func upgradeSite(t *testing.T, s *shop) {
 		g.Go(func() error {
 			out, err := n.Exec(within, "sh", "-c", "atoll upgrade --to /etc/next --yes 2>&1")
 			t.Logf("%s says:\n%s", n.Name(), out)
-			if err == nil && !strings.Contains(out, "all 3 boxes run the new version") {
+			if err == nil && !strings.Contains(out, "all 3 nodes run the new version") {
 				err = errors.New("it does not say that all boxes run the new version")
 			}
 			return err
@@ -225,7 +225,7 @@ func refuseVersion(t *testing.T, s *shop, bad []byte, why string, d time.Duratio
 	began := time.Now()
 	out, err := n1.Exec(within(t, d, "the upgrade"), "sh", "-c", "atoll upgrade --to /etc/bad --yes 2>&1")
 	t.Logf("after %s it says:\n%s", time.Since(began).Round(100*time.Millisecond), out)
-	if err == nil || !strings.Contains(out, "the box is back on the one before: "+why) || !strings.Contains(out, "no further box was touched") {
+	if err == nil || !strings.Contains(out, "the node is back on the one before: "+why) || !strings.Contains(out, "no further node was touched") {
 		t.Errorf("it does not say what happened (%v)", err)
 	}
 	s.awaitReady(t, 60*time.Second, all...)

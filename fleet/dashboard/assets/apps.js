@@ -15,7 +15,7 @@ export function apps(root, app) {
     morph(root, h("h1", { class: "title" }, "Apps"), board.apps.length
       ? h("section", { class: "panel scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["App", "Engine", "Newest release", "Healthy", "Failing"].map((t) => h("th", { scope: "col", class: t === "Failing" ? "num" : null }, t)))), h("tbody", null, board.apps.map((a) => h("tr", { data: { key: a.name } },
         h("td", null, appLink(a.name)), h("td", { class: "quiet" }, a.engine ?? ""), h("td", null, a.release ? rolloutLink(a.release) : ""), h("td", { class: "bar-cell wide" }, share(asCounts(a))), h("td", { class: `num${a.failed ? " tone-bad" : " quiet"}` }, count(a.failed)))))))
-      : empty("No apps yet", "A folder with app.yaml in the fleet's repository is an app."));
+      : empty("No apps yet", "A directory with app.yaml in the fleet's repository is an app."));
   }
   draw();
   return { update: (what) => what !== "sites" && draw() };
@@ -57,12 +57,12 @@ export function oneApp(root, app, { name }) {
           ? h("ul", { class: "versions" }, d.versions.map((v, i) => h("li", { data: { key: v.bundle } }, h("button", { type: "button", class: "version", data: { version: String(i) }, "aria-pressed": String(version === i) },
             h("span", { class: "version-name" }, h("b", null, v.releases[0] ?? "of an older release"), h("span", { class: "mono quiet" }, short(v.bundle)), v.releases.length > 1 ? h("span", { class: "small quiet" }, `the same in ${plural(v.releases.length - 1, "other release")}`) : null),
             h("span", { class: "version-count" }, count(v.sites)), bar({ healthy: v.states.healthy ?? 0, rolledBack: v.states.rolledBack ?? 0, failed: (v.states.failed ?? 0) + (v.states.degraded ?? 0), changing: v.sites - (v.states.healthy ?? 0) - (v.states.failed ?? 0) - (v.states.degraded ?? 0) - (v.states.rolledBack ?? 0) }, { thin: true }))))) 
-          : empty("Runs nowhere yet", "No site has said that it runs this app."), none ? h("p", { class: "inside small quiet" }, `${plural(none, "site")} have it to run and no version of it yet`) : null),
+          : empty("Runs nowhere yet", "No site reports running this app."), none ? h("p", { class: "inside small quiet" }, `${plural(none, "site")} have it to run and no version of it yet`) : null),
         h("section", { class: "panel", "aria-label": "Where it is" }, h("header", null, h("h2", null, version === -2 ? "Sites" : `Sites at ${d.versions[version]?.releases[0] ?? short(d.versions[version]?.bundle)}`), h("input", { class: "field narrow", id: "filter", type: "search", placeholder: "Name", "aria-label": "Filter sites by name", value: text })),
           rows.length ? h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Site", "State", "Version", "Why"].map((t) => h("th", { scope: "col" }, t)))), h("tbody", null, rows.slice(0, shown).map((i) => h("tr", { data: { key: d.sites[i] } },
             h("td", null, siteLink(d.sites[i])), h("td", null, appStatus(value(d.state, i))), h("td", { class: "nowrap" }, d.version[i] >= 0 ? d.versions[d.version[i]].releases[0] ?? short(d.versions[d.version[i]].bundle) : "–"), h("td", { class: "why" }, value(d.text, i)))))),
           rows.length > shown ? h("p", { class: "inside" }, h("button", { type: "button", class: "button", data: { act: "more" } }, `Show ${Math.min(step, rows.length - shown)} more of ${count(rows.length - shown)}`)) : null) : h("div", { class: "inside quiet" }, "No site matches."))),
-      h("div", { class: "side" }, h("section", { class: "panel", "aria-label": "Problems" }, h("header", null, h("h2", null, "What sites say")), d.problems?.length ? h("ol", { class: "causes" }, d.problems.map((p) => h("li", null, h("div", { class: "cause" }, h("span", { class: "cause-text" }, p.message), h("span", { class: "cause-count c-failing" }, count(p.sites)), p.example ? h("span", { class: "small quiet" }, "such as ", siteLink(p.example)) : null)))) : h("div", { class: "inside quiet" }, "No site complains.")))));
+      h("div", { class: "side" }, h("section", { class: "panel", "aria-label": "Problems" }, h("header", null, h("h2", null, "What sites report")), d.problems?.length ? h("ol", { class: "causes" }, d.problems.map((p) => h("li", null, h("div", { class: "cause" }, h("span", { class: "cause-text" }, p.message), h("span", { class: "cause-count c-failing" }, count(p.sites)), p.example ? h("span", { class: "small quiet" }, "such as ", siteLink(p.example)) : null)))) : h("div", { class: "inside quiet" }, "No site reports a problem.")))));
   }
 
   root.onclick = (e) => {

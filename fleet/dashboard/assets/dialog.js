@@ -5,16 +5,16 @@ import { call } from "./api.js";
 import { errorBox, icon } from "./parts.js";
 
 export const words = {
-  hold: { title: "Hold this rollout", button: "Hold", icon: "pause", explain: "No further site is told. Sites that were told already go on, and judge for themselves." },
-  resume: { title: "Go on with this rollout", button: "Resume", icon: "play", explain: (r) => (r.state === "Undone" ? "Sites get the release again, from the wave in which it was undone." : r.state === "Halted" ? "It goes on where it stopped. The failures so far are forgiven: only further ones stop it again." : "It goes on where it was held.") },
-  promote: { title: "Let this wave pass", button: "Promote", icon: "next", explain: (r) => (r.wave + 1 < r.waves.length ? `Wave ${r.wave + 2} of ${r.waves.length} begins at once, whatever wave ${r.wave + 1} still waits for.` : "It is the last wave: it passes once its sites have settled. Until then it can still stop by itself.") },
+  hold: { title: "Hold this rollout", button: "Hold", icon: "pause", explain: "The release is assigned to no further site. Sites that already have it continue, and assess its health themselves." },
+  resume: { title: "Resume this rollout", button: "Resume", icon: "play", explain: (r) => (r.state === "Undone" ? "Sites get the release again, from the wave in which it was undone." : r.state === "Halted" ? "The rollout continues where it halted. Only new failures can halt it again." : "The rollout continues where it was held.") },
+  promote: { title: "Let this wave pass", button: "Promote", icon: "next", explain: (r) => (r.wave + 1 < r.waves.length ? `Wave ${r.wave + 2} of ${r.waves.length} begins at once, whatever wave ${r.wave + 1} still waits for.` : "This is the last wave: it passes once its sites have settled. Until then the rollout can still halt.") },
   undo: { title: "Undo this rollout", button: "Undo", icon: "back", danger: true, explain: "All sites of this rollout go back to an earlier release, at once and without waves." },
 };
 
 // ask shows what will happen and wants a reason. It does the thing itself, so that what goes wrong is shown in its place.
 export function ask(step, rollout, releases, done) {
   const w = words[step];
-  const reason = h("textarea", { class: "field", name: "reason", id: "reason", required: true, minlength: 3, maxlength: 500, placeholder: "For whoever reads the audit log" });
+  const reason = h("textarea", { class: "field", name: "reason", id: "reason", required: true, minlength: 3, maxlength: 500, placeholder: "Recorded in the audit log" });
   const earlier = releases.filter((r) => r.name < rollout.release);
   const to = step === "undo" ? target(earlier, rollout.previous) : null;
   const problem = h("div", null);
@@ -29,7 +29,7 @@ export function ask(step, rollout, releases, done) {
         try {
           await call(`/ui/api/rollouts/${encodeURIComponent(rollout.name)}`, { method: "POST", body: { step, reason: reason.value.trim(), wave: rollout.wave, to: to?.value } });
           dialog.close();
-          toast(`${w.button}: the hub has taken it.`);
+          toast(`${w.button}: accepted by the hub.`);
           done?.();
         } catch (err) {
           problem.replaceChildren(errorBox(err));

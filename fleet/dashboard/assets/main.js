@@ -114,7 +114,7 @@ function event(name, data) {
   if (name === "open" || name === "lost") {
     const on = name === "open";
     lineState.dataset.state = on ? "on" : "off";
-    lineState.firstChild.textContent = on ? "live" : "no line to the hub";
+    lineState.firstChild.textContent = on ? "live" : "no connection to the hub";
     look();
     return;
   }

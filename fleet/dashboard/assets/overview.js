@@ -31,7 +31,7 @@ export function overview(root, app) {
   const gridArea = h("div", { class: "grid-area" });
   const table = h("div", { class: "scroll" });
   const rollouts = h("section", { class: "panel", "aria-label": "Rollouts" });
-  const trouble = h("section", { class: "panel", "aria-label": "Trouble" });
+  const trouble = h("section", { class: "panel", "aria-label": "Problems" });
   const hero = h("div", { class: "hero" }, sentence, news, part);
   grid.watch.observe(hero); // what stands above the grid decides how much room there is
   const search = h("label", { class: "search" }, input, h("kbd", { "aria-hidden": "true" }, "/"));
@@ -128,12 +128,12 @@ export function overview(root, app) {
     root.querySelector(".overview").toggleAttribute("data-bare", fleet.loaded && !fleet.names.length);
     if (!fleet.loaded) { table.hidden = true; return; }
     if (!fleet.names.length) {
-      morph(table, empty("No sites yet", "Add one, and run the line that it prints on each of its boxes. It shows up here by itself.", "atoll fleet site add store-0421 --label region=south"));
+      morph(table, empty("No sites yet", "Add one, and run the printed command on each of its nodes. The site then appears here.", "atoll fleet site add store-0421 --label region=south"));
       return;
     }
     if (!rows.length) {
       table.hidden = false;
-      morph(table, h("div", { class: "empty" }, ring(), h("b", null, "No site matches"), h("p", null, "Take a word away from the filter."), h("button", { type: "button", class: "button", data: { act: "clear" } }, "Show all sites")));
+      morph(table, h("div", { class: "empty" }, ring(), h("b", null, "No site matches"), h("p", null, "Remove a term from the filter."), h("button", { type: "button", class: "button", data: { act: "clear" } }, "Show all sites")));
       return;
     }
     if (!view.table) { morph(table); return; }
@@ -152,7 +152,7 @@ export function overview(root, app) {
     for (const i of rows) { const c = fleet.cause.of[i]; if (c >= 0 && !bad.has(c)) bad.set(c, i); }
     const causes = [...bad.keys()].map((c) => ({ text: fleet.cause.values[c], sites: counted[c + 1], example: bad.get(c) })).sort((a, b) => b.sites - a.sites);
     const most = causes[0]?.sites ?? 1;
-    morph(trouble, h("header", null, h("h2", null, "Trouble by cause"), causes.length ? h("span", { class: "quiet small" }, plural(causes.length, "cause")) : null),
+    morph(trouble, h("header", null, h("h2", null, "Problems by cause"), causes.length ? h("span", { class: "quiet small" }, plural(causes.length, "cause")) : null),
       causes.length
         ? h("ol", { class: "causes" }, causes.slice(0, mostCauses).map((c) => {
           const term = { kind: "cause", value: c.text };
@@ -160,7 +160,7 @@ export function overview(root, app) {
             h("span", { class: "cause-text" }, c.text), h("span", { class: `cause-count c-${healths[fleet.health[c.example]]}` }, count(c.sites), h("span", { class: "unseen" }, " sites")),
             h("span", { class: `cause-bar c-${healths[fleet.health[c.example]]}`, "aria-hidden": "true", vars: { width: `${Math.max(2, (100 * c.sites) / most)}%` } })));
         }))
-        : h("div", { class: "calm" }, ring(), h("p", null, !fleet.loaded ? "…" : rows.length ? "Nothing is wrong with these sites." : "No site to look at.")),
+        : h("div", { class: "calm" }, ring(), h("p", null, !fleet.loaded ? "…" : rows.length ? "Nothing is wrong with these sites." : "No sites to show.")),
       causes.length > mostCauses ? h("p", { class: "inside small quiet" }, `and ${plural(causes.length - mostCauses, "cause")} more: group by cause`) : null);
   }
 
@@ -177,7 +177,7 @@ export function overview(root, app) {
     part.hidden = !board.part;
     const current = board.rollouts.filter((r) => !over(r));
     const list = current.length ? current.slice(0, 4) : board.rollouts.slice(0, 2);
-    morph(rollouts, h("header", null, h("h2", null, current.length ? "On its way" : "Last rollouts"), h("a", { class: "small", href: "/ui/rollouts" }, "All rollouts")),
+    morph(rollouts, h("header", null, h("h2", null, current.length ? "In progress" : "Last rollouts"), h("a", { class: "small", href: "/ui/rollouts" }, "All rollouts")),
       list.length
         ? h("ul", { class: "lanes" }, list.map((r) => lane(r, board)))
         : h("div", { class: "calm" }, ring(), h("p", null, "Nothing has been released yet.")));
@@ -228,7 +228,7 @@ function describe(fleet, i) {
   const cause = fleet.value("cause", i);
   if (cause) lines.push(h("span", { class: "note-why" }, cause));
   lines.push(h("span", null, release(fleet, i)));
-  if (!(fleet.flags[i] & 1) && fleet.since[i] > 0) lines.push(h("span", null, `last word ${span(Date.now() / 1000 - fleet.since[i])} ago`));
+  if (!(fleet.flags[i] & 1) && fleet.since[i] > 0) lines.push(h("span", null, `last seen ${span(Date.now() / 1000 - fleet.since[i])} ago`));
   const labels = fleet.labelsOf(i).map(([k, v]) => `${k}=${v}`).join("  ");
   if (labels) lines.push(h("span", { class: "note-labels" }, labels));
   return lines;

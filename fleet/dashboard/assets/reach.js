@@ -31,7 +31,7 @@ export function inside(root, site) {
       drawPods(p);
       drawEvents(e);
     } else if (!connected) {
-      morph(pods, h("header", null, h("h2", null, "Pods")), h("div", { class: "inside quiet" }, "The site cannot be reached now: its pods are known to itself alone."));
+      morph(pods, h("header", null, h("h2", null, "Pods")), h("div", { class: "inside quiet" }, "The site is unreachable, so its pods cannot be listed."));
       events.hidden = true;
     }
     timer = setTimeout(look, again);
@@ -88,14 +88,14 @@ export function inside(root, site) {
     const broken = (err) => {
       if (mine.signal.aborted) return;
       if (err.status && err.status < 500) { note.textContent = ""; text.before(errorBox(err)); return; }
-      note.textContent = "the line is lost; it is tried again";
+      note.textContent = "connection lost; retrying";
       soon(read);
     };
     // A hub that stops ends a text as a container does that ends: only its pod tells them apart.
     const ended = async () => {
       const p = await call(`${base}/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(pod)}`, { signal: mine.signal }).catch((err) => err);
       if (mine.signal.aborted) return;
-      if (p instanceof Error && p.status !== 404) { note.textContent = "the line is lost; it is tried again"; soon(ended); return; }
+      if (p instanceof Error && p.status !== 404) { note.textContent = "connection lost; retrying"; soon(ended); return; }
       if (p instanceof Error || ["Succeeded", "Failed"].includes(p.status.phase)) note.textContent = "ended"; else soon(read);
     };
     read();

@@ -54,7 +54,7 @@ export function rollout(root, app, { name }) {
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/rollouts" }, "Rollouts"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, r.name)),
       h("div", { class: "page-head" },
         h("div", null, h("h1", { class: "title" }, commit?.title || r.release), h("p", { class: "head-line" }, rolloutStatus(r), h("span", { class: "mono quiet" }, r.name), began(r, commit) ? h("span", { class: "quiet" }, `began ${ago(began(r, commit))}`) : null)),
-        r.steps?.length ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: !allowed, title: allowed ? null : "You may look, not steer" }, icon(words[step].icon), words[step].button))) : null),
+        r.steps?.length ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: !allowed, title: allowed ? null : "Read-only access" }, icon(words[step].icon), words[step].button))) : null),
       r.message ? h("p", { class: "message" }, human(r.message)) : null,
       r.reason && !r.message?.includes(r.reason) ? h("p", { class: "quiet message" }, `Reason: ${r.reason}`, r.by ? ` (${r.by})` : null) : null,
       h("div", { class: "board" },
@@ -81,7 +81,7 @@ function wave(w, i, r) {
     if (w.startedAt) facts.push(`began ${ago(w.startedAt)}`);
     if (w.atOnce) facts.push(`${count(w.atOnce)} at a time`);
     const left = now && w.bakeUntil ? (new Date(w.bakeUntil) - Date.now()) / 1000 : 0;
-    if (left > 0) facts.push(`watched for another ${span(left)}`); else if (w.bake) facts.push(`then watched for ${w.bake}`);
+    if (left > 0) facts.push(`baking for another ${span(left)}`); else if (w.bake) facts.push(`then bakes for ${w.bake}`);
     if (w.approval) facts.push("then a person decides");
   }
   return h("li", { class: `wave${now ? " now" : passed ? " passed" : ""}`, data: { key: String(i) }, "aria-current": now ? "step" : null },
@@ -92,10 +92,10 @@ function wave(w, i, r) {
 function haltPanel(r) {
   const rows = r.haltAt > 0;
   const left = Math.max(0, r.haltAt - r.failures);
-  const text = r.state === "Halted" ? "It has stopped by itself. No further site is told." : !rows ? (r.real ? "Nothing would stop this rollout by itself now." : "This release goes to all sites at once and does not stop by itself.") : left === 0 ? "One more look, and it stops." : `${plural(left, "more failure")} would stop it.`;
+  const text = r.state === "Halted" ? "The rollout has halted. The release is assigned to no further site." : !rows ? (r.real ? "Nothing would halt this rollout now." : "This release goes to all sites at once and never halts.") : left === 0 ? "The rollout halts at the next reconciliation." : `${plural(left, "more failure")} would halt it.`;
   return h("section", { class: "panel", "aria-label": "Distance to a halt" }, h("header", null, h("h2", null, "Distance to a halt")), h("div", { class: "inside" },
     h("p", { class: "big" }, h("span", { class: r.failures ? "tone-bad" : "" }, count(r.failures)), rows ? h("span", { class: "quiet" }, r.failures >= r.haltAt ? ` ${r.failures === 1 ? "failure" : "failures"}, the limit is ${count(r.haltAt)}` : ` of ${count(r.haltAt)} failures`) : h("span", { class: "quiet" }, r.failures === 1 ? " failure" : " failures")),
-    rows ? h("div", { class: "halt", role: "meter", "aria-valuemin": 0, "aria-valuemax": r.haltAt, "aria-valuenow": r.failures, "aria-label": "failures until it stops" },
+    rows ? h("div", { class: "halt", role: "meter", "aria-valuemin": 0, "aria-valuemax": r.haltAt, "aria-valuenow": r.failures, "aria-label": "failures until it halts" },
       r.haltAt <= 24 ? Array.from({ length: r.haltAt }, (_, i) => h("span", { class: i < r.failures ? "on" : "" })) : h("span", { class: "halt-bar" }, h("span", { class: "on", vars: { width: `${Math.min(100, (100 * r.failures) / r.haltAt)}%` } }))) : null,
     h("p", { class: "small quiet" }, text)));
 }
@@ -114,7 +114,7 @@ const rest = (commit) => (commit.message ?? "").split("\n").slice(1).join("\n").
 function changesPanel(changes, failed, commit) {
   const head = h("header", null, h("h2", null, "What it changes"), changes?.before ? h("span", { class: "quiet small" }, `against ${changes.before}`) : null);
   let body = h("div", { class: "inside" }, loading());
-  if (failed?.status === 403) body = h("div", { class: "inside quiet" }, "Your role does not include the repository: the commit's words are beside this, its files are not shown.");
+  if (failed?.status === 403) body = h("div", { class: "inside quiet" }, "Your role does not include the repository: only the commit message is shown, not the files.");
   else if (failed) body = h("div", { class: "inside" }, errorBox(failed));
   else if (!commit) body = h("div", { class: "inside quiet" }, "The commit is not among the newest.");
   else if (changes) {

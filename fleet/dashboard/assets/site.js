@@ -59,7 +59,7 @@ export function site(root, app, { name }) {
   };
 }
 
-const word = (s) => h("span", { class: "quiet" }, s.phase === "Connected" ? `connected${s.since ? ` for ${lasting(s.since)}` : ""}` : s.since ? `last word ${ago(s.since)}` : "never heard of");
+const word = (s) => h("span", { class: "quiet" }, s.phase === "Connected" ? `connected${s.since ? ` for ${lasting(s.since)}` : ""}` : s.since ? `last seen ${ago(s.since)}` : "never connected");
 
 function trade(s) {
   const health = answerHealth[s.trade.answer];
@@ -82,15 +82,15 @@ function apps(s) {
           const want = a.desired || a.wanted;
           return h("tr", { data: { key: a.name } }, h("td", null, appLink(a.name)), h("td", null, appStatus(a.state)), h("td", { class: "mono" }, short(a.actual) || "–"), want === a.actual ? h("td", { class: "quiet" }, "the same") : h("td", { class: "mono" }, short(want) || "–"), h("td", { class: "nowrap" }, a.since ? ago(a.since) : ""), why ? h("td", { class: "why" }, human(a.why || a.text)) : null);
         }))))
-      : empty("No apps here", "No app's targets choose this site, or it has not said anything yet."));
+      : empty("No apps here", "No app's targets choose this site, or it has not reported yet."));
 }
 
 function boxes(s) {
   if (!s.nodes?.length) {
-    return h("section", { class: "panel", "aria-label": "Boxes" }, h("header", null, h("h2", null, "Boxes")), h("div", { class: "inside quiet" }, s.node ? `${s.node} speaks for the site${s.servers ? ` of ${plural(s.servers, "server")}` : ""}.` : "Nothing is known of its boxes."));
+    return h("section", { class: "panel", "aria-label": "Nodes" }, h("header", null, h("h2", null, "Nodes")), h("div", { class: "inside quiet" }, s.node ? `${s.node} holds the connection for the site${s.servers ? ` of ${plural(s.servers, "server")}` : ""}.` : "The site has not reported its nodes."));
   }
   const up = s.nodes.filter((n) => n.ready).length;
-  return h("section", { class: "panel", "aria-label": "Boxes" }, h("header", null, h("h2", null, "Boxes"), h("span", { class: "small quiet" }, `${s.phase === "Connected" ? "" : "last known "}${up} of ${s.nodes.length} up`)), h("ul", { class: "boxes" }, s.nodes.map((n) => h("li", { data: { key: n.name } },
+  return h("section", { class: "panel", "aria-label": "Nodes" }, h("header", null, h("h2", null, "Nodes"), h("span", { class: "small quiet" }, `${s.phase === "Connected" ? "" : "last known "}${up} of ${s.nodes.length} up`)), h("ul", { class: "boxes" }, s.nodes.map((n) => h("li", { data: { key: n.name } },
     h("span", { class: `light ${n.ready ? "up" : "down"}`, "aria-hidden": "true" }), h("div", null, h("b", null, n.name), h("span", { class: "small quiet" }, [n.role, `${n.ready ? "up" : "down"}${n.since ? ` for ${lasting(n.since)}` : ""}`, n.ready && n.pods ? plural(n.pods, "pod") : "", n.version ? `atoll ${n.version}` : ""].filter(Boolean).join(" · ")),
       n.ready && n.cpu ? h("span", { class: "small quiet" }, [`${[n.usedCPU, n.cpu].filter(Boolean).join(" of ")} CPU`, `memory ${[n.usedMemory, n.memory].filter(Boolean).join(" of ")}`].join(" · ")) : null)))));
 }
@@ -99,8 +99,8 @@ function facts(s) {
   const row = (name, value) => (value === undefined || value === null || value === "" || value === false ? [] : [h("dt", null, name), h("dd", null, value)]);
   const variables = Object.entries(s.variables ?? {});
   return h("section", { class: "panel", "aria-label": "Facts" }, h("header", null, h("h2", null, "Facts")), h("div", { class: "inside" }, h("dl", { class: "facts" },
-    row("Last word", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Its time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.agent), row("Speaks through", s.node),
-    row("Set up", when(s.enrolledAt)), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: it stays at what it has" : ""),
-    row("Told", (s.generation ?? 0) < (s.desiredGeneration ?? 0) ? "something that it has not taken yet" : ""), variables.map(([k, v]) => row(k, h("code", null, String(v)))))));
+    row("Last seen", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Local time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.agent), row("Connected through", s.node),
+    row("Enrolled", when(s.enrolledAt)), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: it stays at what it has" : ""),
+    row("Assigned", (s.generation ?? 0) < (s.desiredGeneration ?? 0) ? "a change that it has not accepted yet" : ""), variables.map(([k, v]) => row(k, h("code", null, String(v)))))));
 }
 export { icon };

@@ -380,7 +380,7 @@ func (h *Hub) Steer(_ context.Context, token, rollout string, wish dashboard.Wis
 	case dashboard.StepHold:
 		r.State, r.Hold, r.Message = dashboard.StateHeld, true, "held by ann"
 	case dashboard.StepResume:
-		r.State, r.Hold, r.Message = dashboard.StateBaking, false, "wave 2 of 4 is being watched"
+		r.State, r.Hold, r.Message = dashboard.StateBaking, false, "wave 2 of 4 is baking"
 	case dashboard.StepPromote:
 		r.State, r.Wave, r.Message = dashboard.StateRunning, r.Wave+1, "wave 3 of 4: sites change"
 	case dashboard.StepUndo:

@@ -34,8 +34,8 @@ type Streams struct{ Out, Err io.Writer }
 func Command(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "datastore",
-		Usage: "run a member of the replicated datastore by itself (etcd's v3 API)",
-		Description: "Without --initial-cluster it is a group of one, which can grow.\n\nExamples:\n\n" +
+		Usage: "run a standalone member of the replicated datastore (etcd v3 API)",
+		Description: "Without --initial-cluster, the member starts a one-member cluster that others can join.\n\nExamples:\n\n" +
 			"   atoll datastore --name n1 --data-dir /srv/n1\n" +
 			"   atoll datastore --name n1 --data-dir /srv/n1 --listen-client 127.0.0.1:2379 --listen-peer 127.0.0.1:2380 \\\n" +
 			"      --initial-cluster n1=127.0.0.1:2380,n2=127.0.0.1:2390,n3=127.0.0.1:2400\n" +
@@ -51,45 +51,45 @@ const (
 	groupListen   = "listeners"
 	groupTLS      = "certificates"
 	groupTuning   = "tuning"
-	groupExternal = "an external database instead of a group"
+	groupExternal = "external database instead of the built-in datastore"
 )
 
 func serveFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "name", Value: "default", Usage: "name of this member", Category: groupIdentity},
-		&cli.StringFlag{Name: "data-dir", Value: "atoll-datastore", Usage: "folder that holds all state of this member", Category: groupIdentity},
-		&cli.StringFlag{Name: "initial-cluster", Usage: "first members as name=address,...; on the first start only. Empty: a group of one", Category: groupIdentity},
-		&cli.StringFlag{Name: "initial-cluster-token", Value: "atoll-datastore", Usage: "word that tells groups with equal names and addresses apart", Category: groupIdentity},
-		&cli.StringFlag{Name: "initial-cluster-state", Value: "new", Usage: "new, or existing for a member that was added to a running group", Category: groupIdentity},
+		&cli.StringFlag{Name: "data-dir", Value: "atoll-datastore", Usage: "directory that holds all state of this member", Category: groupIdentity},
+		&cli.StringFlag{Name: "initial-cluster", Usage: "initial members as name=address,...; read on the first start only. Empty: a one-member cluster", Category: groupIdentity},
+		&cli.StringFlag{Name: "initial-cluster-token", Value: "atoll-datastore", Usage: "token that distinguishes clusters with the same member names and addresses", Category: groupIdentity},
+		&cli.StringFlag{Name: "initial-cluster-state", Value: "new", Usage: "new, or existing for a member that was added to a running cluster", Category: groupIdentity},
 		&cli.StringSliceFlag{Name: "listen-client", Value: cli.NewStringSlice("127.0.0.1:2379"), Usage: "addresses for clients; unix:PATH for a Unix socket", Category: groupListen},
 		&cli.StringFlag{Name: "listen-peer", Value: "127.0.0.1:2380", Usage: "address for the other members", Category: groupListen},
 		&cli.StringFlag{Name: "listen-metrics", Usage: "address for /metrics, /livez and /readyz; empty for none", Category: groupListen},
-		&cli.StringSliceFlag{Name: "advertise-client", Usage: "client addresses told to others, if they differ from listen-client", Category: groupListen},
-		&cli.StringFlag{Name: "advertise-peer", Usage: "peer address told to others, if it differs from listen-peer", Category: groupListen},
-		&cli.StringFlag{Name: "cert-file", Usage: "certificate for clients", Category: groupTLS},
-		&cli.StringFlag{Name: "key-file", Usage: "its key", Category: groupTLS},
-		&cli.StringFlag{Name: "trusted-ca-file", Usage: "authority of the clients' certificates; with it clients need one", Category: groupTLS},
-		&cli.StringFlag{Name: "peer-cert-file", Usage: "certificate for the other members, for both directions", Category: groupTLS},
-		&cli.StringFlag{Name: "peer-key-file", Usage: "its key", Category: groupTLS},
-		&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "authority of the members' certificates", Category: groupTLS},
-		&cli.DurationFlag{Name: "heartbeat-interval", Value: 100 * time.Millisecond, Usage: "between the leader's heartbeats", Category: groupTuning},
-		&cli.DurationFlag{Name: "election-timeout", Value: time.Second, Usage: "without a heartbeat before a member stands for election; 3 s to 5 s on slow flash", Category: groupTuning},
-		&cli.DurationFlag{Name: "flush-interval", Value: 10 * time.Second, Usage: "between writes to the SQLite file; the log holds what is not there yet", Category: groupTuning},
-		&cli.DurationFlag{Name: "progress-interval", Value: 10 * time.Minute, Usage: "between progress messages to an idle watch that asked for them", Category: groupTuning},
+		&cli.StringSliceFlag{Name: "advertise-client", Usage: "client addresses to advertise, if they differ from listen-client", Category: groupListen},
+		&cli.StringFlag{Name: "advertise-peer", Usage: "peer address to advertise, if it differs from listen-peer", Category: groupListen},
+		&cli.StringFlag{Name: "cert-file", Usage: "serving certificate for clients", Category: groupTLS},
+		&cli.StringFlag{Name: "key-file", Usage: "private key of that certificate", Category: groupTLS},
+		&cli.StringFlag{Name: "trusted-ca-file", Usage: "CA of client certificates; if set, clients must present one", Category: groupTLS},
+		&cli.StringFlag{Name: "peer-cert-file", Usage: "peer certificate, used for incoming and outgoing connections", Category: groupTLS},
+		&cli.StringFlag{Name: "peer-key-file", Usage: "private key of that certificate", Category: groupTLS},
+		&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "CA of the members' certificates", Category: groupTLS},
+		&cli.DurationFlag{Name: "heartbeat-interval", Value: 100 * time.Millisecond, Usage: "interval between the leader's heartbeats", Category: groupTuning},
+		&cli.DurationFlag{Name: "election-timeout", Value: time.Second, Usage: "time without a heartbeat before a member starts an election; use 3 s to 5 s on slow flash", Category: groupTuning},
+		&cli.DurationFlag{Name: "flush-interval", Value: 10 * time.Second, Usage: "interval between writes to the SQLite file; the Raft log holds newer changes", Category: groupTuning},
+		&cli.DurationFlag{Name: "progress-interval", Value: 10 * time.Minute, Usage: "interval between progress notifications to an idle watch that requested them", Category: groupTuning},
 		&cli.Int64Flag{Name: "quota-bytes", Value: datastore.DefaultQuota, Usage: "size of the data above which writes are refused", Category: groupTuning},
-		&cli.DurationFlag{Name: "degraded-reads-after", Usage: "serve reads from the local state, marked stale, after so long without a leader; 0 for never", Category: groupTuning},
+		&cli.DurationFlag{Name: "degraded-reads-after", Usage: "serve reads from local state, marked stale, after this long without a leader; 0 disables it", Category: groupTuning},
 		&cli.StringFlag{Name: "log-level", Value: "info", Usage: "debug, info, warn or error", Category: groupTuning},
-		&cli.StringFlag{Name: "crash-at", Hidden: true, Usage: "for tests: LABEL:COUNT, end like a power cut at the COUNTth pass of a labelled step"},
-		&cli.StringFlag{Name: "endpoint", Usage: "postgres://... or mysql://...: serve that database instead; an etcd needs nobody, point clients at it", EnvVars: []string{"ATOLL_DATASTORE_ENDPOINT"}, Category: groupExternal},
-		&cli.StringFlag{Name: "endpoint-ca-file", Usage: "authority of the database's certificate", Category: groupExternal},
+		&cli.StringFlag{Name: "crash-at", Hidden: true, Usage: "for tests: LABEL:COUNT, exit as in a power cut at the COUNTth pass of a labelled step"},
+		&cli.StringFlag{Name: "endpoint", Usage: "postgres://... or mysql://...: serve that database instead; for etcd, point clients at it directly", EnvVars: []string{"ATOLL_DATASTORE_ENDPOINT"}, Category: groupExternal},
+		&cli.StringFlag{Name: "endpoint-ca-file", Usage: "CA of the database's certificate", Category: groupExternal},
 		&cli.StringFlag{Name: "endpoint-cert-file", Usage: "certificate for the database", Category: groupExternal},
-		&cli.StringFlag{Name: "endpoint-key-file", Usage: "its key", Category: groupExternal},
+		&cli.StringFlag{Name: "endpoint-key-file", Usage: "private key of that certificate", Category: groupExternal},
 	}
 }
 
 func serve(ctx context.Context, c *cli.Context, s Streams) error {
 	if c.Args().Present() {
-		return argument.Wrong(remedy.Wrap(fmt.Errorf("unexpected word %q", c.Args().First()), "see `atoll datastore --help`"))
+		return argument.Wrong(remedy.Wrap(fmt.Errorf("unexpected argument %q", c.Args().First()), "see `atoll datastore --help`"))
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.String("log-level"))); err != nil {
@@ -167,7 +167,7 @@ func peerURL(c *cli.Context, withTLS bool) (string, error) {
 		_, address, _ = strings.Cut(known[0], "://")
 	}
 	if address == "" && everywhere(listen) {
-		return "", remedy.Wrap(fmt.Errorf("a member that listens on %s has to tell the others at which address they reach it", listen), "give that one as --advertise-peer")
+		return "", remedy.Wrap(fmt.Errorf("a member that listens on %s must advertise an address at which the others can reach it", listen), "give that one as --advertise-peer")
 	}
 	found, err := datastore.ParseURL(cmp.Or(address, listen), withTLS)
 	if err != nil {
@@ -205,7 +205,7 @@ func bootstrap(c *cli.Context, own string, withTLS bool) (b datastore.Bootstrap,
 	case state != "new" && state != "existing":
 		return b, remedy.Wrap(fmt.Errorf("initial-cluster-state %q", state), "write new or existing")
 	case state == "existing" && words == "":
-		return b, remedy.Wrap(errors.New("a member that joins a group has to know whom to ask"), "give --initial-cluster too, as `atoll datastore member add` has printed it")
+		return b, remedy.Wrap(errors.New("a member that joins a cluster needs the addresses of its members"), "give --initial-cluster too, as `atoll datastore member add` has printed it")
 	case words == "":
 		return b, nil
 	default:

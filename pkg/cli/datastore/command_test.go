@@ -347,10 +347,10 @@ func TestRefuses(t *testing.T) {
 		words []string
 		says  string
 	}{
-		{"members with an authority alone", []string{"--peer-trusted-ca-file", authority}, "authority without a certificate"},
-		{"members without an authority", []string{"--peer-cert-file", certificate, "--peer-key-file", key}, "could pass for a member"},
-		{"clients with an authority alone", []string{"--trusted-ca-file", authority}, "authority without a certificate"},
-		{"a joiner that knows nobody", []string{"--initial-cluster-state", "existing"}, "whom to ask"},
+		{"members with an authority alone", []string{"--peer-trusted-ca-file", authority}, "CA without a certificate"},
+		{"members without a CA", []string{"--peer-cert-file", certificate, "--peer-key-file", key}, "could pass for a member"},
+		{"clients with an authority alone", []string{"--trusted-ca-file", authority}, "CA without a certificate"},
+		{"a joiner that knows nobody", []string{"--initial-cluster-state", "existing"}, "needs the addresses of its members"},
 		{"another address than its own", []string{"--initial-cluster", "n1=127.0.0.1:1,n2=127.0.0.1:2"}, "has n1 at http://127.0.0.1:1"},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -28,8 +28,8 @@ func clientFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "endpoint", Value: cli.NewStringSlice("127.0.0.1:2379"), Usage: "client address of a member, or unix:PATH"},
 		&cli.StringFlag{Name: "cert-file", Usage: "client certificate"},
-		&cli.StringFlag{Name: "key-file", Usage: "its key"},
-		&cli.StringFlag{Name: "trusted-ca-file", Usage: "authority of the members' certificates"},
+		&cli.StringFlag{Name: "key-file", Usage: "private key of that certificate"},
+		&cli.StringFlag{Name: "trusted-ca-file", Usage: "CA of the members' certificates"},
 	}
 }
 
@@ -86,7 +86,7 @@ func explain(err error) error {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "context deadline exceeded"), strings.Contains(text, "connection refused"), strings.Contains(text, "no such file"):
-		return remedy.Wrap(err, "check --endpoint, and that the member runs and sees more than half of its group")
+		return remedy.Wrap(err, "check --endpoint, and that the member is running and reaches a majority of its cluster")
 	case strings.Contains(text, "no leader"):
 		return remedy.Wrap(err, "start the other members; if they are lost for ever, see `atoll datastore recover --help`")
 	case strings.Contains(text, "in sync with leader"):
@@ -97,8 +97,8 @@ func explain(err error) error {
 
 func memberCommand(s Streams) *cli.Command {
 	return &cli.Command{
-		Name: "member", Usage: "look at and change who belongs to the group, while it runs",
-		Description: "A new member is added as a learner: it receives everything and does not vote. Start it with\n" +
+		Name: "member", Usage: "list and change the members of a running cluster",
+		Description: "A new member is added as a learner: it receives all data and does not vote. Start it with\n" +
 			"--initial-cluster-state existing, and promote it once it has caught up.",
 		Subcommands: []*cli.Command{memberList(s), memberAdd(s), memberPromote(s), memberRemove(s)},
 	}
@@ -144,16 +144,16 @@ func printMembers(s Streams, members []*etcdserverpb.Member) error {
 }
 
 func memberAdd(s Streams) *cli.Command {
-	const printed = "of the new member, for the command that is printed"
+	const printed = "setting of the new member, used in the printed command"
 	return &cli.Command{
 		Name: "add", Usage: "add a member as a learner", ArgsUsage: "NAME PEER-ADDRESS",
-		Description: "It prints the command that starts the new member.\n\nExample:\n\n   atoll datastore member add n4 192.168.1.14:2380",
-		Flags: append(clientFlags(), &cli.BoolFlag{Name: "peer-tls", Usage: "members talk over TLS"},
-			&cli.StringFlag{Name: "data-dir", Usage: "data folder; its name if empty", Category: printed},
+		Description: "Prints the command that starts the new member.\n\nExample:\n\n   atoll datastore member add n4 192.168.1.14:2380",
+		Flags: append(clientFlags(), &cli.BoolFlag{Name: "peer-tls", Usage: "members use TLS between each other"},
+			&cli.StringFlag{Name: "data-dir", Usage: "data directory; defaults to the member's name", Category: printed},
 			&cli.StringFlag{Name: "listen-client", Usage: "address for clients", Category: printed},
 			&cli.StringFlag{Name: "peer-cert-file", Usage: "certificate for the other members", Category: printed},
-			&cli.StringFlag{Name: "peer-key-file", Usage: "its key", Category: printed},
-			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "authority of the members' certificates", Category: printed},
+			&cli.StringFlag{Name: "peer-key-file", Usage: "private key of that certificate", Category: printed},
+			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "CA of the members' certificates", Category: printed},
 		),
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 2 {
@@ -193,7 +193,7 @@ func addMember(ctx context.Context, c *cli.Context, s Streams, client *clientv3.
 	fmt.Fprintf(s.Out, "Added %s as learner %x. Start it with:\n\n   %s\n\nand then: atoll datastore member promote %x%s\n",
 		name, added.Member.ID, startCommand(c, name, peer, cluster), added.Member.ID, given(c, "endpoint", "cert-file", "key-file", "trusted-ca-file"))
 	if tls && c.String("peer-cert-file") == "" || secured(c) {
-		fmt.Fprintln(s.Out, "\nPut its certificates, their keys and the authorities in the place of the words in capitals.")
+		fmt.Fprintln(s.Out, "\nReplace the words in capitals with the member's certificates, keys and CAs.")
 	}
 	return nil
 }
@@ -238,10 +238,10 @@ func given(c *cli.Context, names ...string) string {
 
 func memberPromote(s Streams) *cli.Command {
 	return &cli.Command{
-		Name: "promote", Usage: "let a learner that has caught up vote", ArgsUsage: "ID-OR-NAME",
-		Description: "With --instead-of another member loses its vote in the same step, and is removed then. That is how a dead one is replaced: at no\n" +
-			"instant does the group have fewer members that vote.\n\nExample:\n\n   atoll datastore member promote --instead-of n2 n4",
-		Flags: append(clientFlags(), &cli.StringFlag{Name: "instead-of", Usage: "id or name of the member whose place it takes"}),
+		Name: "promote", Usage: "promote a learner that has caught up to a voter", ArgsUsage: "ID-OR-NAME",
+		Description: "With --instead-of, another member loses its vote in the same step and is then removed. Replace a dead member this way:\n" +
+			"the number of voters never drops.\n\nExample:\n\n   atoll datastore member promote --instead-of n2 n4",
+		Flags: append(clientFlags(), &cli.StringFlag{Name: "instead-of", Usage: "id or name of the member to replace"}),
 		Action: func(c *cli.Context) error {
 			return withMember(c, func(ctx context.Context, client *clientv3.Client, m *etcdserverpb.Member) error {
 				word := c.String("instead-of")
@@ -262,7 +262,7 @@ func memberPromote(s Streams) *cli.Command {
 				if _, err := client.MemberRemove(ctx, gone.ID); err != nil { // it has no vote any more
 					return remedy.Wrap(fmt.Errorf("member %x votes now; remove member %x: %w", m.ID, gone.ID, err), "atoll datastore member remove %x", gone.ID)
 				}
-				fmt.Fprintf(s.Out, "Member %x votes now. Member %x was removed; its data folder can be deleted.\n", m.ID, gone.ID)
+				fmt.Fprintf(s.Out, "Member %x votes now. Member %x was removed; its data directory can be deleted.\n", m.ID, gone.ID)
 				return nil
 			})
 		},
@@ -271,13 +271,13 @@ func memberPromote(s Streams) *cli.Command {
 
 func memberRemove(s Streams) *cli.Command {
 	return &cli.Command{
-		Name: "remove", Usage: "remove a member for good; its id is never accepted again", ArgsUsage: "ID-OR-NAME", Flags: clientFlags(),
+		Name: "remove", Usage: "remove a member permanently; its id is never accepted again", ArgsUsage: "ID-OR-NAME", Flags: clientFlags(),
 		Action: func(c *cli.Context) error {
 			return withMember(c, func(ctx context.Context, client *clientv3.Client, m *etcdserverpb.Member) error {
 				if _, err := client.MemberRemove(ctx, m.ID); err != nil {
 					return fmt.Errorf("remove member %x: %w", m.ID, err)
 				}
-				fmt.Fprintf(s.Out, "Member %x was removed. Its data folder can be deleted.\n", m.ID)
+				fmt.Fprintf(s.Out, "Member %x was removed. Its data directory can be deleted.\n", m.ID)
 				return nil
 			})
 		},

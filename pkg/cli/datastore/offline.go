@@ -17,7 +17,7 @@ import (
 
 func snapshotCommand(s Streams) *cli.Command {
 	return &cli.Command{
-		Name: "snapshot", Usage: "save and restore the whole content",
+		Name: "snapshot", Usage: "save and restore the datastore's contents",
 		Subcommands: []*cli.Command{
 			{
 				Name: "save", Usage: "write a snapshot of a running member to a file", ArgsUsage: "FILE", Flags: clientFlags(),
@@ -29,14 +29,14 @@ func snapshotCommand(s Streams) *cli.Command {
 				},
 			},
 			{
-				Name: "restore", Usage: "make a new group of one from a snapshot, in an empty data folder", ArgsUsage: "FILE",
-				Description: "The group gets a new id, and its revision goes up by a billion, so that clients which knew the old one read everything anew.\n" +
-					"The other members are added to it afterwards.",
+				Name: "restore", Usage: "create a one-member cluster from a snapshot, in an empty data directory", ArgsUsage: "FILE",
+				Description: "The cluster gets a new id and its revision increases by a billion, so that clients of the old cluster list everything again.\n" +
+					"Add the other members afterwards.",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "data-dir", Value: "atoll-datastore", Usage: "folder of the new member"},
-					&cli.StringFlag{Name: "name", Value: "default", Usage: "its name"},
-					&cli.StringFlag{Name: "listen-peer", Value: "127.0.0.1:2380", Usage: "its address for the other members"},
-					&cli.BoolFlag{Name: "peer-tls", Usage: "members talk over TLS"},
+					&cli.StringFlag{Name: "data-dir", Value: "atoll-datastore", Usage: "data directory of the new member"},
+					&cli.StringFlag{Name: "name", Value: "default", Usage: "name of the new member"},
+					&cli.StringFlag{Name: "listen-peer", Value: "127.0.0.1:2380", Usage: "peer address of the new member"},
+					&cli.BoolFlag{Name: "peer-tls", Usage: "members use TLS between each other"},
 				},
 				Action: func(c *cli.Context) error {
 					if c.NArg() != 1 {
@@ -73,7 +73,7 @@ func saveSnapshot(c *cli.Context, s Streams, path string) error {
 	defer r.Close()
 	part, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
-		return remedy.Wrap(err, "choose a folder that can be written to")
+		return remedy.Wrap(err, "choose a directory that can be written to")
 	}
 	defer os.Remove(part.Name())
 	defer part.Close()
@@ -99,18 +99,18 @@ func saveSnapshot(c *cli.Context, s Streams, path string) error {
 
 func recoverCommand(s Streams) *cli.Command {
 	return &cli.Command{
-		Name: "recover", Usage: "make the last survivor of a group a group of one",
-		Description: "For the day on which more than half of the members are lost for ever. (For a server of a site that is `atoll member recover`.) Stop the survivor first. It keeps everything that it has,\n" +
-			"also what it received and the group had not confirmed. The group gets a new id: lost members that come back are refused and must\n" +
-			"join with empty folders. The revision goes up by a billion, so that clients read everything anew.\n\n" +
-			"If several members survived, recover the one with the highest raft index only: `etcdctl endpoint status` showed it.",
+		Name: "recover", Usage: "turn the last surviving member into a one-member cluster",
+		Description: "Use this when a majority of the members is permanently lost. (On a server of a site, use `atoll member recover`.)\nStop the survivor first. It keeps all its data, " +
+			"including entries that the cluster had not committed.\nThe cluster gets a new id: lost members that return are refused and must " +
+			"join with empty data directories.\nThe revision increases by a billion, so that clients list everything again.\n\n" +
+			"If several members survived, recover only the one with the highest Raft index, as shown by `etcdctl endpoint status`.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "data-dir", Value: "atoll-datastore", Usage: "folder of the survivor"},
-			&cli.BoolFlag{Name: "last-survivor", Usage: "yes, the others are lost for ever"},
+			&cli.StringFlag{Name: "data-dir", Value: "atoll-datastore", Usage: "data directory of the survivor"},
+			&cli.BoolFlag{Name: "last-survivor", Usage: "confirm that the other members are permanently lost"},
 		},
 		Action: func(c *cli.Context) error {
 			if !c.Bool("last-survivor") {
-				return argument.Wrong(remedy.Wrap(fmt.Errorf("the other members would be shut out for ever"), "add --last-survivor if they are lost"))
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("the other members would be excluded permanently"), "add --last-survivor if they are lost"))
 			}
 			// The other servers are looked for first, and told afterwards.
 			if err := notOfSite(c.String("data-dir"), "run `atoll member recover --last-survivor --yes`"); err != nil {

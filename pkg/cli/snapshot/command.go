@@ -42,7 +42,7 @@ func Command(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:    "snapshot",
 		Aliases: []string{"etcd-snapshot"}, // as K3s calls it
-		Usage:   "save this site in one encrypted file, and restore it from one",
+		Usage:   "save and restore encrypted snapshots of this site",
 		Subcommands: []*cli.Command{
 			saveCommand(s, at), listCommand(s, at), checkCommand(s, at), restoreCommand(s, at), pruneCommand(s, at), deleteCommand(s, at), keyCommand(s, at),
 		},
@@ -52,7 +52,7 @@ func Command(s Streams, at Sockets) *cli.Command {
 // flags are those that every subcommand takes.
 func flags(more ...cli.Flag) []cli.Flag {
 	return append(append(more,
-		&cli.StringFlag{Name: "dir", Usage: "folder of the snapshots", DefaultText: "that of --snapshot-dir"},
+		&cli.StringFlag{Name: "dir", Usage: "snapshot directory", DefaultText: "the value of --snapshot-dir"},
 	), config.FlagsNamed("data-dir")...)
 }
 
@@ -113,10 +113,10 @@ func steps(w io.Writer) func(string) {
 func saveCommand(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:        "save",
-		Usage:       "save the site now; safe to interrupt",
+		Usage:       "take a snapshot now; safe to interrupt",
 		Description: "Examples:\n\n   sudo atoll snapshot save\n   sudo atoll snapshot save --name before-upgrade --dir /media/usb",
 		Flags: flags(
-			&cli.StringFlag{Name: "name", Usage: "what its name begins with", Value: "manual"},
+			&cli.StringFlag{Name: "name", Usage: "prefix of the snapshot's name", Value: "manual"},
 			&cli.StringSliceFlag{Name: "recipient", Usage: "encrypt for this public key (age1...)", DefaultText: "those of --snapshot-recipient, or the site's own"}),
 		Action: func(c *cli.Context) error {
 			dir, folder, err := place(c, at)
@@ -167,7 +167,7 @@ func listCommand(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:        "list",
 		Aliases:     []string{"ls"},
-		Usage:       "list the snapshots that this server has",
+		Usage:       "list the snapshots on this server",
 		Description: "Examples:\n\n   sudo atoll snapshot list\n   sudo atoll snapshot list --dir /media/usb -o json",
 		Flags:       flags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: table or json", Value: "table"}),
 		Action: func(c *cli.Context) error {
@@ -213,7 +213,7 @@ func openSnapshot(c *cli.Context, folder snapshot.Folder) (path string, err erro
 func checkCommand(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:        "check",
-		Usage:       "read a snapshot to its end; exit code 3 when it is damaged. Needs no key",
+		Usage:       "verify a snapshot, without its key; exit code 3 if it is damaged",
 		ArgsUsage:   "NAME or FILE",
 		Description: "Example:\n\n   sudo atoll snapshot check scheduled-20260901T030000Z",
 		Flags:       flags(),
@@ -249,16 +249,16 @@ func checkCommand(s Streams, at Sockets) *cli.Command {
 func restoreCommand(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Usage:     "make this box the first server of a site from a snapshot; the server must not run",
+		Usage:     "restore a snapshot, making this node the site's first server; stop the server first",
 		ArgsUsage: "NAME or FILE",
-		Description: "The next `atoll server` on this box begins from it. Then start the other boxes, blank, with the token of the site; it is printed.\n" +
-			"Nothing changes before all of the snapshot was checked.\n\nExamples:\n\n" +
+		Description: "The next `atoll server` on this node starts from the snapshot. Then start the other nodes with empty data directories and\nthe site token, which this command prints. " +
+			"Nothing changes until the whole snapshot is verified.\n\nExamples:\n\n" +
 			"   sudo atoll snapshot restore --key owner.txt /media/usb/scheduled-20260901T030000Z.atollsnap\n" +
 			"   sudo atoll snapshot restore --replace manual-20260901T120000Z",
 		Flags: flags(
-			&cli.StringFlag{Name: "key", Usage: "file with the secret key that opens it", DefaultText: "the site's own, if this box has it"},
-			&cli.StringFlag{Name: "signer", Usage: "accept it only if this site has signed it (SHA256:...)", DefaultText: "the site that the key belongs to, or anybody"},
-			&cli.BoolFlag{Name: "replace", Usage: "move the server that is on this box aside, with its datastore and keys"}),
+			&cli.StringFlag{Name: "key", Usage: "file with the secret key that decrypts the snapshot", DefaultText: "the site's own, if this node has it"},
+			&cli.StringFlag{Name: "signer", Usage: "accept only a snapshot signed by this site (SHA256:...)", DefaultText: "the site that the key belongs to, or any signer"},
+			&cli.BoolFlag{Name: "replace", Usage: "move this node's existing datastore and keys aside"}),
 		Action: func(c *cli.Context) error {
 			dir, folder, err := place(c, at)
 			if err != nil {
@@ -295,14 +295,14 @@ func printRestored(s Streams, dir string, res snapshot.Result, known bool) {
 		fmt.Fprintf(s.Err, "It is signed by %s. Compare that with what `atoll snapshot check` has printed for others of this site.\n", res.Signer)
 	}
 	if res.Aside != "" {
-		fmt.Fprintf(s.Err, "What was on this box is in %s.\n", res.Aside)
+		fmt.Fprintf(s.Err, "What was on this node is in %s.\n", res.Aside)
 	}
 	fmt.Fprintln(s.Err, "Start the server now: "+config.InstalledService(config.ServiceFile).To("start"))
 	if token, err := node.SiteToken(dir, 24*time.Hour); err == nil {
-		fmt.Fprintln(s.Err, "Start the other boxes, blank, with the token of the site:")
+		fmt.Fprintln(s.Err, "Start the other nodes, blank, with the token of the site:")
 		fmt.Fprintln(s.Out, token)
 	}
-	fmt.Fprintln(s.Err, "Volumes are not in a snapshot. Once all boxes are Ready, let pods go on with empty ones: atoll volume reset --yes")
+	fmt.Fprintln(s.Err, "Volumes are not in a snapshot. Once all nodes are Ready, let pods go on with empty ones: atoll volume reset --yes")
 }
 
 // restoreKeys returns what opens a snapshot here, and who must have made it.
@@ -334,9 +334,9 @@ func restoreKeys(c *cli.Context, dir string) (ids []age.Identity, signers []snap
 func pruneCommand(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:        "prune",
-		Usage:       "remove old snapshots from the servers of this site",
-		Description: "Copies in other folders and in a bucket stay.\n\nExample:\n\n   sudo atoll snapshot prune --keep 3",
-		Flags:       flags(&cli.IntFlag{Name: "keep", Usage: "how many stay of those whose names begin alike", Value: 5}),
+		Usage:       "delete old snapshots from the servers of this site",
+		Description: "Copies in other directories and in a bucket are kept.\n\nExample:\n\n   sudo atoll snapshot prune --keep 3",
+		Flags:       flags(&cli.IntFlag{Name: "keep", Usage: "number of snapshots to keep for each name prefix", Value: 5}),
 		Action: func(c *cli.Context) error {
 			_, folder, err := place(c, at)
 			if err != nil {
@@ -364,7 +364,7 @@ func deleteCommand(s Streams, at Sockets) *cli.Command {
 		Name:        "delete",
 		Usage:       "delete one snapshot from the servers of this site",
 		ArgsUsage:   "NAME",
-		Description: "Copies in other folders and in a bucket stay.\n\nExample:\n\n   sudo atoll snapshot delete manual-20260901T120000Z",
+		Description: "Copies in other directories and in a bucket are kept.\n\nExample:\n\n   sudo atoll snapshot delete manual-20260901T120000Z",
 		Flags:       flags(),
 		Action: func(c *cli.Context) error {
 			_, folder, err := place(c, at)
@@ -400,7 +400,7 @@ func deleteElsewhere(ctx context.Context, s Streams, at Sockets, names []string)
 		return snapshot.NoteDeleted(ctx, client, names...)
 	})
 	if err != nil {
-		fmt.Fprintf(s.Err, "The other servers of the site do not know of it (%v), and may give it back to this one: then do it again while `atoll status` is well.\n", err)
+		fmt.Fprintf(s.Err, "The other servers of the site were not notified (%v) and may copy the snapshot back: if so, repeat this when `atoll status` is OK.\n", err)
 	}
 }
 
@@ -419,8 +419,8 @@ func onSite(ctx context.Context, at Sockets, do func(context.Context, *clientv3.
 func keyCommand(s Streams, at Sockets) *cli.Command {
 	return &cli.Command{
 		Name:        "key",
-		Usage:       "print the site's secret key for snapshots: keep a copy away from the site",
-		Description: "Whoever has it can open every snapshot that was not encrypted for another key.\n\nExample:\n\n   sudo atoll snapshot key > store-0421.key",
+		Usage:       "print the site's secret snapshot key; keep a copy off site",
+		Description: "The key decrypts every snapshot that was not encrypted for another key.\n\nExample:\n\n   sudo atoll snapshot key > store-0421.key",
 		Flags:       flags(),
 		Action: func(c *cli.Context) error {
 			dir, _, err := place(c, at)
@@ -429,7 +429,7 @@ func keyCommand(s Streams, at Sockets) *cli.Command {
 			}
 			text, err := os.ReadFile(filepath.Join(dir, filepath.FromSlash(snapshot.KeyFile)))
 			if err != nil {
-				return remedy.Wrap(fmt.Errorf("this box has no key for snapshots: %w", err), "run this with sudo on a server that has made or received one")
+				return remedy.Wrap(fmt.Errorf("this node has no key for snapshots: %w", err), "run this with sudo on a server that has made or received one")
 			}
 			if _, err = s.Out.Write(text); err == nil {
 				_ = onSite(c.Context, at, snapshot.NoteKeyRead) // else `atoll status` goes on advising it

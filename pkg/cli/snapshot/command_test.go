@@ -151,7 +151,7 @@ func TestSnapshotOfASite(t *testing.T) {
 		t.Fatalf("save: %d %s", code, errs)
 	}
 	unwanted := strings.TrimSuffix(filepath.Base(strings.TrimSpace(out)), snapshot.Extension)
-	if code, out, errs = call(t, socket, "snapshot", "delete", "--data-dir", old, unwanted); code != 0 || strings.Contains(errs, "do not know") {
+	if code, out, errs = call(t, socket, "snapshot", "delete", "--data-dir", old, unwanted); code != 0 || strings.Contains(errs, "were not notified") {
 		t.Errorf("delete: %d %s%s", code, out, errs)
 	}
 	if r, err := snapshot.ReadRecord(t.Context(), client); err != nil || !slices.Equal(r.Deleted, []string{unwanted}) {
@@ -289,7 +289,7 @@ func TestPrune(t *testing.T) {
 		t.Errorf("keep none: %d %s, left %v", code, errs, rest())
 	}
 	code, out, errs := call(t, "", "snapshot", "prune", "--data-dir", dir, "--keep", "2")
-	if !strings.Contains(errs, "other servers of the site do not know") {
+	if !strings.Contains(errs, "other servers of the site were not notified") {
 		t.Errorf("with no server running it says %s", errs)
 	}
 	if want := slices.Delete(slices.Clone(names), 1, 2); code != 0 || strings.TrimSpace(out) != names[1] || !slices.Equal(rest(), want) {

@@ -28,7 +28,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	}
 	folder, err := os.MkdirTemp(s.TempDir, SnapshotFolder)
 	if err != nil {
-		return toGRPC(fmt.Errorf("make a folder for a snapshot: %w", err))
+		return toGRPC(fmt.Errorf("make a directory for a snapshot: %w", err))
 	}
 	defer os.RemoveAll(folder)
 	began := time.Now()

@@ -112,7 +112,7 @@ func (g *Group) guard(what string, f func()) {
 		if r := recover(); r != nil {
 			g.log.Error("datastore group broken", "part", what, "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 			g.fail(remedy.Wrap(fmt.Errorf("%s of the datastore group: %w: %v", what, ErrDamaged, r),
-				"start the process again; if this comes back, remove this member from the group and let it join with an empty data folder"))
+				"start the process again; if this comes back, remove this member from the group and let it join with an empty data directory"))
 		}
 	}()
 	f()

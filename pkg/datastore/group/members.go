@@ -408,7 +408,7 @@ func checkMember(m *pb.Member, seen map[uint64]bool, now outlook) error {
 	case seen[m.ID]:
 		return fmt.Errorf("%w: member %x is in it twice", ErrChange, m.ID)
 	case now.removed(m.ID):
-		return remedy.Wrap(fmt.Errorf("%w: member %x was removed before, and ids are never used again", ErrChange, m.ID), "empty its data folder, so that it gets a new id")
+		return remedy.Wrap(fmt.Errorf("%w: member %x was removed before, and ids are never used again", ErrChange, m.ID), "empty its data directory, so that it gets a new id")
 	}
 	seen[m.ID] = true
 	return nil

@@ -138,12 +138,12 @@ func withDefaults(cfg Config) Config {
 }
 
 func removedError(id uint64) error {
-	return remedy.Wrap(fmt.Errorf("member %x: %w", id, ErrRemoved), "empty its data folder and let it join the group as a new member")
+	return remedy.Wrap(fmt.Errorf("member %x: %w", id, ErrRemoved), "empty its data directory and let it join the group as a new member")
 }
 
 // replaceMe says what to do with a member whose disk has lost what it had promised to the others.
 func replaceMe(err error, id uint64) error {
-	return remedy.Wrap(err, "remove member %x from the group, empty its data folder, and let it join as a new member; if it is the only one, restore a snapshot", id)
+	return remedy.Wrap(err, "remove member %x from the group, empty its data directory, and let it join as a new member; if it is the only one, restore a snapshot", id)
 }
 
 // openLog reads the log, finishes what a crash interrupted, checks that log and state fit, and opens the log for appending.
@@ -175,7 +175,7 @@ func (g *Group) openLog(ctx context.Context, id state.Identity) (*Contents, erro
 	}
 	if got := new(pb.Metadata); got.Unmarshal(c.Metadata) != nil || got.NodeID != id.MemberID || got.ClusterID != id.ClusterID {
 		return nil, remedy.Wrap(fmt.Errorf("the log is of member %x of group %x, the state of member %x of group %x", got.NodeID, got.ClusterID, id.MemberID, id.ClusterID),
-			"put back the log and the state that belong together, or empty the data folder and let the member join again")
+			"put back the log and the state that belong together, or empty the data directory and let the member join again")
 	}
 	if applied, term, err = g.finishInstall(ctx, c, applied, term); err != nil {
 		return nil, err

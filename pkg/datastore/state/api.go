@@ -33,7 +33,7 @@ var (
 	ErrClosed      = errors.New("the state is closed")                                // or being closed
 	ErrReset       = errors.New("the state was replaced by a snapshot meanwhile")     // ask again
 	ErrUnsupported = errors.New("this version does not know the command")             // and stops before it, until a version runs that does
-	ErrInUse       = errors.New("the state's folder is in use by another process")    // nothing was changed
+	ErrInUse       = errors.New("the state's directory is in use by another process") // nothing was changed
 	errNoAnswer    = errors.New("nobody on this member waits for the answer to this") // Response of a command that is not Local
 )
 

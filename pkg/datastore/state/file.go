@@ -255,7 +255,7 @@ func checkFile(ctx context.Context, c *conn) error {
 // damaged makes an error that people see.
 func damaged(format string, args ...any) error {
 	return remedy.Wrap(fmt.Errorf("%w: %w", ErrDamaged, fmt.Errorf(format, args...)),
-		"let this member be filled again by the others (remove it, add it with an empty folder), or restore a snapshot; a failing disk is the usual cause")
+		"let this member be filled again by the others (remove it, add it with an empty directory), or restore a snapshot; a failing disk is the usual cause")
 }
 
 // asDamage makes what SQLite finds wrong with the content of a file our ErrDamaged.

@@ -17,14 +17,14 @@ import (
 func lockFolder(dir string) (unlock func(), err error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("lock the folder of the state: %w", err)
+		return nil, fmt.Errorf("lock the directory of the state: %w", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, remedy.Wrap(fmt.Errorf("%w: %s", ErrInUse, dir), "stop the other process first")
 		}
-		return nil, fmt.Errorf("lock the folder of the state: %w", err)
+		return nil, fmt.Errorf("lock the directory of the state: %w", err)
 	}
 	return func() {
 		// Closing alone is not enough: a child that this process is starting has the file too, until it runs its program.

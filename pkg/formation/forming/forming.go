@@ -198,7 +198,7 @@ func (in Input) stay(wait, try string) Decision {
 func (in Input) committed() Decision {
 	d := in.stay("", "")
 	if why := in.leaves(); why != "" {
-		d.Fenced, d.Wait = true, why+"; this box joins it as a new one"
+		d.Fenced, d.Wait = true, why+"; this node joins it as a new one"
 		return d
 	}
 	if in.Self.Joined || in.Self.Lived {
@@ -206,7 +206,7 @@ func (in Input) committed() Decision {
 	}
 	if v, dead := in.death(); dead {
 		d.Next, d.Reset = in.Self.freed(), true
-		d.Wait = fmt.Sprintf("%s went on without this box; beginning again", v.Name)
+		d.Wait = fmt.Sprintf("%s went on without this node; beginning again", v.Name)
 	}
 	return d
 }
@@ -219,7 +219,7 @@ func (in Input) leaves() string {
 		switch {
 		case !v.Live || !v.Proven || v.Vote != Committed:
 		case v.Removed && v.Group() == own:
-			return "this box was put out of the site"
+			return "this node was removed from the site"
 		case over && slices.Contains(v.Supersedes, own) && !in.Committed.After(v.Had[own]):
 			return "the site went on without the servers that were lost"
 		}
@@ -272,7 +272,7 @@ func (in Input) bound() Decision {
 	p, self := in.Self.Proposal, in.Self
 	committed, accepted, abandoned := in.members(Committed), in.members(Accepted), in.members(Abandoned)
 	if _, dead := in.death(); dead {
-		return Decision{Next: self.freed(), Wait: "the group that was being formed is given up; beginning again"}
+		return Decision{Next: self.freed(), Wait: "formation of the datastore cluster was abandoned; starting again"}
 	}
 	next := self
 	if self.Vote == Abandoned {
@@ -281,9 +281,9 @@ func (in Input) bound() Decision {
 			next.Vote = Committed
 			return Decision{Next: next, CopyFrom: committed}
 		case len(abandoned)+1 > len(p.Members)-p.Quorum():
-			return Decision{Next: self.freed(), Wait: "the group that was being formed is given up; beginning again"}
+			return Decision{Next: self.freed(), Wait: "formation of the datastore cluster was abandoned; starting again"}
 		}
-		return in.stay("a group was being formed and "+in.silent()+" does not say how it ended", "switch it on, or replace it and wait")
+		return in.stay("a datastore cluster was being formed and "+in.silent()+" does not say how it ended", "switch it on, or replace it and wait")
 	}
 	switch {
 	case len(committed) > 0:
@@ -293,12 +293,12 @@ func (in Input) bound() Decision {
 		next.Vote = Committed
 		return Decision{Next: next}
 	case self.Box == p.Proposer && (in.Stalled || len(abandoned) > 0):
-		return Decision{Next: self.freed(), Wait: in.silent() + " does not agree to the group; beginning again"}
+		return Decision{Next: self.freed(), Wait: in.silent() + " does not agree to the proposed members; starting again"}
 	case in.Stalled:
 		next.Vote = Abandoned
-		return Decision{Next: next, Wait: "the group that was being formed does not come about; asking the others to give it up"}
+		return Decision{Next: next, Wait: "formation of the datastore cluster is stuck; asking the others to abandon it"}
 	}
-	return in.stay("forming the group with "+names(p.Members, self.Box), "")
+	return in.stay("forming the datastore cluster with "+names(p.Members, self.Box), "")
 }
 
 // silent names the members of the own proposal that are not live.
@@ -311,7 +311,7 @@ func (in Input) silent() string {
 		}
 	}
 	if len(missing) == 0 {
-		return "one of the boxes"
+		return "one of the nodes"
 	}
 	return names(missing, "")
 }
@@ -346,7 +346,7 @@ func (in Input) blank() Decision {
 	case 0:
 		return in.unite()
 	case 1:
-		d := in.stay("asking the site for a seat", "")
+		d := in.stay("asking to join the site as a server", "")
 		d.Join, d.Via = ids[0], groups[ids[0]]
 		return d
 	}
@@ -354,40 +354,40 @@ func (in Input) blank() Decision {
 	for _, id := range ids {
 		all = append(all, strings.Join(called[id], " and "))
 	}
-	return in.stay(fmt.Sprintf("there are %d groups of this site on the network: %s", len(ids), strings.Join(all, "; ")),
-		"decide with which of them the site goes on, and run `atoll member rejoin` on each server of the others, such as a used box from another shop")
+	return in.stay(fmt.Sprintf("there are %d datastore clusters of this site on the network: %s", len(ids), strings.Join(all, "; ")),
+		"decide which one to keep, and run `atoll member rejoin` on each server of the others, such as a used machine from another site")
 }
 
 // unite decides for a blank box that sees no group.
 func (in Input) unite() Decision {
 	if in.Self.Returns {
-		return in.stay("looking for the servers of the site, which went on without this box",
+		return in.stay("looking for the servers of the site, which went on without this node",
 			"switch them on, and check the cables; if they are lost for good, restore a snapshot with `atoll snapshot restore --replace`")
 	}
 	for _, v := range in.Views {
 		if in.acceptable(v) {
 			next := in.Self
 			next.Vote, next.Proposal, next.Round = Accepted, v.Proposal, v.Proposal.Round
-			return Decision{Next: next, Wait: "forming the group with " + names(v.Proposal.Members, in.Self.Box)}
+			return Decision{Next: next, Wait: "forming the datastore cluster with " + names(v.Proposal.Members, in.Self.Box)}
 		}
 	}
 	candidates, twins := in.candidates()
 	if slices.ContainsFunc(twins, func(m Member) bool { return m.Box == in.Self.Box }) {
-		return in.stay(fmt.Sprintf("another box of the site is called %s too", in.Name), "give this box another name with --node-name, or start all with --with-node-id")
+		return in.stay(fmt.Sprintf("another node of the site is called %s too", in.Name), "give this node another name with --node-name, or start all with --with-node-id")
 	}
 	if len(candidates) < in.Servers {
 		if len(twins) > 0 {
-			return in.stay(in.here(candidates)+"; these have the name of another box, and cannot take part: "+names(twins, ""),
-				"give each box a name of its own with --node-name, or start all with --with-node-id")
+			return in.stay(in.here(candidates)+"; these have the name of another node, and cannot take part: "+names(twins, ""),
+				"give each node a name of its own with --node-name, or start all with --with-node-id")
 		}
-		return in.stay(in.missing(candidates), "start the others with the same token; where multicast is blocked, give each box `--server ADDRESS` of another one")
+		return in.stay(in.missing(candidates), "start the others with the same token; where multicast is blocked, give each node `--server ADDRESS` of another one")
 	}
 	candidates = candidates[:in.Servers]
 	switch i := slices.IndexFunc(candidates, func(m Member) bool { return m.Box == in.Self.Box }); {
 	case i < 0:
-		return in.stay("all seats of the site are being taken by others: "+names(candidates, ""), "")
+		return in.stay("other nodes are taking all server places of the site: "+names(candidates, ""), "")
 	case i > 0:
-		return in.stay("waiting for "+candidates[0].Name+" to form the group", "")
+		return in.stay("waiting for "+candidates[0].Name+" to form the datastore cluster", "")
 	case in.Servers == 1 && !in.Listened:
 		return in.stay("listening for others of this site", "")
 	}
@@ -397,7 +397,7 @@ func (in Input) unite() Decision {
 	}
 	next := in.Self
 	next.Vote, next.Proposal, next.Round = Accepted, p, p.Round
-	return Decision{Next: next, Wait: "forming the group with " + names(candidates, in.Self.Box)}
+	return Decision{Next: next, Wait: "forming the datastore cluster with " + names(candidates, in.Self.Box)}
 }
 
 // acceptable tells whether a box offers a proposal that this one may and should accept: all members see each other.
@@ -460,7 +460,7 @@ func (in Input) missing(candidates []Member) string {
 		}
 	}
 	if len(busy) > 0 {
-		return text + "; " + strings.Join(busy, " and ") + " were forming a group without this box"
+		return text + "; " + strings.Join(busy, " and ") + " were forming a datastore cluster without this node"
 	}
 	text += ", waiting for the others"
 	if len(returning) > 0 {

@@ -372,15 +372,15 @@ func TestWhatPeopleAreTold(t *testing.T) {
 	}{
 		{"alone", nil, "1 of 3 servers are here, waiting for the others"},
 		{"two", []forming.View{blank("a")}, "2 of 3 servers are here (with n-a), waiting for the others"},
-		{"three", []forming.View{blank("a"), blank("c")}, "waiting for n-a to form the group"},
+		{"three", []forming.View{blank("a"), blank("c")}, "waiting for n-a to form the datastore cluster"},
 		{"one that was put out", []forming.View{blank("a"), returning}, "2 of 3 servers are here (with n-a), waiting for the others; n-c belonged to the site before, and looks for it"},
-		{"too many", []forming.View{blank("0"), blank("1"), blank("2"), blank("3")}, "all seats of the site are being taken by others: n-0 and n-1 and n-2"},
-		{"same name", []forming.View{twin, blank("c")}, "another box of the site is called n-b too"},
-		{"all of one name", []forming.View{image("c"), image("d")}, "1 of 3 servers are here; these have the name of another box, and cannot take part: n-b and n-b"},
-		{"two others of one name", []forming.View{image("0"), image("1")}, "another box of the site is called n-b too"},
-		{"a group", []forming.View{member("a", 7)}, "asking the site for a seat"},
-		{"a group and the one that it was", []forming.View{member("a", 7), survivor}, "asking the site for a seat"},
-		{"two groups", []forming.View{member("a", 7), member("c", 8)}, "there are 2 groups of this site on the network: n-a; n-c"},
+		{"too many", []forming.View{blank("0"), blank("1"), blank("2"), blank("3")}, "other nodes are taking all server places of the site: n-0 and n-1 and n-2"},
+		{"same name", []forming.View{twin, blank("c")}, "another node of the site is called n-b too"},
+		{"all of one name", []forming.View{image("c"), image("d")}, "1 of 3 servers are here; these have the name of another node, and cannot take part: n-b and n-b"},
+		{"two others of one name", []forming.View{image("0"), image("1")}, "another node of the site is called n-b too"},
+		{"a group", []forming.View{member("a", 7)}, "asking to join the site as a server"},
+		{"a group and the one that it was", []forming.View{member("a", 7), survivor}, "asking to join the site as a server"},
+		{"two groups", []forming.View{member("a", 7), member("c", 8)}, "there are 2 datastore clusters of this site on the network: n-a; n-c"},
 	} {
 		d := forming.Decide(forming.Input{Self: forming.Record{Box: "b"}, Name: "n-b", Servers: 3, Views: row.views, NewID: 1})
 		if d.Wait != row.want {

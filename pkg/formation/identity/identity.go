@@ -84,7 +84,7 @@ func Load(dir string) (Identity, error) {
 	keyFile, certFile := Files(dir)
 	keyPEM, err := os.ReadFile(keyFile)
 	if err != nil {
-		return Identity{}, fmt.Errorf("read the key of this box: %w", err)
+		return Identity{}, fmt.Errorf("read the key of this node: %w", err)
 	}
 	block, _ := pem.Decode(keyPEM)
 	if block == nil {
@@ -113,7 +113,7 @@ func Load(dir string) (Identity, error) {
 // Make makes a new identity in dir, in place of one that is there.
 func Make(dir string) (Identity, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return Identity{}, remedy.Wrap(fmt.Errorf("make the key of this box: %w", err), "check that the data folder is writable and the disk is not full")
+		return Identity{}, remedy.Wrap(fmt.Errorf("make the key of this node: %w", err), "check that the data directory is writable and the disk is not full")
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -184,8 +184,8 @@ func of(pair tls.Certificate) (Identity, error) {
 }
 
 func damaged(file string, err error) error {
-	return remedy.Wrap(fmt.Errorf("the key of this box in %s is damaged: %w", file, err),
-		"if other boxes of the site are well, remove the whole data folder of this one and start it again: it joins as a new box")
+	return remedy.Wrap(fmt.Errorf("the key of this node in %s is damaged: %w", file, err),
+		"if other nodes of the site are healthy, remove the whole data directory of this node and start it again: it joins as a new node")
 }
 
 // ClientTLS is for connections to a box. fingerprint may be empty for whoever answers: then the caller must ask for another proof.
@@ -224,4 +224,4 @@ func verify(protocol, fingerprint string) func(tls.ConnectionState) error {
 }
 
 // ErrOtherBox tells that another box answers at an address than the one that was looked for.
-var ErrOtherBox = errors.New("the address belongs to another box")
+var ErrOtherBox = errors.New("the address belongs to another node")

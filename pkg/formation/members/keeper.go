@@ -273,7 +273,7 @@ func (k *Keeper) act(ctx context.Context, a Action) error {
 		k.seated[a.Box] = seated{a.Name, time.Now()}
 		k.listedAt = time.Time{}
 		k.mu.Unlock()
-		log.Info("a box was taken in as a server; it catches up before it may vote")
+		log.Info("a node was taken in as a server; it catches up before it may vote")
 	case Promote:
 		if a.Replaces != nil {
 			ctx = k.cfg.InsteadOf(ctx, a.Replaces.ID)
@@ -291,7 +291,7 @@ func (k *Keeper) act(ctx context.Context, a Action) error {
 	case Remove:
 		left, err := k.client.MemberRemove(ctx, a.ID)
 		if err != nil {
-			return fmt.Errorf("put %s out: %w", a.Name, err)
+			return fmt.Errorf("remove %s: %w", a.Name, err)
 		}
 		if has(left.Members, a.Box) {
 			log.Warn("a server was a member twice, and is one once now")
@@ -305,9 +305,9 @@ func (k *Keeper) act(ctx context.Context, a Action) error {
 
 // forget removes the node of a server that is no member any more.
 func (k *Keeper) forget(ctx context.Context, log *slog.Logger, name, box string) {
-	log.Warn("a server was put out", "gone", name, "goneBox", identity.Short(box))
+	log.Warn("a server was removed", "gone", name, "goneBox", identity.Short(box))
 	if err := k.cfg.Nodes.Forget(ctx, name, box); err != nil {
-		log.Warn("the node of a server that was put out is still known, trying again", "err", err) // clean does
+		log.Warn("the Node object of a removed server still exists, trying again", "err", err) // clean does
 	}
 }
 
@@ -399,8 +399,8 @@ func (k *Keeper) Seat(ctx context.Context, box, name string, spare bool) (format
 	view := k.cfg.View()
 	if view.Leader == 0 {
 		return formation.Seat{
-			Wait: fmt.Sprintf("the site of %s has no majority of its servers at the moment, and can take nobody in", k.cfg.Name),
-			Try:  fmt.Sprintf("switch its other servers on; if they are lost for good, run `atoll member recover --last-survivor` on %s; if %[1]s is a used box from another shop, remove its data folder there", k.cfg.Name),
+			Wait: fmt.Sprintf("the site of %s has no quorum at the moment, and cannot add a server", k.cfg.Name),
+			Try:  fmt.Sprintf("switch its other servers on; if they are lost for good, run `atoll member recover --last-survivor` on %s; if %[1]s is a used node from another shop, remove its data directory there", k.cfg.Name),
 		}, nil
 	}
 	list, err := k.Members(ctx)
@@ -431,7 +431,7 @@ func (k *Keeper) Seat(ctx context.Context, box, name string, spare bool) (format
 	k.poke()
 	wait, ok := k.waits[box]
 	if !ok {
-		wait.Text = "the site looks for a seat for this box"
+		wait.Text = "the site is preparing to add this node as a server"
 	}
 	return formation.Seat{Wait: wait.Text, Try: wait.Try, Spare: wait.Spare}, nil
 }

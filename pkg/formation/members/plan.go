@@ -110,7 +110,7 @@ func (m Member) alive() bool { return m.Silent < aliveWithin }
 // cameAfter tells whether m was taken in while the other one was silent already.
 func (m Member) cameAfter(other Member) bool { return m.TakenIn > 0 && m.TakenIn < other.Silent }
 
-func (m Member) label() string { return cmp.Or(m.Name, "a new box") }
+func (m Member) label() string { return cmp.Or(m.Name, "a new node") }
 
 func quorum(voters int) int { return voters/2 + 1 }
 
@@ -169,7 +169,7 @@ func Plan(members []Member, applicants []Applicant, policy Policy) Outcome {
 			out.Action = action
 			fallthrough // one change at a time, but it is on its way
 		case action != nil:
-			out.Waits[a.Box] = Wait{Text: "the site is taking this box in"}
+			out.Waits[a.Box] = Wait{Text: "the site is adding this node"}
 		default:
 			out.Waits[a.Box] = wait
 		}
@@ -262,7 +262,7 @@ func (s site) shrink() *Action {
 		return nil
 	}
 	return &Action{Kind: Remove, ID: dead.ID, Box: dead.Box, Name: dead.Name, Quorum: words,
-		Why: fmt.Sprintf("it has been silent for %s, and others have all seats", dead.Silent.Round(time.Second))}
+		Why: fmt.Sprintf("it has been silent for %s, and the site has all its servers", dead.Silent.Round(time.Second))}
 }
 
 // replaceable finds the voter in whose place a server may vote: the one of its name first, else the one silent for longest.
@@ -296,12 +296,12 @@ func (s site) admit(a Applicant) (*Action, Wait) {
 		case m.alive():
 			return nil, Wait{
 				Text: fmt.Sprintf("a server called %s is part of this site and alive", a.Name), Spare: a.Asking > m.Silent+outlived,
-				Try: "give this box another name with --node-name, or start all boxes with --with-node-id; as it is, it takes that server's place when it dies",
+				Try: "give this node another name with --node-name, or start all nodes with --with-node-id; as it is, it takes that server's place when it dies",
 			}
 		case m.Silent <= after:
 			return nil, Wait{
-				Text: fmt.Sprintf("the server called %s has been silent for %s, and this box takes its place after %s", a.Name, silent, after),
-				Try:  "wait, or put the dead one out at once with `atoll member remove NAME` on a server",
+				Text: fmt.Sprintf("the server called %s has been silent for %s, and this node takes its place after %s", a.Name, silent, after),
+				Try:  "wait, or remove the dead server now with `atoll member remove NAME` on a server",
 			}
 		case !m.Learner: // a learner is forgotten first
 			add.Why, add.Replaces = fmt.Sprintf("%s has been silent for %s", m.Name, silent), &m
@@ -321,6 +321,6 @@ func (s site) full() Wait {
 	}
 	return Wait{
 		Text: fmt.Sprintf("the site has %d servers and takes no more: %s", len(names), strings.Join(names, ", ")),
-		Try:  "to run workloads on this box, start it as `atoll agent`; or put a server out that is not needed, with `atoll member remove NAME` on another",
+		Try:  "to run workloads on this node, start it as `atoll agent`; or remove a server that is not needed, with `atoll member remove NAME` on another",
 	}
 }

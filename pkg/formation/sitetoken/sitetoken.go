@@ -46,7 +46,7 @@ const (
 	MaxServers = 5
 
 	hourForm = "2006010215" // in UTC
-	again    = "copy the whole line again from where it was made, or make a new one with `atoll token generate --site NAME --servers 3`"
+	again    = "copy the whole token again, or generate a new one with `atoll token generate --site NAME --servers 3`"
 )
 
 var (
@@ -96,9 +96,9 @@ func Generate(site string, servers int, expires time.Time) (Token, error) {
 func checkServers(n int) error {
 	switch {
 	case n < 1 || n > MaxServers:
-		return remedy.Wrap(fmt.Errorf("%d servers: a site has 1 to %d", n, MaxServers), "use 3; further boxes can be agents")
+		return remedy.Wrap(fmt.Errorf("%d servers: a site has 1 to %d", n, MaxServers), "use 3; further nodes can be agents")
 	case n%2 == 0:
-		return remedy.Wrap(fmt.Errorf("%d servers live through the loss of no more boxes than %d do", n, n-1), "use %d or %d", n-1, n+1)
+		return remedy.Wrap(fmt.Errorf("%d servers live through the loss of no more nodes than %d do", n, n-1), "use %d or %d", n-1, n+1)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func Parse(text string) (Token, error) {
 	}
 	if !strings.HasPrefix(text, prefix) {
 		if Is(text) {
-			return Token{}, remedy.Wrap(errors.New("the site token was made by a newer version of atoll"), "use the same version of atoll on all boxes")
+			return Token{}, remedy.Wrap(errors.New("the site token was made by a newer version of atoll"), "use the same version of atoll on all nodes")
 		}
 		return Token{}, remedy.Wrap(fmt.Errorf("%w: it does not start with %s", ErrDamaged, prefix), again)
 	}
@@ -231,7 +231,7 @@ func (t Token) CheckTime(now time.Time) error {
 	if t.expires.IsZero() || now.Before(t.expires) {
 		return nil
 	}
-	return remedy.Wrap(expired(t.expires, "this box", now), "check the clock with `date`; if it is right, make a new token with `atoll token generate`")
+	return remedy.Wrap(expired(t.expires, "this node", now), "check the clock with `date`; if it is right, make a new token with `atoll token generate`")
 }
 
 func expired(end time.Time, whose string, now time.Time) error {
@@ -274,7 +274,7 @@ func (t Token) Admits(now time.Time, renewal string, key []byte) error {
 	if now.Before(good) {
 		return nil
 	}
-	return remedy.Wrap(expired(good, "the server", now), "run `sudo atoll token site` on a server of the site, and give this box the token that it prints")
+	return remedy.Wrap(expired(good, "the server", now), "run `sudo atoll token site` on a server of the site, and give this node the token that it prints")
 }
 
 // AdmitsRenewed is Admits for a site that takes nobody in with the token as it was made, however long that is good.

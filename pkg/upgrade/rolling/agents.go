@@ -65,7 +65,7 @@ func (u *Upgrade) agents(ctx context.Context, did *Result) error {
 
 var (
 	errAway  = errors.New("the agent is not there")
-	errLacks = errors.New("no server has the program for it")
+	errLacks = errors.New("no server has the binary for it")
 )
 
 // agent upgrades one, and returns nil when it runs the new version.
@@ -110,7 +110,7 @@ func (u *Upgrade) agent(ctx context.Context, n *corev1.Node) error {
 		case now == Done:
 			return nil
 		case !strings.HasPrefix(now, Again):
-			return remedy.Wrap(fmt.Errorf("%w there: %s", ErrDoesNotWork, now), "look at the log of that box, then upgrade again")
+			return remedy.Wrap(fmt.Errorf("%w there: %s", ErrDoesNotWork, now), "check the log of that node, then upgrade again")
 		case trouble == "": // perhaps for want of a program for its processor, which servers have not needed
 			if err := u.fetched(ctx, arch); err != nil {
 				return err
@@ -119,14 +119,14 @@ func (u *Upgrade) agent(ctx context.Context, n *corev1.Node) error {
 			trouble = said()
 			over.Reset(upgradeWithin)
 		case now != trouble: // the program is here, and it cannot take it, such as for want of room: it goes on trying, and the others need not wait
-			return remedy.Wrap(errors.New(now), "look at that box")
+			return remedy.Wrap(errors.New(now), "check that node")
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-over.C:
-			return remedy.Wrap(errors.New(cmp.Or(trouble, "nothing is heard of it")), "look at that box; if its version of atoll is older than this way of upgrading, run `atoll upgrade` on it")
+			return remedy.Wrap(errors.New(cmp.Or(trouble, "nothing is heard of it")), "check that node; if its version of atoll predates upgrades from a server, run `atoll upgrade` on it")
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (u *Upgrade) fetched(ctx context.Context, arch string) error {
 
 // text is for people, on one line.
 func (r Result) text(version string) string {
-	text := fmt.Sprintf("boxes that run %s: %d", version, r.Boxes)
+	text := fmt.Sprintf("nodes that run %s: %d", version, r.Boxes)
 	if len(r.Away) > 0 {
 		text += "; when it is back, so does " + strings.Join(r.Away, ", ")
 	}

@@ -309,7 +309,7 @@ func (c *Controller) awaitHub(ctx context.Context, v *ClusterVersion, say func(s
 			return ctx.Err()
 		}
 		if time.Since(began) > hubWithin {
-			_ = c.tell(ctx, v, hubLost, fmt.Sprintf("the hub was connected before the servers ran %s, and has not answered for %s since; if the line was cut, the version may be good: release it again with a change", v.Spec.Version, hubWithin))
+			_ = c.tell(ctx, v, hubLost, fmt.Sprintf("the hub was connected before the servers ran %s, and has not answered for %s since; if the uplink was down, the version may be good: release it again with a change", v.Spec.Version, hubWithin))
 		}
 	}
 	return nil
@@ -319,9 +319,9 @@ func (c *Controller) awaitHub(ctx context.Context, v *ClusterVersion, say func(s
 func (c *Controller) know(ctx context.Context, v *ClusterVersion, sums map[string]string) error {
 	nodes, err := c.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return fmt.Errorf("look which boxes there are: %w", err)
+		return fmt.Errorf("list the nodes: %w", err)
 	}
-	kinds := map[string]string{runtime.GOARCH: "this box"}
+	kinds := map[string]string{runtime.GOARCH: "this node"}
 	for _, n := range nodes.Items {
 		if arch := n.Status.NodeInfo.Architecture; arch != "" {
 			kinds[arch] = n.Name
@@ -361,12 +361,12 @@ func (c *Controller) unpacksTo(ctx context.Context, v *ClusterVersion, p Program
 
 func (c *Controller) source(p Program) (Source, error) {
 	if p.URL != "" {
-		return Source{http.DefaultClient, p.URL, p.URL, "put the program there"}, nil
+		return Source{http.DefaultClient, p.URL, p.URL, "put the binary there"}, nil
 	}
 	if from, ok := c.Hub(p.SHA256); ok {
 		return from, nil
 	}
-	return Source{}, remedy.Wrap(fmt.Errorf("%w: it names no url, and this site has no hub", errSpec), "give each program a url")
+	return Source{}, remedy.Wrap(fmt.Errorf("%w: it names no url, and this site has no hub", errSpec), "give each binary a url")
 }
 
 // open opens the wanted program for boxes of a processor. It is fetched once.
@@ -395,7 +395,7 @@ func (c *Controller) open(ctx context.Context, v *ClusterVersion, arch string, s
 
 // checkVersion has this box try whether the program is the version that people read in the ClusterVersion, before any box is touched. runs is the one here.
 func (c *Controller) checkVersion(ctx context.Context, u *Upgrade, v *ClusterVersion, runs string) error {
-	now, err := u.ask(ctx, server{"this box", Path})
+	now, err := u.ask(ctx, server{"this node", Path})
 	if err != nil {
 		return err
 	}
@@ -419,7 +419,7 @@ func (c *Controller) checkVersion(ctx context.Context, u *Upgrade, v *ClusterVer
 	}
 	words := strings.Fields(now.StagedVersion) // as in "atoll v0.3.0 (commit ..."
 	if says := cmp.Or(strings.Join(words[min(1, len(words)):min(2, len(words))], ""), "nothing"); says != v.Spec.Version {
-		return remedy.Wrap(fmt.Errorf("%w: the program is %s, not %s", errSpec, says, v.Spec.Version), "write the version that the program says")
+		return remedy.Wrap(fmt.Errorf("%w: the binary is %s, not %s", errSpec, says, v.Spec.Version), "write the version that the binary says")
 	}
 	return nil
 }

@@ -191,7 +191,7 @@ func TestSiteIsSavedOnceForAnUpgrade(t *testing.T) {
 			t.Errorf("saved %d times for one upgrade", s.saves)
 		}
 		s.controller(t, api).carryOut(t.Context(), wanted("v1", 2, written(t, api)))
-		if now := written(t, api); s.saves != 2 || !now.says(Ready, "boxes that run v1: 3") {
+		if now := written(t, api); s.saves != 2 || !now.says(Ready, "nodes that run v1: 3") {
 			t.Errorf("saved %d times after another upgrade: %+v", s.saves, now)
 		}
 	})
@@ -385,20 +385,20 @@ func TestClusterVersion(t *testing.T) {
 				t.Errorf("%s: %q were given a program, %q have begun it", version, a, b)
 			}
 		}
-		want("v1", Ready, "boxes that run v1: 3", joinedEvery, "", "")
+		want("v1", Ready, "nodes that run v1: 3", joinedEvery, "", "")
 		v.Generation++
-		want("v2", Ready, "boxes that run v2: 3", joinedEvery, "n1 n2 n3", "n2 n3 n1")
+		want("v2", Ready, "nodes that run v2: 3", joinedEvery, "n1 n2 n3", "n2 n3 n1")
 		v.Generation, s.bad = v.Generation+1, "v3"
-		want("v3", Stalled, "upgrade n2: the new version does not work there, and the box is back on the one before: it was not healthy", 0, "n1 n2", "n2")
+		want("v3", Stalled, "upgrade n2: the new version does not work there, and the node is back on the one before: it was not healthy", 0, "n1 n2", "n2")
 		want("v3", Stalled, "the new version does not work on n2", 0, "", "")
 		v.Generation++
-		want("v2", Ready, "boxes that run v2: 3", joinedEvery, "", "")
+		want("v2", Ready, "nodes that run v2: 3", joinedEvery, "", "")
 		v.Generation++
-		want("v1", Ready, "boxes that run v1: 3", joinedEvery, "n2", "n2 n3 n1") // n2 has another one beside the program that runs: the one that failed
+		want("v1", Ready, "nodes that run v1: 3", joinedEvery, "n2", "n2 n3 n1") // n2 has another one beside the program that runs: the one that failed
 		v.Generation++
 		s.boxes["n1"].Running, s.boxes["n1"].Kept = "v2", ""
 		v.learn(Unpacked{"file of v5", "v2"})
-		want("v5", Stalled, "the program is v2, not v5", 0, "", "")
+		want("v5", Stalled, "the binary is v2, not v5", 0, "", "")
 		v.Generation++
 		want("v4", Reconciling, "not connected", tryAgain, "", "")
 	})

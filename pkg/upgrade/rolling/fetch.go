@@ -58,7 +58,7 @@ func (s Shelf) keep(names map[string]bool) error {
 }
 
 // errOther says that the end of a file, when it was asked for alone, was not that of the file that came.
-var errOther = errors.New("the new version unpacks to another program than was announced")
+var errOther = errors.New("the new version unpacks to another binary than was announced")
 
 func unpacked(path, sum string) (string, error) {
 	file, err := os.Open(path)
@@ -134,7 +134,7 @@ func (s Source) more(ctx context.Context, held int64, to io.Writer) (got int64, 
 	defer silent.Stop()
 	defer func() {
 		if err != nil && errors.Is(context.Cause(ctx), errSilent) {
-			err = remedy.Wrap(fmt.Errorf("fetch the new version from %s: %w", s.Name, errSilent), "look whether it answers; it is asked for the rest every minute")
+			err = remedy.Wrap(fmt.Errorf("fetch the new version from %s: %w", s.Name, errSilent), "check that the source answers; the download resumes every minute")
 		}
 	}()
 	part, want := "", http.StatusOK

@@ -62,7 +62,7 @@ const Snapshot = "before-upgrade"
 // Errors that pass only when somebody asks for something else.
 var (
 	ErrDoesNotWork = errors.New("the new version does not work") // a box has tried it and gone back
-	ErrNoProgram   = errors.New("there is no program for its processor")
+	ErrNoProgram   = errors.New("there is no binary for its processor")
 )
 
 func noProgram(arch string) error {
@@ -101,7 +101,7 @@ func (u *Upgrade) Find(ctx context.Context, report status.Report) int {
 
 // Stage gives this box a program, of that sum unless it is empty.
 func (u *Upgrade) Stage(ctx context.Context, sum string) (staged upgrade.Program, err error) {
-	err = u.patiently(ctx, "this box", beginWithin, func(ctx context.Context) (err error) {
+	err = u.patiently(ctx, "this node", beginWithin, func(ctx context.Context) (err error) {
 		staged, err = u.stage(ctx, Path, runtime.GOARCH, sum)
 		return err
 	})
@@ -222,7 +222,7 @@ func (u *Upgrade) save(ctx context.Context) error {
 	for _, s := range u.servers {
 		switch now, err := u.ask(ctx, s); {
 		case err != nil:
-			return later(fmt.Sprintf("server %s does not answer; if it is gone for good, put it out with `atoll member remove %s`", s.name, s.name))
+			return later(fmt.Sprintf("server %s does not answer; if it is gone for good, remove it with `atoll member remove %s`", s.name, s.name))
 		case !now.Healthy:
 			return later(fmt.Sprintf("server %s is not healthy; `atoll status` on it says why", s.name))
 		}
@@ -230,7 +230,7 @@ func (u *Upgrade) save(ctx context.Context) error {
 	if err := u.Save(ctx); err != nil {
 		var now Status
 		if u.call(ctx, http.MethodGet, Path, nil, &now) != nil || now.Busy || now.State == upgrade.Trying { // for somebody else
-			return later("this box is being upgraded")
+			return later("this node is being upgraded")
 		}
 		return fmt.Errorf("save the site before the upgrade: %w", err)
 	}
@@ -260,7 +260,7 @@ func (u *Upgrade) patiently(ctx context.Context, name string, within time.Durati
 		select {
 		case <-time.After(poll + rand.N(poll)): // two that hinder each other do not go on doing so
 		case <-ctx.Done():
-			return remedy.Wrap(fmt.Errorf("it took longer than %s: %w", within, err), "run `atoll status` on that box; no further one was touched")
+			return remedy.Wrap(fmt.Errorf("it took longer than %s: %w", within, err), "run `atoll status` on that node; no further one was touched")
 		}
 	}
 }
@@ -369,7 +369,7 @@ func (u *Upgrade) ask(ctx context.Context, s server) (now Status, err error) {
 }
 
 func doesNotWork(where string, now Status) error {
-	return remedy.Wrap(fmt.Errorf("%w %s, and the box is back on the one before: %s", ErrDoesNotWork, where, now.Why), "look at the log of that box; no further box was touched")
+	return remedy.Wrap(fmt.Errorf("%w %s, and the node is back on the one before: %s", ErrDoesNotWork, where, now.Why), "check the log of that node; no further node was touched")
 }
 
 // became returns nil when the new version has shown on a box that it works.

@@ -69,7 +69,7 @@ func TestUpgradeOfOneBox(t *testing.T) {
 		{"it runs it", replies{{200, done}}, "runs it already", ""},
 		{"it goes back", replies{{200, old}, {200, trying}, {200, state(upgrade.Failed, "new", "old")}}, "", "back on the one before: it was not healthy"},
 		{"it has failed before, and is tried again", replies{{200, state(upgrade.Failed, "new", "old")}, {200, trying}, {200, done}}, "runs it and is healthy", ""},
-		{"no program", replies{{200, old}, {409, "the file is not the program that was announced"}}, "", "not the program"},
+		{"no binary", replies{{200, old}, {409, "the file is not the binary that was announced"}}, "", "not the binary"},
 		{"the others never come back", replies{{200, old}, {503, "server n3 does not answer"}, {503, "server n3 does not answer"}}, "n3 does not answer", "longer than 10m0s: server n3 does not answer"},
 	} {
 		t.Run(row.name, func(t *testing.T) {

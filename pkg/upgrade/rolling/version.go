@@ -104,12 +104,12 @@ func Problem(ctx context.Context, api dynamic.Interface) *status.Problem {
 	if c := meta.FindStatusCondition(v.Status.Conditions, Stalled); c != nil && c.Status == metav1.ConditionTrue {
 		remedy := "it is not tried again until the ClusterVersion changes: correct it, or name the version before"
 		if c.Reason == hubLost {
-			remedy = "look at the line to the hub: it goes on by itself when the hub answers; if that is reached from elsewhere, name the version before"
+			remedy = "check the uplink to the hub: the upgrade continues when the hub answers; if other sites reach the hub, go back to the previous version"
 		}
 		return &status.Problem{Severity: status.Degraded, Text: fmt.Sprintf("the site is not upgraded to %s: %s", v.Spec.Version, c.Message), Remedy: remedy}
 	}
 	if c := meta.FindStatusCondition(v.Status.Conditions, Reconciling); c != nil && c.Status == metav1.ConditionTrue {
-		return &status.Problem{Severity: status.Note, Text: fmt.Sprintf("the site is being upgraded to %s: %s", v.Spec.Version, c.Message), Remedy: "wait; it goes on by itself"}
+		return &status.Problem{Severity: status.Note, Text: fmt.Sprintf("the site is being upgraded to %s: %s", v.Spec.Version, c.Message), Remedy: "wait; the upgrade continues automatically"}
 	}
 	return nil
 }
