@@ -22,10 +22,12 @@ func outputFlag(formats string) *cli.StringFlag {
 
 func statusCommand(s Streams) *cli.Command {
 	return &cli.Command{
-		Name:        "status",
-		Usage:       "tell whether this node works, and if not, why and what to do",
-		Description: "Exit code 3 when the node is not healthy.\n\nExamples:\n\n   sudo atoll status\n   sudo atoll status -o json",
-		Flags:       []cli.Flag{outputFlag("table or json")},
+		Name:  "status",
+		Usage: "show whether this node is healthy and, if not, why and what to do",
+		Description: "The first word is OK, DEGRADED or NOT OK. DEGRADED means that the node runs but something needs attention,\n" +
+			"such as lost quorum or an app that is down. The exit code is 3 for NOT OK, and 0 otherwise.\n\n" +
+			"Examples:\n\n   sudo atoll status\n   sudo atoll status --verbose\n   sudo atoll status -o json",
+		Flags: []cli.Flag{outputFlag("table or json"), &cli.BoolFlag{Name: "verbose", Usage: "also list every component, and the pods that are not ready"}},
 		Action: func(c *cli.Context) error {
 			format := c.String("output")
 			if format != "table" && format != "json" {
@@ -46,6 +48,8 @@ func statusCommand(s Streams) *cli.Command {
 				}
 			} else if err != nil {
 				fmt.Fprintf(s.Out, "NOT OK: %v\nTry: %s\n", err, remedy.Of(err))
+			} else if c.Bool("verbose") {
+				status.PrintVerbose(s.Out, report)
 			} else {
 				status.Print(s.Out, report)
 			}

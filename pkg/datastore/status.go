@@ -57,16 +57,16 @@ func (s *Store) WriteMetrics(ctx context.Context, w io.Writer) {
 		{"is_leader", "gauge", "1 while this member leads.", truth(g.Leader == g.ID && g.ID != 0)},
 		{"is_learner", "gauge", "1 while this member does not vote.", truth(g.Learner)},
 		{"degraded", "gauge", "1 while reads may be stale.", truth(status.Degraded)},
-		{"term", "gauge", "Term of the group.", float64(g.Term)},
+		{"term", "gauge", "Current Raft term.", float64(g.Term)},
 		{"voters", "gauge", "Members that vote.", float64(g.Voters)},
-		{"voters_reachable", "gauge", "Voters heard of, with this one.", float64(g.Reachable)},
+		{"voters_reachable", "gauge", "Reachable voters, including this member.", float64(g.Reachable)},
 		{"log_index", "gauge", "Last entry in the log.", float64(g.Index)},
 		{"committed_index", "gauge", "Last entry that is committed.", float64(g.Committed)},
 		{"applied_index", "gauge", "Last entry that is applied.", float64(st.AppliedIndex)},
 		{"synced_index", "gauge", "Last entry that is durably in the SQLite file.", float64(st.SyncedIndex)},
-		{"pending_writes", "gauge", "Requests of this member that wait for the group.", float64(g.PendingWrites)},
+		{"pending_writes", "gauge", "Requests of this member that wait to be committed.", float64(g.PendingWrites)},
 		{"log_sync_p50_seconds", "gauge", "Median time to sync the log, of the last writes.", g.SyncP50.Seconds()},
-		{"log_sync_p99_seconds", "gauge", "99th percentile of the same.", g.SyncP99.Seconds()},
+		{"log_sync_p99_seconds", "gauge", "99th percentile of the time to sync the log, of the last writes.", g.SyncP99.Seconds()},
 		{"log_bytes", "gauge", "Bytes written to the log since it was released last.", float64(g.LogBytes)},
 		{"revision", "gauge", "Revision of the data.", float64(st.Revision)},
 		{"compacted_revision", "gauge", "Revision up to which history is gone.", float64(st.Compacted)},
@@ -77,7 +77,7 @@ func (s *Store) WriteMetrics(ctx context.Context, w io.Writer) {
 		{"unflushed_bytes", "gauge", "Data that is in the log only.", float64(st.UnflushedBytes)},
 		{"sqlite_wal_bytes", "gauge", "Size of SQLite's own log.", float64(st.WALBytes)},
 		{"file_bytes", "gauge", "Size of the SQLite file.", float64(file)},
-		{"used_bytes", "gauge", "The part of it that is in use.", float64(used)},
+		{"used_bytes", "gauge", "Bytes of the SQLite file that are in use.", float64(used)},
 		{"alarms", "gauge", "Alarms that are raised.", float64(len(status.Alarms))},
 	} {
 		fmt.Fprintf(w, "# HELP atoll_datastore_%[1]s %[2]s\n# TYPE atoll_datastore_%[1]s %[3]s\natoll_datastore_%[1]s %[4]g\n", row.name, row.help, row.kind, row.value)
@@ -91,6 +91,9 @@ func truth(b bool) float64 {
 	return 0
 }
 
+// ErrNoQuorum is among the errors of Trouble while too few voters reach each other to elect a leader.
+var ErrNoQuorum = errors.New("the site has no quorum")
+
 // noLeader says what does not work without one, and what a person can do.
 func (m *member) noLeader(s Status) error {
 	since := time.Duration(0)
@@ -103,10 +106,12 @@ func (m *member) noLeader(s Status) error {
 	}
 	g := s.Group
 	try := "switch the other servers on and check the cables and the switch between them"
+	err := fmt.Errorf("the datastore has had no leader for %s: %d of %d servers reach each other, %d are needed; nothing can be changed%s", since, g.Reachable, g.Voters, g.Needed, stale)
 	if g.Voters > 1 && g.Reachable < g.Needed {
+		err = fmt.Errorf("%w: %w", ErrNoQuorum, err)
 		try += "; if they are lost for good, stop atoll here and run `atoll member recover --last-survivor`"
 	}
-	return remedy.Wrap(fmt.Errorf("the datastore has had no leader for %s: %d of %d servers reach each other, %d are needed; nothing can be changed%s", since, g.Reachable, g.Voters, g.Needed, stale), "%s", try)
+	return remedy.Wrap(err, "%s", try)
 }
 
 // Degraded returns nil, or why reads may be stale and writes are refused, with a remedy. It is quick while all is well.
@@ -127,7 +132,7 @@ func (s *Store) Trouble() []error {
 		if s.repairing == nil {
 			return nil
 		}
-		try := "switch the other servers on: this one fetches its data from them, and begins then; look at its disk; if no server has data any more, restore a snapshot"
+		try := "switch the other servers on: this server fetches its data from them, then starts; check its disk; if no server has data any more, restore a snapshot"
 		if errors.Is(s.repairing, unix.ENOSPC) {
 			try = "free disk space on the file system of " + s.cfg.Dir + ": this server fetches its data from the others then, and begins" + moveDamaged(s.cfg.Dir)
 		}
@@ -146,7 +151,7 @@ func (s *Store) Trouble() []error {
 		out = append(out, err)
 	}
 	if err := status.State.Damage; err != nil {
-		try := "nothing: the data is fetched anew from another server if this machine's disk has room for a copy; look at that disk"
+		try := "check this machine's disk; the data is fetched again from another server if the disk has room for a copy"
 		if !m.othersHaveIt() {
 			try = "restore a snapshot, or delete each such key with an etcd client and have it made again: before that no snapshot is saved and no new server gets data; look at this machine's disk"
 		}
@@ -155,7 +160,7 @@ func (s *Store) Trouble() []error {
 	for _, a := range m.state.Alarms() {
 		try := "free space on that server's disk"
 		if a.Alarm == etcdserverpb.AlarmType_CORRUPT {
-			try = "nothing: that server fetches its data anew; look at its disk"
+			try = "check that server's disk; it fetches its data again automatically"
 		} else if a.MemberID == g.ID {
 			try += moveDamaged(m.cfg.Dir)
 		}

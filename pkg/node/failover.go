@@ -37,7 +37,7 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Confirm, Alone: w.alone, Released: n.paths.released,
 		Movable: movable, Freezer: failover.Cgroups{},
 	}, n.log)
-	n.trouble(controller.Problems, fence.Problems)
+	n.trouble(controller.Problems, asFenced(fence.Problems))
 	g.Add(controller, run.Needs(api), run.Restartable())
 	g.Add(fence, run.Restartable())
 }

@@ -59,7 +59,7 @@ func newBucket(cfg config.Config) (*snapshot.Bucket, error) {
 			err = errors.New("no certificate is in it")
 		}
 		if err != nil {
-			return nil, remedy.Wrap(fmt.Errorf("read the authority of the bucket's endpoint: %w", err), "name a file of certificates (PEM) in snapshot-s3-ca-file")
+			return nil, remedy.Wrap(fmt.Errorf("read the CA of the bucket's endpoint: %w", err), "name a file of certificates (PEM) in snapshot-s3-ca-file")
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
@@ -213,7 +213,7 @@ func (s remoteSnapshots) call(ctx context.Context, method, name string, body io.
 		err = wrapped.Err // without the URL, which is a fingerprint
 	}
 	if err != nil {
-		return nil, remedy.Wrap(err, "switch that server on; copies are made as soon as it answers")
+		return nil, remedy.Wrap(peerDownError{err}, "switch that server on; copies are made as soon as it answers")
 	}
 	if answer.StatusCode == http.StatusOK {
 		return answer.Body, nil

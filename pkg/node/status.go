@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
@@ -26,7 +24,16 @@ const startPatience = time.Minute
 // statusPage is the component that answers `atoll status`. It comes first and needs nothing, so that it can tell about a node
 // that does not get any further.
 func (n *Node) statusPage(began time.Time) run.Component {
-	return status.New(StatusSocket, func(ctx context.Context) status.Report { return n.report(ctx, began) }, n.onSocket(), n.log)
+	return status.New(StatusSocket, func(ctx context.Context) status.Report {
+		r := n.report(ctx, began)
+		// These are about the site. They are not in report, by which an upgrade assesses this node alone.
+		r.Down = n.downWorkloads(ctx)
+		if r.Healthy {
+			r.Problems = append(r.Problems, n.heartbeatProblems(ctx)...)
+		}
+		r.Conclude()
+		return r
+	}, n.onSocket(), n.log)
 }
 
 // ails is why this node does not do its work; empty when it does.
@@ -62,15 +69,6 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 	n.mu.Lock()
 	sources, host := slices.Clone(n.troubles), n.host
 	n.mu.Unlock()
-	for _, source := range sources {
-		for _, err := range source.ask() {
-			severity := source.severity
-			if errors.Is(err, formation.ErrTwoGroups) { // each change that is made now is made in one half of the shop
-				severity = status.Failing
-			}
-			r.Problems = append(r.Problems, status.FromError(severity, err))
-		}
-	}
 	r.Manifests = n.manifestFiles()
 	r.Shared, r.Clock = n.vip.status(), n.clockStatus()
 	n.mu.Lock()
@@ -79,6 +77,7 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 	if servers != nil {
 		r.Servers = servers(ctx)
 	}
+	r.Problems = append(r.Problems, sourceProblems(sources, r.Servers)...)
 	if _, ok := addressOfDefaultRoute(netip.Addr{}); !ok {
 		r.Problems = append(r.Problems, status.Problem{Severity: status.Note, Text: "there is no default route: nothing outside the LAN is reachable", Remedy: "check the router and its cable if the site should be online"})
 	}
@@ -150,19 +149,19 @@ func (n *Node) clusterProblems(ctx context.Context, r *status.Report) []status.P
 	}
 	node, err := client.CoreV1().Nodes().Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 	if err != nil {
-		return []status.Problem{{Severity: status.Failing, Text: fmt.Sprintf("the Kubernetes API does not know this node: %v", err), Remedy: "if the parts below are starting, wait; pods that ran before go on running"}}
+		return []status.Problem{{Severity: status.Failing, Text: fmt.Sprintf("the Kubernetes API does not know this node: %v", err), Remedy: "if components are still starting, wait; running pods are not affected"}}
 	}
 	var out []status.Problem
 	for _, c := range node.Status.Conditions {
 		if c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue {
-			out = append(out, status.Problem{Severity: status.Failing, Text: "the node is not Ready: " + c.Message, Remedy: "see the parts below; `" + config.InstalledService(config.ServiceFile).Log() + "` has the details"})
+			out = append(out, status.Problem{Severity: status.Failing, Text: "the node is not Ready: " + c.Message, Remedy: "see `atoll status --verbose`; `" + config.InstalledService(config.ServiceFile).Log() + "` has the details"})
 		}
 		if c.Type != corev1.NodeReady && c.Status == corev1.ConditionTrue {
-			out = append(out, status.Problem{Severity: status.Degraded, Text: fmt.Sprintf("%s: %s", c.Type, c.Message), Remedy: "free what is short, or move pods away; new pods are not placed here until then"})
+			out = append(out, status.Problem{Severity: status.Degraded, Text: fmt.Sprintf("%s: %s", c.Type, c.Message), Remedy: "free the resource that is short, or move pods away; no new pods are scheduled here until then"})
 		}
 	}
 	if node.Spec.Unschedulable {
-		out = append(out, status.Problem{Severity: status.Note, Text: "the node is cordoned: no new pods are placed here", Remedy: "`atoll kubectl uncordon " + node.Name + "` when work on it is done"})
+		out = append(out, status.Problem{Severity: status.Note, Text: "the node is cordoned: no new pods are scheduled here", Remedy: "`atoll kubectl uncordon " + node.Name + "` when work on it is done"})
 	}
 	pods, err := client.CoreV1().Pods("").List(ctx, metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("spec.nodeName", n.cfg.NodeName).String(), ResourceVersion: "0",

@@ -109,11 +109,13 @@ type Report struct {
 	Shared     *Shared      `json:"shared,omitempty"`    // nil without one
 	Clock      *Clock       `json:"clock,omitempty"`     // nil before the first look at it
 	Manifests  []Manifest   `json:"manifests,omitempty"` // of a server; what is wrong with them is among the problems
+	Down       []Workload   `json:"down,omitempty"`      // at most twenty; they do not make the node unhealthy
 }
 
-// Conclude fills Healthy and Summary from the problems.
+// Conclude sorts the problems, worst first, and fills Healthy and Summary from them and from the workloads that are down.
 func (r *Report) Conclude() {
-	failing, degraded := 0, 0
+	worstFirst(r.Problems)
+	failing, degraded := 0, len(r.Down)
 	for _, p := range r.Problems {
 		switch p.Severity {
 		case Failing:
@@ -126,9 +128,9 @@ func (r *Report) Conclude() {
 	r.Healthy = failing == 0
 	switch {
 	case failing > 0:
-		r.Summary = "this node does not work as it should"
+		r.Summary = "this node is not healthy"
 	case degraded > 0:
-		r.Summary = "this node works, but needs attention"
+		r.Summary = "this node is running, but there are problems that need attention"
 	default:
 		r.Summary = "this node works"
 	}
@@ -202,7 +204,7 @@ func Ask(ctx context.Context, socket string) (Report, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return Report{}, remedy.Wrap(errors.New("only root may read the status of a node"), "use `sudo atoll status`")
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		return Report{}, remedy.Wrap(ErrNotRunning, "start it with `%s`; `%s` tells why it ended", service.To("start"), service.Log())
+		return Report{}, remedy.Wrap(ErrNotRunning, "start it with `%s`; `%s` shows why it stopped", service.To("start"), service.Log())
 	case err != nil:
 		return Report{}, remedy.Wrap(fmt.Errorf("ask the node for its status: %w", err), "the process may be stuck; `%s` leaves pods running", service.To("restart"))
 	}

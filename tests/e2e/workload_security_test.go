@@ -280,10 +280,12 @@ func statusOfNodes(t *testing.T, w *workloads) {
 				}
 			}
 			text := runOnNode(t, n, "atoll", "status")
-			if text.code != 0 {
+			// DEGRADED is right while a workload of another test is down.
+			if text.code != 0 || !strings.HasPrefix(text.out, "OK: ") && !strings.HasPrefix(text.out, "DEGRADED: ") || strings.Contains(text.out, "COMPONENT") {
 				t.Error(text)
 			}
-			wantContains(t, "status", text.out, "OK: ", role+" "+n.Hostname()+" at "+n.Address().String(), "pods on this node: ", "kubelet")
+			wantContains(t, "status", text.out, role+" "+n.Hostname()+" at "+n.Address().String(), "pods on this node: ")
+			wantContains(t, "status --verbose", runOnNode(t, n, "atoll", "status", "--verbose").out, "COMPONENT", "kubelet")
 		})
 	}
 	t.Run("who asks an agent for the site's API is sent to a server", func(t *testing.T) {
@@ -375,7 +377,7 @@ func tokens(t *testing.T, w *workloads) {
 		must(t, w.n3.PowerOn(within(t, 30*time.Second, "powering on")))
 		join(t, other)
 		eventually(t, 60*time.Second, "status telling why", func(ctx context.Context) error {
-			return reportMentions(ctx, w.n3, "authority")
+			return reportMentions(ctx, w.n3, "the CA of")
 		})
 		must(t, w.n3.Kill(within(t, 60*time.Second, "switching n3 off")))
 	})

@@ -78,7 +78,7 @@ func (s *shop) awaitReady(t *testing.T, d time.Duration, boxes ...*lab.Node) {
 	}
 	if err := g.Wait(); err != nil {
 		for _, n := range boxes {
-			out := try(t, n, "atoll", "status")
+			out := try(t, n, "atoll", "status", "--verbose")
 			t.Logf("%s:\n%s", n.Name(), out)
 		}
 		t.Fatal(err)

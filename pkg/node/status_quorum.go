@@ -1,0 +1,108 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/status"
+)
+
+// peerDownError marks a request to another server that failed because that server did not answer.
+type peerDownError struct{ error }
+
+func (e peerDownError) Unwrap() error { return e.error }
+
+// fencedError marks what the fence reports about this node's pods while the other servers are unreachable.
+type fencedError struct{ error }
+
+func (e fencedError) Unwrap() error { return e.error }
+
+func asFenced(source func() []error) func() []error {
+	return func() (out []error) {
+		for _, err := range source() {
+			out = append(out, fencedError{err})
+		}
+		return out
+	}
+}
+
+// sourceProblems asks every source. Lost quorum comes first, followed by its effect on pods with the same remedy.
+// Failed requests to other servers are left out when the datastore already reports servers as unreachable.
+func sourceProblems(sources []trouble, servers []status.Server) []status.Problem {
+	type finding struct {
+		severity status.Severity
+		err      error
+	}
+	var findings []finding
+	var noQuorum error
+	for _, source := range sources {
+		for _, err := range source.ask() {
+			switch {
+			case errors.Is(err, datastore.ErrNoQuorum):
+				noQuorum = err
+			case errors.Is(err, formation.ErrTwoGroups): // each change that is made now is made in one half of the site
+				findings = append(findings, finding{status.Failing, err})
+			default:
+				findings = append(findings, finding{source.severity, err})
+			}
+		}
+	}
+	var first, rest []status.Problem
+	if noQuorum != nil {
+		first = append(first, status.FromError(status.Degraded, noQuorum))
+	}
+	serversDown := noQuorum != nil || slices.ContainsFunc(servers, func(s status.Server) bool { return s.State == "silent" })
+	for _, f := range findings {
+		switch {
+		case serversDown && errors.As(f.err, new(peerDownError)):
+		case noQuorum != nil && errors.As(f.err, new(fencedError)):
+			first = append(first, status.Problem{Severity: f.severity, Text: f.err.Error(), Remedy: remedy.Of(noQuorum)})
+		default:
+			rest = append(rest, status.FromError(f.severity, f.err))
+		}
+	}
+	return append(first, rest...)
+}
+
+// heartbeatProblems is how an agent learns that its site has no quorum: a server without quorum still answers reads,
+// but no longer stores the kubelet's Lease.
+func (n *Node) heartbeatProblems(ctx context.Context) []status.Problem {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	n.mu.Lock()
+	kubelet, isServer := n.asKubelet, n.asController != nil
+	n.mu.Unlock()
+	if kubelet == nil || isServer {
+		return nil
+	}
+	lease, err := kubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
+	if err != nil {
+		return nil // clusterProblems reports an API that does not answer
+	}
+	return expiredLease(lease.Spec, time.Now())
+}
+
+func expiredLease(lease coordinationv1.LeaseSpec, now time.Time) []status.Problem {
+	if lease.RenewTime == nil || lease.LeaseDurationSeconds == nil {
+		return nil
+	}
+	age := now.Sub(lease.RenewTime.Time)
+	if age <= time.Duration(*lease.LeaseDurationSeconds)*time.Second {
+		return nil
+	}
+	return []status.Problem{{
+		Severity: status.Degraded,
+		Text:     fmt.Sprintf("the site has not stored this node's heartbeat for %s: it may have no quorum", age.Round(time.Second)),
+		Remedy:   "run `sudo atoll status` on a server; running pods are not affected",
+	}}
+}
