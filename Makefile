@@ -1,5 +1,5 @@
 # Each target is one script in scripts/; read those for what happens.
-.PHONY: build dist up down test soak lint vet conformance clean
+.PHONY: build dist release up down test soak lint vet conformance clean
 
 build:            ## bin/atoll with all that it carries; GOARCH=arm64 builds bin/atoll-arm64
 	scripts/deps build $(GOARCH)
@@ -8,6 +8,9 @@ build:            ## bin/atoll with all that it carries; GOARCH=arm64 builds bin
 dist:             ## dist/atoll-linux-<arch>, the file that users download, and its checksum
 	scripts/deps build $(GOARCH)
 	scripts/build --dist
+
+release:          ## dist/release: downloads, packages, hub images, clients, SBOMs, checksums; TARGETS=amd64 builds less
+	scripts/release $(TARGETS)
 
 up: build         ## a hub and a site of three boxes on this machine, with a sample fleet
 	scripts/up
