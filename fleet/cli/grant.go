@@ -18,7 +18,7 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// grantFlags say which role somebody gets where.
+// grantFlags choose a role and the sites at which it applies.
 func grantFlags(more ...cli.Flag) []cli.Flag {
 	return append(more,
 		&cli.StringFlag{Name: "role", Usage: "role to grant: viewer, operator or admin"},
@@ -26,7 +26,7 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 	)
 }
 
-// grantOf reads the flags; nothing when no role is given.
+// grantOf builds a grant from the flags, or returns nil when no role is given.
 func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
 	role, sites := c.String("role"), strings.TrimSpace(c.String("sites"))
 	if c.IsSet("sites") && sites == "" { // as by a variable of a script that is not set
@@ -60,7 +60,7 @@ func grantName(kind, name, role string) string {
 	return strings.Trim(text[:min(len(text), 200)], "-.") + "-" + role
 }
 
-// makeGrant puts it in the place of one of the same subject and role.
+// makeGrant creates a grant, or replaces the one with the same subject and role.
 func makeGrant(ctx context.Context, h *hubClient, g *api.Grant) error {
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(g)
 	if err != nil {

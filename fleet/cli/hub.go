@@ -22,12 +22,12 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// hubFlags are those of every command that asks a hub.
+// hubFlags adds the flags of every command that contacts a hub.
 func hubFlags(more ...cli.Flag) []cli.Flag {
 	return append(more, &cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig file for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}})
 }
 
-// loginFile is where atoll fleet login keeps what it was given.
+// loginFile is the kubeconfig that `atoll fleet login` writes.
 func loginFile() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
@@ -36,7 +36,7 @@ func loginFile() (string, error) {
 	return filepath.Join(dir, "atoll", "hub.kubeconfig"), nil
 }
 
-// hubClient asks a hub.
+// hubClient calls the hub's Kubernetes API and its other routes.
 type hubClient struct {
 	config  *rest.Config
 	http    *http.Client
@@ -95,7 +95,7 @@ func connectFile(path string) (*hubClient, error) {
 	return &hubClient{config, client, objects}, nil
 }
 
-// do asks a path of the hub that is not the API's. in and out may be nil.
+// do calls a route of the hub outside its Kubernetes API. in and out may be nil.
 func (h *hubClient) do(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
 	if in != nil {

@@ -130,7 +130,7 @@ func siteURL(hub, site string) string {
 	return strings.TrimSuffix(hub, "/") + "/sites/" + site + "/k8s"
 }
 
-// credentialPlugin makes kubectl ask this program for what is in file.
+// credentialPlugin makes kubectl run this binary to get the credentials in file.
 func credentialPlugin(file string) (*clientcmdapi.ExecConfig, error) {
 	program, err := os.Executable()
 	if err != nil {

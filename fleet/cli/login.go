@@ -59,7 +59,7 @@ func fleetLogin(s Streams) *cli.Command {
 			if token = strings.TrimSpace(token); token == "" {
 				return argument.Wrong(remedy.Wrap(errors.New("no token is given"), "give --token or --token-file; an administrator creates one with `atoll fleet user create NAME`"))
 			}
-			ca, err := authorityOf(c.Context, hub, c.String("ca-file"), c.String("ca-hash"))
+			ca, err := hubCA(c.Context, hub, c.String("ca-file"), c.String("ca-hash"))
 			if err != nil {
 				return err
 			}
@@ -72,8 +72,8 @@ func fleetLogin(s Streams) *cli.Command {
 	}
 }
 
-// authorityOf returns the authority by which a hub is known, in PEM; nothing when the machine knows it already.
-func authorityOf(ctx context.Context, hub, file, hash string) ([]byte, error) {
+// hubCA returns the hub's CA in PEM, or nil to use the system's trust store.
+func hubCA(ctx context.Context, hub, file, hash string) ([]byte, error) {
 	if file != "" {
 		return os.ReadFile(file)
 	}
@@ -127,7 +127,7 @@ func saveLogin(hub, token string, ca []byte) (string, error) {
 	return path, clientcmd.WriteToFile(*config, path)
 }
 
-// sayWho asks the hub whom it takes us for, which proves the login.
+// sayWho verifies the login by asking the hub for the user's name.
 func sayWho(ctx context.Context, s Streams, path string) error {
 	h, err := connectFile(path)
 	if err != nil {

@@ -180,7 +180,7 @@ func waveNote(w api.WaveStatus) string {
 	return ""
 }
 
-// rolloutSteer is a command that changes what people want of a rollout. kubectl patch does the same.
+// rolloutSteer is a command that patches a rollout's spec, as kubectl patch could.
 func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to string) (map[string]any, string, error), more ...cli.Flag) *cli.Command {
 	return &cli.Command{
 		Name:      verb,
@@ -222,7 +222,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 	}
 }
 
-// rolloutNow reads a rollout that is to be steered. That of an older release is refused: no site would follow.
+// rolloutNow reads a rollout to change. It refuses one of an older release, because no site would follow the change.
 func (h *hubClient) rolloutNow(ctx context.Context, name string) (*api.Rollout, error) {
 	r, err := h.rollout(ctx, name)
 	if err != nil {
@@ -245,7 +245,7 @@ func (h *hubClient) rolloutNow(ctx context.Context, name string) (*api.Rollout, 
 	return r, nil
 }
 
-// reasonFrom is why somebody steers a rollout. Whoever reads the audit log will want to know, so there is no going on without one.
+// reasonFrom returns the reason for changing a rollout. The audit log needs one, so an empty reason is an error.
 func reasonFrom(s Streams, given string, ask bool) (string, error) {
 	reason := strings.TrimSpace(given)
 	if reason == "" && ask {

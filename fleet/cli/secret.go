@@ -14,7 +14,7 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// hubRecipient is whom secrets in Git are encrypted to.
+// hubRecipient is the public key that Secrets in Git are encrypted to.
 type hubRecipient struct {
 	Recipient string `json:"recipient"`
 }

@@ -89,11 +89,11 @@ func siteAdd(s Streams) *cli.Command {
 				return err
 			}
 			var added addedSite
-			wish := hubapi.NewToken{Site: name}
+			request := hubapi.NewToken{Site: name}
 			if d := c.Duration("expires"); d > 0 {
-				wish.Expires = time.Now().Add(d).UTC()
+				request.Expires = time.Now().Add(d).UTC()
 			}
-			if added.SiteToken, err = forBoxes(&wish, c.Int("servers")); err != nil {
+			if added.SiteToken, err = newSiteToken(&request, c.Int("servers")); err != nil {
 				return err
 			}
 			h, err := connectHub(c)
@@ -107,7 +107,7 @@ func siteAdd(s Streams) *cli.Command {
 			if _, err := h.objects.Resource(sitesResource).Create(c.Context, &unstructured.Unstructured{Object: content}, metav1.CreateOptions{}); err != nil {
 				return fmt.Errorf("add site %s: %w", name, err)
 			}
-			if err := h.do(c.Context, http.MethodPost, "/v1/enrol-tokens", wish, &added.MadeToken); err != nil {
+			if err := h.do(c.Context, http.MethodPost, "/v1/enrol-tokens", request, &added.MadeToken); err != nil {
 				return remedy.Wrap(fmt.Errorf("site %s was added, but has no token: %w", name, err), "atoll fleet token create --site %s", name)
 			}
 			return printAs(s, c.String("output"), added, func(w io.Writer) error { return printToken(w, s.Err, added) })
@@ -115,8 +115,8 @@ func siteAdd(s Streams) *cli.Command {
 	}
 }
 
-// addedSite is what a new site needs: the token by which the hub knows it, and the one of which that was made, by which its boxes know each other.
-// They need the second alone, and the hub does not see it.
+// addedSite holds the hub's enrolment token and the site token from which it is derived. Nodes need only the site
+// token, and the hub never sees that.
 type addedSite struct {
 	hubapi.MadeToken
 	SiteToken string `json:"siteToken,omitempty"`
@@ -142,7 +142,7 @@ func siteOf(c *cli.Context, name string) (*api.Site, error) {
 	return site, nil
 }
 
-// typed reads a value as a person means it: 4 and true are a number and a truth value; 0421, "4" and everything else are text.
+// typed parses a variable: 4 is an integer and true a boolean; 0421, "4" and everything else are strings.
 func typed(text string) api.Value {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && strconv.FormatInt(n, 10) == text {
 		return api.ValueOf(n)
@@ -156,33 +156,33 @@ func typed(text string) api.Value {
 	return api.ValueOf(text)
 }
 
-// forBoxes makes the token with which blank boxes find each other, and makes wish ask for the hub's token that they make of it. Without servers
-// there is none: the boxes have one already.
+// newSiteToken generates the token with which new nodes find each other, and sets the derived enrolment token in
+// request. With zero servers it generates none, because the nodes already have one.
 //
-// That of a group is the same for many shops: each has a LAN of its own, and there the boxes form the site. It must not be good for longer than
-// the hub takes it, for it lets a box into the site of any of these shops.
-func forBoxes(wish *hubapi.NewToken, servers int) (siteToken string, err error) {
+// A group's token is shared by many sites, each on its own LAN. It admits a node to any of them, so it must not outlive
+// the enrolment token.
+func newSiteToken(request *hubapi.NewToken, servers int) (siteToken string, err error) {
 	if servers == 0 {
 		return "", nil
 	}
-	name, expires := wish.Site, time.Time{}
-	if name == "" && !wish.Expires.IsZero() {
-		expires = wish.Expires.Add(time.Hour - 1).Truncate(time.Hour) // the form has hours
-		wish.Expires = expires
+	name, expires := request.Site, time.Time{}
+	if name == "" && !request.Expires.IsZero() {
+		expires = request.Expires.Add(time.Hour - 1).Truncate(time.Hour) // the form has hours
+		request.Expires = expires
 	}
-	if name == "" || len(name) > 40 || strings.Contains(name, ".") { // the hub knows the name, the boxes need none
+	if name == "" || len(name) > 40 || strings.Contains(name, ".") { // the hub knows the name, the nodes do not need it
 		name = enrol.Nameless
 	}
-	boxes, err := sitetoken.Generate(name, servers, expires)
+	token, err := sitetoken.Generate(name, servers, expires)
 	if err != nil {
 		return "", argument.Wrong(err)
 	}
-	wish.Text = enrol.FromSiteToken(boxes.Full())
-	return boxes.Full(), nil
+	request.Text = enrol.FromSiteToken(token.Full())
+	return token.Full(), nil
 }
 
-// printToken prints the token alone for programs, and to people the line that a box needs.
-func printToken(w, toPeople io.Writer, made addedSite) error {
+// printToken prints the token to w, for scripts, and the install command to hints.
+func printToken(w, hints io.Writer, made addedSite) error {
 	variable, token, where := "ATOLL_TOKEN", made.SiteToken, "Run on each node of the site:"
 	switch {
 	case token == "":
@@ -190,16 +190,16 @@ func printToken(w, toPeople io.Writer, made addedSite) error {
 	case made.Site == "":
 		where = "Run on each node of each site:"
 	}
-	fmt.Fprintln(toPeople, "The token is shown only once.", where)
-	fmt.Fprintf(toPeople, "\n   curl -fsSL --cacert hub-ca.crt %s/install.sh | sudo %s=%s sh -\n\n", made.URL, variable, token)
+	fmt.Fprintln(hints, "The token is shown only once.", where)
+	fmt.Fprintf(hints, "\n   curl -fsSL --cacert hub-ca.crt %s/install.sh | sudo %s=%s sh -\n\n", made.URL, variable, token)
 	if made.Site == "" {
-		fmt.Fprintf(toPeople, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on every node of that site.\n",
+		fmt.Fprintf(hints, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on every node of that site.\n",
 			cmp.Or(made.Labels["group"], enrol.Nameless))
 	}
 	if made.Site == "" && made.SiteToken != "" {
-		fmt.Fprintln(toPeople, "Nodes discover each other on the LAN, so each site needs its own LAN. Sites with another number of servers need another token: see --servers.")
+		fmt.Fprintln(hints, "Nodes discover each other on the LAN, so each site needs its own LAN. Sites with another number of servers need another token: see --servers.")
 	}
-	fmt.Fprintf(toPeople, "hub-ca.crt is a copy of DATA-DIR/server/tls/server-ca.crt on the hub. If a public CA signed the hub's certificate, omit --cacert.\n")
+	fmt.Fprintf(hints, "hub-ca.crt is a copy of DATA-DIR/server/tls/server-ca.crt on the hub. If a public CA signed the hub's certificate, omit --cacert.\n")
 	_, err := fmt.Fprintln(w, token)
 	return err
 }
@@ -430,8 +430,8 @@ func siteRevoke(s Streams) *cli.Command {
 				return err
 			}
 			var done hubapi.Revoked
-			wish := hubapi.Revocation{Reason: c.String("reason"), KeepToken: c.Bool("keep-token")}
-			if err := h.do(c.Context, http.MethodPost, "/v1/sites/"+url.PathEscape(name)+"/revoke", wish, &done); err != nil {
+			request := hubapi.Revocation{Reason: c.String("reason"), KeepToken: c.Bool("keep-token")}
+			if err := h.do(c.Context, http.MethodPost, "/v1/sites/"+url.PathEscape(name)+"/revoke", request, &done); err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "%s is revoked\n", name)
@@ -443,10 +443,10 @@ func siteRevoke(s Streams) *cli.Command {
 	}
 }
 
-// mostLetIn is how many sites are listed that came with a token.
-const mostLetIn = 20
+// maxListedUses limits the list of sites that enrolled with a token.
+const maxListedUses = 20
 
-// printEnded tells who else came with the token that a revoked site had: a thief may have been faster.
+// printEnded lists the other sites that enrolled with a revoked site's token: a thief may already have used it.
 func printEnded(w io.Writer, site string, t enrol.Token) {
 	fmt.Fprintf(w, "Its group token %s is revoked too: a site that presents it now waits for `atoll fleet site approve`.\n", t.ID)
 	others := slices.DeleteFunc(t.Uses, func(u enrol.Use) bool { return u.Site == site })
@@ -455,10 +455,10 @@ func printEnded(w io.Writer, site string, t enrol.Token) {
 	}
 	slices.Reverse(others)
 	fmt.Fprintln(w, "These sites also enrolled with that token, newest first. Revoke any that you do not recognise:")
-	for _, u := range others[:min(len(others), mostLetIn)] {
+	for _, u := range others[:min(len(others), maxListedUses)] {
 		fmt.Fprintf(w, "   %s  %s\n", u.At.Format(time.RFC3339), u.Site)
 	}
-	if more := len(others) - mostLetIn; more > 0 {
+	if more := len(others) - maxListedUses; more > 0 {
 		fmt.Fprintf(w, "   and %d more; `atoll fleet token list -o json` lists them all\n", more)
 	}
 }

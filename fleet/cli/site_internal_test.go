@@ -14,8 +14,8 @@ import (
 // The line of a group works for blank boxes: one token by which those on one LAN find each other, and of which they make the hub's.
 func TestTokenOfAGroupForBlankBoxes(t *testing.T) {
 	ends := time.Now().Add(72 * time.Hour)
-	wish := hubapi.NewToken{Labels: map[string]string{"group": "south"}, Uses: 500, Expires: ends}
-	text, err := forBoxes(&wish, 3)
+	request := hubapi.NewToken{Labels: map[string]string{"group": "south"}, Uses: 500, Expires: ends}
+	text, err := newSiteToken(&request, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,13 +23,13 @@ func TestTokenOfAGroupForBlankBoxes(t *testing.T) {
 	if err != nil || boxes.Servers() != 3 || boxes.Site() != enrol.Nameless || !boxes.Shared() {
 		t.Errorf("%d servers of %q, %v", boxes.Servers(), boxes.Site(), err)
 	}
-	if boxes.Expires().Before(ends) || !boxes.Expires().Equal(wish.Expires) {
-		t.Errorf("good until %s for the boxes and until %s for the hub, asked for %s", boxes.Expires(), wish.Expires, ends)
+	if boxes.Expires().Before(ends) || !boxes.Expires().Equal(request.Expires) {
+		t.Errorf("good until %s for the boxes and until %s for the hub, asked for %s", boxes.Expires(), request.Expires, ends)
 	}
-	if wish.Text != enrol.FromSiteToken(text) {
+	if request.Text != enrol.FromSiteToken(text) {
 		t.Error("the hub does not know the token that the boxes show")
 	}
-	made := addedSite{MadeToken: hubapi.MadeToken{Token: enrol.Token{Labels: wish.Labels}, Text: wish.Text, URL: "https://hub.example"}, SiteToken: text}
+	made := addedSite{MadeToken: hubapi.MadeToken{Token: enrol.Token{Labels: request.Labels}, Text: request.Text, URL: "https://hub.example"}, SiteToken: text}
 	var out, people bytes.Buffer
 	if err := printToken(&out, &people, made); err != nil || out.String() != text+"\n" {
 		t.Errorf("printed %q, %v", out.String(), err)
@@ -37,10 +37,10 @@ func TestTokenOfAGroupForBlankBoxes(t *testing.T) {
 	if !strings.Contains(people.String(), "curl -fsSL --cacert hub-ca.crt https://hub.example/install.sh | sudo ATOLL_TOKEN="+text+" sh -") || !strings.Contains(people.String(), "south-") {
 		t.Errorf("the line:\n%s", people.String())
 	}
-	if text, err := forBoxes(&hubapi.NewToken{Site: "a.long.name"}, 0); text != "" || err != nil {
+	if text, err := newSiteToken(&hubapi.NewToken{Site: "a.long.name"}, 0); text != "" || err != nil {
 		t.Errorf("boxes that have a token got another: %v", err)
 	}
-	if _, err := forBoxes(&hubapi.NewToken{Site: "a.long.name"}, 1); err != nil {
+	if _, err := newSiteToken(&hubapi.NewToken{Site: "a.long.name"}, 1); err != nil {
 		t.Error(err)
 	}
 }

@@ -44,19 +44,19 @@ func fleetToken(s Streams) *cli.Command {
 					if g := c.String("group"); g != "" {
 						labels["group"] = g
 					}
-					wish := hubapi.NewToken{Site: c.String("site"), Labels: labels, Uses: c.Int("uses"), Note: c.String("note")}
+					request := hubapi.NewToken{Site: c.String("site"), Labels: labels, Uses: c.Int("uses"), Note: c.String("note")}
 					if d := c.Duration("expires"); d > 0 {
-						wish.Expires = time.Now().Add(d).UTC()
+						request.Expires = time.Now().Add(d).UTC()
 					}
 					var made addedSite
-					if made.SiteToken, err = forBoxes(&wish, c.Int("servers")); err != nil {
+					if made.SiteToken, err = newSiteToken(&request, c.Int("servers")); err != nil {
 						return err
 					}
 					h, err := connectHub(c)
 					if err != nil {
 						return err
 					}
-					if err := h.do(c.Context, http.MethodPost, "/v1/enrol-tokens", wish, &made.MadeToken); err != nil {
+					if err := h.do(c.Context, http.MethodPost, "/v1/enrol-tokens", request, &made.MadeToken); err != nil {
 						return err
 					}
 					return printAs(s, c.String("output"), made, func(w io.Writer) error { return printToken(w, s.Err, made) })
@@ -166,8 +166,8 @@ func fleetUser(s Streams) *cli.Command {
 						}
 					}
 					var made hubapi.MadeUserToken
-					wish := hubapi.NewUserToken{User: name, Groups: c.StringSlice("group"), Note: c.String("note"), For: c.Duration("expires")}
-					if err := h.do(c.Context, http.MethodPost, "/v1/user-tokens", wish, &made); err != nil {
+					request := hubapi.NewUserToken{User: name, Groups: c.StringSlice("group"), Note: c.String("note"), For: c.Duration("expires")}
+					if err := h.do(c.Context, http.MethodPost, "/v1/user-tokens", request, &made); err != nil {
 						return err
 					}
 					return printAs(s, c.String("output"), made, func(w io.Writer) error {

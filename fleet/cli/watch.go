@@ -30,7 +30,8 @@ const (
 	failuresInARow = 30
 )
 
-// watchStatus follows the newest release until none of its rollouts goes on by itself. Errors: term.ErrProblems when one has not brought it everywhere.
+// watchStatus follows the newest release until none of its rollouts can advance without an operator. It returns
+// term.ErrProblems when a rollout is not done.
 func watchStatus(ctx context.Context, s Streams, format string, ask func(context.Context) (hubapi.Status, error)) error {
 	// A Windows console prints escape sequences literally unless a program enables them.
 	inPlace := format == "table" && term.IsTerminal(s.Out) && runtime.GOOS != "windows"
@@ -77,7 +78,7 @@ type progress struct {
 	lines   int // that are on the terminal
 }
 
-// show writes what is new, or on a terminal all of it over what was there.
+// show prints what changed, or redraws the whole status on a terminal.
 func (p *progress) show(s Streams, st hubapi.Status) error {
 	if !p.inPlace && p.last != nil && reflect.DeepEqual(p.last.Releases, st.Releases) && reflect.DeepEqual(p.last.Rollouts, st.Rollouts) && p.last.Newest == st.Newest {
 		return nil
@@ -114,7 +115,7 @@ func (p *progress) show(s Streams, st hubapi.Status) error {
 	return err
 }
 
-// over tells whether nothing goes on by itself: all sites that can be reached have settled, or a person has to act.
+// over reports whether every rollout has either settled on all reachable sites or waits for an operator.
 func (p *progress) over(st hubapi.Status) bool {
 	if len(st.Rollouts) == 0 { // none is made yet, or there is no release
 		if p.none.IsZero() || p.noneOf != st.Newest {
@@ -134,7 +135,7 @@ func (p *progress) over(st hubapi.Status) bool {
 	})
 }
 
-// end says which rollouts have not brought the release everywhere.
+// end reports the rollouts that are not done.
 func (p *progress) end(st hubapi.Status) error {
 	left := unfinished(st)
 	if len(left) == 0 {
