@@ -175,9 +175,34 @@ func (w *rollouts) why(q *question, app string) Why {
 				out.Why = name + ": " + q.seat.Unfit[name] + "; besides, " + out.Why
 			}
 		}
+		if app == "" {
+			out.Why += a.otherFailures()
+		}
 		break
 	}
 	return out
+}
+
+// otherFailures lists the failing apps of the site that the answer has not named yet, whichever rollout brought them.
+func (a *answer) otherFailures() (text string) {
+	for _, st := range slices.SortedFunc(slices.Values(a.said), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
+		_, unfit := a.seat.Unfit[st.Name]
+		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && v != rollout.Changing {
+			text += "; also " + a.describe(&st)
+		}
+	}
+	return text
+}
+
+// describe says how an app that is not healthy is doing.
+func (a *answer) describe(st *wire.AppStatus) string {
+	switch {
+	case a.told(st.Name) == "":
+		return because(st.Name+" is to go, and is still there", st.Text)
+	case st.Text != "":
+		return st.Name + ": " + st.Text
+	}
+	return st.Name + " " + cmp.Or(inWords[st.State], string(st.State))
 }
 
 // answer is about a site and one rollout: of all that this brings, or of one app.
@@ -185,6 +210,8 @@ type answer struct {
 	*question
 	r   *rolling
 	app string
+
+	named string // the app whose problem the text describes
 }
 
 func (a *answer) target() string {
@@ -365,13 +392,8 @@ var inWords = map[wire.State]string{
 func (a *answer) trouble() string {
 	away := a.away()
 	if worst := a.worst(); worst != nil {
-		text := worst.Name + " " + cmp.Or(inWords[worst.State], string(worst.State))
-		switch {
-		case a.told(worst.Name) == "":
-			text = because(worst.Name+" is to go, and is still there", worst.Text)
-		case worst.Text != "":
-			text = worst.Name + ": " + worst.Text
-		}
+		text := a.describe(worst)
+		a.named = worst.Name
 		if away != "" {
 			text += "; " + away
 		}

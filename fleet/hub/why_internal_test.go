@@ -97,6 +97,13 @@ func TestWhy(t *testing.T) {
 		{"the app went back", "menu", (*shop).menuFails, "menu: rolled back: no such image"},
 		{"some app went back", "", (*shop).menuFails, "menu: rolled back: no such image"},
 		{"the worst of two", "", func(s *shop) { s.menuFails(); s.says("pos", wire.StateProgressing, "pos 2", "pos 2", "starts") }, "menu: rolled back: no such image"},
+		{"every failing app", "", func(s *shop) {
+			s.menuFails()
+			s.says("pos", wire.StateFailed, "pos 1", "pos 2", "")
+			s.says("base", wire.StateDegraded, "base", "base", "disk full")
+		}, "menu: rolled back: no such image; also base: disk full; also pos cannot be applied"},
+		{"a failing app that the release does not change", "", func(s *shop) { s.two(); s.says("base", wire.StateDegraded, "base", "base", "disk full") }, "it runs r-000002; also base: disk full"},
+		{"a failing app before the site's turn", "", func(s *shop) { s.says("pos", wire.StateDegraded, "pos 1", "pos 1", "crashes") }, "it is in wave others, and wave first: 1 of 3 sites settled; also pos: crashes"},
 		{"no words of its own", "pos", func(s *shop) { s.two(); s.says("pos", wire.StatePending, "pos 1", "pos 2", "") }, "pos is not applied yet"},
 		{"away with a bad app", "menu", func(s *shop) { s.menuFails(); s.seat.Phase = api.PhaseAway }, "menu: rolled back: no such image; it cannot be reached"},
 		{"away since it was told", "pos", func(s *shop) {
