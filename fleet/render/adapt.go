@@ -104,6 +104,18 @@ func (w *work) namespaceOf(v *variant) *wire.Namespace {
 	return &wire.Namespace{Name: app.Namespace, Labels: app.NamespaceLabels}
 }
 
+// patchFiles lists the files of an app that are patches, and so no manifests.
+func patchFiles(app *repo.App) (files []string) {
+	patches := slices.Clone(app.Patches)
+	for _, o := range app.Overlays {
+		patches = append(patches, o.Patches...)
+	}
+	for _, p := range patches {
+		files = append(files, p.File)
+	}
+	return files
+}
+
 // patchWork is a job for Renderer.Apart: a JSON patch can double an object again and again.
 type patchWork struct {
 	Objects   []json.RawMessage

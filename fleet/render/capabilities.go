@@ -54,19 +54,14 @@ func withGroupVersions(apis []string) []string {
 	return slices.Compact(all)
 }
 
-// offerCustomAPIs builds again the charts that may ask for a kind that the repository defines, and those that failed, perhaps
+// offerCustomAPIs builds again the charts that may ask for a kind that another app defines, and those that failed, perhaps
 // for want of one. The CRDs are known only once every app has been built.
 func (w *work) offerCustomAPIs(ctx context.Context) {
-	type definition struct {
-		app      *repo.App
-		template bool
-		apis     []string
-	}
-	var definitions []definition
+	defined := map[*repo.App][]string{}
 	for _, v := range w.variants {
 		for _, o := range v.objects {
 			if o.kind() == "CustomResourceDefinition" {
-				definitions = append(definitions, definition{v.app, !strings.Contains(o.file, "/crds/") || o.rendered != "", definedAPIs(o.data)})
+				defined[v.app] = append(defined[v.app], definedAPIs(o.data)...)
 			}
 		}
 	}
@@ -75,9 +70,9 @@ func (w *work) offerCustomAPIs(ctx context.Context) {
 			continue
 		}
 		var custom []string
-		for _, d := range definitions {
-			if d.app != v.app || !d.template { // `helm install` does not see what the templates are about to create
-				custom = append(custom, d.apis...)
+		for app, apis := range defined {
+			if app != v.app { // `helm install` does not see what the templates are about to create
+				custom = append(custom, apis...)
 			}
 		}
 		custom = withGroupVersions(custom)

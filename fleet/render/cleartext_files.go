@@ -24,7 +24,8 @@ func (w *work) secretInFile(name string, data []byte, at []int, what string) {
 	allow := fmt.Sprintf("if it is no secret, add `allow: {clearText: [%s]}` to an app.yaml", "/"+name)
 	comment := bytes.HasPrefix(bytes.TrimSpace(before[bytes.LastIndexByte(before, '\n')+1:]), []byte("#"))
 	if comment || w.chartsOwn(name) {
-		w.warn(fmt.Sprintf("%s %s; %s", name, f.Text, allow))
+		f.Text += "; " + allow
+		w.warn(f.String())
 		return
 	}
 	f.Try = encryptHint + "; " + allow

@@ -127,10 +127,11 @@ func buildRaw(fleet *repo.Fleet, v *variant) repo.Findings {
 	for _, o := range v.app.Overlays {
 		skip = append(skip, o.Path)
 	}
+	skip = append(skip, patchFiles(v.app)...)
 	objects, findings := readFolder(v.files, v.path, skip...)
 	v.objects = objects
 	for _, o := range v.applied() {
-		more, bad := readFolder(fleet.Files, o.Path)
+		more, bad := readFolder(fleet.Files, o.Path, patchFiles(v.app)...)
 		findings = append(findings, bad...)
 		for _, m := range more {
 			if i := slices.IndexFunc(v.objects, func(old *object) bool { return old.id() == m.id() }); i >= 0 {

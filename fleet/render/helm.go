@@ -14,12 +14,17 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/secrets"
 )
 
 // buildHelm renders a chart as `helm install` would on a site of the fleet. A chart whose output differs by site gives a
 // preview here, and travels in the bundle.
 func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
-	files, err := helmchart.ReadDir(v.files, v.path, repo.AppFile, path.Base(v.app.File))
+	var skip []string
+	if v.path == v.app.Dir && v.app.Archive == nil {
+		skip = append(skip, path.Base(v.app.File))
+	}
+	files, err := helmchart.ReadDir(v.files, v.path, skip...)
 	if err != nil {
 		return repo.Findings{engineFinding(v.app, err)}
 	}
@@ -39,6 +44,12 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 	preview, findings := r.previewChart(ctx, v, request, layers)
 	if len(findings) > 0 {
 		return findings
+	}
+	if secrets.EncryptedValues(preview.Defaults) != nil && !r.Accepted {
+		return repo.Findings{{
+			File: templatePath(v, "chart/values.yaml"), Text: "is encrypted, and a chart's own values are never decrypted",
+			Try: "move the encrypted values to a file of their own, and name it under valuesFiles in app.yaml",
+		}}
 	}
 	v.helm.words, v.helm.values, v.helm.defaults = preview.Words, layers, preview.Defaults
 	v.helm.chart = request.Chart

@@ -22,6 +22,18 @@ func (v *variant) all() []*object {
 	return all
 }
 
+// named returns the object to check for a hook with generateName: a site gives it a name for each run.
+func (o *object) named() *object {
+	prefix := textAt(o.data, "metadata", "generateName")
+	if prefix == "" || o.id().Name != "" || o.rendered == "" || o.annotation(wire.HookAnnotation) == "" {
+		return o
+	}
+	named := *o
+	named.data, _ = deepCopy(o.data).(wire.Manifest)
+	named.metadata()["name"] = prefix + "xxxxx"
+	return &named
+}
+
 func (v *variant) bundleHooks() []wire.Hook {
 	var all []wire.Hook
 	for _, h := range v.hooks {

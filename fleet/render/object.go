@@ -249,6 +249,9 @@ func manifests(files fs.FS, dir string, skip ...string) ([]string, error) {
 		if e.IsDir() && name != dir && slices.Contains(skip, name) {
 			return fs.SkipDir
 		}
+		if slices.Contains(skip, name) && !e.IsDir() {
+			return nil
+		}
 		if ext := strings.ToLower(path.Ext(name)); !e.IsDir() && (ext == ".yaml" || ext == ".yml" || ext == ".json") && !repo.IsAppFile(files, name) {
 			all = append(all, name)
 		}

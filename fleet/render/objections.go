@@ -83,7 +83,8 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 	w.define(o)
 	refused, warnings := w.refused(filled, problems)
 	for _, p := range warnings {
-		if !g.in(schema.Problem(p)) {
+		// Generators write formats such as int64 into most CRDs, and their warnings would crowd out those that matter.
+		if !g.in(schema.Problem(p)) && !strings.HasPrefix(p.Text, "unrecognized format") {
 			w.warn(o.finding(p.Path, p.Text, "").String())
 		}
 	}

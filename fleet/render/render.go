@@ -405,6 +405,7 @@ func sampleValue(v repo.Variable) any {
 // checkFilled checks an object with values in place of names. What is said about guessed ones is not the author's fault. site is for the text
 // of findings.
 func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]bool, site *place) {
+	o = o.named()
 	filled := o.data
 	if !wire.Untouched(o.data) && hasHoles(o.data) {
 		tree, err := wire.Fill(deepCopy(o.data), values)

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/repo"
@@ -17,17 +18,19 @@ const ClearTextAnnotation = "fleet.atoll.dev/clear-text"
 type secretPattern struct {
 	what    string
 	pattern *regexp.Regexp
+	// prefixes, of which each match begins with one, spare most files the pattern: it takes a second for ten megabytes.
+	prefixes string
 }
 
 func secretPatterns() []secretPattern {
 	return []secretPattern{
-		{"a private key", regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----(?:\\[rn]|[\s#"'])*(?:Proc-Type:|[A-Za-z0-9+/]{40})`)},
-		{"a key of age", regexp.MustCompile(`AGE-SECRET-KEY-1[0-9A-Z]{50,}`)},
-		{"an access key of AWS", regexp.MustCompile(`\b(?:AKIA|ASIA)[0-9A-Z]{16}\b`)},
-		{"a token of GitHub", regexp.MustCompile(`\bgh[pousr]_[A-Za-z0-9]{36,}\b|\bgithub_pat_[A-Za-z0-9_]{60,}\b`)},
-		{"a token of GitLab", regexp.MustCompile(`\bglpat-[A-Za-z0-9_-]{20,}\b`)},
-		{"a token of Slack", regexp.MustCompile(`\bxox[abprs]-[A-Za-z0-9-]{20,}\b`)},
-		{"a token of Google", regexp.MustCompile(`\bAIza[0-9A-Za-z_-]{35}\b`)},
+		{"a private key", regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----(?:\\[rn]|[\s#"'])*(?:Proc-Type:|[A-Za-z0-9+/]{40})`), "-----BEGIN"},
+		{"a key of age", regexp.MustCompile(`AGE-SECRET-KEY-1[0-9A-Z]{50,}`), "AGE-SECRET-KEY-1"},
+		{"an access key of AWS", regexp.MustCompile(`\b(?:AKIA|ASIA)[0-9A-Z]{16}\b`), "AKIA ASIA"},
+		{"a token of GitHub", regexp.MustCompile(`\bgh[pousr]_[A-Za-z0-9]{36,}\b|\bgithub_pat_[A-Za-z0-9_]{60,}\b`), "ghp_ gho_ ghu_ ghs_ ghr_ github_pat_"},
+		{"a token of GitLab", regexp.MustCompile(`\bglpat-[A-Za-z0-9_-]{20,}\b`), "glpat-"},
+		{"a token of Slack", regexp.MustCompile(`\bxox[abprs]-[A-Za-z0-9-]{20,}\b`), "xox"},
+		{"a token of Google", regexp.MustCompile(`\bAIza[0-9A-Za-z_-]{35}\b`), "AIza"},
 	}
 }
 
@@ -48,6 +51,9 @@ func (w *work) scanSecrets() {
 			return nil
 		}
 		for _, p := range patterns {
+			if !slices.ContainsFunc(strings.Fields(p.prefixes), func(prefix string) bool { return bytes.Contains(data, []byte(prefix)) }) {
+				continue
+			}
 			for _, at := range p.pattern.FindAllIndex(data, maxSecretsInFile) {
 				w.secretInFile(name, data, at, p.what)
 			}

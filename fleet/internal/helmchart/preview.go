@@ -16,7 +16,7 @@ import (
 // Request asks for the hub's rendering of a chart.
 type Request struct {
 	Chart wire.Chart `json:"chart"`
-	// CustomAPIs are the API versions and kinds that the repository defines. Those whose group the chart mentions are added
+	// CustomAPIs are the API versions and kinds that other apps define. Those whose group the chart mentions are added
 	// to its capabilities; the others cannot matter, and would change its bundle whenever another app gains a CRD.
 	CustomAPIs      []string `json:"customAPIs,omitempty"`
 	SkipKubeVersion bool     `json:"skipKubeVersion,omitempty"`
@@ -52,8 +52,12 @@ func (r *Request) Render() (*Preview, error) {
 	if p.Defaults, err = json.Marshal(c.Values); err != nil {
 		return nil, err
 	}
+	crds, err := enabledCRDs(c, r.Chart.Values)
+	if err != nil {
+		return nil, err
+	}
 	spec := r.Chart
-	spec.APIVersions = slices.Concat(spec.APIVersions, Mentioned(r.CustomAPIs, p.Words))
+	spec.APIVersions = slices.Concat(spec.APIVersions, definedAPIs(crds.Documents), Mentioned(r.CustomAPIs, p.Words))
 	slices.Sort(spec.APIVersions)
 	spec.APIVersions = slices.Compact(spec.APIVersions)
 	p.APIVersions = spec.APIVersions
@@ -74,8 +78,11 @@ func (r *Request) Render() (*Preview, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Output = split(rendered)
-	p.Warnings = append(warnings, p.Warnings...)
+	own := split(texts{templates: rendered.templates})
+	p.Output = Output{
+		Documents: append(crds.Documents, own.Documents...), Problems: append(crds.Problems, own.Problems...),
+		Warnings: slices.Concat(warnings, crds.Warnings, own.Warnings),
+	}
 
 	changes := func(again pass) bool {
 		again.lookup = first.lookup
@@ -89,6 +96,41 @@ func (r *Request) Render() (*Preview, error) {
 		p.Varies = changes(pass{upgrade: true, revision: 2, generate: (&placeholders{}).generate})
 	}
 	return p, nil
+}
+
+// enabledCRDs reads the crds/ directories of a chart and its enabled dependencies. Helm installs them before it renders, so
+// the templates see their kinds. It changes c.
+func enabledCRDs(c *chart.Chart, layers []json.RawMessage) (Output, error) {
+	values, err := mergeValues(layers)
+	if err == nil {
+		err = chartutil.ProcessDependencies(c, values)
+	}
+	if err != nil {
+		return Output{}, err
+	}
+	return split(texts{crds: c.CRDObjects()}), nil
+}
+
+func definedAPIs(documents []Document) (apis []string) {
+	for _, d := range documents {
+		var crd struct {
+			Spec struct {
+				Group    string
+				Names    struct{ Kind string }
+				Versions []struct {
+					Name   string
+					Served bool
+				}
+			}
+		}
+		_ = json.Unmarshal(d.JSON, &crd) // the checks of the push report a malformed CRD
+		for _, v := range crd.Spec.Versions {
+			if v.Served {
+				apis = append(apis, crd.Spec.Group+"/"+v.Name, crd.Spec.Group+"/"+v.Name+"/"+crd.Spec.Names.Kind)
+			}
+		}
+	}
+	return apis
 }
 
 // InvalidChart begins the text of errors about the chart as a whole. Errors cross a process boundary as text.

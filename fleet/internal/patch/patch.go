@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/api/provider"
@@ -121,6 +122,9 @@ func selectorOf(p wire.ObjectPatch) (types.Selector, error) {
 }
 
 func applyOne(object json.RawMessage, patch string) (json.RawMessage, error) {
+	if list, err := yaml.YAMLToJSON([]byte(patch)); err == nil && strings.HasPrefix(patch, "[") {
+		patch = string(list) // kustomize takes whatever begins with a bracket for JSON
+	}
 	kustomization, err := json.Marshal(types.Kustomization{
 		Resources: []string{"object.json"},
 		Patches:   []types.Patch{{Patch: patch, Target: &types.Selector{ResId: resid.ResId{Name: ".*"}}}},
