@@ -17,6 +17,11 @@ func appSchema() schema {
 			"checksum": matching("sha256: followed by the archive's SHA-256 in hex.", `^sha256:[0-9a-f]{64}$`),
 			"path":     text("Directory inside the archive."),
 		}, "url", "checksum"),
+		"chart": object("Take a Helm chart from a chart repository or registry. `atoll fleet lock` pins it.", properties{
+			"repository": matching("URL of the chart repository, or oci://host/path without the chart's name.", `^(https?|oci)://`),
+			"name":       text("Name of the chart."),
+			"version":    text("A version such as 1.2.3, or a range such as ~1.2."),
+		}, "repository", "name", "version"),
 		"release": name("Helm release name. The default is the app's name."),
 		"targets": list("Sites that get the app. Without targets, every site does.", object("A set of sites.", withTarget(properties{}))),
 		"overlays": list("Changes for some sites. All matching overlays apply, in order.", object("An overlay.", withValues(withTarget(properties{
