@@ -79,11 +79,29 @@ func (f *Fetcher) dialSSH(ctx context.Context, endpoint *transport.Endpoint) (tr
 	} else if !f.cfg.SSHAgent {
 		return nil, remedy.Wrap(fmt.Errorf("there is no SSH key for %s", name), "%s", try)
 	}
-	session, err := gitssh.NewClient(nil).NewUploadPackSession(endpoint, login)
-	if err != nil {
-		return nil, remedy.Wrap(err, "%s", try)
+	// go-git's handshake has no deadline. A server that stalls in it must not hold up every other download, so the
+	// goroutine may outlive this call, until the connection ends.
+	type result struct {
+		session transport.UploadPackSession
+		err     error
 	}
-	return session, nil
+	dialed := make(chan result)
+	go func() {
+		session, err := gitssh.NewClient(nil).NewUploadPackSession(endpoint, login)
+		select {
+		case dialed <- result{session, err}:
+		case <-ctx.Done():
+			if err == nil {
+				_ = session.Close() // never used
+			}
+		}
+	}()
+	select {
+	case r := <-dialed:
+		return r.session, remedy.Wrap(r.err, "%s", try)
+	case <-ctx.Done():
+		return nil, fmt.Errorf("connect to %s: %w", name, ctx.Err())
+	}
 }
 
 // gitTransport lets only answers of a Git server reach go-git, whose errors quote what they could not parse.

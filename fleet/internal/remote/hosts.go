@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -123,6 +124,7 @@ func (t *policyTransport) prepare(r *http.Request) (*http.Transport, Host, error
 	// A transport for each request keeps a private CA with its host, and leaves no idle connection behind.
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true,
+		DialContext:         (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
 		TLSHandshakeTimeout: 30 * time.Second, ResponseHeaderTimeout: time.Minute,
 	}
 	if len(host.CA) > 0 {
@@ -176,7 +178,7 @@ func (f *Fetcher) download(ctx context.Context, address string, limit int64) ([]
 		return nil, err
 	}
 	// Some servers label a .tgz as gzip-encoded, and net/http would then unpack it and change its digest.
-	if limit == maxChartBytes {
+	if strings.HasSuffix(request.URL.Path, "gz") {
 		request.Header.Set("Accept-Encoding", "identity")
 	}
 	response, err := f.Client().Do(request)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -193,6 +194,58 @@ func TestCredentialsStayWithTheirHost(t *testing.T) {
 	}
 	if logins := mirror.Logins(); len(logins) < 4 || slices.ContainsFunc(logins, func(l string) bool { return l != "" }) {
 		t.Errorf("the mirror saw the logins %q", logins)
+	}
+}
+
+// Public registries exchange the login for a token, and redirect downloads to storage that must see neither.
+func TestRegistryWithATokenService(t *testing.T) {
+	storage := remotetest.New(t, "")
+	storage.Push("till", "1.0.0", remotetest.Package(t, "till", "1.0.0", nil))
+	registry := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch _, given, _ := r.BasicAuth(); {
+		case r.URL.Path == "/token" && given == password:
+			_, _ = w.Write([]byte(`{"token": "short-lived"}`)) // the client reports it
+		case r.Header.Get("Authorization") == "Bearer short-lived":
+			http.Redirect(w, r, storage.URL+r.URL.Path, http.StatusTemporaryRedirect)
+		default:
+			w.Header().Set("WWW-Authenticate", `Bearer realm="https://`+r.Host+`/token",service="test"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer registry.Close()
+	host := remote.Host{Name: strings.TrimPrefix(registry.URL, "https://"), CA: storage.CA, Password: "wrong"}
+	ref := lockfile.ChartRef{Repository: "oci://" + host.Name + "/team", Name: "till", Version: "^1"}
+	_, err := resolving(config(t, host)).Chart(t.Context(), ref)
+	wantError(t, err, "add or correct the credentials")
+	host.Password = password
+	if _, err := resolving(config(t, host, remote.Host{Name: storage.Host, CA: storage.CA})).Chart(t.Context(), ref); err != nil {
+		t.Fatal(err)
+	}
+	if logins := strings.Join(storage.Logins(), ""); logins != "" {
+		t.Errorf("the storage saw %q", logins)
+	}
+}
+
+func TestStalledSSHServer(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	accepted := make(chan net.Conn, 1)
+	go func() {
+		conn, _ := listener.Accept() // nil fails the test below
+		accepted <- conn
+		cancel()
+	}()
+	key, identity := gittest.Identity(t)
+	host := remote.Host{Name: listener.Addr().String(), Identity: identity, KnownHosts: append([]byte("any "), ssh.MarshalAuthorizedKey(key)...)}
+	_, _, err = resolving(config(t, host)).Git(ctx, lockfile.GitRef{Repository: "ssh://git@" + host.Name + "/a/b", Ref: "HEAD"})
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v", err)
+	}
+	if err := errors.Join((<-accepted).Close(), listener.Close()); err != nil {
+		t.Error(err)
 	}
 }
 
