@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/content"
 )
 
 // applyAll applies an app in full, deletes what it has left behind, and writes down both before and after.
@@ -81,7 +82,8 @@ func (w *worker) applyObjects(ctx context.Context, in *releaseInput, rel *releas
 		sources[refOf(o).same()] = o.DeepCopy()
 	}
 	w.watch.follow(a.Name, now)
-	did, err := w.c.apply(ctx, objects, policy{guards: w.recreationGuards(a, b), pruned: sync.OnceValues(func() ([]ref, error) {
+	guards := recreationGuards(w.depot.store, w.depot.current().Apps, a, b.Guards, s.trial)
+	did, err := w.c.apply(ctx, objects, policy{guards: guards, pruned: sync.OnceValues(func() ([]ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, b.Guards, false)
 		if p.held != "" {
 			return nil, err
@@ -133,13 +135,13 @@ func (w *worker) applyObjects(ctx context.Context, in *releaseInput, rel *releas
 
 // recreationGuards returns the guards for recreating objects of a release. A rollback may also recreate what the failed
 // release was allowed to: the last good release usually predates that permission.
-func (w *worker) recreationGuards(run wire.App, b *wire.Bundle) wire.Guards {
-	guards := b.Guards
-	for _, wanted := range w.depot.current().Apps {
-		if wanted.Name != run.Name || wanted.Bundle == run.Bundle {
+func recreationGuards(store *content.Store, apps []wire.App, run wire.App, guards wire.Guards, t *trial) wire.Guards {
+	for _, wanted := range apps {
+		// The wanted release may also be a newer one that has just arrived. Its permissions are not for this apply.
+		if wanted.Name != run.Name || t.Bad != wantKey(wanted) || t.Good == nil || wantKey(*t.Good) != wantKey(run) {
 			continue
 		}
-		data, err := w.depot.store.Read(wanted.Bundle)
+		data, err := store.Read(wanted.Bundle)
 		if err != nil {
 			break // the stricter guards hold
 		}

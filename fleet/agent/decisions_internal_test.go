@@ -13,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/utils/ptr"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
 func TestStuckPods(t *testing.T) {
@@ -128,6 +130,31 @@ func TestInjectedCAsAreLeftAlone(t *testing.T) {
 			if _, found, _ := unstructured.NestedString(wanted.Object, row.path...); err != nil || found != applies {
 				t.Errorf("%s, set by %s: the placeholder is applied: %v, %v", row.kind, manager, found, err)
 			}
+		}
+	}
+}
+
+// A release that is still being retried when the next one arrives must not use that one's permissions.
+func TestOnlyARollbackBorrowsGuards(t *testing.T) {
+	s := openServer(t, newMemoryKV(), t.TempDir())
+	data, digest, err := wire.Bundle{App: "pos", Guards: wire.Guards{AllowDelete: []string{"StatefulSet"}}}.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.store.Put(data); err != nil {
+		t.Fatal(err)
+	}
+	wanted, run := wire.App{Name: "pos", Bundle: digest}, wire.App{Name: "pos", Bundle: wire.DigestOf([]byte("older"))}
+	for name, row := range map[string]struct {
+		trial   trial
+		borrows bool
+	}{
+		"rollback":                  {trial{Good: &run, Bad: wantKey(wanted)}, true},
+		"retry of an older release": {trial{Trying: wantKey(run)}, false},
+		"rollback from another one": {trial{Good: &run, Bad: "another"}, false},
+	} {
+		if got := recreationGuards(s.store, []wire.App{wanted}, run, wire.Guards{}, &row.trial); (len(got.AllowDelete) > 0) != row.borrows {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }

@@ -48,6 +48,10 @@ func (c *cluster) recreation(ctx context.Context, wanted, live *unstructured.Uns
 		return inPlace, fmt.Errorf("%s, and the object is not deleted because %s; undo the change, or add %s/%s to guards.allowDelete if its data may be lost",
 			cause, why, live.GetKind(), live.GetName())
 	}
+	if deletesClaims(live) && guards.Keeps(wire.Object{Kind: "PersistentVolumeClaim"}, false) != "" {
+		return inPlace, fmt.Errorf("%s, and the object is not deleted because its claims would go with it; "+
+			"set persistentVolumeClaimRetentionPolicy.whenDeleted to Retain in a release before, or add PersistentVolumeClaim to guards.allowDelete", cause)
+	}
 	for _, key := range []string{LabelPrune, wire.ResourcePolicyAnnotation} {
 		if marked(map[string]string{key: neverDeleted[key]}, wanted, live) {
 			return inPlace, fmt.Errorf("%s, and the object is not deleted because it has %s: %s; undo the change, or remove that mark in a release before it",
@@ -55,6 +59,12 @@ func (c *cluster) recreation(ctx context.Context, wanted, live *unstructured.Uns
 		}
 	}
 	return when, nil
+}
+
+// deletesClaims reports whether Kubernetes deletes the claims of a StatefulSet together with it.
+func deletesClaims(o *unstructured.Unstructured) bool {
+	whenDeleted, _, _ := unstructured.NestedString(o.Object, "spec", "persistentVolumeClaimRetentionPolicy", "whenDeleted")
+	return refOf(o).groupKind() == "apps/StatefulSet" && whenDeleted == "Delete"
 }
 
 func statusCauses(err error) []metav1.StatusCause {

@@ -51,6 +51,19 @@ func TestForceObeysGuards(t *testing.T) {
 	s.eventually("the new claim", func() bool { return s.field(claim, "spec", "accessModes") == "[ReadWriteOncePod]" })
 }
 
+func TestForceSparesTheClaimsOfAStatefulSet(t *testing.T) {
+	s := openShop(t, 1)
+	set := func(service string) wire.Manifest {
+		return annotated(s.workload("StatefulSet", "db", "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}, serviceName: "+service+",", ""), force, "enabled")
+	}
+	s.applied(s.release(s.app(set("one"))))
+	uid := s.live(set("")).GetUID()
+	b := s.app(set("two"))
+	b.Guards.AllowDelete = []string{"StatefulSet"}
+	s.reports(s.release(b), wire.StateFailed, "its claims would go with it")
+	untouched(t, s.live(set("")), uid)
+}
+
 // The last good release predates the permission that the failed one came with.
 func TestRollbackRecreatesToo(t *testing.T) {
 	s := openShop(t, 1)
