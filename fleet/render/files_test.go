@@ -89,6 +89,10 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"UTF-16 without BOM": {app("till/app.yaml", littleEndian("name: till")), []string{"till/app.yaml:1: seems to be saved as UTF-16"}},
 		"Latin-1":            {app("till/m.yaml", strings.Replace(greeting, "üß", "\xfc\xdf", 1)), []string{"till/m.yaml:4: the byte 0xFC", "save the file as UTF-8"}},
 		"control character":  {app("till/m.yaml", greeting+"\x1a"), []string{"till/m.yaml:5: has the control character U+001A"}},
+		"tab":                {app("till/app.yaml", "targets:\n\t- sites: a"), []string{"till/app.yaml:2: not YAML: the line is indented with a tab"}},
+		"no-break space":     {app("sites/a.yaml", "site:\u00a0s\ntimeZone: UTC"), []string{"sites/a.yaml:1: not YAML: the line has a no-break space"}},
+		"mistake on line 1":  {app("sites/a.yaml", "site: s: t"), []string{"sites/a.yaml:1: not YAML"}},
+		"empty sites file":   {app("sites/a.yaml", ""), warned("sites/a.yaml: is empty")},
 		"0421": {app("till/app.yaml", number, "till/m.yaml", counted, "sites/a.yaml", "site: s\nvariables: {n: 0421}"), []string{
 			"refused: sites/a.yaml:2: variables.n: 0421 has a leading zero", `write 421 for the number, "0421" for text, or 0o421`,
 		}},

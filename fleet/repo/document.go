@@ -44,7 +44,7 @@ func ParseYAML(file string, data []byte) ([]Document, Findings) {
 			if f, found := encodingFinding(file, data); found {
 				return docs, Findings{f}
 			}
-			return docs, Findings{syntaxFinding(file, err)}
+			return docs, Findings{withInvisibleCause(syntaxFinding(file, err), data)}
 		}
 		if len(docs) == maxDocuments {
 			return docs, Findings{{File: file, Line: n.Line, Text: fmt.Sprintf("more than %d documents", maxDocuments), Try: "split the file"}}

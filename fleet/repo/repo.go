@@ -99,7 +99,7 @@ func Load(files fs.FS) (*Fleet, Findings) {
 			l.fleet.Objections = with.findings
 		}
 	}
-	l.fleet.Warnings = slices.Concat(l.layout.warnings, warnings).Sorted()
+	l.fleet.Warnings = slices.Concat(l.fleet.Warnings, l.layout.warnings, warnings).Sorted()
 	return l.sound(), l.findings.Sorted()
 }
 

@@ -1,6 +1,7 @@
 package repo
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -36,6 +37,9 @@ func (l *loader) readSites(name string) {
 	}
 	docs, findings := ParseYAML(name, data)
 	l.findings = append(l.findings, findings...)
+	if len(bytes.TrimSpace(data)) == 0 {
+		l.fleet.Warnings = append(l.fleet.Warnings, Finding{File: name, Text: "is empty, and declares no site", Try: "restore its content, or delete it"})
+	}
 	for _, d := range withContent(docs) {
 		if len(l.fleet.Sites) == MaxSites {
 			l.add(name, d.Root.Line, "", fmt.Sprintf("more than %d sites", MaxSites), "")

@@ -57,6 +57,32 @@ func encodingFinding(file string, data []byte) (f Finding, found bool) {
 	return f, false
 }
 
+var (
+	tabIndent    = regexp.MustCompile(`^ *\t`)
+	noBreakSpace = regexp.MustCompile(`^[ -]*\x{a0}|^[^#"']*:\x{a0}`)
+)
+
+// withInvisibleCause points a syntax error at a tab or a no-break space, which an editor shows as a space. The parser
+// stumbles on that line or on the next.
+func withInvisibleCause(f Finding, data []byte) Finding {
+	if f.Line == 0 && (strings.Contains(f.Text, "in this context") || strings.Contains(f.Text, "cannot start any token")) {
+		f.Line = 1 // the parser names every line but the first
+	}
+	number := 0
+	for line := range bytes.Lines(data) {
+		switch number++; {
+		case number < f.Line-1:
+		case number > f.Line:
+			return f
+		case noBreakSpace.Match(line):
+			return Finding{File: f.File, Line: number, Text: "not YAML: the line has a no-break space (U+00A0)", Try: "replace it with a plain space"}
+		case tabIndent.Match(line):
+			return Finding{File: f.File, Line: number, Text: "not YAML: the line is indented with a tab", Try: "indent with spaces"}
+		}
+	}
+	return f
+}
+
 // withContent leaves out empty documents, such as the one after a last "---".
 func withContent(docs []Document) []Document {
 	return slices.DeleteFunc(docs, func(d Document) bool { return value{node: d.Root}.null() })
