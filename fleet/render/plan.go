@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -193,11 +194,11 @@ func (c *comparison) app(name string) AppPlan {
 		}
 		p.Changed += sites
 		p.Bytes = max(p.Bytes, c.cost(from, to))
-		before, after := c.contents(from).text, c.contents(to).text
-		for i, text := range after {
+		before, after := c.contents(from).objects, c.contents(to).objects
+		for i, o := range after {
 			if old, ok := before[i]; !ok {
 				added[i.String()] = true
-			} else if old != text {
+			} else if !reflect.DeepEqual(old.data, o.data) {
 				altered[i.String()] = true
 			}
 		}

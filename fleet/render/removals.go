@@ -37,7 +37,6 @@ func (o *object) keptBy() string {
 type contents struct {
 	bundle  *wire.Bundle // nil if unreadable
 	objects map[id]*object
-	text    map[id]string // canonical JSON
 	hooks   map[id]bool
 }
 
@@ -45,7 +44,7 @@ func (c *comparison) contents(d wire.Digest) *contents {
 	if got, ok := c.decoded[d]; ok {
 		return got
 	}
-	out := &contents{objects: map[id]*object{}, text: map[id]string{}, hooks: map[id]bool{}}
+	out := &contents{objects: map[id]*object{}, hooks: map[id]bool{}}
 	c.decoded[d] = out
 	b, err := wire.DecodeBundle(c.old(d))
 	if err != nil {
@@ -54,8 +53,7 @@ func (c *comparison) contents(d wire.Digest) *contents {
 	out.bundle = b
 	for _, data := range b.Objects {
 		o := &object{data: data}
-		text, _ := wire.Canonical(data) // it was decoded from JSON
-		out.objects[o.id()], out.text[o.id()] = o, string(text)
+		out.objects[o.id()] = o
 	}
 	for _, h := range b.Hooks {
 		out.hooks[(&object{data: h.Object}).id()] = true

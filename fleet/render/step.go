@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -31,7 +32,6 @@ type objectStep struct {
 // outcome returns the objects that cannot be changed in place, given the values of variables before and after.
 func (s *step) outcome(old, now map[string]any) map[id]objectStep {
 	old, now = valuesIn(s.before.bundle, old), valuesIn(s.after.bundle, now)
-	sameValues := maps.Equal(old, now)
 	out := map[id]objectStep{}
 	for i, after := range s.after.objects {
 		before := s.before.objects[i]
@@ -40,10 +40,8 @@ func (s *step) outcome(old, now map[string]any) map[id]objectStep {
 		}
 		result, known := s.known[i]
 		if !known {
-			if s.before.text[i] != s.after.text[i] || !sameValues {
-				result = s.compare(before, after, old, now)
-			}
-			if !strings.Contains(s.before.text[i], "${") && !strings.Contains(s.after.text[i], "${") {
+			result = s.compare(before, after, old, now)
+			if !usesVariables(before.data, old) && !usesVariables(after.data, now) {
 				s.known[i] = result
 			}
 		}
@@ -79,6 +77,28 @@ func (s *step) compare(before, after *object, old, now map[string]any) objectSte
 		forced:   before.marked(forceMarker, "enabled") || after.marked(forceMarker, "enabled"),
 		keptBy:   cmp.Or(before.keptBy(), after.keptBy()),
 	}
+}
+
+// usesVariables reports whether one of the values goes into an object. A chart's dashboards and scripts are large and
+// full of ${names} of their own, which are the same at every site.
+func usesVariables(node any, values map[string]any) bool {
+	switch x := node.(type) {
+	case map[string]any:
+		for _, child := range x {
+			if usesVariables(child, values) {
+				return true
+			}
+		}
+	case []any:
+		return slices.ContainsFunc(x, func(child any) bool { return usesVariables(child, values) })
+	case string:
+		for name := range values {
+			if strings.Contains(x, "${"+name+"}") {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // valuesIn resolves a bundle's variables as a site does, and passes over values that the bundle does not take.

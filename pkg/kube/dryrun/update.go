@@ -22,6 +22,7 @@ func (s *Server) Update(before, after map[string]any) []Problem {
 	if kindOf(before) != kindOf(after) && s.custom[kindOf(after)] != nil {
 		return nil // converting a custom kind may take a webhook
 	}
+	before, after = withoutSchemas(before), withoutSchemas(after)
 	var problems []Problem
 	for _, e := range s.updateErrors(before, after) {
 		detail, _, _ := strings.Cut(e.Detail, "\n") // some go on with a diff of Go values
@@ -130,10 +131,6 @@ func addClusterState(stored, sent runtime.Object) {
 		apiextensions.SetCRDCondition(old, apiextensions.CustomResourceDefinitionCondition{
 			Type: apiextensions.Established, Status: apiextensions.ConditionTrue,
 		})
-		if now, ok := sent.(*apiextensions.CustomResourceDefinition); ok {
-			dropSchemas(old)
-			dropSchemas(now)
-		}
 	}
 }
 
@@ -164,11 +161,20 @@ func fillFromOther[T any](a, b *T) {
 	}
 }
 
-// dropSchemas saves compiling a definition's rules once more: a schema may change in any way.
-func dropSchemas(d *apiextensions.CustomResourceDefinition) {
-	d.Spec.Validation = &apiextensions.CustomResourceValidation{OpenAPIV3Schema: &apiextensions.JSONSchemaProps{Type: "object"}}
-	d.Spec.SelectableFields = nil
-	for i := range d.Spec.Versions {
-		d.Spec.Versions[i].Schema, d.Spec.Versions[i].SelectableFields = nil, nil
+// withoutSchemas saves decoding and compiling a definition's schemas, which may be megabytes and may change in any way.
+func withoutSchemas(object map[string]any) map[string]any {
+	spec, _ := object["spec"].(map[string]any)
+	versions, _ := spec["versions"].([]any)
+	if kindOf(object).GroupKind() != apiextensions.Kind("CustomResourceDefinition") || versions == nil {
+		return object
 	}
+	object, spec, versions = maps.Clone(object), maps.Clone(spec), slices.Clone(versions)
+	object["spec"], spec["versions"] = spec, versions
+	for i, v := range versions {
+		if version, ok := v.(map[string]any); ok {
+			version = maps.Clone(version)
+			version["schema"], versions[i] = map[string]any{"openAPIV3Schema": map[string]any{"type": "object"}}, version
+		}
+	}
+	return object
 }
