@@ -137,6 +137,19 @@ func TestNewReleaseWaitsForARunningHook(t *testing.T) {
 	s.applied(d)
 }
 
+func TestUpgradeFinishesAFailedInstallation(t *testing.T) {
+	s := openShop(t, 1)
+	hooks := []wire.Hook{s.hookJob("setup", wire.PreInstall), s.hookJob("migrate", wire.PreUpgrade), s.hookJob("seed", wire.PostInstall)}
+	d := s.release(s.withHooks("1", hooks...))
+	s.finishes("setup", "", true)
+	s.finishes("seed", "1", false)
+	s.reports(d, wire.StateDegraded, "post-install hook")
+	d = s.release(s.withHooks("2", hooks...))
+	s.finishes("migrate", "1", true)
+	s.finishes("seed", "2", true)
+	s.applied(d)
+}
+
 func TestHookHasADeadline(t *testing.T) {
 	s := openShop(t, 1)
 	s.applied(s.release(s.withHooks("1")))

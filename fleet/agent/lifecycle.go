@@ -59,11 +59,12 @@ type lifecycle struct {
 	Failure  string    `json:"failure,omitempty"`
 	FailedAt time.Time `json:"failedAt,omitzero"`
 
-	Installed bool          `json:"installed,omitempty"` // an action has run to its end
-	Applied   string        `json:"applied,omitempty"`   // the release whose objects are in the cluster, for its delete hooks
-	Deadline  time.Duration `json:"deadline,omitempty"`  // of each hook
-	Created   []ref         `json:"created,omitempty"`   // hook objects that may be in the cluster
-	Labelled  string        `json:"labelled,omitempty"`  // the namespace that has the app's labels
+	Installed   bool          `json:"installed,omitempty"`   // the app's objects have been applied
+	PostInstall bool          `json:"postInstall,omitempty"` // the post-install hooks have yet to succeed
+	Applied     string        `json:"applied,omitempty"`     // the release whose objects are in the cluster, for its delete hooks
+	Deadline    time.Duration `json:"deadline,omitempty"`    // of each hook
+	Created     []ref         `json:"created,omitempty"`     // hook objects that may be in the cluster
+	Labelled    string        `json:"labelled,omitempty"`    // the namespace that has the app's labels
 
 	stored int64 // the datastore's revision; 0 when there is no record
 }
@@ -107,8 +108,7 @@ func (l *lifecycle) write(ctx context.Context, kv KV, app string, epoch uint64) 
 	return err
 }
 
-// actionFor returns the action that applying a release begins, or nothing when it continues the recorded one. An installation
-// that never ran to its end is begun again by the next release: otherwise its post-install hooks would never run.
+// actionFor returns the action that applying a release begins, or nothing when it continues the recorded one.
 func (l *lifecycle) actionFor(key string, why purpose, inv inventory) action {
 	switch {
 	case why == toMaintain, l.Key == key && l.Action != actionDelete:
@@ -123,6 +123,7 @@ func (l *lifecycle) actionFor(key string, why purpose, inv inventory) action {
 
 func (l *lifecycle) begin(key string, a action, now time.Time) {
 	l.Installed = l.Installed || a == actionUpgrade || a == actionRollback
+	l.PostInstall = a == actionInstall || l.PostInstall && a == actionUpgrade
 	l.Key, l.Action, l.Phase, l.Revision = key, a, phasePre, l.Revision+1
 	l.Started, l.Next, l.Attempt, l.Running, l.Failure = now.UTC(), 0, 0, nil, ""
 }
@@ -134,14 +135,18 @@ func (l *lifecycle) advance() {
 	case phasePre:
 		l.Phase = phaseObjects
 	case phaseObjects:
-		l.Phase, l.Applied = phasePost, l.Key
-		l.Installed = l.Installed && l.Action != actionDelete
+		l.Phase, l.Applied, l.Installed = phasePost, l.Key, l.Action != actionDelete
 	default:
-		l.Phase, l.Installed = phaseDone, l.Action != actionDelete
+		l.Phase, l.PostInstall = phaseDone, false
 	}
 }
 
+// event names the hooks of the present phase. An upgrade that overtakes an installation finishes that installation: otherwise
+// the post-install hooks would never run.
 func (l *lifecycle) event() wire.HookEvent {
+	if l.Phase == phasePost && l.PostInstall {
+		return wire.PostInstall
+	}
 	return wire.HookEvent(string(l.Phase) + "-" + string(l.Action))
 }
 
@@ -157,4 +162,6 @@ func (l *lifecycle) survivesFailure() bool {
 }
 
 // retries reports whether a failed phase is run again after a pause. These actions have no release to go back to.
-func (l *lifecycle) retries() bool { return l.Action == actionInstall || l.Action == actionDelete }
+func (l *lifecycle) retries() bool {
+	return l.Action == actionInstall || l.Action == actionDelete || l.event() == wire.PostInstall
+}
