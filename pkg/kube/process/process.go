@@ -150,6 +150,10 @@ type writer struct {
 
 func (w writer) Write(p []byte) (int, error) {
 	line := strings.TrimSpace(string(p))
+	// Helm uses the standard logger too, and ends these warnings with a chart's value, which may be a secret.
+	if strings.HasPrefix(line, "warning: cannot overwrite table") || strings.HasPrefix(line, "warning: destination for") {
+		line, _, _ = strings.Cut(line, " (")
+	}
 	for _, quiet := range []string{"level=info", "level=debug", "[INFO]", "[DEBUG]"} {
 		if strings.HasPrefix(line, quiet) {
 			w.log.Debug(line)
