@@ -49,6 +49,8 @@ func (l *loader) readAdaptation(a *App, fields map[string]value) {
 	}
 	if f, ok := fields["substitute"]; ok {
 		a.Substitution = readSubstitution(f)
+	} else if a.Chart != nil { // nobody wrote that chart for atoll
+		a.Substitution = wire.SubstituteVariables
 	}
 	if f, ok := fields["restartOnConfigChange"]; ok && !f.null() {
 		a.KeepPods = !f.boolean()
