@@ -260,9 +260,7 @@ func (p Plan) String() string {
 	for _, a := range p.Apps {
 		a.writeRemovals(&b)
 	}
-	for _, a := range p.Apps {
-		writeLifecycle(&b, a)
-	}
+	writeLifecycle(&b, p.Apps)
 	for i, text := range p.Warnings {
 		if i == 0 {
 			b.WriteString("\n")

@@ -93,11 +93,22 @@ func addHookRuns(runs []HookRun, from, to *lifecycle, sites int) []HookRun {
 	return runs
 }
 
-// writeLifecycle prints one line for each event at which hooks run.
-func writeLifecycle(b *strings.Builder, app AppPlan) {
-	if app.AtSite {
-		fmt.Fprintf(b, "\n%s is rendered at each site, with that site's generated values and lookups\n", app.Name)
+// writeLifecycle prints which charts the sites render, and which hooks run.
+func writeLifecycle(b *strings.Builder, apps []AppPlan) {
+	var atSite []string
+	for _, app := range apps {
+		writeHookRuns(b, app)
+		if app.AtSite {
+			atSite = append(atSite, app.Name)
+		}
 	}
+	if len(atSite) > 0 {
+		fmt.Fprintf(b, "\nrendered at each site, with its own generated values and lookups: %s\n", strings.Join(atSite, ", "))
+	}
+}
+
+// writeHookRuns prints one line for each event at which hooks run.
+func writeHookRuns(b *strings.Builder, app AppPlan) {
 	var events []wire.HookEvent
 	objects, sites := map[wire.HookEvent][]string{}, map[wire.HookEvent]int{}
 	for _, r := range app.Hooks {

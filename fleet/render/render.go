@@ -2,7 +2,7 @@
 // equal inputs. What differs from site to site, the typed variables, stays open and is filled in by the sites.
 //
 // Rendering is a pure function of the files, the sites and the archives named by checksum: the same commit gives the same digests on every hub and on
-// the laptop of whoever runs `atoll fleet plan`. Nothing is fetched but through Renderer.Archives. All that is wrong is found in one go, with
+// the laptop of whoever runs `atoll fleet plan`. Nothing is fetched but through Renderer.Archives and Renderer.Remote. All that is wrong is found in one go, with
 // file, line and key: YAML, kinds and keys (package schema), variables of every site, secrets in clear text, two apps that own one object.
 package render
 

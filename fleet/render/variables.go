@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/remote"
 	"github.com/atollhq/atoll/fleet/internal/substitute"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/config"
@@ -22,7 +23,7 @@ func substitutionOf(v *variant) substitute.Rules {
 }
 
 // protectText escapes every ${...} that is not a variable. It refuses a near miss of a variable in the user's own text, which
-// in a Helm app is the values, and warns of names that may have been meant as variables.
+// is not a chart or a remote base, and warns of names that may have been meant as variables.
 func (w *work) protectText(v *variant) {
 	rules := substitutionOf(v)
 	v.helm.chart.Substitution = rules.Mode
@@ -47,7 +48,7 @@ func (w *work) protectText(v *variant) {
 		check(l.tree(), l.finding)
 	}
 	for _, o := range v.all() {
-		if v.app.Engine != repo.Helm {
+		if v.app.Engine != repo.Helm && !strings.Contains(o.file, remote.MountDir) {
 			check(o.data, o.finding)
 		}
 		if v.app.Engine != repo.Helm || rules.Mode != wire.SubstituteAuto {
