@@ -1,7 +1,6 @@
 package install_test
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"os/exec"
@@ -10,20 +9,18 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/atollhq/atoll/tests/images"
-	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
-// TestRelease builds a release in a fresh clone, inspects its files, and follows the quick start in a Debian virtual
-// machine with systemd: once with the .deb and once with the installer. ATOLL_RELEASE_DIR names a release to test instead.
+// TestRelease builds a release in a fresh clone, inspects its files, and follows the quick start on Debian with
+// systemd: once with the .deb and once with the installer. ATOLL_RELEASE_DIR names a release to test instead.
 func TestRelease(t *testing.T) {
 	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("builds a release and boots emulated machines, which takes many minutes: set ATOLL_SOAK")
+		t.Skip("builds a release and a Debian system, which takes minutes: set ATOLL_SOAK")
 	}
 	if runtime.GOARCH != "amd64" {
-		t.Skip("the lab's virtual machine is amd64")
+		t.Skip("the manual's commands name the amd64 files")
 	}
 	root := must(filepath.Abs("../.."))
 	dir := os.Getenv("ATOLL_RELEASE_DIR")
@@ -39,10 +36,10 @@ func TestRelease(t *testing.T) {
 		script = replaceLine(t, script, "scripts/install.sh hub", page("## Install the .deb or .rpm")+page("### Run a hub from the package"))
 		script = replaceLine(t, script, `"$HUB/install.sh"`, page("### Run a node from the package"))
 		deb := must(filepath.Glob(dir + "/*_amd64.deb"))[0]
-		inDebian(t, root, script+afterDeb, map[string]string{"/src/" + filepath.Base(deb): deb})
+		inDebian(t, root, dir, script+afterDeb, map[string]string{"/src/" + filepath.Base(deb): deb})
 	})
 	t.Run("installer", func(t *testing.T) {
-		inDebian(t, root, quickStart(t)+afterInstaller, map[string]string{
+		inDebian(t, root, dir, quickStart(t)+afterInstaller, map[string]string{
 			"/src/scripts/install.sh":       dir + "/install.sh",
 			"/src/dist/atoll-linux-amd64":   dir + "/atoll-linux-amd64",
 			"/src/dist/sha256sum-amd64.txt": dir + "/sha256sum-amd64.txt",
@@ -58,7 +55,7 @@ const afterDeb = appAnswers + `
 [ "$(stat -c %U "/proc/$(systemctl show --value -p MainPID atoll-hub)")" = atoll-hub ]
 pod=$(pidof hello) node=$(systemctl show --value -p MainPID atoll)
 sudo dpkg -i /src/*.deb # as an upgrade
-until [ "$(systemctl show --value -p MainPID atoll)" != "$node" ] && systemctl is-active -q atoll atoll-hub; do sleep 2; done
+until [ "$(systemctl show --value -p MainPID atoll)" != "$node" ] && systemctl is-active -q atoll; do sleep 2; done
 until atoll fleet site list --phase Connected | grep demo; do sleep 2; done
 [ "$(pidof hello)" = "$pod" ]
 sudo dpkg --purge atoll
@@ -122,11 +119,11 @@ func shellBlocks(t *testing.T, page, heading string) (blocks []string) {
 	return blocks
 }
 
-// quickStart returns the page's commands after its build step, with the virtual machine's values.
+// quickStart returns the page's commands after its build step, with the lab's values. inDebian sets NODE_ADDRESS.
 func quickStart(t *testing.T) string {
 	t.Helper()
 	script := replaceLine(t, strings.Join(shellBlocks(t, "quick-start.md", "# Quick start"), ""), "make dist", "")
-	for name, value := range map[string]string{"ADDRESS": "10.0.0.2", "IMAGE": images.Hello, "PORT": "8080"} {
+	for name, value := range map[string]string{"ADDRESS": "$NODE_ADDRESS", "IMAGE": images.Hello, "PORT": "8080"} {
 		script = replaceLine(t, script, name+"=", name+"="+value+"\n")
 	}
 	return script
@@ -142,45 +139,4 @@ func replaceLine(t *testing.T, script, fragment, with string) string {
 	}
 	t.Fatalf("the quick start has no line with %q", fragment)
 	return ""
-}
-
-// asReader runs /reader.sh as an ordinary user with sudo.
-const asReader = `
-useradd --create-home --shell /bin/bash ann
-echo 'ann ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ann
-git config --system user.name ann
-git config --system user.email ann@example.com
-runuser --login ann --command 'cd /src && PAGER=cat timeout 1500 bash -eux -o pipefail /reader.sh' </dev/null && exit 0
-journalctl -u atoll -u atoll-hub -n 80 -o cat | cat
-exit 1
-`
-
-// inDebian runs a script on a new Debian machine that has the quick start's prerequisites, the app's image, and files.
-func inDebian(t *testing.T, root, script string, files map[string]string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Minute)
-	defer cancel()
-	cache, work := filepath.Join(root, "out", "vm"), t.TempDir()
-	host, err := vm.Prepare(ctx, cache)
-	if err != nil {
-		t.Fatal(err)
-	}
-	debian := filepath.Join(cache, "debian-with-git.tar")
-	if _, err := os.Stat(debian); err != nil {
-		shell(t, work, `mkdir root && tar -C root -xf "$0" && cp /etc/resolv.conf root/etc/ &&
-			chroot root sh -c 'apt-get update && apt-get install -y --no-install-recommends git curl sudo && apt-get clean' &&
-			tar -C root -cf "$1.part" . && mv "$1.part" "$1"`, must(vm.Debian(ctx, cache)), debian)
-	}
-	if _, err := images.Build(ctx, root, work); err != nil {
-		t.Fatal(err)
-	}
-	files["/var/lib/atoll/agent/images/hello.tar"] = filepath.Join(work, "hello.tar")
-	files["/reader.sh"] = filepath.Join(work, "reader.sh")
-	if err := os.WriteFile(files["/reader.sh"], []byte(script), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	code, err := host.Run(ctx, vm.Machine{Root: debian, DiskMB: 6144, MemoryMB: 4096, Files: files, Script: asReader, Output: t.Output()})
-	if err != nil || code != 0 {
-		t.Fatalf("exit code %d, %v", code, err)
-	}
 }
