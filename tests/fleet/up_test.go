@@ -55,6 +55,15 @@ func TestUpAndDown(t *testing.T) {
 	if !regexp.MustCompile(`(?s)in waves\n.*sites get something new.*APP +CHANGE.* pos .*WAVE +SITES.* first +15 +5 `).MatchString(out) {
 		t.Errorf("it does not show the plan of the new version, and its waves:\n%s", out)
 	}
+	tills := regexp.MustCompile(`The tills answer in the shop: (http://\S+)`).FindStringSubmatch(out)
+	if tills == nil || !strings.Contains(out, "hello from pos-") {
+		t.Fatalf("it has not requested the address of the tills:\n%s", out)
+	}
+	for range 20 { // each request may reach another pod, on another node
+		if _, err := fetchFromLAN(t.Context(), tills[1]); err != nil {
+			t.Fatalf("the tills: %v", err)
+		}
+	}
 	watchable(t, out, filepath.Join(dir, "hub/data/server/tls/server-ca.crt"))
 	var made struct{ ID int }
 	data, err := os.ReadFile(filepath.Join(dir, "lab.json"))

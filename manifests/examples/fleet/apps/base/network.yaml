@@ -1,4 +1,4 @@
-# Nothing in the shop's namespace is reached from elsewhere but what says so itself.
+# Pods in the shop's namespace accept connections only from each other, unless another policy opens a port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -10,3 +10,17 @@ spec:
   ingress:
     - from:
         - podSelector: {}
+---
+# The tills on the shop's LAN reach this one port, through the LoadBalancer Service of the app pos.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: pos-from-the-lan
+  namespace: shop
+spec:
+  podSelector:
+    matchLabels: {app: pos}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - port: http
