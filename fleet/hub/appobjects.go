@@ -76,6 +76,9 @@ func (r *releases) show(ctx context.Context, client dynamic.Interface, source *a
 	if err := findings.Err(); err != nil {
 		return fmt.Errorf("read commit %s: %w", short(rel.Spec.Commit), err)
 	}
+	if err := r.dropUnreleased(ctx, rel.Name, fleet); err != nil {
+		return err
+	}
 	if len(fleet.Apps) != len(rel.Spec.Apps) {
 		return fmt.Errorf("release %s has %d apps, its commit %d", rel.Name, len(rel.Spec.Apps), len(fleet.Apps))
 	}

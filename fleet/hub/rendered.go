@@ -65,6 +65,9 @@ func (r *releases) look(ctx context.Context, name, site, app string) (Rendered, 
 	if err := findings.Err(); err != nil {
 		return out, fmt.Errorf("read %s: %w", rel.Name, err)
 	}
+	if err := r.dropUnreleased(ctx, rel.Name, fleet); err != nil {
+		return out, err
+	}
 	to, err := r.targets(ctx, only)
 	if err != nil {
 		return out, err

@@ -2,10 +2,12 @@ package hub_test
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -107,6 +109,8 @@ func TestAPushChecksTheStepFromWhatSitesRun(t *testing.T) {
 	c.release()
 }
 
+// A pushed app.yml and a pushed link are read. An app.yml that the hub before an upgrade overlooked is not released by
+// that upgrade.
 func TestOtherSpellingsAndLinksAtTheHub(t *testing.T) {
 	const app = "targets: [{sites: spelt=yes}]\n"
 	shop := joinShop(t, "spelt-a", "spelt")
@@ -118,7 +122,32 @@ func TestOtherSpellingsAndLinksAtTheHub(t *testing.T) {
 	c.commit("spelt", nil)
 	awaitRollout(t, c.release(), api.RolloutDone)
 	shop.runs("spelt", "linked")
-	c.git("rm", "-q", "-r", "spelt", "spelt-shared")
-	c.commit("no links for other tests", nil)
-	c.release()
+	defer func() {
+		c.git("rm", "-q", "-r", "spelt", "spelt-shared")
+		c.commit("no links for other tests", nil)
+		c.release()
+	}()
+
+	before := status(t, "spelt-a")["desiredGeneration"]
+	err := shared.hub.StartAsAnother(t.Context(), func(fs.FS) fs.FS {
+		other := fstest.MapFS{"overlooked/app.yml": {Data: []byte(app)}, "overlooked/m.yaml": {Data: []byte(keptMap("overlooked", "new"))}}
+		checkout := os.DirFS(c.dir)
+		if err := fs.WalkDir(checkout, ".", func(name string, e fs.DirEntry, err error) error {
+			if err != nil || e.IsDir() || strings.HasPrefix(name, ".git") {
+				return err
+			}
+			data, err := fs.ReadFile(checkout, name)
+			other[name] = &fstest.MapFile{Data: data}
+			return err
+		}); err != nil {
+			t.Error(err)
+		}
+		return other
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if now := status(t, "spelt-a")["desiredGeneration"]; now != before {
+		t.Errorf("the site is assigned something new: generation %v, before %v", now, before)
+	}
 }

@@ -129,6 +129,7 @@ func TestThirdPartyFiles(t *testing.T) {
 		"a PEM header":          {rawRepo("", "# -----BEGIN RSA "+"PRIVATE KEY-----\n# ...\n"+configMap), []string{"accepted:", "!warning"}},
 		"a chart's test key":    {chartRepo("", configMap, "web/chart/ci/key.pem", key), []string{"accepted:", "warning: web/chart/ci/key.pem:1"}},
 		"the user's key":        {rawRepo("", configMap, "web/key.pem", key), []string{"refused:", "clearText: [/web/key.pem]"}},
+		"a key in UTF-16":       {rawRepo("", configMap, "web/key.txt", "\xfe\xff\x00"+strings.Join(strings.Split(key, ""), "\x00")), []string{"refused: web/key.txt:1"}},
 		"the user's key, known": {rawRepo("allow: {clearText: [/web/key.pem]}", configMap, "web/key.pem", key), []string{"accepted:", "!warning"}},
 
 		"a merge patch":    {rawRepo("patches: [{path: raw/p.yaml}]", configMap+"  a: b", "web/raw/p.yaml", configMap+"  c: ${site}"), []string{`"data":{"a":"b","c":"oslo"}`}},

@@ -47,6 +47,9 @@ func (w *work) scanSecrets() {
 			return nil // the walk of package repo has seen the same files
 		}
 		data, err := repo.ReadFile(w.fleet.Files, name)
+		if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
+			data = bytes.ReplaceAll(data, []byte{0}, nil) // UTF-16, which the YAML parser reads; the patterns are ASCII
+		}
 		if err != nil || bytes.IndexByte(data[:min(len(data), 8000)], 0) >= 0 {
 			return nil
 		}

@@ -450,11 +450,12 @@ func readGuards(v value, g wire.Guards) wire.Guards {
 		known := wire.GuardedKinds()
 		g.AllowDelete = nil
 		for _, item := range f.list() {
-			kind := item.text()
+			entry := item.text()
+			kind, _, _ := strings.Cut(entry, "/") // Kind, Kind/name or Kind/namespace/name
 			if !slices.Contains(known, kind) {
 				item.finding(fmt.Sprintf("%q is not guarded", kind), "%s", didYouMean(kind, known, "use "+strings.Join(known, ", ")))
 			}
-			g.AllowDelete = append(g.AllowDelete, kind)
+			g.AllowDelete = append(g.AllowDelete, entry)
 		}
 	}
 	if f, ok := fields["maxDeletePercent"]; ok {

@@ -1,6 +1,8 @@
 package scaffold
 
 import (
+	"strings"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -53,9 +55,10 @@ func variableValues() schema {
 }
 
 func guards() schema {
+	guarded := matching("", "^("+strings.Join(wire.GuardedKinds(), "|")+")(/.+)?$")
 	return object("Limits on what a release may delete at a site.", properties{
 		"keepOnRemoval":    boolean("Keep the app's objects when a site no longer gets the app."),
-		"allowDelete":      list("Protected kinds that a release may delete anyway.", oneOf("", wire.GuardedKinds()...)),
+		"allowDelete":      list("Protected objects that a release may delete anyway: Kind, Kind/name or Kind/namespace/name.", guarded),
 		"maxDeletePercent": integer("Hold a release that would delete more than this share of the app's objects.", 1, 100),
 	})
 }
