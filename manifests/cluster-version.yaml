@@ -1,4 +1,4 @@
-# The version of atoll that the boxes of a site are to run. The server that leads carries it out (pkg/upgrade/rolling); docs/FLEET.md shows one.
+# The version of atoll that the boxes of a site are to run. The server that leads carries it out (pkg/upgrade/rolling); docs/fleet/upgrade.md shows one.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -18,7 +18,7 @@ spec:
         - {name: Status, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message'}
       schema:
         openAPIV3Schema:
-          description: ClusterVersion says which version of atoll the boxes of this site are to run.
+          description: ClusterVersion says which version of atoll the nodes of this site are to run.
           type: object
           required: [spec]
           x-kubernetes-validations:
@@ -29,12 +29,12 @@ spec:
               required: [version, programs]
               properties:
                 version:
-                  description: What the program says of itself, such as v0.4.0.
+                  description: What the binary says of itself, such as v0.4.0.
                   type: string
                   minLength: 1
                   maxLength: 100
                 programs:
-                  description: The files of the release, for each processor that boxes have.
+                  description: The files of the release, for each processor that nodes have.
                   type: object
                   minProperties: 1
                   properties:
@@ -75,11 +75,11 @@ spec:
                     time: {type: string, format: date-time}
                     hub: {type: boolean}
                 servers:
-                  description: The boxes that were servers when this was last carried out. One that joins later is brought to the same version.
+                  description: The nodes that were servers when this was last carried out. One that joins later is brought to the same version.
                   type: array
                   items: {type: string}
                 programs:
-                  description: The files that were wanted last, and the programs that they unpack to.
+                  description: The files that were wanted last, and the binaries that they unpack to.
                   type: array
                   items:
                     type: object

@@ -12,7 +12,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -75,7 +74,7 @@ func writeLock(file string, locked *render.Locked) (summary string, err error) {
 	case slices.Equal(old, locked.Content):
 		return file + " is up to date", nil
 	}
-	return "wrote " + file + "; commit it", atomicfile.Write(file, locked.Content, 0o644)
+	return "wrote " + file + "; commit it", writeFile(file, locked.Content, 0o644)
 }
 
 func printPins(w io.Writer, pins []render.PinChange) error {

@@ -114,7 +114,7 @@ func TestAPushChecksTheStepFromWhatSitesRun(t *testing.T) {
 func TestOtherSpellingsAndLinksAtTheHub(t *testing.T) {
 	const app = "targets: [{sites: spelt=yes}]\n"
 	shop := joinShop(t, "spelt-a", "spelt")
-	c := fleetClone(t, "sven")
+	c := fleetClone(t, "solveig")
 	c.write(map[string]string{"spelt/app.yml": app, "spelt-shared/m.yaml": keptMap("spelt", "linked")})
 	if err := os.Symlink("../spelt-shared/m.yaml", filepath.Join(c.dir, "spelt/m.yaml")); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 // Package repo reads a fleet repository: which apps there are, which sites get them, and what sites say about themselves.
 //
-// The convention is in docs/FLEET.md: fleet.yaml at the root, a folder with app.yaml is an app, sites/*.yaml declare sites.
+// The convention is in docs/reference/repository.md: fleet.yaml at the root, a folder with app.yaml is an app, sites/*.yaml declare sites.
 // Load is a pure function of the files. It reports everything that is wrong at once, each with file, line and key, and never reads outside of
 // the repository, follows links out of it, or spends more than the limits below, because whoever may push is not therefore to be trusted with the hub.
 // Manifests themselves are the business of package render.

@@ -38,7 +38,7 @@ func look(folder string) (found, error) {
 	out := found{files: map[string]stamp{}, skip: map[string]bool{}, bad: map[string]error{}}
 	root, err := os.OpenRoot(folder)
 	if err != nil {
-		return out, fmt.Errorf("open the folder of manifests: %w", err)
+		return out, fmt.Errorf("open the directory of manifests: %w", err)
 	}
 	defer root.Close()
 	err = fs.WalkDir(root.FS(), ".", func(p string, d fs.DirEntry, err error) error {
@@ -58,7 +58,7 @@ func look(folder string) (found, error) {
 		return out.add(root, p, d.Name())
 	})
 	if err != nil {
-		return out, fmt.Errorf("look through the folder of manifests: %w", err)
+		return out, fmt.Errorf("look through the directory of manifests: %w", err)
 	}
 	return out, nil
 }
@@ -79,9 +79,9 @@ func (f found) add(root *os.Root, p, name string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		f.bad[p] = remedy.Wrap(plainPath(err), "copy the file into the folder; links may not lead out of it")
+		f.bad[p] = remedy.Wrap(plainPath(err), "copy the file into the directory; links may not lead out of it")
 	case info.IsDir():
-		f.bad[p] = remedy.Wrap(errors.New("it is a link to a folder"), "make it a folder and copy the files into it")
+		f.bad[p] = remedy.Wrap(errors.New("it is a link to a directory"), "make it a directory and copy the files into it")
 	case !info.Mode().IsRegular():
 		f.bad[p] = remedy.Wrap(errors.New("it is not a regular file"), "remove it")
 	case info.Size() > maxFileBytes:
@@ -172,7 +172,7 @@ func newWatch(log *slog.Logger) *watch {
 }
 
 func (w *watch) giveUp(err error) {
-	w.log.Warn("cannot watch the folder of manifests, looking every two seconds instead", "err", err)
+	w.log.Warn("cannot watch the directory of manifests, looking every two seconds instead", "err", err)
 	if w.watcher != nil {
 		_ = w.watcher.Close()
 		w.watcher = nil

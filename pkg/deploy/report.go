@@ -97,7 +97,7 @@ func conflictError(c Conflict) error {
 		return remedy.Wrap(errors.New("the file has it twice; the later one counts"), "remove one of them")
 	}
 	if part, ok := strings.CutPrefix(c.Winner, packagedPrefix); ok {
-		return remedy.Wrap(errors.New("it is made by atoll itself"), "remove it from the file, or put a file %s.skip into the folder to bring your own", filepath.Base(part))
+		return remedy.Wrap(errors.New("it is made by atoll itself"), "remove it from the file, or put a file %s.skip into the directory to bring your own", filepath.Base(part))
 	}
 	return remedy.Wrap(errors.New("it is in "+c.Winner), "remove it from one of the two files")
 }

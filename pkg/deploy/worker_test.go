@@ -323,7 +323,7 @@ func TestFilesThatCannotBeRead(t *testing.T) {
 	b.expect("in.yaml(a)", "real.yaml()") // the same object in two files
 	b.expectState("out.yaml", deploy.Failed, "escapes")
 	b.expectState("up.yaml", deploy.Failed, "escapes")
-	b.expectState("dir.yaml", deploy.Failed, "link to a folder")
+	b.expectState("dir.yaml", deploy.Failed, "link to a directory")
 	b.expectState("huge.yaml", deploy.Failed, "bytes")
 	b.expectState("real.yaml", deploy.Failed, "it is in in.yaml")
 }

@@ -105,7 +105,7 @@ func (v *Volumes) Problems() []error {
 func (v *Volumes) Run(ctx context.Context, ready func()) error {
 	folders, err := openFolders(v.cfg.Folder, v.cfg.Disk)
 	if err != nil {
-		return remedy.Wrap(err, "make the folder writable, or choose another with default-local-storage-path")
+		return remedy.Wrap(err, "make the directory writable, or choose another with default-local-storage-path")
 	}
 	defer folders.Close()
 
@@ -225,7 +225,7 @@ func (v *Volumes) check(ctx context.Context, folders *folders, lister listers.Pe
 		if _, err := os.Stat(pv.Spec.Local.Path); err == nil || !os.IsNotExist(err) {
 			continue
 		}
-		problem := remedy.Wrap(fmt.Errorf("volume %s (claim %s) has no folder on this node: its data is lost, or its disk is not mounted", pv.Name, ClaimOf(pv)),
+		problem := remedy.Wrap(fmt.Errorf("volume %s (claim %s) has no directory on this node: its data is lost, or its disk is not mounted", pv.Name, ClaimOf(pv)),
 			"bring back %s, or start with an empty volume: `sudo atoll volume reset %s --yes` on a server", pv.Spec.Local.Path, ClaimOf(pv))
 		problems = append(problems, problem)
 		if !told[pv.Name] {
@@ -238,7 +238,7 @@ func (v *Volumes) check(ctx context.Context, folders *folders, lister listers.Pe
 		problems = append(problems, err)
 	}
 	for _, path := range orphans {
-		problems = append(problems, remedy.Wrap(fmt.Errorf("folder %s belongs to no volume", path), "delete it if nobody needs what is in it"))
+		problems = append(problems, remedy.Wrap(fmt.Errorf("directory %s belongs to no volume", path), "delete it if nobody needs what is in it"))
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -257,7 +257,7 @@ func (v *Volumes) lost(ctx context.Context, all []*corev1.PersistentVolume) (pro
 	for _, pv := range all {
 		if isLost(pv, nodes) {
 			problems = append(problems, remedy.Wrap(fmt.Errorf("volume %s (claim %s) was on node %s, which is gone: its pods wait for it", pv.Name, ClaimOf(pv), NodeOf(pv)),
-				"bring that box back; if it is lost for good, `sudo atoll volume reset` on a server lets the pods go on with empty volumes"))
+				"bring that node back; if it is lost for good, `sudo atoll volume reset` on a server lets the pods go on with empty volumes"))
 		}
 	}
 	return problems

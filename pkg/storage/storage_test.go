@@ -395,7 +395,7 @@ func TestProblems(t *testing.T) {
 		for _, err := range s.part.Problems() {
 			text.WriteString(err.Error() + "\n")
 		}
-		if got := text.String(); !strings.Contains(got, "volume pvc-uid-lost (claim shop/lost) has no folder on this node") || !strings.Contains(got, "pvc-old_shop_x belongs to no volume") {
+		if got := text.String(); !strings.Contains(got, "volume pvc-uid-lost (claim shop/lost) has no directory on this node") || !strings.Contains(got, "pvc-old_shop_x belongs to no volume") {
 			t.Errorf("problems:\n%s", got)
 		}
 		if events := s.events(); !strings.Contains(events, "lost VolumeDataMissing") {

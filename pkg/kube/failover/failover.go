@@ -103,7 +103,7 @@ func (c *Controller) Problems() []error {
 		out = append(out, remedy.Wrap(errors.New(c.decision.Held), "look at the machines and the switch between them; `atoll kubectl get nodes` lists them"))
 	}
 	for _, name := range c.decision.Gone {
-		out = append(out, remedy.Wrap(fmt.Errorf("node %s is dead; its pods run elsewhere", name), "switch it on again, or plug in a new box with the same token"))
+		out = append(out, remedy.Wrap(fmt.Errorf("node %s is dead; its pods run elsewhere", name), "switch it on again, or plug in a new node with the same token"))
 	}
 	for _, name := range c.decision.Away {
 		if err := c.waiting(name); err != nil {

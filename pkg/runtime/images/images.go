@@ -119,7 +119,7 @@ func (l *Loader) Problems() []error {
 // Run implements run.Component.
 func (l *Loader) Run(ctx context.Context, ready func()) error {
 	if err := os.MkdirAll(l.cfg.Folder, 0o755); err != nil {
-		return remedy.Wrap(fmt.Errorf("make image folder: %w", err), "make the data folder writable")
+		return remedy.Wrap(fmt.Errorf("make image directory: %w", err), "make the data directory writable")
 	}
 	client, err := containerd.New(l.cfg.Socket, containerd.WithDefaultNamespace("k8s.io"), containerd.WithTimeout(20*time.Second))
 	if err != nil {
@@ -136,11 +136,11 @@ func (l *Loader) Run(ctx context.Context, ready func()) error {
 
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
-		return fmt.Errorf("watch image folder: %w", err)
+		return fmt.Errorf("watch image directory: %w", err)
 	}
 	defer watcher.Close()
 	if err := watcher.Add(l.cfg.Folder); err != nil {
-		return fmt.Errorf("watch image folder %s: %w", l.cfg.Folder, err)
+		return fmt.Errorf("watch image directory %s: %w", l.cfg.Folder, err)
 	}
 	ready = sync.OnceFunc(ready)
 	late := time.AfterFunc(l.patience, func() {
@@ -184,7 +184,7 @@ func (l *Loader) Run(ctx context.Context, ready func()) error {
 func (l *Loader) scan(ctx context.Context, client *containerd.Client, known map[string]record, podsWait bool) (again bool) {
 	entries, err := os.ReadDir(l.cfg.Folder)
 	if err != nil {
-		l.log.Warn("cannot read the image folder", "err", err)
+		l.log.Warn("cannot read the image directory", "err", err)
 		return true
 	}
 	seen := map[string]bool{}
