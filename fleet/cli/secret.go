@@ -100,7 +100,7 @@ func encryptFile(s Streams, file string, recipients []string, keys string) error
 	}
 	out, err := secrets.Encrypt(text, recipients, keys, time.Now())
 	if err != nil {
-		return remedy.Wrap(fmt.Errorf("encrypt %s: %w", file, err), "write a Secret with stringData")
+		return remedy.Wrap(fmt.Errorf("encrypt %s: %w", file, err), "write a Secret with stringData; for Helm values, pass --encrypted-regex '.*'")
 	}
 	if file == "-" {
 		_, err := s.Out.Write(out)

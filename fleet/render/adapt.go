@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	kjson "k8s.io/apimachinery/pkg/util/json"
 
@@ -62,6 +63,20 @@ func allowed(patterns []string, o *object) bool {
 }
 
 func (o *object) allowKey() string { return o.kind() + "/" + o.id().Name }
+
+// allowKeys names the objects whose kind a patch mentions, or else all objects.
+func allowKeys(objects []*object, patch string) []string {
+	var all, ofKind []string
+	for _, o := range objects {
+		if all = append(all, o.allowKey()); strings.Contains(patch, "kind: "+o.kind()) {
+			ofKind = append(ofKind, o.allowKey())
+		}
+	}
+	if len(ofKind) > 0 {
+		return ofKind
+	}
+	return all
+}
 
 // allowHint ends the remedy of a finding in a file that the user may not be able to edit.
 func (o *object) allowHint(unknownKind bool) string {
@@ -156,7 +171,7 @@ func (r *Renderer) patch(ctx context.Context, v *variant) (findings repo.Finding
 		case f.Text != "":
 			findings = append(findings, f)
 		case unused && p.Target == nil:
-			f.Text, f.Try = "the app has no object of this patch's kind and name", "see the app's objects with `atoll fleet diff`"
+			f.Text, f.Try = "the app has no object of this patch's kind and name", "name one of "+someOf(allowKeys(objects, p.Patch))
 			findings = append(findings, f)
 		case unused:
 			f.Text, f.Try = "the target selects no object in variant "+v.name(), ""

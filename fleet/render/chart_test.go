@@ -123,6 +123,7 @@ func TestThirdPartyFiles(t *testing.T) {
 		"a Secret of settings":  {chartRepo("values: {user: anna}", secretOf+"  user: {{ .Values.user }}\n  conf: 'a: b'"), []string{"accepted:", "!warning"}},
 		"a default password":    {chartRepo("", secretOf+"  pw: {{ .Values.password }}", "web/chart/values.yaml", "password: admin"), []string{"accepted:", "chart's default for password"}},
 		"the user's password":   {chartRepo("valuesFiles: [v.yaml]", secretOf+"  url: db://a:{{ .Values.db.password }}@h", "web/v.yaml", "db:\n  password: hunter2"), []string{"refused: web/v.yaml:2: db.password:", "clearText: [Secret/s]", "!hunter2"}},
+		"nothing encrypted":     {chartRepo("valuesFiles: [v.yaml]", configMap, "web/v.yaml", "licence: abc\nsops: {mac: x}"), []string{"refused: web/v.yaml: sops has"}},
 		"a password allowed":    {chartRepo("values: {password: hunter2}\nallow: {clearText: [Secret/*]}", secretOf+"  a: {{ .Values.password }}"), []string{"accepted:"}},
 		"names and switches":    {rawRepo("", podWith("{name: TLS_SECRET, value: till-tls}, {name: ALLOW_EMPTY_PASSWORD, value: 'no'}, {name: DB_PASSWORD, value: $(OTHER)}")), []string{"accepted:"}},
 		"a secret in env":       {rawRepo("", podWith("{name: JWT_SECRET, value: s3cr3tvalue}")), []string{"refused:", "clearText: [Pod/p]"}},
@@ -135,7 +136,7 @@ func TestThirdPartyFiles(t *testing.T) {
 		"a merge patch":    {rawRepo("patches: [{path: raw/p.yaml}]", configMap+"  a: b", "web/raw/p.yaml", configMap+"  c: ${site}"), []string{`"data":{"a":"b","c":"oslo"}`}},
 		"a JSON patch":     {chartRepo("patches: [{target: {kind: ConfigMap}, patch: '[{op: remove, path: /data/a}]'}]", configMap+"  a: b\n  c: d"), []string{`"data":{"c":"d"}`}},
 		"a hook removed":   {chartRepo("patches: [{patch: {apiVersion: batch/v1, kind: Job, metadata: {name: j}, $patch: delete}}]", configMap+hookJob("j", "pre-install")), []string{"accepted:", "!Job", "!upgraded"}},
-		"a patch for none": {rawRepo("patches: [{patch: {kind: ConfigMap, metadata: {name: x}}}]", configMap), []string{"refused: web/app.yaml:2: patches: the app has no object"}},
+		"a patch for none": {rawRepo("patches: [{patch: {kind: ConfigMap, metadata: {name: x}}}]", configMap), []string{"refused: web/app.yaml:2: patches: the app has no object", "name one of ConfigMap/c"}},
 		"a failing patch":  {rawRepo("patches: [{target: {name: c}, patch: '[{op: remove, path: /x}]'}]", configMap), []string{"refused: web/app.yaml:2: patches:", "/x"}},
 	} {
 		t.Run(name, func(t *testing.T) { expect(t, outcome(t, &render.Renderer{}, row.files, render.Index{}), row.want...) })

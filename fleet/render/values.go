@@ -160,8 +160,14 @@ func placeholderFor(cipher string) any {
 // checkDecrypted renders the chart once with its real values, and discards the output. The text of an error is discarded
 // too: a template can put a secret there in any encoding.
 func (r *Renderer) checkDecrypted(ctx context.Context, v *variant, request helmchart.Request, layers []valuesLayer) repo.Findings {
+	for _, l := range layers {
+		if l.encrypted() && len(secrets.Places(l.tree())) == 0 {
+			return repo.Findings{l.finding(nil, "sops has processed this file but encrypted none of its values",
+				"encrypt the clear file with --encrypted-regex '.*': a .sops.yaml for Secrets matches only data and stringData")}
+		}
+	}
 	if r.Secrets == nil {
-		v.warnings = append(v.warnings, repo.Finding{File: v.app.File, Text: "its encrypted values are checked by the hub only: use `git push -o plan`"})
+		v.warnings = append(v.warnings, repo.Finding{File: v.app.File, Text: "its encrypted values are checked by the hub only: use `git push -o plan hub HEAD:refs/heads/plan`"})
 		return nil
 	}
 	for _, l := range layers {

@@ -218,7 +218,7 @@ func (l *loader) readEngine(a *App, v value, fields map[string]value) {
 	a.Values = l.readValues(a, fields)
 	for _, only := range []string{"values", "valuesFiles", "release"} {
 		if f, ok := fields[only]; ok && a.Engine != Helm {
-			f.finding("is only for Helm, and this app's engine is "+string(a.Engine), "take it away")
+			f.finding("is only for Helm, and this app's engine is "+string(a.Engine), "set path to the directory of Chart.yaml, or take it away")
 		}
 	}
 }
