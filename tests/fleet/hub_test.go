@@ -174,9 +174,9 @@ func TestFleet(t *testing.T) {
 	t.Run("apps and releases are listed", func(t *testing.T) { listsApps(t, h, release) })
 	t.Run("a token expires when it is told to", func(t *testing.T) { tokenExpires(t, h) })
 	t.Run("a broken push is refused with file and line", func(t *testing.T) {
-		w.commit("broken", map[string]string{"shop/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: default}\ndata:\n  version: ${nobody}\n"})
+		w.commit("broken", map[string]string{"shop/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: default}\ndata:\n  version: ${stroe}\n"})
 		out, err := w.try("push", "hub", "main")
-		if err == nil || !strings.Contains(out, "shop/settings.yaml:5") || !strings.Contains(out, "nobody") {
+		if err == nil || !strings.Contains(out, "shop/settings.yaml:5") || !strings.Contains(out, "did you mean ${store}?") {
 			t.Errorf("%v\n%s", err, out)
 		}
 		w.git("reset", "-q", "--hard", "HEAD~1")
@@ -449,7 +449,7 @@ func TestPulledSource(t *testing.T) {
 	}
 	webhook := pullWithDeployKey(w)
 	// What is broken there does not come in, and the object says why.
-	w.commit("broken", map[string]string{"shop/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\ndata:\n  version: ${nobody}\n"})
+	w.commit("broken", map[string]string{"shop/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\ndata:\n  version: ${stroe}\n"})
 	if wrong, right := webhook("a guess"), webhook(webhookSecret); wrong != http.StatusForbidden || right != http.StatusAccepted {
 		t.Errorf("a webhook is answered with %d, a forged one with %d", right, wrong)
 	}
