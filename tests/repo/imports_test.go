@@ -42,7 +42,7 @@ var neighbours = exceptions{
 }
 
 // families are features in several folders that are written for one another.
-var families = []string{"pkg/datastore", "pkg/formation", "pkg/upgrade"}
+var families = []string{"internal/ingress", "pkg/datastore", "pkg/formation", "pkg/upgrade"}
 
 // fleetMayUse is what of pkg the fleet service builds on, besides the leaves.
 var fleetMayUse = []string{"pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
