@@ -11,9 +11,11 @@ import (
 const (
 	// CapabilityLifecycle adds Helm hooks, charts rendered at the site, helm.sh/resource-policy and namespace labels.
 	CapabilityLifecycle = 1
+	// CapabilityTraffic adds the built-in ingress controller, Gateway API and SiteSettings.
+	CapabilityTraffic = 2
 
 	// Capability is the level of this binary.
-	Capability = CapabilityLifecycle
+	Capability = CapabilityTraffic
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,
