@@ -1,0 +1,60 @@
+// Package released gives tests the source and the binary of the first release, commit fe72cdf.
+//
+// scripts/released builds both from Git history, once, below out/. ATOLL_RELEASED_BINARY names a binary to use instead.
+package released
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Commit is the release.
+const Commit = "fe72cdf"
+
+// Source returns the directory of the release's source. Tests must not change it.
+func Source(t testing.TB) string {
+	t.Helper()
+	return filepath.Join(build(t, "--source"), "src")
+}
+
+// Binary returns the path of the release's binary.
+func Binary(t testing.TB) string {
+	t.Helper()
+	if path := os.Getenv("ATOLL_RELEASED_BINARY"); path != "" {
+		return path
+	}
+	return filepath.Join(build(t), "src", "bin", "atoll")
+}
+
+func build(t testing.TB, args ...string) string {
+	t.Helper()
+	var stderr bytes.Buffer
+	cmd := exec.Command(script(t), args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("scripts/released: %v\n%s", err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// script searches upwards, because a test runs in its package's directory, which may belong to a nested module.
+func script(t testing.TB) string {
+	t.Helper()
+	dir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		path := filepath.Join(dir, "scripts", "released")
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	t.Fatal("scripts/released is not in any directory above this test")
+	return ""
+}
