@@ -19,7 +19,7 @@ import (
 // box is a node in a network namespace without any interface.
 func box(t *testing.T) (*netnstest.Namespace, *Node) {
 	n := New(config.Config{DataDir: t.TempDir()}, time.Now(), slog.New(slog.DiscardHandler))
-	if err := os.MkdirAll(filepath.Dir(n.paths.line), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(n.paths.HomeUplink), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return netnstest.New(t, "box"), n

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
@@ -25,7 +26,7 @@ import (
 // after a power cut they are empty, and a container whose image is there would wait for the line to the registry.
 const ownGates = "KubeletEnsureSecretPulledImages=false"
 
-func apiServerArgs(cfg config.Config, p paths, addr netip.Addr, etcd string) process.Args {
+func apiServerArgs(cfg config.Config, p layout.Paths, addr netip.Addr, etcd string) process.Args {
 	a := process.Args{
 		"advertise-address":                  cfg.AdvertisedAddress(addr).String(),
 		"allow-privileged":                   "true", // Pod Security decides about pods, not this switch
@@ -33,7 +34,7 @@ func apiServerArgs(cfg config.Config, p paths, addr netip.Addr, etcd string) pro
 		"api-audiences":                      "https://kubernetes.default.svc." + cfg.ClusterDomain + ",atoll",
 		"authorization-mode":                 "Node,RBAC",
 		"enable-admission-plugins":           "NodeRestriction",
-		"admission-control-config-file":      p.admission,
+		"admission-control-config-file":      p.Admission,
 		"enable-bootstrap-token-auth":        "false", // join tokens are the supervisor's business
 		"etcd-servers":                       etcd,
 		"service-cluster-ip-range":           cfg.ServiceCIDR.String(),
@@ -73,18 +74,18 @@ func apiServerArgs(cfg config.Config, p paths, addr netip.Addr, etcd string) pro
 		a["encryption-provider-config"] = p.EncryptionConfig
 	}
 	if cfg.Audit {
-		a["audit-policy-file"] = p.auditPolicy
+		a["audit-policy-file"] = p.AuditPolicy
 		if cfg.AuditPolicyFile != "" {
 			a["audit-policy-file"] = cfg.AuditPolicyFile
 		}
-		a["audit-log-path"] = p.auditLog
+		a["audit-log-path"] = p.AuditLog
 		a["audit-log-maxsize"], a["audit-log-maxbackup"], a["audit-log-maxage"] = "16", "2", "30" // MB, files, days
 		a["audit-log-mode"] = "batch"                                                             // one write for many events: flash wears
 	}
 	return a
 }
 
-func controllerManagerArgs(cfg config.Config, p paths) process.Args {
+func controllerManagerArgs(cfg config.Config, p layout.Paths) process.Args {
 	a := process.Args{
 		"kubeconfig":                       p.ControllerManagerKubeconfig,
 		"authentication-kubeconfig":        p.ControllerManagerKubeconfig,
@@ -104,7 +105,7 @@ func controllerManagerArgs(cfg config.Config, p paths) process.Args {
 		"cluster-signing-cert-file":        p.ClientCA.Cert,
 		"cluster-signing-key-file":         p.ClientCA.Key,
 		"use-service-account-credentials":  "true",
-		"flex-volume-plugin-dir":           p.volumePlugins,
+		"flex-volume-plugin-dir":           p.VolumePlugins,
 		"profiling":                        strconv.FormatBool(cfg.EnablePprof),
 		// Each controller makes a service account and a token before it works: at upstream's 20 requests a second, the first pod of
 		// a new site would wait six seconds for that.
@@ -120,7 +121,7 @@ func controllerManagerArgs(cfg config.Config, p paths) process.Args {
 	return a
 }
 
-func schedulerArgs(cfg config.Config, p paths) process.Args {
+func schedulerArgs(cfg config.Config, p layout.Paths) process.Args {
 	return process.Args{
 		"kubeconfig":                   p.SchedulerKubeconfig,
 		"authentication-kubeconfig":    p.SchedulerKubeconfig,
@@ -135,7 +136,7 @@ func schedulerArgs(cfg config.Config, p paths) process.Args {
 	}
 }
 
-func kubeletArgs(cfg config.Config, p paths, addr netip.Addr) process.Args {
+func kubeletArgs(cfg config.Config, p layout.Paths, addr netip.Addr) process.Args {
 	a := process.Args{
 		"kubeconfig":        p.KubeletKubeconfig,
 		"hostname-override": cfg.NodeName,
@@ -166,7 +167,7 @@ func nodeLabels(cfg config.Config) string {
 
 const proxyHealthz = "127.0.0.1:10256"
 
-func proxyArgs(cfg config.Config, p paths, addr netip.Addr) process.Args {
+func proxyArgs(cfg config.Config, p layout.Paths, addr netip.Addr) process.Args {
 	return process.Args{
 		"kubeconfig":        p.KubeProxyKubeconfig,
 		"hostname-override": cfg.NodeName,
@@ -220,7 +221,7 @@ func CheckArguments(l *config.Loaded) error {
 // Arguments returns the arguments of upstream's components on a server with these settings, by component. The benchmark runs the
 // same components with the same arguments as separate processes.
 func Arguments(cfg config.Config, addr netip.Addr, etcd string) map[string]process.Args {
-	p := newPaths(cfg.DataDir)
+	p := layout.New(cfg.DataDir)
 	return map[string]process.Args{
 		"kube-apiserver":          apiServerArgs(cfg, p, addr, etcd),
 		"kube-controller-manager": controllerManagerArgs(cfg, p),

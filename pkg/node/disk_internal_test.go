@@ -36,8 +36,8 @@ func TestNewAddressOnAFullDisk(t *testing.T) {
 	n := New(cfg, time.Now(), slog.New(slog.NewTextHandler(&log, nil)))
 	n.addr = netip.MustParseAddr("192.0.2.10")
 	must(t, n.ensureFiles())
-	must(t, os.MkdirAll(n.paths.datastore, 0o700))
-	must(t, os.WriteFile(filepath.Join(n.paths.datastore, "reserve"), make([]byte, 32<<20), 0o600))
+	must(t, os.MkdirAll(n.paths.Datastore, 0o700))
+	must(t, os.WriteFile(filepath.Join(n.paths.Datastore, "reserve"), make([]byte, 32<<20), 0o600))
 	fill := func(name string) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(disk, name), make([]byte, 40<<20), 0o600); !errors.Is(err, unix.ENOSPC) {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"net/netip"
-	"path/filepath"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -34,7 +33,7 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 		Movable: movable,
 	}, n.log)
 	fence := failover.NewFence(failover.FenceConfig{
-		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Confirm, Alone: w.alone, Released: n.paths.released,
+		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Confirm, Alone: w.alone, Released: n.paths.FenceReleased,
 		Movable: movable, Freezer: failover.Cgroups{},
 	}, n.log)
 	n.trouble(controller.Problems, asFenced(fence.Problems))
@@ -133,9 +132,4 @@ func readyBoxes(nodes []*corev1.Node, but string) map[string]bool {
 	delete(ready, own)
 	delete(ready, "") // agents
 	return ready
-}
-
-// releasedFile is in the folder of the box, whose key the promise belongs to.
-func releasedFile(dataDir string) string {
-	return filepath.Join(dataDir, "server", "box", "promise-taken-back")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/process"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 )
 
 // A feature gate holds whichever component it was given for.
@@ -24,7 +25,7 @@ func TestFeatureGatesAreShared(t *testing.T) {
 func TestNoPullForImagesThatAreThere(t *testing.T) {
 	cfg := config.Default()
 	cfg.KubeletArgs = []string{"feature-gates=B=true"}
-	args := apiServerArgs(cfg, newPaths(cfg.DataDir), netip.MustParseAddr("192.0.2.1"), "unix:///e").With(apiServerUserArgs(cfg))
+	args := apiServerArgs(cfg, layout.New(cfg.DataDir), netip.MustParseAddr("192.0.2.1"), "unix:///e").With(apiServerUserArgs(cfg))
 	if got, want := args["feature-gates"], "KubeletEnsureSecretPulledImages=false,B=true"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

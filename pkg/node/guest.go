@@ -34,7 +34,7 @@ func (n *Node) Invite(g ...Guest) { n.guests = append(n.guests, g...) }
 func (n *Node) addGuests(g *run.Group, site *siteServer, api *run.Handle) error {
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
-			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.datastoreSocket,
+			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
 			Leads: site.store.Leading, Log: n.log,
 			OfferPrograms: func(from func(sum string) rolling.Source, online func() bool) {

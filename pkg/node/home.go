@@ -23,7 +23,7 @@ func (l line) sameLAN(other line) bool {
 }
 
 func (n *Node) home() (l line, err error) {
-	text, err := os.ReadFile(n.paths.line)
+	text, err := os.ReadFile(n.paths.HomeUplink)
 	if err != nil {
 		return l, err
 	}
@@ -43,7 +43,7 @@ func (n *Node) rememberHome(at line) {
 			return
 		}
 	}
-	if _, err := atomicfile.WriteIfChanged(n.paths.line, fmt.Appendln(nil, at.name, at.addr), 0o600); err != nil {
+	if _, err := atomicfile.WriteIfChanged(n.paths.HomeUplink, fmt.Appendln(nil, at.name, at.addr), 0o600); err != nil {
 		n.log.Warn("the node's interface is not remembered", "err", err)
 	}
 }

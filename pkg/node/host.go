@@ -50,10 +50,10 @@ func (n *Node) podResolvConf() string {
 	if _, err := os.Stat(host); err == nil {
 		return host
 	}
-	if _, err := atomicfile.WriteIfChanged(n.paths.resolvConf, []byte("# this host has no resolv.conf\n"), 0o644); err != nil {
+	if _, err := atomicfile.WriteIfChanged(n.paths.ResolvConf, []byte("# this host has no resolv.conf\n"), 0o644); err != nil {
 		n.log.Warn("cannot write an empty resolv.conf", "err", err)
 	}
-	return n.paths.resolvConf
+	return n.paths.ResolvConf
 }
 
 // ensureHosts gives a host without /etc/hosts one: containerd copies it for each pod, and the name localhost is known by it. Only a system that was

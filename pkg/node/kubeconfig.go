@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -17,7 +18,7 @@ import (
 // writeAdminKubeconfig writes the file that people use. It holds its certificates, so that it can be carried elsewhere; it is
 // written again when they are renewed. It names the port of the LAN, not that of the proxy that finds a living API server: people copy the file
 // and put this machine's address in the place of 127.0.0.1. On this machine that port leads to a living one, too (formation.Mux.OrAnother).
-func writeAdminKubeconfig(cfg config.Config, p paths) error {
+func writeAdminKubeconfig(cfg config.Config, p layout.Paths) error {
 	creds, err := pki.EmbedFiles(p.ServerCA.Cert, p.Admin)
 	if err != nil {
 		return err

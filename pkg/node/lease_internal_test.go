@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/controllers"
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/kube/process"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -37,7 +38,7 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.DataDir, cfg.NodeName, cfg.Audit = t.TempDir(), "test", false
-	p := newPaths(cfg.DataDir)
+	p := layout.New(cfg.DataDir)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +52,7 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 	}
 	socket := filepath.Join(cfg.DataDir, "s")
 	group := &run.Group{Log: log}
-	store := group.Add(datastore.New(datastore.Config{Dir: p.datastore, Socket: socket}, log))
+	store := group.Add(datastore.New(datastore.Config{Dir: p.Datastore, Socket: socket}, log))
 	group.Add(apiserver.New(apiserver.Config{
 		Args: apiServerArgs(cfg, p, addr, "unix://"+socket), UserArgs: []string{"anonymous-auth=false"}, Listener: listener, IsOut: isOut,
 	}, log), run.Needs(store))

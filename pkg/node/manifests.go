@@ -26,7 +26,7 @@ func (n *Node) manifestsPart() (*deploy.Manifests, error) {
 		return nil, err
 	}
 	return deploy.New(deploy.Config{
-		Client: admin, Node: n.cfg.NodeName, Folder: n.paths.manifests, IdentityFile: filepath.Join(n.paths.ServerCred, "disk-id"),
+		Client: admin, Node: n.cfg.NodeName, Folder: n.paths.Manifests, IdentityFile: filepath.Join(n.paths.ServerCred, "disk-id"),
 		Packaged: manifests.Files,
 		Values: map[string]string{
 			"CLUSTER_DNS": n.cfg.DNSAddress().String(), "CLUSTER_DOMAIN": n.cfg.ClusterDomain,

@@ -18,7 +18,7 @@ import (
 // the one of before. Unless this is another machine with another name: then its disk was copied, and the first one lives.
 func (n *Node) chooseName() error {
 	if !n.cfg.NodeNamed {
-		last, err := os.ReadFile(n.paths.nodeName)
+		last, err := os.ReadFile(n.paths.NodeName)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("read the node's name: %w", err)
 		}
@@ -32,7 +32,7 @@ func (n *Node) chooseName() error {
 	}
 	n.name = n.cfg.NodeName
 	if n.cfg.WithNodeID {
-		id, err := ensureNodeID(n.paths.nodeID)
+		id, err := ensureNodeID(n.paths.NodeID)
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func nodeOfBefore(text string, cards []string) string {
 // rememberName is for when the site has this node: until then a name that was wrong is mended by renaming the host.
 func (n *Node) rememberName() {
 	text := n.name + "\n" + strings.Join(networkCards(), " ") + "\n"
-	if _, err := atomicfile.WriteIfChanged(n.paths.nodeName, []byte(text), 0o600); err != nil {
+	if _, err := atomicfile.WriteIfChanged(n.paths.NodeName, []byte(text), 0o600); err != nil {
 		n.log.Warn("the node's name is not remembered", "err", err)
 	}
 }

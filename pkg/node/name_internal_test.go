@@ -14,12 +14,13 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/members"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 )
 
 // The starts of a box, one after the other.
 func TestTheNodeKeepsItsName(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Dir(newPaths(dir).nodeName), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(layout.New(dir).NodeName), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for _, row := range []struct {

@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -49,7 +50,7 @@ const PauseImage = "registry.k8s.io/pause:3.10.2"
 type Node struct {
 	cfg   config.Config
 	log   *slog.Logger
-	paths paths
+	paths layout.Paths
 	addr  netip.Addr
 	// standIn tells that addr is the one of the last start, because the network gave none.
 	standIn bool
@@ -94,8 +95,8 @@ type Node struct {
 
 // New prepares a node; it starts nothing and changes nothing on disk.
 func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
-	paths := newPaths(cfg.DataDir)
-	return &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: newVIPAddress(cfg, paths.vip)}
+	paths := layout.New(cfg.DataDir)
+	return &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: newVIPAddress(cfg, paths.VIP)}
 }
 
 // prepare does what every role does before its components are made.
@@ -112,7 +113,7 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	if err := os.MkdirAll(n.cfg.DataDir, 0o755); err != nil {
 		return remedy.Wrap(fmt.Errorf("make the data directory: %w", err), "make it writable, or choose another with --data-dir")
 	}
-	for _, dir := range []string{RunDir, n.paths.staticPods, filepath.Dir(n.paths.kubeletConfig)} {
+	for _, dir := range []string{RunDir, n.paths.StaticPods, filepath.Dir(n.paths.KubeletConfig)} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
 			return remedy.Wrap(fmt.Errorf("make directory: %w", err), "check that the file system is writable and not full")
 		}

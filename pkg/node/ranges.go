@@ -10,7 +10,7 @@ import (
 
 // checkRanges refuses to begin a site whose ranges of pods and Services hold the LAN. One that lives is not ended for that: rangesTrouble tells.
 func (n *Node) checkRanges(addr netip.Addr) error {
-	if n.cfg.Role != config.Server || exists(n.paths.siteToken) { // agents learn the ranges from their site
+	if n.cfg.Role != config.Server || exists(n.paths.SiteToken) { // agents learn the ranges from their site
 		return nil
 	}
 	return n.cfg.RangesFree(lanOf(addr)...)

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -34,8 +35,8 @@ func openStopped(ctx context.Context, dataDir string) (*formation.Box, error) {
 	if err := Stopped(ctx, DatastoreSocket, StatusSocket); err != nil {
 		return nil, err
 	}
-	p := newPaths(dataDir)
-	text, err := os.ReadFile(p.siteToken)
+	p := layout.New(dataDir)
+	text, err := os.ReadFile(p.SiteToken)
 	if err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("this machine is no server of a site: %w", err), "name its data directory with --data-dir")
 	}
@@ -43,7 +44,7 @@ func openStopped(ctx context.Context, dataDir string) (*formation.Box, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !state.Exists(p.datastore) {
+	if !state.Exists(p.Datastore) {
 		return nil, remedy.Wrap(errors.New("this server has no datastore yet"), "start it: it joins the site, or forms it with others")
 	}
 	name, _ := os.Hostname() // for the logs of others
@@ -63,7 +64,7 @@ func RecoverSurvivor(ctx context.Context, dataDir string, leaveLiving bool) (str
 		return "", err
 	}
 	if leaveLiving {
-		return recoverBox(ctx, newPaths(dataDir), box, nil)
+		return recoverBox(ctx, layout.New(dataDir), box, nil)
 	}
 	around, err := box.Survey(ctx)
 	if err != nil {
@@ -71,11 +72,11 @@ func RecoverSurvivor(ctx context.Context, dataDir string, leaveLiving bool) (str
 	}
 	same, other := around.Same, around.Others // visitors may be of another shop, or have begun anew without what this server has
 	if same.Names != "" {
-		self, members, err := datastore.MembersIn(ctx, newPaths(dataDir).datastore)
+		self, members, err := datastore.MembersIn(ctx, layout.New(dataDir).Datastore)
 		if err != nil { // nobody knows how many they would have to be
 			members = nil
 		}
-		last, _ := keptIn(ctx, newPaths(dataDir).datastore) // whether to make do with what was applied is for the recovery to say
+		last, _ := keptIn(ctx, layout.New(dataDir).Datastore) // whether to make do with what was applied is for the recovery to say
 		if err := needed(self, members, last, same); err != nil {
 			return "", err
 		}
@@ -84,7 +85,7 @@ func RecoverSurvivor(ctx context.Context, dataDir string, leaveLiving bool) (str
 		return "", remedy.Wrap(fmt.Errorf("the site goes on without this server, on %s; nothing was changed", other.Names),
 			"have this server join it: `atoll member rejoin --yes`. To make another site of it all the same, switch the others off, or add --leave-living")
 	}
-	said, err := recoverBox(ctx, newPaths(dataDir), box, same.Boxes)
+	said, err := recoverBox(ctx, layout.New(dataDir), box, same.Boxes)
 	if err == nil && same.Names != "" {
 		said = "Too few for a majority are left with this server: " + same.Names + ". They join it as new nodes; `atoll status` reports if one has data that this server lacks. " + said // which may end with a list of keys
 	}
@@ -119,21 +120,21 @@ func needed(self uint64, members []*etcdserverpb.Member, last forming.Entry, ans
 }
 
 // recoverBox does it. It can be repeated after a power cut anywhere in it. behind are boxes that answer and are too few to go on.
-func recoverBox(ctx context.Context, p paths, box *formation.Box, behind []string) (string, error) {
+func recoverBox(ctx context.Context, p layout.Paths, box *formation.Box, behind []string) (string, error) {
 	// The datastore and the record of the box change one after the other. Without the second the members of before are not told, so a power
 	// cut between them must not be the end of it: the next start does all of it again.
 	if err := atomicfile.Write(recoveringFile(p), []byte(strings.Join(behind, "\n")), 0o600); err != nil {
 		return "", err
 	}
-	said, err := datastore.Recover(ctx, p.datastore)
+	said, err := datastore.Recover(ctx, p.Datastore)
 	if err != nil {
 		return "", err
 	}
-	group, err := datastore.GroupOf(p.datastore)
+	group, err := datastore.GroupOf(p.Datastore)
 	if err != nil {
 		return "", err
 	}
-	last, err := lastIn(ctx, p.datastore)
+	last, err := lastIn(ctx, p.Datastore)
 	if err != nil {
 		return "", err
 	}
@@ -187,12 +188,14 @@ func Rejoin(ctx context.Context, dataDir string) (string, error) {
 	if err := box.StartOver(); err != nil {
 		return "", err
 	}
-	said := fmt.Sprintf("This server leaves its datastore cluster. Start it: it joins the site on %s as a new node, and moves its data aside to %s-given-up-of-...", other.Names, newPaths(dataDir).datastore)
-	return said, audit(newPaths(dataDir), "member rejoin", said)
+	said := fmt.Sprintf("This server leaves its datastore cluster. Start it: it joins the site on %s as a new node, and moves its data aside to %s-given-up-of-...", other.Names, layout.New(dataDir).Datastore)
+	return said, audit(layout.New(dataDir), "member rejoin", said)
 }
 
 // recoveringFile is there while RecoverSurvivor is at work. It lists the boxes that it leaves behind.
-func recoveringFile(p paths) string { return filepath.Join(filepath.Dir(p.datastore), "recovering") }
+func recoveringFile(p layout.Paths) string {
+	return filepath.Join(filepath.Dir(p.Datastore), "recovering")
+}
 
 // finishRecovery ends what a power cut or an error has interrupted. If others of the group answer by now than those that were too few it takes it back, while there
 // is a way: they may have traded on, and nobody asked for a second site beside theirs.
@@ -214,7 +217,7 @@ func (n *Node) finishRecovery(ctx context.Context) error {
 	}
 	same := around.Same
 	if same.Lives || slices.ContainsFunc(same.Boxes, func(box string) bool { return !slices.Contains(behind, box) }) {
-		back, err := datastore.AbandonRecovery(ctx, n.paths.datastore, box.Group())
+		back, err := datastore.AbandonRecovery(ctx, n.paths.Datastore, box.Group())
 		if err != nil {
 			return fmt.Errorf("take back what `atoll member recover` began: %w", err)
 		}
@@ -235,12 +238,12 @@ func (n *Node) finishRecovery(ctx context.Context) error {
 }
 
 // audit writes down who did what no API server has seen.
-func audit(p paths, what, result string) error {
+func audit(p layout.Paths, what, result string) error {
 	line, err := json.Marshal(map[string]any{"time": time.Now().UTC(), "what": what, "result": result, "user": os.Getenv("SUDO_USER"), "uid": os.Getuid()})
 	if err != nil {
 		return err
 	}
-	file := filepath.Join(filepath.Dir(p.auditLog), "recover.log")
+	file := filepath.Join(filepath.Dir(p.AuditLog), "recover.log")
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/identity"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -34,17 +35,17 @@ import (
 func TestARecoveryIsFinished(t *testing.T) {
 	const group = 7
 	dir := t.TempDir()
-	p, member := newPaths(dir), aloneIn(t, dir, group)
-	runDatastore(t, p.datastore, formation.Membership{Group: group, Self: member, Members: []forming.Member{member}})
+	p, member := layout.New(dir), aloneIn(t, dir, group)
+	runDatastore(t, p.Datastore, formation.Membership{Group: group, Self: member, Members: []forming.Member{member}})
 
 	must(t, os.WriteFile(recoveringFile(p), nil, 0o600))
-	_, err := datastore.Recover(t.Context(), p.datastore)
+	_, err := datastore.Recover(t.Context(), p.Datastore)
 	must(t, err)
 	n := &Node{cfg: config.Config{DataDir: dir}, paths: p, log: slog.New(slog.DiscardHandler)}
 	must(t, n.finishRecovery(t.Context()))
 
 	now := recordIn(t, dir)
-	if is, err := datastore.GroupOf(p.datastore); err != nil || now.Group() != is || is == group || !slices.Equal(now.Supersedes, []uint64{group}) || now.Had[group].Index == 0 {
+	if is, err := datastore.GroupOf(p.Datastore); err != nil || now.Group() != is || is == group || !slices.Equal(now.Supersedes, []uint64{group}) || now.Had[group].Index == 0 {
 		t.Errorf("the datastore is of group %x (%v), the record %+v", is, err, now)
 	}
 	if exists(recoveringFile(p)) {
@@ -56,7 +57,7 @@ func TestARecoveryIsFinished(t *testing.T) {
 func TestARecoveryIsTakenBack(t *testing.T) {
 	const group = 7
 	dir, member, _ := besideAnother(t, group, group)
-	p := newPaths(dir)
+	p := layout.New(dir)
 	stopped, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := RecoverSurvivor(stopped, dir, false); err == nil || exists(recoveringFile(p)) {
@@ -67,20 +68,20 @@ func TestARecoveryIsTakenBack(t *testing.T) {
 	}
 	n := &Node{cfg: config.Config{DataDir: dir}, paths: p, log: slog.New(slog.DiscardHandler)}
 	must(t, n.finishRecovery(t.Context()))
-	if is, err := datastore.GroupOf(p.datastore); err != nil || is != group || recordIn(t, dir).Group() != group || exists(recoveringFile(p)) {
+	if is, err := datastore.GroupOf(p.Datastore); err != nil || is != group || recordIn(t, dir).Group() != group || exists(recoveringFile(p)) {
 		t.Errorf("the datastore is of group %x (%v), the record %+v", is, err, recordIn(t, dir))
 	}
 	if len(n.troubles) != 1 || !strings.Contains(n.troubles[0].ask()[0].Error(), "other servers answer: n2 (127.0.0.1)") {
 		t.Errorf("the status page says %+v", n.troubles)
 	}
-	runDatastore(t, p.datastore, formation.Membership{Group: group, Self: member, Lived: true, Members: []forming.Member{member}})
+	runDatastore(t, p.Datastore, formation.Membership{Group: group, Self: member, Lived: true, Members: []forming.Member{member}})
 }
 
 // The same, but the one that answers did so before, and was one of too few.
 func TestARecoveryIsFinishedBesideTooFew(t *testing.T) {
 	const group = 7
 	dir, _, mate := besideAnother(t, group, group)
-	p := newPaths(dir)
+	p := layout.New(dir)
 	box, err := openStopped(t.Context(), dir)
 	must(t, err)
 	stopped, cancel := context.WithCancel(t.Context())
@@ -90,7 +91,7 @@ func TestARecoveryIsFinishedBesideTooFew(t *testing.T) {
 	}
 	n := &Node{cfg: config.Config{DataDir: dir}, paths: p, log: slog.New(slog.DiscardHandler)}
 	must(t, n.finishRecovery(t.Context()))
-	if is, err := datastore.GroupOf(p.datastore); err != nil || is == group || recordIn(t, dir).Group() != is || exists(recoveringFile(p)) {
+	if is, err := datastore.GroupOf(p.Datastore); err != nil || is == group || recordIn(t, dir).Group() != is || exists(recoveringFile(p)) {
 		t.Errorf("the datastore is of group %x (%v), the record %+v", is, err, recordIn(t, dir))
 	}
 }
@@ -99,14 +100,14 @@ func TestARecoveryIsFinishedBesideTooFew(t *testing.T) {
 func TestASurvivorWithoutItsLogGoesOn(t *testing.T) {
 	const group = 7
 	dir, self, _ := besideAnother(t, group, group)
-	p := newPaths(dir)
-	must(t, os.RemoveAll(p.datastore))
-	must(t, os.MkdirAll(p.datastore, 0o700))
+	p := layout.New(dir)
+	must(t, os.RemoveAll(p.Datastore))
+	must(t, os.MkdirAll(p.Datastore, 0o700))
 	var members []*etcdserverpb.Member
 	for id, box := range []string{self.Box, strings.Repeat("2", 64), strings.Repeat("3", 64)} {
 		members = append(members, &etcdserverpb.Member{ID: uint64(id + 1), Name: fmt.Sprintf("n%d", id+1), PeerURLs: []string{formation.PeerURL(box)}})
 	}
-	must(t, state.Init(t.Context(), p.datastore, state.Identity{ClusterID: group, MemberID: 1}, members, raftpb.ConfState{Voters: []uint64{1, 2, 3}}))
+	must(t, state.Init(t.Context(), p.Datastore, state.Identity{ClusterID: group, MemberID: 1}, members, raftpb.ConfState{Voters: []uint64{1, 2, 3}}))
 	if said, err := RecoverSurvivor(t.Context(), dir, false); err != nil || !strings.Contains(said, "left with this server: n2 (127.0.0.1)") {
 		t.Errorf("%s, %v", said, err)
 	}
@@ -115,10 +116,10 @@ func TestASurvivorWithoutItsLogGoesOn(t *testing.T) {
 // A server whose log is gone tells the others what it has applied: one that was off for hours must not be recovered beside it.
 func TestWhatAServerHasWithoutItsLog(t *testing.T) {
 	dir := t.TempDir()
-	p, self := newPaths(dir), aloneIn(t, dir, 7)
-	runDatastore(t, p.datastore, formation.Membership{Group: 7, Self: self, Members: []forming.Member{self}})
-	must(t, os.RemoveAll(filepath.Join(p.datastore, "log")))
-	if has, err := keptIn(t.Context(), p.datastore); err == nil || has.Index == 0 || has.Term == 0 {
+	p, self := layout.New(dir), aloneIn(t, dir, 7)
+	runDatastore(t, p.Datastore, formation.Membership{Group: 7, Self: self, Members: []forming.Member{self}})
+	must(t, os.RemoveAll(filepath.Join(p.Datastore, "log")))
+	if has, err := keptIn(t.Context(), p.Datastore); err == nil || has.Index == 0 || has.Term == 0 {
 		t.Errorf("%+v, %v", has, err)
 	}
 }
@@ -138,12 +139,12 @@ func TestAPersonHasAServerJoinStrangers(t *testing.T) {
 func besideAnother(t *testing.T, group, theirGroup uint64) (dir string, self, other forming.Member) {
 	t.Helper()
 	dir, theirs := t.TempDir(), t.TempDir()
-	p := newPaths(dir)
+	p := layout.New(dir)
 	self, other = aloneIn(t, dir, group), aloneIn(t, theirs, theirGroup)
-	runDatastore(t, p.datastore, formation.Membership{Group: group, Self: self, Members: []forming.Member{self}})
-	token, err := os.ReadFile(p.siteToken)
+	runDatastore(t, p.Datastore, formation.Membership{Group: group, Self: self, Members: []forming.Member{self}})
+	token, err := os.ReadFile(p.SiteToken)
 	must(t, err)
-	must(t, os.WriteFile(newPaths(theirs).siteToken, token, 0o600))
+	must(t, os.WriteFile(layout.New(theirs).SiteToken, token, 0o600))
 	place := runBox(t, theirs, string(token))
 	known, err := json.Marshal([]formation.Place{{Box: other.Box, Name: "n2", Places: []netip.AddrPort{place}, Server: true}})
 	must(t, err)
@@ -188,23 +189,23 @@ func TestARestoredSiteKnowsWhoseItIs(t *testing.T) {
 	const old, temporary = 7, 8
 	dir, from := t.TempDir(), t.TempDir()
 	self := aloneIn(t, dir, temporary)
-	n := &Node{cfg: config.Config{DataDir: dir, NodeName: "n1"}, paths: newPaths(dir), log: slog.New(slog.DiscardHandler)}
+	n := &Node{cfg: config.Config{DataDir: dir, NodeName: "n1"}, paths: layout.New(dir), log: slog.New(slog.DiscardHandler)}
 	must(t, state.Init(t.Context(), from, state.Identity{ClusterID: old, MemberID: 1}, []*etcdserverpb.Member{{ID: 1, Name: "n1"}}, raftpb.ConfState{Voters: []uint64{1}}))
 	st, err := state.Open(t.Context(), state.Config{Dir: from}, n.log)
 	must(t, err)
 	defer st.Close(t.Context())
 	_, err = st.Apply([]state.Command{{Index: 1, Term: 1, Request: &etcdserverpb.InternalRaftRequest{Put: &etcdserverpb.PutRequest{Key: []byte("/a")}}}})
 	must(t, err)
-	must(t, os.MkdirAll(filepath.Dir(n.paths.pending), 0o700))
-	_, err = st.Snapshot(t.Context(), n.paths.pending)
+	must(t, os.MkdirAll(filepath.Dir(n.paths.PendingRestore), 0o700))
+	_, err = st.Snapshot(t.Context(), n.paths.PendingRestore)
 	must(t, err)
-	saved, err := os.ReadFile(n.paths.pending)
+	saved, err := os.ReadFile(n.paths.PendingRestore)
 	must(t, err)
 	sum := sha256.Sum256(saved)
-	must(t, os.WriteFile(n.paths.pending, append(saved, sum[:]...), 0o600))
+	must(t, os.WriteFile(n.paths.PendingRestore, append(saved, sum[:]...), 0o600))
 
 	alone := formation.Membership{Group: temporary, Self: self, Members: []forming.Member{self}}
-	runDatastore(t, n.paths.datastore, alone) // of an earlier attempt that was interrupted
+	runDatastore(t, n.paths.Datastore, alone) // of an earlier attempt that was interrupted
 	box, err := openStopped(t.Context(), dir)
 	must(t, err)
 	m, err := n.restorePending(t.Context(), &siteServer{box: box}, alone)
@@ -222,7 +223,7 @@ func aloneIn(t *testing.T, dir string, group uint64) forming.Member {
 	must(t, err)
 	token, err := sitetoken.Generate("shop", 3, time.Time{})
 	must(t, err)
-	must(t, os.WriteFile(newPaths(dir).siteToken, []byte(token.Full()), 0o600))
+	must(t, os.WriteFile(layout.New(dir).SiteToken, []byte(token.Full()), 0o600))
 	member := forming.Member{Box: id.Fingerprint(), Name: "n1"}
 	record, err := json.Marshal(forming.Record{Box: member.Box, Round: 1, Vote: forming.Committed, Lived: true, Proposal: &forming.Proposal{ID: group, Members: []forming.Member{member}}})
 	must(t, err)
@@ -261,17 +262,17 @@ func must(t *testing.T, err error) {
 // What a server had that joins as a new box is kept, with the keys to it, also when power fails between two steps and they are done again.
 func TestADatastoreIsKeptAside(t *testing.T) {
 	dir := t.TempDir()
-	n := &Node{cfg: config.Config{DataDir: dir}, paths: newPaths(dir), log: slog.New(slog.DiscardHandler)}
+	n := &Node{cfg: config.Config{DataDir: dir}, paths: layout.New(dir), log: slog.New(slog.DiscardHandler)}
 	must(t, pki.MakeRoots(dir, &pki.Clock{}))
 	secrets, err := os.ReadFile(n.paths.EncryptionConfig)
 	must(t, err)
-	must(t, os.MkdirAll(n.paths.datastore, 0o700))
-	must(t, os.WriteFile(filepath.Join(n.paths.datastore, "member.json"), []byte(`{"clusterID":"171","memberID":"1"}`), 0o600))
+	must(t, os.MkdirAll(n.paths.Datastore, 0o700))
+	must(t, os.WriteFile(filepath.Join(n.paths.Datastore, "member.json"), []byte(`{"clusterID":"171","memberID":"1"}`), 0o600))
 	for range 2 {
 		must(t, n.leaveSite())
 	}
 	aside := filepath.Join(dir, "server", "db-given-up-of-group-ab")
-	if !exists(filepath.Join(aside, "member.json")) || exists(n.paths.datastore) || exists(n.paths.ServerTLS) || exists(n.paths.ServerCred) {
+	if !exists(filepath.Join(aside, "member.json")) || exists(n.paths.Datastore) || exists(n.paths.ServerTLS) || exists(n.paths.ServerCred) {
 		left, _ := filepath.Glob(filepath.Join(dir, "server", "*"))
 		t.Errorf("there is %v", left)
 	}

@@ -36,7 +36,7 @@ func TestAMistakeInRegistriesLeavesNoPodOff(t *testing.T) {
 		if (trouble == "") != (row.trouble == "") || !strings.Contains(trouble, row.trouble) {
 			t.Errorf("%s: the status tells %q, want %q", row.text, trouble, row.trouble)
 		}
-		if hosts, err := os.ReadFile(filepath.Join(n.paths.registries, "docker.io", "hosts.toml")); err != nil || !strings.Contains(string(hosts), "mirror.example") {
+		if hosts, err := os.ReadFile(filepath.Join(n.paths.Registries, "docker.io", "hosts.toml")); err != nil || !strings.Contains(string(hosts), "mirror.example") {
 			t.Errorf("%s: containerd is told %q, %v", row.text, hosts, err)
 		}
 	}

@@ -26,37 +26,37 @@ import (
 
 // restorePending makes the datastore from the file that a restore has left, if there is one.
 func (n *Node) restorePending(ctx context.Context, site *siteServer, m formation.Membership) (formation.Membership, error) {
-	if !exists(n.paths.pending) {
+	if !exists(n.paths.PendingRestore) {
 		return m, nil
 	}
 	n.log.Info("the site is restored from a snapshot")
 	// What is there is half of an earlier attempt: a datastore that was in use was moved aside with everything else.
-	if err := os.RemoveAll(n.paths.datastore); err != nil {
+	if err := os.RemoveAll(n.paths.Datastore); err != nil {
 		return m, fmt.Errorf("begin the restore anew: %w", err)
 	}
 	// Servers of before that come back are told in whose place this site is.
-	was, index, term, err := datastore.SnapshotOrigin(ctx, n.paths.pending)
+	was, index, term, err := datastore.SnapshotOrigin(ctx, n.paths.PendingRestore)
 	if err != nil {
 		return m, err
 	}
-	revision, err := datastore.Restore(ctx, n.paths.datastore, n.paths.pending, n.cfg.NodeName, formation.PeerURL(m.Self.Box))
+	revision, err := datastore.Restore(ctx, n.paths.Datastore, n.paths.PendingRestore, n.cfg.NodeName, formation.PeerURL(m.Self.Box))
 	if err != nil {
 		return m, remedy.Wrap(fmt.Errorf("restore the site's objects: %w", err), "run `atoll snapshot restore --replace` with another snapshot")
 	}
-	group, err := datastore.GroupOf(n.paths.datastore)
+	group, err := datastore.GroupOf(n.paths.Datastore)
 	if err != nil {
 		return m, err
 	}
 	if err := site.box.Recovered(group, forming.Entry{Term: term, Index: index}, was); err != nil {
 		return m, err
 	}
-	if err := atomicfile.Write(n.paths.restored, []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(n.paths.Restored, []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600); err != nil {
 		return m, err
 	}
-	if err := os.RemoveAll(filepath.Dir(n.paths.pending)); err != nil {
+	if err := os.RemoveAll(filepath.Dir(n.paths.PendingRestore)); err != nil {
 		return m, fmt.Errorf("end the restore: %w", err)
 	}
-	if err := atomicfile.SyncDir(filepath.Dir(filepath.Dir(n.paths.pending))); err != nil {
+	if err := atomicfile.SyncDir(filepath.Dir(filepath.Dir(n.paths.PendingRestore))); err != nil {
 		return m, err
 	}
 	n.log.Info("the site is restored", "revision", revision)
@@ -69,7 +69,7 @@ func (n *Node) restorePending(ctx context.Context, site *siteServer, m formation
 func (n *Node) forgetFormerBoxes(site *siteServer) run.Component {
 	return run.Func("restored", func(ctx context.Context, ready func()) error {
 		ready()
-		for exists(n.paths.restored) {
+		for exists(n.paths.Restored) {
 			err := n.forgetOnce(ctx, site)
 			if err == nil {
 				break
@@ -120,7 +120,7 @@ func (n *Node) forgetOnce(ctx context.Context, site *siteServer) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	if err := os.Remove(n.paths.restored); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(n.paths.Restored); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

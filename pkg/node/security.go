@@ -7,6 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 )
 
 // auditPolicy keeps who changed what, and who went into pods (which is a "get" for today's clients). It leaves out other reads, the heartbeats of nodes and leases, and the content of secrets:
@@ -63,18 +64,18 @@ plugins:
 }
 
 // writeServerFiles writes what the API server reads at its start.
-func writeServerFiles(cfg config.Config, p paths) error {
-	for _, dir := range []string{filepath.Dir(p.auditPolicy), filepath.Dir(p.auditLog), p.manifests} {
+func writeServerFiles(cfg config.Config, p layout.Paths) error {
+	for _, dir := range []string{filepath.Dir(p.AuditPolicy), filepath.Dir(p.AuditLog), p.Manifests} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("make directory: %w", err)
 		}
 	}
-	if _, err := atomicfile.WriteIfChanged(p.auditPolicy, []byte(auditPolicy), 0o600); err != nil {
+	if _, err := atomicfile.WriteIfChanged(p.AuditPolicy, []byte(auditPolicy), 0o600); err != nil {
 		return err
 	}
-	_, err := atomicfile.WriteIfChanged(p.admission, []byte(admissionConfig(cfg.PodSecurity)), 0o600)
+	_, err := atomicfile.WriteIfChanged(p.Admission, []byte(admissionConfig(cfg.PodSecurity)), 0o600)
 	return err
 }
 
 // WriteServerFiles writes the files that the API server of a node with these settings reads, for the benchmark.
-func WriteServerFiles(cfg config.Config) error { return writeServerFiles(cfg, newPaths(cfg.DataDir)) }
+func WriteServerFiles(cfg config.Config) error { return writeServerFiles(cfg, layout.New(cfg.DataDir)) }

@@ -97,7 +97,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 
 // ensureFiles makes what a server reads from its disk: certificates, tokens, files of the API server, the kubeconfig for people.
 func (n *Node) ensureFiles() error {
-	if err := datastore.UseReserve(n.paths.datastore, n.log); err != nil { // after a change of address this writes much
+	if err := datastore.UseReserve(n.paths.Datastore, n.log); err != nil { // after a change of address this writes much
 		return err
 	}
 	set, err := pki.Ensure(n.cfg.DataDir, n.subject(), n.clock, n.log)
@@ -152,7 +152,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(supervisor)
 	unpacked, loader := n.addRuntime(parts)
 	store := parts.Add(n.datastorePart(site, membership))
-	if err := site.connect(n.paths.datastoreSocket); err != nil {
+	if err := site.connect(n.paths.DatastoreSocket); err != nil {
 		return err
 	}
 	defer site.client.Close()

@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -69,7 +70,7 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 	if err != nil {
 		return token, false, err
 	}
-	file := n.paths.siteToken
+	file := n.paths.SiteToken
 	kept, readErr := os.ReadFile(file)
 	if readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
 		return token, false, fmt.Errorf("read the token of the site: %w", readErr)
@@ -83,11 +84,11 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 				return token, false, err
 			}
 		}
-		return token, exists(n.paths.siteAlone), n.keepSiteToken(token)
+		return token, exists(n.paths.BeganAlone), n.keepSiteToken(token)
 	}
 	if readErr == nil {
 		token, err = sitetoken.Parse(string(kept))
-		return token, token.Servers() == 1 || exists(n.paths.siteAlone), err
+		return token, token.Servers() == 1 || exists(n.paths.BeganAlone), err
 	}
 	if len(n.cfg.Servers) > 0 {
 		return token, false, remedy.Wrap(errors.New("a server joins others with the token of their site only"), "print it on one of them with `atoll token site`, and give it as --token")
@@ -98,7 +99,7 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return token, false, fmt.Errorf("make directory: %w", err)
 	}
-	if err := atomicfile.Write(n.paths.siteAlone, []byte("this server began its site alone\n"), 0o600); err != nil {
+	if err := atomicfile.Write(n.paths.BeganAlone, []byte("this server began its site alone\n"), 0o600); err != nil {
 		return token, false, err
 	}
 	return token, true, n.keepSiteToken(token)
@@ -106,7 +107,7 @@ func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
 
 // giveUpSiteToken lets a box that was started with a wrong token take the right one. It is an error when the box has anything of a site.
 func (n *Node) giveUpSiteToken() error {
-	if !slices.ContainsFunc([]string{n.paths.datastore, n.paths.ServerCA.Cert, n.paths.siteAlone}, exists) {
+	if !slices.ContainsFunc([]string{n.paths.Datastore, n.paths.ServerCA.Cert, n.paths.BeganAlone}, exists) {
 		if err := n.machine(); err != nil { // its port is taken, for one: a server that runs on this folder keeps its key
 			return err
 		}
@@ -120,7 +121,7 @@ func (n *Node) giveUpSiteToken() error {
 		}
 	}
 	return remedy.Wrap(errors.New("the site token that was given is not that of the site to which this server belongs"),
-		"leave out the token, or give the one in %s; to move this node to another site, remove its data directory first", n.paths.siteToken)
+		"leave out the token, or give the one in %s; to move this node to another site, remove its data directory first", n.paths.SiteToken)
 }
 
 // SiteToken returns the token with which boxes join the site of the server with this data folder, for at least so long: it is renewed if need be.
@@ -156,7 +157,7 @@ func AgentToken(dataDir string, good time.Duration) (string, error) {
 }
 
 func keptToken(dataDir string) (sitetoken.Token, error) {
-	text, err := os.ReadFile(newPaths(dataDir).siteToken)
+	text, err := os.ReadFile(layout.New(dataDir).SiteToken)
 	if err != nil {
 		return sitetoken.Token{}, remedy.Wrap(fmt.Errorf("this machine is no server of a site: %w", err), "run this with sudo on a server of the site")
 	}
@@ -164,10 +165,10 @@ func keptToken(dataDir string) (sitetoken.Token, error) {
 }
 
 func (n *Node) keepSiteToken(token sitetoken.Token) error {
-	if err := os.MkdirAll(filepath.Dir(n.paths.siteToken), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(n.paths.SiteToken), 0o700); err != nil {
 		return remedy.Wrap(fmt.Errorf("make directory: %w", err), "make the data directory writable, or choose another with --data-dir")
 	}
-	_, err := atomicfile.WriteIfChanged(n.paths.siteToken, []byte(token.Original().Full()+"\n"), 0o600)
+	_, err := atomicfile.WriteIfChanged(n.paths.SiteToken, []byte(token.Original().Full()+"\n"), 0o600)
 	return err
 }
 
@@ -192,14 +193,14 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 		DataDir: n.cfg.DataDir, Token: token, Alone: alone, Name: n.cfg.NodeName, Port: uint16(n.cfg.HTTPSPort), //nolint:gosec // checked by config
 		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: notOfLAN,
 		Shared: n.shared, Install: n.installShared, Wipe: n.wipeSite, Alike: alike(n.cfg),
-		Committed: func(ctx context.Context) (forming.Entry, error) { return keptIn(ctx, n.paths.datastore) },
+		Committed: func(ctx context.Context) (forming.Entry, error) { return keptIn(ctx, n.paths.Datastore) },
 	}, n.log)
 	if err != nil {
 		return nil, err
 	}
 	s := &siteServer{box: box, token: token}
 	s.members, err = members.NewKeeper(members.Config{
-		Name: n.cfg.NodeName, Socket: n.paths.datastoreSocket, View: s.view, Policy: members.DefaultPolicy(token.Servers()), Lived: box.Lived,
+		Name: n.cfg.NodeName, Socket: n.paths.DatastoreSocket, View: s.view, Policy: members.DefaultPolicy(token.Servers()), Lived: box.Lived,
 		Nodes: siteNodes{n}, InsteadOf: datastore.InsteadOf, Confirm: func(ctx context.Context) error { return s.store.Confirm(ctx) },
 	}, n.log)
 	if err != nil {
@@ -367,7 +368,7 @@ func (n *Node) leaveSite() error {
 	if err := pki.RemoveServer(n.cfg.DataDir); err != nil {
 		return fmt.Errorf("remove certificates of the former site: %w", err)
 	}
-	for _, file := range []string{n.paths.siteAlone, n.paths.released} {
+	for _, file := range []string{n.paths.BeganAlone, n.paths.FenceReleased} {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -378,29 +379,29 @@ func (n *Node) leaveSite() error {
 // keepAside moves the datastore away, for a person who knows better: it may have what no other server has. The keys go with it, without which nobody could read
 // its Secrets, for the site that this server joins may have others. Of each group that this server belonged to, the last one is kept.
 func (n *Node) keepAside() error {
-	if !exists(n.paths.datastore) { // done before a power cut: what is aside must not go for nothing
+	if !exists(n.paths.Datastore) { // done before a power cut: what is aside must not go for nothing
 		return nil
 	}
 	of := "unknown-group"
-	if id, err := datastore.GroupOf(n.paths.datastore); err == nil {
+	if id, err := datastore.GroupOf(n.paths.Datastore); err == nil {
 		of = fmt.Sprintf("group-%x", id)
 	}
 	for _, keys := range []string{n.paths.ServerTLS, n.paths.ServerCred} {
-		if to := filepath.Join(n.paths.datastore, filepath.Base(keys)); exists(keys) && !exists(to) {
+		if to := filepath.Join(n.paths.Datastore, filepath.Base(keys)); exists(keys) && !exists(to) {
 			if err := os.Rename(keys, to); err != nil {
 				return fmt.Errorf("move the keys of the former site aside: %w", err)
 			}
 		}
 	}
-	aside := n.paths.datastore + "-given-up-of-" + of
+	aside := n.paths.Datastore + "-given-up-of-" + of
 	if err := os.RemoveAll(aside); err != nil {
 		return err
 	}
-	if err := os.Rename(n.paths.datastore, aside); err != nil {
+	if err := os.Rename(n.paths.Datastore, aside); err != nil {
 		return fmt.Errorf("move the former datastore aside: %w", err)
 	}
 	n.log.Warn("the datastore that this server had is kept aside", "folder", aside)
-	return atomicfile.SyncDir(filepath.Dir(n.paths.datastore))
+	return atomicfile.SyncDir(filepath.Dir(n.paths.Datastore))
 }
 
 // ensureTokens writes the tokens with which agents join. Servers of one site come to the same ones.
@@ -446,7 +447,7 @@ func (n *Node) noteOldToken(given string, counts pki.Token, file string) {
 // datastorePart is the datastore as a member of the site's group.
 func (n *Node) datastorePart(s *siteServer, m formation.Membership) run.Component {
 	cfg := datastore.Config{
-		Name: n.cfg.NodeName, Dir: n.paths.datastore, Socket: n.paths.datastoreSocket, ProgressEvery: 30 * time.Second, LearnersServe: true,
+		Name: n.cfg.NodeName, Dir: n.paths.Datastore, Socket: n.paths.DatastoreSocket, ProgressEvery: 30 * time.Second, LearnersServe: true,
 		Endpoint: n.cfg.DatastoreEndpoint.Reveal(), CAFile: n.cfg.DatastoreCAFile, CertFile: n.cfg.DatastoreCertFile, KeyFile: n.cfg.DatastoreKeyFile,
 		PeerURL: formation.PeerURL(m.Self.Box), Bootstrap: bootstrap(m, s.box.Boxes()),
 		Peers: &datastore.Peers{Listener: s.peers, Verify: s.peers.Verify, Dial: func(ctx context.Context, to *etcdserverpb.Member) (net.Conn, error) {

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -97,7 +98,7 @@ func TestWhatClientsMayHaveBeenTold(t *testing.T) {
 
 // A box that was started with the token of another site takes the right one, unless it has something to lose.
 func TestAnotherSiteToken(t *testing.T) {
-	file := func(path func(paths) string) func(*Node, *siteServer) {
+	file := func(path func(layout.Paths) string) func(*Node, *siteServer) {
 		return func(n *Node, _ *siteServer) {
 			must(t, os.MkdirAll(filepath.Dir(path(n.paths)), 0o700))
 			must(t, os.WriteFile(path(n.paths), nil, 0o600))
@@ -117,14 +118,14 @@ func TestAnotherSiteToken(t *testing.T) {
 		taken bool
 	}{
 		{"nothing", func(*Node, *siteServer) {}, true},
-		{"a datastore", file(func(p paths) string { return p.datastore }), false},
-		{"an authority", file(func(p paths) string { return p.ServerCA.Cert }), false},
+		{"a datastore", file(func(p layout.Paths) string { return p.Datastore }), false},
+		{"an authority", file(func(p layout.Paths) string { return p.ServerCA.Cert }), false},
 		{"a server that runs", func(n *Node, _ *siteServer) { n.machine = func() error { return errors.New("port 6443 is taken") } }, false},
 		{"a promise", recorded(forming.Record{Vote: forming.Committed, Proposal: &forming.Proposal{ID: 7}}), false},
 		{"a site to return to", recorded(forming.Record{Returns: true}), false},
 	} {
 		dir := t.TempDir()
-		n := &Node{cfg: config.Config{DataDir: dir, NodeName: "n1"}, paths: newPaths(dir), log: slog.New(slog.DiscardHandler), machine: func() error { return nil }}
+		n := &Node{cfg: config.Config{DataDir: dir, NodeName: "n1"}, paths: layout.New(dir), log: slog.New(slog.DiscardHandler), machine: func() error { return nil }}
 		withNewToken := func() (*siteServer, error) {
 			token, err := sitetoken.Generate("shop", 3, time.Time{})
 			must(t, err)
@@ -222,9 +223,9 @@ func (s *servers) add() *server {
 	v.self = aloneIn(s.t, v.dir, groupOfServers)
 	v.self.Name = fmt.Sprintf("n%d", len(s.list)+1)
 	if s.list = append(s.list, v); len(s.list) > 1 {
-		token, err := os.ReadFile(newPaths(s.list[0].dir).siteToken)
+		token, err := os.ReadFile(layout.New(s.list[0].dir).SiteToken)
 		must(s.t, err)
-		must(s.t, os.WriteFile(newPaths(v.dir).siteToken, token, 0o600))
+		must(s.t, os.WriteFile(layout.New(v.dir).SiteToken, token, 0o600))
 	}
 	return v
 }
@@ -241,9 +242,9 @@ func (v *server) start() {
 	log := slog.New(slog.NewTextHandler(t.Output(), nil)).With("server", v.self.Name)
 	n := &Node{
 		cfg:   config.Config{DataDir: v.dir, NodeName: v.self.Name, HTTPSPort: listener.Addr().(*net.TCPAddr).Port, Servers: []string{"https://" + v.list[0].at}},
-		paths: newPaths(v.dir), log: log, addr: netip.MustParseAddr("127.0.0.1"),
+		paths: layout.New(v.dir), log: log, addr: netip.MustParseAddr("127.0.0.1"),
 	}
-	n.paths.datastoreSocket = filepath.Join(t.TempDir(), "s")
+	n.paths.DatastoreSocket = filepath.Join(t.TempDir(), "s")
 	v.site, err = n.openSite(t.Context())
 	must(t, err)
 	mux := formation.NewMux(listener, log)
@@ -262,7 +263,7 @@ func (v *server) start() {
 	must(t, v.site.box.Fence(ctx))
 	store := &run.Group{Log: log}
 	store.Add(n.datastorePart(v.site, formation.Membership{Group: groupOfServers, Self: v.self, Joined: v != v.list[0], Members: []forming.Member{v.list[0].self}}))
-	must(t, v.site.connect(n.paths.datastoreSocket))
+	must(t, v.site.connect(n.paths.DatastoreSocket))
 	v.site.box.SetSeats(v.site.members)
 	go func() { ended <- store.Run(ctx) }()
 	v.stop = sync.OnceFunc(func() {

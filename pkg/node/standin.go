@@ -26,7 +26,7 @@ const (
 
 // rememberedAddress returns the address of the last start.
 func (n *Node) rememberedAddress() (netip.Addr, error) {
-	text, err := os.ReadFile(n.paths.address)
+	text, err := os.ReadFile(n.paths.Address)
 	if err != nil {
 		return netip.Addr{}, err
 	}
@@ -34,7 +34,7 @@ func (n *Node) rememberedAddress() (netip.Addr, error) {
 }
 
 func (n *Node) rememberAddress(addr netip.Addr) {
-	if _, err := atomicfile.WriteIfChanged(n.paths.address, []byte(addr.String()+"\n"), 0o600); err != nil {
+	if _, err := atomicfile.WriteIfChanged(n.paths.Address, []byte(addr.String()+"\n"), 0o600); err != nil {
 		n.log.Warn("the node's address is not remembered", "err", err)
 	}
 	if at := lineOf(addr); at.name != "" {

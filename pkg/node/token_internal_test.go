@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -14,7 +15,7 @@ import (
 func TestSettingsHoldTheTokenOfBefore(t *testing.T) {
 	const first = "the-first-secret"
 	server := func(dir string, given string) *Node {
-		return &Node{cfg: config.Config{DataDir: dir, Token: config.NewSecret(given), AgentToken: config.NewSecret(given)}, paths: newPaths(dir), log: slog.New(slog.DiscardHandler), clock: &pki.Clock{}}
+		return &Node{cfg: config.Config{DataDir: dir, Token: config.NewSecret(given), AgentToken: config.NewSecret(given)}, paths: layout.New(dir), log: slog.New(slog.DiscardHandler), clock: &pki.Clock{}}
 	}
 	start := func(t *testing.T, n *Node) (notes []string) {
 		t.Helper()

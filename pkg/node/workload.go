@@ -75,13 +75,13 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		policySocket = ""
 	}
 	network := cni.New(cni.Config{
-		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.cniConf, AddressDir: n.paths.cniAddrs,
+		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.CNIConf, AddressDir: n.paths.CNIAddresses,
 		MTU: mtuFor(n.addr, overlay.Header), Policy: policySocket,
 	}, n.log)
 	addressed := g.Add(network, run.Needs(api), run.Restartable())
 	g.Add(overlay.New(overlay.Config{
 		Kubeconfig: n.paths.AgentKubeconfig, NodeName: n.cfg.NodeName, NodeIP: n.addr, Interface: n.cfg.FlannelIface,
-		ClusterCIDR: n.cfg.ClusterCIDR, Backend: n.cfg.FlannelBackend, ConfFile: n.paths.flannelConf,
+		ClusterCIDR: n.cfg.ClusterCIDR, Backend: n.cfg.FlannelBackend, ConfFile: n.paths.FlannelConf,
 	}, n.log), run.Needs(site, addressed), run.Restartable())
 	g.Add(masquerade.New(masquerade.Config{
 		PodCIDRs: []netip.Prefix{n.cfg.ClusterCIDR}, ServiceCIDRs: []netip.Prefix{n.cfg.ServiceCIDR}, Log: n.log,
@@ -133,13 +133,13 @@ func (n *Node) containerd() run.Component {
 	b := n.bundle.Paths()
 	daemon := containerd.New(containerd.Config{
 		Settings: containerd.Settings{
-			Root: n.paths.containerd, State: RunDir + "/containerd", Socket: ContainerdSocket,
+			Root: n.paths.Containerd, State: RunDir + "/containerd", Socket: ContainerdSocket,
 			Shim: filepath.Join(b.Bin, "containerd-shim-runc-v2"), Runc: filepath.Join(b.Bin, "runc"),
-			CNIBin: b.CNI, CNIConf: n.paths.cniConfDir, RegistryConfig: n.paths.registries, OptDir: n.paths.opt,
+			CNIBin: b.CNI, CNIConf: n.paths.CNIConfDir, RegistryConfig: n.paths.Registries, OptDir: n.paths.ContainerdOpt,
 			PauseImage: n.pauseImage(), Snapshotter: n.cfg.Snapshotter, SystemdCgroup: systemdCgroups(),
-			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.containerdImports,
+			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.ContainerdImports,
 		},
-		Executable: ownProgram, ConfigFile: n.paths.containerdConfig, LogFile: n.paths.containerdLog, Path: os.Getenv("PATH"),
+		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),
 	}, n.log)
 	n.trouble(n.registriesTrouble)
 	return run.Func(daemon.Name(), func(ctx context.Context, ready func()) error {
@@ -179,10 +179,10 @@ func (n *Node) writeRegistries() error {
 	if err := r.CheckFiles(); err != nil {
 		n.log.Warn("pulls from a registry will fail", "err", err, "try", remedy.Of(err))
 	}
-	if err := r.Write(n.paths.registries); err != nil {
+	if err := r.Write(n.paths.Registries); err != nil {
 		return err
 	}
-	imports := filepath.Dir(n.paths.containerdImports)
+	imports := filepath.Dir(n.paths.ContainerdImports)
 	if err := os.MkdirAll(imports, 0o700); err != nil {
 		return fmt.Errorf("make containerd's directory: %w", err)
 	}
@@ -205,7 +205,7 @@ func (n *Node) pauseImage() string {
 }
 
 func (n *Node) imageLoader() *images.Loader {
-	cfg := images.Config{Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Folder: n.paths.images, RecordFile: n.paths.imageRecord}
+	cfg := images.Config{Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Folder: n.paths.Images, RecordFile: n.paths.ImageRecord}
 	if n.cfg.PauseImage == "" {
 		cfg.Always = []string{filepath.Join(n.bundle.Paths().Images, "pause.tar")}
 	}
@@ -220,16 +220,16 @@ func (n *Node) kubelet() run.Component {
 		file, err := kubelet.Settings{
 			ContainerdSocket: ContainerdSocket, ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
 			ResolvConf: n.podResolvConf(), ClientCA: n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
-			StaticPodDir: n.paths.staticPods, VolumePluginDir: n.paths.volumePlugins, SystemdCgroup: systemdCgroups(), GracefulShutdown: systemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
+			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: systemdCgroups(), GracefulShutdown: systemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
 		}.File()
 		if err != nil {
 			return err
 		}
-		if _, err := atomicfile.WriteIfChanged(n.paths.kubeletConfig, file, 0o600); err != nil {
+		if _, err := atomicfile.WriteIfChanged(n.paths.KubeletConfig, file, 0o600); err != nil {
 			return err
 		}
 		return kubelet.New(kubelet.Config{
-			ConfigFile: n.paths.kubeletConfig, Args: kubeletArgs(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: ownGates,
+			ConfigFile: n.paths.KubeletConfig, Args: kubeletArgs(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: ownGates,
 		}, n.log).Run(ctx, ready)
 	})
 }

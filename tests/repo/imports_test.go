@@ -42,7 +42,7 @@ var neighbours = exceptions{
 }
 
 // families are features in several folders that are written for one another.
-var families = []string{"internal/ingress", "pkg/datastore", "pkg/formation", "pkg/upgrade"}
+var families = []string{"internal/ingress", "pkg/datastore", "pkg/formation", "pkg/node", "pkg/upgrade"}
 
 // fleetMayUse is what of pkg the fleet service builds on, besides the leaves.
 var fleetMayUse = []string{"pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
@@ -151,6 +151,7 @@ func TestImportProblem(t *testing.T) {
 		{dir: "pkg/node", path: "pkg/cli"},
 		{dir: "pkg/node", path: "pkg/storage", ok: true},
 		{dir: "pkg/storage", path: "pkg/node"},
+		{dir: "pkg/node/internal/kubeargs", path: "pkg/node/internal/layout", ok: true},
 		{dir: "pkg/storage", path: "pkg/remedy", ok: true},
 		{dir: "pkg/remedy", path: "pkg/storage"},
 		{dir: "pkg/config", path: "pkg/remedy", ok: true},

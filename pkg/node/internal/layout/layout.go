@@ -1,0 +1,103 @@
+// Package layout names the files, directories and sockets of a node. Nothing here touches the disk.
+//
+// Released binaries read and write the same locations, so a path never changes without a migration.
+package layout
+
+import (
+	"path/filepath"
+
+	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/snapshot"
+)
+
+// Fixed locations outside the data directory.
+const (
+	// RunDir holds sockets and state that must not survive a reboot.
+	RunDir = "/run/atoll"
+	// KubeletDir is fixed because CSI drivers and monitoring agents expect the kubelet there.
+	KubeletDir = "/var/lib/kubelet"
+	// StatusSocket is where a running node answers `atoll status`.
+	StatusSocket = RunDir + "/status.sock"
+	// DatastoreSocket is where a server's datastore serves the etcd API, to root only.
+	DatastoreSocket = RunDir + "/kine.sock"
+	// ContainerdSocket is the container runtime's endpoint.
+	ContainerdSocket = RunDir + "/containerd/containerd.sock"
+	// PolicySocket is where the CNI plugin atoll-policy requests the rules for a new pod.
+	PolicySocket = RunDir + "/policy.sock"
+)
+
+// Paths are the files and directories of a node. The embedded paths are its certificates, keys and kubeconfigs.
+type Paths struct {
+	pki.Paths
+
+	// Servers only.
+	Datastore, DatastoreSocket string
+	SiteToken                  string
+	BeganAlone                 string // exists if this server generated the site token itself
+	FenceReleased              string // stored beside the node's key, because the fencing promise belongs to that key
+	VIP                        string // the virtual IP that the site chose
+	PendingRestore             string // datastore content that `atoll snapshot restore` left for the next start
+	Restored                   string // exists until the Node objects of the snapshot's servers are removed
+	Manifests                  string
+	AuditLog, AuditPolicy      string
+	Admission                  string
+
+	// Every node.
+	Containerd, ContainerdConfig string
+	ContainerdLog, ContainerdOpt string
+	ContainerdImports            string // a glob
+	Registries                   string
+	Images, ImageRecord          string
+	CNIConf, CNIConfDir          string
+	CNIAddresses                 string // under RunDir, so that a reboot releases all pod IPs
+	FlannelConf                  string
+	KubeletConfig, StaticPods    string
+	VolumePlugins                string
+	NodeID, NodeName             string
+	Address                      string // the node IP of the last start
+	HomeUplink                   string // the interface on the site's LAN
+	ResolvConf                   string
+}
+
+// New returns the paths under the data directory data.
+func New(data string) Paths {
+	server := func(elems ...string) string { return filepath.Join(append([]string{data, "server"}, elems...)...) }
+	agent := func(elems ...string) string { return filepath.Join(append([]string{data, "agent"}, elems...)...) }
+	return Paths{
+		Paths: pki.PathsIn(data),
+
+		Datastore:       server("db"),
+		DatastoreSocket: DatastoreSocket,
+		SiteToken:       server("site-token"),
+		BeganAlone:      server("began-alone"),
+		FenceReleased:   server("box", "promise-taken-back"),
+		VIP:             server("etc", "vip"),
+		PendingRestore:  filepath.Join(data, filepath.FromSlash(snapshot.Pending)),
+		Restored:        server("restored"),
+		Manifests:       server("manifests"),
+		AuditLog:        server("logs", "audit.log"),
+		AuditPolicy:     server("etc", "audit-policy.yaml"),
+		Admission:       server("etc", "admission.yaml"),
+
+		Containerd:        agent("containerd"),
+		ContainerdConfig:  agent("etc", "containerd", "config.toml"),
+		ContainerdLog:     agent("containerd", "containerd.log"),
+		ContainerdImports: agent("etc", "containerd", "config.d", "*.toml"),
+		Registries:        agent("etc", "containerd", "certs.d"),
+		ContainerdOpt:     agent("containerd", "opt"),
+		Images:            agent("images"),
+		ImageRecord:       agent("containerd", "loaded-images.json"),
+		CNIConf:           agent("etc", "cni", "net.d", "10-atoll.conflist"),
+		CNIConfDir:        agent("etc", "cni", "net.d"),
+		CNIAddresses:      filepath.Join(RunDir, "cni"),
+		FlannelConf:       agent("etc", "flannel", "net-conf.json"),
+		KubeletConfig:     agent("etc", "kubelet.yaml"),
+		StaticPods:        agent("pod-manifests"),
+		VolumePlugins:     agent("volume-plugins"),
+		NodeID:            agent("etc", "node-id"),
+		NodeName:          agent("etc", "node-name"),
+		Address:           agent("etc", "address"),
+		HomeUplink:        agent("etc", "interface"),
+		ResolvConf:        agent("etc", "resolv.conf"),
+	}
+}
