@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/controllers"
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/kube/process"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
@@ -47,18 +48,18 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 	if _, err := pki.Ensure(cfg.DataDir, pki.Subject{NodeName: "test", APIServer: "https://" + listener.Addr().String()}, pki.NewClock(cfg.DataDir, time.Time{}), log); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeServerFiles(cfg, p); err != nil {
+	if err := kubeargs.WriteServerFiles(cfg, p); err != nil {
 		t.Fatal(err)
 	}
 	socket := filepath.Join(cfg.DataDir, "s")
 	group := &run.Group{Log: log}
 	store := group.Add(datastore.New(datastore.Config{Dir: p.Datastore, Socket: socket}, log))
 	group.Add(apiserver.New(apiserver.Config{
-		Args: apiServerArgs(cfg, p, addr, "unix://"+socket), UserArgs: []string{"anonymous-auth=false"}, Listener: listener, IsOut: isOut,
+		Args: kubeargs.APIServer(cfg, p, addr, "unix://"+socket), UserArgs: []string{"anonymous-auth=false"}, Listener: listener, IsOut: isOut,
 	}, log), run.Needs(store))
 	background(t, group)
 
-	kcm, scheduler := controllerManagerArgs(cfg, p), schedulerArgs(cfg, p)
+	kcm, scheduler := kubeargs.ControllerManager(cfg, p), kubeargs.Scheduler(cfg, p)
 	kcm["secure-port"], scheduler["secure-port"] = "0", "0"
 	l := &leads{admin: lazyClient(t, p.AdminKubeconfig), adminFile: p.AdminKubeconfig, rounds: 5, log: log, work: map[string]election.Work{
 		"kube-controller-manager": controllers.Manager(kcm, nil), "kube-scheduler": controllers.Scheduler(scheduler, nil),

@@ -1,7 +1,7 @@
 // Package node puts the parts of a node together: which there are, what each needs, and in which order they start.
 //
-// It decides nothing else. Settings come from package config; each part is a package of its own; the arguments of upstream's
-// components are pure functions in arguments.go.
+// Settings come from package config, and each component is a package of its own. The node's own logic is in the packages
+// under internal. Each of those receives the values and functions that it uses, never the Node.
 package node
 
 import (

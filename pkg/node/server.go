@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/metrics"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -111,7 +112,7 @@ func (n *Node) ensureFiles() error {
 	if err := n.ensureTokens(set.CAHash); err != nil {
 		return err
 	}
-	if err := writeServerFiles(n.cfg, n.paths); err != nil {
+	if err := kubeargs.WriteServerFiles(n.cfg, n.paths); err != nil {
 		return err
 	}
 	err = writeAdminKubeconfig(n.cfg, n.paths)
@@ -165,7 +166,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	mux.OrAnother(proxy.Instead) // the kubeconfig for people names the port of this server, see writeAdminKubeconfig
 	parts.Add(proxy)
 	api := parts.Add(apiserver.New(apiserver.Config{
-		Args: apiServerArgs(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: apiServerUserArgs(n.cfg), Listener: mux.API(),
+		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
 		Stale: site.store.Degraded, IsOut: isOut,
 	}, n.log), run.Needs(store), run.StopWithin(8*time.Second))
 	manifests, err := n.manifestsPart()
@@ -306,8 +307,8 @@ func (n *Node) addControllers(g *run.Group, site *siteServer, api *run.Handle) e
 		name, kubeconfig string
 		work             election.Work
 	}{
-		{"kube-controller-manager", n.paths.ControllerManagerKubeconfig, controllers.Manager(controllerManagerArgs(n.cfg, n.paths), n.cfg.ControllerManagerArgs)},
-		{"kube-scheduler", n.paths.SchedulerKubeconfig, controllers.Scheduler(schedulerArgs(n.cfg, n.paths), n.cfg.SchedulerArgs)},
+		{"kube-controller-manager", n.paths.ControllerManagerKubeconfig, controllers.Manager(kubeargs.ControllerManager(n.cfg, n.paths), n.cfg.ControllerManagerArgs)},
+		{"kube-scheduler", n.paths.SchedulerKubeconfig, controllers.Scheduler(kubeargs.Scheduler(n.cfg, n.paths), n.cfg.SchedulerArgs)},
 	} {
 		if !n.externalDatastore() {
 			g.Add(election.Follow(election.FollowConfig{

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/masquerade"
 	"github.com/atollhq/atoll/pkg/network/overlay"
 	"github.com/atollhq/atoll/pkg/network/policy"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
@@ -45,7 +46,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	g.Add(n.kubelet(), run.Needs(api, loader), run.Lingers())
 	g.Add(proxy.New(proxy.Config{
-		Args: proxyArgs(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeProxyArgs, Healthz: proxyHealthz,
+		Args: kubeargs.Proxy(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeProxyArgs, Healthz: kubeargs.ProxyHealthz,
 	}, n.log), run.Needs(api, unpacked), run.Lingers())
 }
 
@@ -229,7 +230,7 @@ func (n *Node) kubelet() run.Component {
 			return err
 		}
 		return kubelet.New(kubelet.Config{
-			ConfigFile: n.paths.KubeletConfig, Args: kubeletArgs(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: ownGates,
+			ConfigFile: n.paths.KubeletConfig, Args: kubeargs.Kubelet(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
 		}, n.log).Run(ctx, ready)
 	})
 }

@@ -1,4 +1,4 @@
-package node
+package kubeargs
 
 import (
 	"fmt"
@@ -10,8 +10,8 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 )
 
-// auditPolicy keeps who changed what, and who went into pods (which is a "get" for today's clients). It leaves out other reads, the heartbeats of nodes and leases, and the content of secrets:
-// a shop's flash pays for every line.
+// auditPolicy records who changed what and who entered pods (a "get" for current clients). Other reads, heartbeats and
+// the content of Secrets are left out, because every line wears the node's flash.
 const auditPolicy = `# Written by atoll at each start; another one is named with --audit-policy-file.
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -41,7 +41,7 @@ rules:
   - level: Metadata
 `
 
-// admissionConfig sets what namespaces are held to that say nothing themselves. Exec into pods and the like are not its business.
+// admissionConfig sets the Pod Security level of namespaces that have no label of their own.
 func admissionConfig(level string) string {
 	return fmt.Sprintf(`# Written by atoll at each start; the level is set with --pod-security.
 apiVersion: apiserver.config.k8s.io/v1
@@ -63,8 +63,8 @@ plugins:
 `, level)
 }
 
-// writeServerFiles writes what the API server reads at its start.
-func writeServerFiles(cfg config.Config, p layout.Paths) error {
+// WriteServerFiles writes the audit policy and the admission configuration, which the API server reads at startup.
+func WriteServerFiles(cfg config.Config, p layout.Paths) error {
 	for _, dir := range []string{filepath.Dir(p.AuditPolicy), filepath.Dir(p.AuditLog), p.Manifests} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("make directory: %w", err)
@@ -76,6 +76,3 @@ func writeServerFiles(cfg config.Config, p layout.Paths) error {
 	_, err := atomicfile.WriteIfChanged(p.Admission, []byte(admissionConfig(cfg.PodSecurity)), 0o600)
 	return err
 }
-
-// WriteServerFiles writes the files that the API server of a node with these settings reads, for the benchmark.
-func WriteServerFiles(cfg config.Config) error { return writeServerFiles(cfg, layout.New(cfg.DataDir)) }

@@ -1,15 +1,19 @@
-package node_test
+package kubeargs_test
 
 import (
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"k8s.io/apiserver/pkg/util/compatibility"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/node"
+	"github.com/atollhq/atoll/pkg/kube/process"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -37,21 +41,21 @@ func TestArgumentsThatComponentsRefuse(t *testing.T) {
 		{"kubelet-arg: [max-pods]", "kubelet: invalid argument", ""},
 		{"kube-proxy-arg: [colour=blue]", "kube-proxy has no flag colour", "https://kubernetes.io/docs/reference/command-line-tools-reference/kube-proxy/"},
 	} {
-		err := node.CheckArguments(load(t, row.line))
+		err := kubeargs.Check(load(t, row.line))
 		if err == nil || !strings.Contains(err.Error(), row.problem) || !strings.Contains(remedy.Of(err), row.try) || remedy.Of(err) == "" {
 			t.Errorf("%s: %v, remedy %q; want %q and %q", row.line, err, remedy.Of(err), row.problem, row.try)
 		}
 	}
-	err := node.CheckArguments(load(t, "kubelet-arg: [max-pod=50, v=2, fail-swapon=true]", "kube-scheduler-arg: [x=1]"))
+	err := kubeargs.Check(load(t, "kubelet-arg: [max-pod=50, v=2, fail-swapon=true]", "kube-scheduler-arg: [x=1]"))
 	if err == nil || strings.Count(err.Error(), "has no flag") != 3 {
 		t.Errorf("not all problems at once: %v", err)
 	}
 }
 
-// TestArgumentsThatAreKnown: looking at them leaves nothing behind, as feature gates would, which the components of this process share.
+// Checking flags must not set feature gates, which the components of this process share.
 func TestArgumentsThatAreKnown(t *testing.T) {
 	const gate = "CPUManagerPolicyAlphaOptions"
-	err := node.CheckArguments(load(t, "kube-apiserver-arg: [v=2, feature-gates="+gate+"=true]", "kube-controller-manager-arg: [v=2, concurrent-gc-syncs=5]",
+	err := kubeargs.Check(load(t, "kube-apiserver-arg: [v=2, feature-gates="+gate+"=true]", "kube-controller-manager-arg: [v=2, concurrent-gc-syncs=5]",
 		"kube-scheduler-arg: [v=2, feature-gates="+gate+"=true]", "kubelet-arg: [v=2, max-pods=50, 'eviction-hard=memory.available<100Mi,nodefs.available<1Gi']",
 		"kube-proxy-arg: [v=2, feature-gates="+gate+"=true]"))
 	if err != nil {
@@ -62,6 +66,27 @@ func TestArgumentsThatAreKnown(t *testing.T) {
 		t.Fatal(err)
 	}
 	if gates := registry.FeatureGateFor("kube"); gates == nil || gates.Enabled(gate) {
-		t.Errorf("a flag that was only looked at has switched %s on", gate)
+		t.Errorf("a flag that was only checked has switched %s on", gate)
+	}
+}
+
+// A feature gate applies to all components, whichever one it was given for.
+func TestFeatureGatesAreShared(t *testing.T) {
+	cfg := config.Default()
+	cfg.SchedulerArgs = []string{"v=2", "feature-gates=A=true"}
+	cfg.KubeletArgs = []string{"--feature-gates=B=true", "max-pods=20"}
+	cfg.APIServerArgs = []string{"feature-gates=C=false", "v=3"}
+	if got, want := (process.Args{}).With(kubeargs.APIServerUserArgs(cfg)).List(), []string{"--feature-gates=A=true,B=true,C=false", "--v=3"}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
+// The gate stays off on a server when the user sets other gates.
+func TestNoPullForImagesThatAreThere(t *testing.T) {
+	cfg := config.Default()
+	cfg.KubeletArgs = []string{"feature-gates=B=true"}
+	args := kubeargs.APIServer(cfg, layout.New(cfg.DataDir), netip.MustParseAddr("192.0.2.1"), "unix:///e").With(kubeargs.APIServerUserArgs(cfg))
+	if got, want := args["feature-gates"], "KubeletEnsureSecretPulledImages=false,B=true"; got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }
