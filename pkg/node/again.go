@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"github.com/atollhq/atoll/pkg/run"
 )
 
 // errAgain is the failure of a part that wants the node to start anew, in an environment that has changed.
@@ -34,4 +36,19 @@ func programFile() string {
 		return ownProgram
 	}
 	return name
+}
+
+// addLANWatch restarts the node when the machine's address changes. An address set with --node-ip is never changed.
+func (n *Node) addLANWatch() {
+	n.trouble(n.ip.Problems)
+	if len(n.cfg.NodeIP) > 0 {
+		return
+	}
+	n.group.Add(run.Func("lan", func(ctx context.Context, ready func()) error {
+		ready()
+		if err := n.ip.Watch(ctx); err != nil {
+			return fmt.Errorf("%w: %w", errAgain, err)
+		}
+		return nil
+	}))
 }

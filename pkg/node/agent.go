@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -96,7 +97,7 @@ func (n *Node) finder(text string) (*formation.Finder, error) {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory: %w", err)
 	}
-	return formation.NewFinder(formation.FinderConfig{Token: token, Name: n.cfg.NodeName, Folder: folder, Hints: n.cfg.ServerAddresses(), SkipLink: notOfLAN}, n.log)
+	return formation.NewFinder(formation.FinderConfig{Token: token, Name: n.cfg.NodeName, Folder: folder, Hints: n.cfg.ServerAddresses(), SkipLink: nodeip.NotLAN}, n.log)
 }
 
 // runMember runs the parts of an agent that has joined.

@@ -33,6 +33,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -48,19 +49,16 @@ const PauseImage = "registry.k8s.io/pause:3.10.2"
 
 // Node is one node before and while it runs.
 type Node struct {
-	cfg   config.Config
-	log   *slog.Logger
-	paths layout.Paths
-	addr  netip.Addr
-	// standIn tells that addr is the one of the last start, because the network gave none.
-	standIn bool
-	// awayFrom is the interface on which the node was at home, while addr is on another one.
-	awayFrom string
-	environ  []string // of the process as it was started
-	group    run.Group
-	clock    *pki.Clock
-	blank    atomic.Bool // a server that belongs to no site yet, or has just joined it
-	vip      *vipAddress
+	cfg     config.Config
+	log     *slog.Logger
+	paths   layout.Paths
+	addr    netip.Addr
+	ip      *nodeip.Tracker
+	environ []string // of the process as it was started
+	group   run.Group
+	clock   *pki.Clock
+	blank   atomic.Bool // a server that belongs to no site yet, or has just joined it
+	vip     *vipAddress
 
 	upgrades *upgrades
 	name     string // without the id of --with-node-id
@@ -96,7 +94,9 @@ type Node struct {
 // New prepares a node; it starts nothing and changes nothing on disk.
 func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	paths := layout.New(cfg.DataDir)
-	return &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: newVIPAddress(cfg, paths.VIP)}
+	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: newVIPAddress(cfg, paths.VIP)}
+	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIP: n.vip.Get, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
+	return n
 }
 
 // prepare does what every role does before its components are made.
@@ -104,7 +104,7 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	if os.Geteuid() != 0 {
 		return remedy.Wrap(errors.New("a node needs the rights of root"), "start it with sudo, or as the service that the installer makes")
 	}
-	if addr, err := n.nodeAddress(); err == nil { // else it is looked at when there is one
+	if addr, err := n.ip.Candidate(); err == nil { // else it is looked at when there is one
 		if err := n.checkRanges(addr); err != nil {
 			return err
 		}
@@ -144,16 +144,13 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	}
 	n.machine = sync.OnceValue(func() error { return n.prepareMachine(ctx) })
 	go func() { _ = n.machine() }() // the error is for whoever waits for it
-	if err := n.findAddress(ctx, began); err != nil || n.standIn {
+	if n.addr, err = n.ip.Resolve(ctx, n.statusPage(began)); err != nil || n.ip.OnFallback() {
 		return err
 	}
 	if err := n.checkRanges(n.addr); err != nil {
 		return err
 	}
-	n.rememberAddress(n.addr)
-	if err := dropStandIn(); err != nil {
-		n.log.Warn("the interface of a time without network is still there", "interface", standInLink, "err", err)
-	}
+	n.ip.Commit()
 	return nil
 }
 

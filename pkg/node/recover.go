@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -49,7 +50,7 @@ func openStopped(ctx context.Context, dataDir string) (*formation.Box, error) {
 	}
 	name, _ := os.Hostname() // for the logs of others
 	return formation.OpenBox(formation.BoxConfig{
-		DataDir: dataDir, Token: token, Name: strings.ToLower(name), Port: surveyPort, Addresses: func() []netip.Addr { return nil }, SkipLink: notOfLAN,
+		DataDir: dataDir, Token: token, Name: strings.ToLower(name), Port: surveyPort, Addresses: func() []netip.Addr { return nil }, SkipLink: nodeip.NotLAN,
 	}, slog.New(slog.DiscardHandler))
 }
 

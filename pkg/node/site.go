@@ -33,6 +33,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -191,7 +192,7 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 	}
 	box, err := formation.OpenBox(formation.BoxConfig{
 		DataDir: n.cfg.DataDir, Token: token, Alone: alone, Name: n.cfg.NodeName, Port: uint16(n.cfg.HTTPSPort), //nolint:gosec // checked by config
-		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: notOfLAN,
+		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: nodeip.NotLAN,
 		Shared: n.shared, Install: n.installShared, Wipe: n.wipeSite, Alike: alike(n.cfg),
 		Committed: func(ctx context.Context) (forming.Entry, error) { return keptIn(ctx, n.paths.Datastore) },
 	}, n.log)
@@ -554,14 +555,4 @@ func (n *Node) localFirst(servers func() []string) func() []string {
 			return slices.ContainsFunc(own, func(a netip.Addr) bool { return strings.HasPrefix(u, "https://"+net.JoinHostPort(a.String(), "")) })
 		})...)
 	}
-}
-
-// notOfLAN tells interfaces on which no other box is: the loopback, and what is made for pods, virtual machines, tunnels and modems.
-func notOfLAN(name string) bool {
-	for _, prefix := range []string{"veth", "flannel", "cni", "docker", "podman", "kube-", "br-", "virbr", "lxc", "lxd", "tun", "wg", "tailscale", "zt", "ppp", "wwan"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	return name == "lo" || name == standInLink
 }

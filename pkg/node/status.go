@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
@@ -59,7 +60,7 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 	if n.addr.IsValid() {
 		r.Address = n.addr.String()
 	} else {
-		r.Problems = append(r.Problems, status.FromError(status.Failing, fmt.Errorf("waiting for the network: %w", errNoAddress)))
+		r.Problems = append(r.Problems, status.FromError(status.Failing, fmt.Errorf("waiting for the network: %w", nodeip.ErrNoAddress)))
 	}
 	r.Problems = append(r.Problems, DiskProblems(n.cfg.DataDir)...)
 	for _, p := range n.pkiProblems() {
@@ -78,7 +79,7 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 		r.Servers = servers(ctx)
 	}
 	r.Problems = append(r.Problems, sourceProblems(sources, r.Servers)...)
-	if _, ok := addressOfDefaultRoute(netip.Addr{}); !ok {
+	if _, ok := nodeip.DefaultRouteAddress(netip.Addr{}); !ok {
 		r.Problems = append(r.Problems, status.Problem{Severity: status.Note, Text: "there is no default route: nothing outside the LAN is reachable", Remedy: "check the router and its cable if the site should be online"})
 	}
 	r.Problems = append(r.Problems, n.clusterProblems(ctx, &r)...)

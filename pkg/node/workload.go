@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/overlay"
 	"github.com/atollhq/atoll/pkg/network/policy"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
@@ -77,7 +78,7 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	}
 	network := cni.New(cni.Config{
 		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.CNIConf, AddressDir: n.paths.CNIAddresses,
-		MTU: mtuFor(n.addr, overlay.Header), Policy: policySocket,
+		MTU: nodeip.MTU(n.addr, overlay.Header), Policy: policySocket,
 	}, n.log)
 	addressed := g.Add(network, run.Needs(api), run.Restartable())
 	g.Add(overlay.New(overlay.Config{
