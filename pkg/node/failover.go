@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/vip"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -36,7 +37,7 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Confirm, Alone: w.alone, Released: n.paths.FenceReleased,
 		Movable: movable, Freezer: failover.Cgroups{},
 	}, n.log)
-	n.trouble(controller.Problems, asFenced(fence.Problems))
+	n.trouble(controller.Problems, health.Fenced(fence.Problems))
 	g.Add(controller, run.Needs(api), run.Restartable())
 	g.Add(fence, run.Restartable())
 }

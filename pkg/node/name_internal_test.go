@@ -50,8 +50,8 @@ func TestTheNodeKeepsItsName(t *testing.T) {
 		if err := n.chooseName(); err != nil {
 			t.Fatal(err)
 		}
-		if n.cfg.NodeName != row.want || (len(n.troubles) > 0) != row.told {
-			t.Errorf("%s: %s, told %v", row.name, n.cfg.NodeName, len(n.troubles) > 0)
+		if n.cfg.NodeName != row.want || (len(n.health.Problems(nil)) > 0) != row.told {
+			t.Errorf("%s: %s, told %v", row.name, n.cfg.NodeName, len(n.health.Problems(nil)) > 0)
 		}
 		if row.ready {
 			n.rememberName()

@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -70,8 +71,7 @@ type Node struct {
 	informers                        informers.SharedInformerFactory // as agent; started by the component of that name
 
 	kubeLog process.Logging
-	// troubles are asked for what works only in part, for the status page.
-	troubles []trouble
+	health  health.Registry
 
 	machine func() error // waits for what prepareMachine returns
 

@@ -71,8 +71,8 @@ func TestARecoveryIsTakenBack(t *testing.T) {
 	if is, err := datastore.GroupOf(p.Datastore); err != nil || is != group || recordIn(t, dir).Group() != group || exists(recoveringFile(p)) {
 		t.Errorf("the datastore is of group %x (%v), the record %+v", is, err, recordIn(t, dir))
 	}
-	if len(n.troubles) != 1 || !strings.Contains(n.troubles[0].ask()[0].Error(), "other servers answer: n2 (127.0.0.1)") {
-		t.Errorf("the status page says %+v", n.troubles)
+	if p := n.health.Problems(nil); len(p) != 1 || !strings.Contains(p[0].Text, "other servers answer: n2 (127.0.0.1)") {
+		t.Errorf("the status page says %+v", p)
 	}
 	runDatastore(t, p.Datastore, formation.Membership{Group: group, Self: member, Lived: true, Members: []forming.Member{member}})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/snapshot"
@@ -213,7 +214,7 @@ func (s remoteSnapshots) call(ctx context.Context, method, name string, body io.
 		err = wrapped.Err // without the URL, which is a fingerprint
 	}
 	if err != nil {
-		return nil, remedy.Wrap(peerDownError{err}, "switch that server on; copies are made as soon as it answers")
+		return nil, remedy.Wrap(health.PeerDown(err), "switch that server on; copies are made as soon as it answers")
 	}
 	if answer.StatusCode == http.StatusOK {
 		return answer.Body, nil

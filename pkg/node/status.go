@@ -4,14 +4,9 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
-
-	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
@@ -28,9 +23,9 @@ func (n *Node) statusPage(began time.Time) run.Component {
 	return status.New(StatusSocket, func(ctx context.Context) status.Report {
 		r := n.report(ctx, began)
 		// These are about the site. They are not in report, by which an upgrade assesses this node alone.
-		r.Down = n.downWorkloads(ctx)
+		r.Down = n.cluster().DownWorkloads(ctx)
 		if r.Healthy {
-			r.Problems = append(r.Problems, n.heartbeatProblems(ctx)...)
+			r.Problems = append(r.Problems, n.cluster().HeartbeatProblems(ctx)...)
 		}
 		r.Conclude()
 		return r
@@ -38,16 +33,8 @@ func (n *Node) statusPage(began time.Time) run.Component {
 }
 
 // ails is why this node does not do its work; empty when it does.
-func (n *Node) ails() string { return worst(n.report(context.Background(), time.Time{}).Problems) }
-
-// worst is the first problem that keeps a node from its work; empty without one.
-func worst(problems []status.Problem) string {
-	for _, p := range problems {
-		if p.Severity == status.Failing {
-			return p.Text
-		}
-	}
-	return ""
+func (n *Node) ails() string {
+	return health.FirstFailure(n.report(context.Background(), time.Time{}).Problems)
 }
 
 func (n *Node) report(ctx context.Context, began time.Time) status.Report {
@@ -67,46 +54,29 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 		r.Problems = append(r.Problems, status.Problem{Severity: status.Degraded, Text: p.Text, Remedy: p.Remedy})
 	}
 	r.Problems = append(r.Problems, status.OfComponents(r.Components, r.Now, startPatience)...)
-	n.mu.Lock()
-	sources, host := slices.Clone(n.troubles), n.host
-	n.mu.Unlock()
 	r.Manifests = n.manifestFiles()
 	r.Shared, r.Clock = n.vip.status(), n.clockStatus()
 	n.mu.Lock()
-	servers := n.servers
+	servers, host := n.servers, n.host
 	n.mu.Unlock()
 	if servers != nil {
 		r.Servers = servers(ctx)
 	}
-	r.Problems = append(r.Problems, sourceProblems(sources, r.Servers)...)
+	r.Problems = append(r.Problems, n.health.Problems(r.Servers)...)
 	if _, ok := nodeip.DefaultRouteAddress(netip.Addr{}); !ok {
 		r.Problems = append(r.Problems, status.Problem{Severity: status.Note, Text: "there is no default route: nothing outside the LAN is reachable", Remedy: "check the router and its cable if the site should be online"})
 	}
-	r.Problems = append(r.Problems, n.clusterProblems(ctx, &r)...)
+	r.Problems = append(r.Problems, n.cluster().Problems(ctx, &r)...)
 	r.Problems = append(r.Problems, host...)
 	r.Conclude()
 	return r
 }
 
-// trouble is somebody who has something to say on the status page.
-type trouble struct {
-	severity status.Severity
-	ask      func() []error
-}
-
 // trouble adds somebody who is asked for what works only in part.
-func (n *Node) trouble(sources ...func() []error) { n.ask(status.Degraded, sources...) }
+func (n *Node) trouble(sources ...func() []error) { n.health.Register(status.Degraded, sources...) }
 
 // advise adds somebody who is asked for what works, and might one day not.
-func (n *Node) advise(sources ...func() []error) { n.ask(status.Note, sources...) }
-
-func (n *Node) ask(severity status.Severity, sources ...func() []error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, source := range sources {
-		n.troubles = append(n.troubles, trouble{severity, source})
-	}
-}
+func (n *Node) advise(sources ...func() []error) { n.health.Register(status.Note, sources...) }
 
 // manifestFiles tells how the files of the manifests are doing.
 func (n *Node) manifestFiles() []status.Manifest {
@@ -140,65 +110,9 @@ func (n *Node) pkiProblems() []pki.Problem {
 	return n.pkiNow
 }
 
-// clusterProblems asks the API about this node and its pods.
-func (n *Node) clusterProblems(ctx context.Context, r *status.Report) []status.Problem {
+// cluster returns the API clients that the node has so far.
+func (n *Node) cluster() health.Cluster {
 	n.mu.Lock()
-	client := n.asKubelet
-	n.mu.Unlock()
-	if client == nil {
-		return nil
-	}
-	node, err := client.CoreV1().Nodes().Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
-	if err != nil {
-		return []status.Problem{{Severity: status.Failing, Text: fmt.Sprintf("the Kubernetes API does not know this node: %v", err), Remedy: "if components are still starting, wait; running pods are not affected"}}
-	}
-	var out []status.Problem
-	for _, c := range node.Status.Conditions {
-		if c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue {
-			out = append(out, status.Problem{Severity: status.Failing, Text: "the node is not Ready: " + c.Message, Remedy: "see `atoll status --verbose`; `" + config.InstalledService(config.ServiceFile).Log() + "` has the details"})
-		}
-		if c.Type != corev1.NodeReady && c.Status == corev1.ConditionTrue {
-			out = append(out, status.Problem{Severity: status.Degraded, Text: fmt.Sprintf("%s: %s", c.Type, c.Message), Remedy: "free the resource that is short, or move pods away; no new pods are scheduled here until then"})
-		}
-	}
-	if node.Spec.Unschedulable {
-		out = append(out, status.Problem{Severity: status.Note, Text: "the node is cordoned: no new pods are scheduled here", Remedy: "`atoll kubectl uncordon " + node.Name + "` when work on it is done"})
-	}
-	pods, err := client.CoreV1().Pods("").List(ctx, metav1.ListOptions{
-		FieldSelector: fields.OneTermEqualSelector("spec.nodeName", n.cfg.NodeName).String(), ResourceVersion: "0",
-	})
-	if err == nil {
-		r.Pods = countPods(pods.Items)
-	}
-	return append(out, n.versionProblems(ctx, r)...)
-}
-
-func countPods(pods []corev1.Pod) *status.Pods {
-	var p status.Pods
-	for _, pod := range pods {
-		switch pod.Status.Phase {
-		case corev1.PodSucceeded:
-			continue
-		case corev1.PodFailed:
-			p.Failed++
-			continue
-		case corev1.PodRunning:
-			p.Running++
-		case corev1.PodPending, corev1.PodUnknown:
-			p.Waiting++
-		}
-		if !podReady(&pod) && len(p.NotReady) < 10 {
-			p.NotReady = append(p.NotReady, pod.Namespace+"/"+pod.Name)
-		}
-	}
-	return &p
-}
-
-func podReady(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
+	defer n.mu.Unlock()
+	return health.Cluster{NodeName: n.cfg.NodeName, Kubelet: n.asKubelet, Controller: n.asController, Versions: n.versions}
 }

@@ -26,10 +26,8 @@ func TestSettingsHoldTheTokenOfBefore(t *testing.T) {
 		if err := n.ensureTokens(hash); err != nil {
 			t.Fatal(err)
 		}
-		for _, source := range n.troubles {
-			for _, err := range source.ask() {
-				notes = append(notes, err.Error()+" | "+remedy.Of(err))
-			}
+		for _, p := range n.health.Problems(nil) {
+			notes = append(notes, p.Text+" | "+p.Remedy)
 		}
 		return notes
 	}

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade"
@@ -84,7 +85,7 @@ func newUpgrades(dataDir string, ails func() string) (*upgrades, error) {
 			Dir: filepath.Join(dataDir, "upgrade"), Exe: upgrade.ExeOf(exe), Running: ownProgram, // the file may be another one by now
 			Own: sync.OnceValues(func() (string, error) { return upgrade.Sum(ownProgram) }),
 		},
-		ails: ails, disk: func() string { return worst(DiskProblems(dataDir)) }, restart: make(chan struct{}), own: http.NewServeMux(),
+		ails: ails, disk: func() string { return health.FirstFailure(DiskProblems(dataDir)) }, restart: make(chan struct{}), own: http.NewServeMux(),
 	}
 	u.shelf = rolling.Shelf{Dir: filepath.Join(u.slot.Dir, "programs"), Room: u.slot.Room}
 	for pattern, handler := range u.routes() {

@@ -1,4 +1,4 @@
-package node
+package health
 
 import (
 	"errors"
@@ -33,7 +33,7 @@ func TestConsequencesOfLostServersAreFolded(t *testing.T) {
 		{"no cause is known", "unknown", []error{copies, fenced}, []string{"not copied: timeout/wait", "pods paused/repair"}},
 	} {
 		var got []string
-		for _, p := range sourceProblems([]trouble{{status.Degraded, func() []error { return row.errs }}}, []status.Server{{State: row.state}}) {
+		for _, p := range sourceProblems([]source{{status.Degraded, func() []error { return row.errs }}}, []status.Server{{State: row.state}}) {
 			got = append(got, p.Text+"/"+p.Remedy)
 		}
 		if !slices.Equal(got, row.want) {

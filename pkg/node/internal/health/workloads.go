@@ -1,4 +1,4 @@
-package node
+package health
 
 import (
 	"cmp"
@@ -18,25 +18,23 @@ import (
 )
 
 const (
-	// podPatience is how long a pod that shows no error may be unready before its workload counts as down.
-	podPatience = time.Minute
+	// unreadyGrace is how long a pod that shows no error may be unready before its workload counts as down.
+	unreadyGrace = time.Minute
 	// maxDown and maxCauseBytes keep a report readable, and within what status.Ask accepts.
 	maxDown       = 20
 	maxCauseBytes = 1000
 )
 
-// downWorkloads lists workloads without a ready pod: of the whole site on a server, of this node on an agent.
-// It returns nothing when the API does not answer, which clusterProblems reports.
-func (n *Node) downWorkloads(ctx context.Context) []status.Workload {
+// DownWorkloads lists workloads without a ready pod: of the whole site on a server, of this node on an agent.
+// It returns nothing when the API does not answer, which Problems reports.
+func (c Cluster) DownWorkloads(ctx context.Context) []status.Workload {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	n.mu.Lock()
-	client, kubelet := n.asController, n.asKubelet
-	n.mu.Unlock()
+	client := c.Controller
 	options := metav1.ListOptions{ResourceVersion: "0"}
 	nodeOnly := client == nil
 	if nodeOnly {
-		client, options.FieldSelector = kubelet, fields.OneTermEqualSelector("spec.nodeName", n.cfg.NodeName).String()
+		client, options.FieldSelector = c.Kubelet, fields.OneTermEqualSelector("spec.nodeName", c.NodeName).String()
 	}
 	if client == nil {
 		return nil
@@ -121,7 +119,7 @@ func whyStuck(pod *corev1.Pod, now time.Time) string {
 			since = c.LastTransitionTime.Time
 		}
 	}
-	if unready := now.Sub(since); unready > podPatience {
+	if unready := now.Sub(since); unready > unreadyGrace {
 		return fmt.Sprintf("not ready for %s", unready.Round(time.Second))
 	}
 	return ""

@@ -1,4 +1,4 @@
-package node
+package health
 
 import (
 	"errors"
@@ -9,7 +9,7 @@ import (
 	"github.com/atollhq/atoll/pkg/status"
 )
 
-// DiskProblems tells about a data folder that is nearly full or cannot be written. The first is the worst.
+// DiskProblems reports a data directory that is nearly full or cannot be written.
 func DiskProblems(dir string) []status.Problem {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
@@ -17,30 +17,30 @@ func DiskProblems(dir string) []status.Problem {
 	}
 	free, total := fs.Bavail*uint64(fs.Bsize), fs.Blocks*uint64(fs.Bsize) //nolint:gosec // block sizes are positive
 	switch {
-	case fs.Flags&unix.ST_RDONLY != 0, givenUp(dir):
+	case fs.Flags&unix.ST_RDONLY != 0, refusesWrites(dir):
 		return []status.Problem{{
 			Severity: status.Failing, Text: "the disk of " + dir + " is read-only, most likely because it has failed",
 			Remedy: "restart the machine, which checks the disk and mounts it writable again; `dmesg` names its errors, and if they come back, replace it",
 		}}
-	case free < total*15/100, free < full:
-		return []status.Problem{littleSpace(dir, free, total)}
+	case free < total*15/100, free < minFreeBytes:
+		return []status.Problem{lowSpace(dir, free, total)}
 	case fs.Files > 0 && fs.Ffree < fs.Files/50:
 		return []status.Problem{{Severity: status.Degraded, Text: "the disk of " + dir + " has hardly any inodes left", Remedy: "delete directories with very many small files"}}
 	}
 	return nil
 }
 
-// full is how many free bytes are none: databases cannot work with fewer.
-const full = 64 << 20
+// minFreeBytes is the free space below which the disk counts as full, because databases stop working.
+const minFreeBytes = 64 << 20
 
-// littleSpace says what comes next on a disk that fills up. The shares are those of the kubelet's settings.
-func littleSpace(dir string, free, total uint64) status.Problem {
+// lowSpace says what happens next on a disk that is filling up. The percentages are the kubelet's thresholds.
+func lowSpace(dir string, free, total uint64) status.Problem {
 	p := status.Problem{
 		Severity: status.Degraded, Text: fmt.Sprintf("the disk of %s has only %d MiB left of %d: ", dir, free>>20, total>>20),
 		Remedy: "delete what is not needed; `du -xh --max-depth=2 " + dir + "` shows what takes the space",
 	}
 	switch {
-	case free < full:
+	case free < minFreeBytes:
 		p.Severity, p.Text = status.Failing, fmt.Sprintf("the disk of %s is full", dir)
 	case free < total*5/100:
 		p.Text += "pods are evicted until 6 % are free"
@@ -53,9 +53,9 @@ func littleSpace(dir string, free, total uint64) status.Problem {
 	return p
 }
 
-// givenUp tells whether the file system writes nothing more since it found an error. Newer kernels call it writable still, and so does access(2): only
-// making a file tells. This one has no name and is gone at once.
-func givenUp(dir string) bool {
+// refusesWrites reports whether the file system has stopped writing after an error. Newer kernels still show it as
+// writable, to access(2) too, so the only test is to create a file. This one has no name and vanishes on close.
+func refusesWrites(dir string) bool {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
 	if err == nil {
 		_ = unix.Close(fd)

@@ -1,4 +1,4 @@
-package node
+package health
 
 import (
 	"context"
@@ -22,12 +22,16 @@ type peerDownError struct{ error }
 
 func (e peerDownError) Unwrap() error { return e.error }
 
+// PeerDown marks err as a failed request to another server. A report omits it when that server is known to be down.
+func PeerDown(err error) error { return peerDownError{err} }
+
 // fencedError marks what the fence reports about this node's pods while the other servers are unreachable.
 type fencedError struct{ error }
 
 func (e fencedError) Unwrap() error { return e.error }
 
-func asFenced(source func() []error) func() []error {
+// Fenced marks the problems of the fence, so that a report shows them as an effect of lost quorum.
+func Fenced(source func() []error) func() []error {
 	return func() (out []error) {
 		for _, err := range source() {
 			out = append(out, fencedError{err})
@@ -38,7 +42,7 @@ func asFenced(source func() []error) func() []error {
 
 // sourceProblems asks every source. Lost quorum comes first, followed by its effect on pods with the same remedy.
 // Failed requests to other servers are left out when the datastore already reports servers as unreachable.
-func sourceProblems(sources []trouble, servers []status.Server) []status.Problem {
+func sourceProblems(sources []source, servers []status.Server) []status.Problem {
 	type finding struct {
 		severity status.Severity
 		err      error
@@ -46,11 +50,11 @@ func sourceProblems(sources []trouble, servers []status.Server) []status.Problem
 	var findings []finding
 	var noQuorum error
 	for _, source := range sources {
-		for _, err := range source.ask() {
+		for _, err := range source.problems() {
 			switch {
 			case errors.Is(err, datastore.ErrNoQuorum):
 				noQuorum = err
-			case errors.Is(err, formation.ErrTwoGroups): // each change that is made now is made in one half of the site
+			case errors.Is(err, formation.ErrTwoGroups): // split brain: every change reaches only one half of the site
 				findings = append(findings, finding{status.Failing, err})
 			default:
 				findings = append(findings, finding{source.severity, err})
@@ -74,20 +78,17 @@ func sourceProblems(sources []trouble, servers []status.Server) []status.Problem
 	return append(first, rest...)
 }
 
-// heartbeatProblems is how an agent learns that its site has no quorum: a server without quorum still answers reads,
+// HeartbeatProblems is how an agent learns that its site has no quorum: a server without quorum still answers reads,
 // but no longer stores the kubelet's Lease.
-func (n *Node) heartbeatProblems(ctx context.Context) []status.Problem {
+func (c Cluster) HeartbeatProblems(ctx context.Context) []status.Problem {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	n.mu.Lock()
-	kubelet, isServer := n.asKubelet, n.asController != nil
-	n.mu.Unlock()
-	if kubelet == nil || isServer {
+	if c.Kubelet == nil || c.Controller != nil {
 		return nil
 	}
-	lease, err := kubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
+	lease, err := c.Kubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, c.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 	if err != nil {
-		return nil // clusterProblems reports an API that does not answer
+		return nil // Problems reports an API that does not answer
 	}
 	return expiredLease(lease.Spec, time.Now())
 }
