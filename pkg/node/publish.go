@@ -3,18 +3,13 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"net/netip"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	corev1 "k8s.io/api/core/v1"
-	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	discoveryapply "k8s.io/client-go/applyconfigurations/discovery/v1"
-	metaapply "k8s.io/client-go/applyconfigurations/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/pkg/config"
@@ -28,55 +23,6 @@ const fieldManager = "atoll"
 
 // serverLabel marks the nodes of servers. No node can set it itself.
 const serverLabel = "node-role.kubernetes.io/control-plane"
-
-// publishDNS adds this node to the Service kube-dns. The slice belongs to the node object, so that it goes when the node does.
-func publishDNS(ctx context.Context, client kubernetes.Interface, nodeName string, addr netip.Addr) error {
-	node, err := client.CoreV1().Nodes().Get(ctx, nodeName, metav1.GetOptions{})
-	if err != nil {
-		return fmt.Errorf("read the node object: %w", err)
-	}
-	port := func(name string, protocol corev1.Protocol) *discoveryapply.EndpointPortApplyConfiguration {
-		return discoveryapply.EndpointPort().WithName(name).WithPort(53).WithProtocol(protocol)
-	}
-	slice := discoveryapply.EndpointSlice("kube-dns-"+nodeName, metav1.NamespaceSystem).
-		WithLabels(map[string]string{discoveryv1.LabelServiceName: "kube-dns", discoveryv1.LabelManagedBy: "atoll"}).
-		WithOwnerReferences(metaapply.OwnerReference().WithAPIVersion("v1").WithKind("Node").WithName(nodeName).WithUID(node.UID)).
-		WithAddressType(discoveryv1.AddressTypeIPv4).
-		WithEndpoints(discoveryapply.Endpoint().WithAddresses(addr.String()).WithNodeName(nodeName).
-			WithConditions(discoveryapply.EndpointConditions().WithReady(true))).
-		WithPorts(port("dns", corev1.ProtocolUDP), port("dns-tcp", corev1.ProtocolTCP))
-	_, err = client.DiscoveryV1().EndpointSlices(metav1.NamespaceSystem).Apply(ctx, slice, metav1.ApplyOptions{FieldManager: fieldManager, Force: true})
-	return err
-}
-
-// noDNS takes this node out of the Service kube-dns, in which an earlier run may have left it: the owner's own DNS may have a Service of that name.
-func (n *Node) noDNS() run.Component {
-	return run.Func("no-dns", func(ctx context.Context, ready func()) error {
-		ready()
-		for ctx.Err() == nil {
-			err := withdrawDNS(ctx, n.asAgent, n.cfg.NodeName)
-			if err == nil {
-				break
-			}
-			n.log.Debug("cannot withdraw the DNS endpoint yet", "err", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
-		}
-		<-ctx.Done()
-		return nil
-	})
-}
-
-// withdrawDNS empties what publishDNS has made. Nodes have no right to delete it.
-func withdrawDNS(ctx context.Context, client kubernetes.Interface, nodeName string) error {
-	_, err := client.DiscoveryV1().EndpointSlices(metav1.NamespaceSystem).Patch(ctx, "kube-dns-"+nodeName, types.MergePatchType, []byte(`{"endpoints":[]}`), metav1.PatchOptions{FieldManager: fieldManager})
-	if apierrors.IsNotFound(err) {
-		return nil
-	}
-	return err
-}
 
 // readiness waits until the node object says Ready, tells the init system, and says there what this box is.
 func (n *Node) readiness(began time.Time, box string) run.Component {

@@ -1,0 +1,127 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/runtime/containerd"
+	"github.com/atollhq/atoll/pkg/runtime/images"
+	"github.com/atollhq/atoll/pkg/runtime/registries"
+)
+
+// addRuntime adds what holds containers. It comes before the API, so that it stops after it: until then the kubelet looks at
+// containers and tells the API what it sees.
+func (n *Node) addRuntime(g *run.Group) (unpacked, loader *run.Handle) {
+	unpacked = g.Add(n.programs())
+	daemon := g.Add(n.containerd(), run.Needs(unpacked), run.Restartable())
+	images := n.imageLoader()
+	n.trouble(images.Problems)
+	return unpacked, g.Add(images, run.Needs(daemon), run.Restartable())
+}
+
+// programs unpacks what is carried inside.
+func (n *Node) programs() run.Component {
+	return run.Func("programs", func(ctx context.Context, ready func()) error {
+		if _, err := n.bundle.Unpack(); err != nil {
+			return err
+		}
+		ready()
+		select { // the disk has better things to do while the node starts
+		case <-ctx.Done():
+		case <-time.After(20 * time.Second):
+			if err := n.bundle.Settle(); err != nil {
+				n.log.Warn("bundled binaries not verified", "err", err)
+			}
+		}
+		<-ctx.Done()
+		return nil
+	})
+}
+
+func (n *Node) containerd() run.Component {
+	b := n.bundle.Paths()
+	daemon := containerd.New(containerd.Config{
+		Settings: containerd.Settings{
+			Root: n.paths.Containerd, State: RunDir + "/containerd", Socket: ContainerdSocket,
+			Shim: filepath.Join(b.Bin, "containerd-shim-runc-v2"), Runc: filepath.Join(b.Bin, "runc"),
+			CNIBin: b.CNI, CNIConf: n.paths.CNIConfDir, RegistryConfig: n.paths.Registries, OptDir: n.paths.ContainerdOpt,
+			PauseImage: n.pauseImage(), Snapshotter: n.cfg.Snapshotter, SystemdCgroup: systemdCgroups(),
+			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.ContainerdImports,
+		},
+		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),
+	}, n.log)
+	n.trouble(n.registriesTrouble)
+	return run.Func(daemon.Name(), func(ctx context.Context, ready func()) error {
+		n.useRegistries()
+		return daemon.Run(ctx, ready)
+	})
+}
+
+// useRegistries puts the owner's registries.yaml into force. A mistake in it is no reason to leave pods off after a power cut, for their images are here: what
+// was right before stays, and the status tells.
+func (n *Node) useRegistries() {
+	err := n.writeRegistries()
+	if err != nil {
+		err = fmt.Errorf("images are pulled as before, until atoll starts with a file that is right: %w", err)
+		n.log.Warn("registries not changed", "err", err, "try", remedy.Of(err))
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.registries = err
+}
+
+func (n *Node) registriesTrouble() []error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.registries == nil {
+		return nil
+	}
+	return []error{n.registries}
+}
+
+// writeRegistries brings the owner's registries.yaml into the form that containerd reads.
+func (n *Node) writeRegistries() error {
+	r, err := registries.Load(n.cfg.PrivateRegistry)
+	if err != nil {
+		return err
+	}
+	if err := r.CheckFiles(); err != nil {
+		n.log.Warn("pulls from a registry will fail", "err", err, "try", remedy.Of(err))
+	}
+	if err := r.Write(n.paths.Registries); err != nil {
+		return err
+	}
+	imports := filepath.Dir(n.paths.ContainerdImports)
+	if err := os.MkdirAll(imports, 0o700); err != nil {
+		return fmt.Errorf("make containerd's directory: %w", err)
+	}
+	_, err = r.WriteAuth(filepath.Join(imports, "registries.toml"))
+	return err
+}
+
+func (n *Node) containerdLogLevel() string {
+	if n.cfg.Verbosity > 0 || n.cfg.Debug {
+		return "info"
+	}
+	return "warn"
+}
+
+func (n *Node) pauseImage() string {
+	if n.cfg.PauseImage != "" {
+		return n.cfg.PauseImage
+	}
+	return PauseImage
+}
+
+func (n *Node) imageLoader() *images.Loader {
+	cfg := images.Config{Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Folder: n.paths.Images, RecordFile: n.paths.ImageRecord}
+	if n.cfg.PauseImage == "" {
+		cfg.Always = []string{filepath.Join(n.bundle.Paths().Images, "pause.tar")}
+	}
+	return images.New(cfg, n.log)
+}
