@@ -45,7 +45,7 @@ var neighbours = exceptions{
 var families = []string{"internal/ingress", "pkg/datastore", "pkg/formation", "pkg/node", "pkg/upgrade"}
 
 // fleetMayUse is what of pkg the fleet service builds on, besides the leaves.
-var fleetMayUse = []string{"pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
+var fleetMayUse = []string{"internal/ingress/gateway/crd", "pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
 
 // brokenImports checks every import of a package of this repository, and of Kubernetes' internals.
 func brokenImports(tr tree) []string {
