@@ -60,6 +60,8 @@ type Exposure struct {
 	Addresses []netip.Addr
 	// Conflict says which port is not free on the nodes, and what holds it. It is empty if the frontend has its ports.
 	Conflict string
+	// Problem says why Addresses is empty, if that is more than a matter of waiting.
+	Problem string
 }
 
 // Resolver looks up what routes refer to. The caller checks first that a reference is permitted.
