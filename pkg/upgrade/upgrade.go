@@ -278,7 +278,7 @@ type Start string
 // The answers of Starting.
 const (
 	AsEver Start = "as ever"
-	Become Start = "become the new binary" // the one in Next
+	Become Start = "become the new program" // the one in Next
 	Trial  Start = "trial"                 // it is the new program, and has to show that it works
 )
 
