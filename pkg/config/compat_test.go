@@ -81,10 +81,13 @@ v: 1
 			t.Errorf("%s is not what the file says: %+v", check.name, c)
 		}
 	}
-	for _, name := range []string{"traefik", "disable-cloud-controller", "disable-helm-controller", "selinux", "rootless", "docker", "embedded-registry"} {
+	for _, name := range []string{"disable-cloud-controller", "disable-helm-controller", "selinux", "rootless", "docker", "embedded-registry"} {
 		if n := count(l.Warnings, name+" can be removed"); n != 1 {
 			t.Errorf("%d warnings about %s, want 1: %q", n, name, l.Warnings)
 		}
+	}
+	if count(l.Warnings, "traefik turns off the built-in ingress controller") != 1 || !c.Disabled(config.Ingress) {
+		t.Errorf("disable: traefik does not turn off the ingress controller, with a warning: %q", l.Warnings)
 	}
 	if len(l.Warnings) != 7 {
 		t.Errorf("%d warnings, want 7: %q", len(l.Warnings), l.Warnings)

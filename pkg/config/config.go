@@ -8,7 +8,7 @@
 // to a list. Both may be missing, unless the file was named by --config or ATOLL_CONFIG_FILE.
 //
 // Nothing that a person wrote is dropped without a word. An unknown name is an error that gives the nearest one. A K3s setting that
-// atoll does not have is an error with the reason and a way out, unless it asks for what atoll does anyway (`disable: traefik`,
+// atoll does not have is an error with the reason and a way out, unless it asks for what atoll does anyway (`disable: ccm`,
 // `docker: false`): that is accepted with a warning, so that files of K3s users keep working. All problems are reported at once.
 package config
 
@@ -106,7 +106,7 @@ type Config struct {
 	KubeconfigMode  FileMode `name:"write-kubeconfig-mode" env:"ATOLL_KUBECONFIG_MODE" group:"client" value:"MODE" for:"server" help:"permissions of the kubeconfig, octal"`
 	KubeconfigGroup string   `name:"write-kubeconfig-group" env:"ATOLL_KUBECONFIG_GROUP" group:"client" value:"GROUP" for:"server" help:"group that owns the kubeconfig, name or number"`
 
-	Disable               []string `name:"disable" group:"components" value:"NAME" split:"," for:"server" help:"component to disable: coredns, servicelb, local-storage, metrics-server or network-policy"`
+	Disable               []string `name:"disable" group:"components" value:"NAME" split:"," for:"server" help:"component to disable: coredns, servicelb, local-storage, metrics-server, network-policy or ingress (also called traefik)"`
 	DisableNetworkPolicy  bool     `name:"disable-network-policy" group:"components" for:"server" help:"do not enforce NetworkPolicy objects; same as --disable network-policy"`
 	LocalStoragePath      string   `name:"default-local-storage-path" group:"storage" value:"DIR" for:"server" default:"storage in the data directory" help:"directory for local volumes"`
 	APIServerArgs         []string `name:"kube-apiserver-arg" group:"arguments" value:"NAME=VALUE" for:"server" help:"extra flag for kube-apiserver"`

@@ -27,15 +27,20 @@ const (
 	LocalStorage  Part = "local-storage"
 	MetricsServer Part = "metrics-server"
 	NetworkPolicy Part = "network-policy"
+	Ingress       Part = "ingress"
 )
 
+// traefik is K3s's name for Ingress. Whoever disables it runs another controller or wants none.
+const traefik = "traefik"
+
 func parts() []string {
-	return []string{string(CoreDNS), string(ServiceLB), string(LocalStorage), string(MetricsServer), string(NetworkPolicy)}
+	return []string{string(CoreDNS), string(ServiceLB), string(LocalStorage), string(MetricsServer), string(NetworkPolicy), string(Ingress)}
 }
 
 // Disabled tells whether the owner left the part out.
 func (c Config) Disabled(p Part) bool {
-	return slices.Contains(c.Disable, string(p)) || p == NetworkPolicy && c.DisableNetworkPolicy
+	return slices.Contains(c.Disable, string(p)) || p == NetworkPolicy && c.DisableNetworkPolicy ||
+		p == Ingress && slices.Contains(c.Disable, traefik)
 }
 
 // APIServiceIP is the address of the Service kubernetes.default: the first of the service range.

@@ -93,13 +93,13 @@ func last(p netip.Prefix) netip.Addr { return nth(p, 1<<(32-p.Bits())-1) }
 
 // absentParts are parts of K3s that people disable by habit and that atoll does not have.
 func absentParts() []string {
-	return []string{"traefik", "traefik-crd", "runtimes", "ccm", "helm-controller", "gateway-api-crd"}
+	return []string{"traefik-crd", "runtimes", "ccm", "helm-controller", "gateway-api-crd"}
 }
 
 func (v *validator) components() {
 	known := parts()
 	for _, name := range v.Disable {
-		if slices.Contains(known, name) || slices.Contains(absentParts(), name) {
+		if slices.Contains(known, name) || name == traefik || slices.Contains(absentParts(), name) {
 			continue
 		}
 		try := "disable takes: " + strings.Join(known, ", ")
@@ -166,6 +166,9 @@ func (c Config) warnings() []string {
 	for _, name := range c.Disable {
 		if slices.Contains(absentParts(), name) {
 			out = append(out, fmt.Sprintf("disable: %s can be removed: it is not part of atoll", name))
+		}
+		if name == traefik {
+			out = append(out, "disable: traefik turns off the built-in ingress controller, which is called ingress")
 		}
 	}
 	if c.NodeName == "localhost" || strings.HasPrefix(c.NodeName, "localhost.") {

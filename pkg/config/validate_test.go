@@ -235,7 +235,7 @@ func endpoint(url string) func(*config.Config) {
 
 func TestWarnings(t *testing.T) {
 	for _, row := range []struct{ name, yaml, want string }{
-		{"traefik", "disable: traefik\n", "disable: traefik can be removed: it is not part of atoll"},
+		{"traefik", "disable: traefik\n", "disable: traefik turns off the built-in ingress controller, which is called ingress"},
 		{"localhost", "node-name: localhost\n", "this node is called localhost"},
 		{"server without a port", "server: https://a.example\ntoken: a\n", "443 is used"},
 		{"kubeconfig for all to write", "write-kubeconfig-mode: 666\n", "lets others change the file"},
