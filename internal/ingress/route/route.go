@@ -83,17 +83,20 @@ type Rule struct {
 
 	// AllowSources answers 403 to clients outside these ranges. An empty list allows all clients.
 	AllowSources []netip.Prefix `json:"allowSources,omitempty"`
-	CORS         *CORS          `json:"cors,omitempty"`
+	// DenySources answers 403 to clients inside these ranges, even if AllowSources contains them.
+	DenySources []netip.Prefix `json:"denySources,omitempty"`
+	CORS        *CORS          `json:"cors,omitempty"`
 	// Status, from 400 to 599, is the answer to every request, for example for a rule with an unsupported filter.
 	Status   int       `json:"status,omitempty"`
 	Redirect *Redirect `json:"redirect,omitempty"`
+	Respond  *Response `json:"respond,omitempty"`
 
 	// MaxBodyBytes answers 413 to larger request bodies. Zero means no limit; bodies are streamed, not buffered.
 	MaxBodyBytes    int64        `json:"maxBodyBytes,omitempty"`
 	RewriteHost     string       `json:"rewriteHost,omitempty"` // empty keeps the client's Host header
 	RewritePath     *PathRewrite `json:"rewritePath,omitempty"`
 	RequestHeaders  HeaderEdits  `json:"requestHeaders,omitzero"`
-	ResponseHeaders HeaderEdits  `json:"responseHeaders,omitzero"` // also applied to redirects
+	ResponseHeaders HeaderEdits  `json:"responseHeaders,omitzero"` // also applied to Redirect and Respond
 	Timeouts        Timeouts     `json:"timeouts,omitzero"`
 	Affinity        *Affinity    `json:"affinity,omitempty"`
 	// Backends share the requests by weight. Without a backend of positive weight, the answer is 500.
@@ -135,7 +138,7 @@ type ValueMatch struct {
 	Regex bool   `json:"regex,omitempty"` // Value is RE2 and must match the whole value
 }
 
-// PathRewrite changes the path. The query is kept.
+// PathRewrite changes the path. The query is kept. Value is written as in a URL, with percent-encoding.
 type PathRewrite struct {
 	Type  RewriteType `json:"type"`
 	Value string      `json:"value"`
@@ -166,6 +169,12 @@ type Redirect struct {
 	Path *PathRewrite `json:"path,omitempty"`
 }
 
+// Response is a fixed answer with status 200.
+type Response struct {
+	ContentType string `json:"contentType"`
+	Body        string `json:"body"`
+}
+
 // HeaderEdits changes headers: first Remove, then Set, then Add.
 type HeaderEdits struct {
 	Remove []string `json:"remove,omitempty"`
@@ -184,7 +193,7 @@ type Timeouts struct {
 	Connect time.Duration `json:"connect,omitempty"` // for each endpoint that is tried; default 2 s
 	Send    time.Duration `json:"send,omitempty"`    // for the backend to accept more of the request body; default 60 s
 	// Read is the wait for the response header once the request is sent; default 60 s. If set, Read also bounds each
-	// pause in the response body. By default a stream or WebSocket may be idle for as long as both peers are alive.
+	// pause in the response body. A WebSocket, and by default a stream, may be idle for as long as both peers are alive.
 	Read    time.Duration `json:"read,omitempty"`
 	Request time.Duration `json:"request,omitempty"` // for the whole exchange; no bound by default
 }
@@ -238,6 +247,7 @@ const (
 // Problem is a part of a table that the proxy cannot serve.
 type Problem struct {
 	Listener string `json:"listener,omitempty"` // the listener's Name; empty if the whole proxy is affected
+	Down     bool   `json:"down,omitempty"`     // nothing is served there, as opposed to one rule or certificate that is invalid
 	Message  string `json:"message"`            // the cause
 	Remedy   string `json:"remedy,omitempty"`
 }
