@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -128,7 +129,7 @@ func readyBoxes(nodes []*corev1.Node, but string) map[string]bool {
 		if node.Name == but {
 			own = box
 		}
-		ready[box] = ready[box] || nodeReady(node)
+		ready[box] = ready[box] || registration.Ready(node)
 	}
 	delete(ready, own)
 	delete(ready, "") // agents

@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -55,7 +56,7 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 	group := &run.Group{Log: log}
 	store := group.Add(datastore.New(datastore.Config{Dir: p.Datastore, Socket: socket}, log))
 	group.Add(apiserver.New(apiserver.Config{
-		Args: kubeargs.APIServer(cfg, p, addr, "unix://"+socket), UserArgs: []string{"anonymous-auth=false"}, Listener: listener, IsOut: isOut,
+		Args: kubeargs.APIServer(cfg, p, addr, "unix://"+socket), UserArgs: []string{"anonymous-auth=false"}, Listener: listener, IsOut: registration.IsRevoked,
 	}, log), run.Needs(store))
 	background(t, group)
 

@@ -6,11 +6,8 @@ package node
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -27,7 +24,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/kube/process"
@@ -35,6 +31,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
+	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -62,8 +59,8 @@ type Node struct {
 	vip     *vipAddress
 
 	upgrades *upgrades
-	name     string // without the id of --with-node-id
-	trying   bool   // the program is new, and has to show that it works
+	name     registration.Name
+	trying   bool // the program is new, and has to show that it works
 
 	bundle *bundle.Bundle
 	// Our own parts reach the API with the identity that their work needs, and no more.
@@ -139,9 +136,11 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	if err := os.Setenv("PATH", searchPath(n.bundle.Paths(), os.Getenv("PATH"), n.cfg.PreferBundledBin)); err != nil {
 		return err
 	}
-	if err := n.chooseName(); err != nil {
+	if n.name, err = registration.ChooseName(n.cfg, n.paths, n.log); err != nil {
 		return err
 	}
+	n.cfg.NodeName = n.name.Node
+	n.note(n.name.Renamed)
 	n.machine = sync.OnceValue(func() error { return n.prepareMachine(ctx) })
 	go func() { _ = n.machine() }() // the error is for whoever waits for it
 	if n.addr, err = n.ip.Resolve(ctx, n.statusPage(began)); err != nil || n.ip.OnFallback() {
@@ -182,21 +181,6 @@ func searchPath(b bundle.Paths, host string, preferBundled bool) string {
 		return strings.Join([]string{b.Bin, b.Aux, host}, string(os.PathListSeparator))
 	}
 	return b.Path(host)
-}
-
-// ensureNodeID returns the eight characters that tell this machine from others of the same name, and makes them at the first start.
-func ensureNodeID(file string) (string, error) {
-	data, err := os.ReadFile(file)
-	if id := strings.TrimSpace(string(data)); err == nil && id != "" {
-		return id, nil
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("read the node's id: %w", err)
-	}
-	raw := make([]byte, 4)
-	_, _ = rand.Read(raw) // never fails
-	id := hex.EncodeToString(raw)
-	return id, atomicfile.Write(file, []byte(id+"\n"), 0o600)
 }
 
 // connect makes a client with the identity of a kubeconfig.

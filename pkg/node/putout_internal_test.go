@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -21,7 +22,7 @@ import (
 func (l *leads) deleted(t *testing.T) {
 	n := &Node{log: l.log, asController: l.admin, informers: informers.NewSharedInformerFactory(l.admin, 0)}
 	group := &run.Group{Log: l.log}
-	group.Add(n.putOut())
+	group.Add(registration.RevokeDeleted(n.informers, l.admin, l.log))
 	group.Add(n.sharedInformers())
 	background(t, group)
 	passwords := formation.NewSecrets(l.admin.CoreV1())
@@ -31,7 +32,7 @@ func (l *leads) deleted(t *testing.T) {
 		return yes
 	}
 	nodes := n.informers.Core().V1().Nodes()
-	for name, labels := range map[string]map[string]string{"till-1": nil, "server-1": {serverLabel: "true"}} {
+	for name, labels := range map[string]map[string]string{"till-1": nil, "server-1": {registration.ServerLabel: "true"}} {
 		must(t, passwords.Claim(t.Context(), name, "of the first"))
 		_, err := l.admin.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}, metav1.CreateOptions{})
 		must(t, err)

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -167,7 +168,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(proxy)
 	api := parts.Add(apiserver.New(apiserver.Config{
 		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
-		Stale: site.store.Degraded, IsOut: isOut,
+		Stale: site.store.Degraded, IsOut: registration.IsRevoked,
 	}, n.log), run.Needs(store), run.StopWithin(8*time.Second))
 	manifests, err := n.manifestsPart()
 	if err != nil {
@@ -182,11 +183,11 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	if err := n.addControllers(parts, site, api); err != nil {
 		return err
 	}
-	claimed := parts.Add(n.claim(membership.Self.Box), run.Needs(api, loader)) // before the kubelet
+	claimed := parts.Add(registration.Claim(n.asKubelet, n.cfg.NodeName, membership.Self.Box, n.log), run.Needs(api, loader)) // before the kubelet
 	n.addWorkload(parts, unpacked, claimed, api, own)
 	n.addServices(parts, own)
 	parts.Add(n.forgetFormerBoxes(site), run.Needs(own))
-	parts.Add(n.putOut(), run.Needs(own))
+	parts.Add(registration.RevokeDeleted(n.informers, n.asController, n.log), run.Needs(own))
 	if !n.externalDatastore() { // without a group of our own nobody knows who is cut off
 		n.addFailover(parts, site, own)
 		n.addSnapshots(parts, site, plan, store)

@@ -78,6 +78,9 @@ func (n *Node) trouble(sources ...func() []error) { n.health.Register(status.Deg
 // advise adds somebody who is asked for what works, and might one day not.
 func (n *Node) advise(sources ...func() []error) { n.health.Register(status.Note, sources...) }
 
+// note shows err on the status page for as long as the process runs. It does nothing for nil.
+func (n *Node) note(err error) { n.advise(ifAny(func() error { return err })) }
+
 // manifestFiles tells how the files of the manifests are doing.
 func (n *Node) manifestFiles() []status.Manifest {
 	n.mu.Lock()
