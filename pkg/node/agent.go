@@ -64,7 +64,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 		times = boxTimes(finder)
 	}
 	n.group.Add(n.timeWatchOfAgent(times))
-	n.group.Add(n.upgrades.part(n.trying))
+	n.group.Add(n.upgrades.Component(n.trying))
 	if finder != nil {
 		n.group.Add(finder)
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -58,7 +59,7 @@ type Node struct {
 	blank   atomic.Bool // a server that belongs to no site yet, or has just joined it
 	vip     *vipAddress
 
-	upgrades *upgrades
+	upgrades *upgrader.Upgrader
 	name     registration.Name
 	trying   bool // the program is new, and has to show that it works
 
@@ -116,13 +117,13 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 		}
 	}
 	var err error
-	if n.upgrades, err = newUpgrades(n.cfg.DataDir, n.ails); err != nil {
+	if n.upgrades, err = upgrader.New(n.cfg.DataDir, n.ails); err != nil {
 		return err
 	}
-	if n.trying, err = n.upgrades.starting(ctx, n.log); err != nil {
+	if n.trying, err = n.upgrades.Start(ctx, n.log); err != nil {
 		return err
 	}
-	n.trouble(n.upgrades.problems)
+	n.trouble(n.upgrades.Problems)
 	n.kubeLog, err = process.Init(process.Config{Verbosity: n.cfg.Verbosity, OnExit: func(code int, stack []byte) {
 		n.log.Error("a Kubernetes component ended the process", "code", code, "stack", string(stack))
 	}}, n.log)

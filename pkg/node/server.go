@@ -73,8 +73,8 @@ func (n *Node) RunServer(ctx context.Context) error {
 	}
 	n.group.Add(site.peers)
 	n.group.Add(clock)
-	n.upgrades.offer(site.box, n.siteServers)
-	n.group.Add(n.upgrades.part(n.trying))
+	n.upgrades.Offer(site.box, n.siteServers)
+	n.group.Add(n.upgrades.Component(n.trying))
 	// The rest can only be made when this box belongs to a site, so this part runs a group of its own.
 	n.group.Add(run.Func("server", func(ctx context.Context, ready func()) error {
 		membership, err := site.box.Await(ctx)
@@ -270,7 +270,7 @@ func (n *Node) supervisor(mux *formation.Mux, site *siteServer) (run.Component, 
 		DataDir: n.cfg.DataDir, Listener: mux.Supervisor(), NodeName: n.cfg.NodeName, Password: password,
 		Cluster: cluster, Tokens: secrets, Passwords: secrets, Clock: n.clock, Release: secrets.Release, Vacate: site.vacate(members.KubeNodes{Client: n.asController, Log: n.log}),
 		Time:    n.time.Handler(),
-		Program: n.upgrades.program,
+		Program: n.upgrades.OpenBinary,
 	}, n.log), nil
 }
 

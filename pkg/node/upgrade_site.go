@@ -27,7 +27,7 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan snapshotPl
 	n.versions = versions
 	n.mu.Unlock()
 	controller := &rolling.Controller{
-		Versions: versions, API: n.asController, Client: status.Client(StatusSocket), Here: n.upgrades.program, Shelf: n.upgrades.shelf, Log: n.log,
+		Versions: versions, API: n.asController, Client: status.Client(StatusSocket), Here: n.upgrades.OpenBinary, Shelf: n.upgrades.Shelf(), Log: n.log,
 		Report: func(ctx context.Context) (status.Report, error) { return status.Ask(ctx, StatusSocket) },
 		Save: func(ctx context.Context) error {
 			_, err := n.snapshotMaker(site, plan).Save(ctx, rolling.Snapshot)

@@ -1,4 +1,4 @@
-package node
+package upgrader
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
 )
 
-// A node is given another program, and ends to start as that one.
+// A node receives another binary and exits to restart as that one.
 func TestNodeIsUpgraded(t *testing.T) {
 	u := upgradable(t, "v1")
 	const next = "#!/bin/sh\necho atoll v2\n"
@@ -51,20 +51,20 @@ func TestNodeIsUpgraded(t *testing.T) {
 		return response.StatusCode
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- u.part(false).Run(t.Context(), func() {}) }()
+	go func() { ended <- u.Component(false).Run(t.Context(), func() {}) }()
 
-	var program upgrade.Program
-	if code := call("PUT", rolling.Path, "hello", &program); code != http.StatusUnprocessableEntity {
+	var binary upgrade.Program
+	if code := call("PUT", rolling.Path, "hello", &binary); code != http.StatusUnprocessableEntity {
 		t.Errorf("what is no atoll: %d", code)
 	}
-	if code := call("PUT", rolling.Path, next, &program); code != http.StatusOK || program.Version != "atoll v2" {
-		t.Fatalf("staged: %d %+v", code, program)
+	if code := call("PUT", rolling.Path, next, &binary); code != http.StatusOK || binary.Version != "atoll v2" {
+		t.Fatalf("staged: %d %+v", code, binary)
 	}
-	if code := call("PUT", rolling.Path+"?sum="+strings.Repeat("0", 64), next, &program); code != http.StatusUnprocessableEntity {
+	if code := call("PUT", rolling.Path+"?sum="+strings.Repeat("0", 64), next, &binary); code != http.StatusUnprocessableEntity {
 		t.Errorf("another one than was announced: %d", code)
 	}
 	var now rolling.Status
-	if code := call("POST", rolling.Path, "", &now); code != http.StatusOK || now.State != upgrade.Trying || now.To != program.Sum || !now.Healthy {
+	if code := call("POST", rolling.Path, "", &now); code != http.StatusOK || now.State != upgrade.Trying || now.To != binary.Sum || !now.Healthy {
 		t.Errorf("begun: %d %+v", code, now)
 	}
 	select {
@@ -76,16 +76,16 @@ func TestNodeIsUpgraded(t *testing.T) {
 		t.Error("the process does not end")
 	}
 	if text, err := os.ReadFile(u.slot.Next()); err != nil || string(text) != next {
-		t.Errorf("the program to try is %q, %v", text, err)
+		t.Errorf("the binary to try is %q, %v", text, err)
 	}
 }
 
-// upgraded is a node that has left v1 for a version that works.
-func upgraded(t *testing.T) *upgrades {
+// upgraded returns a node that has upgraded from v1 to a version that works.
+func upgraded(t *testing.T) *Upgrader {
 	t.Helper()
 	u := upgradable(t, "v1")
 	begun(t, u)
-	u = again(t, u)
+	u = restarted(t, u)
 	if what, err := u.slot.Starting(); err != nil || what != upgrade.Become {
 		t.Fatalf("the start: %q, %v", what, err)
 	}
@@ -95,7 +95,7 @@ func upgraded(t *testing.T) *upgrades {
 	return u
 }
 
-// The way back to the version of before needs no copy from elsewhere.
+// Returning to the previous version needs no upload.
 func TestNodeGoesBackToTheVersionBefore(t *testing.T) {
 	u := upgraded(t)
 	now, err := u.status()
@@ -106,11 +106,11 @@ func TestNodeGoesBackToTheVersionBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(u.slot.Next()); err != nil || !strings.Contains(string(text), "atoll v1") {
-		t.Errorf("the program to try is %q, %v", text, err)
+		t.Errorf("the binary to try is %q, %v", text, err)
 	}
 }
 
-// Power fails on the way back, when the version of before has been replaced beside the program that runs: it is brought anew.
+// Power fails during a downgrade, after the copy of the previous binary was replaced. It is uploaded again.
 func TestVersionBeforeIsLost(t *testing.T) {
 	u := upgraded(t)
 	v1, err := os.ReadFile(u.slot.Previous())
@@ -139,79 +139,79 @@ func TestVersionBeforeIsLost(t *testing.T) {
 	}
 }
 
-// A damaged record of the last upgrade keeps no node from starting; the status page tells.
+// A damaged upgrade record does not stop the node from starting, and is reported.
 func TestStartWithDamagedUpgradeRecord(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "upgrade", "record.json")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("{"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	u, err := newUpgrades(dir, func() string { return "" })
+	u, err := New(dir, func() string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if trying, err := u.starting(t.Context(), slog.New(slog.DiscardHandler)); trying || err != nil {
-		t.Errorf("the start: %v, %v", trying, err)
+	if onTrial, err := u.Start(t.Context(), slog.New(slog.DiscardHandler)); onTrial || err != nil {
+		t.Errorf("the start: %v, %v", onTrial, err)
 	}
-	if p := u.problems(); len(p) != 1 || remedy.Of(p[0]) == "" {
+	if p := u.Problems(); len(p) != 1 || remedy.Of(p[0]) == "" {
 		t.Errorf("the status says %v", p)
 	}
 	if now, err := u.status(); err != nil || now.State != "" {
-		t.Errorf("who asks about the upgrade hears %+v, %v", now, err)
+		t.Errorf("the upgrade status is %+v, %v", now, err)
 	}
 }
 
-// On a full disk the version of before goes on, says so, and writes down what became of the new one when there is room again.
+// On a full disk the previous version keeps running, reports it, and records the result once there is space.
 func TestStartOnAFullDisk(t *testing.T) {
 	u := upgradable(t, "v1")
 	begun(t, u)
-	u = again(t, u)
+	u = restarted(t, u)
 	u.slot.Write = func(string, []byte, fs.FileMode) error { return syscall.ENOSPC }
-	if trying, err := u.starting(t.Context(), slog.New(slog.DiscardHandler)); trying || err != nil {
-		t.Fatalf("the start: %v, %v", trying, err)
+	if onTrial, err := u.Start(t.Context(), slog.New(slog.DiscardHandler)); onTrial || err != nil {
+		t.Fatalf("the start: %v, %v", onTrial, err)
 	}
 	if now, err := u.status(); err != nil || now.State != upgrade.Failed || !strings.Contains(now.Why, "no space left") {
-		t.Errorf("who asks about the upgrade hears %+v, %v", now, err)
+		t.Errorf("the upgrade status is %+v, %v", now, err)
 	}
-	if p := u.problems(); len(p) != 1 || remedy.Of(p[0]) == "" || u.settle() {
+	if p := u.Problems(); len(p) != 1 || remedy.Of(p[0]) == "" || u.repairRecord() {
 		t.Errorf("the status says %v", p)
 	}
 	u.slot.Write = nil
-	if r, err := u.slot.Read(); !u.settle() || err != nil || r.State != upgrade.Trying {
+	if r, err := u.slot.Read(); !u.repairRecord() || err != nil || r.State != upgrade.Trying {
 		t.Errorf("the record before there was room: %+v, %v", r, err)
 	}
-	if r, err := u.slot.Read(); err != nil || r.State != upgrade.Failed || len(u.problems()) != 0 {
-		t.Errorf("the record when there is room again: %+v, %v; problems %v", r, err, u.problems())
+	if r, err := u.slot.Read(); err != nil || r.State != upgrade.Failed || len(u.Problems()) != 0 {
+		t.Errorf("the record when there is room again: %+v, %v; problems %v", r, err, u.Problems())
 	}
 }
 
-// A disk that becomes full ends the trial at once, for good, and says so.
+// A disk that fills up ends the trial immediately and permanently.
 func TestTrialOnAFullDisk(t *testing.T) {
 	u := upgradable(t, "v1")
 	begun(t, u)
-	u = again(t, u)
+	u = restarted(t, u)
 	if what, err := u.slot.Starting(); err != nil || what != upgrade.Become {
 		t.Fatalf("the start: %q, %v", what, err)
 	}
 	const full = "the disk of /var/lib/atoll is full"
-	u.ails, u.disk = func() string { return full }, func() string { return full }
+	u.failure, u.diskFailure = func() string { return full }, func() string { return full }
 	u.slot.Write = func(string, []byte, fs.FileMode) error { return syscall.ENOSPC }
 	began := time.Now()
-	if err := u.part(true).Run(t.Context(), func() {}); !errors.Is(err, upgrade.ErrRestart) || time.Since(began) > healthyWithin/4 {
+	if err := u.Component(true).Run(t.Context(), func() {}); !errors.Is(err, upgrade.ErrRestart) || time.Since(began) > trialTimeout/4 {
 		t.Errorf("after %s the trial ends with %v", time.Since(began), err)
 	}
-	u.slot.Write = nil // what the new program had written is gone with it
+	u.slot.Write = nil // the files of the new binary are gone with it
 	if what, err := u.slot.Starting(); err != nil || what != upgrade.AsEver {
 		t.Errorf("the start after it: %q, %v", what, err)
 	}
 }
 
-// Servers of a site that are told at the same time to upgrade do so one after the other, and none does while another is away.
+// Servers that are asked to upgrade together do so in turn, and none does while another is unhealthy.
 func TestOneServerAtATime(t *testing.T) {
-	site := siteOf{}
+	site := fakeSite{}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		u := upgradable(t, "v1")
-		u.box, u.servers = neighbour{name, site}, site.servers(name)
+		u.peers, u.servers = fakePeer{name, site}, site.servers(name)
 		if _, err := u.stage(t.Context(), strings.NewReader("#!/bin/sh\necho atoll v2\n"), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -244,20 +244,20 @@ func TestOneServerAtATime(t *testing.T) {
 		if err := u.slot.End(upgrade.Done, ""); err != nil {
 			t.Fatal(err)
 		}
-		site[name] = again(t, u)
+		site[name] = restarted(t, u)
 	}
-	site["n3"].ails = func() string { return "the node is not Ready" }
+	site["n3"].failure = func() string { return "the node is not Ready" }
 	for _, name := range []string{"n1", "n2"} {
 		if err := site[name].begin(t.Context(), "", ""); !errors.Is(err, errLater) {
-			t.Errorf("%s has begun another version while n3 is not well: %v", name, err)
+			t.Errorf("%s has begun another version while n3 is unhealthy: %v", name, err)
 		}
 	}
 }
 
-// upgradable is a node that runs a version; no server of a site yet.
-func upgradable(t *testing.T, version string) *upgrades {
+// upgradable returns a node that runs this version and has no peers.
+func upgradable(t *testing.T, version string) *Upgrader {
 	t.Helper()
-	u, err := newUpgrades(t.TempDir(), func() string { return "" })
+	u, err := New(t.TempDir(), func() string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,16 +268,16 @@ func upgradable(t *testing.T, version string) *upgrades {
 	return u
 }
 
-// again is the node after its process has started anew.
-func again(t *testing.T, before *upgrades) *upgrades {
+// restarted returns the node after a restart of its process.
+func restarted(t *testing.T, before *Upgrader) *Upgrader {
 	t.Helper()
 	u := upgradable(t, "")
-	u.slot, u.box, u.servers = before.slot, before.box, before.servers
+	u.slot, u.peers, u.servers = before.slot, before.peers, before.servers
 	return u
 }
 
-// begun has a node begin another version.
-func begun(t *testing.T, u *upgrades) {
+// begun starts an upgrade to v2.
+func begun(t *testing.T, u *Upgrader) {
 	t.Helper()
 	if _, err := u.stage(t.Context(), strings.NewReader("#!/bin/sh\necho atoll v2\n"), ""); err != nil {
 		t.Fatal(err)
@@ -287,10 +287,10 @@ func begun(t *testing.T, u *upgrades) {
 	}
 }
 
-// siteOf are servers that reach each other by name.
-type siteOf map[string]*upgrades
+// fakeSite is a set of servers that reach each other by name.
+type fakeSite map[string]*Upgrader
 
-func (s siteOf) servers(self string) func(context.Context) ([]status.Server, error) {
+func (s fakeSite) servers(self string) func(context.Context) ([]status.Server, error) {
 	return func(context.Context) (list []status.Server, err error) {
 		for name := range s {
 			list = append(list, status.Server{Name: name, Box: name, Here: name == self})
@@ -300,21 +300,21 @@ func (s siteOf) servers(self string) func(context.Context) ([]status.Server, err
 }
 
 // RoundTrip implements http.RoundTripper.
-func (s siteOf) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s fakeSite) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
-	s[r.URL.Host].own.ServeHTTP(w, r)
+	s[r.URL.Host].local.ServeHTTP(w, r)
 	return w.Result(), nil
 }
 
-// neighbour is one of them.
-type neighbour struct {
+// fakePeer is one server of a fakeSite.
+type fakePeer struct {
 	name string
-	site siteOf
+	site fakeSite
 }
 
-func (n neighbour) Fingerprint() string     { return n.name }
-func (n neighbour) Client() *http.Client    { return &http.Client{Transport: n.site} }
-func (n neighbour) Transfers() *http.Client { return n.Client() }
+func (n fakePeer) Fingerprint() string     { return n.name }
+func (n fakePeer) Client() *http.Client    { return &http.Client{Transport: n.site} }
+func (n fakePeer) Transfers() *http.Client { return n.Client() }
 
 func TestAVersionThatHangsIsGivenUpBeforeItsPodsAre(t *testing.T) {
 	grace, err := time.ParseDuration(failover.Upstream().ControllerManager["node-monitor-grace-period"])
@@ -322,7 +322,7 @@ func TestAVersionThatHangsIsGivenUpBeforeItsPodsAre(t *testing.T) {
 		t.Fatal(err)
 	}
 	const lastLease, restart = 10 * time.Second, 30 * time.Second
-	if silent := lastLease + guardWithin + restart; silent > grace {
+	if silent := lastLease + guardTimeout + restart; silent > grace {
 		t.Errorf("its node is silent for %s, and loses its pods after %s", silent, grace)
 	}
 }

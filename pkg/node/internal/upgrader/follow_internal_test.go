@@ -1,4 +1,4 @@
-package node
+package upgrader
 
 import (
 	"context"
@@ -13,8 +13,9 @@ import (
 	"github.com/atollhq/atoll/pkg/upgrade"
 )
 
-// An agent runs what its node object wishes, says what became of it, and does not try again what has failed, unless it is asked again.
-func TestAgentFollowsTheWish(t *testing.T) {
+// An agent runs the binary that its Node object requests and publishes the result. It retries a failed upgrade only for
+// a new request.
+func TestAgentFollowsUpgradeRequests(t *testing.T) {
 	u := upgradable(t, "v1")
 	const now, next = "#!/bin/sh\necho atoll v1\n", "#!/bin/sh\necho atoll v2\n"
 	file := filepath.Join(t.TempDir(), "next")
@@ -26,7 +27,7 @@ func TestAgentFollowsTheWish(t *testing.T) {
 		t.Fatal(err)
 	}
 	offered, fetched := now, 0
-	f := &follower{upgrades: u, fetch: func(ctx context.Context, _ string, take func(context.Context, io.Reader) error) error {
+	f := &follower{upgrader: u, fetch: func(ctx context.Context, _ string, take func(context.Context, io.Reader) error) error {
 		fetched++
 		if offered == "" {
 			return errors.New("no server answers")
@@ -34,24 +35,24 @@ func TestAgentFollowsTheWish(t *testing.T) {
 		return take(ctx, strings.NewReader(offered))
 	}}
 	answer := ""
-	step := func(what, wish, said string, fails bool, fetches int) {
+	step := func(what, request, wantAnswer string, fails bool, fetches int) {
 		t.Helper()
-		got, err := f.follow(t.Context(), wish, answer)
+		got, err := f.follow(t.Context(), request, answer)
 		if got != "" {
 			answer = got
 		}
-		if !strings.Contains(got, said) || (said == "") != (got == "") || (err != nil) != fails || fetched != fetches {
+		if !strings.Contains(got, wantAnswer) || (wantAnswer == "") != (got == "") || (err != nil) != fails || fetched != fetches {
 			t.Errorf("%s: it says %q, %v, after %d fetches", what, got, err, fetched)
 		}
 	}
-	step("no wish", "", "", false, 0)
+	step("no request", "", "", false, 0)
 	step("it is not what was announced", want+" 1", want+" 1 the file is not the binary", true, 1)
-	f.failedAt = time.Now().Add(-2 * fetchAgain)
+	f.failedAt = time.Now().Add(-2 * fetchRetry)
 	step("that was the answer", want+" 1", "", false, 1)
 	offered = ""
 	step("asked again, no server answers", want+" 2", want+" 2 trying again: no server answers", true, 2)
 	step("not again at once", want+" 2", "", false, 2)
-	f.failedAt = time.Now().Add(-2 * fetchAgain)
+	f.failedAt = time.Now().Add(-2 * fetchRetry)
 	offered = next
 	step("it is fetched", want+" 2", "", false, 3)
 	select {
@@ -62,8 +63,8 @@ func TestAgentFollowsTheWish(t *testing.T) {
 	if what, err := u.slot.Starting(); err != nil || what != upgrade.Become {
 		t.Fatalf("the next start: %q, %v", what, err)
 	}
-	u = again(t, u)
-	f.upgrades = u
+	u = restarted(t, u)
+	f.upgrader = u
 	step("it is tried", want+" 2", "", false, 3)
 	if err := u.slot.Works(); err != nil {
 		t.Fatal(err)
@@ -90,7 +91,7 @@ func TestAgentFollowsTheWish(t *testing.T) {
 	}
 	step("it went back", bad+" 3", bad+" 3 it was not healthy", false, 4)
 	step("that was the answer, too", bad+" 3", "", false, 4)
-	u = again(t, u)
-	f.upgrades = u
+	u = restarted(t, u)
+	f.upgrader = u
 	step("asked again, it is tried again", bad+" 4", "", false, 5)
 }
