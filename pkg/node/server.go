@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -129,7 +130,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	if err := n.ensureFiles(); err != nil {
 		return err
 	}
-	membership, err := n.restorePending(ctx, site, membership)
+	membership, err := recovery.Restore(ctx, n.paths, n.cfg.NodeName, site.box, membership, n.log)
 	if err != nil {
 		return err
 	}

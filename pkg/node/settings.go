@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/http"
 	"syscall"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -60,15 +57,4 @@ func AskSettings(ctx context.Context, socket string) (s Settings, err error) {
 		err = errors.New("the node does not report its settings")
 	}
 	return s, err
-}
-
-// Stopped returns nil when no node runs on this machine. One that waits for the other boxes of its site has no datastore yet, and a page of status.
-func Stopped(ctx context.Context, sockets ...string) error {
-	for _, socket := range sockets {
-		if conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "unix", socket); err == nil {
-			conn.Close()
-			return remedy.Wrap(errors.New("atoll runs on this machine"), "stop it first: `%s`", config.InstalledService(config.ServiceFile).To("stop"))
-		}
-	}
-	return nil
 }

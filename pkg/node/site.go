@@ -34,6 +34,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
+	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -184,7 +185,7 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.finishRecovery(ctx); err != nil {
+	if err := recovery.Resume(ctx, n.paths, n.note, n.log); err != nil {
 		return nil, err
 	}
 	if n.externalDatastore() { // the site's state is elsewhere; its servers need not know each other
@@ -194,7 +195,7 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 		DataDir: n.cfg.DataDir, Token: token, Alone: alone, Name: n.cfg.NodeName, Port: uint16(n.cfg.HTTPSPort), //nolint:gosec // checked by config
 		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: nodeip.NotLAN,
 		Shared: n.shared, Install: n.installShared, Wipe: n.wipeSite, Alike: alike(n.cfg),
-		Committed: func(ctx context.Context) (forming.Entry, error) { return keptIn(ctx, n.paths.Datastore) },
+		Committed: func(ctx context.Context) (forming.Entry, error) { return recovery.LastKept(ctx, n.paths.Datastore) },
 	}, n.log)
 	if err != nil {
 		return nil, err
@@ -358,51 +359,7 @@ func (n *Node) wipeSite() error {
 	if err := (failover.Cgroups{}).KillAll(); err != nil {
 		return fmt.Errorf("end the pods of the former site: %w", err)
 	}
-	return n.leaveSite()
-}
-
-// leaveSite can be repeated after a power cut anywhere in it.
-func (n *Node) leaveSite() error {
-	if err := n.keepAside(); err != nil {
-		return err
-	}
-	if err := pki.RemoveServer(n.cfg.DataDir); err != nil {
-		return fmt.Errorf("remove certificates of the former site: %w", err)
-	}
-	for _, file := range []string{n.paths.BeganAlone, n.paths.FenceReleased} {
-		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
-}
-
-// keepAside moves the datastore away, for a person who knows better: it may have what no other server has. The keys go with it, without which nobody could read
-// its Secrets, for the site that this server joins may have others. Of each group that this server belonged to, the last one is kept.
-func (n *Node) keepAside() error {
-	if !exists(n.paths.Datastore) { // done before a power cut: what is aside must not go for nothing
-		return nil
-	}
-	of := "unknown-group"
-	if id, err := datastore.GroupOf(n.paths.Datastore); err == nil {
-		of = fmt.Sprintf("group-%x", id)
-	}
-	for _, keys := range []string{n.paths.ServerTLS, n.paths.ServerCred} {
-		if to := filepath.Join(n.paths.Datastore, filepath.Base(keys)); exists(keys) && !exists(to) {
-			if err := os.Rename(keys, to); err != nil {
-				return fmt.Errorf("move the keys of the former site aside: %w", err)
-			}
-		}
-	}
-	aside := n.paths.Datastore + "-given-up-of-" + of
-	if err := os.RemoveAll(aside); err != nil {
-		return err
-	}
-	if err := os.Rename(n.paths.Datastore, aside); err != nil {
-		return fmt.Errorf("move the former datastore aside: %w", err)
-	}
-	n.log.Warn("the datastore that this server had is kept aside", "folder", aside)
-	return atomicfile.SyncDir(filepath.Dir(n.paths.Datastore))
+	return recovery.LeaveSite(n.paths, n.log)
 }
 
 // ensureTokens writes the tokens with which agents join. Servers of one site come to the same ones.

@@ -24,6 +24,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/servertest"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -220,7 +221,7 @@ type server struct {
 // add makes a server that belongs to the group of the first one, and does not run.
 func (s *servers) add() *server {
 	v := &server{servers: s, dir: s.t.TempDir(), stop: func() {}}
-	v.self = aloneIn(s.t, v.dir, groupOfServers)
+	v.self = servertest.Alone(s.t, v.dir, groupOfServers)
 	v.self.Name = fmt.Sprintf("n%d", len(s.list)+1)
 	if s.list = append(s.list, v); len(s.list) > 1 {
 		token, err := os.ReadFile(layout.New(s.list[0].dir).SiteToken)
@@ -274,4 +275,11 @@ func (v *server) start() {
 		_ = v.site.client.Close()
 	})
 	t.Cleanup(v.stop)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
