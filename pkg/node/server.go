@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/metrics"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
@@ -33,7 +34,7 @@ import (
 // RunServer runs a server until ctx ends or a part fails that cannot be started again.
 func (n *Node) RunServer(ctx context.Context) error {
 	began := time.Now()
-	plan, err := newSnapshotPlan(n.cfg)
+	plan, err := backup.NewPlan(n.cfg)
 	if err != nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 	n.group.Add(lean.NewSlack(n.log))
 	n.blank.Store(!site.box.Decided())
 	clock := n.timeWatch(site.box)
-	for pattern, handler := range offerSnapshots(snapshot.Folder{Dir: n.cfg.SnapshotPath()}) {
+	for pattern, handler := range backup.Routes(snapshot.Folder{Dir: n.cfg.SnapshotPath()}) {
 		site.box.Handle(pattern, true, handler)
 	}
 	n.group.Add(mux)
@@ -126,7 +127,7 @@ func (n *Node) ensureFiles() error {
 }
 
 // runServer runs the parts of a server that belongs to a site.
-func (n *Node) runServer(ctx context.Context, site *siteServer, membership formation.Membership, plan snapshotPlan, mux *formation.Mux, began time.Time) error {
+func (n *Node) runServer(ctx context.Context, site *siteServer, membership formation.Membership, plan backup.Plan, mux *formation.Mux, began time.Time) error {
 	if err := n.ensureFiles(); err != nil {
 		return err
 	}

@@ -8,13 +8,14 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/pkg/kube/election"
+	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
 )
 
 // addClusterVersion adds what brings all boxes to the version that the site's ClusterVersion names.
-func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan snapshotPlan, own *run.Handle) error {
+func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Plan, own *run.Handle) error {
 	cfg, err := clientcmd.BuildConfigFromFlags("", n.paths.ControllerKubeconfig)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", n.paths.ControllerKubeconfig, err)

@@ -1,4 +1,4 @@
-package node
+package backup_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/snapshot"
 )
@@ -41,7 +42,7 @@ func (h toHandler) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// A copy on another server is a snapshot.Store like any other: what is not whole never gets there, and names lead nowhere else.
+// Another server behaves like any snapshot.Store: it rejects incomplete snapshots and names outside its directory.
 func TestSnapshotsOnAnotherServer(t *testing.T) {
 	dir, there := t.TempDir(), snapshot.Folder{Dir: filepath.Join(t.TempDir(), "copies")}
 	for _, name := range []string{"server/tls/server-ca.key", "server/cred/encryption-config.json"} {
@@ -56,10 +57,10 @@ func TestSnapshotsOnAnotherServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	mux := http.NewServeMux()
-	for pattern, handler := range offerSnapshots(there) {
+	for pattern, handler := range backup.Routes(there) {
 		mux.Handle(pattern, handler)
 	}
-	remote := remoteSnapshots{"n2", &http.Client{Transport: toHandler{mux}}}
+	remote := backup.Peer("n2", &http.Client{Transport: toHandler{mux}})
 	names := func() (list []string) {
 		infos, err := remote.List(t.Context())
 		if err != nil {
@@ -111,43 +112,43 @@ func read(t *testing.T, s snapshot.Store, name string) []byte {
 	return data
 }
 
-// The bucket that the owner named is the last place of copies, and its authority and keys are read from files.
+// The bucket's CA and keys are read from files.
 func TestBucketOfTheOwner(t *testing.T) {
 	dir := t.TempDir()
-	var said string
+	var authorization string
 	storage := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		said = r.Header.Get("Authorization")
+		authorization = r.Header.Get("Authorization")
 		_, _ = io.WriteString(w, "<ListBucketResult></ListBucketResult>")
 	}))
 	defer storage.Close()
-	authority := filepath.Join(dir, "ca.pem")
+	caFile := filepath.Join(dir, "ca.pem")
 	keys := filepath.Join(dir, "keys")
 	for file, text := range map[string][]byte{
-		authority: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: storage.Certificate().Raw}),
-		keys:      []byte("aws_access_key_id = shop\naws_secret_access_key = topsecret\n"),
+		caFile: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: storage.Certificate().Raw}),
+		keys:   []byte("aws_access_key_id = shop\naws_secret_access_key = topsecret\n"),
 	} {
 		if err := os.WriteFile(file, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cfg := config.Default()
-	if plan, err := newSnapshotPlan(cfg); err != nil || plan.bucket != nil {
-		t.Errorf("nobody named one: %v, %v", plan.bucket, err)
+	if plan, err := backup.NewPlan(cfg); err != nil || plan.Bucket != nil {
+		t.Errorf("nobody named one: %v, %v", plan.Bucket, err)
 	}
-	cfg.SnapshotS3, cfg.SnapshotS3Keys, cfg.SnapshotS3CAFile = storage.URL+"/backups/shop", keys, authority
-	plan, err := newSnapshotPlan(cfg)
+	cfg.SnapshotS3, cfg.SnapshotS3Keys, cfg.SnapshotS3CAFile = storage.URL+"/backups/shop", keys, caFile
+	plan, err := backup.NewPlan(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer plan.bucket.Client.CloseIdleConnections()
-	if infos, err := plan.bucket.List(t.Context()); err != nil || len(infos) != 0 {
+	defer plan.Bucket.Client.CloseIdleConnections()
+	if infos, err := plan.Bucket.List(t.Context()); err != nil || len(infos) != 0 {
 		t.Errorf("it lists %v, %v", infos, err)
 	}
-	if !strings.Contains(said, "Credential=shop/") || !strings.Contains(said, "/us-east-1/s3/") || strings.Contains(said, "topsecret") {
-		t.Errorf("it was asked with %q", said)
+	if !strings.Contains(authorization, "Credential=shop/") || !strings.Contains(authorization, "/us-east-1/s3/") || strings.Contains(authorization, "topsecret") {
+		t.Errorf("it was asked with %q", authorization)
 	}
 	cfg.SnapshotS3CAFile = keys
-	if _, err := newSnapshotPlan(cfg); err == nil || remedy.Of(err) == "" || strings.Contains(err.Error(), "topsecret") {
+	if _, err := backup.NewPlan(cfg); err == nil || remedy.Of(err) == "" || strings.Contains(err.Error(), "topsecret") {
 		t.Errorf("a file that is no certificate: %v", err)
 	}
 }
