@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
+	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
@@ -112,13 +113,13 @@ func (n *Node) ensureFiles() error {
 	if set.Late != nil { // the renewer tries again in some minutes, and has it on the status page then
 		n.log.Warn("certificates are not renewed, and good for now", "err", set.Late)
 	}
-	if err := n.ensureTokens(set.CAHash); err != nil {
+	if err := n.credentials().EnsureTokens(set.CAHash); err != nil {
 		return err
 	}
 	if err := kubeargs.WriteServerFiles(n.cfg, n.paths); err != nil {
 		return err
 	}
-	err = writeAdminKubeconfig(n.cfg, n.paths)
+	err = credentials.WriteAdminKubeconfig(n.cfg, n.paths)
 	if errors.Is(err, syscall.ENOSPC) && exists(n.cfg.Kubeconfig) { // the renewer tries again
 		n.log.Warn("the administrator's kubeconfig keeps its old certificate", "err", err)
 		return nil
@@ -166,7 +167,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(site.members, run.Needs())
 	site.box.SetSeats(site.members)
 	proxy := n.apiProxy(n.localFirst(site.box.Servers))
-	mux.OrAnother(proxy.Instead) // the kubeconfig for people names the port of this server, see writeAdminKubeconfig
+	mux.OrAnother(proxy.Instead) // the kubeconfig for people names the port of this server, see WriteAdminKubeconfig
 	parts.Add(proxy)
 	api := parts.Add(apiserver.New(apiserver.Config{
 		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
@@ -220,7 +221,7 @@ func (n *Node) notePKI(set pki.Set) {
 func (n *Node) renewer() run.Component {
 	keeper := pki.NewRenewer(n.cfg.DataDir, n.subject, func(set pki.Set) {
 		n.notePKI(set)
-		if err := writeAdminKubeconfig(n.cfg, n.paths); err != nil {
+		if err := credentials.WriteAdminKubeconfig(n.cfg, n.paths); err != nil {
 			n.log.Warn("the administrator's kubeconfig keeps its old certificate", "err", err)
 		}
 	}, n.clock, n.log)

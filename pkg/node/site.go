@@ -2,15 +2,12 @@ package node
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/netip"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +17,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/group"
@@ -32,16 +28,12 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
-	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
-	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 )
-
-// seatsOfOne is for how many servers the site of a server without a token can be enlarged.
-const seatsOfOne = 3
 
 // siteServer is what a server has to do with the other servers of its site.
 type siteServer struct {
@@ -65,113 +57,18 @@ func (s *siteServer) connect(socket string) (err error) {
 	return nil
 }
 
-// siteToken returns the token of the site: the one that was given, the one of an earlier start, or a new one for a site that begins with
-// this server alone.
-func (n *Node) siteToken() (token sitetoken.Token, alone bool, err error) {
-	given, err := n.cfg.JoinToken()
-	if err != nil {
-		return token, false, err
-	}
-	file := n.paths.SiteToken
-	kept, readErr := os.ReadFile(file)
-	if readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
-		return token, false, fmt.Errorf("read the token of the site: %w", readErr)
-	}
-	if sitetoken.Is(given.Reveal()) {
-		if token, err = sitetoken.Parse(given.Reveal()); err != nil {
-			return token, false, err
-		}
-		if readErr == nil && strings.TrimSpace(string(kept)) != token.Original().Full() {
-			if err := n.giveUpSiteToken(); err != nil {
-				return token, false, err
-			}
-		}
-		return token, exists(n.paths.BeganAlone), n.keepSiteToken(token)
-	}
-	if readErr == nil {
-		token, err = sitetoken.Parse(string(kept))
-		return token, token.Servers() == 1 || exists(n.paths.BeganAlone), err
-	}
-	if len(n.cfg.Servers) > 0 {
-		return token, false, remedy.Wrap(errors.New("a server joins others with the token of their site only"), "print it on one of them with `atoll token site`, and give it as --token")
-	}
-	if token, err = sitetoken.Generate("site", seatsOfOne, time.Time{}); err != nil {
-		return token, false, err
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return token, false, fmt.Errorf("make directory: %w", err)
-	}
-	if err := atomicfile.Write(n.paths.BeganAlone, []byte("this server began its site alone\n"), 0o600); err != nil {
-		return token, false, err
-	}
-	return token, true, n.keepSiteToken(token)
-}
-
-// giveUpSiteToken lets a box that was started with a wrong token take the right one. It is an error when the box has anything of a site.
-func (n *Node) giveUpSiteToken() error {
-	if !slices.ContainsFunc([]string{n.paths.Datastore, n.paths.ServerCA.Cert, n.paths.BeganAlone}, exists) {
-		if err := n.machine(); err != nil { // its port is taken, for one: a server that runs on this folder keeps its key
-			return err
-		}
-		blank, err := formation.ForgetIfBlank(n.cfg.DataDir)
-		if err != nil {
-			return err
-		}
-		if blank {
-			n.log.Info("this node was started with another site token before, and joined no site; it goes on with the new one")
-			return nil
-		}
-	}
-	return remedy.Wrap(errors.New("the site token that was given is not that of the site to which this server belongs"),
-		"leave out the token, or give the one in %s; to move this node to another site, remove its data directory first", n.paths.SiteToken)
-}
-
 // SiteToken returns the token with which boxes join the site of the server with this data folder, for at least so long: it is renewed if need be.
 func SiteToken(dataDir string, good time.Duration) (string, error) {
-	token, err := keptToken(dataDir)
-	if err != nil {
-		return "", err
-	}
-	if until := time.Now().Add(good); token.CheckTime(until) != nil {
-		key, err := formation.RenewalKey(dataDir)
-		if err != nil {
-			return "", err
-		}
-		token = token.Renew(until, key)
-	}
-	return token.Full(), nil
+	return credentials.SiteToken(dataDir, good)
 }
 
 // AgentToken is SiteToken for boxes that join as agents.
 func AgentToken(dataDir string, good time.Duration) (string, error) {
-	token, err := keptToken(dataDir)
-	if err != nil {
-		return "", err
-	}
-	key, rotated, err := formation.AgentRenewalKey(dataDir)
-	if err != nil {
-		return "", err
-	}
-	if until := time.Now().Add(good); rotated || token.CheckTime(until) != nil {
-		token = token.Renew(until, key)
-	}
-	return token.Agents().Full(), nil
+	return credentials.AgentToken(dataDir, good)
 }
 
-func keptToken(dataDir string) (sitetoken.Token, error) {
-	text, err := os.ReadFile(layout.New(dataDir).SiteToken)
-	if err != nil {
-		return sitetoken.Token{}, remedy.Wrap(fmt.Errorf("this machine is no server of a site: %w", err), "run this with sudo on a server of the site")
-	}
-	return sitetoken.Parse(string(text))
-}
-
-func (n *Node) keepSiteToken(token sitetoken.Token) error {
-	if err := os.MkdirAll(filepath.Dir(n.paths.SiteToken), 0o700); err != nil {
-		return remedy.Wrap(fmt.Errorf("make directory: %w", err), "make the data directory writable, or choose another with --data-dir")
-	}
-	_, err := atomicfile.WriteIfChanged(n.paths.SiteToken, []byte(token.Original().Full()+"\n"), 0o600)
-	return err
+func (n *Node) credentials() credentials.Server {
+	return credentials.Server{Config: n.cfg, Paths: n.paths, Clock: n.clock, Log: n.log, CheckMachine: n.machine, Note: n.note}
 }
 
 func exists(path string) bool {
@@ -181,7 +78,7 @@ func exists(path string) bool {
 
 // openSite finds out who this server is among those of its site.
 func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
-	token, alone, err := n.siteToken()
+	token, alone, err := n.credentials().LoadSiteToken()
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +91,7 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 	box, err := formation.OpenBox(formation.BoxConfig{
 		DataDir: n.cfg.DataDir, Token: token, Alone: alone, Name: n.cfg.NodeName, Port: uint16(n.cfg.HTTPSPort), //nolint:gosec // checked by config
 		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: nodeip.NotLAN,
-		Shared: n.shared, Install: n.installShared, Wipe: n.wipeSite, Alike: alike(n.cfg),
+		Shared: n.credentials().Shared, Install: n.credentials().InstallShared, Wipe: n.wipeSite, Alike: alike(n.cfg),
 		Committed: func(ctx context.Context) (forming.Entry, error) { return recovery.LastKept(ctx, n.paths.Datastore) },
 	}, n.log)
 	if err != nil {
@@ -314,45 +211,6 @@ func (n *Node) addresses() []netip.Addr {
 	return append([]netip.Addr{n.addr}, n.cfg.NodeExternalIP...)
 }
 
-// shared reads what all servers of the site have in common, and makes it if it is not there.
-func (n *Node) shared() (formation.Shared, error) {
-	if err := pki.MakeRoots(n.cfg.DataDir, n.clock); err != nil {
-		return formation.Shared{}, err
-	}
-	roots, err := pki.ExportRoots(n.cfg.DataDir)
-	if err != nil {
-		return formation.Shared{}, err
-	}
-	s := formation.Shared{Roots: roots}
-	if t, err := pki.ReadToken(n.paths.ServerToken); err == nil {
-		s.ServerToken = t.Secret()
-	}
-	if t, err := pki.ReadToken(n.paths.AgentToken); err == nil {
-		s.AgentToken = t.Secret()
-	}
-	s.FormerTokens, err = pki.FormerTokens(n.cfg.DataDir)
-	return s, err
-}
-
-// installShared takes over from another server what all have in common.
-func (n *Node) installShared(s formation.Shared) error {
-	if err := s.Roots.Install(n.cfg.DataDir); err != nil {
-		return err
-	}
-	if s.ServerToken == "" { // the site has not come so far; all come to the same by themselves
-		return nil
-	}
-	hash, err := pki.CAHash(n.cfg.DataDir)
-	if err != nil {
-		return err
-	}
-	if err := pki.AddFormerTokens(n.cfg.DataDir, s.FormerTokens...); err != nil {
-		return err
-	}
-	_, _, err = pki.EnsureTokens(n.cfg.DataDir, hash, s.ServerToken, s.AgentToken)
-	return err
-}
-
 // wipeSite ends the pods of a server that leaves its site, for they run elsewhere by now and this box may wait for a seat for months, and takes away what it
 // has of the site.
 func (n *Node) wipeSite() error {
@@ -360,46 +218,6 @@ func (n *Node) wipeSite() error {
 		return fmt.Errorf("end the pods of the former site: %w", err)
 	}
 	return recovery.LeaveSite(n.paths, n.log)
-}
-
-// ensureTokens writes the tokens with which agents join. Servers of one site come to the same ones.
-func (n *Node) ensureTokens(caHash string) error {
-	server, err := n.cfg.JoinToken()
-	if err != nil {
-		return err
-	}
-	agent, err := n.cfg.JoinAgentToken()
-	if err != nil {
-		return err
-	}
-	secret := server.Reveal()
-	if sitetoken.Is(secret) || secret == "" {
-		secret = ""
-		if !exists(n.paths.ServerToken) { // else it was perhaps rotated since
-			key, err := pki.SiteKey(n.cfg.DataDir, "agents join")
-			if err != nil {
-				return err
-			}
-			secret = hex.EncodeToString(key)
-		}
-	}
-	ours, agents, err := pki.EnsureTokens(n.cfg.DataDir, caHash, secret, agent.Reveal())
-	if err != nil {
-		return err
-	}
-	n.noteOldToken(secret, ours, n.paths.ServerToken)
-	n.noteOldToken(agent.Reveal(), agents, n.paths.AgentToken)
-	return nil
-}
-
-// noteOldToken tells when the settings give a token that was rotated since. What counts is the one in the file.
-func (n *Node) noteOldToken(given string, counts pki.Token, file string) {
-	if t, err := pki.ParseToken(given); err != nil || counts.Matches(t.Secret()) { // none was given, or the right one
-		return
-	}
-	old := remedy.Wrap(fmt.Errorf("the settings hold the %s token of before; it was rotated, and nodes join with the new one alone", counts.User()),
-		"put the token in %s into the settings, or take it out of them, and start atoll again", file)
-	n.advise(func() []error { return []error{old} })
 }
 
 // datastorePart is the datastore as a member of the site's group.

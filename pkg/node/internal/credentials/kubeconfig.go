@@ -1,4 +1,4 @@
-package node
+package credentials
 
 import (
 	"errors"
@@ -15,10 +15,11 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// writeAdminKubeconfig writes the file that people use. It holds its certificates, so that it can be carried elsewhere; it is
-// written again when they are renewed. It names the port of the LAN, not that of the proxy that finds a living API server: people copy the file
-// and put this machine's address in the place of 127.0.0.1. On this machine that port leads to a living one, too (formation.Mux.OrAnother).
-func writeAdminKubeconfig(cfg config.Config, p layout.Paths) error {
+// WriteAdminKubeconfig writes the administrator's kubeconfig. The certificates are embedded so that the file can be
+// copied, and it must be rewritten when they are renewed. It names the LAN port and not the local API proxy's, because
+// users copy the file and replace 127.0.0.1 with the server's address. On this machine that port also fails over to
+// another API server (formation.Mux.OrAnother).
+func WriteAdminKubeconfig(cfg config.Config, p layout.Paths) error {
 	creds, err := pki.EmbedFiles(p.ServerCA.Cert, p.Admin)
 	if err != nil {
 		return err
