@@ -19,20 +19,20 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
-	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
-	"github.com/atollhq/atoll/pkg/formation/identity"
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
+	"github.com/atollhq/atoll/pkg/node/internal/membership"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/status"
 )
 
 // siteServer is what a server has to do with the other servers of its site.
@@ -42,7 +42,7 @@ type siteServer struct {
 	peers   *formation.PeerNet
 	members *members.Keeper
 	store   *datastore.Store
-	leads   *leadership
+	leads   *membership.Leadership
 	client  *clientv3.Client // of the datastore on this server
 }
 
@@ -161,19 +161,7 @@ func (s *siteServer) view() members.View {
 	if s.store == nil {
 		return members.View{}
 	}
-	return viewOf(s.store.Status().Group)
-}
-
-func viewOf(g group.Status) members.View {
-	// Of a group that has had a leader for a while, the last entry is of that leader's term.
-	v := members.View{Self: g.ID, Leader: g.Leader, Peers: map[uint64]members.Peer{}, Voters: g.Voters, Committed: forming.Entry{Term: g.Term, Index: g.Committed}}
-	if g.Leader != g.ID { // which may have told clients of what others have not yet heard to be committed
-		v.Committed.Index = g.Index
-	}
-	for _, p := range g.Peers {
-		v.Peers[p.ID] = members.Peer{Heard: p.Heard, Behind: g.Index - min(g.Index, p.Match)}
-	}
-	return v
+	return membership.View(s.store.Status().Group)
 }
 
 // siteNodes are the nodes of the site's API, once this server has one.
@@ -225,7 +213,7 @@ func (n *Node) datastorePart(s *siteServer, m formation.Membership) run.Componen
 	cfg := datastore.Config{
 		Name: n.cfg.NodeName, Dir: n.paths.Datastore, Socket: n.paths.DatastoreSocket, ProgressEvery: 30 * time.Second, LearnersServe: true,
 		Endpoint: n.cfg.DatastoreEndpoint.Reveal(), CAFile: n.cfg.DatastoreCAFile, CertFile: n.cfg.DatastoreCertFile, KeyFile: n.cfg.DatastoreKeyFile,
-		PeerURL: formation.PeerURL(m.Self.Box), Bootstrap: bootstrap(m, s.box.Boxes()),
+		PeerURL: formation.PeerURL(m.Self.Box), Bootstrap: membership.Bootstrap(m, s.box.Boxes()),
 		Peers: &datastore.Peers{Listener: s.peers, Verify: s.peers.Verify, Dial: func(ctx context.Context, to *etcdserverpb.Member) (net.Conn, error) {
 			return s.peers.Dial(ctx, formation.BoxOf(to.PeerURLs))
 		}},
@@ -233,42 +221,11 @@ func (n *Node) datastorePart(s *siteServer, m formation.Membership) run.Componen
 	// A server that is alone must start its pods, from what it knows. Its status says that this may be old.
 	cfg.DegradedAfter, cfg.Fresh = 10*time.Second, !m.Lived
 	s.store = datastore.New(cfg, n.log)
-	s.leads = &leadership{store: s.store}
+	s.leads = membership.NewLeadership(s.store)
 	n.trouble(s.store.Trouble)
 	return run.Func("datastore", func(ctx context.Context, ready func()) error {
 		return n.runStore(ctx, s, ready)
 	})
-}
-
-// bootstrap says with whom the datastore begins when it has no data. seen are the boxes of the site that were ever seen. A server that has run before
-// has lost its data then, and does not begin again as the same member: it asks the others, as a joiner does, and hears that it is known.
-func bootstrap(m formation.Membership, seen []formation.Place) datastore.Bootstrap {
-	b := datastore.Bootstrap{ClusterID: m.Group, Join: m.Joined}
-	members := m.Members
-	if m.Lived {
-		for _, box := range seen {
-			if !slices.ContainsFunc(members, func(member forming.Member) bool { return member.Box == box.Box }) {
-				members = append(slices.Clip(members), forming.Member{Box: box.Box, Name: box.Name})
-			}
-		}
-		b.Join = b.Join || len(members) > 1
-	}
-	for _, member := range members {
-		b.Members = append(b.Members, &etcdserverpb.Member{ID: identity.MemberID(member.Box), Name: member.Name, PeerURLs: []string{formation.PeerURL(member.Box)}})
-	}
-	return b
-}
-
-// goesOnWithout tells from the end of the datastore that the group does without this server as it is: it was removed, or its data is lost and what it
-// had promised with it. A joiner may be faster than the news of its seat.
-func goesOnWithout(err error, attempt int) bool {
-	switch {
-	case errors.Is(err, group.ErrRemoved):
-		return true
-	case errors.Is(err, datastore.ErrNotMember):
-		return attempt >= 10
-	}
-	return errors.Is(err, datastore.ErrUsedID) && !errors.Is(err, datastore.ErrDamaged) // else there is something to rescue
 }
 
 // runStore runs the datastore. A server without which the group goes on begins again as a blank box under a new key, for which the process has to
@@ -280,7 +237,7 @@ func (n *Node) runStore(ctx context.Context, s *siteServer, ready func()) error 
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return err
-		case goesOnWithout(err, attempt):
+		case membership.MustRejoin(err, attempt):
 			n.log.Warn("the site goes on without this server; it joins again as a new node", "err", err)
 			return errors.Join(remedy.Instead(fmt.Errorf("start again as a blank node: %w", err), "start it again, if no init system does: it then joins its site as a new server"), s.box.StartOver())
 		case errors.Is(err, datastore.ErrNotMember):
@@ -330,4 +287,16 @@ func (n *Node) localFirst(servers func() []string) func() []string {
 			return slices.ContainsFunc(own, func(a netip.Addr) bool { return strings.HasPrefix(u, "https://"+net.JoinHostPort(a.String(), "")) })
 		})...)
 	}
+}
+
+// servers lists the members of the datastore for the status page.
+func (s *siteServer) servers(ctx context.Context) []status.Server {
+	if s.store == nil || !s.store.Status().Serving { // somebody else's datastore knows no servers, and an etcd is not even behind our socket
+		return nil
+	}
+	list, err := s.members.Members(ctx)
+	if err != nil {
+		return nil
+	}
+	return membership.Servers(list, s.store.Status().Group)
 }

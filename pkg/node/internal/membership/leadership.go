@@ -1,0 +1,65 @@
+package membership
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/atollhq/atoll/pkg/datastore"
+)
+
+// settleAfter is how long a server must lead before it starts work that only one server may do. By then a former leader
+// without quorum has stepped down: Raft takes one to two election timeouts of a second.
+const settleAfter = 2500 * time.Millisecond
+
+// Leadership elects the server for singleton work by following the datastore's leader, so it needs no Lease writes.
+type Leadership struct {
+	store *datastore.Store
+
+	mu      sync.Mutex
+	term    uint64
+	since   time.Time
+	settled bool
+}
+
+// NewLeadership follows the leader of store.
+func NewLeadership(store *datastore.Store) *Leadership { return &Leadership{store: store} }
+
+// Term implements vip.Leadership.
+func (l *Leadership) Term() (term uint64, leading bool) { return l.store.Leading() }
+
+// Confirm implements vip.Leadership.
+func (l *Leadership) Confirm(ctx context.Context) error { return l.store.Confirm(ctx) }
+
+// Leads reports whether this server believes that it is the leader.
+func (l *Leadership) Leads() bool {
+	_, leads := l.store.Leading()
+	return leads
+}
+
+// Settled reports whether this server has led long enough that no other server still does. A sole voter need not wait.
+func (l *Leadership) Settled() bool {
+	term, leads := l.store.Leading()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !leads {
+		l.since, l.settled = time.Time{}, false
+		return false
+	}
+	if l.since.IsZero() || l.term != term {
+		l.term, l.since, l.settled = term, time.Now(), l.soleVoter()
+	}
+	l.settled = l.settled || time.Since(l.since) >= settleAfter
+	return l.settled
+}
+
+func (l *Leadership) soleVoter() bool {
+	g := l.store.Status().Group
+	return g.Voters == 1 && !g.Joint
+}
+
+// Quorum reports whether a majority of the members was heard recently. The result is meaningful on the leader only.
+func (l *Leadership) Quorum() bool {
+	g := l.store.Status().Group
+	return g.Leader != 0 && g.Reachable >= g.Needed
+}
