@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/controllers"
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/kube/process"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
@@ -73,8 +74,8 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 	})
 	// Both here, because a process can have one API server.
 	t.Run("a server finds its API ready that answers nobody without a certificate", func(t *testing.T) {
-		local := &localAPI{url: "https://" + listener.Addr().String() + "/readyz", ca: p.ServerCA.Cert, client: p.AgentClient}
-		waitFor(t, 10*time.Second, "it is ready", func() bool { return local.ask(t.Context()) == nil })
+		local := &health.APIProbe{URL: "https://" + listener.Addr().String() + "/readyz", CAFile: p.ServerCA.Cert, CertFile: p.AgentClient}
+		waitFor(t, 10*time.Second, "it is ready", func() bool { return local.Check(t.Context()) == nil })
 	})
 	t.Run("an agent is deleted", l.deleted)
 	t.Run("leases are stolen", l.stolen)

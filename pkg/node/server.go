@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/servicelb"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
@@ -149,7 +150,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 
 	parts := &run.Group{Log: n.log}
 	parts.Add(n.renewer(), run.Restartable())
-	parts.Add(clockWatch(time.Now, time.Minute))
+	parts.Add(health.ClockWatch(time.Now, time.Minute))
 	supervisor, err := n.supervisor(mux, site)
 	if err != nil {
 		return err

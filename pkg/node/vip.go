@@ -2,31 +2,22 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/vip"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
-)
-
-const (
-	healthEvery  = time.Second
-	healthWithin = 2 * time.Second
 )
 
 // vipAddress is the address that always leads to a living server, as far as it is known: the site may choose it.
@@ -109,10 +100,10 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	if n.cfg.VIP == "" {
 		return nil
 	}
-	local := &localAPI{url: n.cfg.LocalURL() + "/readyz", ca: n.paths.ServerCA.Cert, client: n.paths.AgentClient, leads: site.leads.Leads}
+	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient, Leads: site.leads.Leads}
 	cfg := vip.Config{
 		Address: n.cfg.SharedAddress(), Leadership: site.leads, LAN: vip.OnLANOf(func() netip.Addr { return n.addr }),
-		Healthy: local.healthy.Load, Changed: n.vipChanged,
+		Healthy: local.Healthy, Changed: n.vipChanged,
 		Yield: func(ctx context.Context) {
 			n.log.Warn("the API of this server does not answer; another server shall lead")
 			if err := site.store.TransferLeader(ctx); err != nil {
@@ -129,7 +120,7 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	}
 	n.trouble(holder.Problems, n.vipTrouble(holder))
 	n.vip.hold(holder)
-	g.Add(run.Func("api-health", local.run))
+	g.Add(run.Func("api-health", local.Run))
 	g.Add(holder, run.Needs(store), run.Restartable())
 	return nil
 }
@@ -142,67 +133,6 @@ func (n *Node) vipTrouble(h *vip.Holder) func() []error {
 		}
 		return nil
 	}
-}
-
-// localAPI asks the API server of this machine whether it is ready, while this server leads.
-type localAPI struct {
-	url, ca string
-	client  string // file with a certificate and its key: the owner may have an API that answers nobody without
-	leads   func() bool
-	healthy atomic.Bool
-}
-
-func (l *localAPI) run(ctx context.Context, ready func()) error {
-	ready()
-	tick := time.NewTicker(healthEvery / 5)
-	defer tick.Stop()
-	var asked time.Time
-	for {
-		switch led := l.leads(); {
-		case !led:
-			asked = time.Time{}
-		case asked.IsZero() || time.Since(asked) >= healthEvery:
-			asked = time.Now()
-			l.healthy.Store(l.ask(ctx) == nil)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-	}
-}
-
-// ask makes a connection each time: one that is kept would hide that no new one is taken.
-func (l *localAPI) ask(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, healthWithin)
-	defer cancel()
-	pem, err := os.ReadFile(l.ca)
-	if err != nil {
-		return err
-	}
-	pair, err := tls.LoadX509KeyPair(l.client, l.client)
-	if err != nil {
-		return err
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(pem)
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{
-		RootCAs: roots, MinVersion: tls.VersionTLS12, ServerName: "kubernetes", Certificates: []tls.Certificate{pair},
-	}}}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, l.url, nil)
-	if err != nil {
-		return err
-	}
-	answer, err := client.Do(r)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("the API says %s", answer.Status)
-	}
-	return nil
 }
 
 // vipURL is the URL of the API at the site's address, or "".

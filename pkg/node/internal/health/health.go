@@ -1,5 +1,6 @@
 // Package health finds the problems that `atoll status` shows: those that components report, those of the machine and
 // its disk, and those that the Kubernetes API shows for the node and its workloads.
+// It also watches the clock and the local API server.
 package health
 
 import (

@@ -1,10 +1,12 @@
-package node
+package health_test
 
 import (
 	"context"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 )
 
 func TestClockWatchEndsTheProcessOnlyWhenItMust(t *testing.T) {
@@ -34,7 +36,7 @@ func TestClockWatchEndsTheProcessOnlyWhenItMust(t *testing.T) {
 				now := func() time.Time { return time.Now().Add(row.off(int(time.Since(began) / time.Minute))) }
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
-				if err := clockWatch(now, time.Minute).Run(ctx, func() {}); (err != nil) != row.ends {
+				if err := health.ClockWatch(now, time.Minute).Run(ctx, func() {}); (err != nil) != row.ends {
 					t.Errorf("Run = %v", err)
 				}
 			})
