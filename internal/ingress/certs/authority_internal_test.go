@@ -1,0 +1,68 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func TestRenewal(t *testing.T) {
+	now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	ca, other := must(parseAuthority(must(newAuthority(now)), now)), must(parseAuthority(must(newAuthority(now)), now))
+	one := subject{addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
+	cert := must(ca.issue(one, now))["tls.crt"]
+	for name, row := range map[string]struct {
+		ca      *authority
+		subject subject
+		after   time.Duration
+		current bool
+	}{
+		"after 90 days":                     {ca, one, 90 * day, true},
+		"after 100 days":                    {ca, one, 100 * day, false},
+		"issued by a clock that ran ahead":  {ca, one, -100 * day, false},
+		"the CA was replaced":               {other, one, 0, false},
+		"a node has a new address":          {ca, subject{addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}, 0, false},
+		"an address is unknown for a while": {ca, subject{}, 0, true},
+	} {
+		if got := row.ca.current(cert, row.subject, now.Add(row.after)); got != row.current {
+			t.Errorf("%s: current is %v", name, got)
+		}
+	}
+}
+
+func TestOwnersCA(t *testing.T) {
+	now := time.Now()
+	template := func(name string) *x509.Certificate {
+		c := &x509.Certificate{NotAfter: now.Add(day), IsCA: true, BasicConstraintsValid: true}
+		c.Subject.CommonName = name
+		return c
+	}
+	root := must(parseAuthority(must(sign(template("root"), nil)), now))
+	data := must(sign(template("shop"), root))
+	ca := must(parseAuthority(data, now))
+	leaf := must(ca.issue(subject{host: "*.shop.test"}, now))
+	pair := must(tls.X509KeyPair(leaf["tls.crt"], leaf["tls.key"]))
+
+	options := x509.VerifyOptions{DNSName: "till.shop.test", Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
+	options.Roots.AddCert(root.cert)
+	options.Intermediates.AppendCertsFromPEM(leaf["tls.crt"])
+	if _, err := pair.Leaf.Verify(options); err != nil || !ca.current(leaf["tls.crt"], subject{}, now) {
+		t.Errorf("a certificate from an intermediate CA does not verify with the root alone, or is due at once: %v", err)
+	}
+	if _, err := parseAuthority(leaf, now); err == nil || !strings.Contains(err.Error(), "not a CA") {
+		t.Errorf("a server's certificate as the CA: %v", err)
+	}
+	if _, err := parseAuthority(data, now.Add(2*day)); err == nil || !strings.Contains(err.Error(), "expired") {
+		t.Errorf("an expired CA: %v", err)
+	}
+}
