@@ -62,10 +62,14 @@ type Decision struct {
 func Assign(services []*corev1.Service, nodes []*corev1.Node, endpoints []*discoveryv1.EndpointSlice, reserved []Port) map[Key]Decision {
 	nodes = usable(nodes)
 	claims := nodePorts(services)
+	ingress := ingressPorts(nodes)
 	out := map[Key]Decision{}
 	for _, svc := range inOrder(services) {
 		key := Key{svc.Namespace, svc.Name}
 		d := refuse(svc, claims, reserved)
+		if d.Reason == "" && !holds(svc) { // the ingress controller gives way to a Service that already has its ports
+			d = refuseIngressPorts(svc, ingress)
+		}
 		if d.Reason == "" {
 			d = place(svc, nodes, endpoints)
 			// A Service that waits for endpoints keeps its ports: it will be back.

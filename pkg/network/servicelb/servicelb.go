@@ -36,6 +36,8 @@ import (
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
+
+	"github.com/atollhq/atoll/internal/ingress/annotation"
 )
 
 const (
@@ -273,7 +275,8 @@ func changed(before, after any) bool {
 	switch a := before.(type) {
 	case *corev1.Node:
 		b, ok := after.(*corev1.Node)
-		return !ok || mayServe(a) != mayServe(b) || isReady(a) != isReady(b) || !slices.Equal(a.Status.Addresses, b.Status.Addresses)
+		return !ok || mayServe(a) != mayServe(b) || isReady(a) != isReady(b) || !slices.Equal(a.Status.Addresses, b.Status.Addresses) ||
+			a.Annotations[annotation.NodePorts] != b.Annotations[annotation.NodePorts]
 	case *discoveryv1.EndpointSlice:
 		b, ok := after.(*discoveryv1.EndpointSlice)
 		return !ok || !apiequality.Semantic.DeepEqual(a.Endpoints, b.Endpoints)
