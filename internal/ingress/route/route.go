@@ -38,6 +38,9 @@ type Listener struct {
 	Hosts []VirtualHost `json:"hosts,omitempty"`
 }
 
+// Bind returns the local address and port, which identify the listener's socket from one table to the next.
+func (l Listener) Bind() netip.AddrPort { return netip.AddrPortFrom(l.Address, l.Port) }
+
 // TLS is how a listener terminates TLS.
 type TLS struct {
 	// Certificates are selected by SNI: the most specific host pattern wins, and among equals the first certificate that
