@@ -16,9 +16,10 @@ CC=gcc
 [ "$GOARCH" = "$HOST_ARCH" ] || CC=$TRIPLET-gcc
 export GOARCH CC
 
-# Every file of this folder, the compilers and the architecture.
+# Every file of this folder, the sources of our own binaries, the compilers and the architecture.
 inputs() {
-	find . ../../pkg/network/policy/cniplugin -type f ! -name '*_test.go' | LC_ALL=C sort | xargs sha256sum
+	find . ../../pkg/network/policy/cniplugin ../../internal/ingress/{atoll-ingress,control,proxy,route} \
+		-type f ! -name '*_test.go' ! -path '*/testdata/*' | LC_ALL=C sort | xargs sha256sum
 	go version
 	"$CC" --version | head -n 1
 	echo "$GOARCH"
@@ -57,6 +58,11 @@ build_cni() {
 # Our own CNI plugin is in the module of atoll, beside the controller that it asks. It needs the standard library alone.
 build_policy() {
 	(cd "$ROOT" && CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -ldflags '-s -w' -o "$STAGE/cni/atoll-policy" ./pkg/network/policy/cniplugin/atoll-policy)
+}
+
+# The ingress proxy is a binary of its own because it outlives atoll, and a second atoll process would cost far more memory.
+build_ingress() {
+	(cd "$ROOT" && CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -ldflags '-s -w' -o "$STAGE/bin/atoll-ingress" ./internal/ingress/atoll-ingress)
 }
 
 build_hosttools() {
@@ -120,6 +126,8 @@ keep_out
 	step "bundle $GOARCH: CNI plugins $(module_version go.mod github.com/containernetworking/plugins), as one program"
 	build_cni
 	build_policy
+	step "bundle $GOARCH: ingress proxy"
+	build_ingress
 	step "bundle $GOARCH: nft, mount, umount, modprobe, pause"
 	build_hosttools
 	build_pause

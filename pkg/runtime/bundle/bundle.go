@@ -4,7 +4,7 @@
 // The build leaves two files in payload/<arch>: bundle.tar.zst and MANIFEST, which lists every file with its size and SHA-256.
 // Both are embedded. The folder on disk is named after the SHA-256 of the manifest, which therefore pins every byte in it:
 //
-//	<data-dir>/data/<sha256>/bin/      containerd-shim-runc-v2, runc, nft: put it in PATH before the host's folders
+//	<data-dir>/data/<sha256>/bin/      containerd-shim-runc-v2, runc, nft, atoll-ingress: put it in PATH before the host's folders
 //	<data-dir>/data/<sha256>/bin/aux/  mount, umount, modprobe: put it in PATH after them, for hosts that have none
 //	<data-dir>/data/<sha256>/cni/      CNI plugins        images/  pause.tar        lib/nft/  what nft loads
 //	<data-dir>/data/<sha256>/.verified what the files looked like when their content was last known to be good and on the disk
