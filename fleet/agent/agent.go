@@ -307,6 +307,9 @@ func (a *Agent) Retry() {
 // Troubles are for the status page: a hub that does not take the site, and apps that are not well, each in a line.
 func (a *Agent) Troubles() []error {
 	var out []error
+	if err := a.depot.problem(); err != nil {
+		out = append(out, err)
+	}
 	s := a.Status()
 	if s.Channel != nil && s.Channel.Refused != nil && !expired(s.Channel) {
 		out = append(out, s.Channel.Refused)

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 )
 
@@ -30,6 +32,9 @@ type depot struct {
 	store *content.Store
 	kv    KV
 	log   *slog.Logger
+	// refused is set when this disk has a record of a newer format. Falling back to an earlier file would apply an old
+	// release, so the depot then offers and accepts nothing.
+	refused error
 
 	mu  sync.Mutex
 	now *wire.Desired // newest on this disk
@@ -37,6 +42,7 @@ type depot struct {
 	// good are bundles that apps may go back to; they stay, however old. Nothing is removed before it is known which.
 	good      map[wire.Digest]bool
 	goodKnown bool
+	tooNew    error // why the datastore's record was last refused, or nil
 }
 
 // record says which document was accepted.
@@ -73,6 +79,10 @@ func openDepot(dir string, store *content.Store, kv KV, log *slog.Logger) (*depo
 	}
 	for _, f := range slices.Backward(files) { // the newest that is whole
 		rec, want, err := d.load(f)
+		if errors.Is(err, versioned.ErrNewer) {
+			d.refused = err
+			break
+		}
 		if err != nil {
 			log.Warn("an accepted release on this disk cannot be used", "file", f, "err", err)
 			continue
@@ -103,6 +113,9 @@ func (d *depot) load(file string) (record, *wire.Desired, error) {
 	var rec record
 	data, err := os.ReadFile(filepath.Join(d.dir, file))
 	if err != nil {
+		return rec, nil, err
+	}
+	if err := acceptedFormat.Check(filepath.Join(d.dir, file), data); err != nil {
 		return rec, nil, err
 	}
 	if err := wire.Unmarshal(data, &rec); err != nil {
@@ -192,7 +205,7 @@ func (d *depot) publish(ctx context.Context, rec record, want *wire.Desired) err
 			return err
 		}
 	}
-	data, err := json.Marshal(rec)
+	data, err := acceptedFormat.Marshal(rec)
 	if err != nil {
 		return err
 	}
@@ -216,11 +229,28 @@ func digests(rec record, want *wire.Desired) []wire.Digest {
 }
 
 func (d *depot) accepted(ctx context.Context) (rec record, revision int64, err error) {
+	if d.refused != nil {
+		return rec, 0, d.refused
+	}
 	data, revision, err := d.kv.Get(ctx, keyAccepted)
+	if err != nil {
+		return rec, revision, err
+	}
+	err = acceptedFormat.Check("the record of the accepted release", data)
+	d.mu.Lock()
+	d.tooNew = err
+	d.mu.Unlock()
 	if err != nil || data == nil {
 		return rec, revision, err
 	}
 	return rec, revision, wire.Unmarshal(data, &rec)
+}
+
+// problem returns an error while a record of a newer format stops the depot.
+func (d *depot) problem() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return cmp.Or(d.refused, d.tooNew)
 }
 
 func (d *depot) publishBlob(ctx context.Context, digest wire.Digest) error {
@@ -372,7 +402,7 @@ func (d *depot) settle(ctx context.Context) error {
 
 // keep writes which release was accepted to this disk, and forgets all but the last three.
 func (d *depot) keep(rec record, want *wire.Desired) error {
-	data, err := json.Marshal(rec)
+	data, err := acceptedFormat.Marshal(rec)
 	if err != nil {
 		return err
 	}

@@ -83,6 +83,16 @@ var errDeposed = errors.New("another server of the site works for the hub now")
 // errOvertaken tells that a value is not as it was read. That may be a write of this agent's own that was given up and came late: it looks again.
 var errOvertaken = errors.New("what the site remembers of the app has changed meanwhile")
 
+func decodeInventoryHead(app string, data []byte) (h blobHead, err error) {
+	if err := inventoryFormat.Check("the inventory of "+app, data); err != nil {
+		return h, err
+	}
+	if err := wire.Unmarshal(data, &h); err != nil {
+		return h, fmt.Errorf("read the inventory of %s: %w", app, err)
+	}
+	return h, nil
+}
+
 // readInventory returns that of an app, and its revision.
 func readInventory(ctx context.Context, kv KV, app string) (inventory, int64, error) {
 	inv := inventory{App: app}
@@ -90,9 +100,9 @@ func readInventory(ctx context.Context, kv KV, app string) (inventory, int64, er
 	if err != nil || head == nil {
 		return inv, revision, err
 	}
-	var h blobHead
-	if err := wire.Unmarshal(head, &h); err != nil {
-		return inv, revision, fmt.Errorf("read the inventory of %s: %w", app, err)
+	h, err := decodeInventoryHead(app, head)
+	if err != nil {
+		return inv, revision, err
 	}
 	var packed []byte
 	for n := range h.Pieces {
@@ -118,9 +128,9 @@ func fence(ctx context.Context, kv KV, app string, epoch uint64) error {
 	if err != nil || head == nil {
 		return err
 	}
-	var h blobHead
-	if err := wire.Unmarshal(head, &h); err != nil {
-		return fmt.Errorf("read the inventory of %s: %w", app, err)
+	h, err := decodeInventoryHead(app, head)
+	if err != nil {
+		return err
 	}
 	if h.Epoch > epoch {
 		return errDeposed
@@ -135,8 +145,8 @@ func writeInventory(ctx context.Context, kv KV, inv inventory, revision int64) (
 	if old, now, err := kv.Get(ctx, key); err != nil {
 		return 0, err
 	} else if old != nil {
-		var h blobHead
-		if err := wire.Unmarshal(old, &h); err != nil {
+		h, err := decodeInventoryHead(inv.App, old)
+		if err != nil {
 			return 0, err
 		}
 		if h.Epoch > inv.Epoch {
@@ -162,7 +172,7 @@ func writeInventory(ctx context.Context, kv KV, inv inventory, revision int64) (
 		}
 		h.Pieces++
 	}
-	text, err := json.Marshal(h)
+	text, err := inventoryFormat.Marshal(h)
 	if err != nil {
 		return 0, err
 	}

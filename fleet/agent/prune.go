@@ -44,6 +44,9 @@ func (w *worker) remove(ctx context.Context, name string, s *appState) {
 	if err == nil && inv.Epoch > w.epoch {
 		return
 	}
+	if err == nil { // a record of a newer format must not be deleted either
+		_, err = readTrial(ctx, w.cfg.KV, name)
+	}
 	var uninstall *hookRun
 	if err == nil {
 		s.run = nil

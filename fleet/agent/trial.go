@@ -3,7 +3,6 @@ package agent
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,6 +31,9 @@ func readTrial(ctx context.Context, kv KV, app string) (*trial, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := trialFormat.Check("the health record of "+app, data); err != nil {
+		return nil, err
+	}
 	t := &trial{}
 	if data != nil {
 		if err := wire.Unmarshal(data, t); err != nil {
@@ -47,7 +49,7 @@ func (t *trial) write(ctx context.Context, kv KV, app string, epoch uint64) erro
 	if err := fence(ctx, kv, app, epoch); err != nil {
 		return err
 	}
-	data, err := json.Marshal(t)
+	data, err := trialFormat.Marshal(t)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/internal/versioned"
 )
 
 // Identity is what a site has of its own for the hub. All servers of the site have the same; nobody else has it.
@@ -35,6 +35,8 @@ type Identity struct {
 	// Next are the keys with which the site asks to be let in again, while the hub refuses these. They take their place when they are in.
 	Next *Identity `json:"next,omitempty"`
 }
+
+const identityFormat versioned.Format = 1
 
 // NewIdentity makes the keys.
 func NewIdentity(hub string) (Identity, error) {
@@ -113,6 +115,9 @@ func (i Identity) renewAt() time.Time {
 
 // parseIdentity reads what is on disk or was shared.
 func parseIdentity(data []byte) (Identity, error) {
+	if err := identityFormat.Check("the identity of this site", data); err != nil {
+		return Identity{}, err
+	}
 	var i Identity
 	if err := wire.Unmarshal(data, &i); err != nil {
 		return Identity{}, fmt.Errorf("read the identity of this site: %w", err)
@@ -150,7 +155,7 @@ func newWrapper(secret []byte) (wrapper, error) {
 }
 
 func (w wrapper) seal(i Identity) ([]byte, error) {
-	plain, err := json.Marshal(i)
+	plain, err := identityFormat.Marshal(i)
 	if err != nil {
 		return nil, err
 	}

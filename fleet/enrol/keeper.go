@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -92,6 +92,9 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 		return nil, fmt.Errorf("read the identity of this site: %w", err)
 	default:
 		id, err := parseIdentity(data)
+		if errors.Is(err, versioned.ErrNewer) { // the node starts all the same; advance reports the file
+			break
+		}
 		if err != nil { // the others have it, or a new one is made
 			cfg.Log.Warn("the identity of this site on this disk is damaged and is fetched anew", "err", err)
 			break
@@ -165,6 +168,9 @@ func (k *Keeper) step(ctx context.Context) time.Duration {
 }
 
 func (k *Keeper) advance(ctx context.Context) (time.Duration, error) {
+	if err := identityFormat.CheckFile(k.cfg.File); err != nil {
+		return keepEvery, err
+	}
 	id, revision, err := k.shared(ctx)
 	if err != nil {
 		return keepEarly, err
@@ -207,6 +213,9 @@ func (k *Keeper) shared(ctx context.Context) (Identity, int64, error) {
 		if err == nil && id.Hub == k.cfg.Client.URL {
 			return id, revision, k.take(id)
 		}
+		if errors.Is(err, versioned.ErrNewer) {
+			return Identity{}, 0, err
+		}
 		if err != nil && !have {
 			return Identity{}, 0, remedy.Wrap(err, "start all servers of the site with the same site token")
 		}
@@ -240,7 +249,7 @@ func (k *Keeper) share(ctx context.Context, id Identity, revision int64) (int64,
 
 // take keeps an identity on this server.
 func (k *Keeper) take(id Identity) error {
-	data, err := json.Marshal(id)
+	data, err := identityFormat.Marshal(id)
 	if err != nil {
 		return err
 	}

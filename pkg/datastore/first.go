@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -44,12 +45,17 @@ type cardMember struct {
 	PeerURLs []string `json:"peerURLs,omitempty"`
 }
 
+const cardFormat versioned.Format = 1
+
 func cardFile(dir string) string { return filepath.Join(dir, "member.json") }
 
 func readCard(dir string) (card, error) {
 	var c card
 	data, err := os.ReadFile(cardFile(dir))
 	if err != nil {
+		return c, err
+	}
+	if err := cardFormat.Check(cardFile(dir), data); err != nil {
 		return c, err
 	}
 	return c, json.Unmarshal(data, &c)
@@ -62,11 +68,14 @@ func GroupOf(dir string) (uint64, error) {
 }
 
 func writeCard(dir string, id state.Identity, members []*etcdserverpb.Member) error {
+	if err := cardFormat.CheckFile(cardFile(dir)); err != nil {
+		return err
+	}
 	c := card{ClusterID: id.ClusterID, MemberID: id.MemberID}
 	for _, m := range members {
 		c.Members = append(c.Members, cardMember{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs})
 	}
-	data, err := json.MarshalIndent(c, "", "  ")
+	data, err := cardFormat.MarshalIndent(c)
 	if err != nil {
 		return err
 	}
@@ -90,6 +99,9 @@ func (s *Store) prepare(ctx context.Context) error {
 	dir := s.cfg.Dir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return remedy.Wrap(fmt.Errorf("make datastore directory: %w", err), "make %s writable, or choose another data directory", dir)
+	}
+	if err := cardFormat.CheckFile(cardFile(dir)); err != nil {
+		return err
 	}
 	if err := UseReserve(dir, s.log); err != nil {
 		return err

@@ -66,6 +66,9 @@ func NewAgent(c AgentConfig, log *slog.Logger) *Agent {
 // no server can be reached. Whatever is wrong is logged once, shown by Problem, and tried again: a person may put it right elsewhere. Errors: ErrNameTaken
 // when another machine has taken the place of this one, see KeepName.
 func (a *Agent) Join(ctx context.Context) (Cluster, error) {
+	if err := clusterFormat.CheckFile(a.clusterFile()); err != nil {
+		return Cluster{}, err
+	}
 	renew, err := pki.NodeValid(a.DataDir, a.NodeName, a.Addresses(), a.Clock.Read())
 	if err == nil {
 		if cluster, readErr := a.load(); readErr == nil {
@@ -383,7 +386,7 @@ func (a *Agent) clusterFile() string { return filepath.Join(a.DataDir, "agent", 
 
 // remember keeps the facts of the cluster for a start without a server.
 func (a *Agent) remember(cluster Cluster) error {
-	data, err := json.MarshalIndent(cluster, "", "  ")
+	data, err := clusterFormat.MarshalIndent(cluster)
 	if err != nil {
 		return err
 	}

@@ -161,6 +161,9 @@ func OpenBox(c BoxConfig, log *slog.Logger) (*Box, error) {
 	if err := os.MkdirAll(boxDir(c.DataDir), 0o700); err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("make the directory of this node: %w", err), "check that the data directory is writable and the disk is not full")
 	}
+	if err := directoryFormat.CheckFile(directoryFile(c.DataDir)); err != nil {
+		return nil, err
+	}
 	var err error
 	if b.record, err = readRecord(recordFile(c.DataDir)); err != nil {
 		return nil, err
@@ -209,6 +212,9 @@ func readRecord(file string) (forming.Record, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
+	if err := recordFormat.Check(file, data); err != nil {
+		return r, err
+	}
 	if err == nil {
 		err = json.Unmarshal(data, &r)
 	}
@@ -229,6 +235,9 @@ func ForgetIfBlank(dataDir string) (bool, error) {
 	if err != nil || r.Vote != forming.Blank || r.Returns {
 		return false, err
 	}
+	if err := directoryFormat.CheckFile(directoryFile(dataDir)); err != nil {
+		return false, err
+	}
 	for _, file := range []string{directoryFile(dataDir), recordFile(dataDir)} { // without a record OpenBox makes a new key
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, fmt.Errorf("forget the site for which this node has waited: %w", err)
@@ -239,7 +248,7 @@ func ForgetIfBlank(dataDir string) (bool, error) {
 
 // write makes a record durable. Nobody is shown it before.
 func (b *Box) write(r forming.Record) error {
-	data, err := json.MarshalIndent(r, "", "  ")
+	data, err := recordFormat.MarshalIndent(r)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func openDirectory(file string) *directory {
 		return d // hints only: without them there is multicast
 	}
 	var known []Place
-	if json.Unmarshal(data, &known) != nil {
+	if directoryFormat.Check(file, data) != nil || json.Unmarshal(data, &known) != nil {
 		return d
 	}
 	for _, p := range known {
@@ -148,7 +148,7 @@ func (d *directory) listLocked() []Place {
 
 // save writes the directory; what is in it changes when boxes come and go or get other addresses, so seldom.
 func (d *directory) save() error {
-	data, err := json.MarshalIndent(d.list(), "", "  ")
+	data, err := directoryFormat.MarshalIndent(d.list())
 	if err != nil {
 		return err
 	}

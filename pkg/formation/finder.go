@@ -44,6 +44,10 @@ type Finder struct {
 
 // NewFinder prepares a finder.
 func NewFinder(c FinderConfig, log *slog.Logger) (*Finder, error) {
+	hints := filepath.Join(c.Folder, "boxes.json")
+	if err := directoryFormat.CheckFile(hints); err != nil {
+		return nil, err
+	}
 	id, err := identity.Passing()
 	if err != nil {
 		return nil, err
@@ -55,7 +59,7 @@ func NewFinder(c FinderConfig, log *slog.Logger) (*Finder, error) {
 	f := &Finder{Silent: func() bool { return false }, box: &Box{
 		BoxConfig: BoxConfig{Token: c.Token, Name: c.Name, Hints: c.Hints, Addresses: func() []netip.Addr { return nil }},
 		log:       log.With("component", "finder"), instance: rand.Uint64(), id: id, poke: make(chan struct{}, 1), wake: make(chan struct{}, 1),
-		dir: openDirectory(filepath.Join(c.Folder, "boxes.json")), views: map[string]seen{}, odd: map[string]bool{}, foreign: map[netip.Addr]time.Time{},
+		dir: openDirectory(hints), views: map[string]seen{}, odd: map[string]bool{}, foreign: map[netip.Addr]time.Time{},
 	}}
 	f.box.record.Box = id.Fingerprint()
 	f.box.http = newBoxClient(f.box)

@@ -33,6 +33,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
@@ -66,6 +67,8 @@ type Record struct {
 	Why      string    `json:"why,omitempty"`
 	Wish     string    `json:"wish,omitempty"` // whose upgrade it was, for who asks again
 }
+
+const recordFormat versioned.Format = 1
 
 // mostAttempts is how many times a new program is started that does not come as far as being healthy.
 const mostAttempts = 3
@@ -116,6 +119,9 @@ func (s Slot) Read() (r Record, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
+	if err := recordFormat.Check(s.record(), data); err != nil {
+		return r, err
+	}
 	if err == nil {
 		err = json.Unmarshal(data, &r)
 	}
@@ -126,7 +132,10 @@ func (s Slot) Read() (r Record, err error) {
 }
 
 func (s Slot) write(r Record) error {
-	data, err := json.MarshalIndent(r, "", "  ")
+	if err := recordFormat.CheckFile(s.record()); err != nil {
+		return err
+	}
+	data, err := recordFormat.MarshalIndent(r)
 	if err != nil {
 		return err
 	}
@@ -254,6 +263,9 @@ func (s Slot) Begin(p Program, wish string, now time.Time) error {
 	if from == p.Sum {
 		return nil
 	}
+	if err := recordFormat.CheckFile(s.record()); err != nil {
+		return err
+	}
 	// Somebody may have put another program into the file. The one that is known to work is to look after the trial.
 	if !sameFile(s.running(), s.Exe) {
 		if err := copyTo(s.running(), s.Exe, from); err != nil {
@@ -279,7 +291,7 @@ type Start string
 const (
 	AsEver Start = "as ever"
 	Become Start = "become the new program" // the one in Next
-	Trial  Start = "trial"                 // it is the new program, and has to show that it works
+	Trial  Start = "trial"                  // it is the new program, and has to show that it works
 )
 
 // Starting is called first of all. A record that cannot be read or written keeps no node from starting: the program that the init system starts is
@@ -287,6 +299,9 @@ const (
 func (s Slot) Starting() (Start, error) {
 	s.clean()
 	r, err := s.Read()
+	if errors.Is(err, versioned.ErrNewer) {
+		return AsEver, fmt.Errorf("%w: %w", ErrRecord, err)
+	}
 	if err != nil {
 		aside := s.record() + ".damaged"
 		return AsEver, remedy.Wrap(fmt.Errorf("%w; the file is %s now: %w", ErrRecord, aside, errors.Join(err, os.Rename(s.record(), aside))),

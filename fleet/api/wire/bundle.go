@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -101,11 +102,12 @@ func DecodeBundle(data []byte) (*Bundle, error) {
 		return nil, fmt.Errorf("read bundle: %d bytes are more than %d", len(data), MaxBundle)
 	}
 	var b Bundle
-	if err := Unmarshal(data, &b); err != nil {
-		return nil, fmt.Errorf("read bundle: %w", err)
+	err := Unmarshal(data, &b)
+	if err == nil {
+		err = b.check()
 	}
-	if err := b.check(); err != nil {
-		return nil, fmt.Errorf("read bundle: %w", err)
+	if err != nil { // a bundle of a higher level need not make sense to this binary, and the level is then the cause
+		return nil, fmt.Errorf("read bundle: %w", cmp.Or(b.Supported(), err))
 	}
 	if b.Requires > 0 {
 		delete(b.Variables, upgradeVariable)
