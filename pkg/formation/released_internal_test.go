@@ -2,7 +2,9 @@ package formation
 
 import (
 	"encoding/hex"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -34,5 +36,18 @@ func TestReleasedVectors(t *testing.T) {
 		if v.got != v.want {
 			t.Errorf("%s is %s, and was %s in the release", v.name, v.got, v.want)
 		}
+	}
+}
+
+func TestReleasedClusterFile(t *testing.T) {
+	a := &Agent{AgentConfig: AgentConfig{DataDir: t.TempDir()}}
+	tar := exec.Command("tar", "xf", "../../tests/compat/testdata/fixtures.tar.zst", "-C", a.DataDir, "--strip-components=2", "./agent")
+	if out, err := tar.CombinedOutput(); err != nil {
+		t.Fatalf("unpack the fixtures: %v\n%s", err, out)
+	}
+	c, err := a.load()
+	got := fmt.Sprint(c.ClusterCIDRs, c.ServiceCIDRs, c.ClusterDNS, c.Domain, len(c.APIServers), c.FlannelBackend)
+	if want := "[10.42.0.0/16] [10.43.0.0/16] [10.43.0.10]cluster.local1vxlan"; err != nil || got != want {
+		t.Errorf("cluster.json reads as %s, %v; want %s", got, err, want)
 	}
 }

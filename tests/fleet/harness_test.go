@@ -4,6 +4,7 @@ package fleet_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -49,6 +50,7 @@ type hubProcess struct {
 	flags   []string
 	in      []string // command before all others, which leads into the network that the hub is in
 	as      []string // command that runs the hub and takes its flags, in place of the binary
+	binary  string   // runs the hub and its client, in place of the binary under test
 	stock   string   // a kubectl for people, in place of that inside the binary
 	log     *os.File
 	cmd     *exec.Cmd
@@ -97,7 +99,7 @@ func (h *hubProcess) start() {
 	}
 	as := h.as
 	if as == nil {
-		as = []string{binary(h.t), "hub", "--data-dir", h.dir}
+		as = []string{cmp.Or(h.binary, binary(h.t)), "hub", "--data-dir", h.dir}
 	}
 	listen := h.listen
 	if listen == "" {
@@ -176,7 +178,7 @@ func (h *hubProcess) ask(args ...string) (string, error) {
 func (h *hubProcess) try(args ...string) (stdout, stderr string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	args = append(append(slices.Clone(h.in), binary(h.t)), args...)
+	args = append(append(slices.Clone(h.in), cmp.Or(h.binary, binary(h.t))), args...)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+h.kubeconfig(), "ATOLL_FLEET_KUBECONFIG="+h.kubeconfig(), "HOME="+h.t.TempDir())
 	var out, errs bytes.Buffer
