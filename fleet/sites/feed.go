@@ -63,7 +63,7 @@ func newFeed(db *database, log *slog.Logger) *feed {
 
 // load reads all sites, so that later changes are seen as what they are.
 func (f *feed) load(ctx context.Context) error {
-	if err := f.db.row(ctx, `SELECT value FROM counters WHERE name = 'version'`).Scan(&f.seen); err != nil {
+	if err := f.db.row(ctx, selectVersion).Scan(&f.seen); err != nil {
 		return err
 	}
 	f.oldest = f.seen
@@ -116,14 +116,28 @@ func (f *feed) run(ctx context.Context) {
 
 // catchUp returns when what was committed before the call is remembered.
 func (f *feed) catchUp(ctx context.Context) error {
+	if err := f.lockReading(ctx); err != nil {
+		return err
+	}
+	defer f.unlockReading()
+	return f.readAll(ctx, f.db)
+}
+
+func (f *feed) lockReading(ctx context.Context) error {
 	select {
 	case f.reading <- struct{}{}:
-		defer func() { <-f.reading }()
+		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+func (f *feed) unlockReading() { <-f.reading }
+
+// readAll reads until no change is left. The caller holds the reading lock.
+func (f *feed) readAll(ctx context.Context, from reader) error {
 	for {
-		if n, err := f.read(ctx); err != nil || n < readAtOnce {
+		if n, err := f.read(ctx, from); err != nil || n < readAtOnce {
 			return err
 		}
 	}
@@ -162,11 +176,11 @@ func (f *feed) listenOnce(ctx context.Context) error {
 }
 
 // read takes the next changes in the order of their versions and returns how many there were.
-func (f *feed) read(ctx context.Context) (int, error) {
+func (f *feed) read(ctx context.Context, from reader) (int, error) {
 	f.mu.Lock()
 	since := f.seen
 	f.mu.Unlock()
-	events, err := f.changed(ctx, since)
+	events, err := f.changed(ctx, from, since)
 	if err != nil {
 		return 0, err
 	}
@@ -204,8 +218,8 @@ func (f *feed) read(ctx context.Context) (int, error) {
 
 // changed reads rows with a higher version. Deleted and living sites come from two tables; both are cut at the same version, so that
 // nothing between is skipped when there are more than fit.
-func (f *feed) changed(ctx context.Context, since int64) ([]Event, error) {
-	rows, err := f.db.query(ctx, `SELECT name, version, meta, spec, status, '' FROM sites WHERE version > ?
+func (f *feed) changed(ctx context.Context, from reader, since int64) ([]Event, error) {
+	rows, err := from.query(ctx, `SELECT name, version, meta, spec, status, '' FROM sites WHERE version > ?
 		UNION ALL SELECT name, version, '', '', '', object FROM gone_sites WHERE version > ? ORDER BY 2 LIMIT ?`, since, since, readAtOnce)
 	if err != nil {
 		return nil, err

@@ -18,6 +18,8 @@ import (
 
 const siteColumns = `name, version, meta, spec, status`
 
+const selectVersion = `SELECT value FROM counters WHERE name = 'version'`
+
 type scanner interface{ Scan(into ...any) error }
 
 // scanSite reads a row of siteColumns.
@@ -68,8 +70,17 @@ type Page struct {
 // List returns sites in the order of their names: those after a name, at most limit (0: all) that the selector takes.
 func (s *Store) List(ctx context.Context, selector labels.Selector, after string, limit int64) (Page, error) {
 	var page Page
-	// The version first: what is committed later may be in the page, and comes again with a watch from here.
-	if err := s.db.row(ctx, `SELECT value FROM counters WHERE name = 'version'`).Scan(&page.Version); err != nil {
+	var db reader = s.db
+	if after == "" { // a watch continues from the version of the first page
+		snap, err := s.feed.snapshot(ctx)
+		if err != nil {
+			return page, err
+		}
+		defer snap.close()
+		db = snap
+	}
+	// The version first: what is committed later may be in a later page, and comes again with a watch from here.
+	if err := db.row(ctx, selectVersion).Scan(&page.Version); err != nil {
 		return page, err
 	}
 	from, where, args := `sites`, []string{`sites.name > ?`}, []any{after}
@@ -83,7 +94,7 @@ func (s *Store) List(ctx context.Context, selector labels.Selector, after string
 		query += ` LIMIT ?`
 		args = append(args, limit+1)
 	}
-	rows, err := s.db.query(ctx, query, args...)
+	rows, err := db.query(ctx, query, args...)
 	if err != nil {
 		return page, err
 	}

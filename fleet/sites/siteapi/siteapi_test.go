@@ -27,7 +27,12 @@ import (
 // storage is the resource as the API server has it. What the API server adds is tested in fleet/hub.
 func storage(t *testing.T) (rest.StandardStorage, *sites.Store) {
 	t.Helper()
-	store, err := sites.Open(t.Context(), sites.Config{Path: filepath.Join(t.TempDir(), "sites.db")})
+	return storageAt(t, filepath.Join(t.TempDir(), "sites.db"))
+}
+
+func storageAt(t *testing.T, file string) (rest.StandardStorage, *sites.Store) {
+	t.Helper()
+	store, err := sites.Open(t.Context(), sites.Config{Path: file})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,14 +103,16 @@ func (s *storage) List(ctx context.Context, o *metainternal.ListOptions) (runtim
 	scope := s.guard.scope(ctx)
 	list := &api.SiteList{Items: []api.Site{}}
 	if name, ok := exactName(o.FieldSelector); ok {
-		site, err := s.store.Get(ctx, name)
-		switch {
-		case err == nil && selects(o, site) && sees(scope, site.Labels):
-			list.Items = append(list.Items, *site)
-		case err != nil && !apierrors.IsNotFound(asAPI(err, name)):
+		page, err := s.store.ListOne(ctx, name)
+		if err != nil {
 			return nil, asAPI(err, name)
 		}
-		list.ResourceVersion = strconv.FormatInt(s.store.Seen(), 10)
+		for i := range page.Sites {
+			if selects(o, &page.Sites[i]) && sees(scope, page.Sites[i].Labels) {
+				list.Items = append(list.Items, page.Sites[i])
+			}
+		}
+		list.ResourceVersion = strconv.FormatInt(page.Version, 10)
 		return list, nil
 	}
 	for {
