@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -46,7 +47,7 @@ func (p *parts) maySite(who user.Info, verb, site string) error {
 func (p *parts) requireSite(verb, resource, may string, next func(w http.ResponseWriter, r *http.Request, who user.Info)) http.HandlerFunc {
 	return p.gate.require(verb, resource, func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		if err := p.maySite(who, may, r.PathValue("site")); err != nil {
-			writeProblem(w, http.StatusForbidden, err)
+			httpjson.WriteProblem(w, http.StatusForbidden, err)
 			return
 		}
 		next(w, r, who)

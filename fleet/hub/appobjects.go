@@ -10,21 +10,22 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // writeApps brings the objects of apps, and the source's status, to a release. They are there to be looked at: nothing depends on them.
-func (r *releases) writeApps(ctx context.Context, client dynamic.Interface, source *api.Source, rel *api.Release, fleet *repo.Fleet) error {
+func (r *releases) writeApps(ctx context.Context, client *objects.Client, source *api.Source, rel *api.Release, fleet *repo.Fleet) error {
 	var errs []error
 	var names []string
 	for i, app := range fleet.Apps {
 		names = append(names, app.Name)
 		errs = append(errs, writeApp(ctx, client, source, rel, app, rel.Spec.Apps[i].Variants))
 	}
-	there, err := client.Resource(appResource).List(ctx, metav1.ListOptions{})
+	there, err := client.Resource(objects.Apps).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return errors.Join(append(errs, err)...)
 	}
@@ -33,7 +34,7 @@ func (r *releases) writeApps(ctx context.Context, client dynamic.Interface, sour
 		if from, _, _ := unstructured.NestedString(o.Object, "spec", "source"); from != source.Name || slices.Contains(names, o.GetName()) {
 			continue
 		}
-		if err := client.Resource(appResource).Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := client.Resource(objects.Apps).Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			errs = append(errs, err)
 		}
 	}
@@ -44,9 +45,9 @@ func (r *releases) writeApps(ctx context.Context, client dynamic.Interface, sour
 }
 
 // showTrouble says in the status of a source why its newest commit is not released. What was released before stays there.
-func (r *releases) showTrouble(ctx context.Context, client dynamic.Interface, source *api.Source, why error) {
+func (r *releases) showTrouble(ctx context.Context, client *objects.Client, source *api.Source, why error) {
 	r.shown = "" // once all is well the status is written anew
-	status := map[string]any{"state": "Failed", "message": cut("not released: "+why.Error(), 2000)}
+	status := map[string]any{"state": "Failed", "message": prose.Truncate("not released: "+why.Error(), 2000)}
 	if r.last != "" {
 		status["release"], status["commit"] = r.last, r.commitOf(r.last)
 	}
@@ -56,11 +57,11 @@ func (r *releases) showTrouble(ctx context.Context, client dynamic.Interface, so
 }
 
 // show brings the objects of apps to the newest release if the hub ended, or failed, between making it and writing them. It is called with mu held.
-func (r *releases) show(ctx context.Context, client dynamic.Interface, source *api.Source) error {
+func (r *releases) show(ctx context.Context, client *objects.Client, source *api.Source) error {
 	if r.shown == r.last {
 		return nil
 	}
-	o, err := client.Resource(releaseResource).Get(ctx, r.last, metav1.GetOptions{})
+	o, err := client.Resource(objects.Releases).Get(ctx, r.last, metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("look at release %s: %w", r.last, err)
 	}
@@ -70,11 +71,11 @@ func (r *releases) show(ctx context.Context, client dynamic.Interface, source *a
 	}
 	tree, err := r.trees.Tree(ctx, source, rel.Spec.Commit)
 	if err != nil {
-		return fmt.Errorf("open commit %s: %w", short(rel.Spec.Commit), err)
+		return fmt.Errorf("open commit %s: %w", prose.ShortCommit(rel.Spec.Commit), err)
 	}
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {
-		return fmt.Errorf("read commit %s: %w", short(rel.Spec.Commit), err)
+		return fmt.Errorf("read commit %s: %w", prose.ShortCommit(rel.Spec.Commit), err)
 	}
 	if err := r.dropUnreleased(ctx, rel.Name, fleet); err != nil {
 		return err
@@ -89,14 +90,14 @@ func (r *releases) show(ctx context.Context, client dynamic.Interface, source *a
 	return nil
 }
 
-func writeApp(ctx context.Context, client dynamic.Interface, source *api.Source, rel *api.Release, app *repo.App, variants []api.Variant) error {
+func writeApp(ctx context.Context, client *objects.Client, source *api.Source, rel *api.Release, app *repo.App, variants []api.Variant) error {
 	spec := appSpec(app)
 	spec.Source = source.Name
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&spec)
 	if err != nil {
 		return err
 	}
-	if err := apply(ctx, client, appResource, object(api.GroupVersion.String(), "App", app.Name, map[string]any{"spec": content})); err != nil {
+	if err := client.Apply(ctx, objects.Apps, objects.New(api.GroupVersion.String(), "App", app.Name, map[string]any{"spec": content})); err != nil {
 		return err
 	}
 	list := make([]any, 0, len(variants))
@@ -111,13 +112,13 @@ func writeApp(ctx context.Context, client dynamic.Interface, source *api.Source,
 }
 
 // applyStatus writes the fields of a status that the release decides; numbers belong to counts.
-func applyStatus(ctx context.Context, client dynamic.Interface, kind, name string, status map[string]any) error {
-	resource := appResource
+func applyStatus(ctx context.Context, client *objects.Client, kind, name string, status map[string]any) error {
+	resource := objects.Apps
 	if kind == "Source" {
-		resource = sourceResource
+		resource = objects.Sources
 	}
-	o := object(api.GroupVersion.String(), kind, name, map[string]any{"status": status})
-	_, err := client.Resource(resource).ApplyStatus(ctx, name, o, metav1.ApplyOptions{FieldManager: fieldManager + "-release", Force: true})
+	o := objects.New(api.GroupVersion.String(), kind, name, map[string]any{"status": status})
+	_, err := client.Resource(resource).ApplyStatus(ctx, name, o, metav1.ApplyOptions{FieldManager: objects.FieldManager + "-release", Force: true})
 	if err != nil {
 		return fmt.Errorf("write the status of %s %s: %w", kind, name, err)
 	}

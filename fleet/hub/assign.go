@@ -3,7 +3,6 @@ package hub
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,7 +13,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -177,13 +178,13 @@ const keepRendered = 3
 // renderAgain renders a release for sites as they are now.
 func (r *releases) renderAgain(ctx context.Context, name string, members map[string]bool) (*render.Result, error) {
 	rel := r.known[name]
-	source, err := r.sourceNow(ctx, rel.Spec.Source)
+	source, err := r.p.objects.Source(ctx, rel.Spec.Source)
 	if err != nil {
 		return nil, err
 	}
 	tree, err := r.trees.Tree(ctx, source, rel.Spec.Commit)
 	if err != nil {
-		return nil, fmt.Errorf("open commit %s of %s: %w", short(rel.Spec.Commit), name, err)
+		return nil, fmt.Errorf("open commit %s of %s: %w", prose.ShortCommit(rel.Spec.Commit), name, err)
 	}
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {
@@ -347,15 +348,9 @@ func declare(s *api.Site, d *repo.Site) bool {
 	if d.Network.MayBeAwayFor > 0 {
 		s.Spec.Network.MayBeAwayFor = &metav1.Duration{Duration: d.Network.MayBeAwayFor}
 	}
-	same := sameJSON(before.Spec, s.Spec)
+	same := objects.SameJSON(before.Spec, s.Spec)
 	if !same {
 		s.Generation++
 	}
 	return !same || !maps.Equal(before.Labels, s.Labels)
-}
-
-func sameJSON(a, b any) bool {
-	x, errX := json.Marshal(a)
-	y, errY := json.Marshal(b)
-	return errX == nil && errY == nil && string(x) == string(y)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -68,7 +69,7 @@ func (p *parts) siteHandler(site string, _ wire.Hello) http.Handler {
 func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
 	var hello wire.Hello
 	if err := wire.Decode(r.Body, wire.MaxHello, &hello); err != nil {
-		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read the hello: %w", err))
+		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read the hello: %w", err))
 		return
 	}
 	defer p.teller.answer(site)()
@@ -104,7 +105,7 @@ func (p *parts) hello(w http.ResponseWriter, r *http.Request, site string) {
 			p.log.Debug("a site gets no patch, and fetches its release", "site", site, "err", err)
 		}
 	}
-	writeJSON(w, http.StatusOK, welcome)
+	httpjson.Write(w, http.StatusOK, welcome)
 }
 
 // patch is the short way from the apps that a site has reported to what it is to run, or nil.
@@ -136,7 +137,7 @@ func (p *parts) desired(w http.ResponseWriter, r *http.Request, site string) {
 		p.siteError(w, site, err)
 		return
 	}
-	writeJSON(w, http.StatusOK, envelope)
+	httpjson.Write(w, http.StatusOK, envelope)
 }
 
 func (p *parts) report(w http.ResponseWriter, r *http.Request, site string) {
@@ -146,7 +147,7 @@ func (p *parts) report(w http.ResponseWriter, r *http.Request, site string) {
 		err = report.Check()
 	}
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
+		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
 		return
 	}
 	defer p.teller.answer(site)()
@@ -158,16 +159,16 @@ func (p *parts) report(w http.ResponseWriter, r *http.Request, site string) {
 	p.counts.touch()
 	p.rollouts.touch(site)
 	p.metrics.reports.Add(1)
-	writeJSON(w, http.StatusOK, wire.Received{All: hash != report.States && !report.All})
+	httpjson.Write(w, http.StatusOK, wire.Received{All: hash != report.States && !report.All})
 }
 
 func (p *parts) siteError(w http.ResponseWriter, site string, err error) {
 	if errors.Is(err, sites.ErrNotFound) {
-		writeProblem(w, http.StatusNotFound, errors.New("nothing is known yet of what this site is to run"))
+		httpjson.WriteProblem(w, http.StatusNotFound, errors.New("nothing is known yet of what this site is to run"))
 		return
 	}
 	p.log.Warn("a site's request failed", "site", site, "err", err)
-	writeProblem(w, http.StatusInternalServerError, errors.New("the hub cannot answer now"))
+	httpjson.WriteProblem(w, http.StatusInternalServerError, errors.New("the hub cannot answer now"))
 }
 
 // seen writes now and then when sites were last heard of: one row for each site that is connected, in one go.
@@ -199,7 +200,7 @@ const seenEvery = 15 * time.Minute
 func (p *parts) siteRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/sites/{site}/apps", p.requireSite("get", "sites/apps", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		apps, err := p.sites.Apps(r.Context(), r.PathValue("site"))
-		answerList(w, apps, err)
+		httpjson.WriteList(w, apps, err)
 	}))
 	mux.HandleFunc("GET /v1/apps/{app}/sites", p.gate.require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var states []wire.State
@@ -209,15 +210,15 @@ func (p *parts) siteRoutes(mux *http.ServeMux) {
 		where, err := p.sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
 		sees := p.seenBy(who)
 		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !sees(a.Site) })
-		answerList(w, where, err)
+		httpjson.WriteList(w, where, err)
 	}))
 	mux.Handle("GET /v1/status", p.byLeader(p.gate.require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		status, err := p.statusFor(r.Context(), p.rules.Of(who))
 		if err != nil {
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 			return
 		}
-		writeJSON(w, http.StatusOK, status)
+		httpjson.Write(w, http.StatusOK, status)
 	})))
 }
 

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -25,8 +26,6 @@ import (
 // kindCohorts is a row for each release: an api.CohortSpec by name.
 const kindCohorts sites.Kind = "cohorts"
 
-var cohortResource = api.GroupVersion.WithResource("cohorts")
-
 // Cohorts are all cohorts as they were at one time.
 type Cohorts = cohort.Set
 
@@ -36,10 +35,7 @@ func ReadCohorts(ctx context.Context, client dynamic.Interface) (Cohorts, error)
 }
 
 func (r *releases) cohortsNow(ctx context.Context) (Cohorts, error) {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return nil, err
-	}
+	client := r.p.objects
 	return ReadCohorts(ctx, client)
 }
 
@@ -84,7 +80,7 @@ func (r *releases) noteCohorts(ctx context.Context, release string, all Cohorts)
 // Validate implements admission.ValidationInterface. It checks keys and values of a cohort's selector, whose number has no bound, as a CEL rule would need.
 func (steering) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
 	o, ok := a.GetObject().(*unstructured.Unstructured)
-	if !ok || a.GetResource() != cohortResource || a.GetSubresource() != "" {
+	if !ok || a.GetResource() != objects.Cohorts || a.GetSubresource() != "" {
 		return nil
 	}
 	var c api.Cohort

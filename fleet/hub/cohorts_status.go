@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 )
 
@@ -25,7 +26,7 @@ func (r *releases) recountCohorts() {
 
 // followCohorts keeps the status of cohorts true until ctx ends.
 func (r *releases) followCohorts(ctx context.Context, ready func()) error {
-	objects, err := newController[*api.Cohort, *api.CohortList](r.p, "Cohort", cohortResource.Resource)
+	ctl, err := objects.NewController[*api.Cohort, *api.CohortList](r.p.objects, r.p.log, "Cohort", objects.Cohorts.Resource)
 	if err != nil {
 		return err
 	}
@@ -39,12 +40,12 @@ func (r *releases) followCohorts(ctx context.Context, ready func()) error {
 		}
 		o = o.DeepCopy()
 		o.Status = status
-		if _, err = objects.UpdateStatus(o); apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+		if _, err = ctl.UpdateStatus(o); apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 			return nil // that change comes next
 		}
 		return err
 	}
-	return objects.run(ctx, write, func() error {
+	return ctl.Run(ctx, write, func() error {
 		ready()
 		for {
 			select {
@@ -52,8 +53,8 @@ func (r *releases) followCohorts(ctx context.Context, ready func()) error {
 				return nil
 			case <-r.recounts:
 			}
-			for _, name := range objects.Informer().GetStore().ListKeys() {
-				objects.EnqueueAfter(name, recountEvery) // one that waits already is not added again
+			for _, name := range ctl.Informer().GetStore().ListKeys() {
+				ctl.EnqueueAfter(name, recountEvery) // one that waits already is not added again
 			}
 		}
 	})
@@ -69,7 +70,7 @@ func (r *releases) cohortStatus(ctx context.Context, c cohort.Cohort) (api.Cohor
 	switch {
 	case c.Invalid != nil:
 		status.State, status.Message = "Invalid", c.Invalid.Error()
-	case !slices.ContainsFunc(released, func(was cohort.Cohort) bool { return was.Name == c.Name && sameJSON(was.Spec, c.Spec) }):
+	case !slices.ContainsFunc(released, func(was cohort.Cohort) bool { return was.Name == c.Name && objects.SameJSON(was.Spec, c.Spec) }):
 		status.State, status.Message = "Pending", "takes effect with the next release: push a commit, an empty one will do"
 	}
 	all, _ := r.p.sites.AllRemembered()

@@ -15,11 +15,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -42,10 +42,7 @@ func newCounts(p *parts) *counts { return &counts{p: p, last: map[string]any{}} 
 func (c *counts) touch() { c.dirty.Store(true) }
 
 func (c *counts) run(ctx context.Context, ready func()) error {
-	client, err := dynamic.NewForConfig(c.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := c.p.objects
 	ready()
 	clear(c.last)
 	c.touch()
@@ -74,7 +71,7 @@ func (c *counts) run(ctx context.Context, ready func()) error {
 	}
 }
 
-func (c *counts) write(ctx context.Context, client dynamic.Interface) error {
+func (c *counts) write(ctx context.Context, client *objects.Client) error {
 	progress, err := c.p.sites.CountReleases(ctx)
 	if err != nil {
 		return err
@@ -129,17 +126,17 @@ func byApp(counted []sites.Count) map[string]api.AppCounts {
 }
 
 // patchStatus writes part of the status of "releases/NAME" or "apps/NAME". One that is not there (any more) is passed over.
-func patchStatus(ctx context.Context, client dynamic.Interface, key string, status any) error {
-	resource, name := appResource, strings.TrimPrefix(key, "apps/")
+func patchStatus(ctx context.Context, client *objects.Client, key string, status any) error {
+	resource, name := objects.Apps, strings.TrimPrefix(key, "apps/")
 	if r, ok := strings.CutPrefix(key, "releases/"); ok {
-		resource, name = releaseResource, r
+		resource, name = objects.Releases, r
 	}
 	// A merge patch leaves alone what is omitted; numbers that became zero must be said.
 	body, err := json.Marshal(map[string]any{"status": withZeros(status)})
 	if err != nil {
 		return err
 	}
-	_, err = client.Resource(resource).Patch(ctx, name, types.MergePatchType, body, metav1.PatchOptions{FieldManager: fieldManager}, "status")
+	_, err = client.Resource(resource).Patch(ctx, name, types.MergePatchType, body, metav1.PatchOptions{FieldManager: objects.FieldManager}, "status")
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("write the numbers of %s: %w", key, err)
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/version"
@@ -79,10 +81,7 @@ func (s *screens) ofBrowser(w http.ResponseWriter, r *http.Request) *http.Reques
 func (s *screens) run(ctx context.Context, ready func()) error {
 	// Streams to browsers end before the server waits for its requests.
 	defer context.AfterFunc(ctx, s.handler.Close)()
-	client, err := dynamic.NewForConfig(s.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := s.p.objects
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -229,7 +228,7 @@ func (s *screens) Steer(ctx context.Context, token, rollout string, wish dashboa
 		spec["hold"] = true
 	case dashboard.StepResume:
 		spec["hold"] = false
-		o, err := client.Resource(rolloutResource).Get(ctx, rollout, metav1.GetOptions{})
+		o, err := client.Resource(objects.Rollouts).Get(ctx, rollout, metav1.GetOptions{})
 		if err != nil {
 			return showError(err)
 		}
@@ -245,7 +244,7 @@ func (s *screens) Steer(ctx context.Context, token, rollout string, wish dashboa
 	if err != nil {
 		return err
 	}
-	if _, err := client.Resource(rolloutResource).Patch(ctx, rollout, types.MergePatchType, body, metav1.PatchOptions{FieldManager: "atoll-dashboard"}); err != nil {
+	if _, err := client.Resource(objects.Rollouts).Patch(ctx, rollout, types.MergePatchType, body, metav1.PatchOptions{FieldManager: "atoll-dashboard"}); err != nil {
 		return showError(err)
 	}
 	return nil // what handles the change wakes the rollouts and notes who did it
@@ -273,23 +272,20 @@ func (s *screens) Changes(ctx context.Context, token, name string) (*dashboard.C
 			return nil, showError(err)
 		}
 	}
-	client, err := dynamic.NewForConfig(s.p.hub.api.Loopback())
-	if err != nil {
-		return nil, err
-	}
-	source, err := s.p.releases.source(ctx, client, rel.Spec.Source)
+	client := s.p.objects
+	source, err := client.Source(ctx, rel.Spec.Source)
 	if err != nil {
 		return nil, showError(err)
 	}
 	out := &dashboard.Changes{Release: showRelease(rel)}
 	after, err := s.p.releases.trees.Tree(ctx, source, rel.Spec.Commit)
 	if err != nil {
-		return nil, fmt.Errorf("open commit %s: %w", short(rel.Spec.Commit), err)
+		return nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(rel.Spec.Commit), err)
 	}
 	var old fs.FS
 	if before != nil && before.Spec.Source == rel.Spec.Source {
 		if old, err = s.p.releases.trees.Tree(ctx, source, before.Spec.Commit); err != nil {
-			return nil, fmt.Errorf("open commit %s: %w", short(before.Spec.Commit), err)
+			return nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(before.Spec.Commit), err)
 		}
 		out.Before = before.Name
 	}

@@ -14,12 +14,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
 // board follows the kinds of the API that the dashboard shows.
@@ -41,11 +41,11 @@ func newBoard(fleet *dashboard.Fleet) *board {
 const boardEvery = 300 * time.Millisecond
 
 // start reads the kinds, and follows them until ctx ends. stop waits for that end.
-func (b *board) start(ctx context.Context, client dynamic.Interface) (stop func(), err error) {
+func (b *board) start(ctx context.Context, client *objects.Client) (stop func(), err error) {
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(client, 0)
-	rollouts := factory.ForResource(rolloutResource).Informer()
-	releases := factory.ForResource(releaseResource).Informer()
-	apps := factory.ForResource(appResource).Informer()
+	rollouts := factory.ForResource(objects.Rollouts).Informer()
+	releases := factory.ForResource(objects.Releases).Informer()
+	apps := factory.ForResource(objects.Apps).Informer()
 	if err := errors.Join(
 		follow(b, rollouts, b.rollouts), follow(b, releases, b.releases), follow(b, apps, b.apps),
 	); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -175,23 +176,23 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 	}
 	mux.HandleFunc("POST /v1/enrol-tokens", p.gate.require("create", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var wish NewToken
-		if err := readJSON(r, &wish); err != nil {
-			writeProblem(w, http.StatusBadRequest, err)
+		if err := httpjson.Read(r, &wish); err != nil {
+			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
 		t, text, err := p.enrol.CreateToken(r.Context(), enrol.TokenSpec{
 			Site: wish.Site, Labels: wish.Labels, Uses: wish.Uses, Expires: wish.Expires, By: who.GetName(), Note: wish.Note, Text: wish.Text,
 		})
 		if err != nil {
-			writeProblem(w, http.StatusBadRequest, err)
+			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
 		p.audit.record("enrol-token.create", who.GetName(), "token", t.ID, "site", t.Site, "uses", t.MaxUses)
-		writeJSON(w, http.StatusCreated, MadeToken{Token: t, Text: text, URL: p.hub.URL()})
+		httpjson.Write(w, http.StatusCreated, MadeToken{Token: t, Text: text, URL: p.hub.URL()})
 	}))
 	mux.HandleFunc("GET /v1/enrol-tokens", p.gate.require("list", "enroltokens", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		tokens, err := enrolStore{p.sites}.Tokens(r.Context())
-		answerList(w, tokens, err)
+		httpjson.WriteList(w, tokens, err)
 	}))
 	mux.HandleFunc("DELETE /v1/enrol-tokens/{id}", p.gate.require("delete", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		err := enrolStore{p.sites}.DeleteToken(r.Context(), r.PathValue("id"))
@@ -199,12 +200,12 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 	}))
 	mux.HandleFunc("GET /v1/waiting", p.gate.require("get", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		waiting, err := enrolStore{p.sites}.Waiting(r.Context())
-		answerList(w, waiting, err)
+		httpjson.WriteList(w, waiting, err)
 	}))
 	mux.HandleFunc("POST /v1/waiting/{code}/approve", p.gate.require("create", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var a Approval
-		if err := readJSON(r, &a); err != nil {
-			writeProblem(w, http.StatusBadRequest, err)
+		if err := httpjson.Read(r, &a); err != nil {
+			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
 		err := p.enrol.Approve(r.Context(), r.PathValue("code"), a.Site, who.GetName(), a.Labels)
@@ -212,8 +213,8 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 	}))
 	mux.HandleFunc("POST /v1/sites/{site}/revoke", p.gate.require("delete", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var v Revocation
-		if err := readJSON(r, &v); err != nil {
-			writeProblem(w, http.StatusBadRequest, err)
+		if err := httpjson.Read(r, &v); err != nil {
+			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
 		site := r.PathValue("site")
@@ -230,28 +231,17 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 			return
 		}
 		p.audit.record("site.revoke", who.GetName(), "site", site, "reason", v.Reason)
-		writeJSON(w, http.StatusOK, Revoked{Ended: ended})
+		httpjson.Write(w, http.StatusOK, Revoked{Ended: ended})
 	}))
-}
-
-func answerList[T any](w http.ResponseWriter, items []T, err error) {
-	if err != nil {
-		writeProblem(w, http.StatusInternalServerError, err)
-		return
-	}
-	if items == nil {
-		items = []T{}
-	}
-	writeJSON(w, http.StatusOK, map[string]any{"items": items})
 }
 
 // answerDone answers a change and writes it down.
 func (p *parts) answerDone(w http.ResponseWriter, err error, event string, who user.Info, facts ...any) {
 	switch {
 	case errors.Is(err, enrol.ErrNotFound), errors.Is(err, sites.ErrNotFound):
-		writeProblem(w, http.StatusNotFound, err)
+		httpjson.WriteProblem(w, http.StatusNotFound, err)
 	case err != nil:
-		writeProblem(w, http.StatusBadRequest, err)
+		httpjson.WriteProblem(w, http.StatusBadRequest, err)
 	default:
 		p.audit.record(event, who.GetName(), facts...)
 		w.WriteHeader(http.StatusNoContent)

@@ -5,8 +5,6 @@ import (
 	"io"
 	"io/fs"
 
-	"k8s.io/client-go/dynamic"
-
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -22,10 +20,7 @@ func (h *Hub) Pushed(ctx context.Context, commit string, out io.Writer) error {
 // StartAsAnother looks at all sites again as after a start of the hub, with a program that makes something else of the same commits.
 func (h *Hub) StartAsAnother(ctx context.Context, change func(fs.FS) fs.FS) error {
 	r := h.parts.releases
-	client, err := dynamic.NewForConfig(h.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := h.parts.objects
 	r.mu.Lock()
 	before := r.trees
 	r.trees = otherTrees{before, change}

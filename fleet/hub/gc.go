@@ -8,10 +8,10 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
 const (
@@ -73,13 +73,10 @@ func (p *parts) collectNow(ctx context.Context, now time.Time) (removed int, err
 
 // recentBundles are those of the newest releases.
 func (p *parts) recentBundles(ctx context.Context) (map[wire.Digest]bool, error) {
-	client, err := dynamic.NewForConfig(p.hub.api.Loopback())
-	if err != nil {
-		return nil, err
-	}
+	client := p.objects
 	recent := map[wire.Digest]bool{}
 	for _, name := range p.releases.newestNames(keepReleases) {
-		o, err := client.Resource(releaseResource).Get(ctx, name, metav1.GetOptions{})
+		o, err := client.Resource(objects.Releases).Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
 			return nil, fmt.Errorf("look at release %s: %w", name, err)
 		}

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/client-go/dynamic"
-
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/git"
@@ -91,18 +89,9 @@ func (p *parts) mayGit(r *http.Request, repository string, write bool) (string, 
 	return who.GetName(), err
 }
 
-// sourceNow returns a source as it is now.
-func (r *releases) sourceNow(ctx context.Context, name string) (*api.Source, error) {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return nil, err
-	}
-	return r.source(ctx, client, name)
-}
-
 // preReceive checks what a push would bring to the branch whose commits become releases.
 func (r *releases) preReceive(ctx context.Context, push git.Push, tree func(hash string) (fs.FS, error), out io.Writer) error {
-	source, err := r.sourceNow(ctx, push.Repo)
+	source, err := r.p.objects.Source(ctx, push.Repo)
 	if err != nil {
 		return err
 	}
@@ -170,7 +159,7 @@ func isZero(hash string) bool { return strings.Trim(hash, "0") == "" }
 
 // postReceive makes the release of a commit that has been accepted.
 func (r *releases) postReceive(ctx context.Context, push git.Push, out io.Writer) error {
-	source, err := r.sourceNow(ctx, push.Repo)
+	source, err := r.p.objects.Source(ctx, push.Repo)
 	if err != nil {
 		r.sitesChanged()
 		return err

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/scripts"
 )
@@ -84,7 +85,7 @@ func (p *parts) installRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /install.sh", func(w http.ResponseWriter, r *http.Request) {
 		roots, err := p.hub.roots()
 		if err != nil {
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 			return
 		}
 		w.Header().Set("Content-Type", "text/x-shellscript; charset=utf-8")
@@ -101,17 +102,17 @@ func (p *parts) installRoutes(mux *http.ServeMux) {
 			name = sumName.FindStringSubmatch(r.PathValue("name"))
 		}
 		if name == nil {
-			writeProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("there is no such program"), "ask for /bin/atoll-linux-amd64 or /bin/atoll-linux-arm64"))
+			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("there is no such program"), "ask for /bin/atoll-linux-amd64 or /bin/atoll-linux-arm64"))
 			return
 		}
 		path, err := p.binaries.path(name[1])
 		if err != nil {
-			writeProblem(w, http.StatusNotFound, err)
+			httpjson.WriteProblem(w, http.StatusNotFound, err)
 			return
 		}
 		hash, err := p.binaries.sha256(path)
 		if err != nil {
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 			return
 		}
 		if wantsSum {

@@ -11,40 +11,31 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/manifests"
 )
-
-// fieldManager is the hub as the owner of fields.
-const fieldManager = "atoll-hub"
 
 var (
 	crdResource         = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
 	clusterRoleResource = schema.GroupVersionResource{Group: "rbac.authorization.k8s.io", Version: "v1", Resource: "clusterroles"}
 	namespaceResource   = schema.GroupVersionResource{Version: "v1", Resource: "namespaces"}
-	sourceResource      = api.GroupVersion.WithResource("sources")
-	releaseResource     = api.GroupVersion.WithResource("releases")
-	appResource         = api.GroupVersion.WithResource("apps")
 )
 
 // DefaultSource is the repository that every hub has from the start.
-const DefaultSource = "fleet"
+const DefaultSource = objects.DefaultSource
 
 // installKinds brings the hub's own kinds, roles and first objects to this version's form. It is ready when the kinds can be used.
 func (h *Hub) installKinds(ctx context.Context, ready func()) error {
-	client, err := dynamic.NewForConfig(h.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := h.parts.objects
 	crds, err := definitionsOf(manifests.Hub)
 	if err != nil {
 		return err
 	}
 	for _, crd := range crds {
-		if err := apply(ctx, client, crdResource, crd); err != nil {
+		if err := client.Apply(ctx, crdResource, crd); err != nil {
 			return err
 		}
 	}
@@ -54,18 +45,18 @@ func (h *Hub) installKinds(ctx context.Context, ready func()) error {
 		}
 	}
 	for _, role := range roles() {
-		if err := apply(ctx, client, clusterRoleResource, role); err != nil {
+		if err := client.Apply(ctx, clusterRoleResource, role); err != nil {
 			return err
 		}
 	}
-	if err := apply(ctx, client, namespaceResource, object("v1", "Namespace", SecretsNamespace, nil)); err != nil {
+	if err := client.Apply(ctx, namespaceResource, objects.New("v1", "Namespace", SecretsNamespace, nil)); err != nil {
 		return err
 	}
-	_, err = client.Resource(sourceResource).Get(ctx, DefaultSource, metav1.GetOptions{})
+	_, err = client.Resource(objects.Sources).Get(ctx, DefaultSource, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		_, err = client.Resource(sourceResource).Create(ctx, object(api.GroupVersion.String(), "Source", DefaultSource, map[string]any{
+		_, err = client.Resource(objects.Sources).Create(ctx, objects.New(api.GroupVersion.String(), "Source", DefaultSource, map[string]any{
 			"spec": map[string]any{"type": "Hosted", "branch": "main"},
-		}), metav1.CreateOptions{FieldManager: fieldManager})
+		}), metav1.CreateOptions{FieldManager: objects.FieldManager})
 	}
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("make the source %s: %w", DefaultSource, err)
@@ -76,15 +67,7 @@ func (h *Hub) installKinds(ctx context.Context, ready func()) error {
 }
 
 // SecretsNamespace is where deploy keys and webhook secrets of sources are.
-const SecretsNamespace = "atoll-fleet"
-
-func object(apiVersion, kind, name string, more map[string]any) *unstructured.Unstructured {
-	o := map[string]any{"apiVersion": apiVersion, "kind": kind, "metadata": map[string]any{"name": name}}
-	for k, v := range more {
-		o[k] = v
-	}
-	return &unstructured.Unstructured{Object: o}
-}
+const SecretsNamespace = objects.SecretsNamespace
 
 func definitionsOf(files fs.FS) ([]*unstructured.Unstructured, error) {
 	names, err := fs.Glob(files, "hub/*.yaml")
@@ -106,15 +89,7 @@ func definitionsOf(files fs.FS) ([]*unstructured.Unstructured, error) {
 	return out, nil
 }
 
-func apply(ctx context.Context, client dynamic.Interface, resource schema.GroupVersionResource, o *unstructured.Unstructured) error {
-	_, err := client.Resource(resource).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: fieldManager, Force: true})
-	if err != nil {
-		return fmt.Errorf("apply %s %s: %w", o.GetKind(), o.GetName(), err)
-	}
-	return nil
-}
-
-func awaitEstablished(ctx context.Context, client dynamic.Interface, name string) error {
+func awaitEstablished(ctx context.Context, client *objects.Client, name string) error {
 	for {
 		crd, err := client.Resource(crdResource).Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
@@ -137,7 +112,7 @@ func awaitEstablished(ctx context.Context, client dynamic.Interface, name string
 // roles are what people are given: to look, to push and change, to do everything with the fleet.
 func roles() []*unstructured.Unstructured {
 	role := func(name string, labels map[string]any, rules ...any) *unstructured.Unstructured {
-		o := object("rbac.authorization.k8s.io/v1", "ClusterRole", name, map[string]any{"rules": rules})
+		o := objects.New("rbac.authorization.k8s.io/v1", "ClusterRole", name, map[string]any{"rules": rules})
 		if labels != nil {
 			o.Object["metadata"].(map[string]any)["labels"] = labels
 		}

@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"sync"
 
+	"k8s.io/client-go/rest"
+
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/fleet/reach"
@@ -26,6 +29,7 @@ type parts struct {
 	hub         *Hub
 	log         *slog.Logger
 	sites       *sites.Store
+	objects     *objects.Client
 	users       *users
 	gate        gate
 	rules       *access.Rules
@@ -57,6 +61,7 @@ type parts struct {
 
 func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	p := &parts{hub: h, log: h.log, sites: h.sites, users: newUsers(h.sites)}
+	p.objects = objects.NewClient(func() *rest.Config { return h.api.Loopback() })
 	p.gate = gate{func() *controlplane.Access { return h.api.Access() }}
 	p.rules = access.NewRules(p.rbacRole)
 	var err error

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -114,12 +115,12 @@ const signOfLife = 10 * time.Second
 // vouch takes what a server of a site says whose speaker has lost its way here. It is known by the site's certificate.
 func (p *parts) vouch(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		writeProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
+		httpjson.WriteProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
 		return
 	}
 	site, err := p.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
 	if err != nil {
-		writeProblem(w, http.StatusForbidden, err)
+		httpjson.WriteProblem(w, http.StatusForbidden, err)
 		return
 	}
 	var v wire.Vouch
@@ -127,7 +128,7 @@ func (p *parts) vouch(w http.ResponseWriter, r *http.Request) {
 		err = v.Check()
 	}
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, fmt.Errorf("read what a server vouches for: %w", err))
+		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read what a server vouches for: %w", err))
 		return
 	}
 	p.channel.Check(site, signOfLife) // its speaker may have been cut off without a word

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -55,7 +56,7 @@ func (r *releases) noteMade(ctx context.Context, release string, made *render.Re
 		}
 		now[v.App][v.Key] = v.Digest // another one than before only when that is lost
 	}
-	if sameJSON(known, now) {
+	if objects.SameJSON(known, now) {
 		return nil
 	}
 	body, err := json.Marshal(now)

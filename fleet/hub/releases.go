@@ -18,9 +18,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -134,10 +135,7 @@ const settleFor = 300 * time.Millisecond
 
 // run brings releases and sites up to date at the start, and after every change of sites.
 func (r *releases) run(ctx context.Context, ready func()) error {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := r.p.objects
 	if r.p.shared != nil {
 		r.p.shared.forget()
 	}
@@ -170,8 +168,8 @@ func (r *releases) run(ctx context.Context, ready func()) error {
 }
 
 // load reads which releases there are.
-func (r *releases) load(ctx context.Context, client dynamic.Interface) error {
-	list, err := client.Resource(releaseResource).List(ctx, metav1.ListOptions{})
+func (r *releases) load(ctx context.Context, client *objects.Client) error {
+	list, err := client.Resource(objects.Releases).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return fmt.Errorf("read the releases: %w", err)
 	}
@@ -228,12 +226,12 @@ func (r *releases) newestBefore(number int64) (name string) {
 }
 
 // catchUp makes releases of commits that have none, and brings sites that have changed to where they should be.
-func (r *releases) catchUp(ctx context.Context, client dynamic.Interface) error {
+func (r *releases) catchUp(ctx context.Context, client *objects.Client) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// Now, not before waiting: a release that was made meanwhile concerns all sites.
 	only := r.takeChanged()
-	source, err := r.source(ctx, client, DefaultSource)
+	source, err := r.p.objects.Source(ctx, DefaultSource)
 	if err != nil {
 		return err
 	}
@@ -261,30 +259,12 @@ func (r *releases) catchUp(ctx context.Context, client dynamic.Interface) error 
 
 func (r *releases) commitOf(release string) string { return r.known[release].Spec.Commit }
 
-func (r *releases) source(ctx context.Context, client dynamic.Interface, name string) (*api.Source, error) {
-	o, err := client.Resource(sourceResource).Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("look at source %s: %w", name, err)
-	}
-	var s api.Source
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &s); err != nil {
-		return nil, fmt.Errorf("read source %s: %w", name, err)
-	}
-	if s.Spec.Branch == "" {
-		s.Spec.Branch = "main"
-	}
-	return &s, nil
-}
-
 // pushed makes the release of a commit that was just accepted. What it cannot do now, it does by itself later.
 func (r *releases) pushed(ctx context.Context, source, commit, user string, out io.Writer) error {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := r.p.objects
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s, err := r.source(ctx, client, source)
+	s, err := r.p.objects.Source(ctx, source)
 	if err != nil {
 		return err
 	}
@@ -298,7 +278,7 @@ func (r *releases) pushed(ctx context.Context, source, commit, user string, out 
 	}
 	// Another push may have come in between: what it brought is newer, and is released by its own turn.
 	if head, err := r.trees.Head(s); err == nil && head != commit {
-		fmt.Fprintf(out, "Not released: the branch has moved on to %s\n", short(head))
+		fmt.Fprintf(out, "Not released: the branch has moved on to %s\n", prose.ShortCommit(head))
 		return nil
 	}
 	rel, err := r.publish(ctx, client, s, commit, user)
@@ -312,14 +292,14 @@ func (r *releases) pushed(ctx context.Context, source, commit, user string, out 
 }
 
 // publish renders a commit and makes a release of it. It is called with mu held.
-func (r *releases) publish(ctx context.Context, client dynamic.Interface, source *api.Source, commit, user string) (string, error) {
+func (r *releases) publish(ctx context.Context, client *objects.Client, source *api.Source, commit, user string) (string, error) {
 	tree, err := r.trees.Tree(ctx, source, commit)
 	if err != nil {
-		return "", fmt.Errorf("open commit %s: %w", short(commit), err)
+		return "", fmt.Errorf("open commit %s: %w", prose.ShortCommit(commit), err)
 	}
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {
-		return "", fmt.Errorf("read commit %s: %w", short(commit), err)
+		return "", fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
 	if err := r.declareSites(ctx, fleet); err != nil {
 		return "", err
@@ -330,7 +310,7 @@ func (r *releases) publish(ctx context.Context, client dynamic.Interface, source
 			return "", err
 		}
 		if made, err = r.renderCommit(ctx, commit, fleet, cohorts); err != nil {
-			return "", fmt.Errorf("render commit %s: %w", short(commit), err)
+			return "", fmt.Errorf("render commit %s: %w", prose.ShortCommit(commit), err)
 		}
 	}
 	rel, err := r.releaseObject(source, commit, user, fleet, made)
@@ -347,7 +327,7 @@ func (r *releases) publish(ctx context.Context, client dynamic.Interface, source
 	}
 	r.p.metrics.released.Add(1)
 	r.p.audit.record("release", user, "release", rel.Name, "source", source.Name, "commit", commit, "apps", len(rel.Spec.Apps), "sites", len(made.Sites))
-	r.p.log.Info("release made", "release", rel.Name, "commit", short(commit), "apps", len(rel.Spec.Apps), "sites", len(made.Sites))
+	r.p.log.Info("release made", "release", rel.Name, "commit", prose.ShortCommit(commit), "apps", len(rel.Spec.Apps), "sites", len(made.Sites))
 	if err := r.writeApps(ctx, client, source, rel, fleet); err != nil {
 		r.p.log.Warn("objects of apps are behind", "release", rel.Name, "err", err)
 	} else {
@@ -359,8 +339,6 @@ func (r *releases) publish(ctx context.Context, client dynamic.Interface, source
 	}
 	return rel.Name, nil
 }
-
-func short(commit string) string { return commit[:min(12, len(commit))] }
 
 // renderCommit renders what a source has for all sites, and keeps what came out, before anybody is told of it.
 func (r *releases) renderCommit(ctx context.Context, commit string, fleet *repo.Fleet, cohorts Cohorts) (*render.Result, error) {
@@ -403,7 +381,7 @@ func (r *releases) keep(made *render.Result) error {
 
 // create makes a release object, and gives it its number. A number that another commit has already is passed over: where objects and sites were not
 // saved in the same moment, the count of a restored hub may be behind its releases.
-func (r *releases) create(ctx context.Context, client dynamic.Interface, rel *api.Release, cohorts Cohorts) error {
+func (r *releases) create(ctx context.Context, client *objects.Client, rel *api.Release, cohorts Cohorts) error {
 	for {
 		number, err := r.p.sites.NextRelease(ctx)
 		if err != nil {
@@ -418,7 +396,7 @@ func (r *releases) create(ctx context.Context, client dynamic.Interface, rel *ap
 			return err
 		}
 		delete(content, "status")
-		_, err = client.Resource(releaseResource).Create(ctx, &unstructured.Unstructured{Object: content}, metav1.CreateOptions{FieldManager: fieldManager})
+		_, err = client.Resource(objects.Releases).Create(ctx, &unstructured.Unstructured{Object: content}, metav1.CreateOptions{FieldManager: objects.FieldManager})
 		switch {
 		case err == nil:
 			return nil
@@ -432,26 +410,18 @@ func (r *releases) create(ctx context.Context, client dynamic.Interface, rel *ap
 func (r *releases) releaseObject(source *api.Source, commit, user string, fleet *repo.Fleet, made *render.Result) (*api.Release, error) {
 	info, err := r.trees.Describe(source, commit)
 	if err != nil {
-		return nil, fmt.Errorf("read commit %s: %w", short(commit), err)
+		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
 	title, _, _ := strings.Cut(strings.TrimSpace(info.Message), "\n")
 	rel := &api.Release{
 		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Release"},
 		Spec: api.ReleaseSpec{
-			Source: source.Name, Commit: commit, ShortCommit: short(commit), Ref: branchRef(source),
-			Author: cut(info.Author, 500), Title: cut(title, 500), Message: cut(info.Message, 16000), PushedBy: cut(user, 500),
+			Source: source.Name, Commit: commit, ShortCommit: prose.ShortCommit(commit), Ref: branchRef(source),
+			Author: prose.Truncate(info.Author, 500), Title: prose.Truncate(title, 500), Message: prose.Truncate(info.Message, 16000), PushedBy: prose.Truncate(user, 500),
 			CommittedAt: &metav1.Time{Time: info.When.UTC().Truncate(time.Second)}, Apps: variants(fleet, made),
 		},
 	}
 	return rel, nil
-}
-
-func cut(s string, most int) string {
-	s = strings.ToValidUTF8(s, "?")
-	for len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "")
-	}
-	return s
 }
 
 // variants lists a release's apps with their renderings, in the order of names.

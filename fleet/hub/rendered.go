@@ -10,6 +10,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -23,18 +25,18 @@ func (p *parts) renderedRoutes(mux *http.ServeMux) {
 		site := r.URL.Query().Get("site")
 		if site != "" { // with its variables
 			if err := p.maySite(who, access.View, site); err != nil {
-				writeProblem(w, http.StatusForbidden, err)
+				httpjson.WriteProblem(w, http.StatusForbidden, err)
 				return
 			}
 		}
 		out, err := p.releases.look(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"))
 		switch {
 		case errors.Is(err, sites.ErrNotFound):
-			writeProblem(w, http.StatusNotFound, err)
+			httpjson.WriteProblem(w, http.StatusNotFound, err)
 		case err != nil:
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		default:
-			writeJSON(w, http.StatusOK, out)
+			httpjson.Write(w, http.StatusOK, out)
 		}
 	})))
 }
@@ -53,13 +55,13 @@ func (r *releases) look(ctx context.Context, name, site, app string) (Rendered, 
 		}
 		only = map[string]bool{site: true}
 	}
-	source, err := r.sourceNow(ctx, rel.Spec.Source)
+	source, err := r.p.objects.Source(ctx, rel.Spec.Source)
 	if err != nil {
 		return out, err
 	}
 	tree, err := r.trees.Tree(ctx, source, rel.Spec.Commit)
 	if err != nil {
-		return out, fmt.Errorf("open commit %s of %s: %w", short(rel.Spec.Commit), rel.Name, err)
+		return out, fmt.Errorf("open commit %s of %s: %w", prose.ShortCommit(rel.Spec.Commit), rel.Name, err)
 	}
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {

@@ -9,7 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/authentication/user"
-	"k8s.io/client-go/dynamic"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
 // mayCreate refuses windows and freezes: rollouts do not look at them yet, and who has made one relies on it.
@@ -25,23 +26,21 @@ func mayCreate(a admission.Attributes) error {
 // something old. What the hub does not need, it removes by itself.
 func (s steering) mayDelete(ctx context.Context, a admission.Attributes) error {
 	at := a.GetResource().GroupResource()
-	if at != rolloutResource.GroupResource() && at != releaseResource.GroupResource() || a.GetUserInfo().GetName() == user.APIServerUser {
+	if at != objects.Rollouts.GroupResource() && at != objects.Releases.GroupResource() || a.GetUserInfo().GetName() == user.APIServerUser {
 		return nil
 	}
 	if a.GetName() == "" {
 		return apierrors.NewForbidden(at, "", errors.New("the fleet needs some of them: name those that are to go"))
 	}
-	client, err := dynamic.NewForConfig(s.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := s.p.objects
+	var err error
 	w := &rollouts{p: s.p}
 	if w.history, err = w.read(ctx, client); err != nil || len(w.history) == 0 {
 		return err
 	}
 	release := a.GetName()
-	if at == rolloutResource.GroupResource() {
-		o, err := client.Resource(rolloutResource).Get(ctx, a.GetName(), metav1.GetOptions{})
+	if at == objects.Rollouts.GroupResource() {
+		o, err := client.Resource(objects.Rollouts).Get(ctx, a.GetName(), metav1.GetOptions{})
 		if err != nil {
 			return err
 		}

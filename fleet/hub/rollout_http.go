@@ -12,6 +12,9 @@ import (
 
 	"k8s.io/apiserver/pkg/authentication/user"
 	"sigs.k8s.io/yaml"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 )
 
 const rolloutPath = "/apis/fleet.atoll.dev/v1alpha1/rollouts/"
@@ -51,7 +54,7 @@ func (p *parts) noteSteer(api http.Handler) http.Handler {
 		actor := p.actor(r) // the API takes away what proves it
 		body, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
 		if err != nil {
-			writeProblem(w, http.StatusBadRequest, errors.New("the request cannot be read"))
+			httpjson.WriteProblem(w, http.StatusBadRequest, errors.New("the request cannot be read"))
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
@@ -89,7 +92,7 @@ func wishes(body []byte) []any {
 		}
 	}
 	if json.Unmarshal(body, &patch) != nil {
-		return []any{"patch", cut(string(body), 500)}
+		return []any{"patch", prose.Truncate(string(body), 500)}
 	}
 	var facts []any
 	if patch.Spec.Hold != nil {
@@ -102,7 +105,7 @@ func wishes(body []byte) []any {
 		facts = append(facts, "undo", *patch.Spec.Undo)
 	}
 	if patch.Spec.Reason != nil {
-		facts = append(facts, "reason", cut(*patch.Spec.Reason, 1000))
+		facts = append(facts, "reason", prose.Truncate(*patch.Spec.Reason, 1000))
 	}
 	return facts
 }

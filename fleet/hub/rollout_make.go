@@ -17,10 +17,11 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -267,7 +268,7 @@ func choicesOf(s repo.Strategy) ([]rollout.Choice, error) {
 }
 
 // makeRollouts makes the objects of a release, that of all other apps last: with it they are all there. It is called with mu held.
-func (r *releases) makeRollouts(ctx context.Context, client dynamic.Interface, rel *api.Release, fleet *repo.Fleet, made *render.Result) error {
+func (r *releases) makeRollouts(ctx context.Context, client *objects.Client, rel *api.Release, fleet *repo.Fleet, made *render.Result) error {
 	cohorts, err := r.cohortsAt(ctx, rel.Name)
 	if err != nil {
 		return err
@@ -297,7 +298,7 @@ func (r *releases) makeRollouts(ctx context.Context, client dynamic.Interface, r
 			return err
 		}
 		delete(content, "status")
-		_, err = client.Resource(rolloutResource).Create(ctx, &unstructured.Unstructured{Object: content}, metav1.CreateOptions{FieldManager: fieldManager})
+		_, err = client.Resource(objects.Rollouts).Create(ctx, &unstructured.Unstructured{Object: content}, metav1.CreateOptions{FieldManager: objects.FieldManager})
 		if err != nil && !apierrors.IsAlreadyExists(err) {
 			return fmt.Errorf("make rollout %s: %w", c.name(rel.Name), err)
 		}
@@ -308,11 +309,11 @@ func (r *releases) makeRollouts(ctx context.Context, client dynamic.Interface, r
 }
 
 // rollOut makes the rollouts of the newest release, if a crash has kept it from having them.
-func (r *releases) rollOut(ctx context.Context, client dynamic.Interface, source *api.Source) error {
+func (r *releases) rollOut(ctx context.Context, client *objects.Client, source *api.Source) error {
 	if r.ready == r.last || r.last == "" {
 		return nil
 	}
-	_, err := client.Resource(rolloutResource).Get(ctx, r.last, metav1.GetOptions{})
+	_, err := client.Resource(objects.Rollouts).Get(ctx, r.last, metav1.GetOptions{})
 	if err == nil {
 		r.ready = r.last
 		return nil
@@ -334,11 +335,11 @@ func (r *releases) renderAll(ctx context.Context, source *api.Source, rel api.Re
 	commit := rel.Spec.Commit
 	tree, err := r.trees.Tree(ctx, source, commit)
 	if err != nil {
-		return nil, nil, fmt.Errorf("open commit %s: %w", short(commit), err)
+		return nil, nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(commit), err)
 	}
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {
-		return nil, nil, fmt.Errorf("read commit %s: %w", short(commit), err)
+		return nil, nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
 	if err := r.dropUnreleased(ctx, rel.Name, fleet); err != nil {
 		return nil, nil, err

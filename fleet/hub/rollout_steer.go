@@ -14,10 +14,11 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/authentication/user"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -48,7 +49,7 @@ func (s steering) Admit(ctx context.Context, a admission.Attributes, _ admission
 	}
 	now, ok := a.GetObject().(*unstructured.Unstructured)
 	before, was := a.GetOldObject().(*unstructured.Unstructured)
-	if !ok || !was || a.GetResource().GroupResource() != rolloutResource.GroupResource() || a.GetSubresource() != "" {
+	if !ok || !was || a.GetResource().GroupResource() != objects.Rollouts.GroupResource() || a.GetSubresource() != "" {
 		return nil
 	}
 	by := before.GetAnnotations()[noteBy]
@@ -74,7 +75,7 @@ func (s steering) Admit(ctx context.Context, a admission.Attributes, _ admission
 		return nil
 	}
 	if err := s.p.maySteer(ctx, scope, before, now); err != nil {
-		return apierrors.NewForbidden(rolloutResource.GroupResource(), a.GetName(), err)
+		return apierrors.NewForbidden(objects.Rollouts.GroupResource(), a.GetName(), err)
 	}
 	return nil
 }
@@ -162,21 +163,18 @@ func onlySteers(before, now *unstructured.Unstructured) bool {
 
 // fleetOf reads the repository as it was released. It does not wait for a release that is being made.
 func (r *releases) fleetOf(ctx context.Context, release string) (*repo.Fleet, error) {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
+	client := r.p.objects
+	rel, err := client.Release(ctx, release)
 	if err != nil {
 		return nil, err
 	}
-	rel, err := getRelease(ctx, client, release)
-	if err != nil {
-		return nil, err
-	}
-	source, err := r.source(ctx, client, rel.Spec.Source)
+	source, err := client.Source(ctx, rel.Spec.Source)
 	if err != nil {
 		return nil, err
 	}
 	tree, err := r.trees.Tree(ctx, source, rel.Spec.Commit)
 	if err != nil {
-		return nil, fmt.Errorf("open commit %s of %s: %w", short(rel.Spec.Commit), release, err)
+		return nil, fmt.Errorf("open commit %s of %s: %w", prose.ShortCommit(rel.Spec.Commit), release, err)
 	}
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {

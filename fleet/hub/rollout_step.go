@@ -11,10 +11,11 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -52,8 +53,8 @@ func policyOf(spec api.RolloutSpec, state rollout.State) rollout.Policy {
 
 // step takes one rollout as far as it goes now. What it writes comes in an order in which it can be cut off anywhere: that it has halted, how far
 // it is, and then what sites are told.
-func (w *rollouts) step(ctx context.Context, client dynamic.Interface, i int, r *rolling) (next time.Time, err error) {
-	o, err := client.Resource(rolloutResource).Get(ctx, r.name, metav1.GetOptions{})
+func (w *rollouts) step(ctx context.Context, client *objects.Client, i int, r *rolling) (next time.Time, err error) {
+	o, err := client.Resource(objects.Rollouts).Get(ctx, r.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return next, nil // it is loaded again
 	}
@@ -154,12 +155,12 @@ func (w *rollouts) sitesOf(i int, r *rolling) (names []string, look []rollout.Si
 }
 
 // hold writes that a rollout has halted where a person takes it away again.
-func (w *rollouts) hold(ctx context.Context, client dynamic.Interface, r *rolling, st rollout.Status) error {
-	body, err := json.Marshal(map[string]any{"spec": map[string]any{"hold": true, "reason": cut(st.Message, 1000)}})
+func (w *rollouts) hold(ctx context.Context, client *objects.Client, r *rolling, st rollout.Status) error {
+	body, err := json.Marshal(map[string]any{"spec": map[string]any{"hold": true, "reason": prose.Truncate(st.Message, 1000)}})
 	if err != nil {
 		return err
 	}
-	if _, err := client.Resource(rolloutResource).Patch(ctx, r.name, types.MergePatchType, body, metav1.PatchOptions{FieldManager: fieldManager}); err != nil {
+	if _, err := client.Resource(objects.Rollouts).Patch(ctx, r.name, types.MergePatchType, body, metav1.PatchOptions{FieldManager: objects.FieldManager}); err != nil {
 		return fmt.Errorf("hold rollout %s, which has failed: %w", r.name, err)
 	}
 	w.mu.Lock()
@@ -172,7 +173,7 @@ func (w *rollouts) hold(ctx context.Context, client dynamic.Interface, r *rollin
 const numbersApart = time.Second
 
 // write brings the object's status to what is noted. Numbers alone are written now and then, and r.written is then empty.
-func (w *rollouts) write(ctx context.Context, client dynamic.Interface, r *rolling, must bool) error {
+func (w *rollouts) write(ctx context.Context, client *objects.Client, r *rolling, must bool) error {
 	status := statusTo(r)
 	text, err := json.Marshal(map[string]any{"status": status})
 	if err != nil {
@@ -185,7 +186,7 @@ func (w *rollouts) write(ctx context.Context, client dynamic.Interface, r *rolli
 		r.written = ""
 		return nil
 	}
-	_, err = client.Resource(rolloutResource).Patch(ctx, r.name, types.MergePatchType, text, metav1.PatchOptions{FieldManager: fieldManager}, "status")
+	_, err = client.Resource(objects.Rollouts).Patch(ctx, r.name, types.MergePatchType, text, metav1.PatchOptions{FieldManager: objects.FieldManager}, "status")
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("write the status of rollout %s: %w", r.name, err)
 	}

@@ -8,13 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
-
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -144,17 +140,14 @@ func whyStopped(r *rolling) string {
 	}
 	text := fmt.Sprintf("this content was %s by %s", what, cmp.Or(r.by, "the hub"))
 	if text += " in " + r.name; r.spec.Reason != "" {
-		text += " (" + cut(r.spec.Reason, 700) + ")"
+		text += " (" + prose.Truncate(r.spec.Reason, 700) + ")"
 	}
 	return text + pushOrResume
 }
 
 // past reads the rollouts before that of a release, the newest first.
 func (r *releases) past(ctx context.Context, release string) ([]*rolling, error) {
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return nil, err
-	}
+	client := r.p.objects
 	past, err := r.p.rollouts.read(ctx, client)
 	return slices.DeleteFunc(past, func(p *rolling) bool { return p.spec.Release == release }), err // a crash has left some of its own
 }
@@ -190,11 +183,8 @@ func (r *releases) bundlesAt(ctx context.Context) func(release string) (bundles,
 		if c, ok := known[name]; ok {
 			return c, nil
 		}
-		client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-		if err != nil {
-			return nil, err
-		}
-		rel, err := getRelease(ctx, client, name)
+		client := r.p.objects
+		rel, err := client.Release(ctx, name)
 		if err != nil && !errors.Is(err, sites.ErrNotFound) {
 			return nil, err
 		}
@@ -203,20 +193,4 @@ func (r *releases) bundlesAt(ctx context.Context) func(release string) (bundles,
 		}
 		return known[name], nil
 	}
-}
-
-// getRelease reads a release. Errors: sites.ErrNotFound.
-func getRelease(ctx context.Context, client dynamic.Interface, name string) (*api.Release, error) {
-	o, err := client.Resource(releaseResource).Get(ctx, name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil, fmt.Errorf("release %s: %w", name, sites.ErrNotFound)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("look at release %s: %w", name, err)
-	}
-	var rel api.Release
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &rel); err != nil {
-		return nil, fmt.Errorf("read release %s: %w", name, err)
-	}
-	return &rel, nil
 }

@@ -9,9 +9,9 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -41,7 +41,7 @@ func (w *rollouts) room(p rollout.Policy) int {
 }
 
 // tell gives sites a rollout's release.
-func (w *rollouts) tell(ctx context.Context, client dynamic.Interface, r *rolling, names []string, which []int) error {
+func (w *rollouts) tell(ctx context.Context, client *objects.Client, r *rolling, names []string, which []int) error {
 	if len(which) == 0 {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (w *rollouts) tell(ctx context.Context, client dynamic.Interface, r *rollin
 
 // wantsNow is what the chosen sites are to run. It is asked when nothing else can be released or told: since the rollout decided, a push may have been
 // waited for, with all that people did meanwhile to the rollout and to sites. What is not wanted any more is decided anew with the next look.
-func (w *rollouts) wantsNow(ctx context.Context, client dynamic.Interface, r *rolling, chosen map[string]bool) (map[string]want, error) {
+func (w *rollouts) wantsNow(ctx context.Context, client *objects.Client, r *rolling, chosen map[string]bool) (map[string]want, error) {
 	if now, err := w.stillWanted(ctx, client, r); err != nil || !now {
 		return nil, err
 	}
@@ -161,8 +161,8 @@ func releaseIn(name string) string {
 }
 
 // stillWanted tells whether a rollout is the newest, and steered as it was when it decided.
-func (w *rollouts) stillWanted(ctx context.Context, client dynamic.Interface, r *rolling) (bool, error) {
-	o, err := client.Resource(rolloutResource).Get(ctx, r.name, metav1.GetOptions{})
+func (w *rollouts) stillWanted(ctx context.Context, client *objects.Client, r *rolling) (bool, error) {
+	o, err := client.Resource(objects.Rollouts).Get(ctx, r.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil
 	}
@@ -179,7 +179,7 @@ func (w *rollouts) stillWanted(ctx context.Context, client dynamic.Interface, r 
 
 // takeBack tells sites what was approved before that were told a rollout, and had not heard of it when it halted: they were off, and would begin with it
 // when they open. When it is resumed they are told again. What they are told since, because somebody changed them, is meant so.
-func (w *rollouts) takeBack(ctx context.Context, client dynamic.Interface, i int, r *rolling) error {
+func (w *rollouts) takeBack(ctx context.Context, client *objects.Client, i int, r *rolling) error {
 	chosen := map[string]bool{}
 	w.mu.Lock()
 	halted := r.status.Since

@@ -13,11 +13,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -106,8 +106,6 @@ func newRollouts(p *parts) *rollouts {
 	return &rollouts{p: p, wakes: make(chan struct{}, 1), dirty: map[string]bool{}, seats: map[string]*seat{}}
 }
 
-var rolloutResource = api.GroupVersion.WithResource("rollouts")
-
 // touch asks for a look at sites.
 func (w *rollouts) touch(names ...string) {
 	w.dirtyMu.Lock()
@@ -143,10 +141,7 @@ const (
 
 // run follows sites and rollouts until ctx ends.
 func (w *rollouts) run(ctx context.Context, ready func()) error {
-	client, err := dynamic.NewForConfig(w.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
+	client := w.p.objects
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -155,7 +150,7 @@ func (w *rollouts) run(ctx context.Context, ready func()) error {
 	w.history, w.active, w.seats, w.loaded = nil, nil, map[string]*seat{}, false
 	w.mu.Unlock()
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(client, 0)
-	informer := factory.ForResource(rolloutResource).Informer()
+	informer := factory.ForResource(objects.Rollouts).Informer()
 	// Only to be woken: what counts is read when it is needed, so that it is never older than what was written.
 	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		UpdateFunc: func(before, after any) {
@@ -263,7 +258,7 @@ func (w *rollouts) followOne(ctx context.Context, changes *sites.Watcher) {
 }
 
 // look is one look at everything: it reads what has changed, decides, and acts.
-func (w *rollouts) look(ctx context.Context, client dynamic.Interface) (next time.Time, err error) {
+func (w *rollouts) look(ctx context.Context, client *objects.Client) (next time.Time, err error) {
 	w.dirtyMu.Lock()
 	dirty, reload := w.dirty, w.reload
 	w.dirty, w.reload = map[string]bool{}, false
@@ -303,8 +298,8 @@ func (w *rollouts) look(ctx context.Context, client dynamic.Interface) (next tim
 }
 
 // read reads all rollouts, the newest first. Those of a release that is not done with making them are left out.
-func (w *rollouts) read(ctx context.Context, client dynamic.Interface) ([]*rolling, error) {
-	list, err := client.Resource(rolloutResource).List(ctx, metav1.ListOptions{})
+func (w *rollouts) read(ctx context.Context, client *objects.Client) ([]*rolling, error) {
+	list, err := client.Resource(objects.Rollouts).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("read the rollouts: %w", err)
 	}
@@ -340,7 +335,7 @@ func (w *rollouts) read(ctx context.Context, client dynamic.Interface) ([]*rolli
 }
 
 // load reads all rollouts, and for which sites the active ones are.
-func (w *rollouts) load(ctx context.Context, client dynamic.Interface) error {
+func (w *rollouts) load(ctx context.Context, client *objects.Client) error {
 	history, err := w.read(ctx, client)
 	if err != nil {
 		return err
@@ -394,7 +389,7 @@ func (w *rollouts) needed() map[string]bool {
 const keepRollouts = 100
 
 // forget removes rollouts that nobody asks for any more. What it does not get done is left for the next time.
-func (w *rollouts) forget(ctx context.Context, client dynamic.Interface, history []*rolling, newest int64) {
+func (w *rollouts) forget(ctx context.Context, client *objects.Client, history []*rolling, newest int64) {
 	if len(history) == 0 || history[len(history)-1].number > newest-keepRollouts {
 		return
 	}
@@ -407,7 +402,7 @@ func (w *rollouts) forget(ctx context.Context, client dynamic.Interface, history
 		}
 		err := w.p.sites.DeleteObject(ctx, sites.KindWaves, r.name)
 		if err == nil || errors.Is(err, sites.ErrNotFound) {
-			err = client.Resource(rolloutResource).Delete(ctx, r.name, metav1.DeleteOptions{})
+			err = client.Resource(objects.Rollouts).Delete(ctx, r.name, metav1.DeleteOptions{})
 		}
 		if err != nil && ctx.Err() == nil {
 			w.p.log.Debug("an old rollout stays for now", "rollout", r.name, "err", err)
@@ -416,7 +411,7 @@ func (w *rollouts) forget(ctx context.Context, client dynamic.Interface, history
 }
 
 // supersede notes that an older rollout is over.
-func (w *rollouts) supersede(ctx context.Context, client dynamic.Interface, r *rolling, newest int64) {
+func (w *rollouts) supersede(ctx context.Context, client *objects.Client, r *rolling, newest int64) {
 	r.status.State, r.status.Since = rollout.Superseded, time.Now()
 	r.status.Message = fmt.Sprintf("%s has taken over", releaseNameOf(newest))
 	if err := w.write(ctx, client, r, true); err != nil && ctx.Err() == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -116,6 +117,6 @@ func (p *parts) sealSecrets(ctx context.Context, d *wire.Desired) error {
 
 func (p *parts) secretRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/secrets/recipient", p.gate.require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
-		writeJSON(w, http.StatusOK, map[string]string{"recipient": p.vault.keys.Recipient()})
+		httpjson.Write(w, http.StatusOK, map[string]string{"recipient": p.vault.keys.Recipient()})
 	}))
 }

@@ -11,11 +11,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/pull"
 )
 
@@ -35,12 +36,12 @@ func newSources(p *parts, server *git.Server) *sources {
 
 // run follows the objects until ctx ends.
 func (s *sources) run(ctx context.Context, ready func()) error {
-	objects, err := newController[*api.Source, *api.SourceList](s.p, "Source", sourceResource.Resource)
+	ctl, err := objects.NewController[*api.Source, *api.SourceList](s.p.objects, s.p.log, "Source", objects.Sources.Resource)
 	if err != nil {
 		return err
 	}
 	followed := map[string]*api.Source{}
-	return objects.run(ctx, func(ctx context.Context, name string, source *api.Source) error {
+	return ctl.Run(ctx, func(ctx context.Context, name string, source *api.Source) error {
 		before := followed[name]
 		delete(followed, name)
 		if source == nil {
@@ -117,7 +118,7 @@ func (s *sources) secret(ctx context.Context, name string) (map[string][]byte, e
 
 // pull asks a source that is elsewhere.
 func (s *sources) pull(ctx context.Context, name string) (string, bool, error) {
-	source, err := s.p.releases.sourceNow(ctx, name)
+	source, err := s.p.objects.Source(ctx, name)
 	if err != nil {
 		return "", false, err
 	}
@@ -146,7 +147,7 @@ func (s *sources) report(name string, st pull.Status) {
 	status := map[string]any{"state": "Ready", "message": "", "fetchedAt": st.At.UTC().Format(time.RFC3339)}
 	switch {
 	case st.Err != nil:
-		status["state"], status["message"] = "Failed", cut(st.Err.Error(), 2000)
+		status["state"], status["message"] = "Failed", prose.Truncate(st.Err.Error(), 2000)
 	case name != DefaultSource:
 		status["commit"] = st.Commit // no release says it
 		noteUnused(status)
@@ -157,12 +158,9 @@ func (s *sources) report(name string, st pull.Status) {
 func (s *sources) write(name string, status map[string]any) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second) // that of a pull may be over
 	defer cancel()
-	client, err := dynamic.NewForConfig(s.p.hub.api.Loopback())
-	if err != nil {
-		return
-	}
-	o := object(api.GroupVersion.String(), "Source", name, map[string]any{"status": status})
-	_, err = client.Resource(sourceResource).ApplyStatus(ctx, name, o, metav1.ApplyOptions{FieldManager: fieldManager + "-pull", Force: true})
+	client := s.p.objects
+	o := objects.New(api.GroupVersion.String(), "Source", name, map[string]any{"status": status})
+	_, err := client.Resource(objects.Sources).ApplyStatus(ctx, name, o, metav1.ApplyOptions{FieldManager: objects.FieldManager + "-pull", Force: true})
 	if err != nil && !apierrors.IsNotFound(err) {
 		s.p.log.Warn("the state of a source is not written", "source", name, "err", err)
 	}

@@ -5,8 +5,6 @@ import (
 	"path"
 	"slices"
 
-	"k8s.io/client-go/dynamic"
-
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -18,11 +16,8 @@ func (r *releases) dropUnreleased(ctx context.Context, release string, fleet *re
 	if !slices.ContainsFunc(fleet.Apps, otherSpelling) {
 		return nil
 	}
-	client, err := dynamic.NewForConfig(r.p.hub.api.Loopback())
-	if err != nil {
-		return err
-	}
-	rel, err := getRelease(ctx, client, release)
+	client := r.p.objects
+	rel, err := client.Release(ctx, release)
 	if err != nil {
 		return err
 	}

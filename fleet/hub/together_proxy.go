@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -31,12 +32,12 @@ func (p *parts) byLeader(next http.Handler) http.Handler {
 		leader, err := t.whoLeads(r.Context())
 		if err != nil || leader.ID == t.id || leader.URL == "" {
 			w.Header().Set("Retry-After", "2")
-			writeProblem(w, http.StatusServiceUnavailable, remedy.Wrap(errors.New("no hub leads at this moment"), "try again in some seconds"))
+			httpjson.WriteProblem(w, http.StatusServiceUnavailable, remedy.Wrap(errors.New("no hub leads at this moment"), "try again in some seconds"))
 			return
 		}
 		proxy, err := p.proxyTo(leader.URL)
 		if err != nil {
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 			return
 		}
 		out := r.Clone(r.Context())
@@ -82,7 +83,7 @@ func (p *parts) proxyTo(address string) (http.Handler, error) {
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			p.log.Warn("the hub that leads does not answer", "url", address, "err", err)
 			w.Header().Set("Retry-After", "5")
-			writeProblem(w, http.StatusBadGateway, remedy.Wrap(errors.New("the hub that leads does not answer"), "try again in some seconds: another takes over"))
+			httpjson.WriteProblem(w, http.StatusBadGateway, remedy.Wrap(errors.New("the hub that leads does not answer"), "try again in some seconds: another takes over"))
 		},
 	}, nil
 }

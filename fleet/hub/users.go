@@ -2,10 +2,8 @@ package hub
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -15,7 +13,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -121,7 +119,7 @@ func (g gate) require(verb, resource string, next func(w http.ResponseWriter, r 
 		who, err := g.who(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="atoll hub"`)
-			writeProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
+			httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
 			return
 		}
 		if err := g.may(r.Context(), who, verb, resource, ""); err != nil {
@@ -129,51 +127,25 @@ func (g gate) require(verb, resource string, next func(w http.ResponseWriter, r 
 			if errors.Is(err, errForbidden) {
 				status = http.StatusForbidden
 			}
-			writeProblem(w, status, err)
+			httpjson.WriteProblem(w, status, err)
 			return
 		}
 		next(w, r, who)
 	}
 }
 
-func writeProblem(w http.ResponseWriter, status int, err error) {
-	w.Header().Set("Content-Type", "application/problem+json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(wire.Problem{Status: status, Detail: err.Error(), Remedy: remedy.Of(err)})
-}
-
-func writeJSON(w http.ResponseWriter, status int, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v)
-}
-
-// mostBody bounds documents that people send.
-const mostBody = 1 << 20
-
-func readJSON(r *http.Request, into any) error {
-	data, err := io.ReadAll(io.LimitReader(r.Body, mostBody+1))
-	if err != nil {
-		return err
-	}
-	if len(data) > mostBody {
-		return fmt.Errorf("more than %d bytes", mostBody)
-	}
-	return json.Unmarshal(data, into)
-}
-
 func (p *parts) userRoutes(mux *http.ServeMux) {
 	// A token can carry any group, so to make one is to be able to do anything: its verb is one of its own.
 	mux.HandleFunc("POST /v1/user-tokens", p.gate.require("create", "usertokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var wish NewUserToken
-		if err := readJSON(r, &wish); err != nil {
-			writeProblem(w, http.StatusBadRequest, err)
+		if err := httpjson.Read(r, &wish); err != nil {
+			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
 		t := sites.UserToken{User: wish.User, Groups: wish.Groups, Note: wish.Note}
 		for _, g := range wish.Groups {
 			if strings.HasPrefix(g, "system:") && g != user.SystemPrivilegedGroup {
-				writeProblem(w, http.StatusBadRequest, fmt.Errorf("%q is a group of the system's own", g))
+				httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("%q is a group of the system's own", g))
 				return
 			}
 		}
@@ -182,28 +154,28 @@ func (p *parts) userRoutes(mux *http.ServeMux) {
 		}
 		made, text, err := p.sites.CreateUserToken(r.Context(), t)
 		if err != nil {
-			writeProblem(w, http.StatusBadRequest, err)
+			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
 		p.audit.record("user-token.create", who.GetName(), "token", made.ID, "for", made.User)
-		writeJSON(w, http.StatusCreated, MadeUserToken{UserToken: made, Token: text})
+		httpjson.Write(w, http.StatusCreated, MadeUserToken{UserToken: made, Token: text})
 	}))
 	mux.HandleFunc("GET /v1/user-tokens", p.gate.require("list", "usertokens", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		all, err := p.sites.UserTokens(r.Context())
 		if err != nil {
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 			return
 		}
-		writeJSON(w, http.StatusOK, map[string]any{"items": all})
+		httpjson.Write(w, http.StatusOK, map[string]any{"items": all})
 	}))
 	mux.HandleFunc("DELETE /v1/user-tokens/{id}", p.gate.require("delete", "usertokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		id := r.PathValue("id")
 		err := p.sites.DeleteUserToken(r.Context(), id)
 		switch {
 		case errors.Is(err, sites.ErrNotFound):
-			writeProblem(w, http.StatusNotFound, fmt.Errorf("there is no token %s", id))
+			httpjson.WriteProblem(w, http.StatusNotFound, fmt.Errorf("there is no token %s", id))
 		case err != nil:
-			writeProblem(w, http.StatusInternalServerError, err)
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		default:
 			p.users.forget()
 			p.reach.Recheck()
@@ -214,9 +186,9 @@ func (p *parts) userRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/whoami", func(w http.ResponseWriter, r *http.Request) {
 		who, err := p.gate.who(r)
 		if err != nil {
-			writeProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
+			httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
 			return
 		}
-		writeJSON(w, http.StatusOK, map[string]any{"user": who.GetName(), "groups": who.GetGroups()})
+		httpjson.Write(w, http.StatusOK, map[string]any{"user": who.GetName(), "groups": who.GetGroups()})
 	})
 }

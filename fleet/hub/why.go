@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -30,12 +31,12 @@ func (p *parts) rolloutRoutes(mux *http.ServeMux) {
 func (p *parts) serveWhy(w http.ResponseWriter, r *http.Request, who user.Info) {
 	site, app := r.URL.Query().Get("site"), r.URL.Query().Get("app")
 	if err := p.maySite(who, access.View, site); err != nil {
-		writeProblem(w, http.StatusForbidden, err)
+		httpjson.WriteProblem(w, http.StatusForbidden, err)
 		return
 	}
 	q, err := p.ask(r.Context(), site)
 	if errors.Is(err, sites.ErrNotFound) {
-		writeProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
+		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
 		return
 	}
 	if err == nil && app != "" && !q.has(app) {
@@ -43,11 +44,11 @@ func (p *parts) serveWhy(w http.ResponseWriter, r *http.Request, who user.Info) 
 	}
 	switch {
 	case errors.Is(err, errNoApp):
-		writeProblem(w, http.StatusNotFound, err)
+		httpjson.WriteProblem(w, http.StatusNotFound, err)
 	case err != nil:
-		writeProblem(w, http.StatusInternalServerError, err)
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 	default:
-		writeJSON(w, http.StatusOK, p.rollouts.why(q, app))
+		httpjson.Write(w, http.StatusOK, p.rollouts.why(q, app))
 	}
 }
 

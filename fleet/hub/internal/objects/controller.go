@@ -1,4 +1,4 @@
-package hub
+package objects
 
 import (
 	"context"
@@ -18,40 +18,42 @@ import (
 )
 
 const (
-	resyncEvery = 10 * time.Minute // all objects are handled again, changed or not
-	handleAgain = 2 * time.Second  // after a failure
+	resyncEvery = 10 * time.Minute // every object is handled again, changed or not
+	retryAfter  = 2 * time.Second
 )
 
-// controller is wrangler's for one kind of the hub, made to end as a part must: when another hub leads, this one writes nothing more. It runs once.
-type controller[T generic.RuntimeMetaObject, L runtime.Object] struct {
+// Controller is a wrangler controller for one kind. Unlike wrangler's, its Run waits for the handler, so a replica
+// that has lost the leadership writes nothing more. A Controller runs once.
+type Controller[T generic.RuntimeMetaObject, L runtime.Object] struct {
 	*generic.NonNamespacedController[T, L]
 	factory lasso.SharedControllerFactory
 	log     *slog.Logger
 
 	mu     sync.Mutex        // held while an object is handled
-	failed map[string]string // why, by name
+	failed map[string]string // last error, by object name
 }
 
-func newController[T generic.RuntimeMetaObject, L runtime.Object](p *parts, kind, resource string) (*controller[T, L], error) {
+// NewController returns a controller for one kind of the fleet's API group.
+func NewController[T generic.RuntimeMetaObject, L runtime.Object](c *Client, log *slog.Logger, kind, resource string) (*Controller[T, L], error) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		return nil, err
 	}
-	config := p.hub.api.Loopback()
-	config.ContentType, config.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON // custom kinds have no other form
-	// Kind and resource are named, so nothing is to be discovered.
+	config := c.loopback()
+	config.ContentType, config.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON // custom resources have no protobuf form
+	// Kind and resource are given, so no discovery is needed.
 	clients, err := lassoclient.NewSharedClientFactory(config, &lassoclient.SharedClientFactoryOptions{Scheme: scheme, Mapper: meta.NewDefaultRESTMapper(nil)})
 	if err != nil {
 		return nil, fmt.Errorf("make a client for %s: %w", resource, err)
 	}
 	factory := lasso.NewSharedControllerFactory(lassocache.NewSharedCachedFactory(inProcess{clients}, &lassocache.SharedCacheFactoryOptions{DefaultResync: resyncEvery}), nil)
-	return &controller[T, L]{
+	return &Controller[T, L]{
 		NonNamespacedController: generic.NewNonNamespacedController[T, L](api.GroupVersion.WithKind(kind), resource, factory),
-		factory:                 factory, log: p.log.With("kind", kind), failed: map[string]string{},
+		factory:                 factory, log: log.With("kind", kind), failed: map[string]string{},
 	}, nil
 }
 
-// inProcess are clients of an API that is there as long as the process is. Lasso waits for one that does not answer for ever, also once it is stopped.
+// inProcess skips lasso's health check, which keeps waiting for an API server even after the controller has stopped.
 type inProcess struct {
 	lassoclient.SharedClientFactory
 }
@@ -59,8 +61,9 @@ type inProcess struct {
 // IsHealthy implements lassoclient.SharedClientFactory.
 func (inProcess) IsHealthy(context.Context) bool { return true }
 
-// run calls handle with each object and each change, one at a time, until beside returns; the object is nil when it is gone. What fails is tried again.
-func (c *controller[T, L]) run(ctx context.Context, handle func(ctx context.Context, name string, o T) error, beside func() error) error {
+// Run calls handle for every object and every change, one at a time, until alongside returns. The object is nil after
+// a deletion. A failed call is retried.
+func (c *Controller[T, L]) Run(ctx context.Context, handle func(ctx context.Context, name string, o T) error, alongside func() error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
@@ -68,22 +71,22 @@ func (c *controller[T, L]) run(ctx context.Context, handle func(ctx context.Cont
 		defer c.mu.Unlock()
 		clear(c.failed)
 	}()
-	c.OnChange(ctx, fieldManager, func(name string, o T) (T, error) {
+	c.OnChange(ctx, FieldManager, func(name string, o T) (T, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if ctx.Err() == nil {
-			c.note(ctx, name, handle(ctx, name, o))
+			c.record(ctx, name, handle(ctx, name, o))
 		}
 		return o, nil
 	})
 	if err := c.factory.Start(ctx, 1); err != nil && ctx.Err() == nil {
 		return err
 	}
-	return beside()
+	return alongside()
 }
 
-// note sees to another try after a failure, and logs each reason once, where wrangler would log each try. It is called with mu held.
-func (c *controller[T, L]) note(ctx context.Context, name string, err error) {
+// record schedules a retry after a failure and logs each distinct error once. The caller holds mu.
+func (c *Controller[T, L]) record(ctx context.Context, name string, err error) {
 	if err == nil || ctx.Err() != nil {
 		delete(c.failed, name)
 		return
@@ -92,5 +95,5 @@ func (c *controller[T, L]) note(ctx context.Context, name string, err error) {
 		c.log.Warn("an object is not acted on yet", "name", name, "err", err)
 	}
 	c.failed[name] = err.Error()
-	c.EnqueueAfter(name, handleAgain)
+	c.EnqueueAfter(name, retryAfter)
 }

@@ -1,0 +1,32 @@
+// Package prose formats counts, commits and long text for the fleet's messages.
+package prose
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Count returns a number with its noun, such as "1 site" or "3 sites". The noun's plural must end in a plain "s".
+func Count(n int, noun string) string {
+	return fmt.Sprintf("%d %s", n, Pick(n, noun, noun+"s"))
+}
+
+// Pick returns the form of a word that agrees with n, such as "gets" or "get".
+func Pick(n int, singular, plural string) string {
+	if n == 1 {
+		return singular
+	}
+	return plural
+}
+
+// ShortCommit abbreviates a commit hash.
+func ShortCommit(commit string) string { return commit[:min(12, len(commit))] }
+
+// Truncate returns valid UTF-8 of at most maxBytes, so that text from users fits a field of an API object.
+func Truncate(s string, maxBytes int) string {
+	s = strings.ToValidUTF8(s, "?")
+	for len(s) > maxBytes {
+		s = strings.ToValidUTF8(s[:maxBytes], "")
+	}
+	return s
+}
