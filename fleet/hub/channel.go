@@ -198,22 +198,22 @@ const seenEvery = 15 * time.Minute
 
 // siteRoutes are what people ask about one site beyond its object.
 func (p *parts) siteRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/sites/{site}/apps", p.requireSite("get", "sites/apps", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info) {
+	mux.HandleFunc("GET /v1/sites/{site}/apps", p.gate.RequireSite("get", "sites/apps", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		apps, err := p.sites.Apps(r.Context(), r.PathValue("site"))
 		httpjson.WriteList(w, apps, err)
 	}))
-	mux.HandleFunc("GET /v1/apps/{app}/sites", p.gate.require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.HandleFunc("GET /v1/apps/{app}/sites", p.gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var states []wire.State
 		for _, s := range r.URL.Query()["state"] {
 			states = append(states, wire.State(s))
 		}
 		where, err := p.sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
-		sees := p.seenBy(who)
+		sees := p.gate.VisibleSites(who)
 		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !sees(a.Site) })
 		httpjson.WriteList(w, where, err)
 	}))
-	mux.Handle("GET /v1/status", p.byLeader(p.gate.require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		status, err := p.statusFor(r.Context(), p.rules.Of(who))
+	mux.Handle("GET /v1/status", p.byLeader(p.gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		status, err := p.statusFor(r.Context(), p.gate.Scope(who))
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 			return

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -167,7 +168,7 @@ func (s *screens) who(ctx context.Context, token string) (user.Info, error) {
 		return nil, err
 	}
 	r.Header.Set("Authorization", "Bearer "+token)
-	who, err := s.p.gate.who(r)
+	who, err := s.p.gate.User(r)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", dashboard.ErrNobody, err)
 	}
@@ -180,7 +181,7 @@ func (s *screens) Check(ctx context.Context, token string) (*dashboard.Viewer, e
 	if err != nil {
 		return nil, err
 	}
-	scope := s.p.rules.Of(who)
+	scope := s.p.gate.Scope(who)
 	if !scope.Anywhere(access.View) {
 		return nil, remedy.Wrap(fmt.Errorf("%w: no grant and no role lets %s see any site", dashboard.ErrForbidden, who.GetName()),
 			"let an administrator make a grant: atoll fleet user grant %s --role viewer --sites SELECTOR", who.GetName())
@@ -202,7 +203,7 @@ func showError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, errForbidden), apierrors.IsForbidden(err):
+	case errors.Is(err, auth.ErrForbidden), apierrors.IsForbidden(err):
 		return fmt.Errorf("%w: %w", dashboard.ErrForbidden, err)
 	case errors.Is(err, sites.ErrNotFound), errors.Is(err, fs.ErrNotExist), apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", dashboard.ErrNotFound, err)
@@ -267,8 +268,8 @@ func (s *screens) Changes(ctx context.Context, token, name string) (*dashboard.C
 	if rel == nil {
 		return nil, dashboard.ErrNotFound
 	}
-	if !s.p.rules.Of(who).Everywhere(access.View) { // who may look at all sites may see what they get
-		if err := s.p.gate.may(ctx, who, "get", "sources/git", rel.Spec.Source); err != nil {
+	if !s.p.gate.Scope(who).Everywhere(access.View) { // who may look at all sites may see what they get
+		if err := s.p.gate.May(ctx, who, "get", "sources/git", rel.Spec.Source); err != nil {
 			return nil, showError(err)
 		}
 	}

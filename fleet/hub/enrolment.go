@@ -156,7 +156,7 @@ func (p *parts) enrolled(ctx context.Context, name string, named bool, labels ma
 		}
 	}
 	if err == nil {
-		p.audit.record("site.enrol", "system:site:"+name, "site", name)
+		p.audit.Record("site.enrol", "system:site:"+name, "site", name)
 	}
 	return err
 }
@@ -174,7 +174,7 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 	for _, path := range []string{"/v1/enrol", "/v1/renew", "/v1/trust"} {
 		mux.Handle(path, p.enrol)
 	}
-	mux.HandleFunc("POST /v1/enrol-tokens", p.gate.require("create", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.HandleFunc("POST /v1/enrol-tokens", p.gate.Require("create", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var wish NewToken
 		if err := httpjson.Read(r, &wish); err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
@@ -187,22 +187,22 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
-		p.audit.record("enrol-token.create", who.GetName(), "token", t.ID, "site", t.Site, "uses", t.MaxUses)
+		p.audit.Record("enrol-token.create", who.GetName(), "token", t.ID, "site", t.Site, "uses", t.MaxUses)
 		httpjson.Write(w, http.StatusCreated, MadeToken{Token: t, Text: text, URL: p.hub.URL()})
 	}))
-	mux.HandleFunc("GET /v1/enrol-tokens", p.gate.require("list", "enroltokens", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
+	mux.HandleFunc("GET /v1/enrol-tokens", p.gate.Require("list", "enroltokens", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		tokens, err := enrolStore{p.sites}.Tokens(r.Context())
 		httpjson.WriteList(w, tokens, err)
 	}))
-	mux.HandleFunc("DELETE /v1/enrol-tokens/{id}", p.gate.require("delete", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.HandleFunc("DELETE /v1/enrol-tokens/{id}", p.gate.Require("delete", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		err := enrolStore{p.sites}.DeleteToken(r.Context(), r.PathValue("id"))
 		p.answerDone(w, err, "enrol-token.delete", who, "token", r.PathValue("id"))
 	}))
-	mux.HandleFunc("GET /v1/waiting", p.gate.require("get", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
+	mux.HandleFunc("GET /v1/waiting", p.gate.Require("get", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
 		waiting, err := enrolStore{p.sites}.Waiting(r.Context())
 		httpjson.WriteList(w, waiting, err)
 	}))
-	mux.HandleFunc("POST /v1/waiting/{code}/approve", p.gate.require("create", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.HandleFunc("POST /v1/waiting/{code}/approve", p.gate.Require("create", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var a Approval
 		if err := httpjson.Read(r, &a); err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
@@ -211,7 +211,7 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 		err := p.enrol.Approve(r.Context(), r.PathValue("code"), a.Site, who.GetName(), a.Labels)
 		p.answerDone(w, err, "site.approve", who, "site", a.Site, "code", r.PathValue("code"))
 	}))
-	mux.HandleFunc("POST /v1/sites/{site}/revoke", p.gate.require("delete", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.HandleFunc("POST /v1/sites/{site}/revoke", p.gate.Require("delete", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var v Revocation
 		if err := httpjson.Read(r, &v); err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
@@ -230,7 +230,7 @@ func (p *parts) enrolRoutes(mux *http.ServeMux) {
 			p.answerDone(w, err, "site.revoke", who)
 			return
 		}
-		p.audit.record("site.revoke", who.GetName(), "site", site, "reason", v.Reason)
+		p.audit.Record("site.revoke", who.GetName(), "site", site, "reason", v.Reason)
 		httpjson.Write(w, http.StatusOK, Revoked{Ended: ended})
 	}))
 }
@@ -243,7 +243,7 @@ func (p *parts) answerDone(w http.ResponseWriter, err error, event string, who u
 	case err != nil:
 		httpjson.WriteProblem(w, http.StatusBadRequest, err)
 	default:
-		p.audit.record(event, who.GetName(), facts...)
+		p.audit.Record(event, who.GetName(), facts...)
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/git"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -73,7 +74,7 @@ func ensureRepository(server *git.Server, name string) error {
 
 // mayGit lets people read and write repositories by the same grants and RBAC as everything else: get and update of sources/git.
 func (p *parts) mayGit(r *http.Request, repository string, write bool) (string, error) {
-	who, err := p.gate.who(r)
+	who, err := p.gate.User(r)
 	if err != nil {
 		return "", git.ErrUnauthenticated
 	}
@@ -81,9 +82,9 @@ func (p *parts) mayGit(r *http.Request, repository string, write bool) (string, 
 	if write {
 		verb = "update"
 	}
-	err = p.gate.may(r.Context(), who, verb, "sources/git", repository)
-	if errors.Is(err, errForbidden) {
-		p.audit.record("git.refused", who.GetName(), "source", repository, "verb", verb)
+	err = p.gate.May(r.Context(), who, verb, "sources/git", repository)
+	if errors.Is(err, auth.ErrForbidden) {
+		p.audit.Record("git.refused", who.GetName(), "source", repository, "verb", verb)
 		return "", git.ErrForbidden
 	}
 	return who.GetName(), err
@@ -121,7 +122,7 @@ func (r *releases) preReceive(ctx context.Context, push git.Push, tree func(hash
 		}
 		if err := r.check(ctx, u.New, files, !plan, out); err != nil {
 			r.p.metrics.refused.Add(1)
-			r.p.audit.record("push.refused", push.User, "source", push.Repo, "ref", u.Ref, "commit", u.New)
+			r.p.audit.Record("push.refused", push.User, "source", push.Repo, "ref", u.Ref, "commit", u.New)
 			return err
 		}
 	}
@@ -165,7 +166,7 @@ func (r *releases) postReceive(ctx context.Context, push git.Push, out io.Writer
 		return err
 	}
 	for _, u := range push.Updates {
-		r.p.audit.record("push", push.User, "source", push.Repo, "ref", u.Ref, "from", u.Old, "to", u.New)
+		r.p.audit.Record("push", push.User, "source", push.Repo, "ref", u.Ref, "from", u.Old, "to", u.New)
 		if !isReleased(source, u.Ref) {
 			continue
 		}

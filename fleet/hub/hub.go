@@ -209,7 +209,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		Name: "hub", Dir: h.paths.datastore, Socket: h.paths.socket, Endpoint: h.cfg.Postgres,
 	}, h.log.With("component", "datastore"))
 	data := h.group.Add(store)
-	scheme, info, err := siteapi.Group(h.sites, h.parts.rules)
+	scheme, info, err := siteapi.Group(h.sites, h.parts.gate.Rules())
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		Front:    h.front,
 		Tokens:   h.parts.users,
 
-		Authorizer: access.Authorizer{Rules: h.parts.rules, Source: DefaultSource},
+		Authorizer: access.Authorizer{Rules: h.parts.gate.Rules(), Source: DefaultSource},
 		Admission:  steering{h.parts},
 	}
 	if h.cfg.Postgres != "" {
@@ -235,7 +235,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 	api := h.group.Add(h.api, run.Needs(data), run.StopWithin(15*time.Second))
 	kinds := h.group.Add(run.Func("kinds", h.installKinds), run.Needs(api), run.Restartable())
 	grants := h.group.Add(run.Func("grants", func(ctx context.Context, ready func()) error {
-		return h.parts.rules.Follow(ctx, h.api.Loopback(), h.log, ready)
+		return h.parts.gate.Rules().Follow(ctx, h.api.Loopback(), h.log, ready)
 	}), run.Needs(kinds), run.Restartable())
 	h.addFleet(kinds)
 	h.group.Add(run.Func("ready", func(ctx context.Context, ready func()) error {

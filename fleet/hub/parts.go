@@ -9,11 +9,11 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
@@ -30,11 +30,10 @@ type parts struct {
 	log         *slog.Logger
 	sites       *sites.Store
 	objects     *objects.Client
-	users       *users
-	gate        gate
-	rules       *access.Rules
+	users       *auth.Tokens
+	gate        *auth.Gate
 	reach       *reach.Hub
-	audit       *audit
+	audit       *auth.Audit
 	keys        *content.Keys
 	nonces      *proof.Nonces
 	blobs       *content.Store
@@ -60,12 +59,11 @@ type parts struct {
 }
 
 func (h *Hub) newParts(ctx context.Context) (*parts, error) {
-	p := &parts{hub: h, log: h.log, sites: h.sites, users: newUsers(h.sites)}
+	p := &parts{hub: h, log: h.log, sites: h.sites, users: auth.NewTokens(h.sites)}
 	p.objects = objects.NewClient(func() *rest.Config { return h.api.Loopback() })
-	p.gate = gate{func() *controlplane.Access { return h.api.Access() }}
-	p.rules = access.NewRules(p.rbacRole)
+	p.gate = auth.NewGate(func() *controlplane.Access { return h.api.Access() }, h.sites.Remembered)
 	var err error
-	if p.audit, err = openAudit(h.paths.auditFleet, h.apiArgs("").With(h.cfg.APIArgs)); err != nil {
+	if p.audit, err = auth.OpenAudit(h.paths.auditFleet, h.apiArgs("").With(h.cfg.APIArgs)); err != nil {
 		return nil, err
 	}
 	if p.keys, err = content.LoadKeys(h.paths.signing); err != nil {
@@ -115,7 +113,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 func (p *parts) close() {
 	p.reach.Drain()
 	p.channel.Stop()
-	_ = p.audit.close()
+	_ = p.audit.Close()
 }
 
 // routes lists all paths that are not the API's.
@@ -126,7 +124,7 @@ func (p *parts) routes(mux *http.ServeMux) {
 	p.enrolRoutes(mux)
 	p.secretRoutes(mux)
 	p.renderedRoutes(mux)
-	p.userRoutes(mux)
+	p.users.Routes(mux, p.gate, p.audit.Record, p.reach.Recheck)
 	p.siteRoutes(mux)
 	p.rolloutRoutes(mux)
 	p.installRoutes(mux)

@@ -15,13 +15,12 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/reach"
-	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // newReach makes the way to the APIs of sites.
 func (p *parts) newReach() *reach.Hub {
 	return reach.NewHub(reach.HubConfig{
-		Who: p.gate.who, Still: p.still, Rules: p.rules, Sites: p.channel.Client().Transport, Record: p.audit.record, Log: p.log,
+		Who: p.gate.User, Still: p.users.StillValid, Rules: p.gate.Rules(), Sites: p.channel.Client().Transport, Record: p.audit.Record, Log: p.log,
 		Labels: func(site string) (labels.Set, bool) {
 			s, ok := p.sites.Remembered(site)
 			if !ok {
@@ -71,7 +70,7 @@ func (p *parts) reachAnywhere(next http.Handler) http.Handler {
 		}
 		out.Header.Set(headerForwarded, t.id)
 		if out.Header.Get("Authorization") == "" { // by a certificate, which ends here; a token proves itself there, and goes on doing so
-			if who, err := p.gate.who(out); err == nil {
+			if who, err := p.gate.User(out); err == nil {
 				out.Header.Set("X-Remote-User", who.GetName())
 				for _, g := range who.GetGroups() {
 					out.Header.Add("X-Remote-Group", g)
@@ -93,20 +92,6 @@ func (t *together) addressOf(ctx context.Context, id string) string {
 		return ""
 	}
 	return to.URL
-}
-
-// still tells whether the credentials of a request are good now. Tokens of the hub can be deleted; of other credentials it takes the word
-// that it took when the session began.
-func (p *parts) still(ctx context.Context, r *http.Request) bool {
-	token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if !ok {
-		_, token, _ = r.BasicAuth()
-	}
-	if !sites.IsUserToken(token) {
-		return true
-	}
-	_, err := p.sites.CheckUserToken(ctx, token)
-	return !errors.Is(err, sites.ErrBadToken)
 }
 
 // signOfLife is how long a site that is said to be cut off may take to answer.

@@ -326,7 +326,7 @@ func (r *releases) publish(ctx context.Context, client *objects.Client, source *
 		r.p.log.Warn("what a release consists of is not noted", "release", rel.Name, "err", err)
 	}
 	r.p.metrics.released.Add(1)
-	r.p.audit.record("release", user, "release", rel.Name, "source", source.Name, "commit", commit, "apps", len(rel.Spec.Apps), "sites", len(made.Sites))
+	r.p.audit.Record("release", user, "release", rel.Name, "source", source.Name, "commit", commit, "apps", len(rel.Spec.Apps), "sites", len(made.Sites))
 	r.p.log.Info("release made", "release", rel.Name, "commit", prose.ShortCommit(commit), "apps", len(rel.Spec.Apps), "sites", len(made.Sites))
 	if err := r.writeApps(ctx, client, source, rel, fleet); err != nil {
 		r.p.log.Warn("objects of apps are behind", "release", rel.Name, "err", err)

@@ -42,7 +42,7 @@ func (p *parts) actor(r *http.Request) string {
 	if as := r.Header.Get("Impersonate-User"); as != "" {
 		return as
 	}
-	who, err := p.gate.who(r)
+	who, err := p.gate.User(r)
 	if err != nil {
 		return ""
 	}
@@ -64,7 +64,7 @@ func (p *parts) noteSteer(api http.Handler) http.Handler {
 			return
 		}
 		p.rollouts.wake()
-		p.audit.record("rollout.steered", actor, append([]any{"rollout", strings.TrimPrefix(r.URL.Path, rolloutPath)}, wishes(body)...)...)
+		p.audit.Record("rollout.steered", actor, append([]any{"rollout", strings.TrimPrefix(r.URL.Path, rolloutPath)}, wishes(body)...)...)
 	})
 }
 

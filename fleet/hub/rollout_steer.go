@@ -70,7 +70,7 @@ func (s steering) Admit(ctx context.Context, a admission.Attributes, _ admission
 		notes[noteBy] = by
 	}
 	now.SetAnnotations(notes)
-	scope := s.p.rules.Of(a.GetUserInfo())
+	scope := s.p.gate.Scope(a.GetUserInfo())
 	if !scope.Bounded() || scope.Everywhere(access.Operate) {
 		return nil
 	}

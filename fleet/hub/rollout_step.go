@@ -84,7 +84,7 @@ func (w *rollouts) step(ctx context.Context, client *objects.Client, i int, r *r
 	r.status = act.Status
 	w.mu.Unlock()
 	if before != act.Status.State {
-		w.p.audit.record("rollout."+strings.ToLower(string(act.Status.State)), "", "rollout", r.name, "release", r.spec.Release, "message", act.Status.Message, "by", r.by, "reason", r.spec.Reason)
+		w.p.audit.Record("rollout."+strings.ToLower(string(act.Status.State)), "", "rollout", r.name, "release", r.spec.Release, "message", act.Status.Message, "by", r.by, "reason", r.spec.Reason)
 		w.p.log.Info("rollout", "rollout", r.name, "state", act.Status.State, "message", act.Status.Message)
 	}
 	if err := w.write(ctx, client, r, before != act.Status.State); err != nil {

@@ -116,7 +116,7 @@ func (p *parts) sealSecrets(ctx context.Context, d *wire.Desired) error {
 }
 
 func (p *parts) secretRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/secrets/recipient", p.gate.require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
+	mux.HandleFunc("GET /v1/secrets/recipient", p.gate.Require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
 		httpjson.Write(w, http.StatusOK, map[string]string{"recipient": p.vault.keys.Recipient()})
 	}))
 }

@@ -46,7 +46,7 @@ func (p *parts) byLeader(next http.Handler) http.Handler {
 				out.Header.Del(name)
 			}
 		}
-		if who, err := p.gate.who(r); err == nil {
+		if who, err := p.gate.User(r); err == nil {
 			out.Header.Del("Authorization")
 			out.Header.Set("X-Remote-User", who.GetName())
 			for _, g := range who.GetGroups() {

@@ -25,12 +25,12 @@ import (
 )
 
 func (p *parts) rolloutRoutes(mux *http.ServeMux) {
-	mux.Handle("GET /v1/fleet/why", p.byLeader(p.gate.require("get", "sites/apps", p.serveWhy)))
+	mux.Handle("GET /v1/fleet/why", p.byLeader(p.gate.Require("get", "sites/apps", p.serveWhy)))
 }
 
 func (p *parts) serveWhy(w http.ResponseWriter, r *http.Request, who user.Info) {
 	site, app := r.URL.Query().Get("site"), r.URL.Query().Get("app")
-	if err := p.maySite(who, access.View, site); err != nil {
+	if err := p.gate.MaySite(who, access.View, site); err != nil {
 		httpjson.WriteProblem(w, http.StatusForbidden, err)
 		return
 	}

@@ -54,3 +54,14 @@ type MadeUserToken struct {
 	sites.UserToken
 	Token string `json:"token"`
 }
+
+// Identity is the response of GET /v1/whoami.
+type Identity struct {
+	Groups []string `json:"groups"`
+	User   string   `json:"user"`
+}
+
+// Recipient is the response of GET /v1/secrets/recipient: the age recipient to which secrets are encrypted.
+type Recipient struct {
+	Recipient string `json:"recipient"`
+}

@@ -1,4 +1,4 @@
-package hub
+package auth
 
 import (
 	"fmt"
@@ -12,26 +12,30 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 )
 
-// audit writes down what people and sites did outside the API, which has an audit log of its own: one JSON object a line.
-type audit struct {
-	log   *slog.Logger
-	close func() error
+// Recorder writes one audit event: what happened, the user who did it, and key-value facts.
+type Recorder func(event, user string, facts ...any)
+
+// Audit logs what users and sites do outside the Kubernetes API, which has its own audit log. Each line is one JSON
+// object.
+type Audit struct {
+	log  *slog.Logger
+	file io.Closer
 }
 
-// openAudit opens the log at path. The flags that bound the API's own log bound it too: a full one is put aside under a name with the time.
-func openAudit(path string, api controlplane.Args) (*audit, error) {
+// OpenAudit opens the log at path and rotates it by the same flags as the API server's log.
+func OpenAudit(path string, apiArgs controlplane.Args) (*Audit, error) {
 	f := &lumberjack.Logger{Filename: path}
 	for flag, bound := range map[string]*int{"audit-log-maxsize": &f.MaxSize, "audit-log-maxbackup": &f.MaxBackups, "audit-log-maxage": &f.MaxAge} {
-		n, err := strconv.Atoi(api[flag])
+		n, err := strconv.Atoi(apiArgs[flag])
 		if err != nil {
 			return nil, fmt.Errorf("read --%s of the API server: %w", flag, err)
 		}
 		*bound = n
 	}
-	if _, err := f.Write(nil); err != nil { // it would open the file at the first event
+	if _, err := f.Write(nil); err != nil { // fail now rather than at the first event
 		return nil, fmt.Errorf("open the audit log: %w", err)
 	}
-	return &audit{log: newAuditLogger(f), close: f.Close}, nil
+	return &Audit{log: newAuditLogger(f), file: f}, nil
 }
 
 func newAuditLogger(w io.Writer) *slog.Logger {
@@ -48,7 +52,10 @@ func newAuditLogger(w io.Writer) *slog.Logger {
 	}}))
 }
 
-// record notes an event: what was done by whom, and key-value facts.
-func (a *audit) record(event, who string, facts ...any) {
+// Record is a Recorder.
+func (a *Audit) Record(event, who string, facts ...any) {
 	a.log.Info(event, append([]any{"user", who}, facts...)...)
 }
+
+// Close closes the log file.
+func (a *Audit) Close() error { return a.file.Close() }

@@ -1,4 +1,4 @@
-package hub
+package auth
 
 import (
 	"bytes"
@@ -12,22 +12,22 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 )
 
-// The log is as large as the API server's flags say, and loses the oldest events alone.
+// The log stays within the size that the API server's flags set, and loses only the oldest events.
 func TestAuditLogIsBounded(t *testing.T) {
 	dir := t.TempDir()
-	a, err := openAudit(filepath.Join(dir, "audit.log"), controlplane.Args{"audit-log-maxsize": "1", "audit-log-maxbackup": "2", "audit-log-maxage": "90"})
+	a, err := OpenAudit(filepath.Join(dir, "audit.log"), controlplane.Args{"audit-log-maxsize": "1", "audit-log-maxbackup": "2", "audit-log-maxage": "90"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	const events = 5000
 	for n := range events { // 5 MB
-		a.record("test", "ann", "n", n, "text", strings.Repeat("x", 1000))
+		a.Record("test", "ann", "n", n, "text", strings.Repeat("x", 1000))
 	}
-	if err := a.close(); err != nil {
+	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
 	var kept []byte
-	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) { // old files are removed beside what is written
+	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) { // rotation removes old files in the background
 		files, err := filepath.Glob(filepath.Join(dir, "*")) // the newest is the last: "audit-TIME.log" comes before "audit.log"
 		if err != nil {
 			t.Fatal(err)

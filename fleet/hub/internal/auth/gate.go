@@ -1,0 +1,153 @@
+// Package auth authenticates, authorizes and audits the callers of the hub's routes outside the Kubernetes API.
+//
+// It uses the API server's own authenticator and RBAC, so a credential means the same on every route. Grants can
+// restrict a user further, to some sites.
+package auth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/pkg/kube/controlplane"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// ErrForbidden means that an authenticated user lacks a permission.
+var ErrForbidden = errors.New("not allowed")
+
+// Handler serves a request of an authorized user.
+type Handler func(w http.ResponseWriter, r *http.Request, who user.Info)
+
+// Gate checks requests against RBAC and grants.
+type Gate struct {
+	access func() *controlplane.Access
+	site   func(name string) (*api.Site, bool)
+	rules  *access.Rules
+}
+
+// NewGate returns a gate. apiAccess returns nil until the API server is configured; site looks up a site in memory.
+func NewGate(apiAccess func() *controlplane.Access, site func(name string) (*api.Site, bool)) *Gate {
+	g := &Gate{access: apiAccess, site: site}
+	g.rules = access.NewRules(g.rbacRole)
+	return g
+}
+
+// Rules returns the grants that the gate enforces.
+func (g *Gate) Rules() *access.Rules { return g.rules }
+
+// Scope returns the sites that a user's grants reach.
+func (g *Gate) Scope(who user.Info) access.Scope { return g.rules.Of(who) }
+
+// User authenticates a request by client certificate, bearer token, or a token sent as a basic-auth password, as git
+// does.
+func (g *Gate) User(r *http.Request) (user.Info, error) {
+	access := g.access()
+	if access == nil {
+		return nil, errors.New("the hub is starting")
+	}
+	// The authenticator removes the credentials from the request, and the API server may still need them.
+	r = r.Clone(r.Context())
+	if _, password, ok := r.BasicAuth(); ok {
+		r.Header.Set("Authorization", "Bearer "+password)
+	}
+	return access.Who(r)
+}
+
+// May asks RBAC about a resource of the fleet's API groups. Errors: ErrForbidden.
+func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name string) error {
+	group := api.GroupName
+	if strings.HasPrefix(resource, "sites") {
+		group = api.InventoryVersion.Group
+	}
+	ok, err := g.access().May(ctx, who, verb, group, resource, name)
+	if err != nil {
+		return fmt.Errorf("ask whether %s may %s %s: %w", who.GetName(), verb, resource, err)
+	}
+	if !ok {
+		return remedy.Wrap(fmt.Errorf("%w: %s may not %s %s %s", ErrForbidden, who.GetName(), verb, resource, name),
+			"let an administrator bind a role, such as atoll-fleet-editor: kubectl create clusterrolebinding NAME --clusterrole atoll-fleet-editor --user %s", who.GetName())
+	}
+	return nil
+}
+
+// Require wraps a handler that needs one RBAC permission.
+func (g *Gate) Require(verb, resource string, next Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		who, err := g.User(r)
+		if err != nil {
+			w.Header().Set("WWW-Authenticate", `Basic realm="atoll hub"`)
+			httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
+			return
+		}
+		if err := g.May(r.Context(), who, verb, resource, ""); err != nil {
+			status := http.StatusInternalServerError
+			if errors.Is(err, ErrForbidden) {
+				status = http.StatusForbidden
+			}
+			httpjson.WriteProblem(w, status, err)
+			return
+		}
+		next(w, r, who)
+	}
+}
+
+// rbacVerbs are the verbs on sites that give a role to a user who has no grant.
+var rbacVerbs = map[access.Role]string{access.Viewer: "list", access.Operator: "update", access.Admin: "administer"}
+
+// rbacRole reports whether RBAC gives a user a role at every site.
+func (g *Gate) rbacRole(who user.Info, role access.Role) bool {
+	rules := g.access()
+	if rules == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // RBAC answers from memory
+	defer cancel()
+	ok, err := rules.May(ctx, who, rbacVerbs[role], api.InventoryVersion.Group, "sites", "")
+	return ok && err == nil
+}
+
+// MaySite checks a user's grants for one site. The error does not reveal whether a site outside those grants exists.
+func (g *Gate) MaySite(who user.Info, verb, site string) error {
+	scope := g.rules.Of(who)
+	if !scope.Bounded() {
+		return nil
+	}
+	if s, ok := g.site(site); ok && scope.Allows(verb, labels.Set(s.Labels)) {
+		return nil
+	}
+	return remedy.Wrap(fmt.Errorf("%w: the grants of %s do not reach site %s", ErrForbidden, who.GetName(), site),
+		"let an administrator make a grant: atoll fleet user grant %s --role viewer --sites SELECTOR", who.GetName())
+}
+
+// RequireSite is Require for a route with {site} in its path; the user's grants must also allow siteVerb there.
+func (g *Gate) RequireSite(verb, resource, siteVerb string, next Handler) http.HandlerFunc {
+	return g.Require(verb, resource, func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		if err := g.MaySite(who, siteVerb, r.PathValue("site")); err != nil {
+			httpjson.WriteProblem(w, http.StatusForbidden, err)
+			return
+		}
+		next(w, r, who)
+	})
+}
+
+// VisibleSites returns a filter for the sites that a user may view.
+func (g *Gate) VisibleSites(who user.Info) func(site string) bool {
+	scope := g.rules.Of(who)
+	return func(site string) bool {
+		if !scope.Bounded() {
+			return true
+		}
+		s, ok := g.site(site)
+		return ok && scope.Allows(access.View, labels.Set(s.Labels))
+	}
+}
