@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/download"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
@@ -41,7 +42,7 @@ type parts struct {
 	blobHandler http.Handler
 	parcels     http.Handler
 	patcher     *content.Patcher
-	binaries    *binaries
+	binaries    *download.Binaries
 	vault       *vault
 	together    *together // nil: this hub is alone
 	enrol       *enrol.Service
@@ -82,7 +83,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	}
 	p.blobHandler, p.patcher = content.Handler(p.blobs), content.NewPatcher(p.blobs)
 	p.parcels = parcel.Handler(p.blobHandler)
-	p.binaries = &binaries{dir: h.cfg.Binaries, sums: map[string]sum{}}
+	p.binaries = download.NewBinaries(h.cfg.Binaries)
 	ring, err := secrets.LoadKeyring(h.paths.secretsKey)
 	if err != nil {
 		return nil, err
@@ -127,7 +128,7 @@ func (p *parts) routes(mux *http.ServeMux) {
 	p.users.Routes(mux, p.gate, p.audit.Record, p.reach.Recheck)
 	p.siteRoutes(mux)
 	p.rolloutRoutes(mux)
-	p.installRoutes(mux)
+	p.binaries.Routes(mux, download.Hub{URL: p.hub.URL(), CAFile: p.hub.paths.ServerCA.Cert, Roots: p.hub.roots})
 	mux.Handle(reach.Prefix, p.reachAnywhere(p.reach))
 	mux.HandleFunc("POST "+wire.PathVouch, p.vouch)
 	p.screens.routes(mux)

@@ -55,7 +55,7 @@ func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bo
 	if err := findings.Err(); err != nil {
 		return err
 	}
-	if err := r.p.programsAreHere(made, before); err != nil {
+	if err := r.p.binaries.Check(made, before); err != nil {
 		return err
 	}
 	fmt.Fprint(out, made.Plan.String())

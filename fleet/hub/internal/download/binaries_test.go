@@ -1,4 +1,4 @@
-package hub
+package download
 
 import (
 	"os"
@@ -11,9 +11,9 @@ import (
 )
 
 // A push that names a version of atoll which sites would not find is refused, unless they have it already.
-func TestProgramsAreHere(t *testing.T) {
+func TestCheck(t *testing.T) {
 	dir := t.TempDir()
-	b := &binaries{dir: dir, sums: map[string]sum{}}
+	b := NewBinaries(dir)
 	var here string
 	for _, name := range []string{"atoll-linux-amd64", "v2/atoll-linux-amd64"} {
 		file := filepath.Join(dir, name)
@@ -24,14 +24,14 @@ func TestProgramsAreHere(t *testing.T) {
 			t.Fatal(err)
 		}
 		here = wire.DigestOf([]byte(name)).Hex()
-		if found, ok := b.bySum(here); !ok || found != file {
+		if found, ok := b.ByChecksum(here); !ok || found != file {
 			t.Errorf("%s is found as %s", name, found)
 		}
 	}
-	p := &parts{binaries: b}
+
 	for _, row := range []struct {
 		name    string
-		program map[string]any
+		binary  map[string]any
 		had     bool
 		refused bool
 	}{
@@ -42,7 +42,7 @@ func TestProgramsAreHere(t *testing.T) {
 	} {
 		bundle := wire.Bundle{App: "atoll", Objects: []map[string]any{{
 			"apiVersion": "atoll.dev/v1", "kind": "ClusterVersion", "metadata": map[string]any{"name": "atoll"},
-			"spec": map[string]any{"version": "v2", "programs": map[string]any{"amd64": row.program}},
+			"spec": map[string]any{"version": "v2", "programs": map[string]any{"amd64": row.binary}},
 		}}}
 		data, digest, err := bundle.Encode()
 		if err != nil {
@@ -52,7 +52,7 @@ func TestProgramsAreHere(t *testing.T) {
 		if row.had {
 			before["shop"] = map[string]wire.Digest{"atoll": digest}
 		}
-		if err := p.programsAreHere(&render.Result{Bundles: map[wire.Digest][]byte{digest: data}}, before); (err != nil) != row.refused {
+		if err := b.Check(&render.Result{Bundles: map[wire.Digest][]byte{digest: data}}, before); (err != nil) != row.refused {
 			t.Errorf("%s: %v", row.name, err)
 		}
 	}

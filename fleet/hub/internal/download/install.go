@@ -1,0 +1,92 @@
+package download
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/scripts"
+)
+
+var (
+	binaryName   = regexp.MustCompile(`^atoll-linux-(amd64|arm64)$`)
+	checksumName = regexp.MustCompile(`^sha256sum-(amd64|arm64)\.txt$`)
+)
+
+// Hub tells the installer where to enrol and whom to trust.
+type Hub struct {
+	URL    string
+	CAFile string                 // the hub's own CA certificate
+	Roots  func() ([]byte, error) // every CA that sites trust for the hub, in PEM
+}
+
+// Routes registers /install.sh, /ca.crt and /bin/. They need no credentials.
+func (b *Binaries) Routes(mux *http.ServeMux, hub Hub) {
+	mux.HandleFunc("GET /install.sh", func(w http.ResponseWriter, r *http.Request) {
+		roots, err := hub.Roots()
+		if err != nil {
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+			return
+		}
+		w.Header().Set("Content-Type", "text/x-shellscript; charset=utf-8")
+		_, _ = io.WriteString(w, installScript(hub.URL, string(roots)))
+	})
+	mux.HandleFunc("GET /ca.crt", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/x-pem-file")
+		http.ServeFile(w, r, hub.CAFile)
+	})
+	mux.HandleFunc("GET /bin/{name}", func(w http.ResponseWriter, r *http.Request) {
+		name := binaryName.FindStringSubmatch(r.PathValue("name"))
+		wantsChecksum := name == nil
+		if wantsChecksum {
+			name = checksumName.FindStringSubmatch(r.PathValue("name"))
+		}
+		if name == nil {
+			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("there is no such program"), "ask for /bin/atoll-linux-amd64 or /bin/atoll-linux-arm64"))
+			return
+		}
+		path, err := b.path(name[1])
+		if err != nil {
+			httpjson.WriteProblem(w, http.StatusNotFound, err)
+			return
+		}
+		hash, err := b.sha256(path)
+		if err != nil {
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+			return
+		}
+		if wantsChecksum {
+			fmt.Fprintf(w, "%s  atoll-linux-%s\n", hash, name[1])
+			return
+		}
+		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Header().Set("ETag", `"`+hash+`"`)
+		http.ServeFile(w, r, path)
+	})
+}
+
+// enrolHere makes the installer enrol with this hub. The node pins the hub's CA unless the machine already trusts the
+// certificate: that one may belong to a load balancer, whose next certificate can come from any public CA.
+const enrolHere = `default_url="%[1]s/bin"
+if [ -z "${ATOLL_HUB:-}" ]; then
+    ATOLL_HUB=%[1]s
+    if command -v curl >/dev/null 2>&1 && curl -sf --max-time 20 -o /dev/null "$ATOLL_HUB/ca.crt"; then
+        : "${ATOLL_HUB_CA_FILE=}"
+    else
+        : "${ATOLL_HUB_CA_FILE=/etc/atoll/hub-ca.crt}"
+    fi
+    export ATOLL_HUB ATOLL_HUB_CA_FILE
+fi`
+
+// installScript returns the installer, set to download from this hub, trust its CAs and enrol with it.
+func installScript(hub, roots string) string {
+	return strings.NewReplacer(
+		`default_url=""`, fmt.Sprintf(enrolHere, hub),
+		`default_ca=""`, "default_ca='"+strings.TrimSpace(roots)+"'",
+	).Replace(scripts.Installer)
+}
