@@ -212,7 +212,7 @@ func (p *parts) siteRoutes(mux *http.ServeMux) {
 		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !sees(a.Site) })
 		httpjson.WriteList(w, where, err)
 	}))
-	mux.Handle("GET /v1/status", p.byLeader(p.gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.Handle("GET /v1/status", p.forward.ToLeader(p.gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		status, err := p.statusFor(r.Context(), p.gate.Scope(who))
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)

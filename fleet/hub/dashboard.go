@@ -49,7 +49,7 @@ func newScreens(p *parts) (*screens, error) {
 }
 
 func (s *screens) routes(mux *http.ServeMux) {
-	mux.Handle("/ui/", s.p.byLeader(s.handler))
+	mux.Handle("/ui/", s.p.forward.ToLeader(s.handler))
 	mux.HandleFunc("GET /ui", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/ui/", http.StatusFound) })
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -29,7 +30,7 @@ func newReleases(p *parts) (*releases, error) {
 	}
 	if p.together != nil {
 		cfg.Keep = func(ctx context.Context, repo, folder string, old, refs []byte) error {
-			err := p.together.keepRepository(ctx, repo, folder, old, refs)
+			err := p.together.StoreRepository(ctx, repo, folder, old, refs)
 			if err != nil {
 				r.sitesChanged() // it may have been kept all the same, and then is released
 			}
@@ -46,7 +47,7 @@ func newReleases(p *parts) (*releases, error) {
 	remotes := newRemoteFetcher(p)
 	archives := archive.New(p.hub.paths.archives, remotes.Client(), archive.Limits{})
 	if p.together != nil {
-		archives.SetBehind(sharedArchives{p.sites})
+		archives.SetBehind(ha.NewArchives(p.sites))
 	}
 	r.render.Archives, r.render.Secrets = archives.Fetch, p.vault.keys.Open
 	if command := p.hub.cfg.Render; len(command) > 0 {

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/fleet/sites/nodeapi"
@@ -106,7 +107,7 @@ func New(cfg Config) (*Hub, error) {
 	}
 	h.id = name
 	if h.several() {
-		h.id = processID(name, cfg.DataDir)
+		h.id = ha.ReplicaID(name, cfg.DataDir)
 	}
 	if cfg.URL != "" {
 		u, err := url.Parse(cfg.URL)
@@ -162,13 +163,13 @@ func (h *Hub) Run(ctx context.Context) error {
 	if h.several() { // the first one makes the keys, the others take them over
 		prepare = func(ctx context.Context, clock *pki.Clock) error {
 			return h.sites.WithLock(ctx, sites.LockStart, func(ctx context.Context) error {
-				if err := h.fetchKeys(ctx); err != nil {
+				if err := h.sharedKeys().Fetch(ctx); err != nil {
 					return err
 				}
 				if err := h.prepare(ctx, clock); err != nil {
 					return err
 				}
-				return h.shareKeys(ctx)
+				return h.sharedKeys().Share(ctx)
 			})
 		}
 	}

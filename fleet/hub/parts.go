@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"log/slog"
 	"net/http"
-	"sync"
 
 	"k8s.io/client-go/rest"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/download"
+	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
@@ -38,13 +38,14 @@ type parts struct {
 	keys        *content.Keys
 	nonces      *proof.Nonces
 	blobs       *content.Store
-	shared      *sharedBlobs // behind blobs; nil: this hub is alone
+	shared      *ha.Blobs // behind blobs; nil: this hub is alone
 	blobHandler http.Handler
 	parcels     http.Handler
 	patcher     *content.Patcher
 	binaries    *download.Binaries
 	vault       *vault
-	together    *together // nil: this hub is alone
+	together    *ha.Elector // nil: this hub is alone
+	forward     *ha.Forwarder
 	enrol       *enrol.Service
 	channel     *channel.Listener
 	teller      *teller
@@ -54,9 +55,6 @@ type parts struct {
 	rollouts    *rollouts
 	metrics     *collector
 	screens     *screens
-
-	proxyMu sync.Mutex
-	proxy   *http.Transport // to the hub that leads
 }
 
 func (h *Hub) newParts(ctx context.Context) (*parts, error) {
@@ -77,9 +75,13 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		return nil, err
 	}
 	if h.several() {
-		p.together = &together{id: h.id, url: h.peerURL(), sites: h.sites, paths: h.paths, log: h.log}
-		p.shared = &sharedBlobs{sites: h.sites}
+		p.together = ha.NewElector(ha.Config{ID: h.id, URL: h.peerURL(), Sites: h.sites, DataDir: h.cfg.DataDir, GitDir: h.paths.git, Log: h.log})
+		p.shared = ha.NewBlobs(h.sites)
 		p.blobs.SetBehind(p.shared)
+	}
+	p.forward = &ha.Forwarder{
+		Elector: p.together, User: p.gate.User,
+		CAFile: h.paths.ServerCA.Cert, ServerName: h.url.Hostname(), ClientCert: h.paths.FrontProxyClient,
 	}
 	p.blobHandler, p.patcher = content.Handler(p.blobs), content.NewPatcher(p.blobs)
 	p.parcels = parcel.Handler(p.blobHandler)
@@ -120,8 +122,8 @@ func (p *parts) close() {
 // routes lists all paths that are not the API's.
 func (p *parts) routes(mux *http.ServeMux) {
 	mux.Handle(wire.PathChannel, p.channel)
-	mux.Handle("/git/", p.byLeader(p.releases.git))
-	mux.Handle("/v1/webhooks/", p.byLeader(p.sources.puller.Handler()))
+	mux.Handle("/git/", p.forward.ToLeader(p.releases.git))
+	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.puller.Handler()))
 	p.enrolRoutes(mux)
 	p.secretRoutes(mux)
 	p.renderedRoutes(mux)
@@ -129,7 +131,7 @@ func (p *parts) routes(mux *http.ServeMux) {
 	p.siteRoutes(mux)
 	p.rolloutRoutes(mux)
 	p.binaries.Routes(mux, download.Hub{URL: p.hub.URL(), CAFile: p.hub.paths.ServerCA.Cert, Roots: p.hub.roots})
-	mux.Handle(reach.Prefix, p.reachAnywhere(p.reach))
+	mux.Handle(reach.Prefix, p.forward.ToSiteOwner(p.reach, p.channel.Online))
 	mux.HandleFunc("POST "+wire.PathVouch, p.vouch)
 	p.screens.routes(mux)
 }
@@ -137,28 +139,28 @@ func (p *parts) routes(mux *http.ServeMux) {
 // addFleet adds the parts that work in the background. They need the kinds.
 func (h *Hub) addFleet(kinds *run.Handle) {
 	p := h.parts
-	leaders := []part{
-		{"releases", p.releases.run},
-		{"rollouts", p.rollouts.run},
-		{"sources", p.sources.run},
-		{"cohorts", p.releases.followCohorts},
-		{"counts", p.counts.run},
-		{"unused-bundles", p.collect},
+	leaders := []ha.Task{
+		{Name: "releases", Run: p.releases.run},
+		{Name: "rollouts", Run: p.rollouts.run},
+		{Name: "sources", Run: p.sources.run},
+		{Name: "cohorts", Run: p.releases.followCohorts},
+		{Name: "counts", Run: p.counts.run},
+		{Name: "unused-bundles", Run: p.collect},
 	}
-	all := []part{
-		{"tell-sites", p.teller.run},
-		{"last-seen", p.seen},
-		{"reach", p.reach.Run},
-		{"dashboard", p.screens.run},
+	all := []ha.Task{
+		{Name: "tell-sites", Run: p.teller.run},
+		{Name: "last-seen", Run: p.seen},
+		{Name: "reach", Run: p.reach.Run},
+		{Name: "dashboard", Run: p.screens.run},
 	}
 	if t := p.together; t != nil {
-		all = append(all, part{"leader", func(ctx context.Context, ready func()) error { ready(); return t.lead(ctx, leaders) }},
-			part{"peers", func(ctx context.Context, ready func()) error { ready(); return t.beat(ctx) }})
+		all = append(all, ha.Task{Name: "leader", Run: func(ctx context.Context, ready func()) error { ready(); return t.Lead(ctx, leaders) }},
+			ha.Task{Name: "peers", Run: func(ctx context.Context, ready func()) error { ready(); return t.Heartbeat(ctx) }})
 	} else {
 		all = append(leaders, all...)
 	}
 	for _, one := range all {
-		h.group.Add(run.Func(one.name, one.run), run.Needs(kinds), run.Restartable())
+		h.group.Add(run.Func(one.Name, one.Run), run.Needs(kinds), run.Restartable())
 	}
 	// Last, so that it stops first: sites are told when to come back while everything else still answers.
 	h.group.Add(run.Func("channel", func(ctx context.Context, ready func()) error {

@@ -1,8 +1,6 @@
 package hub
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -36,62 +34,6 @@ func (p *parts) newReach() *reach.Hub {
 			return away(s, time.Now())
 		},
 	})
-}
-
-// headerForwarded keeps hubs from sending a request around in circles. It does not reach the site.
-const headerForwarded = "Atoll-Forwarded"
-
-// reachAnywhere sends requests for a site that is connected to another hub to that hub, in the name of whoever asks.
-func (p *parts) reachAnywhere(next http.Handler) http.Handler {
-	t := p.together
-	if t == nil {
-		return next
-	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		address := ""
-		if name, ok := reach.SiteOf(r.URL.Path); ok && r.Header.Get(headerForwarded) == "" && !p.channel.Online(name) {
-			if s, known := p.sites.Remembered(name); known && s.Status.Hub != t.id {
-				address = t.addressOf(r.Context(), s.Status.Hub)
-			}
-		}
-		proxy, err := p.proxyTo(address)
-		if address == "" || err != nil {
-			next.ServeHTTP(w, r) // which says what is wrong
-			return
-		}
-		ctx, end := p.reach.Until(r.Context())
-		defer end()
-		out := r.Clone(ctx)
-		out.Header.Del("Cookie")
-		for name := range out.Header {
-			if strings.HasPrefix(http.CanonicalHeaderKey(name), "X-Remote-") {
-				out.Header.Del(name)
-			}
-		}
-		out.Header.Set(headerForwarded, t.id)
-		if out.Header.Get("Authorization") == "" { // by a certificate, which ends here; a token proves itself there, and goes on doing so
-			if who, err := p.gate.User(out); err == nil {
-				out.Header.Set("X-Remote-User", who.GetName())
-				for _, g := range who.GetGroups() {
-					out.Header.Add("X-Remote-Group", g)
-				}
-			}
-		}
-		proxy.ServeHTTP(w, out)
-	})
-}
-
-// addressOf is where another hub is reached; empty when it has not said so.
-func (t *together) addressOf(ctx context.Context, id string) string {
-	if id == "" {
-		return ""
-	}
-	body, err := t.sites.Object(ctx, kindPeer, id)
-	var to peer
-	if err != nil || json.Unmarshal(body, &to) != nil {
-		return ""
-	}
-	return to.URL
 }
 
 // signOfLife is how long a site that is said to be cut off may take to answer.

@@ -137,7 +137,7 @@ const settleFor = 300 * time.Millisecond
 func (r *releases) run(ctx context.Context, ready func()) error {
 	client := r.p.objects
 	if r.p.shared != nil {
-		r.p.shared.forget()
+		r.p.shared.ClearCache()
 	}
 	if err := r.load(ctx, client); err != nil {
 		return err
@@ -272,7 +272,7 @@ func (r *releases) pushed(ctx context.Context, source, commit, user string, out 
 		fmt.Fprintf(out, "Release %s\n", r.last)
 		return nil
 	}
-	if !r.p.together.leads() {
+	if !r.p.together.Leads() {
 		fmt.Fprintf(out, "Not released here: another hub leads now, and releases it\n")
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/internal/remote"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -35,7 +36,7 @@ func newRemoteFetcher(p *parts) *remote.Fetcher {
 		},
 	}
 	if p.together != nil {
-		cfg.Shared = sharedArchives{p.sites}
+		cfg.Shared = ha.NewArchives(p.sites)
 	}
 	return remote.New(cfg)
 }

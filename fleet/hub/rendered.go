@@ -21,7 +21,7 @@ import (
 func TargetOf(s *api.Site) render.Site { return targetOf(s) }
 
 func (p *parts) renderedRoutes(mux *http.ServeMux) {
-	mux.Handle("GET /v1/releases/{release}/rendered", p.byLeader(p.gate.Require("get", "releases", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.Handle("GET /v1/releases/{release}/rendered", p.forward.ToLeader(p.gate.Require("get", "releases", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		site := r.URL.Query().Get("site")
 		if site != "" { // with its variables
 			if err := p.gate.MaySite(who, access.View, site); err != nil {

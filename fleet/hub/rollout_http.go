@@ -22,7 +22,7 @@ const rolloutPath = "/apis/fleet.atoll.dev/v1alpha1/rollouts/"
 // noteSteering wraps the API so that who changed a rollout, and what he wanted, is in the hub's own audit log. Of several hubs the one that leads is
 // asked: it has the repositories, which say whose sites a rollout is for.
 func (p *parts) noteSteering(api http.Handler) http.Handler {
-	steer := p.byLeader(p.noteSteer(api))
+	steer := p.forward.ToLeader(p.noteSteer(api))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name, ok := strings.CutPrefix(r.URL.Path, rolloutPath)
 		if !ok || name == "" || strings.Contains(name, "/") || r.Method != http.MethodPatch && r.Method != http.MethodPut {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -150,4 +151,30 @@ func (h *Hub) writeKubeconfig() error {
 		return fmt.Errorf("write the administrator's kubeconfig: %w", err)
 	}
 	return nil
+}
+
+// several tells whether this hub shares its work with others.
+func (h *Hub) several() bool { return h.cfg.Postgres != "" && h.cfg.Secret != "" }
+
+// peerURL is where the other hubs reach this one.
+func (h *Hub) peerURL() string {
+	if h.cfg.PeerURL != "" {
+		return h.cfg.PeerURL
+	}
+	if len(h.addresses) > 0 {
+		return "https://" + netip.AddrPortFrom(h.addresses[0], h.listenPort).String()
+	}
+	return h.URL()
+}
+
+// sharedKeys lists the keys by which sites and users recognise the hub.
+func (h *Hub) sharedKeys() ha.Keys {
+	p := h.paths
+	return ha.Keys{
+		Sites: h.sites, Secret: h.cfg.Secret, DataDir: h.cfg.DataDir, Dirs: []string{p.siteCA, p.signing},
+		Files: []string{
+			p.ServerCA.Cert, p.ServerCA.Key, p.KubeletCA.Cert, p.KubeletCA.Key, p.ClientCA.Cert, p.ClientCA.Key,
+			p.RequestHeaderCA.Cert, p.RequestHeaderCA.Key, p.ServiceAccountKey, p.EncryptionConfig,
+		},
+	}
 }

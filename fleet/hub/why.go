@@ -25,7 +25,7 @@ import (
 )
 
 func (p *parts) rolloutRoutes(mux *http.ServeMux) {
-	mux.Handle("GET /v1/fleet/why", p.byLeader(p.gate.Require("get", "sites/apps", p.serveWhy)))
+	mux.Handle("GET /v1/fleet/why", p.forward.ToLeader(p.gate.Require("get", "sites/apps", p.serveWhy)))
 }
 
 func (p *parts) serveWhy(w http.ResponseWriter, r *http.Request, who user.Info) {

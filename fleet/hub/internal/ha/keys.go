@@ -1,4 +1,4 @@
-package hub
+package ha
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"filippo.io/age"
 
@@ -18,17 +19,21 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// keysName is the file with the keys that all hubs have in common, encrypted with their secret: whoever reads the database has no keys by it.
+// keysName is the database file with the replicas' keys. It is encrypted, so reading the database reveals no key.
 const keysName = "keys"
 
-// keyFiles are the keys that make a hub the hub for sites and people.
-func (h *Hub) keyFiles() ([]string, error) {
-	p := h.paths
-	files := []string{
-		p.ServerCA.Cert, p.ServerCA.Key, p.KubeletCA.Cert, p.KubeletCA.Key, p.ClientCA.Cert, p.ClientCA.Key, p.RequestHeaderCA.Cert, p.RequestHeaderCA.Key,
-		p.ServiceAccountKey, p.EncryptionConfig,
-	}
-	for _, root := range []string{p.siteCA, p.signing} {
+// Keys are the private keys and CAs that all replicas must share.
+type Keys struct {
+	Sites   *sites.Store
+	Secret  string // encrypts the keys in the database
+	DataDir string
+	Files   []string // in DataDir
+	Dirs    []string // in DataDir; every file below them is shared
+}
+
+func (k Keys) paths() ([]string, error) {
+	files := slices.Clone(k.Files)
+	for _, root := range k.Dirs {
 		err := filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 			if err == nil && e.Type().IsRegular() {
 				files = append(files, path)
@@ -42,16 +47,16 @@ func (h *Hub) keyFiles() ([]string, error) {
 	return files, nil
 }
 
-// fetchKeys takes over the keys of the hubs that are there already. There are none at the first start of the first one.
-func (h *Hub) fetchKeys(ctx context.Context) error {
-	sealed, err := h.sites.File(ctx, keysName)
+// Fetch writes the shared keys into the data directory. The very first replica finds none.
+func (k Keys) Fetch(ctx context.Context) error {
+	sealed, err := k.Sites.File(ctx, keysName)
 	if errors.Is(err, sites.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	id, err := age.NewScryptIdentity(h.cfg.Secret)
+	id, err := age.NewScryptIdentity(k.Secret)
 	if err != nil {
 		return err
 	}
@@ -71,9 +76,9 @@ func (h *Hub) fetchKeys(ctx context.Context) error {
 		if !filepath.IsLocal(name) {
 			return fmt.Errorf("read the keys of the hubs: %q is no name of a file", name)
 		}
-		path := filepath.Join(h.cfg.DataDir, name)
-		have, err := os.ReadFile(path)
-		if err == nil && bytes.Equal(have, data) {
+		path := filepath.Join(k.DataDir, name)
+		local, err := os.ReadFile(path)
+		if err == nil && bytes.Equal(local, data) {
 			continue
 		}
 		if err == nil {
@@ -89,18 +94,18 @@ func (h *Hub) fetchKeys(ctx context.Context) error {
 	return nil
 }
 
-// shareKeys keeps the keys of the first hub for the others.
-func (h *Hub) shareKeys(ctx context.Context) error {
-	if _, err := h.sites.File(ctx, keysName); err == nil || !errors.Is(err, sites.ErrNotFound) {
+// Share stores this replica's keys unless the database already has some.
+func (k Keys) Share(ctx context.Context) error {
+	if _, err := k.Sites.File(ctx, keysName); err == nil || !errors.Is(err, sites.ErrNotFound) {
 		return err
 	}
-	paths, err := h.keyFiles()
+	paths, err := k.paths()
 	if err != nil {
 		return err
 	}
 	files := map[string][]byte{}
 	for _, path := range paths {
-		name, err := filepath.Rel(h.cfg.DataDir, path)
+		name, err := filepath.Rel(k.DataDir, path)
 		if err != nil {
 			return err
 		}
@@ -112,7 +117,7 @@ func (h *Hub) shareKeys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	to, err := age.NewScryptRecipient(h.cfg.Secret)
+	to, err := age.NewScryptRecipient(k.Secret)
 	if err != nil {
 		return err
 	}
@@ -127,5 +132,5 @@ func (h *Hub) shareKeys(ctx context.Context) error {
 	if err := w.Close(); err != nil {
 		return err
 	}
-	return h.sites.PutFile(ctx, keysName, sealed.Bytes())
+	return k.Sites.PutFile(ctx, keysName, sealed.Bytes())
 }

@@ -1,4 +1,4 @@
-package hub
+package ha
 
 import (
 	"context"
@@ -18,23 +18,26 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 )
 
-// gitHub is as much of a hub as takes pushes.
-type gitHub struct {
-	*together
+const repoName = "fleet"
+
+// replica is the part of a hub that accepts pushes.
+type replica struct {
+	*Elector
 	server *git.Server
 	url    string
-	during func() // a push, once
+	during func() // runs once, in the middle of a push
 }
 
-func newGitHub(t *testing.T, database string) *gitHub {
+func newReplica(t *testing.T, database string) *replica {
 	t.Helper()
 	store, err := sites.Open(t.Context(), sites.Config{Postgres: database})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	h := &gitHub{together: &together{sites: store, paths: newPaths(t.TempDir()), log: slog.New(slog.DiscardHandler)}}
-	h.server, err = git.New(git.Config{Dir: h.paths.git, Keep: h.keepRepository, Hooks: git.Hooks{
+	dir := t.TempDir()
+	h := &replica{Elector: NewElector(Config{Sites: store, DataDir: dir, GitDir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})}
+	h.server, err = git.New(git.Config{Dir: h.cfg.GitDir, Keep: h.StoreRepository, Hooks: git.Hooks{
 		PreReceive: func(context.Context, git.Push, func(string) (fs.FS, error), io.Writer) error {
 			if do := h.during; do != nil {
 				h.during = nil
@@ -46,16 +49,16 @@ func newGitHub(t *testing.T, database string) *gitHub {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := ensureRepository(h.server, DefaultSource); err != nil {
+	if err := h.server.Create(repoName); err != nil {
 		t.Fatal(err)
 	}
 	web := httptest.NewServer(h.server)
 	t.Cleanup(web.Close)
-	h.url = web.URL + "/git/" + DefaultSource
+	h.url = web.URL + "/git/" + repoName
 	return h
 }
 
-func (h *gitHub) lead(t *testing.T) {
+func (h *replica) lead(t *testing.T) {
 	t.Helper()
 	if err := h.takeOver(t.Context()); err != nil {
 		t.Fatal(err)
@@ -72,10 +75,11 @@ func runGit(t *testing.T, dir string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// A hub loses the lead in the middle of a push, and another one takes a push before the first is over. What the other has acknowledged stays.
+// A replica loses the leadership in the middle of a push, and the new leader accepts another push meanwhile. The
+// acknowledged push survives.
 func TestPushWhileTheLeadChanges(t *testing.T) {
 	database := postgrestest.Start(t, "postgres")
-	a, b := newGitHub(t, database), newGitHub(t, database)
+	a, b := newReplica(t, database), newReplica(t, database)
 	must := func(dir string, args ...string) string {
 		t.Helper()
 		out, err := runGit(t, dir, args...)
@@ -114,7 +118,7 @@ func TestPushWhileTheLeadChanges(t *testing.T) {
 				t.Errorf("ann's push: %v\n%s", err, out)
 			}
 			a.lead(t)
-			if head, err := a.server.Head(DefaultSource, git.DefaultBranch); err != nil || head != must(ben, "rev-parse", "HEAD") {
+			if head, err := a.server.Head(repoName, git.DefaultBranch); err != nil || head != must(ben, "rev-parse", "HEAD") {
 				t.Errorf("ben's commit is gone: the branch is at %s, %v", head, err)
 			}
 			must(ann, "fetch", "-q", a.url, "main")
@@ -123,10 +127,10 @@ func TestPushWhileTheLeadChanges(t *testing.T) {
 	}
 }
 
-// A hub that was alone gets company: what it had goes to the database, and what it has joined since leaves it.
+// A single hub becomes a replica: its repositories go to the database, and repacked packs leave the database.
 func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 	database := postgrestest.Start(t, "postgres")
-	a, b := newGitHub(t, database), newGitHub(t, database)
+	a, b := newReplica(t, database), newReplica(t, database)
 	work := t.TempDir()
 	push := func() string {
 		t.Helper()
@@ -135,16 +139,16 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 				t.Fatalf("git %s: %v\n%s", args[0], err, out)
 			}
 		}
-		head, err := a.server.Head(DefaultSource, git.DefaultBranch)
+		head, err := a.server.Head(repoName, git.DefaultBranch)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return head
 	}
-	is := func(h *gitHub, want string) {
+	is := func(h *replica, want string) {
 		t.Helper()
 		h.lead(t)
-		if head, err := h.server.Head(DefaultSource, git.DefaultBranch); err != nil || head != want {
+		if head, err := h.server.Head(repoName, git.DefaultBranch); err != nil || head != want {
 			t.Fatalf("the other hub is at %q, not at %s: %v", head, want, err)
 		}
 		if out, err := runGit(t, t.TempDir(), "clone", "-q", h.url, "."); err != nil {
@@ -157,7 +161,7 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 	a.lead(t)
 	head := push()
 	for _, name := range a.shared(t) { // as if it had never been there
-		if err := a.sites.DeleteFile(t.Context(), name); err != nil {
+		if err := a.cfg.Sites.DeleteFile(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -168,7 +172,7 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 	for range 45 { // so many packs are joined
 		push()
 	}
-	marks, err := filepath.Glob(filepath.Join(a.paths.git, "*", "superseded", "*"))
+	marks, err := filepath.Glob(filepath.Join(a.cfg.GitDir, "*", "superseded", "*"))
 	if err != nil || len(marks) == 0 {
 		t.Fatalf("nothing was joined: %v", err)
 	}
@@ -178,17 +182,17 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	push() // the old packs leave the folder after this one, and the database with the next
+	push() // the old packs leave the directory after this one, and the database with the next
 	head = push()
 	if names := a.shared(t); len(names) > 40 {
 		t.Errorf("%d files are in the database after %d packs were joined", len(names), len(marks))
 	}
-	is(newGitHub(t, database), head)
+	is(newReplica(t, database), head)
 }
 
-func (h *gitHub) shared(t *testing.T) []string {
+func (h *replica) shared(t *testing.T) []string {
 	t.Helper()
-	names, err := h.sites.FileNames(t.Context(), "git/")
+	names, err := h.cfg.Sites.FileNames(t.Context(), "git/")
 	if err != nil {
 		t.Fatal(err)
 	}
