@@ -316,7 +316,7 @@ func (r *releases) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 		g.Go(func() error {
 			err := r.p.sites.Modify(ctx, d.Name, func(s *api.Site) (bool, error) { return declare(s, d), nil })
 			if errors.Is(err, sites.ErrNotFound) {
-				fresh := newSite(d.Name)
+				fresh := objects.NewSite(d.Name)
 				declare(fresh, d)
 				fresh.Generation = 1
 				_, err = r.p.sites.Create(ctx, fresh)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,10 +16,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -198,7 +201,7 @@ func (p *parts) statusFor(ctx context.Context, scope access.Scope) (*Status, err
 }
 
 func (p *parts) status(ctx context.Context) (*Status, error) {
-	s := &Status{Sites: map[api.Phase]int{}, Hub: p.hub.id, Sessions: p.channel.Connected(), Newest: p.releases.newest()}
+	s := &Status{Sites: map[api.Phase]int{}, Hub: p.hub.id, Sessions: p.gateway.Channel().Connected(), Newest: p.releases.newest()}
 	s.Rollouts = p.rollouts.of(s.Newest)
 	var err error
 	if s.Sites, err = p.sites.CountPhases(ctx); err != nil {
@@ -217,4 +220,30 @@ func (p *parts) status(ctx context.Context) (*Status, error) {
 	s.Apps = byApp(apps)
 	s.Troubles = p.troubles(func(*api.Site) bool { return true })
 	return s, nil
+}
+
+// siteRoutes are what people ask about one site beyond its object.
+func (p *parts) siteRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET /v1/sites/{site}/apps", p.gate.RequireSite("get", "sites/apps", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info) {
+		apps, err := p.sites.Apps(r.Context(), r.PathValue("site"))
+		httpjson.WriteList(w, apps, err)
+	}))
+	mux.HandleFunc("GET /v1/apps/{app}/sites", p.gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		var states []wire.State
+		for _, s := range r.URL.Query()["state"] {
+			states = append(states, wire.State(s))
+		}
+		where, err := p.sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
+		sees := p.gate.VisibleSites(who)
+		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !sees(a.Site) })
+		httpjson.WriteList(w, where, err)
+	}))
+	mux.Handle("GET /v1/status", p.forward.ToLeader(p.gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		status, err := p.statusFor(r.Context(), p.gate.Scope(who))
+		if err != nil {
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+			return
+		}
+		httpjson.Write(w, http.StatusOK, status)
+	})))
 }

@@ -49,7 +49,7 @@ func newReleases(p *parts) (*releases, error) {
 	if p.together != nil {
 		archives.SetBehind(ha.NewArchives(p.sites))
 	}
-	r.render.Archives, r.render.Secrets = archives.Fetch, p.vault.keys.Open
+	r.render.Archives, r.render.Secrets = archives.Fetch, p.secretKeys.Open
 	if command := p.hub.cfg.Render; len(command) > 0 {
 		r.render.Apart = &apart.Child{Command: command}
 	}

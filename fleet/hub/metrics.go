@@ -16,7 +16,7 @@ type collector struct {
 	metrics.BaseStableCollector
 	p *parts
 
-	pushes, refused, released, reports atomic.Int64
+	pushes, refused, released atomic.Int64
 }
 
 func describe(name, help string, labels ...string) *metrics.Desc {
@@ -73,7 +73,7 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 		gauge(descLongest, d.longest.Seconds(), of)
 		count(descCount, d.count, of)
 	}
-	sessions := c.p.channel.Sessions()
+	sessions := c.p.gateway.Channel().Sessions()
 	gauge(descSessions, float64(len(sessions)))
 	var in, out int64
 	for i := range sessions {
@@ -84,7 +84,7 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 	count(descPushes, c.pushes.Load(), "accepted")
 	count(descPushes, c.refused.Load(), "refused")
 	count(descReleases, c.released.Load())
-	count(descReports, c.reports.Load())
+	count(descReports, c.p.gateway.Reports())
 }
 
 // register puts the numbers into the process's registry, which the API server serves.

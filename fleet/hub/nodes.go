@@ -24,7 +24,7 @@ func (h *Hub) pictures(group *genericapiserver.APIGroupInfo) (*pictures, error) 
 	if !ok {
 		return nil, errors.New("sites cannot be watched")
 	}
-	cfg := nodeapi.Config{Store: h.sites, Sites: watched, Rules: h.parts.gate.Rules(), Heard: func(site string) time.Time { return h.parts.channel.LastHeard(site) }}
+	cfg := nodeapi.Config{Store: h.sites, Sites: watched, Rules: h.parts.gate.Rules(), Heard: func(site string) time.Time { return h.parts.gateway.Channel().LastHeard(site) }}
 	scheme, info, err := nodeapi.Metrics(cfg)
 	if err != nil {
 		return nil, err

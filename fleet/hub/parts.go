@@ -2,22 +2,17 @@ package hub
 
 import (
 	"context"
-	"crypto/sha256"
 	"log/slog"
 	"net/http"
 
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/download"
+	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
-	"github.com/atollhq/atoll/fleet/parcel"
-	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -27,34 +22,27 @@ import (
 
 // parts are what the hub has besides the API.
 type parts struct {
-	hub         *Hub
-	log         *slog.Logger
-	sites       *sites.Store
-	objects     *objects.Client
-	users       *auth.Tokens
-	gate        *auth.Gate
-	reach       *reach.Hub
-	audit       *auth.Audit
-	keys        *content.Keys
-	nonces      *proof.Nonces
-	blobs       *content.Store
-	shared      *ha.Blobs // behind blobs; nil: this hub is alone
-	blobHandler http.Handler
-	parcels     http.Handler
-	patcher     *content.Patcher
-	binaries    *download.Binaries
-	vault       *vault
-	together    *ha.Elector // nil: this hub is alone
-	forward     *ha.Forwarder
-	enrol       *enrol.Service
-	channel     *channel.Listener
-	teller      *teller
-	releases    *releases
-	sources     *sources
-	counts      *counts
-	rollouts    *rollouts
-	metrics     *collector
-	screens     *screens
+	hub        *Hub
+	log        *slog.Logger
+	sites      *sites.Store
+	objects    *objects.Client
+	users      *auth.Tokens
+	gate       *auth.Gate
+	audit      *auth.Audit
+	keys       *content.Keys
+	blobs      *content.Store
+	shared     *ha.Blobs // behind blobs; nil: this hub is alone
+	binaries   *download.Binaries
+	secretKeys *secrets.Keyring
+	together   *ha.Elector // nil: this hub is alone
+	forward    *ha.Forwarder
+	gateway    *gateway.Gateway
+	releases   *releases
+	sources    *sources
+	counts     *counts
+	rollouts   *rollouts
+	metrics    *collector
+	screens    *screens
 }
 
 func (h *Hub) newParts(ctx context.Context) (*parts, error) {
@@ -68,9 +56,6 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	if p.keys, err = content.LoadKeys(h.paths.signing); err != nil {
 		return nil, err
 	}
-	// Other hubs take them too. What one has taken another may take once more, within minutes: both would go to the key that signed.
-	seed := sha256.Sum256(append([]byte("atoll nonces 1\n"), p.keys.Current().Seed()...))
-	p.nonces = proof.NewNonces(seed[:])
 	if p.blobs, err = content.Open(h.paths.blobs); err != nil {
 		return nil, err
 	}
@@ -83,23 +68,17 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		Elector: p.together, User: p.gate.User,
 		CAFile: h.paths.ServerCA.Cert, ServerName: h.url.Hostname(), ClientCert: h.paths.FrontProxyClient,
 	}
-	p.blobHandler, p.patcher = content.Handler(p.blobs), content.NewPatcher(p.blobs)
-	p.parcels = parcel.Handler(p.blobHandler)
 	p.binaries = download.NewBinaries(h.cfg.Binaries)
-	ring, err := secrets.LoadKeyring(h.paths.secretsKey)
-	if err != nil {
-		return nil, err
-	}
-	p.vault = newVault(ring, p.blobs.Read)
-	if p.enrol, err = p.newEnrolment(h); err != nil {
+	if p.secretKeys, err = secrets.LoadKeyring(h.paths.secretsKey); err != nil {
 		return nil, err
 	}
 	p.counts, p.metrics, p.rollouts = newCounts(p), &collector{p: p}, newRollouts(p)
 	if p.releases, err = newReleases(p); err != nil {
 		return nil, err
 	}
-	p.channel, p.teller = p.newChannel(), newTeller(p)
-	p.reach = p.newReach()
+	if p.gateway, err = h.newGateway(p); err != nil {
+		return nil, err
+	}
 	if p.screens, err = newScreens(p); err != nil {
 		return nil, err
 	}
@@ -114,25 +93,21 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 }
 
 func (p *parts) close() {
-	p.reach.Drain()
-	p.channel.Stop()
+	p.gateway.Close()
 	_ = p.audit.Close()
 }
 
 // routes lists all paths that are not the API's.
 func (p *parts) routes(mux *http.ServeMux) {
-	mux.Handle(wire.PathChannel, p.channel)
+	p.gateway.Routes(mux)
 	mux.Handle("/git/", p.forward.ToLeader(p.releases.git))
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.puller.Handler()))
-	p.enrolRoutes(mux)
-	p.secretRoutes(mux)
 	p.renderedRoutes(mux)
-	p.users.Routes(mux, p.gate, p.audit.Record, p.reach.Recheck)
+	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
 	p.siteRoutes(mux)
 	p.rolloutRoutes(mux)
 	p.binaries.Routes(mux, download.Hub{URL: p.hub.URL(), CAFile: p.hub.paths.ServerCA.Cert, Roots: p.hub.roots})
-	mux.Handle(reach.Prefix, p.forward.ToSiteOwner(p.reach, p.channel.Online))
-	mux.HandleFunc("POST "+wire.PathVouch, p.vouch)
+	mux.Handle(reach.Prefix, p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online))
 	p.screens.routes(mux)
 }
 
@@ -148,9 +123,9 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{Name: "unused-bundles", Run: p.collect},
 	}
 	all := []ha.Task{
-		{Name: "tell-sites", Run: p.teller.run},
-		{Name: "last-seen", Run: p.seen},
-		{Name: "reach", Run: p.reach.Run},
+		{Name: "tell-sites", Run: p.gateway.Notify},
+		{Name: "last-seen", Run: p.gateway.RecordLastSeen},
+		{Name: "reach", Run: p.gateway.Reach().Run},
 		{Name: "dashboard", Run: p.screens.run},
 	}
 	if t := p.together; t != nil {
@@ -166,10 +141,26 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 	h.group.Add(run.Func("channel", func(ctx context.Context, ready func()) error {
 		ready()
 		<-ctx.Done()
-		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainWithin)
-		defer cancel()
-		p.reach.Drain()
-		p.channel.Drain(drain, spread(p.channel.Connected()))
+		p.gateway.Drain(context.WithoutCancel(ctx))
 		return nil
-	}), run.Needs(kinds), run.StopWithin(2*drainWithin))
+	}), run.Needs(kinds), run.StopWithin(2*gateway.DrainTimeout))
+}
+
+func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
+	roots, err := h.roots()
+	if err != nil {
+		return nil, err
+	}
+	return gateway.New(gateway.Config{
+		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum,
+		SigningKeys: p.keys, SecretKeys: p.secretKeys, SiteCADir: h.paths.siteCA, Roots: roots,
+		Gate: p.gate, StillValid: p.users.StillValid, Audit: p.audit.Record, Log: h.log,
+		Events: gateway.Events{
+			Reported: func(site string) {
+				p.counts.touch()
+				p.rollouts.touch(site)
+			},
+			Changed: p.counts.touch, InputsChanged: p.releases.sitesChanged, Deleted: p.releases.recountCohorts,
+		},
+	})
 }

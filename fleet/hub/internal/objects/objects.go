@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -14,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
@@ -186,4 +188,15 @@ func SameJSON(a, b any) bool {
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)
 	return errX == nil && errY == nil && string(x) == string(y)
+}
+
+// NewSite returns a site that has not enrolled yet.
+func NewSite(name string) *api.Site {
+	return &api.Site{
+		ObjectMeta: metav1.ObjectMeta{
+			Name: name, UID: types.UID(uuid.NewUUID()), Generation: 1,
+			CreationTimestamp: metav1.Time{Time: time.Now().UTC().Truncate(time.Second)},
+		},
+		Status: api.SiteStatus{Phase: api.PhasePending},
+	}
 }

@@ -1,21 +1,17 @@
-package hub
+package gateway
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
-
-	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
-// vault opens the secrets in bundles and seals them to sites. Clear text is in memory alone.
+// vault decrypts the secrets in bundles. Plain text stays in memory.
 type vault struct {
 	keys *secrets.Keyring
 	read func(wire.Digest) ([]byte, error)
@@ -24,17 +20,16 @@ type vault struct {
 	known map[wire.Digest][]secrets.Value // nil: the bundle has none
 }
 
-// mostVaulted bounds how many bundles are remembered.
-const mostVaulted = 4096
+const maxCachedBundles = 4096
 
 func newVault(keys *secrets.Keyring, read func(wire.Digest) ([]byte, error)) *vault {
 	return &vault{keys: keys, read: read, known: map[wire.Digest][]secrets.Value{}}
 }
 
-// errNotNow is returned when it may help to ask again.
-var errNotNow = errors.New("the bundle cannot be read now")
+// errTransient marks a failure that a retry may fix.
+var errTransient = errors.New("the bundle cannot be read now")
 
-// values returns the secrets of a bundle. Errors: errNotNow.
+// values returns the secrets of a bundle. Errors: errTransient.
 func (v *vault) values(digest wire.Digest) ([]secrets.Value, error) {
 	v.mu.Lock()
 	values, ok := v.known[digest]
@@ -48,7 +43,7 @@ func (v *vault) values(digest wire.Digest) ([]secrets.Value, error) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if len(v.known) >= mostVaulted {
+	if len(v.known) >= maxCachedBundles {
 		clear(v.known)
 	}
 	v.known[digest] = values
@@ -59,7 +54,7 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 	data, err := v.read(digest)
 	if err != nil {
 		if !errors.Is(err, content.ErrNotFound) && !errors.Is(err, content.ErrDamaged) {
-			err = fmt.Errorf("%w: %w", errNotNow, err)
+			err = fmt.Errorf("%w: %w", errTransient, err)
 		}
 		return nil, err
 	}
@@ -67,7 +62,7 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 	if err != nil || b == nil {
 		return nil, err
 	}
-	var all []secrets.Value
+	var readAll []secrets.Value
 	for i, o := range secrets.Documents(b) {
 		if !secrets.IsEncrypted(o) {
 			continue
@@ -78,45 +73,39 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 		}
 		for _, one := range values {
 			one.Object = i
-			all = append(all, one)
+			readAll = append(readAll, one)
 		}
 	}
-	return all, nil
+	return readAll, nil
 }
 
-// sealSecrets adds the secrets of its apps to what a site is told, for this site's eyes alone. An app whose secrets cannot be opened goes without, and
-// says so; the others of the site are none the worse.
-func (p *parts) sealSecrets(ctx context.Context, d *wire.Desired) error {
+// sealSecrets adds each app's secrets to the desired state, encrypted for that site. An app whose secrets cannot be
+// decrypted goes without them and reports that; the site's other apps are unaffected.
+func (g *Gateway) sealSecrets(ctx context.Context, d *wire.Desired) error {
 	recipient := ""
 	for i := range d.Apps {
 		a := &d.Apps[i]
-		values, err := p.vault.values(a.Bundle)
-		if errors.Is(err, errNotNow) {
-			return fmt.Errorf("app %s: %w", a.Name, err) // the site asks again within minutes
+		values, err := g.vault.values(a.Bundle)
+		if errors.Is(err, errTransient) {
+			return fmt.Errorf("app %s: %w", a.Name, err) // the site retries within minutes
 		}
 		if err != nil {
-			p.log.Error("the secrets of an app cannot be opened", "app", a.Name, "site", d.Site, "err", err)
+			g.cfg.Log.Error("the secrets of an app cannot be opened", "app", a.Name, "site", d.Site, "err", err)
 			continue
 		}
 		if len(values) == 0 {
 			continue
 		}
 		if recipient == "" {
-			site, err := enrolStore{p.sites}.Site(ctx, d.Site)
+			site, err := enrolStore{g.cfg.Sites}.Site(ctx, d.Site)
 			if err != nil {
 				return err
 			}
 			recipient = site.Seal
 		}
 		if a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: values}, recipient); err != nil {
-			p.log.Error("the secrets of an app cannot be sealed", "app", a.Name, "site", d.Site, "err", err)
+			g.cfg.Log.Error("the secrets of an app cannot be sealed", "app", a.Name, "site", d.Site, "err", err)
 		}
 	}
 	return nil
-}
-
-func (p *parts) secretRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/secrets/recipient", p.gate.Require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
-		httpjson.Write(w, http.StatusOK, map[string]string{"recipient": p.vault.keys.Recipient()})
-	}))
 }

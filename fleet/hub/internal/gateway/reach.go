@@ -1,4 +1,4 @@
-package hub
+package gateway
 
 import (
 	"errors"
@@ -15,37 +15,38 @@ import (
 	"github.com/atollhq/atoll/fleet/reach"
 )
 
-// newReach makes the way to the APIs of sites.
-func (p *parts) newReach() *reach.Hub {
+func (g *Gateway) newReach() *reach.Hub {
 	return reach.NewHub(reach.HubConfig{
-		Who: p.gate.User, Still: p.users.StillValid, Rules: p.gate.Rules(), Sites: p.channel.Client().Transport, Record: p.audit.Record, Log: p.log,
+		Who: g.cfg.Gate.User, Still: g.cfg.StillValid, Rules: g.cfg.Gate.Rules(),
+		Sites: g.channel.Client().Transport, Record: g.cfg.Audit, Log: g.cfg.Log,
 		Labels: func(site string) (labels.Set, bool) {
-			s, ok := p.sites.Remembered(site)
+			s, ok := g.cfg.Sites.Remembered(site)
 			if !ok {
 				return nil, false
 			}
 			return labels.Set(s.Labels), true
 		},
 		Away: func(site string) string {
-			s, ok := p.sites.Remembered(site)
+			s, ok := g.cfg.Sites.Remembered(site)
 			if !ok {
 				return "it is not known"
 			}
-			return away(s, time.Now())
+			return whyUnreachable(s, time.Now())
 		},
 	})
 }
 
-// signOfLife is how long a site that is said to be cut off may take to answer.
-const signOfLife = 10 * time.Second
+// probeTimeout is how long a site that is reported as cut off may take to answer a probe.
+const probeTimeout = 10 * time.Second
 
-// vouch takes what a server of a site says whose speaker has lost its way here. It is known by the site's certificate.
-func (p *parts) vouch(w http.ResponseWriter, r *http.Request) {
+// vouch accepts a server's report that the node holding the site's connection has lost its uplink. The site's
+// certificate authenticates the server.
+func (g *Gateway) vouch(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 		httpjson.WriteProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
 		return
 	}
-	site, err := p.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
+	site, err := g.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
 	if err != nil {
 		httpjson.WriteProblem(w, http.StatusForbidden, err)
 		return
@@ -58,16 +59,16 @@ func (p *parts) vouch(w http.ResponseWriter, r *http.Request) {
 		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read what a server vouches for: %w", err))
 		return
 	}
-	p.channel.Check(site, signOfLife) // its speaker may have been cut off without a word
-	if err := p.sites.Vouched(r.Context(), site, &v); err != nil {
-		p.siteError(w, site, err)
+	g.channel.Check(site, probeTimeout) // the session may have died without being closed
+	if err := g.cfg.Sites.Vouched(r.Context(), site, &v); err != nil {
+		g.writeSiteError(w, site, err)
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// away says how a site was when it was heard of last.
-func away(s *api.Site, now time.Time) string {
+// whyUnreachable describes a site's state when it was last heard from.
+func whyUnreachable(s *api.Site, now time.Time) string {
 	switch s.Status.Phase {
 	case api.PhasePending, api.PhaseWaiting:
 		return "it has never been connected"

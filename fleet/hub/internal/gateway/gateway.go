@@ -1,0 +1,163 @@
+// Package gateway is the hub's end of the sites' connections.
+//
+// It enrols sites, answers their requests for desired state and bundles, stores their reports, notifies them of new
+// desired state, and carries users' requests to their API servers. It decides nothing about releases: it serves what
+// the sites store holds, on every replica.
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/parcel"
+	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+const (
+	// reconnectPerSecond paces the sites that return after a hub restart: a third of what one core can handshake.
+	reconnectPerSecond = 300
+	// DrainTimeout bounds Drain.
+	DrainTimeout  = 5 * time.Second
+	lastSeenEvery = 15 * time.Minute
+)
+
+// Events tell the rest of the hub about sites. They must not block.
+type Events struct {
+	Reported      func(site string)     // this replica stored a report
+	Changed       func()                // a site's row changed, on any replica
+	InputsChanged func(sites ...string) // what is rendered for these sites may differ; no name means every site
+	Deleted       func()
+}
+
+// Config is what a Gateway needs.
+type Config struct {
+	HubID, HubURL string
+	Sites         *sites.Store
+	Blobs         *content.Store
+	Binary        func(sha256 string) (path string, ok bool)
+	SigningKeys   *content.Keys
+	SecretKeys    *secrets.Keyring
+	SiteCADir     string
+	Roots         []byte // the CAs that sites trust for the hub, in PEM
+	Gate          *auth.Gate
+	StillValid    func(context.Context, *http.Request) bool // see auth.Tokens.StillValid
+	Audit         auth.Recorder
+	Events        Events
+	Log           *slog.Logger
+}
+
+// Gateway serves sites.
+type Gateway struct {
+	cfg      Config
+	enrol    *enrol.Service
+	channel  *channel.Listener
+	reach    *reach.Hub
+	notifier *notifier
+	vault    *vault
+	patcher  *content.Patcher
+	blobs    http.Handler
+	batches  http.Handler
+	reports  atomic.Int64
+}
+
+// New opens or creates the site CA.
+func New(cfg Config) (*Gateway, error) {
+	ca, err := enrol.OpenAuthority(cfg.SiteCADir)
+	if err != nil {
+		return nil, err
+	}
+	// All replicas derive the same seed and so accept one another's nonces. Each may accept a nonce once within its few
+	// minutes, which is harmless: both answers go to the key that signed it.
+	seed := sha256.Sum256(append([]byte("atoll nonces 1\n"), cfg.SigningKeys.Current().Seed()...))
+	nonces := proof.NewNonces(seed[:])
+	g := &Gateway{
+		cfg: cfg, vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
+		patcher: content.NewPatcher(cfg.Blobs), blobs: content.Handler(cfg.Blobs),
+	}
+	g.batches = parcel.Handler(g.blobs)
+	g.enrol = enrol.NewService(enrol.Config{
+		Store: enrolStore{cfg.Sites}, Authority: ca, Keys: cfg.SigningKeys.Public, Roots: cfg.Roots, Nonces: nonces,
+		Enrolled: g.enrolled, Revoked: func(site, reason string) { g.channel.Close(site, reason) }, Log: cfg.Log,
+	})
+	g.channel = channel.NewListener(channel.ListenerConfig{
+		Authenticate: g.enrol.Authenticate, Handler: g.sessionHandler, Changed: g.sessionChanged, Nonces: nonces, Log: cfg.Log,
+	})
+	g.notifier = newNotifier(cfg, g.channel)
+	g.reach = g.newReach()
+	return g, nil
+}
+
+// Routes registers the routes of sites and of enrolment. The caller mounts Reach.
+func (g *Gateway) Routes(mux *http.ServeMux) {
+	mux.Handle(wire.PathChannel, g.channel)
+	mux.HandleFunc("POST "+wire.PathVouch, g.vouch)
+	g.enrolRoutes(mux)
+	mux.HandleFunc("GET /v1/secrets/recipient", g.cfg.Gate.Require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
+		httpjson.Write(w, http.StatusOK, hubapi.Recipient{Recipient: g.cfg.SecretKeys.Recipient()})
+	}))
+}
+
+// Channel holds the sessions of the sites that are connected to this replica.
+func (g *Gateway) Channel() *channel.Listener { return g.channel }
+
+// Reach proxies users' requests to the API servers of connected sites.
+func (g *Gateway) Reach() *reach.Hub { return g.reach }
+
+// Reports returns how many reports this process has stored.
+func (g *Gateway) Reports() int64 { return g.reports.Load() }
+
+// Notify keeps connected sites informed of their desired state until ctx ends.
+func (g *Gateway) Notify(ctx context.Context, ready func()) error { return g.notifier.run(ctx, ready) }
+
+// RecordLastSeen periodically stores when each connected site was last heard from, in one batch.
+func (g *Gateway) RecordLastSeen(ctx context.Context, ready func()) error {
+	ready()
+	tick := time.NewTicker(lastSeenEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		heard := map[string]time.Time{}
+		for _, s := range g.channel.Sessions() {
+			if time.Since(s.LastHeard) < lastSeenEvery {
+				heard[s.Site] = s.LastHeard
+			}
+		}
+		if err := g.cfg.Sites.SeenAt(ctx, heard); err != nil && ctx.Err() == nil {
+			g.cfg.Log.Warn("when sites were last seen is not noted", "err", err)
+		}
+	}
+}
+
+// Drain ends all sessions and tells the sites over what period to reconnect.
+func (g *Gateway) Drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, DrainTimeout)
+	defer cancel()
+	g.reach.Drain()
+	g.channel.Drain(ctx, 2*time.Second+time.Duration(g.channel.Connected()/reconnectPerSecond)*time.Second)
+}
+
+// Close ends the remaining sessions at once.
+func (g *Gateway) Close() {
+	g.reach.Drain()
+	g.channel.Stop()
+}

@@ -1,0 +1,170 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// sessionChanged records that a site has connected or disconnected.
+func (g *Gateway) sessionChanged(site string, online bool, hello wire.Hello) {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second) // the session's context may already be cancelled
+	defer cancel()
+	var err error
+	if online {
+		err = g.cfg.Sites.Connected(ctx, site, g.cfg.HubID, hello)
+	} else {
+		err = g.cfg.Sites.Disconnected(ctx, site, g.cfg.HubID)
+	}
+	g.notifier.sessionChanged(site, online, err)
+	if err != nil {
+		g.cfg.Log.Warn("a site's session is not noted", "site", site, "online", online, "err", err)
+	}
+}
+
+// sessionHandler serves one authenticated site. It is not a ServeMux, which would cost kilobytes per site.
+func (g *Gateway) sessionHandler(site string, _ wire.Hello) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch route := r.Method + " " + r.URL.Path; {
+		case route == "POST "+wire.PathHello:
+			g.hello(w, r, site)
+		case route == "GET "+wire.PathDesired:
+			g.desired(w, r, site)
+		case route == "POST "+wire.PathReport:
+			g.report(w, r, site)
+		case route == "POST "+wire.PathParcel:
+			g.batches.ServeHTTP(w, r)
+		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):
+			g.serveBlob(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
+	var hello wire.Hello
+	if err := wire.Decode(r.Body, wire.MaxHello, &hello); err != nil {
+		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read the hello: %w", err))
+		return
+	}
+	defer g.notifier.track(site)()
+	row, err := g.cfg.Sites.Get(r.Context(), site)
+	if err != nil {
+		g.writeSiteError(w, site, err)
+		return
+	}
+	apps, err := g.cfg.Sites.Apps(r.Context(), site)
+	if err != nil {
+		g.writeSiteError(w, site, err)
+		return
+	}
+	// The row says away if other replicas took this one for dead, or if the database failed when the site connected.
+	away := row.Status.Phase != api.PhaseConnected || row.Status.Hub != g.cfg.HubID
+	upgraded := hello.Versions.Atoll != row.Status.Agent || hello.Versions.Capability != row.Status.Capability
+	if away || upgraded || hello.Generation != row.Status.Generation || hello.Node != row.Status.Node {
+		if err := g.cfg.Sites.Connected(r.Context(), site, g.cfg.HubID, hello); err != nil {
+			g.writeSiteError(w, site, err)
+			return
+		}
+	}
+	// After the hub is restored from a backup, a site may have a newer generation. It accepts nothing older, so it has
+	// nothing to fetch until the next release.
+	welcome := wire.Welcome{
+		Generation: max(row.Status.DesiredGeneration, hello.Generation), BytesPerSecond: row.Spec.Network.BytesPerSecond,
+		Report: hello.States != wire.StatesHash(apps), Time: time.Now().UTC().Truncate(time.Second),
+		// Count all sites, or the first to reconnect after a restart would be told that the fleet is small.
+		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
+	}
+	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(apps) > 0 {
+		if welcome.Patch, err = g.patch(r.Context(), site, apps); err != nil {
+			g.cfg.Log.Debug("a site gets no patch, and fetches its release", "site", site, "err", err)
+		}
+	}
+	httpjson.Write(w, http.StatusOK, welcome)
+}
+
+// patch returns the difference between a site's reported apps and its desired state, or nil.
+func (g *Gateway) patch(ctx context.Context, site string, reported []wire.AppStatus) (*wire.Patch, error) {
+	d, err := g.cfg.Sites.Desired(ctx, site)
+	if err != nil {
+		return nil, err
+	}
+	return g.patcher.Make(reported, d, func() (wire.Envelope, error) { return g.seal(ctx, d) })
+}
+
+// seal adds a site's secrets to its desired state and signs the result.
+func (g *Gateway) seal(ctx context.Context, d *wire.Desired) (wire.Envelope, error) {
+	if err := g.sealSecrets(ctx, d); err != nil {
+		return wire.Envelope{}, err
+	}
+	return wire.SealDesired(d, g.cfg.SigningKeys.Current())
+}
+
+func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
+	defer g.notifier.track(site)()
+	d, err := g.cfg.Sites.Desired(r.Context(), site)
+	if err != nil {
+		g.writeSiteError(w, site, err)
+		return
+	}
+	envelope, err := g.seal(r.Context(), d)
+	if err != nil {
+		g.writeSiteError(w, site, err)
+		return
+	}
+	httpjson.Write(w, http.StatusOK, envelope)
+}
+
+func (g *Gateway) report(w http.ResponseWriter, r *http.Request, site string) {
+	var report wire.Report
+	err := wire.Decode(r.Body, wire.MaxReport, &report)
+	if err == nil {
+		err = report.Check()
+	}
+	if err != nil {
+		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
+		return
+	}
+	defer g.notifier.track(site)()
+	hash, err := g.cfg.Sites.Report(r.Context(), site, &report)
+	if err != nil {
+		g.writeSiteError(w, site, err)
+		return
+	}
+	g.cfg.Events.Reported(site)
+	g.reports.Add(1)
+	httpjson.Write(w, http.StatusOK, wire.Received{All: hash != report.States && !report.All})
+}
+
+// serveBlob serves a bundle or an atoll binary by digest.
+func (g *Gateway) serveBlob(w http.ResponseWriter, r *http.Request) {
+	digest := wire.Digest(path.Base(r.URL.Path))
+	if _, err := g.cfg.Blobs.Stat(digest); errors.Is(err, content.ErrNotFound) {
+		if file, ok := g.cfg.Binary(digest.Hex()); ok {
+			w.Header().Set("Content-Type", "application/octet-stream")
+			http.ServeFile(w, r, file)
+			return
+		}
+	}
+	g.blobs.ServeHTTP(w, r)
+}
+
+func (g *Gateway) writeSiteError(w http.ResponseWriter, site string, err error) {
+	if errors.Is(err, sites.ErrNotFound) {
+		httpjson.WriteProblem(w, http.StatusNotFound, errors.New("nothing is known yet of what this site is to run"))
+		return
+	}
+	g.cfg.Log.Warn("a site's request failed", "site", site, "err", err)
+	httpjson.WriteProblem(w, http.StatusInternalServerError, errors.New("the hub cannot answer now"))
+}
