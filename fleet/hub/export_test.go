@@ -14,7 +14,7 @@ func (h *Hub) Sites() *sites.Store { return h.sites }
 
 // Pushed is what follows when a commit was accepted.
 func (h *Hub) Pushed(ctx context.Context, commit string, out io.Writer) error {
-	return h.parts.releases.pushed(ctx, DefaultSource, commit, "ann", out)
+	return h.parts.releases.Publish(ctx, DefaultSource, commit, "ann", out)
 }
 
 // StartAsAnother looks at all sites again as after a start of the hub, with a program that makes something else of the same commits.

@@ -16,7 +16,7 @@ type collector struct {
 	metrics.BaseStableCollector
 	p *parts
 
-	pushes, refused, released atomic.Int64
+	released atomic.Int64
 }
 
 func describe(name, help string, labels ...string) *metrics.Desc {
@@ -81,8 +81,9 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 	}
 	gauge(descBytes, float64(in), "in")
 	gauge(descBytes, float64(out), "out")
-	count(descPushes, c.pushes.Load(), "accepted")
-	count(descPushes, c.refused.Load(), "refused")
+	accepted, refused := c.p.sources.Pushes()
+	count(descPushes, accepted, "accepted")
+	count(descPushes, refused, "refused")
 	count(descReleases, c.released.Load())
 	count(descReports, c.p.gateway.Reports())
 }

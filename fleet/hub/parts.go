@@ -13,7 +13,10 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
@@ -38,7 +41,7 @@ type parts struct {
 	forward    *ha.Forwarder
 	gateway    *gateway.Gateway
 	releases   *releases
-	sources    *sources
+	sources    *source.Sources
 	counts     *counts
 	rollouts   *rollouts
 	metrics    *collector
@@ -73,9 +76,11 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		return nil, err
 	}
 	p.counts, p.metrics, p.rollouts = newCounts(p), &collector{p: p}, newRollouts(p)
-	if p.releases, err = newReleases(p); err != nil {
+	if p.sources, err = h.openSources(p); err != nil {
 		return nil, err
 	}
+	p.releases = newReleases(p)
+	p.sources.SetReleaser(p.releases)
 	if p.gateway, err = h.newGateway(p); err != nil {
 		return nil, err
 	}
@@ -100,8 +105,8 @@ func (p *parts) close() {
 // routes lists all paths that are not the API's.
 func (p *parts) routes(mux *http.ServeMux) {
 	p.gateway.Routes(mux)
-	mux.Handle("/git/", p.forward.ToLeader(p.releases.git))
-	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.puller.Handler()))
+	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
+	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
 	p.renderedRoutes(mux)
 	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
 	p.siteRoutes(mux)
@@ -117,7 +122,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 	leaders := []ha.Task{
 		{Name: "releases", Run: p.releases.run},
 		{Name: "rollouts", Run: p.rollouts.run},
-		{Name: "sources", Run: p.sources.run},
+		{Name: "sources", Run: p.sources.Run},
 		{Name: "cohorts", Run: p.releases.followCohorts},
 		{Name: "counts", Run: p.counts.run},
 		{Name: "unused-bundles", Run: p.collect},
@@ -163,4 +168,24 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 			Changed: p.counts.touch, InputsChanged: p.releases.sitesChanged, Deleted: p.releases.recountCohorts,
 		},
 	})
+}
+
+func (h *Hub) openSources(p *parts) (*source.Sources, error) {
+	cfg := source.Config{
+		GitDir: h.paths.git, ArchiveDir: h.paths.archives, Objects: p.objects, Gate: p.gate, Audit: p.audit.Record, Log: h.log,
+	}
+	if p.together != nil {
+		cfg.StoreRepository, cfg.SharedArchives = p.together.StoreRepository, ha.NewArchives(h.sites)
+	}
+	return source.Open(cfg)
+}
+
+// renderers returns the strict renderer for commits that are being pushed, and the one for commits that were accepted.
+func (h *Hub) renderers(p *parts) (pushed, accepted render.Renderer) {
+	archives, remotes := p.sources.Archives(), p.sources.Remotes()
+	pushed = render.Renderer{Archives: archives.Fetch, Remote: remotes, Secrets: p.secretKeys.Open}
+	if len(h.cfg.Render) > 0 {
+		pushed.Apart = &apart.Child{Command: h.cfg.Render}
+	}
+	return pushed, render.Renderer{Archives: archives.FetchAtTimes, Remote: remotes.WithBackoff(), Accepted: true, Apart: pushed.Apart}
 }

@@ -32,7 +32,7 @@ func (r *releases) takeAccepted(commit string) (*render.Result, Cohorts) {
 
 // check reads and renders a commit as if it were released now. It writes the plan, or returns all that is wrong with it. Nothing is kept but,
 // when keep is set, bundles, which nobody is told of yet.
-func (r *releases) check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
+func (r *releases) Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
 	to, err := r.targets(ctx, nil)
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -32,8 +32,8 @@ import (
 // start. A commit is rendered for the sites as they are; when sites come, go or change their labels or variables, the newest release is
 // rendered for them again, which costs little, because variants that are there already are not written anew.
 type releases struct {
-	p         *parts
-	git       http.Handler
+	p *parts
+
 	trees     repositories
 	render    render.Renderer // of what is pushed
 	accepting render.Renderer // of what was accepted
@@ -65,13 +65,7 @@ type repositories interface {
 	// Head returns the commit that is to be released; empty when there is none.
 	Head(source *api.Source) (string, error)
 	Tree(ctx context.Context, source *api.Source, commit string) (fs.FS, error)
-	Describe(source *api.Source, commit string) (commitInfo, error)
-}
-
-// commitInfo is what a commit says about itself.
-type commitInfo struct {
-	Author, Message string
-	When            time.Time
+	Describe(source *api.Source, commit string) (source.Commit, error)
 }
 
 func (r *releases) init(p *parts) {
@@ -88,12 +82,12 @@ func (r *releases) sitesChanged(names ...string) {
 	}
 	r.all = r.all || len(names) == 0
 	r.changedMu.Unlock()
-	r.wake()
+	r.Wake()
 	r.recountCohorts()
 }
 
 // wake asks for a look at the source, and at the sites that have changed.
-func (r *releases) wake() {
+func (r *releases) Wake() {
 	select {
 	case r.wakes <- struct{}{}:
 	default:
@@ -260,7 +254,7 @@ func (r *releases) catchUp(ctx context.Context, client *objects.Client) error {
 func (r *releases) commitOf(release string) string { return r.known[release].Spec.Commit }
 
 // pushed makes the release of a commit that was just accepted. What it cannot do now, it does by itself later.
-func (r *releases) pushed(ctx context.Context, source, commit, user string, out io.Writer) error {
+func (r *releases) Publish(ctx context.Context, source, commit, user string, out io.Writer) error {
 	client := r.p.objects
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -348,7 +342,7 @@ func (r *releases) renderCommit(ctx context.Context, commit string, fleet *repo.
 	}
 	renderer := r.accepting
 	renderer.Cohorts = cohorts.Of
-	if isArchive(commit) { // which nobody has pushed, and so nobody has checked
+	if source.IsArchive(commit) { // which nobody has pushed, and so nobody has checked
 		renderer.Accepted, renderer.Secrets = false, r.render.Secrets
 	}
 	made, err := r.renderWith(ctx, &renderer, fleet, to)
@@ -407,8 +401,8 @@ func (r *releases) create(ctx context.Context, client *objects.Client, rel *api.
 	}
 }
 
-func (r *releases) releaseObject(source *api.Source, commit, user string, fleet *repo.Fleet, made *render.Result) (*api.Release, error) {
-	info, err := r.trees.Describe(source, commit)
+func (r *releases) releaseObject(src *api.Source, commit, user string, fleet *repo.Fleet, made *render.Result) (*api.Release, error) {
+	info, err := r.trees.Describe(src, commit)
 	if err != nil {
 		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
@@ -416,7 +410,7 @@ func (r *releases) releaseObject(source *api.Source, commit, user string, fleet 
 	rel := &api.Release{
 		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Release"},
 		Spec: api.ReleaseSpec{
-			Source: source.Name, Commit: commit, ShortCommit: prose.ShortCommit(commit), Ref: branchRef(source),
+			Source: src.Name, Commit: commit, ShortCommit: prose.ShortCommit(commit), Ref: source.BranchRef(src),
 			Author: prose.Truncate(info.Author, 500), Title: prose.Truncate(title, 500), Message: prose.Truncate(info.Message, 16000), PushedBy: prose.Truncate(user, 500),
 			CommittedAt: &metav1.Time{Time: info.When.UTC().Truncate(time.Second)}, Apps: variants(fleet, made),
 		},
@@ -437,4 +431,11 @@ func variants(fleet *repo.Fleet, made *render.Result) []api.ReleaseApp {
 		out = append(out, one)
 	}
 	return out
+}
+
+func newReleases(p *parts) *releases {
+	r := &releases{trees: p.sources}
+	r.init(p)
+	r.render, r.accepting = p.hub.renderers(p)
+	return r
 }

@@ -1,4 +1,4 @@
-package hub
+package source
 
 import (
 	"context"
@@ -7,38 +7,28 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/ha"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/remote"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// hostSecretType marks the Secrets in SecretsNamespace that configure a host for remote sources.
+// hostSecretType marks the Secrets in objects.SecretsNamespace that configure a host for remote sources.
 const hostSecretType = "fleet.atoll.dev/host"
 
 // newRemoteFetcher keeps pinned content beside the archives, so that backups and hub replicas treat both alike.
-func newRemoteFetcher(p *parts) *remote.Fetcher {
-	cfg := remote.Config{
-		Dir:       p.hub.paths.archives,
-		HostsHint: "at the hub, in a Secret of type " + hostSecretType + " in namespace " + SecretsNamespace,
+func newRemoteFetcher(cfg Config) *remote.Fetcher {
+	return remote.New(remote.Config{
+		Dir: cfg.ArchiveDir, Shared: cfg.SharedArchives,
+		HostsHint: "at the hub, in a Secret of type " + hostSecretType + " in namespace " + objects.SecretsNamespace,
 		Hosts: func(ctx context.Context) ([]remote.Host, error) {
-			client, err := kubernetes.NewForConfig(p.hub.api.Loopback())
-			if err != nil {
-				return nil, err
-			}
-			list, err := client.CoreV1().Secrets(SecretsNamespace).List(ctx, metav1.ListOptions{FieldSelector: "type=" + hostSecretType})
+			list, err := cfg.Objects.SecretsOfType(ctx, hostSecretType)
 			if err != nil {
 				return nil, fmt.Errorf("list the Secrets of hosts: %w", err)
 			}
-			return hostsOf(list.Items)
+			return hostsOf(list)
 		},
-	}
-	if p.together != nil {
-		cfg.Shared = ha.NewArchives(p.sites)
-	}
-	return remote.New(cfg)
+	})
 }
 
 // hostsOf refuses all Secrets if one is wrong: it may be meant for the host that is about to be called.
@@ -51,7 +41,7 @@ func hostsOf(secrets []corev1.Secret) ([]remote.Host, error) {
 			err = fmt.Errorf("host %s is also in Secret %s", host.Name, other)
 		}
 		if err != nil {
-			return nil, remedy.Wrap(fmt.Errorf("the hub's Secret %s/%s: %w", SecretsNamespace, secret.Name, err), "correct or delete that Secret")
+			return nil, remedy.Wrap(fmt.Errorf("the hub's Secret %s/%s: %w", objects.SecretsNamespace, secret.Name, err), "correct or delete that Secret")
 		}
 		configuredBy[remote.CanonicalHost(host.Name)] = secret.Name
 		hosts = append(hosts, host)

@@ -1,0 +1,65 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/git"
+)
+
+// Commit is the metadata of a commit.
+type Commit struct {
+	Author, Message string
+	When            time.Time
+}
+
+// Head returns the commit to release, or "" if there is none.
+func (s *Sources) Head(source *api.Source) (string, error) {
+	if source.Spec.Type == typeArchive {
+		return strings.TrimPrefix(source.Spec.Checksum, "sha256:"), nil
+	}
+	hash, err := s.server.Head(source.Name, BranchRef(source))
+	if errors.Is(err, git.ErrNoRef) || errors.Is(err, git.ErrNoRepository) {
+		return "", nil
+	}
+	return hash, err
+}
+
+// Tree returns the files of a commit.
+func (s *Sources) Tree(ctx context.Context, source *api.Source, commit string) (fs.FS, error) {
+	if IsArchive(commit) {
+		return s.archives.FetchAtTimes(ctx, source.Spec.URL, "sha256:"+commit)
+	}
+	return s.server.Tree(source.Name, commit)
+}
+
+// Describe returns the metadata of a commit.
+func (s *Sources) Describe(source *api.Source, commit string) (Commit, error) {
+	if IsArchive(commit) {
+		return Commit{Message: source.Spec.URL, When: time.Now()}, nil
+	}
+	c, err := s.server.Log(source.Name, commit)
+	if err != nil {
+		return Commit{}, err
+	}
+	author := c.Author
+	if c.Email != "" {
+		author += " <" + c.Email + ">"
+	}
+	return Commit{Author: author, Message: c.Message, When: c.When}, nil
+}
+
+// IsArchive reports whether a commit is an archive's SHA-256 rather than a Git hash.
+func IsArchive(commit string) bool { return len(commit) == 64 }
+
+// BranchRef is the ref whose commits become releases. A pulled branch is stored as main, whatever its remote name.
+func BranchRef(source *api.Source) string {
+	if source.Spec.Type == typeGit {
+		return "refs/heads/main"
+	}
+	return "refs/heads/" + source.Spec.Branch
+}
