@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
+	"github.com/atollhq/atoll/fleet/hub/internal/status"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/apart"
@@ -42,7 +43,7 @@ type parts struct {
 	gateway    *gateway.Gateway
 	releases   *releases
 	sources    *source.Sources
-	counts     *counts
+	counts     *status.Counter
 	rollouts   *rollouts
 	metrics    *collector
 	screens    *screens
@@ -75,7 +76,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	if p.secretKeys, err = secrets.LoadKeyring(h.paths.secretsKey); err != nil {
 		return nil, err
 	}
-	p.counts, p.metrics, p.rollouts = newCounts(p), &collector{p: p}, newRollouts(p)
+	p.counts, p.metrics, p.rollouts = status.NewCounter(h.sites, p.objects, h.log), &collector{p: p}, newRollouts(p)
 	if p.sources, err = h.openSources(p); err != nil {
 		return nil, err
 	}
@@ -109,7 +110,11 @@ func (p *parts) routes(mux *http.ServeMux) {
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
 	p.renderedRoutes(mux)
 	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
-	p.siteRoutes(mux)
+	summary := &status.Server{
+		HubID: p.hub.id, Sites: p.sites, Gate: p.gate,
+		Sessions: p.gateway.Channel().Connected, Newest: p.releases.newest, Rollouts: p.rollouts.of,
+	}
+	summary.Routes(mux, p.forward.ToLeader)
 	p.rolloutRoutes(mux)
 	p.binaries.Routes(mux, download.Hub{URL: p.hub.URL(), CAFile: p.hub.paths.ServerCA.Cert, Roots: p.hub.roots})
 	mux.Handle(reach.Prefix, p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online))
@@ -124,7 +129,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{Name: "rollouts", Run: p.rollouts.run},
 		{Name: "sources", Run: p.sources.Run},
 		{Name: "cohorts", Run: p.releases.followCohorts},
-		{Name: "counts", Run: p.counts.run},
+		{Name: "counts", Run: p.counts.Run},
 		{Name: "unused-bundles", Run: p.collect},
 	}
 	all := []ha.Task{
@@ -162,10 +167,10 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 		Gate: p.gate, StillValid: p.users.StillValid, Audit: p.audit.Record, Log: h.log,
 		Events: gateway.Events{
 			Reported: func(site string) {
-				p.counts.touch()
+				p.counts.Touch()
 				p.rollouts.touch(site)
 			},
-			Changed: p.counts.touch, InputsChanged: p.releases.sitesChanged, Deleted: p.releases.recountCohorts,
+			Changed: p.counts.Touch, InputsChanged: p.releases.sitesChanged, Deleted: p.releases.recountCohorts,
 		},
 	})
 }

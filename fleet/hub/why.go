@@ -427,3 +427,15 @@ func (a *answer) worst() (worst *wire.AppStatus) {
 	}
 	return worst
 }
+
+// of tells how far the rollouts of the newest release are.
+func (w *rollouts) of(newest string) (out []Rollout) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range w.active {
+		if r.spec.Release == newest { // a newer one may have just been made
+			out = append(out, Rollout{Name: r.name, State: string(r.status.State), Message: r.status.Message, Left: r.status.Totals.Waiting + r.status.Totals.Changing})
+		}
+	}
+	return out
+}

@@ -1,0 +1,110 @@
+package status
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// maxProblems is how many failing sites a status names.
+const maxProblems = 10
+
+// Server answers questions about the state of the fleet.
+type Server struct {
+	HubID    string
+	Sites    *sites.Store
+	Gate     *auth.Gate
+	Sessions func() int                            // connected to this replica
+	Newest   func() string                         // release
+	Rollouts func(release string) []hubapi.Rollout // none unless the release is the newest
+}
+
+// Routes registers the routes. toLeader wraps those that only the leader can answer.
+func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
+	mux.HandleFunc("GET /v1/sites/{site}/apps", s.Gate.RequireSite("get", "sites/apps", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info) {
+		apps, err := s.Sites.Apps(r.Context(), r.PathValue("site"))
+		httpjson.WriteList(w, apps, err)
+	}))
+	mux.HandleFunc("GET /v1/apps/{app}/sites", s.Gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		var states []wire.State
+		for _, state := range r.URL.Query()["state"] {
+			states = append(states, wire.State(state))
+		}
+		where, err := s.Sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
+		visible := s.Gate.VisibleSites(who)
+		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !visible(a.Site) })
+		httpjson.WriteList(w, where, err)
+	}))
+	mux.Handle("GET /v1/status", toLeader(s.Gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		status, err := s.statusFor(r.Context(), s.Gate.Scope(who))
+		if err != nil {
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+			return
+		}
+		httpjson.Write(w, http.StatusOK, status)
+	})))
+}
+
+// statusFor returns the status of the sites in a scope. Apps are counted only for the whole fleet.
+func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Status, error) {
+	if !scope.Bounded() || scope.Everywhere(access.View) {
+		return s.fleetStatus(ctx)
+	}
+	st := &hubapi.Status{Sites: map[api.Phase]int{}, Apps: map[string]api.AppCounts{}, Hub: s.HubID, Newest: s.Newest()}
+	st.Rollouts = s.Rollouts(st.Newest)
+	visible := func(site *api.Site) bool { return scope.Allows(access.View, labels.Set(site.Labels)) }
+	all, _ := s.Sites.AllRemembered()
+	all = slices.DeleteFunc(all, func(site *api.Site) bool { return !visible(site) })
+	for _, site := range all {
+		st.Sites[site.Status.Phase]++
+	}
+	st.Total, st.Sessions = len(all), st.Sites[api.PhaseConnected]
+	st.Releases, st.Troubles = sites.ProgressOf(all), s.problems(visible)
+	return st, nil
+}
+
+func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
+	st := &hubapi.Status{Sites: map[api.Phase]int{}, Hub: s.HubID, Sessions: s.Sessions(), Newest: s.Newest()}
+	st.Rollouts = s.Rollouts(st.Newest)
+	var err error
+	if st.Sites, err = s.Sites.CountPhases(ctx); err != nil {
+		return nil, err
+	}
+	for _, n := range st.Sites {
+		st.Total += n
+	}
+	if st.Releases, err = s.Sites.CountReleases(ctx); err != nil {
+		return nil, err
+	}
+	apps, err := s.Sites.CountApps(ctx)
+	if err != nil {
+		return nil, err
+	}
+	st.Apps = byApp(apps)
+	st.Troubles = s.problems(func(*api.Site) bool { return true })
+	return st, nil
+}
+
+// problems lists the first visible sites, by name, on which an app has failed.
+func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
+	all, _ := s.Sites.AllRemembered()
+	for _, site := range all {
+		if site.Status.Apps.Failed > 0 && site.Status.Message != "" && visible(site) {
+			out = append(out, hubapi.Trouble{Site: site.Name, Message: site.Status.Message})
+		}
+	}
+	slices.SortFunc(out, func(a, b hubapi.Trouble) int { return strings.Compare(a.Site, b.Site) })
+	return out[:min(len(out), maxProblems)]
+}
