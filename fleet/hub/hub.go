@@ -31,6 +31,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
+	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/fleet/sites/nodeapi"
@@ -348,12 +349,12 @@ func (h *Hub) front(api http.Handler) http.Handler {
 		api.ServeHTTP(w, r)
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/" && isBrowser(r) {
+		if r.URL.Path == "/" && ui.IsBrowser(r) {
 			http.Redirect(w, r, "/ui/", http.StatusFound)
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, reach.Prefix) {
-			r = h.parts.screens.ofBrowser(w, r)
+			r = h.parts.screens.WithSessionToken(w, r)
 		}
 		if _, pattern := mux.Handler(r); pattern != "" {
 			mux.ServeHTTP(w, r)

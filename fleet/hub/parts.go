@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/hub/internal/status"
+	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/apart"
@@ -46,7 +47,7 @@ type parts struct {
 	counts     *status.Counter
 	rollouts   *rollouts
 	metrics    *collector
-	screens    *screens
+	screens    *ui.Backend
 }
 
 func (h *Hub) newParts(ctx context.Context) (*parts, error) {
@@ -85,7 +86,10 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	if p.gateway, err = h.newGateway(p); err != nil {
 		return nil, err
 	}
-	if p.screens, err = newScreens(p); err != nil {
+	p.screens, err = ui.New(ui.Config{
+		Sites: h.sites, Objects: p.objects, Gate: p.gate, Tree: p.sources.Tree, Explain: p.explainer, Log: h.log.With("component", "dashboard"),
+	})
+	if err != nil {
 		return nil, err
 	}
 	if err := p.metrics.register(); err != nil {
@@ -118,7 +122,7 @@ func (p *parts) routes(mux *http.ServeMux) {
 	p.rolloutRoutes(mux)
 	p.binaries.Routes(mux, download.Hub{URL: p.hub.URL(), CAFile: p.hub.paths.ServerCA.Cert, Roots: p.hub.roots})
 	mux.Handle(reach.Prefix, p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online))
-	p.screens.routes(mux)
+	p.screens.Routes(mux, p.forward.ToLeader)
 }
 
 // addFleet adds the parts that work in the background. They need the kinds.
@@ -136,7 +140,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{Name: "tell-sites", Run: p.gateway.Notify},
 		{Name: "last-seen", Run: p.gateway.RecordLastSeen},
 		{Name: "reach", Run: p.gateway.Reach().Run},
-		{Name: "dashboard", Run: p.screens.run},
+		{Name: "dashboard", Run: p.screens.Run},
 	}
 	if t := p.together; t != nil {
 		all = append(all, ha.Task{Name: "leader", Run: func(ctx context.Context, ready func()) error { ready(); return t.Lead(ctx, leaders) }},

@@ -82,7 +82,7 @@ func (p *parts) askOf(ctx context.Context, row *api.Site, said []wire.AppStatus)
 	if q.seat == nil {
 		return nil, sites.ErrNotFound // gone a moment ago
 	}
-	q.newest, _ = p.screens.board.release(p.rollouts.newest())
+	q.newest, _ = p.objects.Release(ctx, p.rollouts.newest())
 	return q, nil
 }
 
@@ -438,4 +438,9 @@ func (w *rollouts) of(newest string) (out []Rollout) {
 		}
 	}
 	return out
+}
+
+func (p *parts) explainer(ctx context.Context, site *api.Site, said []wire.AppStatus) (func(app string) string, error) {
+	q, err := p.askOf(ctx, site, said)
+	return func(app string) string { return p.rollouts.why(q, app).Why }, err
 }

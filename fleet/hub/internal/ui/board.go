@@ -1,4 +1,4 @@
-package hub
+package ui
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
 
@@ -22,7 +23,10 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
-// board follows the kinds of the API that the dashboard shows.
+// refreshEvery is how soon a change appears.
+const refreshEvery = 300 * time.Millisecond
+
+// board caches the rollouts, releases and apps that the dashboard shows.
 type board struct {
 	fleet *dashboard.Fleet
 	dirty atomic.Bool
@@ -37,12 +41,9 @@ func newBoard(fleet *dashboard.Fleet) *board {
 	return &board{fleet: fleet, rollouts: map[string]*api.Rollout{}, releases: map[string]*api.Release{}, apps: map[string]*api.App{}}
 }
 
-// boardEvery is how soon a change is shown.
-const boardEvery = 300 * time.Millisecond
-
-// start reads the kinds, and follows them until ctx ends. stop waits for that end.
-func (b *board) start(ctx context.Context, client *objects.Client) (stop func(), err error) {
-	factory := dynamicinformer.NewDynamicSharedInformerFactory(client, 0)
+// start fills the cache and keeps it current until ctx ends. stop waits for the informers to exit.
+func (b *board) start(ctx context.Context, apiClient dynamic.Interface) (stop func(), err error) {
+	factory := dynamicinformer.NewDynamicSharedInformerFactory(apiClient, 0)
 	rollouts := factory.ForResource(objects.Rollouts).Informer()
 	releases := factory.ForResource(objects.Releases).Informer()
 	apps := factory.ForResource(objects.Apps).Informer()
@@ -56,13 +57,13 @@ func (b *board) start(ctx context.Context, client *objects.Client) (stop func(),
 		factory.Shutdown()
 		return nil, ctx.Err()
 	}
-	b.show()
+	b.publish()
 	return factory.Shutdown, nil
 }
 
-// keep shows what has changed, until ctx ends.
-func (b *board) keep(ctx context.Context) {
-	tick := time.NewTicker(boardEvery)
+// refresh publishes changes until ctx ends.
+func (b *board) refresh(ctx context.Context) {
+	tick := time.NewTicker(refreshEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -70,13 +71,13 @@ func (b *board) keep(ctx context.Context) {
 			return
 		case <-tick.C:
 			if b.dirty.Swap(false) {
-				b.show()
+				b.publish()
 			}
 		}
 	}
 }
 
-// follow keeps a map of one kind at what its informer says.
+// follow mirrors an informer into a map.
 func follow[T any](b *board, informer cache.SharedIndexInformer, into map[string]*T) error {
 	put := func(o any) {
 		u, ok := o.(*unstructured.Unstructured)
@@ -85,7 +86,7 @@ func follow[T any](b *board, informer cache.SharedIndexInformer, into map[string
 		}
 		one := new(T)
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, one); err != nil {
-			return // an object of a newer version, of which nothing can be shown
+			return // an object of a newer version cannot be shown
 		}
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -108,26 +109,26 @@ func follow[T any](b *board, informer cache.SharedIndexInformer, into map[string
 	return err
 }
 
-// show gives everything to the dashboard.
-func (b *board) show() {
+// publish hands the whole cache to the dashboard.
+func (b *board) publish() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	rollouts := make([]dashboard.Rollout, 0, len(b.rollouts))
 	for _, r := range b.rollouts {
-		rollouts = append(rollouts, showRollout(r))
+		rollouts = append(rollouts, rolloutView(r))
 	}
 	releases := make([]dashboard.Release, 0, len(b.releases))
 	for _, r := range b.releases {
-		releases = append(releases, showRelease(r))
+		releases = append(releases, releaseView(r))
 	}
 	apps := make([]dashboard.App, 0, len(b.apps))
 	for _, a := range b.apps {
-		apps = append(apps, showApp(a))
+		apps = append(apps, appView(a))
 	}
 	b.fleet.SetBoard(rollouts, releases, apps)
 }
 
-// release returns a release and the one before it.
+// release returns a release and its predecessor from the same source.
 func (b *board) release(name string) (rel, before *api.Release) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -148,7 +149,7 @@ func (b *board) app(name string) *api.App {
 	return b.apps[name]
 }
 
-func showRelease(r *api.Release) dashboard.Release {
+func releaseView(r *api.Release) dashboard.Release {
 	out := dashboard.Release{
 		Name: r.Name, Number: r.Spec.Number, Commit: r.Spec.Commit, Title: r.Spec.Title, Message: r.Spec.Message, Author: r.Spec.Author, PushedBy: r.Spec.PushedBy,
 		At: r.CreationTimestamp.UTC(), Apps: map[string][]string{},
@@ -161,22 +162,24 @@ func showRelease(r *api.Release) dashboard.Release {
 	return out
 }
 
-func showApp(a *api.App) dashboard.App {
+func appView(a *api.App) dashboard.App {
 	n := a.Status.Sites
 	return dashboard.App{Name: a.Name, Engine: a.Spec.Engine, Release: a.Status.Release, Total: n.Total, Ready: n.Ready, Failed: n.Failed, Pending: n.Pending}
 }
 
-func showRollout(r *api.Rollout) dashboard.Rollout {
+func rolloutView(r *api.Rollout) dashboard.Rollout {
 	st := &r.Status
 	out := dashboard.Rollout{
-		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{}, Totals: showCounts(st.Totals),
-		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Previous: st.Previous, Since: r.CreationTimestamp.UTC(), Real: r.Labels[labelMade] != "",
+		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
+		Totals: countsView(st.Totals),
+		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By,
+		Previous: st.Previous, Since: r.CreationTimestamp.UTC(), Real: r.Labels["fleet.atoll.dev/release"] != "",
 	}
 	if out.State == "" {
 		out.State = dashboard.StateWaiting
 	}
 	for i, w := range st.Waves {
-		one := dashboard.Wave{Name: w.Name, Counts: showCounts(w.SiteCounts), StartedAt: showTime(w.StartedAt), BakeUntil: showTime(w.BakeUntil), EndedAt: showTime(w.EndedAt), AtOnce: r.Spec.AtOnce}
+		one := dashboard.Wave{Name: w.Name, Counts: countsView(w.SiteCounts), StartedAt: timeView(w.StartedAt), BakeUntil: timeView(w.BakeUntil), EndedAt: timeView(w.EndedAt), AtOnce: r.Spec.AtOnce}
 		if i < len(r.Spec.Waves) {
 			spec := &r.Spec.Waves[i]
 			one.Approval = spec.Approval
@@ -186,7 +189,7 @@ func showRollout(r *api.Rollout) dashboard.Rollout {
 			if spec.Bake != nil {
 				one.Bake = dashboard.Span(spec.Bake.Duration)
 			}
-			one.Name = cmp.Or(w.Name, showWaveName(spec))
+			one.Name = cmp.Or(w.Name, waveName(spec))
 		}
 		if one.Name == "" && len(st.Waves) == 1 {
 			one.Name = "all sites"
@@ -197,28 +200,28 @@ func showRollout(r *api.Rollout) dashboard.Rollout {
 	return out
 }
 
-func showCounts(c api.SiteCounts) dashboard.Counts {
+func countsView(c api.SiteCounts) dashboard.Counts {
 	return dashboard.Counts{Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed, Unreachable: c.Unreachable}
 }
 
-// showWaveName says which sites a wave takes.
-func showWaveName(w *api.Wave) string {
-	part := ""
+// waveName names an unnamed wave by the sites that it takes.
+func waveName(w *api.Wave) string {
+	share := ""
 	switch {
 	case w.Count > 0:
-		part = fmt.Sprintf("%d sites", w.Count)
+		share = fmt.Sprintf("%d sites", w.Count)
 	case w.Percent > 0:
-		part = fmt.Sprintf("%d%%", w.Percent)
+		share = fmt.Sprintf("%d%%", w.Percent)
 	}
 	which := w.Cohort
 	if w.Selector != nil {
-		which = metav1.FormatLabelSelector(w.Selector) // a wave has one or the other
+		which = metav1.FormatLabelSelector(w.Selector) // a wave has a cohort or a selector, never both
 	}
 	switch {
-	case part != "" && which != "":
-		return part + " of " + which
-	case part != "":
-		return part + " of all sites"
+	case share != "" && which != "":
+		return share + " of " + which
+	case share != "":
+		return share + " of all sites"
 	}
 	return which
 }

@@ -1,0 +1,140 @@
+package ui
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Site implements dashboard.Backend.
+func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail, error) {
+	o, err := b.cfg.Sites.Get(ctx, name)
+	if err != nil {
+		return nil, dashboardError(err)
+	}
+	reported, err := b.cfg.Sites.Apps(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	desired, err := b.cfg.Sites.Desired(ctx, name)
+	if err != nil && !errors.Is(err, sites.ErrNotFound) {
+		return nil, err
+	}
+	st := &o.Status
+	d := &dashboard.SiteDetail{
+		Name: name, Labels: o.Labels, TimeZone: o.Spec.TimeZone, Phase: string(st.Phase), Since: timeView(st.Since),
+		LastSeen: timeView(st.LastSeen), EnrolledAt: timeView(st.EnrolledAt),
+		Desired: st.Desired, Current: st.Current, Generation: st.Generation, DesiredGen: st.DesiredGeneration,
+		Message: st.Message, Kubernetes: st.Kubernetes, Agent: st.Agent,
+		Node: st.Node, Servers: st.Servers, Pin: o.Spec.Pin, Suspend: o.Spec.Suspend, Variables: variablesOf(o), Apps: siteApps(reported, desired),
+		Uplink: st.Uplink, Reach: true,
+	}
+	for i := range st.Nodes {
+		d.Nodes = append(d.Nodes, nodeView(&st.Nodes[i]))
+	}
+	return d, b.explain(ctx, d, o, reported)
+}
+
+// explain adds the answers of `atoll fleet why` for the site and its unsettled apps.
+func (b *Backend) explain(ctx context.Context, d *dashboard.SiteDetail, o *api.Site, reported []wire.AppStatus) error {
+	why, err := b.cfg.Explain(ctx, o, reported)
+	if errors.Is(err, sites.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	d.Why = why("")
+	for i := range d.Apps {
+		if a := &d.Apps[i]; a.State != string(wire.StateHealthy) || a.Desired != a.Actual {
+			a.Why = why(a.Name)
+			if a.Text != "" && !strings.Contains(a.Why, a.Text) {
+				a.Why += "; the site says: " + a.Text
+			}
+		}
+	}
+	return nil
+}
+
+// siteApps joins a site's reports with its desired state.
+func siteApps(reported []wire.AppStatus, desired *wire.Desired) []dashboard.SiteApp {
+	bundles := map[string]wire.Digest{}
+	if desired != nil {
+		for _, a := range desired.Apps {
+			bundles[a.Name] = a.Bundle
+		}
+	}
+	out := make([]dashboard.SiteApp, 0, len(reported))
+	for _, a := range reported {
+		since := a.Since
+		out = append(out, dashboard.SiteApp{
+			Name: a.Name, State: string(a.State), Text: a.Text, Wanted: string(a.Wanted), Actual: string(a.Bundle), Desired: string(bundles[a.Name]), Objects: a.Objects, Since: &since,
+		})
+		delete(bundles, a.Name)
+	}
+	if desired != nil {
+		for _, a := range desired.Apps { // assigned, but not reported yet
+			if bundle, ok := bundles[a.Name]; ok {
+				out = append(out, dashboard.SiteApp{Name: a.Name, State: string(wire.StatePending), Text: "the site has not reported on it yet", Desired: string(bundle)})
+			}
+		}
+	}
+	return out
+}
+
+// App implements dashboard.Backend.
+func (b *Backend) App(ctx context.Context, name string) (*dashboard.AppDetail, []dashboard.AppAt, error) {
+	o := b.board.app(name)
+	if o == nil {
+		return nil, nil, dashboard.ErrNotFound
+	}
+	everywhere, err := b.cfg.Sites.AppEverywhere(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	at := make([]dashboard.AppAt, 0, len(everywhere))
+	for _, a := range everywhere {
+		at = append(at, dashboard.AppAt{Site: a.Site, Bundle: string(a.Bundle), State: string(a.State), Text: a.Text})
+	}
+	return &dashboard.AppDetail{App: appView(o), Path: o.Spec.Path, Source: o.Spec.Source}, at, nil
+}
+
+func nodeView(n *api.SiteNode) dashboard.Node {
+	out := dashboard.Node{Name: n.Name, Ready: n.Ready, Role: n.Role, Since: timeView(n.Since), Pods: n.Pods, Version: n.Atoll}
+	if n.CPU > 0 {
+		out.CPU, out.Memory = cores(n.CPU), gibibytes(n.Memory)
+	}
+	if n.UsedMemory > 0 {
+		out.UsedCPU, out.UsedMemory = cores(n.UsedCPU), gibibytes(n.UsedMemory)
+	}
+	return out
+}
+
+func timeView(t *metav1.Time) *time.Time {
+	if t == nil || t.IsZero() {
+		return nil
+	}
+	u := t.UTC()
+	return &u
+}
+
+func cores(thousandths int64) string { return fmt.Sprintf("%.3g", float64(thousandths)/1000) }
+
+func gibibytes(bytes int64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) }
+
+func variablesOf(o *api.Site) map[string]any {
+	out := make(map[string]any, len(o.Spec.Variables))
+	for name, v := range o.Spec.Variables {
+		out[name] = v.Any()
+	}
+	return out
+}
