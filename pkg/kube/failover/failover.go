@@ -59,7 +59,7 @@ const (
 // Config is what a Controller needs.
 type Config struct {
 	Client  kubernetes.Interface
-	Factory informers.SharedInformerFactory // for nodes; the caller starts it
+	Factory informers.SharedInformerFactory // for nodes and pods; the caller starts it
 
 	Leading func() bool // this server decides for the site; two at once do no harm
 	Quorum  func() bool // the datastore group has a majority
@@ -80,7 +80,7 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		cfg.Settings = DefaultSettings()
 	}
 	nodes := cfg.Factory.Core().V1().Nodes()
-	return &Controller{cfg: cfg, log: log.With("component", "failover"), nodeInformer: nodes.Informer(), nodes: nodes.Lister()}
+	return &Controller{cfg: cfg, log: log.With("component", "failover"), nodeInformer: nodes.Informer(), nodes: nodes.Lister(), pods: cfg.Factory.Core().V1().Pods().Lister()}
 }
 
 // Controller observes all nodes of the site.
@@ -89,6 +89,7 @@ type Controller struct {
 	log          *slog.Logger
 	nodeInformer cache.SharedIndexInformer
 	nodes        corelisters.NodeLister
+	pods         corelisters.PodLister
 
 	mu       sync.Mutex
 	decision Decision
@@ -103,7 +104,15 @@ func (c *Controller) Problems() []error {
 		out = append(out, remedy.Wrap(errors.New(c.decision.Held), "look at the machines and the switch between them; `atoll kubectl get nodes` lists them"))
 	}
 	for _, name := range c.decision.Gone {
-		out = append(out, remedy.Wrap(fmt.Errorf("node %s is dead; its pods run elsewhere", name), "switch it on again, or plug in a new node with the same token"))
+		node, err := c.nodes.Get(name)
+		if err != nil {
+			continue // deleted meanwhile
+		}
+		var pods []*corev1.Pod
+		if c.cfg.Quorum() { // otherwise the stored pods may be on nodes that have died since
+			pods, _ = c.pods.List(labels.Everything()) // listers do not fail
+		}
+		out = append(out, remedy.Wrap(errors.New(describeDead(node, pods)), "switch it on again, or plug in a new node with the same token"))
 	}
 	for _, name := range c.decision.Away {
 		if err := c.waiting(name); err != nil {

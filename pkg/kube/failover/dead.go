@@ -1,0 +1,55 @@
+package failover
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// replacedWithin is how soon after a node's death a new pod counts as a replacement. The API does not link the two.
+const replacedWithin = 2 * time.Minute
+
+// describeDead says what has become of a dead node's pods. It claims that they run elsewhere only if replacements
+// are ready, none is waiting, and no pod that could move is left on the node.
+func describeDead(node *corev1.Node, pods []*corev1.Pod) string {
+	var died time.Time
+	for _, c := range node.Status.Conditions {
+		if c.Type == corev1.NodeReady {
+			died = c.LastTransitionTime.Time
+		}
+	}
+	var waiting []string
+	replaced := false
+	for _, pod := range pods {
+		owner := metav1.GetControllerOf(pod)
+		finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+		if owner == nil || owner.Kind == "DaemonSet" || owner.Kind == "Node" || finished {
+			continue
+		}
+		ready := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+		})
+		switch age := pod.CreationTimestamp.Sub(died); {
+		case pod.Spec.NodeName == node.Name, age >= 0 && !ready && pod.DeletionTimestamp == nil:
+			waiting = append(waiting, pod.Namespace+"/"+pod.Name)
+		case age >= 0 && age <= replacedWithin && ready:
+			replaced = true
+		}
+	}
+	text := "node " + node.Name + " is dead"
+	const most = 5
+	slices.Sort(waiting)
+	switch {
+	case len(waiting) > most:
+		return fmt.Sprintf("%s; pods that are not ready on any other node: %s and %d more", text, strings.Join(waiting[:most], ", "), len(waiting)-most)
+	case len(waiting) > 0:
+		return text + "; pods that are not ready on any other node: " + strings.Join(waiting, ", ")
+	case replaced:
+		return text + "; its pods run elsewhere"
+	}
+	return text
+}
