@@ -2,7 +2,7 @@
 // test with real nodes, which take minutes), everything that a failed test wrote, every skipped test with its reason, and at the end how many tests ran.
 //
 // It ends with exit code 1 when a test failed or none ran. With -failed FILE it writes there the package and name of each test that failed, a line
-// each; of one that failed in a part of it, the whole.
+// each; of one that failed in a part of it, the whole. With -strict, a test that skips for a missing prerequisite counts as failed.
 package main
 
 import (
@@ -26,6 +26,7 @@ type event struct {
 
 // tally is what has been seen so far.
 type tally struct {
+	strict                  bool
 	passed, failed, skipped int
 	again                   []string            // "package test" of what failed
 	output                  map[string][]string // by package and test
@@ -33,8 +34,9 @@ type tally struct {
 
 func main() {
 	failed := flag.String("failed", "", "`file` for the names of the tests that failed")
+	strict := flag.Bool("strict", false, "fail tests that skip for a missing prerequisite")
 	flag.Parse()
-	t := tally{output: map[string][]string{}}
+	t := tally{strict: *strict, output: map[string][]string{}}
 	if err := t.read(os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "Error: read test events:", err)
 		os.Exit(1)
@@ -92,8 +94,7 @@ func (t *tally) add(e event, w io.Writer) {
 		}
 		fmt.Fprintf(w, "--- FAIL: %s %s (%.1f s)\n%s", e.Package, e.Test, e.Elapsed, strings.Join(t.output[key], ""))
 	case "skip":
-		t.skipped++
-		fmt.Fprintf(w, "skipped: %s %s: %s\n", e.Package, e.Test, reason(t.output[key]))
+		t.skip(e, reason(t.output[key]), w)
 	}
 	delete(t.output, key)
 }
@@ -117,14 +118,4 @@ func (t *tally) endOfPackage(e event, key string, w io.Writer) {
 		fmt.Fprintf(w, "FAIL  %s\n%s", e.Package, strings.Join(t.output[key], ""))
 	}
 	delete(t.output, key)
-}
-
-// reason finds what a test said before it was skipped.
-func reason(output []string) string {
-	for _, line := range output {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "===") && !strings.HasPrefix(line, "---") {
-			return line
-		}
-	}
-	return "no reason given"
 }
