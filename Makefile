@@ -1,5 +1,5 @@
 # Each target is one script in scripts/; read those for what happens.
-.PHONY: build dist release up down test soak lint vet conformance clean
+.PHONY: build dist release up down check test soak lint vet conformance clean
 
 build:            ## bin/atoll with all that it carries; GOARCH=arm64 builds bin/atoll-arm64
 	scripts/deps build $(GOARCH)
@@ -18,8 +18,13 @@ up: build         ## a hub and a site of three boxes on this machine, with a sam
 down:             ## takes away what `make up` made
 	scripts/down
 
-test:             ## every test: unit, and end to end with real pods
-	scripts/test
+check:            ## before every commit: the linters on new files, and the unit tests
+	scripts/deps build lint
+	scripts/lint new
+	scripts/test unit
+
+test:             ## every test: unit, and end to end with real pods; PART=system leaves out what `make check` runs
+	scripts/test $(PART)
 
 soak:             ## the long tests
 	scripts/soak

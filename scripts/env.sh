@@ -93,6 +93,18 @@ triplet() {
 	esac
 }
 
+# The packages of the main module whose tests run real nodes, the longest first.
+E2E_PACKAGES=(./tests/fleet ./tests/site ./tests/e2e)
+
+# test_packages unit|built lists the other packages. "built" are those whose tests need what scripts/build makes, or
+# drive the installer or the lab.
+test_packages() {
+	local invert=-v
+	[ "$1" = unit ] || invert=
+	go list -e "${GO_FLAGS[@]}" ./... | sed 's|^github.com/atollhq/atoll|.|' | grep -vxFf <(printf '%s\n' "${E2E_PACKAGES[@]}") |
+		grep -E $invert '^\./(pkg/runtime/(bundle|images|registries)|tests/(install|images|lab(/.*)?))$'
+}
+
 # size_of FILE prints its size in MiB with one decimal.
 size_of() { awk -v b="$(stat -c %s "$1")" 'BEGIN { printf "%.1f MiB", b / 1048576 }'; }
 
