@@ -51,7 +51,7 @@ func (o ownership) decide(ing *networkingv1.Ingress) (ours bool, hint string) {
 	switch {
 	case name == annotation.Class:
 		return true, ""
-	case name == "" && o.foreignDefault, hasAddresses(ing) && !wroteAddresses(ing):
+	case name == "" && o.foreignDefault, othersWroteAddresses(ing):
 		return false, ""
 	case !annotation.Adoptable(name):
 		return false, fmt.Sprintf("this site has no IngressClass %q%s", name, remedy)
@@ -73,4 +73,10 @@ func wroteAddresses(ing *networkingv1.Ingress) bool {
 	return hasAddresses(ing) && slices.ContainsFunc(ing.ManagedFields, func(e metav1.ManagedFieldsEntry) bool {
 		return e.Manager == source.FieldManager && e.Subresource == "status"
 	})
+}
+
+// othersWroteAddresses needs positive evidence: an Ingress in use must not go dark because a tool reset its managedFields.
+func othersWroteAddresses(ing *networkingv1.Ingress) bool {
+	return hasAddresses(ing) && !wroteAddresses(ing) &&
+		slices.ContainsFunc(ing.ManagedFields, func(e metav1.ManagedFieldsEntry) bool { return e.Subresource == "status" })
 }
