@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/manifests"
+	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 )
 
@@ -32,6 +32,6 @@ func (n *Node) manifestsPart() (*deploy.Manifests, error) {
 			"CLUSTER_DNS": n.cfg.DNSAddress().String(), "CLUSTER_DOMAIN": n.cfg.ClusterDomain,
 			"SERVER_CA": base64.StdEncoding.EncodeToString(authority),
 		},
-		Disabled: func(name string) bool { return slices.Contains(n.cfg.Disable, name) },
+		Disabled: func(name string) bool { return n.cfg.Disabled(config.Part(name)) },
 	}, n.log), nil
 }

@@ -57,6 +57,7 @@ type Paths struct {
 	Address                      string // the node IP of the last start
 	HomeUplink                   string // the interface on the site's LAN
 	ResolvConf                   string
+	Ingress                      string // the ingress proxy's routes, control sockets and log
 }
 
 // New returns the paths under the data directory data.
@@ -99,5 +100,6 @@ func New(data string) Paths {
 		Address:           agent("etc", "address"),
 		HomeUplink:        agent("etc", "interface"),
 		ResolvConf:        agent("etc", "resolv.conf"),
+		Ingress:           agent("ingress"),
 	}
 }

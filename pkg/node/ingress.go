@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/atollhq/atoll/internal/ingress/controller"
+	"github.com/atollhq/atoll/internal/ingress/gateway"
+	"github.com/atollhq/atoll/internal/ingress/ingresses"
+	"github.com/atollhq/atoll/internal/ingress/route"
+	"github.com/atollhq/atoll/internal/ingress/source"
+	"github.com/atollhq/atoll/internal/ingress/supervisor"
+	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+// addIngress adds the ingress proxy and its controller. site is ready when the API knows their rights. server is nil on
+// an agent.
+func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *siteServer) error {
+	// The proxy does not wait for the API: after a reboot it serves its stored routes.
+	proxy := supervisor.New(supervisor.Config{Dir: n.paths.Ingress, Binary: filepath.Join(n.bundle.Paths().Bin, supervisor.BinaryName)}, n.log)
+	g.Add(proxy, run.Needs(unpacked), run.Restartable())
+	if n.cfg.Disabled(config.Ingress) {
+		proxy.Apply(route.Table{})
+		g.Add(n.noIngress(server != nil), run.Needs(site))
+		return nil
+	}
+	cfg := controller.Config{
+		NodeName: n.cfg.NodeName, ClusterDomain: n.cfg.ClusterDomain, Proxy: proxy, Reader: n.asAgent,
+		Factory: n.informers, EndpointSlices: n.informers.Discovery().V1().EndpointSlices().Informer(),
+		Reserved: map[uint16]string{}, HoldsPorts: servicelb.HoldsPorts,
+	}
+	for _, port := range servicelb.Reserved(n.cfg.HTTPSPort) {
+		cfg.Reserved[uint16(port.Number)] = port.UsedBy
+	}
+	if server != nil {
+		cfg.Writer, cfg.Leads, cfg.VIP = n.asController, server.leads.Settled, n.vip.Get
+		if n.externalDatastore() { // there is no leader; all servers write the same, as for servicelb
+			cfg.Leads = func() bool { return true }
+		}
+	}
+	gateways, err := n.gatewaySource(server != nil)
+	if err != nil {
+		return err
+	}
+	cfg.Sources = []source.Source{ingresses.New(ingresses.Config{Reader: cfg.Reader, Writer: cfg.Writer}), gateways}
+	c := controller.New(cfg, n.log)
+	n.trouble(c.Problems)
+	g.Add(c, run.Needs(site), run.Restartable())
+	return nil
+}
+
+func (n *Node) gatewaySource(server bool) (_ source.Source, err error) {
+	cfg := gateway.Config{Log: n.log}
+	if cfg.Read, err = clientcmd.BuildConfigFromFlags("", n.paths.AgentKubeconfig); err != nil {
+		return nil, fmt.Errorf("read %s: %w", n.paths.AgentKubeconfig, err)
+	}
+	if server {
+		if cfg.Write, err = clientcmd.BuildConfigFromFlags("", n.paths.ControllerKubeconfig); err != nil {
+			return nil, fmt.Errorf("read %s: %w", n.paths.ControllerKubeconfig, err)
+		}
+	}
+	return gateway.New(cfg)
+}
+
+// noIngress withdraws what an earlier run has published: this node's ports, and on a server the addresses of Ingresses.
+func (n *Node) noIngress(server bool) run.Component {
+	withdraw := func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+		defer cancel()
+		node, err := n.asAgent.CoreV1().Nodes().Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
+		if err == nil {
+			err = controller.Announce(ctx, n.asAgent, node, nil)
+		}
+		if err == nil && server {
+			err = ingresses.Withdraw(ctx, n.asController)
+		}
+		return err
+	}
+	return run.Func("no-ingress", func(ctx context.Context, ready func()) error {
+		ready()
+		for err := withdraw(ctx); err != nil && ctx.Err() == nil; err = withdraw(ctx) {
+			n.log.Debug("ingress addresses not withdrawn yet", "err", err)
+			select {
+			case <-ctx.Done():
+			case <-time.After(2 * time.Second):
+			}
+		}
+		<-ctx.Done()
+		return nil
+	})
+}
