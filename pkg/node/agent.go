@@ -123,6 +123,9 @@ func (n *Node) runMember(ctx context.Context, agent *formation.Agent, cluster fo
 	}), run.Needs(proxy))
 	unpacked, loader := n.addRuntime(&members)
 	n.addWorkload(&members, unpacked, loader, joined, joined)
+	if err := n.addIngress(&members, unpacked, joined, nil); err != nil {
+		return err
+	}
 	members.Add(n.sharedInformers(), run.Needs(joined))
 	members.Add(n.readiness(began, ""), run.Needs(joined))
 	members.Add(n.followUpgrades(agent.FetchProgram), run.Needs(joined), run.Restartable())

@@ -190,6 +190,9 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	claimed := parts.Add(registration.Claim(n.asKubelet, n.cfg.NodeName, membership.Self.Box, n.log), run.Needs(api, loader)) // before the kubelet
 	n.addWorkload(parts, unpacked, claimed, api, own)
 	n.addServices(parts, own)
+	if err := n.addIngress(parts, unpacked, own, site); err != nil {
+		return err
+	}
 	parts.Add(n.forgetFormerBoxes(site), run.Needs(own))
 	parts.Add(registration.RevokeDeleted(n.informers, n.asController, n.log), run.Needs(own))
 	if !n.externalDatastore() { // without a group of our own nobody knows who is cut off
