@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/endpoints"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/kube/process"
@@ -67,6 +68,8 @@ type Node struct {
 	// Our own parts reach the API with the identity that their work needs, and no more.
 	asKubelet, asAgent, asController kubernetes.Interface
 	informers                        informers.SharedInformerFactory // as agent; started by the component of that name
+
+	endpoints *endpoints.View // set under mu by addNetwork
 
 	kubeLog process.Logging
 	health  health.Registry
