@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/ingress/annotation"
 )
 
 // annotationHealth with the value "off" leaves an object out of its app's health, for example an Ingress whose
@@ -93,6 +94,9 @@ func (c *cluster) ingressProblem(ctx context.Context, ingress *unstructured.Unst
 	if hasAddress(ingress) {
 		return ""
 	}
+	if why := c.lastEvent(ctx, ingress, annotation.ReasonNotServed); why != "" {
+		return "not served: " + why
+	}
 	var classes networkingv1.IngressClassList
 	if err := c.client.List(ctx, &classes); err != nil {
 		return "no address"
@@ -102,10 +106,12 @@ func (c *cluster) ingressProblem(ctx context.Context, ingress *unstructured.Unst
 		names = append(names, class.Name)
 	}
 	class, _, _ := unstructured.NestedString(ingress.Object, "spec", "ingressClassName")
-	class = cmp.Or(class, ingress.GetAnnotations()["kubernetes.io/ingress.class"])
+	class = cmp.Or(class, ingress.GetAnnotations()[annotation.LegacyClass])
 	switch {
 	case len(names) == 0:
-		return "no address, because this site has no ingress controller; add one as an app, or use a Service of type LoadBalancer"
+		return "no address, because this site has no IngressClass; remove ingress and traefik from the servers' --disable, or add a controller as an app"
+	case slices.Contains(names, annotation.Class) && (class == annotation.Class || annotation.Adoptable(class) && len(names) == 1):
+		return "no address yet; if that lasts, `atoll status` on the nodes says why"
 	case !slices.Contains(names, class):
 		return "no address; set ingressClassName to a class of this site: " + strings.Join(names, ", ")
 	}

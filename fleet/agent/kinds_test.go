@@ -29,7 +29,7 @@ func TestHealthOfKinds(t *testing.T) {
 
 	ingress := s.manifest(`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: portal, namespace: NS}, spec: {defaultBackend: {service: {name: door, port: {number: 80}}}}}`)
 	d = release(ingress)
-	s.reports(d, wire.StateProgressing, "this site has no ingress controller")
+	s.reports(d, wire.StateProgressing, "this site has no IngressClass")
 	s.patch(ingress, "test", address, "status")
 	s.applied(d)
 

@@ -48,6 +48,9 @@ func (w *work) finishBuilds() {
 		if len(v.hooks) > 0 || v.helm.siteOnly || keeps || len(v.app.NamespaceLabels) > 0 {
 			v.requires = wire.CapabilityLifecycle
 		}
+		if slices.ContainsFunc(v.objects, needsTrafficLevel) {
+			v.requires = max(v.requires, wire.CapabilityTraffic)
+		}
 		for _, f := range v.warnings {
 			w.warn(f.String())
 		}

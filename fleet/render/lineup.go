@@ -28,10 +28,11 @@ func (w *work) checkLineups() {
 	checked := map[string]bool{}
 	for _, s := range sites {
 		ports.check(s)
-		if checked[s.lineup] {
+		key := fmt.Sprint(s.lineup, s.lacksIngress())
+		if checked[key] {
 			continue
 		}
-		checked[s.lineup] = true
+		checked[key] = true
 		var objects []placed
 		for _, a := range s.apps {
 			for _, o := range a.v.objects {
@@ -39,7 +40,7 @@ func (w *work) checkLineups() {
 			}
 		}
 		pods.check(s, objects)
-		w.warnOfIngresses(objects)
+		w.warnOfIngresses(s, objects)
 		w.warnOfReplicas(objects)
 	}
 }
@@ -70,30 +71,6 @@ func (w *work) valuesAt(a *onSite) map[string]any {
 func (w *work) warnOf(f repo.Finding) { w.warn(f.String()) }
 
 func (o *object) is(group, kind string) bool { return o.kind() == kind && o.id().Group == group }
-
-// warnOfIngresses takes an IngressClass as the sign of an ingress controller: every current controller brings one.
-func (w *work) warnOfIngresses(objects []placed) {
-	var classes []string
-	for _, o := range objects {
-		if o.is("networking.k8s.io", "IngressClass") {
-			classes = append(classes, o.id().Name)
-		}
-	}
-	for _, o := range objects {
-		if !o.is("networking.k8s.io", "Ingress") {
-			continue
-		}
-		at := []string{"spec", "ingressClassName"}
-		switch class := textAt(o.data, at...); {
-		case len(classes) == 0:
-			w.warnOf(namedFinding(o.object, nil, "nothing serves it: atoll has no ingress controller, and no app of the site "+
-				"brings an IngressClass", "add an ingress controller as an app, or use a Service of type LoadBalancer"))
-		case class != "" && !hasHoles(class) && !hasHoles(fmt.Sprint(classes)) && !slices.Contains(classes, class):
-			w.warnOf(namedFinding(o.object, at, fmt.Sprintf("no app of the site brings the IngressClass %q", class),
-				fmt.Sprintf("use one of %q, or add that controller as an app", classes)))
-		}
-	}
-}
 
 // warnOfReplicas finds workloads whose number of replicas both the repository and an autoscaler set.
 func (w *work) warnOfReplicas(objects []placed) {

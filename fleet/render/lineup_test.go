@@ -55,7 +55,7 @@ func TestIngressAndAutoscalerWarnings(t *testing.T) {
 	deployment := workloadOf("Deployment", "", "a", "")
 	for name, row := range map[string]struct{ one, other, otherApp, want string }{
 		"served":               {ingress, class, "", "!warning"},
-		"controller elsewhere": {ingress, class, "targets: [{sites: big}]", "Ingress default/portal: nothing serves it"},
+		"controller elsewhere": {ingress, class, "targets: [{sites: big}]", `brings the IngressClass "web"`},
 		"other class":          {ingress, strings.Replace(class, "web}", "proxy}", 1), "", `brings the IngressClass "web"`},
 		"no replicas":          {deployment, scaler, "", "!warning"},
 		"replicas":             {deployment + "  replicas: 2\n", scaler, "", "a/m.yaml:9: spec.replicas: Deployment default/till: sets replicas"},

@@ -152,17 +152,17 @@ func TestReconciliation(t *testing.T) {
 		s.answers(a.port, "/write?path=/data/x&data=kept", "ok")
 	}
 
-	// A bad pod template, a bad ConfigMap, an Ingress that nothing serves, and three ordinary steps in one app.
+	// A bad pod template, a bad ConfigMap, an Ingress that cannot be served, and three ordinary steps in one app.
 	journal.env = version("2") + `, {name: UNHEALTHY, value: "1"}`
 	till.settings = `VAT: "21", UNHEALTHY: "1"`
 	photos.env, photos.spec, photos.service, photos.claim = version("2"), "strategy: {type: Recreate}", "pictures", claim("ReadWriteOnce", "20Mi")
 	s.push("second", map[string]string{
 		"apps/portal/app.yaml":     "",
-		"apps/portal/ingress.yaml": "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: portal}, spec: {defaultBackend: {service: {name: till, port: {number: 8102}}}}}\n",
+		"apps/portal/ingress.yaml": "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: portal}, spec: {defaultBackend: {service: {name: till, port: {number: 81}}}}}\n",
 	}, journal, till, photos)
 	const probe = "container main does not pass its readiness probe (GET /healthz on port 8080)"
 	s.explains("", "journal: rolled back: StatefulSet/default/journal: "+probe, "till: rolled back: Deployment/default/till: "+probe,
-		"portal: Ingress/default/portal: no address, because this site has no ingress controller")
+		"portal: Ingress/default/portal: not served: the Service default/till has no such TCP port: 81")
 	s.answers(journal.port, "/env?name=VERSION", "1")
 	s.answers(till.port, "/env?name=VAT", "19")
 	s.explains("photos", "it runs r-000002")

@@ -1,0 +1,94 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/ingress/annotation"
+)
+
+// needsTrafficLevel reports whether only a site of level wire.CapabilityTraffic acts on an object. An Ingress or Gateway of
+// another class does not count: an older site may serve it with a controller of its own.
+func needsTrafficLevel(o *object) bool {
+	return o.is("networking.k8s.io", "Ingress") && ingressClass(o) == annotation.Class ||
+		o.is("gateway.networking.k8s.io", "Gateway") && textAt(o.data, "spec", "gatewayClassName") == annotation.Class ||
+		o.is("atoll.dev", "SiteSettings")
+}
+
+func ingressClass(o *object) string {
+	return cmp.Or(textAt(o.data, "spec", "ingressClassName"), o.annotation(annotation.LegacyClass))
+}
+
+// lacksIngress reports whether a site's atoll has no ingress controller.
+func (s *place) lacksIngress() bool { return s.level != nil && *s.level < wire.CapabilityTraffic }
+
+// warnOfIngresses predicts which controller serves each Ingress of a site. An IngressClass is the sign of another
+// controller: every current one brings a class.
+func (w *work) warnOfIngresses(s *place, objects []placed) {
+	controllers := map[string]string{annotation.Class: annotation.Controller} // by class
+	foreign := false
+	for _, o := range objects {
+		if o.is("networking.k8s.io", "IngressClass") {
+			controller := textAt(o.data, "spec", "controller")
+			controllers[o.id().Name] = controller
+			foreign = foreign || controller != annotation.Controller
+		}
+	}
+	classes := slices.Sorted(maps.Keys(controllers))
+	for _, o := range objects {
+		if !o.is("networking.k8s.io", "Ingress") {
+			continue
+		}
+		class := ingressClass(o.object)
+		switch controller, known := controllers[class]; {
+		case known && controller != annotation.Controller, class == "" && foreign:
+		case !known && (hasHoles(class) || hasHoles(fmt.Sprint(classes))):
+		case !known && !annotation.Adoptable(class):
+			w.warnOf(namedFinding(o.object, []string{"spec", "ingressClassName"}, fmt.Sprintf("no app of the site brings the IngressClass %q", class),
+				fmt.Sprintf("use one of %q, or add that controller as an app", classes)))
+		case s.lacksIngress() && class != annotation.Class: // with that class, holdBack has spoken
+			w.warnOf(namedFinding(o.object, nil, "nothing serves it at sites whose atoll has no ingress controller yet",
+				"upgrade those sites first, or set ingressClassName: "+annotation.Class+" so that the app waits for their upgrade"))
+		default:
+			w.warnOfAnnotations(o.object)
+			w.warnOfWebPorts(o.object, objects)
+		}
+	}
+}
+
+func (w *work) warnOfAnnotations(ingress *object) {
+	var annotations map[string]string
+	if !convert(ingress.metadata()["annotations"], &annotations) {
+		return // the schema check reports that
+	}
+	_, findings := annotation.Parse(annotations)
+	for _, f := range findings {
+		if hasHoles(annotations[f.Key]) && slices.Contains(annotation.Supported(), f.Key) {
+			continue // the value differs from site to site
+		}
+		w.warnOf(namedFinding(ingress, []string{"metadata", "annotations", f.Key}, f.Message(), f.Remedy))
+	}
+}
+
+// warnOfWebPorts finds a LoadBalancer Service that competes with the built-in controller for ports 80 and 443.
+func (w *work) warnOfWebPorts(ingress *object, objects []placed) {
+	for _, o := range objects {
+		var spec corev1.ServiceSpec
+		if !o.is("", "Service") || !convert(withValues(o.data, w.valuesAt(o.at))["spec"], &spec) ||
+			spec.Type != corev1.ServiceTypeLoadBalancer || spec.LoadBalancerClass != nil && *spec.LoadBalancerClass != builtinLoadBalancer {
+			continue
+		}
+		for _, port := range spec.Ports {
+			if (port.Port == 80 || port.Port == 443) && cmp.Or(port.Protocol, corev1.ProtocolTCP) == corev1.ProtocolTCP {
+				w.warnOf(namedFinding(ingress, nil, fmt.Sprintf("needs ports 80 and 443, but %s (%s) wants port %d too; whichever a site gets first keeps it",
+					o.id(), o.file, port.Port), "make that Service a ClusterIP behind an Ingress, or give it another port"))
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package render_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render"
+)
+
+func TestBuiltInIngressController(t *testing.T) {
+	ingress := func(class, annotations string) string {
+		if class != "" {
+			class = "ingressClassName: " + class + ", "
+		}
+		return fmt.Sprintf("apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: portal, annotations: {%s}}\n"+
+			"spec: {%sdefaultBackend: {service: {name: portal, port: {number: 80}}}}\n", annotations, class)
+	}
+	const (
+		auth     = "nginx.ingress.kubernetes.io/auth-url: https://login.example"
+		nothing  = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n"
+		nginx    = "apiVersion: networking.k8s.io/v1\nkind: IngressClass\nmetadata: {name: nginx}\nspec: {controller: k8s.io/ingress-nginx}\n"
+		balancer = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {type: LoadBalancer, ports: [{port: 80}]}\n"
+		current  = wire.Capability
+	)
+	for name, row := range map[string]struct {
+		ingress, other string
+		level          int
+		want           string
+	}{
+		"no class":                     {ingress("", ""), nothing, current, "!warning"},
+		"the class of K3s":             {ingress("traefik", "traefik.ingress.kubernetes.io/router.entrypoints: web"), nothing, current, "!warning"},
+		"unsupported annotation":       {ingress("atoll", "nginx.ingress.kubernetes.io/limit-rps: '5'"), nothing, current, "limit-rps is not supported and has no effect"},
+		"unsupported restriction":      {ingress("nginx", auth), nothing, current, "so the Ingress is not served"},
+		"another controller's":         {ingress("nginx", auth), nginx, current, "!warning"},
+		"a value from a variable":      {ingress("", "nginx.ingress.kubernetes.io/whitelist-source-range: '${site}'"), nothing, current, "!warning"},
+		"port 80 is wanted twice":      {ingress("", ""), balancer, current, "wants port 80 too"},
+		"old site, no class":           {ingress("", ""), nothing, 0, "nothing serves it at sites whose atoll"},
+		"old site with a controller":   {ingress("nginx", ""), nginx, 0, "!warning"},
+		"old site, the built-in class": {ingress("atoll", ""), nothing, 1, "app a stays as it is on 1 site (s): the site needs an upgrade"},
+	} {
+		files := repoOf("a/app.yaml", "", "a/m.yaml", row.ingress, "b/app.yaml", "", "b/m.yaml", row.other)
+		expectText(t, name, outcomeOf(files, []render.Site{{Name: "s", Capability: &row.level}}, render.Index{}), row.want, "!refused")
+	}
+}
