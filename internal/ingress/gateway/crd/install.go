@@ -100,12 +100,12 @@ func foreign(d *definition) bool {
 	installed, marked := d.Annotations[annotationInstalled]
 	return !marked || installed != d.Annotations[consts.BundleVersionAnnotation] ||
 		slices.ContainsFunc(d.ManagedFields, func(e metav1.ManagedFieldsEntry) bool {
-			return e.Manager != fieldManager && ownsSpec(e)
+			return e.Manager != fieldManager && owns(e, "spec")
 		})
 }
 
-func ownsSpec(e metav1.ManagedFieldsEntry) bool {
-	return e.FieldsV1 != nil && bytes.Contains(e.FieldsV1.GetRawBytes(), []byte(`"f:spec"`))
+func owns(e metav1.ManagedFieldsEntry, field string) bool {
+	return e.FieldsV1 != nil && bytes.Contains(e.FieldsV1.GetRawBytes(), []byte(`"f:`+field+`"`))
 }
 
 // compareBundle compares the release of a CRD with the one in this binary. An unreadable version counts as newer.
@@ -138,7 +138,7 @@ func write(ctx context.Context, api api, want, live *definition) (*definition, e
 // apply, would fail with conflicts when the site's owner takes the CRDs over.
 func releaseFields(ctx context.Context, api api, d *definition) error {
 	i := slices.IndexFunc(d.ManagedFields, func(e metav1.ManagedFieldsEntry) bool {
-		return e.Manager == fieldManager && ownsSpec(e)
+		return e.Manager == fieldManager && (owns(e, "spec") || owns(e, consts.BundleVersionAnnotation))
 	})
 	if i < 0 {
 		return nil
