@@ -85,7 +85,7 @@ func newApp(s Streams) *cli.App {
 		statusCommand(s), kubectlCommand(s), ctrCommand(),
 		tokenCommand(s), memberCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),
-		volumeCommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
+		volumeCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
 		hubCommand(s), fleetcli.Command(s, hubBackup(s)),
 		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), renderCommand(s),
 	}
