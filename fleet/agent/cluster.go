@@ -168,6 +168,9 @@ func plainNumbers(node any) any {
 func (c *cluster) apply(ctx context.Context, objects []*unstructured.Unstructured, p policy) (did applied, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
+	if err := c.installGatewayCRDs(ctx, objects); err != nil {
+		return did, err
+	}
 	var first, rest []*unstructured.Unstructured
 	for _, o := range objects {
 		if ssautils.IsClusterDefinition(o) || ssautils.IsClassDefinition(o) {

@@ -44,6 +44,9 @@ func (c *cluster) judgeKind(ctx context.Context, r ref, o *unstructured.Unstruct
 		problem = loadBalancerProblem(o)
 	case "networking.k8s.io/Ingress":
 		problem = c.ingressProblem(ctx, o)
+	case "gateway.networking.k8s.io/GatewayClass", "gateway.networking.k8s.io/Gateway",
+		"gateway.networking.k8s.io/HTTPRoute", "gateway.networking.k8s.io/GRPCRoute":
+		problem = c.gatewayAPIProblem(ctx, o)
 	case "apiregistration.k8s.io/APIService":
 		if available := conditionOf(o, "Available"); available.Status != corev1.ConditionTrue {
 			problem = "not available: " + cmp.Or(available.Message, "the API server has not checked it yet")

@@ -135,6 +135,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	w.offerCustomAPIs(ctx)
 	w.finishBuilds()
 	w.addCustomKinds()
+	w.addGatewayKinds()
 	for _, v := range w.variants {
 		w.checkObjects(v)
 	}
