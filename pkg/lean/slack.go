@@ -34,10 +34,12 @@ const (
 )
 
 // NewSlack returns the component that lets timers wait for each other while this process is idle. It needs nothing and is ready at once.
-func NewSlack(log *slog.Logger) run.Component {
+func NewSlack(log *slog.Logger) run.Component { return newSlack(log, cpuTime) }
+
+func newSlack(log *slog.Logger, cpuTime func() time.Duration) run.Component {
 	return run.Func("timer-slack", func(ctx context.Context, ready func()) error {
 		ready()
-		letWait(ctx, log)
+		letWait(ctx, log, cpuTime)
 		// Whoever is started from now on, such as containers' runtime, gets what the kernel gives everybody.
 		if err := TightTimers(); err != nil {
 			log.Debug("timers stay late", "err", err)
@@ -48,7 +50,7 @@ func NewSlack(log *slog.Logger) run.Component {
 
 // letWait follows what the process does until ctx ends. A container may not be allowed to set its timers, and files may run out for a
 // moment: a node works as well with timers that keep their times.
-func letWait(ctx context.Context, log *slog.Logger) {
+func letWait(ctx context.Context, log *slog.Logger, cpuTime func() time.Duration) {
 	tick := time.NewTicker(slackEvery)
 	defer tick.Stop()
 	var s slack

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,6 +63,15 @@ func await(t *testing.T, what string, is func() bool) {
 	}
 }
 
+func TestCPUTimeCountsWork(t *testing.T) {
+	before := cpuTime()
+	for end := time.Now().Add(20 * time.Second); cpuTime()-before < 10*time.Millisecond; {
+		if time.Now().After(end) {
+			t.Fatal("a busy loop used no CPU time")
+		}
+	}
+}
+
 // The monitor of Go's scheduler keeps its times; all others may wait while the process is idle, not while it works, and not at the end.
 func TestSlackFollowsWhatTheProcessDoes(t *testing.T) {
 	if os.Geteuid() != 0 {
@@ -69,15 +79,20 @@ func TestSlackFollowsWhatTheProcessDoes(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- NewSlack(slog.New(slog.DiscardHandler)).Run(ctx, func() {}) }()
-	await(t, "idle", func() bool { s := slacks(t); return s[0] == idleSlack && s[1] == busySlack && s[len(s)-1] == idleSlack })
-	working, rest := context.WithCancel(t.Context())
-	go func() {
-		for n := 0; working.Err() == nil; n++ { // nothing but work
+	// Work is simulated, because on a loaded machine even a busy loop gets less than busyShare of a core.
+	var working atomic.Bool
+	var simulated time.Duration
+	used := func() time.Duration {
+		if working.Load() {
+			simulated += time.Minute
 		}
-	}()
+		return cpuTime() + simulated
+	}
+	go func() { ended <- newSlack(slog.New(slog.DiscardHandler), used).Run(ctx, func() {}) }()
+	await(t, "idle", func() bool { s := slacks(t); return s[0] == idleSlack && s[1] == busySlack && s[len(s)-1] == idleSlack })
+	working.Store(true)
 	await(t, "busy", func() bool { s := slacks(t); return s[0] == busySlack && s[len(s)-1] == busySlack })
-	rest()
+	working.Store(false)
 	await(t, "idle again", func() bool { return slacks(t)[0] == idleSlack })
 	cancel()
 	if err := <-ended; err != nil {
