@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -55,15 +56,16 @@ type Config struct {
 
 // Source implements source.Source.
 type Source struct {
-	read, write dynamic.Interface
-	metadata    metadata.Interface
-	log         *slog.Logger
-	current     atomic.Pointer[watches] // the newest watches that have synced
+	read, write  dynamic.Interface
+	metadata     metadata.Interface
+	log          *slog.Logger
+	syncPatience time.Duration
+	current      atomic.Pointer[watches] // the newest watches that have synced
 }
 
 // New returns a source. It sends no request.
 func New(cfg Config) (*Source, error) {
-	s := &Source{log: cfg.Log}
+	s := &Source{log: cfg.Log, syncPatience: time.Minute}
 	var readErr, metadataErr, writeErr error
 	s.read, readErr = dynamic.NewForConfig(cfg.Read)
 	s.metadata, metadataErr = metadata.NewForConfig(cfg.Read)

@@ -105,7 +105,8 @@ func (g *gateway) wantedStatus(exposure source.Exposure, now metav1.Time) gatewa
 	var status gatewayv1.GatewayStatus
 	var unassigned *problem
 	if len(exposure.Addresses) == 0 {
-		unassigned = newProblem(gatewayv1.GatewayReasonAddressNotAssigned, "no node listens for the Gateway yet; see atoll status")
+		unassigned = newProblem(gatewayv1.GatewayReasonAddressNotAssigned,
+			cmp.Or(exposure.Problem, "no node listens for the Gateway yet"))
 	}
 	for _, a := range exposure.Addresses[:min(len(exposure.Addresses), maxAddresses)] {
 		status.Addresses = append(status.Addresses, gatewayv1.GatewayStatusAddress{Type: ptr.To(gatewayv1.IPAddressType), Value: a.String()})

@@ -92,8 +92,8 @@ func (s *Source) Run(ctx context.Context, synced, changed func()) error {
 			}
 			failing = err != nil
 		case <-poll:
-			if !running.hasSynced() {
-				poll = time.After(syncPoll)
+			if pause := s.stillSyncing(ctx, running, crdStore); pause > 0 {
+				poll = time.After(pause)
 				continue
 			}
 			s.current.Store(running)
@@ -101,6 +101,23 @@ func (s *Source) Run(ctx context.Context, synced, changed func()) error {
 			changed()
 		}
 	}
+}
+
+// stillSyncing returns how long to wait before asking again, or zero. The controller changes no route, not even an
+// Ingress's, until this source has synced. So a kind that cannot be listed although the API answers, for example because
+// of a dead conversion webhook, counts as empty after a while. Its informer keeps trying.
+func (s *Source) stillSyncing(ctx context.Context, w *watches, crds cache.Store) time.Duration {
+	if w.hasSynced() {
+		return 0
+	}
+	if time.Since(w.started) < s.syncPatience {
+		return syncPoll
+	}
+	if _, err := s.servedResources(ctx, crds); err != nil {
+		return retryPause
+	}
+	s.log.Error("a Gateway API kind cannot be listed, so its objects are not served; try kubectl get gateway-api -A")
+	return 0
 }
 
 // servedResources reads the CRDs, because those of the site's owner may be too old to serve a version that atoll reads,
@@ -153,6 +170,7 @@ type watches struct {
 	stores     []cache.Store
 	namespaces cache.Store
 
+	started time.Time
 	done    <-chan struct{}
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -161,7 +179,7 @@ type watches struct {
 
 func newWatches(ctx context.Context, served resources) *watches {
 	ctx, cancel := context.WithCancel(ctx)
-	return &watches{resources: served, done: ctx.Done(), cancel: cancel}
+	return &watches{resources: served, started: time.Now(), done: ctx.Done(), cancel: cancel}
 }
 
 func (s *Source) metadataInformer(resource schema.GroupVersionResource) cache.SharedIndexInformer {
