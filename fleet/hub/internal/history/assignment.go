@@ -1,0 +1,117 @@
+package history
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Assignment names the releases that a site is to run. The methods in this file are the only ways in which a site's
+// assignment changes: Advance, Reassign and Revert.
+type Assignment struct {
+	Release   string
+	Overrides map[string]string // by app; the release "" means that the site does not get the app yet
+	Given     sites.Times       // see sites.Assignment.Given
+}
+
+// AssignmentOf returns a site's current assignment.
+func AssignmentOf(s *sites.Seat) Assignment {
+	return Assignment{Release: s.Release, Overrides: s.Apart}
+}
+
+// ReleaseOf returns the release of one app.
+func (a Assignment) ReleaseOf(app string) string {
+	if release, ok := a.Overrides[app]; ok {
+		return release
+	}
+	return a.Release
+}
+
+// Releases lists the releases that the assignment draws on. It may hold duplicates and "".
+func (a Assignment) Releases() []string {
+	return append(slices.Collect(maps.Values(a.Overrides)), a.Release)
+}
+
+// Empty reports whether nothing is assigned.
+func (a Assignment) Empty() bool { return a.Release == "" && len(a.Overrides) == 0 }
+
+// Eligible reports whether a site follows rollouts: it is not pinned, suspended or revoked.
+func Eligible(s *sites.Seat) bool { return s.Pin == "" && !s.Suspend && s.Phase != api.PhaseRevoked }
+
+// Ahead reports whether a site has accepted a newer generation than the hub knows, which happens after the hub is
+// restored from a backup.
+func Ahead(s *sites.Seat) bool { return s.Accepted > s.Generation }
+
+// Advance returns the assignment of a site whose turn in r has come. approved is h.Approved(). ok is false if the site
+// is not eligible.
+func (h *History) Advance(s *sites.Seat, r *Rollout, approved Assignment, now time.Time) (a Assignment, ok bool) {
+	if !Eligible(s) {
+		return Assignment{}, false
+	}
+	if a = AssignmentOf(s); a.Empty() { // a new site also needs the apps of the other rollouts
+		a = approved
+	}
+	a.Given = h.given(s, now)
+	a.Given[r.Name] = now.Unix()
+	return r.ApplyTo(a), true
+}
+
+// Reassign returns the assignment of a site that is new or was edited: its pin, else the releases that it has, else
+// the approved ones. An edit thus never moves a site ahead of its wave. ok is false if nothing is to be written.
+func (h *History) Reassign(s *sites.Seat, pinExists bool, approved Assignment, now time.Time) (a Assignment, ok bool) {
+	switch current := AssignmentOf(s); {
+	case s.Suspend:
+		return Assignment{}, false
+	case s.Pin != "" && pinExists:
+		return Assignment{Release: s.Pin}, true
+	case !current.Empty():
+		return current, true
+	}
+	approved.Given = h.given(s, now)
+	return approved, approved.Release != ""
+}
+
+// given returns the site's entries in sites.Seat.Given that still matter. A site's first assignment counts as given by
+// every rollout that is done.
+func (h *History) given(s *sites.Seat, now time.Time) sites.Times {
+	given, first := sites.Times{}, AssignmentOf(s).Empty()
+	for _, r := range h.Active {
+		for _, name := range append([]string{r.Name}, r.Predecessors...) {
+			if at, ok := s.Given[name]; ok {
+				given[name] = at
+			}
+		}
+		if first && r.Status.State == rollout.Done {
+			given[r.Name] = now.Unix()
+		}
+	}
+	return given
+}
+
+// Revert returns the previously approved assignment for a site that was assigned the halted rollout r and has not
+// accepted it: the site was off, and would otherwise apply the halted content when it opens. ok is false if the site
+// keeps its assignment. An assignment made after the halt comes from an edit of the site, and stays.
+func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf func(release string) (Bundles, error)) (a Assignment, ok bool, err error) {
+	current := AssignmentOf(s)
+	if r.Previous == "" && r.IsCatchAll() { // nothing came before the very first release
+		return Assignment{}, false, nil
+	}
+	if !Eligible(s) || s.Accepted >= s.Generation || s.ToldAt.After(r.Status.Since) || !r.AsKnownTo(s).AssignedIn(current) {
+		return Assignment{}, false, nil
+	}
+	undone := *r
+	undone.Spec.Undo, undone.Policy.Undo = r.Previous, true
+	undone.UndoOverrides = h.undoOverrides(&undone)
+	a = undone.ApplyTo(current)
+	for _, st := range s.States { // do not take away a running app that no approved release has yet
+		bundles, err := contentOf(a.ReleaseOf(st.App))
+		if err != nil || len(bundles[st.App]) == 0 {
+			return Assignment{}, false, err
+		}
+	}
+	return a, true, nil
+}

@@ -1,0 +1,104 @@
+package history
+
+import (
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Verdict is how a site is doing with the apps that the rollout changes.
+func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
+	if !r.AssignedIn(AssignmentOf(s)) || s.Accepted < s.Generation {
+		return rollout.Changing // the report describes an earlier assignment, even if the bundle is the same
+	}
+	reported := map[string]sites.AppState{}
+	for _, st := range s.States {
+		if r.Assesses(st.App) {
+			reported[st.App] = st
+		}
+	}
+	worst := rollout.Healthy
+	for _, a := range s.Apps {
+		if !r.Assesses(a.App) {
+			continue
+		}
+		st, ok := reported[a.App]
+		delete(reported, a.App)
+		if s.Unfit[a.App] != "" {
+			continue // an app that the site cannot run says nothing about the release
+		}
+		v := AppVerdict(st, ok && st.Wanted == a.Bundle)
+		if v != rollout.Changing && !r.Policy.Undo && slices.Contains(r.KnownFailures[s.Site], a.App) {
+			continue // this content failed here before the rollout
+		}
+		worst = Worse(worst, v)
+	}
+	if worst == rollout.Healthy && len(reported) > 0 {
+		return rollout.Changing // an app has yet to be removed
+	}
+	return worst
+}
+
+// Assesses reports whether an app counts towards a site's verdict.
+func (r *Rollout) Assesses(app string) bool {
+	return r.Covers(app) && (r.Changed == nil || r.Changed[app])
+}
+
+// busy reports whether a site is still applying an older release's version of one of the rollout's apps.
+func (r *Rollout) busy(s *sites.Seat) bool {
+	return slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool {
+		i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App })
+		if !r.Assesses(a.App) || s.Unfit[a.App] != "" {
+			return false
+		}
+		if i < 0 {
+			return true
+		}
+		v := AppVerdict(s.States[i], s.States[i].Wanted == a.Bundle)
+		return v == rollout.Changing || v == rollout.Failing
+	})
+}
+
+// starting reports whether a site says that an assigned app is still starting or waiting for a dependency.
+func (r *Rollout) starting(s *sites.Seat) bool {
+	return slices.ContainsFunc(s.States, func(st sites.AppState) bool {
+		if s.Unfit[st.App] != "" {
+			return false
+		}
+		return (st.State == wire.StateProgressing || st.State == wire.StateWaiting) && r.Assesses(st.App) && slices.Contains(s.Apps, sites.ToldApp{App: st.App, Bundle: st.Wanted})
+	})
+}
+
+// concerns reports whether a site has one of the rollout's apps. The catch-all concerns every site.
+func (r *Rollout) concerns(s *sites.Seat) bool {
+	return r.IsCatchAll() || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return r.Covers(a.App) }) ||
+		slices.ContainsFunc(s.States, func(st sites.AppState) bool { return r.Covers(st.App) })
+}
+
+// AppVerdict converts a site's report on one app. current is whether the report is about the assigned bundle.
+func AppVerdict(st sites.AppState, current bool) rollout.Verdict {
+	switch {
+	case !current:
+		return rollout.Changing
+	case st.State == wire.StateRolledBack:
+		return rollout.RolledBack
+	case st.State == wire.StateDegraded:
+		return rollout.Failed
+	case st.State == wire.StateFailed:
+		return rollout.Failing
+	case (st.State == wire.StateHealthy || st.State == wire.StateHeld) && st.Bundle == st.Wanted:
+		return rollout.Healthy
+	}
+	return rollout.Changing
+}
+
+// Worse returns the worse of two verdicts.
+func Worse(a, b rollout.Verdict) rollout.Verdict {
+	rank := []rollout.Verdict{rollout.Healthy, rollout.Changing, rollout.Failing, rollout.Failed, rollout.RolledBack}
+	if slices.Index(rank, b) > slices.Index(rank, a) {
+		return b
+	}
+	return a
+}
