@@ -1,0 +1,187 @@
+// Package catalog indexes the releases and reproduces them: their repository, cohorts and rendering for today's sites.
+//
+// A release's commit is rendered again whenever sites change and after every hub restart, perhaps by a newer binary. If
+// that binary wrote one byte differently, every site would get new content at once, outside all waves. The catalog
+// therefore records the bundle of each variant when a release is made, and reuses it.
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"math"
+	"path"
+	"slices"
+	"sync"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Config is what a Catalog needs.
+type Config struct {
+	Objects  *objects.Client
+	Sites    *sites.Store
+	Blobs    *content.Store
+	Tree     func(ctx context.Context, source *api.Source, commit string) (fs.FS, error)
+	Renderer render.Renderer // for commits that were accepted
+	Log      *slog.Logger
+}
+
+// Entry is what the index holds of a release.
+type Entry struct {
+	Name           string
+	Number         int64
+	Source, Commit string
+}
+
+func entryOf(rel *api.Release) Entry {
+	return Entry{Name: rel.Name, Number: rel.Spec.Number, Source: rel.Spec.Source, Commit: rel.Spec.Commit}
+}
+
+// Catalog is safe for concurrent use and never waits for a release that is being made. Only the leader loads the
+// index; the methods that take a context and no Entry work on every replica.
+type Catalog struct {
+	cfg Config
+
+	mu    sync.Mutex
+	index map[string]Entry
+}
+
+// New returns a catalog with an empty index.
+func New(cfg Config) *Catalog { return &Catalog{cfg: cfg, index: map[string]Entry{}} }
+
+// Load replaces the index with the Release objects.
+func (c *Catalog) Load(ctx context.Context) error {
+	list, err := c.cfg.Objects.Resource(objects.Releases).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("read the releases: %w", err)
+	}
+	index := make(map[string]Entry, len(list.Items))
+	for i := range list.Items {
+		var rel api.Release
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &rel); err != nil {
+			return fmt.Errorf("read release %s: %w", list.Items[i].GetName(), err)
+		}
+		index[rel.Name] = entryOf(&rel)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.index = index
+	return nil
+}
+
+// Add indexes a new release.
+func (c *Catalog) Add(rel *api.Release) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.index[rel.Name] = entryOf(rel)
+}
+
+// Get looks up a release. The entry is zero if there is none.
+func (c *Catalog) Get(name string) Entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.index[name]
+}
+
+// Has reports whether a release exists.
+func (c *Catalog) Has(name string) bool { return c.Get(name).Name != "" }
+
+// Newest returns the name of the release with the highest number, or "".
+func (c *Catalog) Newest() string { return c.Before(math.MaxInt64) }
+
+// Before returns the name of the newest release with a lower number, or "".
+func (c *Catalog) Before(number int64) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var best Entry
+	for _, e := range c.index {
+		if e.Number < number && e.Number > best.Number {
+			best = e
+		}
+	}
+	return best.Name
+}
+
+// Recent returns up to n releases, newest first.
+func (c *Catalog) Recent(n int) []Entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := slices.SortedFunc(maps.Values(c.index), func(a, b Entry) int { return cmp.Compare(b.Number, a.Number) })
+	return all[:min(n, len(all))]
+}
+
+// BundlesReader returns a function that reads the content of releases, each only once. An unknown release has none.
+func (c *Catalog) BundlesReader(ctx context.Context) func(release string) (history.Bundles, error) {
+	cache := map[string]history.Bundles{"": nil}
+	return func(name string) (history.Bundles, error) {
+		if bundles, ok := cache[name]; ok {
+			return bundles, nil
+		}
+		rel, err := c.cfg.Objects.Release(ctx, name)
+		if errors.Is(err, sites.ErrNotFound) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		cache[name] = history.BundlesOf(rel)
+		return cache[name], nil
+	}
+}
+
+// Fleet reads the repository as it was released. Errors: sites.ErrNotFound.
+func (c *Catalog) Fleet(ctx context.Context, release string) (*repo.Fleet, error) {
+	rel, err := c.cfg.Objects.Release(ctx, release)
+	if err != nil {
+		return nil, err
+	}
+	return c.fleetAt(ctx, entryOf(rel))
+}
+
+func (c *Catalog) fleetAt(ctx context.Context, e Entry) (*repo.Fleet, error) {
+	source, err := c.cfg.Objects.Source(ctx, e.Source)
+	if err != nil {
+		return nil, err
+	}
+	tree, err := c.cfg.Tree(ctx, source, e.Commit)
+	if err != nil {
+		return nil, fmt.Errorf("open commit %s of %s: %w", prose.ShortCommit(e.Commit), e.Name, err)
+	}
+	fleet, findings := repo.Load(tree)
+	if err := findings.Err(); err != nil {
+		return nil, fmt.Errorf("read %s: %w", e.Name, err)
+	}
+	return fleet, c.dropUnreleased(ctx, e.Name, fleet)
+}
+
+// dropUnreleased removes from a released commit the apps that its release does not have. An older hub overlooked files
+// such as app.yml; their apps must arrive with the next push and its waves, not with the upgrade of the hub.
+func (c *Catalog) dropUnreleased(ctx context.Context, release string, fleet *repo.Fleet) error {
+	otherSpelling := func(a *repo.App) bool { return path.Base(a.File) != repo.AppFile }
+	if !slices.ContainsFunc(fleet.Apps, otherSpelling) {
+		return nil
+	}
+	rel, err := c.cfg.Objects.Release(ctx, release)
+	if err != nil {
+		return err
+	}
+	fleet.Apps = slices.DeleteFunc(fleet.Apps, func(a *repo.App) bool {
+		return otherSpelling(a) && !slices.ContainsFunc(rel.Spec.Apps, func(had api.ReleaseApp) bool { return had.Name == a.Name })
+	})
+	return nil
+}

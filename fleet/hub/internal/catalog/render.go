@@ -1,0 +1,159 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// kindBundles has one row per release, a recordedBundles.
+const kindBundles sites.Kind = "made"
+
+// recordedBundles maps an app and a render.Variant.Key to the bundle. Variants that appear later are added.
+type recordedBundles map[string]map[string]wire.Digest
+
+// Render renders an indexed release for some sites (nil: all), and stores and records any new bundles. Apps that
+// cannot be rendered at the moment are in the result's Missing.
+func (c *Catalog) Render(ctx context.Context, e Entry, only map[string]bool) (*repo.Fleet, *render.Result, error) {
+	fleet, result, err := c.render(ctx, e, only, render.Index{Bundle: c.cfg.Blobs.Read})
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := c.StoreBundles(result); err != nil {
+		return nil, nil, err
+	}
+	return fleet, result, c.RecordBundles(ctx, e.Name, result)
+}
+
+// Preview is Render without storing anything.
+func (c *Catalog) Preview(ctx context.Context, e Entry, only map[string]bool) (*render.Result, error) {
+	_, result, err := c.render(ctx, e, only, render.Index{})
+	return result, err
+}
+
+func (c *Catalog) render(ctx context.Context, e Entry, only map[string]bool, index render.Index) (*repo.Fleet, *render.Result, error) {
+	fleet, err := c.fleetAt(ctx, e)
+	if err != nil {
+		return nil, nil, err
+	}
+	targets, err := c.Targets(ctx, only)
+	if err != nil {
+		return nil, nil, err
+	}
+	renderer, err := c.renderer(ctx, e.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	result, findings := renderer.Render(ctx, fleet, targets, index)
+	if err := findings.Err(); err != nil {
+		return nil, nil, fmt.Errorf("render %s for sites as they are now: %w", e.Name, err)
+	}
+	return fleet, result, nil
+}
+
+// renderer returns a renderer that reuses a release's cohorts and bundles.
+func (c *Catalog) renderer(ctx context.Context, release string) (*render.Renderer, error) {
+	bundles, err := c.recorded(ctx, release)
+	if err != nil {
+		return nil, err
+	}
+	cohorts, err := c.Cohorts(ctx, release)
+	if err != nil {
+		return nil, err
+	}
+	renderer := c.cfg.Renderer
+	renderer.Cohorts = cohorts.Of
+	renderer.Made = func(app, key string) ([]byte, error) {
+		digest, ok := bundles[app][key]
+		if !ok {
+			return nil, nil
+		}
+		data, err := c.cfg.Blobs.Read(digest)
+		if errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrDamaged) {
+			c.cfg.Log.Debug("a bundle is made anew", "release", release, "app", app, "err", err) // it was collected as unused
+			return nil, nil
+		}
+		return data, err
+	}
+	return &renderer, nil
+}
+
+func (c *Catalog) recorded(ctx context.Context, release string) (recordedBundles, error) {
+	body, err := c.cfg.Sites.Object(ctx, kindBundles, release)
+	if errors.Is(err, sites.ErrNotFound) {
+		return nil, nil // an older hub made the release
+	}
+	var bundles recordedBundles
+	if err == nil {
+		err = json.Unmarshal(body, &bundles)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look up the bundles of %s: %w", release, err)
+	}
+	return bundles, nil
+}
+
+// RecordBundles records which bundle each variant of a release is. Call it before any site is assigned the bundles.
+func (c *Catalog) RecordBundles(ctx context.Context, release string, result *render.Result) error {
+	kupdatedn, err := c.recorded(ctx, release)
+	if err != nil {
+		return err
+	}
+	updated := recordedBundles{}
+	for app, variants := range kupdatedn {
+		updated[app] = maps.Clone(variants)
+	}
+	for _, v := range result.Variants {
+		if updated[v.App] == nil {
+			updated[v.App] = map[string]wire.Digest{}
+		}
+		updated[v.App][v.Key] = v.Digest // differs from the recorded one only if that bundle was lost
+	}
+	if objects.SameJSON(kupdatedn, updated) {
+		return nil
+	}
+	body, err := json.Marshal(updated)
+	if err != nil {
+		return err
+	}
+	if err := c.cfg.Sites.ChangeObject(ctx, kindBundles, release, func([]byte) ([]byte, error) { return body, nil }); err != nil {
+		return fmt.Errorf("note the bundles of %s: %w", release, err)
+	}
+	return nil
+}
+
+// StoreBundles writes the bundles of a rendering to the content store.
+func (c *Catalog) StoreBundles(result *render.Result) error {
+	for digest, bundle := range result.Bundles {
+		got, err := c.cfg.Blobs.Put(bundle)
+		if err == nil && got != digest {
+			err = fmt.Errorf("bundle %s has the digest %s", digest, got)
+		}
+		if err != nil {
+			return fmt.Errorf("keep the bundles: %w", err)
+		}
+	}
+	return nil
+}
+
+// MissingApps returns an error for the apps that could not be rendered, or nil.
+func MissingApps(result *render.Result) error {
+	if result == nil || len(result.Missing) == 0 {
+		return nil
+	}
+	var errs []error
+	for _, app := range slices.Sorted(maps.Keys(result.Missing)) {
+		errs = append(errs, fmt.Errorf("app %s: %s", app, result.Missing[app]))
+	}
+	return errors.Join(errs...)
+}
