@@ -1,0 +1,136 @@
+// Package rolloutstore reads and writes rollouts. A rollout is a Rollout object in the API and a membership row in the
+// sites database.
+package rolloutstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/versioned"
+)
+
+const membershipFormat versioned.Format = 1
+
+// Store is safe for concurrent use.
+type Store struct {
+	Objects       *objects.Client
+	Sites         *sites.Store
+	ReleaseExists func(name string) bool
+}
+
+// List returns the hub's rollouts as history.Arrange orders them, without their members.
+func (s *Store) List(ctx context.Context) ([]*history.Rollout, error) {
+	list, err := s.Objects.Resource(objects.Rollouts).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read the rollouts: %w", err)
+	}
+	var rollouts []*history.Rollout
+	for i := range list.Items {
+		r, err := s.decode(&list.Items[i])
+		if err != nil {
+			return nil, err
+		}
+		if r != nil {
+			rollouts = append(rollouts, r)
+		}
+	}
+	return history.Arrange(rollouts), nil
+}
+
+// Get returns one rollout without its members, or nil if the hub has created none of that name.
+func (s *Store) Get(ctx context.Context, name string) (*history.Rollout, error) {
+	o, err := s.Objects.Resource(objects.Rollouts).Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look at rollout %s: %w", name, err)
+	}
+	return s.decode(o)
+}
+
+func (s *Store) decode(o *unstructured.Unstructured) (*history.Rollout, error) {
+	var object api.Rollout
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &object); err != nil {
+		return nil, fmt.Errorf("read rollout %s: %w", o.GetName(), err)
+	}
+	return history.FromObject(&object, s.ReleaseExists), nil
+}
+
+// LoadMembers adds the membership row to a rollout. Without a row, the rollout has no members.
+func (s *Store) LoadMembers(ctx context.Context, r *history.Rollout) error {
+	body, err := s.Sites.Object(ctx, sites.KindWaves, r.Name)
+	if errors.Is(err, sites.ErrNotFound) {
+		r.Wave = map[string]int{}
+		return nil
+	}
+	if err == nil {
+		err = membershipFormat.Check("the record", body)
+	}
+	var m history.Membership
+	if err == nil {
+		err = json.Unmarshal(body, &m)
+	}
+	if err != nil {
+		return fmt.Errorf("read the waves of rollout %s: %w", r.Name, err)
+	}
+	r.SetMembers(m)
+	return nil
+}
+
+// Create stores a new rollout, the row first, so that the object never exists without it. It can be repeated after a
+// crash.
+func (s *Store) Create(ctx context.Context, object *api.Rollout, m history.Membership) error {
+	body, err := membershipFormat.Marshal(m)
+	if err != nil {
+		return err
+	}
+	err = s.Sites.ChangeObject(ctx, sites.KindWaves, object.Name, func(old []byte) ([]byte, error) {
+		return body, membershipFormat.Check("the record", old)
+	})
+	if err != nil {
+		return fmt.Errorf("keep the waves of %s: %w", object.Name, err)
+	}
+	if err := s.Objects.Create(ctx, objects.Rollouts, object); err != nil && !apierrors.IsAlreadyExists(err) {
+		return fmt.Errorf("make rollout %s: %w", object.Name, err)
+	}
+	return nil
+}
+
+// Hold sets spec.hold, the field that a user clears to resume.
+func (s *Store) Hold(ctx context.Context, name, reason string) error {
+	patch := hubapi.RolloutPatch{Spec: hubapi.Steering{Hold: new(true), Reason: prose.Truncate(reason, 1000)}}
+	if err := s.Objects.Patch(ctx, objects.Rollouts, name, patch); err != nil {
+		return fmt.Errorf("hold rollout %s, which has failed: %w", name, err)
+	}
+	return nil
+}
+
+// WriteStatus updates a rollout's status. A deleted rollout is not an error.
+func (s *Store) WriteStatus(ctx context.Context, name string, status api.RolloutStatus) error {
+	if err := s.Objects.PatchStatus(ctx, objects.Rollouts, name, status); err != nil {
+		return fmt.Errorf("write the status of rollout %s: %w", name, err)
+	}
+	return nil
+}
+
+// Delete removes a rollout.
+func (s *Store) Delete(ctx context.Context, name string) error {
+	if err := s.Sites.DeleteObject(ctx, sites.KindWaves, name); err != nil && !errors.Is(err, sites.ErrNotFound) {
+		return err
+	}
+	return s.Objects.Resource(objects.Rollouts).Delete(ctx, name, metav1.DeleteOptions{})
+}
