@@ -1,0 +1,318 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// facts is everything that an explanation is derived from.
+type facts struct {
+	history    *history.History
+	site       *sites.Seat
+	object     *api.Site
+	reported   []wire.AppStatus
+	newest     *api.Release // nil if it could not be read
+	untargeted string       // why the site does not get the app in question; empty if it does
+}
+
+// has reports whether the site is assigned an app or still runs it.
+func (f *facts) has(app string) bool {
+	return f.assigned(app) != "" || slices.ContainsFunc(f.reported, func(a wire.AppStatus) bool { return a.Name == app })
+}
+
+// assigned returns the bundle of an app in the site's assignment, or "".
+func (f *facts) assigned(app string) wire.Digest {
+	for _, a := range f.site.Apps {
+		if a.App == app {
+			return a.Bundle
+		}
+	}
+	return ""
+}
+
+// explain answers for one app, or for the whole site if app is "".
+func (f *facts) explain(app string) hubapi.Why {
+	out := hubapi.Why{
+		Site: f.site.Site, App: app, Desired: f.site.ReleaseOf(app), Current: f.object.Status.Current, Newest: f.history.Newest(),
+		Why: "there is no release yet",
+	}
+	// For a whole site, the first rollout that is not finished there answers; failing that, the catch-all.
+	for i, r := range f.history.Active {
+		if app != "" && !r.Covers(app) {
+			continue
+		}
+		a := answer{facts: f, r: r, app: app}
+		if app == "" && i < len(f.history.Active)-1 && (a.verdict() == rollout.Healthy || a.unaffected()) {
+			continue
+		}
+		out.Rollout, out.Why = r.Name, a.text()
+		for _, name := range slices.Sorted(maps.Keys(f.site.Unfit)) {
+			switch app {
+			case name:
+				out.Why = f.site.Unfit[name]
+			case "":
+				out.Why = name + ": " + f.site.Unfit[name] + "; besides, " + out.Why
+			}
+		}
+		if app == "" {
+			out.Why += a.otherFailures()
+		}
+		break
+	}
+	return out
+}
+
+// answer explains a site's state in one rollout: for one app, or for all of the rollout's apps.
+type answer struct {
+	*facts
+	r   *history.Rollout
+	app string
+
+	named string // the app whose problem the text describes
+}
+
+// otherFailures lists the failing apps of the site that the answer has not named yet, whichever rollout brought them.
+func (a *answer) otherFailures() (text string) {
+	for _, st := range slices.SortedFunc(slices.Values(a.reported), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
+		_, unfit := a.site.Unfit[st.Name]
+		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && v != rollout.Changing {
+			text += "; also " + a.describe(&st)
+		}
+	}
+	return text
+}
+
+// describe says how an app that is not healthy is doing.
+func (a *answer) describe(st *wire.AppStatus) string {
+	switch {
+	case a.assigned(st.Name) == "":
+		return because(st.Name+" is to go, and is still there", st.Text)
+	case st.Text != "":
+		return st.Name + ": " + st.Text
+	}
+	return st.Name + " " + cmp.Or(stateDescriptions[st.State], string(st.State))
+}
+
+func (a *answer) target() string {
+	if a.app != "" {
+		return a.r.TargetOf(a.app)
+	}
+	return a.r.Target()
+}
+
+// isAssigned reports whether the site is assigned the rollout's target.
+func (a *answer) isAssigned() bool {
+	if a.app != "" {
+		return a.site.ReleaseOf(a.app) == a.target()
+	}
+	return a.r.AssignedIn(history.AssignmentOf(a.site))
+}
+
+// verdict is the site's verdict in the rollout, or that of the one app, regardless of the others.
+func (a *answer) verdict() rollout.Verdict {
+	if a.app == "" {
+		return a.r.Verdict(a.site)
+	}
+	if !a.isAssigned() {
+		return rollout.Changing
+	}
+	v := a.verdictOf(a.app)
+	if v == rollout.Healthy && a.site.Accepted != a.site.Generation {
+		return rollout.Changing
+	}
+	return v
+}
+
+// verdictOf is how an app is doing with the site's latest assignment, whichever release that is.
+func (a *answer) verdictOf(app string) rollout.Verdict {
+	wanted := a.assigned(app)
+	for _, st := range a.reported {
+		if st.Name == app {
+			return history.AppVerdict(sites.AppState{App: app, Bundle: st.Bundle, Wanted: st.Wanted, State: st.State}, wanted != "" && st.Wanted == wanted)
+		}
+	}
+	if wanted == "" {
+		return rollout.Healthy // the app was removed, as intended
+	}
+	return rollout.Changing
+}
+
+// unaffected reports whether the rollout is known to change nothing at the site.
+func (a *answer) unaffected() bool {
+	if a.r.Policy.Undo || a.app != "" && a.assigned(a.app) == "" || history.AssignmentOf(a.site).Empty() {
+		return false
+	}
+	if a.app != "" && a.r.Changed != nil && !a.r.Changed[a.app] {
+		return true // the app changes at no site
+	}
+	if _, member := a.r.Wave[a.site.Site]; member || a.newest == nil {
+		return false
+	}
+	now := history.BundlesOf(a.newest)
+	return !slices.ContainsFunc(a.site.Apps, func(t sites.ToldApp) bool {
+		return a.r.Covers(t.App) && (a.app == "" || a.app == t.App) && !now.Has(t.App, []string{string(t.Bundle)})
+	})
+}
+
+func (a *answer) text() string {
+	s, r := a.site, a.r
+	switch {
+	case a.untargeted != "":
+		return a.untargeted
+	case s.Suspend:
+		return "the site is suspended: it keeps what it has"
+	case s.Pin != "":
+		return "the site is pinned to " + s.Pin
+	case s.Phase == api.PhaseRevoked:
+		return "the site is revoked"
+	case !a.isAssigned():
+		return a.whyUnassigned()
+	case a.verdict() != rollout.Healthy:
+		return a.whyUnsettled()
+	case r.Policy.Undo:
+		return because(fmt.Sprintf("it runs %s, for %s is undone", a.target(), r.Name), r.Spec.Reason)
+	}
+	return "it runs " + a.target()
+}
+
+func because(text, reason string) string {
+	if reason == "" {
+		return text
+	}
+	return text + ": " + reason
+}
+
+// away says that the site is unreachable, or returns "".
+func (a *answer) away() string {
+	switch {
+	case a.site.Phase == api.PhaseConnected:
+		return ""
+	case a.site.Phase == api.PhasePending:
+		return "it has never connected"
+	case a.site.Since.IsZero():
+		return "it cannot be reached"
+	}
+	return "it cannot be reached since " + a.site.Since.UTC().Format(time.RFC3339)
+}
+
+// whyUnassigned says why the site is not assigned the rollout's target.
+func (a *answer) whyUnassigned() string {
+	r, state := a.r, a.r.Status.State
+	if a.app != "" && a.unaffected() {
+		same := fmt.Sprintf("%s is the same in %s as in %s, which it was told", a.app, r.Spec.Release, a.site.ReleaseOf(a.app))
+		if a.verdictOf(a.app) != rollout.Healthy {
+			return a.whyUnsettled() + "; " + same
+		}
+		return same
+	}
+	message := r.APIStatus().Message
+	switch {
+	case r.Policy.Undo:
+		return fmt.Sprintf("%s is undone, and it is about to be told %s", r.Name, a.target())
+	case state == rollout.Halted || state == rollout.Held:
+		if strings.HasPrefix(message, "halted") || strings.HasPrefix(message, "held") {
+			return r.Name + " is " + message
+		}
+		return r.Name + ": " + message
+	case r.Policy.Hold: // held after it was done
+		return because(fmt.Sprintf("%s is held by %s", r.Name, cmp.Or(r.SteeredBy, "the hub")), r.Spec.Reason)
+	}
+	turn := a.turn()
+	switch away := a.away(); {
+	case away == "":
+		return cmp.Or(turn, "it waits for its turn"+atOnce(r))
+	case turn != "":
+		return away + "; " + turn
+	default:
+		return away + "; it gets " + a.target() + " once it is connected"
+	}
+}
+
+// turn says why the rollout has not reached the site, or returns "" if it has.
+func (a *answer) turn() string {
+	r := a.r
+	wave, member := r.Wave[a.site.Site]
+	switch {
+	case member && wave > r.Status.Wave:
+		return fmt.Sprintf("it is in wave %s, and %s", waveName(r, wave), r.Status.Message)
+	case member || r.Status.State == rollout.Done:
+		return ""
+	case a.newest != nil && !a.object.CreationTimestamp.Time.Before(a.newest.CreationTimestamp.Time):
+		return fmt.Sprintf("it came after %s began, and gets it when all waves have passed", r.Name)
+	case a.unaffected():
+		return fmt.Sprintf("%s changes nothing here; the site is told so when all waves have passed", r.Name)
+	}
+	return fmt.Sprintf("it is in no wave of %s, and gets it when all have passed", r.Name)
+}
+
+func atOnce(r *history.Rollout) string {
+	if most := r.Policy.Waves[r.Status.Wave].AtOnce; most > 0 {
+		return fmt.Sprintf(": %d change at a time", most)
+	}
+	return ""
+}
+
+func waveName(r *history.Rollout, i int) string {
+	return cmp.Or(r.Policy.Waves[min(i, len(r.Policy.Waves)-1)].Name, fmt.Sprint(i+1))
+}
+
+// stateDescriptions stand in for the text of a report that has none.
+var stateDescriptions = map[wire.State]string{
+	wire.StateProgressing: "is applied and becoming healthy",
+	wire.StateWaiting:     "waits for an app that it depends on",
+	wire.StatePending:     "is not applied yet",
+	wire.StateHeld:        "is held by a guard",
+	wire.StateRolledBack:  "has gone back to its last good version",
+	wire.StateDegraded:    "is applied and not healthy",
+	wire.StateFailed:      "cannot be applied",
+}
+
+// whyUnsettled says what keeps the site from running its assignment.
+func (a *answer) whyUnsettled() string {
+	away := a.away()
+	if worst := a.worst(); worst != nil {
+		text := a.describe(worst)
+		a.named = worst.Name
+		if away != "" {
+			text += "; " + away
+		}
+		return text
+	}
+	assigned := a.site.ReleaseOf(a.app)
+	switch {
+	case away != "":
+		return fmt.Sprintf("it was told %s, and %s", assigned, away)
+	case a.site.Accepted != a.site.Generation:
+		return fmt.Sprintf("it was told %s at %s and fetches it", assigned, a.site.ToldAt.UTC().Format(time.RFC3339))
+	}
+	return fmt.Sprintf("it brings %s in place", assigned)
+}
+
+// worst returns the report on the app that does worst with the site's assignment, or nil if all are healthy.
+func (a *answer) worst() (worst *wire.AppStatus) {
+	rank := rollout.Healthy
+	for i := range a.reported {
+		st := &a.reported[i]
+		if a.app != "" && st.Name != a.app || a.app == "" && !a.r.Assesses(st.Name) {
+			continue
+		}
+		if assigned := a.assigned(st.Name); assigned != "" && assigned != st.Wanted {
+			continue // the report is about an earlier assignment
+		}
+		if v := a.verdictOf(st.Name); v != rollout.Healthy && (worst == nil || history.Worse(rank, v) != rank) {
+			worst, rank = st, v
+		}
+	}
+	return worst
+}

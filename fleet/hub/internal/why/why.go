@@ -1,0 +1,135 @@
+// Package why explains why a site, or one of its apps, is not on the newest release. It answers `atoll fleet why` and
+// the dashboard.
+package why
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+var errNoApp = errors.New("there is no such app")
+
+// Service gathers the facts about a site. It works only on the leader.
+type Service struct {
+	Sites   *sites.Store
+	Objects *objects.Client
+	Catalog *catalog.Catalog
+	History func() *history.History
+}
+
+// Handler serves GET /v1/fleet/why.
+func (s *Service) Handler(gate *auth.Gate) http.Handler {
+	return gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		site, app := r.URL.Query().Get("site"), r.URL.Query().Get("app")
+		if err := gate.MaySite(who, access.View, site); err != nil {
+			httpjson.WriteProblem(w, http.StatusForbidden, err)
+			return
+		}
+		f, err := s.read(r.Context(), site)
+		if errors.Is(err, sites.ErrNotFound) {
+			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
+			return
+		}
+		if err == nil && app != "" && !f.has(app) {
+			f.untargeted, err = s.whyUntargeted(r.Context(), f, app)
+		}
+		switch {
+		case errors.Is(err, errNoApp):
+			httpjson.WriteProblem(w, http.StatusNotFound, err)
+		case err != nil:
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		default:
+			httpjson.Write(w, http.StatusOK, f.explain(app))
+		}
+	})
+}
+
+// Explainer is a ui.Explainer.
+func (s *Service) Explainer(ctx context.Context, site *api.Site, reported []wire.AppStatus) (func(app string) string, error) {
+	f, err := s.gather(ctx, site, reported)
+	if err != nil {
+		return nil, err
+	}
+	return func(app string) string { return f.explain(app).Why }, nil
+}
+
+// read reads the facts about a site. Errors: sites.ErrNotFound.
+func (s *Service) read(ctx context.Context, name string) (*facts, error) {
+	site, err := s.Sites.Get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	reported, err := s.Sites.Apps(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return s.gather(ctx, site, reported)
+}
+
+func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.AppStatus) (*facts, error) {
+	f := &facts{object: site, reported: reported, history: s.History()}
+	if err := s.Sites.EachSeat(ctx, map[string]bool{site.Name: true}, func(state *sites.Seat) { f.site = state }); err != nil {
+		return nil, err
+	}
+	if f.site == nil {
+		return nil, sites.ErrNotFound // deleted a moment ago
+	}
+	if newest := f.history.Newest(); newest != "" {
+		f.newest, _ = s.Objects.Release(ctx, newest) // without it the answer is only less specific
+	}
+	return f, nil
+}
+
+// whyUntargeted says why a site does not get an app, or "" if the newest release brings it. Errors: errNoApp.
+func (s *Service) whyUntargeted(ctx context.Context, f *facts, app string) (string, error) {
+	var apps []*repo.App
+	newest := f.history.Newest()
+	if newest != "" {
+		fleet, err := s.Catalog.Fleet(ctx, newest)
+		if err != nil {
+			return "", err
+		}
+		apps = fleet.Apps
+	}
+	cohorts, err := s.Catalog.Cohorts(ctx, newest)
+	if err != nil {
+		return "", err
+	}
+	return untargeted(apps, f.site, cohorts.Of(f.site.Site, f.site.Labels), app)
+}
+
+func untargeted(apps []*repo.App, s *sites.Seat, cohorts []string, app string) (string, error) {
+	var names []string
+	for _, a := range apps {
+		switch {
+		case a.Name != app:
+			names = append(names, a.Name)
+		case a.Wants(s.Labels, cohorts):
+			return "", nil
+		default:
+			return fmt.Sprintf("it does not get %s: no target of the app chooses the site", app), nil
+		}
+	}
+	err := fmt.Errorf("%w as %q", errNoApp, app)
+	if near := config.Nearest(app, names); near != "" {
+		return "", remedy.Wrap(err, "did you mean --app %s?", near)
+	}
+	return "", remedy.Wrap(err, "see atoll fleet app list")
+}
