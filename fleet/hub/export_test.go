@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -17,42 +18,27 @@ func (h *Hub) Pushed(ctx context.Context, commit string, out io.Writer) error {
 	return h.parts.releases.Publish(ctx, DefaultSource, commit, "ann", out)
 }
 
-// StartAsAnother looks at all sites again as after a start of the hub, with a program that makes something else of the same commits.
-func (h *Hub) StartAsAnother(ctx context.Context, change func(fs.FS) fs.FS) error {
-	r := h.parts.releases
-	client := h.parts.objects
-	r.mu.Lock()
-	before := r.trees
-	r.trees = otherTrees{before, change}
-	r.mu.Unlock()
-	defer func() {
-		r.mu.Lock()
-		r.trees = before
-		r.mu.Unlock()
-	}()
-	if err := r.load(ctx, client); err != nil {
-		return err
-	}
-	r.sitesChanged()
-	return r.catchUp(ctx, client)
-}
-
 type otherTrees struct {
-	repositories
+	release.Repositories
 	change func(fs.FS) fs.FS
 }
 
-// Tree implements repositories.
+// Tree implements release.Repositories.
 func (o otherTrees) Tree(ctx context.Context, source *api.Source, commit string) (fs.FS, error) {
-	tree, err := o.repositories.Tree(ctx, source, commit)
+	tree, err := o.Repositories.Tree(ctx, source, commit)
 	if err != nil {
 		return nil, err
 	}
 	return o.change(tree), nil
 }
 
-// HoldReleases keeps anything from being released or told, as a push does while it is published, until the function is called that it returns.
-func (h *Hub) HoldReleases() (release func()) {
-	h.parts.releases.mu.Lock()
-	return h.parts.releases.mu.Unlock
+// StartAsAnother looks at all sites again as after a start of the hub, with a program that makes something else of the same commits.
+func (h *Hub) StartAsAnother(ctx context.Context, change func(fs.FS) fs.FS) error {
+	defer h.HoldReleases()()
+	cfg := h.releaseConfig(h.parts, otherTrees{h.parts.sources, change})
+	cfg.Controller = h.parts.rollouts
+	return release.NewPublisher(cfg).Resync(ctx)
 }
+
+// HoldReleases keeps anything from being released or told, as a push does while it is published, until the function is called that it returns.
+func (h *Hub) HoldReleases() (unlock func()) { return h.parts.desired.Lock().Unlock }

@@ -228,7 +228,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		Tokens:   h.parts.users,
 
 		Authorizer: access.Authorizer{Rules: h.parts.gate.Rules(), Source: DefaultSource},
-		Admission:  steering{h.parts},
+		Admission:  h.parts.admission,
 	}
 	if h.cfg.Postgres != "" {
 		cfg.Identity = h.id
@@ -339,8 +339,8 @@ func (h *Hub) port() string {
 func (h *Hub) front(api http.Handler) http.Handler {
 	api = nodeapi.Front(siteapi.WholeTables(api, h.sites.CountRemembered))
 	mux := http.NewServeMux()
-	h.parts.routes(mux)
-	api = h.parts.noteSteering(api)
+	h.routes(mux)
+	api = h.parts.admission.Wrap(api, h.parts.forward.ToLeader)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		if err := h.unready(r.Context()); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -354,7 +354,7 @@ func (h *Hub) front(api http.Handler) http.Handler {
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, reach.Prefix) {
-			r = h.parts.screens.WithSessionToken(w, r)
+			r = h.parts.dashboard.WithSessionToken(w, r)
 		}
 		if _, pattern := mux.Handler(r); pattern != "" {
 			mux.ServeHTTP(w, r)

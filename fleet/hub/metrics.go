@@ -2,21 +2,27 @@ package hub
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"k8s.io/component-base/metrics"
 	"k8s.io/component-base/metrics/legacyregistry"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
+	"github.com/atollhq/atoll/fleet/hub/internal/release"
+	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
+	"github.com/atollhq/atoll/fleet/hub/internal/source"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // collector adds the fleet's numbers to /metrics of the API server. Numbers of the database are read when somebody asks.
 type collector struct {
 	metrics.BaseStableCollector
-	p *parts
-
-	released atomic.Int64
+	sites    *sites.Store
+	sources  *source.Sources
+	releases *release.Publisher
+	rollouts *rolloutctl.Controller
+	gateway  *gateway.Gateway
 }
 
 func describe(name, help string, labels ...string) *metrics.Desc {
@@ -54,26 +60,24 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 	count := func(d *metrics.Desc, v int64, labels ...string) {
 		ch <- metrics.NewLazyConstMetric(d, metrics.CounterValue, float64(v), labels...)
 	}
-	if phases, err := c.p.sites.CountPhases(ctx); err == nil {
+	if phases, err := c.sites.CountPhases(ctx); err == nil {
 		for _, phase := range []api.Phase{api.PhasePending, api.PhaseConnected, api.PhaseAway, api.PhaseRevoked} {
 			gauge(descSites, float64(phases[phase]), string(phase))
 		}
 	}
-	if releases, err := c.p.sites.CountReleases(ctx); err == nil {
-		n := releases[c.p.releases.newest()]
+	if releases, err := c.sites.CountReleases(ctx); err == nil {
+		n := releases[c.releases.Newest()]
 		for state, v := range map[string]int{"all": n.Sites, "active": n.Active, "failed": n.Failed, "away": n.Away} {
 			gauge(descNewest, float64(v), state)
 		}
 	}
-	c.p.rollouts.mu.Lock()
-	looks := map[string]duration{"look": c.p.rollouts.looks, "decision": c.p.rollouts.decided}
-	c.p.rollouts.mu.Unlock()
-	for of, d := range looks {
-		ch <- metrics.NewLazyConstMetric(descLooks, metrics.CounterValue, d.sum.Seconds(), of)
-		gauge(descLongest, d.longest.Seconds(), of)
-		count(descCount, d.count, of)
+	reconciles, decisions := c.rollouts.Timings()
+	for of, d := range map[string]rolloutctl.Timing{"look": reconciles, "decision": decisions} {
+		ch <- metrics.NewLazyConstMetric(descLooks, metrics.CounterValue, d.Sum.Seconds(), of)
+		gauge(descLongest, d.Longest.Seconds(), of)
+		count(descCount, d.Count, of)
 	}
-	sessions := c.p.gateway.Channel().Sessions()
+	sessions := c.gateway.Channel().Sessions()
 	gauge(descSessions, float64(len(sessions)))
 	var in, out int64
 	for i := range sessions {
@@ -81,11 +85,11 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 	}
 	gauge(descBytes, float64(in), "in")
 	gauge(descBytes, float64(out), "out")
-	accepted, refused := c.p.sources.Pushes()
+	accepted, refused := c.sources.Pushes()
 	count(descPushes, accepted, "accepted")
 	count(descPushes, refused, "refused")
-	count(descReleases, c.released.Load())
-	count(descReports, c.p.gateway.Reports())
+	count(descReleases, c.releases.Published())
+	count(descReports, c.gateway.Reports())
 }
 
 // register puts the numbers into the process's registry, which the API server serves.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
@@ -173,7 +174,7 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
 		Totals: countsView(st.Totals),
 		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By,
-		Previous: st.Previous, Since: r.CreationTimestamp.UTC(), Real: r.Labels["fleet.atoll.dev/release"] != "",
+		Previous: st.Previous, Since: r.CreationTimestamp.UTC(), Real: r.Labels[history.LabelRelease] != "",
 	}
 	if out.State == "" {
 		out.State = dashboard.StateWaiting

@@ -1,4 +1,4 @@
-package hub
+package admit
 
 import (
 	"bytes"
@@ -19,17 +19,17 @@ import (
 
 const rolloutPath = "/apis/fleet.atoll.dev/v1alpha1/rollouts/"
 
-// noteSteering wraps the API so that who changed a rollout, and what he wanted, is in the hub's own audit log. Of several hubs the one that leads is
-// asked: it has the repositories, which say whose sites a rollout is for.
-func (p *parts) noteSteering(api http.Handler) http.Handler {
-	steer := p.forward.ToLeader(p.noteSteer(api))
+// Wrap adds users' changes of rollouts to the hub's audit log. It sends them to the leader with toLeader, because only
+// the leader has the repositories that say which sites a rollout is for.
+func (p *Plugin) Wrap(api http.Handler, toLeader func(http.Handler) http.Handler) http.Handler {
+	steer := toLeader(p.audited(api))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name, ok := strings.CutPrefix(r.URL.Path, rolloutPath)
 		if !ok || name == "" || strings.Contains(name, "/") || r.Method != http.MethodPatch && r.Method != http.MethodPut {
 			api.ServeHTTP(w, r)
 			return
 		}
-		if actor := p.actor(r); actor == "" || actor == user.APIServerUser { // the API says what is wrong; the hub itself does not steer
+		if actor := p.actor(r); actor == "" || actor == user.APIServerUser { // the API server rejects anonymous requests; the hub's own writes are not steering
 			api.ServeHTTP(w, r)
 			return
 		}
@@ -37,43 +37,43 @@ func (p *parts) noteSteering(api http.Handler) http.Handler {
 	})
 }
 
-// actor is in whose name a request is made. Whether that may be is for the API to say.
-func (p *parts) actor(r *http.Request) string {
+// actor returns the user in whose name a request is made. The API server decides whether impersonation is allowed.
+func (p *Plugin) actor(r *http.Request) string {
 	if as := r.Header.Get("Impersonate-User"); as != "" {
 		return as
 	}
-	who, err := p.gate.User(r)
+	who, err := p.Gate.User(r)
 	if err != nil {
 		return ""
 	}
 	return who.GetName()
 }
 
-func (p *parts) noteSteer(api http.Handler) http.Handler {
+func (p *Plugin) audited(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		actor := p.actor(r) // the API takes away what proves it
+		actor := p.actor(r) // before the API server removes the credentials
 		body, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, errors.New("the request cannot be read"))
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		answer := &statusWriter{ResponseWriter: w, status: http.StatusOK}
-		api.ServeHTTP(answer, r.WithContext(context.WithValue(r.Context(), withReason{}, saysWhy(r.Method, body))))
-		if answer.status >= 300 { // what was refused nobody did, least of all whom the request names
+		response := &statusWriter{ResponseWriter: w, status: http.StatusOK}
+		api.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), hasReasonKey{}, hasReason(r.Method, body))))
+		if response.status >= 300 { // a refused request changed nothing, and its user name may be forged
 			return
 		}
-		p.rollouts.wake()
-		p.audit.Record("rollout.steered", actor, append([]any{"rollout", strings.TrimPrefix(r.URL.Path, rolloutPath)}, wishes(body)...)...)
+		p.Steered()
+		p.Audit("rollout.steered", actor, append([]any{"rollout", strings.TrimPrefix(r.URL.Path, rolloutPath)}, auditFacts(body)...)...)
 	})
 }
 
-// withReason is the key of a context under which admission finds whether a change of a rollout comes with a reason. By then it is one object, in which a
-// reason that is given again looks like one that was left there.
-type withReason struct{}
+// hasReasonKey is the context key under which Admit finds whether the request set a reason. Admit sees only the merged
+// object, in which a repeated reason looks the same as a leftover one.
+type hasReasonKey struct{}
 
-// saysWhy tells whether a change gives a reason. One that replaces the object always has one in it, most often that of somebody before.
-func saysWhy(method string, body []byte) bool {
+// hasReason reports whether a request sets a reason. A PUT does not count: it usually carries the previous user's.
+func hasReason(method string, body []byte) bool {
 	var operations []struct{ Path string }
 	if yaml.Unmarshal(body, &operations) == nil { // a JSON patch
 		return slices.ContainsFunc(operations, func(o struct{ Path string }) bool { return o.Path == "/spec/reason" })
@@ -82,8 +82,8 @@ func saysWhy(method string, body []byte) bool {
 	return method == http.MethodPatch && yaml.Unmarshal(body, &patch) == nil && patch.Spec.Reason != nil
 }
 
-// wishes are the fields of a patch that steer.
-func wishes(body []byte) []any {
+// auditFacts returns the steering fields of a patch as key-value pairs.
+func auditFacts(body []byte) []any {
 	var patch struct {
 		Spec struct {
 			Hold         *bool
@@ -121,5 +121,5 @@ func (w *statusWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// Unwrap lets http.ResponseController reach what is below.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -1,8 +1,7 @@
-package hub
+package release
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -13,20 +12,20 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 )
 
-// recountEvery is how often cohorts are counted at most, however many sites change.
-const recountEvery = time.Second
+// minRecountInterval limits how often cohorts are counted, however many sites change.
+const minRecountInterval = time.Second
 
-// recountCohorts is told that a site came, went or has other labels, or that there is a new release.
-func (r *releases) recountCohorts() {
+// RecountCohorts is called when a site is added, deleted or relabelled, or when there is a new release.
+func (p *Publisher) RecountCohorts() {
 	select {
-	case r.recounts <- struct{}{}:
+	case p.recounts <- struct{}{}:
 	default:
 	}
 }
 
-// followCohorts keeps the status of cohorts true until ctx ends.
-func (r *releases) followCohorts(ctx context.Context, ready func()) error {
-	ctl, err := objects.NewController[*api.Cohort, *api.CohortList](r.p.objects, r.p.log, "Cohort", objects.Cohorts.Resource)
+// RunCohorts keeps the status of Cohort objects up to date until ctx ends. Only the leader runs it.
+func (p *Publisher) RunCohorts(ctx context.Context, ready func()) error {
+	ctl, err := objects.NewController[*api.Cohort, *api.CohortList](p.cfg.Objects, p.cfg.Log, "Cohort", objects.Cohorts.Resource)
 	if err != nil {
 		return err
 	}
@@ -34,14 +33,14 @@ func (r *releases) followCohorts(ctx context.Context, ready func()) error {
 		if o == nil {
 			return nil
 		}
-		status, err := r.cohortStatus(ctx, cohort.New(name, o.Spec))
+		status, err := p.cohortStatus(ctx, cohort.New(name, o.Spec))
 		if err != nil || status == o.Status {
 			return err
 		}
 		o = o.DeepCopy()
 		o.Status = status
 		if _, err = ctl.UpdateStatus(o); apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-			return nil // that change comes next
+			return nil // the newer change is handled next
 		}
 		return err
 	}
@@ -51,18 +50,18 @@ func (r *releases) followCohorts(ctx context.Context, ready func()) error {
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-r.recounts:
+			case <-p.recounts:
 			}
 			for _, name := range ctl.Informer().GetStore().ListKeys() {
-				ctl.EnqueueAfter(name, recountEvery) // one that waits already is not added again
+				ctl.EnqueueAfter(name, minRecountInterval) // a queued name is not added twice
 			}
 		}
 	})
 }
 
-// cohortStatus counts the sites of a cohort, in memory, and compares it with what the newest release was made with.
-func (r *releases) cohortStatus(ctx context.Context, c cohort.Cohort) (api.CohortStatus, error) {
-	released, err := r.cohortsAt(ctx, r.newestBefore(math.MaxInt64))
+// cohortStatus counts a cohort's sites and compares its spec with the one in the newest release.
+func (p *Publisher) cohortStatus(ctx context.Context, c cohort.Cohort) (api.CohortStatus, error) {
+	released, err := p.cfg.Catalog.Cohorts(ctx, p.cfg.Catalog.Newest())
 	if err != nil {
 		return api.CohortStatus{}, err
 	}
@@ -73,7 +72,7 @@ func (r *releases) cohortStatus(ctx context.Context, c cohort.Cohort) (api.Cohor
 	case !slices.ContainsFunc(released, func(was cohort.Cohort) bool { return was.Name == c.Name && objects.SameJSON(was.Spec, c.Spec) }):
 		status.State, status.Message = "Pending", "takes effect with the next release: push a commit, an empty one will do"
 	}
-	all, _ := r.p.sites.AllRemembered()
+	all, _ := p.cfg.Sites.AllRemembered()
 	for _, s := range all {
 		if c.Has(s.Name, s.Labels) {
 			status.Sites++

@@ -1,0 +1,143 @@
+// Package admit checks changes to the fleet's objects before the API server stores them, and records who steers a
+// rollout.
+package admit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Plugin is an admission plugin of the hub's API server.
+type Plugin struct {
+	Sites    *sites.Store
+	Catalog  *catalog.Catalog
+	Rollouts *rolloutstore.Store
+	Gate     *auth.Gate
+	Audit    auth.Recorder
+	Steered  func() // called after a user has changed a rollout
+}
+
+// Handles implements admission.Interface.
+func (p *Plugin) Handles(op admission.Operation) bool { return op != admission.Connect }
+
+// Admit implements admission.MutationInterface. It records the authenticated user in a rollout's annotation, where all
+// replicas find it and nobody can forge it, and keeps users within their grants.
+func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+	if a.GetResource().Group != api.GroupName || a.GetSubresource() != "" {
+		return nil
+	}
+	switch a.GetOperation() {
+	case admission.Create:
+		return mayCreate(a)
+	case admission.Delete:
+		return p.mayDelete(ctx, a)
+	}
+	updated, ok := a.GetObject().(*unstructured.Unstructured)
+	old, was := a.GetOldObject().(*unstructured.Unstructured)
+	if !ok || !was || a.GetResource().GroupResource() != objects.Rollouts.GroupResource() || a.GetSubresource() != "" {
+		return nil
+	}
+	by := old.GetAnnotations()[history.AnnotationSteeredBy]
+	if !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"]) {
+		if by = a.GetUserInfo().GetName(); by == user.APIServerUser {
+			by = ""
+		}
+		if given, kupdatedn := ctx.Value(hasReasonKey{}).(bool); kupdatedn && !given && by != "" {
+			dropStaleReason(old, updated)
+		}
+	}
+	annotations := maps.Clone(updated.GetAnnotations())
+	delete(annotations, history.AnnotationSteeredBy)
+	if by != "" {
+		if annotations == nil {
+			annotations = map[string]string{}
+		}
+		annotations[history.AnnotationSteeredBy] = by
+	}
+	updated.SetAnnotations(annotations)
+	scope := p.Gate.Scope(a.GetUserInfo())
+	if !scope.Bounded() || scope.Everywhere(access.Operate) {
+		return nil
+	}
+	if err := p.maySteer(ctx, scope, old, updated); err != nil {
+		return apierrors.NewForbidden(objects.Rollouts.GroupResource(), a.GetName(), err)
+	}
+	return nil
+}
+
+// Validate implements admission.ValidationInterface. It checks a cohort's selector, which a CEL rule cannot, because the
+// number of keys and values has no limit.
+func (p *Plugin) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+	o, ok := a.GetObject().(*unstructured.Unstructured)
+	if !ok || a.GetResource() != objects.Cohorts || a.GetSubresource() != "" {
+		return nil
+	}
+	var c api.Cohort
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &c); err != nil {
+		return apierrors.NewBadRequest(err.Error())
+	}
+	if errs := metavalidation.ValidateLabelSelector(&c.Spec.Selector, metavalidation.LabelSelectorValidationOptions{}, field.NewPath("spec", "selector")); len(errs) > 0 {
+		return apierrors.NewInvalid(a.GetKind().GroupKind(), c.Name, errs)
+	}
+	return nil
+}
+
+// mayCreate refuses windows and freezes: rollouts do not obey them yet, and a user would rely on them.
+func mayCreate(a admission.Attributes) error {
+	if a.GetResource().Resource != "windows" {
+		return nil
+	}
+	return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(),
+		errors.New("rollouts do not keep to windows and freezes yet: hold them for that time with `atoll fleet rollout hold`"))
+}
+
+// mayDelete protects the releases and rollouts that determine what sites run. Without them no push would be rolled out,
+// and new sites would get an old release. The hub deletes unneeded ones itself.
+func (p *Plugin) mayDelete(ctx context.Context, a admission.Attributes) error {
+	resource := a.GetResource().GroupResource()
+	isRollout := resource == objects.Rollouts.GroupResource()
+	if !isRollout && resource != objects.Releases.GroupResource() || a.GetUserInfo().GetName() == user.APIServerUser {
+		return nil
+	}
+	if a.GetName() == "" {
+		return apierrors.NewForbidden(resource, "", errors.New("the fleet needs some of them: name those that are to go"))
+	}
+	rollouts, err := p.Rollouts.List(ctx)
+	if err != nil || len(rollouts) == 0 {
+		return err
+	}
+	release := a.GetName()
+	if isRollout {
+		r, err := p.Rollouts.Get(ctx, a.GetName())
+		if err != nil || r == nil {
+			return err
+		}
+		release = r.Spec.Release
+	}
+	number, ok := history.ReleaseNumber(release)
+	if !ok || number < rollouts[0].Number && !history.New(rollouts, "").Needed()[release] {
+		return nil
+	}
+	return apierrors.NewForbidden(resource, a.GetName(),
+		fmt.Errorf("it says what sites are to run: to stop %s, use `atoll fleet rollout hold`, to go back, `atoll fleet rollout undo`", release))
+}

@@ -1,0 +1,104 @@
+package admit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// steeringFields are the fields of a rollout's spec by which users control it.
+var steeringFields = []string{"hold", "promote", "undo", "reason"}
+
+// dropStaleReason removes the previous user's reason from a change that gives none of its own.
+func dropStaleReason(old, updated *unstructured.Unstructured) {
+	field := func(o *unstructured.Unstructured, name string) any {
+		v, _, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", name) // nil if the field is absent
+		return v
+	}
+	steered := slices.ContainsFunc(steeringFields, func(name string) bool { return !reflect.DeepEqual(field(old, name), field(updated, name)) })
+	if steered && reflect.DeepEqual(field(old, "reason"), field(updated, "reason")) {
+		unstructured.RemoveNestedField(updated.Object, "spec", "reason")
+	}
+}
+
+// maySteer returns an error if a user who is restricted to some sites would affect others by changing a rollout.
+func (p *Plugin) maySteer(ctx context.Context, scope access.Scope, old, updated *unstructured.Unstructured) error {
+	if !onlySteers(old, updated) {
+		return fmt.Errorf("grants bind you to some sites: of a rollout you may change %v", steeringFields)
+	}
+	var r api.Rollout
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(updated.Object, &r); err != nil {
+		return err
+	}
+	// A rollout affects the sites that have its apps, or would get them from either of its releases. The catch-all
+	// affects every site, because it sets the site's release.
+	releases := []string{r.Spec.Release}
+	if r.Spec.Undo != "" {
+		releases = append(releases, r.Spec.Undo)
+	}
+	var apps []*repo.App
+	var cohortsOfAll cohort.Set
+	if r.Spec.Apps != nil {
+		for _, name := range releases {
+			fleet, err := p.Catalog.Fleet(ctx, name)
+			if err != nil {
+				return err
+			}
+			cohorts, err := p.Catalog.Cohorts(ctx, name)
+			if err != nil {
+				return err
+			}
+			cohortsOfAll = append(cohortsOfAll, cohorts...)
+			for _, app := range fleet.Apps {
+				if slices.Contains(r.Spec.Apps, app.Name) {
+					apps = append(apps, app)
+				}
+			}
+		}
+	}
+	outside := false
+	err := p.Sites.EachSeat(ctx, nil, func(s *sites.Seat) {
+		if outside || scope.Allows(access.Operate, labels.Set(s.Labels)) {
+			return
+		}
+		cohorts := cohortsOfAll.Of(s.Site, s.Labels)
+		outside = r.Spec.Apps == nil || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return slices.Contains(r.Spec.Apps, a.App) }) ||
+			slices.ContainsFunc(apps, func(a *repo.App) bool { return a.Wants(s.Labels, cohorts) })
+	})
+	if err == nil && outside {
+		err = errors.New("it is also for sites that your grants do not reach")
+	}
+	return err
+}
+
+// onlySteers reports whether two versions of a rollout differ only in steeringFields.
+func onlySteers(old, updated *unstructured.Unstructured) bool {
+	a, b := old.DeepCopy(), updated.DeepCopy()
+	for _, o := range []*unstructured.Unstructured{a, b} {
+		for _, field := range steeringFields {
+			unstructured.RemoveNestedField(o.Object, "spec", field)
+		}
+		unstructured.RemoveNestedField(o.Object, "metadata", "annotations", history.AnnotationSteeredBy)
+		if len(o.GetAnnotations()) == 0 {
+			o.SetAnnotations(nil)
+		}
+		for _, field := range []string{"managedFields", "generation", "resourceVersion"} { // maintained by the API server
+			unstructured.RemoveNestedField(o.Object, "metadata", field)
+		}
+		delete(o.Object, "status") // an update of the object does not store the status
+	}
+	return reflect.DeepEqual(a.Object, b.Object)
+}

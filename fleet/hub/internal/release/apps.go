@@ -1,0 +1,137 @@
+package release
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// App objects and the source's status only describe the newest release; nothing depends on them.
+
+// writer is this package's suffix in the field manager of a status.
+const writer = "release"
+
+// appStatus holds the fields of api.AppStatus that a release decides. Package status writes the site counts.
+type appStatus struct {
+	Release  string        `json:"release"`
+	Variants []api.Variant `json:"variants"`
+}
+
+// ensureApps updates the App objects if a crash or an error left them behind the newest release.
+func (p *Publisher) ensureApps(ctx context.Context, src *api.Source) error {
+	if p.appsShown == p.newest {
+		return nil
+	}
+	rel, err := p.cfg.Objects.Release(ctx, p.newest)
+	if err != nil {
+		return err
+	}
+	fleet, err := p.cfg.Catalog.Fleet(ctx, p.newest)
+	if err != nil {
+		return err
+	}
+	if len(fleet.Apps) != len(rel.Spec.Apps) {
+		return fmt.Errorf("release %s has %d apps, its commit %d", rel.Name, len(rel.Spec.Apps), len(fleet.Apps))
+	}
+	return p.writeApps(ctx, src, rel, fleet)
+}
+
+// writeApps updates the App objects and the source's status to a release.
+func (p *Publisher) writeApps(ctx context.Context, src *api.Source, rel *api.Release, fleet *repo.Fleet) error {
+	var errs []error
+	released := map[string]bool{}
+	for i, app := range fleet.Apps {
+		released[app.Name] = true
+		errs = append(errs, p.writeApp(ctx, src, app, appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}))
+	}
+	apps := p.cfg.Objects.Resource(objects.Apps)
+	existing, err := apps.List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return errors.Join(append(errs, err)...)
+	}
+	for i := range existing.Items {
+		o := &existing.Items[i]
+		if from, _, _ := unstructured.NestedString(o.Object, "spec", "source"); from != src.Name || released[o.GetName()] {
+			continue
+		}
+		if err := apps.Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+			errs = append(errs, err)
+		}
+	}
+	status := api.SourceStatus{State: "Ready", Commit: rel.Spec.Commit, Release: rel.Name, FetchedAt: new(metav1.Now())}
+	if err := errors.Join(append(errs, p.applyStatus(ctx, objects.Sources, "Source", src.Name, status))...); err != nil {
+		return err
+	}
+	p.appsShown = rel.Name
+	return nil
+}
+
+func (p *Publisher) writeApp(ctx context.Context, src *api.Source, app *repo.App, status appStatus) error {
+	spec := appSpec(app)
+	spec.Source = src.Name
+	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&spec)
+	if err != nil {
+		return err
+	}
+	object := objects.New(api.GroupVersion.String(), "App", app.Name, map[string]any{"spec": fields})
+	if err := p.cfg.Objects.Apply(ctx, objects.Apps, object); err != nil {
+		return err
+	}
+	return p.applyStatus(ctx, objects.Apps, "App", app.Name, status)
+}
+
+// reportFailure says in a source's status why its head is not released. The status still names the newest release.
+func (p *Publisher) reportFailure(ctx context.Context, src *api.Source, cause error) {
+	p.appsShown = "" // so that the status is written again after recovery
+	status := api.SourceStatus{
+		State: "Failed", Message: prose.Truncate("not released: "+cause.Error(), 2000), Release: p.newest, Commit: p.newestCommit(),
+	}
+	if err := p.applyStatus(ctx, objects.Sources, "Source", src.Name, status); err != nil && ctx.Err() == nil {
+		p.cfg.Log.Warn("the state of a source is not written", "source", src.Name, "err", err)
+	}
+}
+
+func (p *Publisher) applyStatus(ctx context.Context, resource schema.GroupVersionResource, kind, name string, status any) error {
+	if err := p.cfg.Objects.ApplyStatus(ctx, resource, kind, name, writer, status); err != nil {
+		return fmt.Errorf("write the status of %s %s: %w", kind, name, err)
+	}
+	return nil
+}
+
+var engines = map[repo.Engine]string{repo.Raw: "Raw", repo.Kustomize: "Kustomize", repo.Helm: "Helm"}
+
+func appSpec(app *repo.App) api.AppSpec {
+	spec := api.AppSpec{Path: app.Dir, Engine: engines[app.Engine], DependsOn: app.DependsOn}
+	for _, t := range app.Targets {
+		target := api.Target{Cohort: t.Cohort}
+		if t.Sites != nil {
+			if selector, err := api.ParseSelector(t.Sites.String()); err == nil {
+				target.Selector = selector
+			}
+		}
+		spec.Targets = append(spec.Targets, target)
+	}
+	for name, v := range app.Variables {
+		one := api.Variable{Name: name, Type: v.Type, Required: v.Required}
+		if v.Default != nil {
+			text := fmt.Sprint(v.Default)
+			one.Default = &text
+		}
+		spec.Variables = append(spec.Variables, one)
+	}
+	slices.SortFunc(spec.Variables, func(a, b api.Variable) int { return cmp.Compare(a.Name, b.Name) })
+	return spec
+}

@@ -1,0 +1,142 @@
+package release
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/draft"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// checkedCommit keeps the rendering from a push's check until the commit is published.
+type checkedCommit struct {
+	commit   string
+	rendered *render.Result
+	cohorts  cohort.Set
+	targets  []render.Site // as they were at the check
+}
+
+// Check renders a commit as if it were released now, and writes the plan to out or returns everything that is wrong.
+// With keep, it stores the bundles and keeps the rendering for Publish.
+func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
+	targets, err := p.cfg.Catalog.Targets(ctx, nil)
+	if err != nil {
+		return err
+	}
+	assigned, values, err := p.cfg.Sites.DesiredApps(ctx)
+	if err != nil {
+		return err
+	}
+	cohorts, err := cohort.Read(ctx, p.cfg.Objects)
+	if err != nil {
+		return err
+	}
+	running, err := p.running(ctx)
+	if err != nil {
+		return err
+	}
+	renderer := p.cfg.Strict
+	renderer.Cohorts = cohorts.Of
+	fleet, rendered, findings := renderer.Check(ctx, tree, targets, render.Index{Sites: assigned, Values: values, Bundle: p.cfg.Blobs.Read, Running: running})
+	if err := findings.Err(); err != nil {
+		return err
+	}
+	if err := p.cfg.CheckBinaries(rendered, assigned); err != nil {
+		return err
+	}
+	fmt.Fprint(out, rendered.Plan.String())
+	newest, err := p.cfg.Catalog.BundlesReader(ctx)(p.Newest())
+	if err != nil {
+		return err
+	}
+	if err := draft.CheckMoves(fleet, rendered.Plan, newest); err != nil {
+		return err
+	}
+	// The release has no name yet, so the sites of partial waves will differ from this plan's, but not their number.
+	plan, err := p.plan(ctx, draft.Input{Seed: commit, Fleet: fleet, Rendered: rendered, Cohorts: cohorts})
+	if err != nil {
+		return err
+	}
+	plan.Print(out)
+	if !keep {
+		return nil
+	}
+	if err := p.cfg.Catalog.StoreBundles(rendered); err != nil {
+		return errors.Join(errors.New("the commit is in order, but the hub cannot keep it"), err)
+	}
+	p.checkedMu.Lock()
+	defer p.checkedMu.Unlock()
+	p.checked = checkedCommit{commit, rendered, cohorts, targets}
+	return nil
+}
+
+// takeChecked returns the rendering and cohorts from a commit's check, or nil. Sites that were edited since are
+// rendered again by reconcile.
+func (p *Publisher) takeChecked(commit string) (*render.Result, cohort.Set) {
+	p.checkedMu.Lock()
+	defer p.checkedMu.Unlock()
+	checked := p.checked
+	p.checked = checkedCommit{}
+	if checked.commit != commit || p.capabilityChanged(checked.targets) {
+		return nil, nil
+	}
+	return checked.rendered, checked.cohorts
+}
+
+// capabilityChanged reports whether a site was upgraded or downgraded since a commit was rendered for it. The hub has
+// already reacted to that change, so a stale rendering would hold an app back until the site changes again.
+func (p *Publisher) capabilityChanged(rendered []render.Site) bool {
+	return slices.ContainsFunc(rendered, func(then render.Site) bool {
+		now, known := p.cfg.Sites.Remembered(then.Name)
+		return known && then.Capability != nil && *then.Capability != now.Status.AssumedCapability()
+	})
+}
+
+// running returns what each site runs of each app, which after a failed or halted release is not what Git says.
+func (p *Publisher) running(ctx context.Context) (func(site, app string) render.Running, error) {
+	newest := p.Newest()
+	bySite := map[string]*sites.Seat{}
+	err := p.cfg.Sites.EachSeat(ctx, nil, func(s *sites.Seat) {
+		if !history.Eligible(s) {
+			return // a push does not reach the site
+		}
+		// Nearly all reports only confirm the assignment, and a large fleet has too many to keep.
+		differing := slices.Clone(slices.DeleteFunc(s.States, func(st sites.AppState) bool {
+			return st.State == wire.StateHealthy && slices.Contains(s.Apps, sites.ToldApp{App: st.App, Bundle: st.Bundle})
+		}))
+		bySite[s.Site] = &sites.Seat{Release: s.Release, Apart: s.Apart, Apps: s.Apps, States: differing}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read what sites run: %w", err)
+	}
+	return func(site, app string) render.Running {
+		if s := bySite[site]; s != nil {
+			return runningAt(s, app, newest)
+		}
+		return render.Running{}
+	}, nil
+}
+
+// runningAt prefers the site's report to its assignment. A site without a report is taken to run its assignment.
+func runningAt(s *sites.Seat, app, newest string) render.Running {
+	var assigned wire.Digest
+	if i := slices.IndexFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == app }); i >= 0 {
+		assigned = s.Apps[i].Bundle
+	}
+	run := render.Running{Bundle: assigned}
+	if i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == app }); i >= 0 {
+		st := s.States[i]
+		run.Bundle = st.Bundle
+		run.Unapplied = st.Bundle != assigned || st.State == wire.StateRolledBack || st.State == wire.StateFailed
+	}
+	run.Behind = run.Unapplied || s.ReleaseOf(app) != newest
+	return run
+}

@@ -1,0 +1,80 @@
+package release
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+)
+
+const (
+	collectEvery = 6 * time.Hour
+	// keepReleases is how many of the newest releases keep their bundles, so that undos are fast and patches small.
+	keepReleases = 20
+	// minBundleAge spares the bundles of a release that is being made.
+	minBundleAge = 24 * time.Hour
+)
+
+// RunGC calls CollectBundles periodically until ctx ends. Only the leader runs it.
+func (p *Publisher) RunGC(ctx context.Context, ready func()) error {
+	ready()
+	tick := time.NewTicker(collectEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		removed, err := p.CollectBundles(ctx, time.Now())
+		if err != nil && ctx.Err() == nil {
+			p.cfg.Log.Warn("bundles that nobody needs stay for now", "err", err)
+		}
+		if removed > 0 {
+			p.cfg.Log.Info("bundles that nobody needs are gone", "removed", removed)
+		}
+	}
+}
+
+// CollectBundles deletes the bundles that no site is assigned and no recent release has, and returns their number.
+// Rendering the commit recreates a bundle that is needed again.
+func (p *Publisher) CollectBundles(ctx context.Context, now time.Time) (removed int, err error) {
+	if err := p.cfg.Sites.ForgetVectors(ctx); err != nil {
+		return 0, err
+	}
+	used, err := p.cfg.Sites.Vectors(ctx)
+	if err != nil {
+		return 0, err
+	}
+	recent, err := p.recentBundles(ctx)
+	if err != nil {
+		return 0, err
+	}
+	err = p.cfg.Blobs.Walk(func(b content.Info) error {
+		if used[b.Digest] > 0 || recent[b.Digest] || now.Sub(b.Stored) < minBundleAge {
+			return ctx.Err()
+		}
+		removed++
+		return errors.Join(ctx.Err(), p.cfg.Blobs.Delete(b.Digest))
+	})
+	return removed, err
+}
+
+func (p *Publisher) recentBundles(ctx context.Context) (map[wire.Digest]bool, error) {
+	recent := map[wire.Digest]bool{}
+	for _, entry := range p.cfg.Catalog.Recent(keepReleases) {
+		rel, err := p.cfg.Objects.Release(ctx, entry.Name)
+		if err != nil {
+			return nil, err
+		}
+		for _, digests := range history.BundlesOf(rel) {
+			for _, digest := range digests {
+				recent[wire.Digest(digest)] = true
+			}
+		}
+	}
+	return recent, nil
+}

@@ -1,0 +1,175 @@
+package release
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/desired"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/source"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// Publish releases a commit that was just accepted, and reports the result to out. After a failure, Run retries.
+func (p *Publisher) Publish(ctx context.Context, sourceName, commit, user string, out io.Writer) error {
+	tx := p.cfg.Desired.Lock()
+	defer tx.Unlock()
+	src, err := p.cfg.Objects.Source(ctx, sourceName)
+	if err != nil {
+		return err
+	}
+	if p.newestCommit() == commit { // Run saw the commit first
+		fmt.Fprintf(out, "Release %s\n", p.newest)
+		return nil
+	}
+	if !p.cfg.Leads() {
+		fmt.Fprintf(out, "Not released here: another hub leads now, and releases it\n")
+		return nil
+	}
+	// A newer push may have been accepted in the meantime. Its own call releases it.
+	if head, err := p.cfg.Repositories.Head(src); err == nil && head != commit {
+		fmt.Fprintf(out, "Not released: the branch has moved on to %s\n", prose.ShortCommit(head))
+		return nil
+	}
+	if err := p.publish(ctx, tx, src, commit, user); err != nil {
+		p.SitesChanged()
+		fmt.Fprintf(out, "The commit is accepted, but not released yet: %v\nThe hub goes on trying.\n", err)
+		return err
+	}
+	fmt.Fprintf(out, "Release %s\n", p.newest)
+	return nil
+}
+
+// publish renders a commit and creates its release and rollouts. Once the Release object exists, reconcile repeats any
+// later step that fails.
+func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit, user string) error {
+	short := prose.ShortCommit(commit)
+	tree, err := p.cfg.Repositories.Tree(ctx, src, commit)
+	if err != nil {
+		return fmt.Errorf("open commit %s: %w", short, err)
+	}
+	fleet, findings := repo.Load(tree)
+	if err := findings.Err(); err != nil {
+		return fmt.Errorf("read commit %s: %w", short, err)
+	}
+	if err := p.declareSites(ctx, fleet); err != nil {
+		return err
+	}
+	rendered, cohorts := p.takeChecked(commit)
+	if rendered == nil {
+		if cohorts, err = cohort.Read(ctx, p.cfg.Objects); err != nil {
+			return err
+		}
+		if rendered, err = p.renderCommit(ctx, commit, fleet, cohorts); err != nil {
+			return fmt.Errorf("render commit %s: %w", short, err)
+		}
+	}
+	rel, err := p.releaseObject(src, commit, user, fleet, rendered)
+	if err != nil {
+		return err
+	}
+	if err := p.create(ctx, rel, cohorts); err != nil {
+		return err
+	}
+	p.cfg.Catalog.Add(rel)
+	p.newest = rel.Name
+	p.RecountCohorts()
+	if err := p.cfg.Catalog.RecordBundles(ctx, rel.Name, rendered); err != nil { // the next rendering records them
+		p.cfg.Log.Warn("what a release consists of is not noted", "release", rel.Name, "err", err)
+	}
+	p.published.Add(1)
+	p.cfg.Audit("release", user, "release", rel.Name, "source", src.Name, "commit", commit, "apps", len(rel.Spec.Apps), "sites", len(rendered.Sites))
+	p.cfg.Log.Info("release made", "release", rel.Name, "commit", short, "apps", len(rel.Spec.Apps), "sites", len(rendered.Sites))
+	if err := p.writeApps(ctx, src, rel, fleet); err != nil {
+		p.cfg.Log.Warn("objects of apps are behind", "release", rel.Name, "err", err)
+	}
+	return p.createRollouts(ctx, tx, fleet, rendered)
+}
+
+// renderCommit renders a commit for all sites and stores its bundles.
+func (p *Publisher) renderCommit(ctx context.Context, commit string, fleet *repo.Fleet, cohorts cohort.Set) (*render.Result, error) {
+	targets, err := p.cfg.Catalog.Targets(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	renderer := p.cfg.Accepted
+	renderer.Cohorts = cohorts.Of
+	if source.IsArchive(commit) { // an archive is not pushed, so nothing has checked it yet
+		renderer.Accepted, renderer.Secrets = false, p.cfg.Strict.Secrets
+	}
+	rendered, findings := renderer.Render(ctx, fleet, targets, render.Index{Bundle: p.cfg.Blobs.Read})
+	if err := findings.Err(); err != nil {
+		return nil, err
+	}
+	if err := p.cfg.Catalog.StoreBundles(rendered); err != nil {
+		return nil, err
+	}
+	return rendered, catalog.MissingApps(rendered)
+}
+
+// create numbers a release and creates its object. It skips numbers that are taken: the counter of a restored hub may
+// be behind its Release objects.
+func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort.Set) error {
+	for {
+		number, err := p.cfg.Sites.NextRelease(ctx)
+		if err != nil {
+			return err
+		}
+		rel.Name, rel.Spec.Number = history.ReleaseName(number), number
+		if err := p.cfg.Catalog.RecordCohorts(ctx, rel.Name, cohorts); err != nil {
+			return err
+		}
+		switch err := p.cfg.Objects.Create(ctx, objects.Releases, rel); {
+		case err == nil:
+			return nil
+		case !apierrors.IsAlreadyExists(err):
+			return fmt.Errorf("make release %s: %w", rel.Name, err)
+		}
+		p.cfg.Log.Warn("the number of a release is taken", "release", rel.Name)
+	}
+}
+
+func (p *Publisher) releaseObject(src *api.Source, commit, user string, fleet *repo.Fleet, rendered *render.Result) (*api.Release, error) {
+	info, err := p.cfg.Repositories.Describe(src, commit)
+	if err != nil {
+		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
+	}
+	title, _, _ := strings.Cut(strings.TrimSpace(info.Message), "\n")
+	rel := &api.Release{
+		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Release"},
+		Spec: api.ReleaseSpec{
+			Source: src.Name, Commit: commit, ShortCommit: prose.ShortCommit(commit), Ref: source.BranchRef(src),
+			Author: prose.Truncate(info.Author, 500), Title: prose.Truncate(title, 500),
+			Message: prose.Truncate(info.Message, 16000), PushedBy: prose.Truncate(user, 500),
+			CommittedAt: &metav1.Time{Time: info.When.UTC().Truncate(time.Second)}, Apps: variants(fleet, rendered),
+		},
+	}
+	return rel, nil
+}
+
+// variants lists a release's apps and their bundles, in the fleet's order.
+func variants(fleet *repo.Fleet, rendered *render.Result) []api.ReleaseApp {
+	var out []api.ReleaseApp
+	for _, app := range fleet.Apps {
+		one := api.ReleaseApp{Name: app.Name}
+		for _, v := range rendered.Variants {
+			if v.App == app.Name {
+				one.Variants = append(one.Variants, api.Variant{Digest: string(v.Digest), SizeBytes: v.Size, Sites: v.Sites})
+			}
+		}
+		out = append(out, one)
+	}
+	return out
+}

@@ -1,0 +1,67 @@
+package release
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// RenderedHandler serves GET /v1/releases/{release}/rendered. Only the leader can answer.
+func (p *Publisher) RenderedHandler(gate *auth.Gate) http.Handler {
+	return gate.Require("get", "releases", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		site := r.URL.Query().Get("site")
+		if site != "" { // the response then includes the site's variables
+			if err := gate.MaySite(who, access.View, site); err != nil {
+				httpjson.WriteProblem(w, http.StatusForbidden, err)
+				return
+			}
+		}
+		out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"))
+		switch {
+		case errors.Is(err, sites.ErrNotFound):
+			httpjson.WriteProblem(w, http.StatusNotFound, err)
+		case err != nil:
+			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		default:
+			httpjson.Write(w, http.StatusOK, out)
+		}
+	})
+}
+
+// preview renders a release without storing anything. An empty site or app means all.
+func (p *Publisher) preview(ctx context.Context, name, site, app string) (*hubapi.Rendered, error) {
+	if name == hubapi.Newest {
+		name = p.Newest()
+	}
+	entry := p.cfg.Catalog.Get(name)
+	if entry.Name == "" {
+		return nil, fmt.Errorf("release %s: %w", name, sites.ErrNotFound)
+	}
+	var only map[string]bool
+	if site != "" {
+		if _, err := p.cfg.Sites.Get(ctx, site); err != nil {
+			return nil, fmt.Errorf("site %s: %w", site, err)
+		}
+		only = map[string]bool{site: true}
+	}
+	rendered, err := p.cfg.Catalog.Preview(ctx, entry, only)
+	if err != nil {
+		return nil, err
+	}
+	if err := catalog.MissingApps(rendered); err != nil {
+		return nil, fmt.Errorf("render %s for sites as they are now: %w", name, err)
+	}
+	out := &hubapi.Rendered{Release: name, Commit: entry.Commit, Before: p.cfg.Catalog.Before(entry.Number)}
+	out.Apps, err = rendered.Views(site, app)
+	return out, err
+}

@@ -1,0 +1,115 @@
+package release
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/desired"
+	"github.com/atollhq/atoll/fleet/hub/internal/draft"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// createRollouts creates the rollouts of the newest release. The catch-all comes last and marks the set as complete.
+func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *repo.Fleet, rendered *render.Result) error {
+	tx.Cache(p.newest, rendered)
+	cohorts, err := p.cfg.Catalog.Cohorts(ctx, p.newest)
+	if err != nil {
+		return err
+	}
+	plan, err := p.plan(ctx, draft.Input{Seed: p.newest, Fleet: fleet, Rendered: rendered, Cohorts: cohorts})
+	if err != nil {
+		return fmt.Errorf("plan the rollout of %s: %w", p.newest, err)
+	}
+	for _, d := range plan.Drafts {
+		if err := p.cfg.Rollouts.Create(ctx, d.Object(p.newest), d.Membership()); err != nil {
+			return err
+		}
+	}
+	tx.SetRolledOut(p.newest)
+	p.cfg.Controller.Reload()
+	return nil
+}
+
+// ensureRollouts creates the rollouts of the newest release if a crash or an error left it without them.
+func (p *Publisher) ensureRollouts(ctx context.Context, tx *desired.Tx) error {
+	if p.newest == "" || tx.RolledOut() == p.newest {
+		return nil
+	}
+	_, err := p.cfg.Objects.Resource(objects.Rollouts).Get(ctx, p.newest, metav1.GetOptions{})
+	if err == nil {
+		tx.SetRolledOut(p.newest)
+		return nil
+	}
+	if !apierrors.IsNotFound(err) {
+		return fmt.Errorf("look at rollout %s: %w", p.newest, err)
+	}
+	fleet, rendered, err := p.cfg.Catalog.Render(ctx, p.cfg.Catalog.Get(p.newest), nil)
+	if err == nil {
+		err = catalog.MissingApps(rendered)
+	}
+	if err != nil {
+		return err
+	}
+	return p.createRollouts(ctx, tx, fleet, rendered)
+}
+
+// plan completes the input with the stored state, and drafts the rollouts.
+func (p *Publisher) plan(ctx context.Context, in draft.Input) (*draft.Plan, error) {
+	past, err := p.cfg.Rollouts.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// A crash may have left some of this release's own rollouts.
+	in.Past = slices.DeleteFunc(past, func(r *history.Rollout) bool { return r.Spec.Release == in.Seed })
+	in.State = storedState{ctx: ctx, cfg: &p.cfg, bundles: p.cfg.Catalog.BundlesReader(ctx)}
+	plan, err := draft.Build(in)
+	if err = cmp.Or(err, ctx.Err()); err != nil { // Build takes a cancelled read for an unreadable release
+		return nil, err
+	}
+	for _, warning := range plan.Warnings {
+		p.cfg.Log.Warn("an earlier release cannot be compared", "err", warning)
+	}
+	return plan, nil
+}
+
+// storedState implements draft.State for one call of draft.Build, whose context it carries.
+type storedState struct {
+	ctx     context.Context
+	cfg     *Config
+	bundles func(release string) (history.Bundles, error)
+}
+
+func (s storedState) EachSite(do func(*sites.Seat)) error {
+	return s.cfg.Sites.EachSeat(s.ctx, nil, do)
+}
+
+func (s storedState) LoadMembers(r *history.Rollout) error {
+	return s.cfg.Rollouts.LoadMembers(s.ctx, r)
+}
+
+func (s storedState) Bundles(release string) (history.Bundles, error) { return s.bundles(release) }
+
+func (s storedState) Fleet(release string) (*repo.Fleet, error) {
+	return s.cfg.Catalog.Fleet(s.ctx, release)
+}
+
+func (s storedState) Render(release string, only map[string]bool) (*render.Result, error) {
+	if bundles, err := s.bundles(release); err != nil || bundles == nil {
+		return &render.Result{}, err
+	}
+	rendered, err := s.cfg.Catalog.Preview(s.ctx, s.cfg.Catalog.Get(release), only)
+	if err != nil {
+		return nil, err
+	}
+	return &render.Result{Sites: rendered.Sites, Missing: rendered.Missing}, nil // the bundles are large
+}

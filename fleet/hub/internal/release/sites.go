@@ -1,0 +1,64 @@
+package release
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"golang.org/x/sync/errgroup"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+const maxDeclaring = 200
+
+// declareSites creates or updates the sites that the repository declares. A site that is no longer declared stays.
+func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
+	// Concurrent changes share a transaction.
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxDeclaring)
+	for _, d := range fleet.Sites {
+		g.Go(func() error {
+			err := p.cfg.Sites.Modify(ctx, d.Name, func(s *api.Site) (bool, error) { return declare(s, d), nil })
+			if errors.Is(err, sites.ErrNotFound) {
+				fresh := objects.NewSite(d.Name)
+				declare(fresh, d)
+				fresh.Generation = 1
+				_, err = p.cfg.Sites.Create(ctx, fresh)
+			}
+			if err != nil && !errors.Is(err, sites.ErrExists) {
+				return fmt.Errorf("site %s of %s: %w", d.Name, d.File, err)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// declare copies a site's declaration into its object and reports whether that changed anything.
+func declare(s *api.Site, d *repo.Site) bool {
+	before := s.DeepCopy()
+	s.Labels = maps.Clone(d.Labels)
+	s.Spec.Variables = nil
+	if len(d.Variables) > 0 {
+		s.Spec.Variables = map[string]api.Value{}
+		for name, v := range d.Variables {
+			s.Spec.Variables[name] = api.ValueOf(v.Value)
+		}
+	}
+	s.Spec.TimeZone, s.Spec.DeclaredIn = d.TimeZone, d.File
+	s.Spec.Network = api.NetworkProfile{BytesPerSecond: d.Network.BytesPerSecond}
+	if d.Network.MayBeAwayFor > 0 {
+		s.Spec.Network.MayBeAwayFor = &metav1.Duration{Duration: d.Network.MayBeAwayFor}
+	}
+	same := objects.SameJSON(before.Spec, s.Spec)
+	if !same {
+		s.Generation++
+	}
+	return !same || !maps.Equal(before.Labels, s.Labels)
+}

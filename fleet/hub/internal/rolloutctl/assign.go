@@ -1,0 +1,82 @@
+package rolloutctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// assign gives sites the rollout's release.
+func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	approved := c.history.Approved()
+	assigned, err := c.write(ctx, r, names, func(s *sites.Seat) (history.Assignment, bool, error) {
+		a, ok := c.history.Advance(s, r, approved, time.Now())
+		return a, ok, nil
+	})
+	if err != nil {
+		return fmt.Errorf("rollout %s: %w", r.Name, err)
+	}
+	now := time.Now()
+	for name, a := range assigned {
+		c.sites.Assigned(c.history, name, a, now)
+	}
+	c.Touch(names...) // including those that were skipped, because they or the rollout had changed
+	return nil
+}
+
+// revertUnaccepted takes a halted rollout back from the sites that have not accepted it. Resuming assigns it again.
+func (c *Controller) revertUnaccepted(ctx context.Context, r *history.Rollout, names []string) error {
+	if len(names) == 0 || r.Previous != "" && !c.cfg.Catalog.Has(r.Previous) {
+		return nil
+	}
+	contentOf := c.cfg.Catalog.BundlesReader(ctx)
+	reverted, err := c.write(ctx, r, names, func(s *sites.Seat) (history.Assignment, bool, error) {
+		return c.history.Revert(s, r, contentOf)
+	})
+	if err != nil {
+		return fmt.Errorf("rollout %s: keep it from sites that are off: %w", r.Name, err)
+	}
+	if len(reverted) > 0 {
+		c.Touch(slices.Collect(maps.Keys(reverted))...)
+		c.cfg.Log.Info("sites that had not heard of what was halted will not", "rollout", r.Name, "sites", len(reverted))
+	}
+	return nil
+}
+
+// write asks decide about each named site and stores the assignments that it returns. The lock may take as long as a
+// push, during which users can steer the rollout and edit sites, so both are read again once it is held.
+func (c *Controller) write(ctx context.Context, r *history.Rollout, names []string, decide func(*sites.Seat) (history.Assignment, bool, error)) (map[string]history.Assignment, error) {
+	tx := c.cfg.Desired.Lock()
+	defer tx.Unlock()
+	stored, err := c.cfg.Store.Get(ctx, r.Name)
+	if err != nil || !r.StillCurrent(stored, tx.RolledOut()) {
+		return nil, err
+	}
+	only := make(map[string]bool, len(names))
+	for _, name := range names {
+		only[name] = true
+	}
+	assignments := make(map[string]history.Assignment, len(names))
+	var errs []error
+	err = c.cfg.Sites.EachSeat(ctx, only, func(s *sites.Seat) {
+		switch a, ok, err := decide(s); {
+		case err != nil:
+			errs = append(errs, err)
+		case ok:
+			assignments[s.Site] = a
+		}
+	})
+	if err = errors.Join(append(errs, err)...); err != nil {
+		return nil, err
+	}
+	return assignments, tx.Assign(ctx, assignments)
+}

@@ -1,0 +1,255 @@
+// Package rolloutctl carries out the active rollouts. It reads state, asks package history for the next step, and
+// writes the result; it makes no rollout decision of its own.
+//
+// Everything that it needs after a crash is stored: the Rollout objects, their membership rows, and the sites' rows.
+// Memory holds a copy that follows the sites' change feed.
+package rolloutctl
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/dynamic/dynamicinformer"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/desired"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+const (
+	// minPause separates two reconciles, so that changes which arrive together are decided together.
+	minPause = 200 * time.Millisecond
+	// maxPause limits the pause after a slow reconcile, so that a user's hold does not wait long.
+	maxPause    = time.Second
+	maxBackoff  = 10 * time.Second
+	resyncEvery = 30 * time.Second
+)
+
+// Config is what a Controller needs.
+type Config struct {
+	Objects *objects.Client
+	Sites   *sites.Store
+	Store   *rolloutstore.Store
+	Catalog *catalog.Catalog
+	Desired *desired.Writer
+	// Unassigned is called with sites that have no assignment although a release is approved.
+	Unassigned func(sites ...string)
+	Audit      auth.Recorder
+	Log        *slog.Logger
+}
+
+// Controller runs on the leader.
+type Controller struct {
+	cfg   Config
+	wakes chan struct{}
+
+	dirtyMu sync.Mutex
+	dirty   map[string]bool // sites to read again
+	reload  bool            // read the rollouts and all sites again
+
+	// Only Run's goroutine writes these, so it reads them without the lock.
+	mu                    sync.Mutex
+	history               *history.History
+	reconciles, decisions Timing
+
+	// Only Run's goroutine uses these.
+	sites   history.Sites
+	written map[string]writtenStatus // by rollout
+}
+
+// Timing sums up the durations of an operation.
+type Timing struct {
+	Count        int64
+	Sum, Longest time.Duration
+}
+
+func (t *Timing) add(d time.Duration) {
+	t.Count++
+	t.Sum += d
+	t.Longest = max(t.Longest, d)
+}
+
+// New returns a controller.
+func New(cfg Config) *Controller {
+	return &Controller{cfg: cfg, wakes: make(chan struct{}, 1), dirty: map[string]bool{}, history: &history.History{}}
+}
+
+// Touch asks for sites to be read again.
+func (c *Controller) Touch(names ...string) {
+	c.dirtyMu.Lock()
+	for _, n := range names {
+		c.dirty[n] = true
+	}
+	c.dirtyMu.Unlock()
+	c.Wake()
+}
+
+// Reload asks for everything to be read again.
+func (c *Controller) Reload() {
+	c.dirtyMu.Lock()
+	c.reload = true
+	c.dirtyMu.Unlock()
+	c.Wake()
+}
+
+// Wake asks for a reconcile.
+func (c *Controller) Wake() {
+	select {
+	case c.wakes <- struct{}{}:
+	default:
+	}
+}
+
+// History returns a snapshot of the rollouts. It is empty until they are loaded.
+func (c *Controller) History() *history.History {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.history.Clone()
+}
+
+// Progress summarises the rollouts of a release, if they are the active ones.
+func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.history.Active {
+		if s := &r.Status; r.Spec.Release == release {
+			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: s.Message, Left: s.Totals.Waiting + s.Totals.Changing})
+		}
+	}
+	return out
+}
+
+// Timings returns the time spent in reconciles, and the share of it spent deciding rather than reading and writing.
+func (c *Controller) Timings() (reconciles, decisions Timing) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.reconciles, c.decisions
+}
+
+// update changes the fields that mu guards.
+func (c *Controller) update(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+}
+
+// Run reconciles until ctx ends.
+func (c *Controller) Run(ctx context.Context, ready func()) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c.update(func() { c.history = &history.History{} }) // another replica may have approved more in the meantime
+	factory := dynamicinformer.NewDynamicSharedInformerFactory(c.cfg.Objects, 0)
+	// The informer only wakes the loop. Its cache could be older than the controller's own writes, so it is never read.
+	if _, err := factory.ForResource(objects.Rollouts).Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+		UpdateFunc: func(before, after any) {
+			if generationOf(before) != generationOf(after) {
+				c.Wake()
+			}
+		},
+		DeleteFunc: func(any) { c.Reload() },
+	}); err != nil {
+		return err
+	}
+	factory.Start(ctx.Done())
+	defer factory.Shutdown()
+	c.Reload()
+	wg.Go(func() { c.watchSites(ctx) })
+	ready()
+	pause := minPause
+	for {
+		began := time.Now()
+		next, err := c.reconcile(ctx)
+		took := time.Since(began)
+		c.update(func() { c.reconciles.add(took) })
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			c.cfg.Log.Warn("rollouts are behind", "err", err)
+			pause = min(2*pause, maxBackoff)
+			next = time.Now().Add(pause)
+		default:
+			pause = minPause
+		}
+		if !c.await(ctx, max(pause, min(took, maxPause)), next) {
+			return nil
+		}
+	}
+}
+
+// await sleeps for pause, and then until it is woken or next arrives. It returns false when ctx ends.
+func (c *Controller) await(ctx context.Context, pause time.Duration, next time.Time) bool {
+	if !sleep(ctx, pause) {
+		return false
+	}
+	wait := resyncEvery
+	if !next.IsZero() {
+		wait = min(max(time.Until(next), 0), resyncEvery)
+	}
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-c.wakes:
+	case <-timer.C:
+	}
+	return true
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func generationOf(o any) int64 {
+	if u, ok := o.(*unstructured.Unstructured); ok {
+		return u.GetGeneration()
+	}
+	return 0
+}
+
+// watchSites marks changed sites as dirty until ctx ends.
+func (c *Controller) watchSites(ctx context.Context) {
+	for ctx.Err() == nil {
+		changes, err := c.cfg.Sites.Watch(c.cfg.Sites.Seen())
+		if err != nil {
+			sleep(ctx, time.Second)
+			continue
+		}
+		c.Reload() // changes before the watch began are unknown
+		c.watchUntilClosed(ctx, changes)
+		changes.Stop()
+	}
+}
+
+func (c *Controller) watchUntilClosed(ctx context.Context, changes *sites.Watcher) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case e, ok := <-changes.Events():
+			if !ok {
+				return
+			}
+			c.Touch(e.Site.Name)
+		}
+	}
+}

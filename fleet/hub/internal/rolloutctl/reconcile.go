@@ -1,0 +1,174 @@
+package rolloutctl
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// reconcile refreshes the changed sites and advances each active rollout. It returns when to reconcile again if nothing
+// happens; zero means never.
+func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) {
+	c.dirtyMu.Lock()
+	dirty, reload := c.dirty, c.reload
+	c.dirty, c.reload = map[string]bool{}, false
+	c.dirtyMu.Unlock()
+	defer func() {
+		if err != nil { // keep the work for the retry
+			c.dirtyMu.Lock()
+			maps.Copy(c.dirty, dirty)
+			c.reload = c.reload || reload
+			c.dirtyMu.Unlock()
+		}
+	}()
+	switch {
+	case reload:
+		err = c.load(ctx)
+	case len(dirty) > 0:
+		err = c.observe(ctx, dirty)
+	}
+	if err != nil {
+		return next, err
+	}
+	var errs []error
+	for i := range c.history.Active {
+		at, err := c.step(ctx, i)
+		next, errs = earlier(next, at), append(errs, err)
+	}
+	if names := c.sites.TakeUnassigned(c.history); len(names) > 0 {
+		c.cfg.Unassigned(names...)
+	}
+	return next, errors.Join(errs...)
+}
+
+// earlier returns the earlier of two times, where zero means never.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// load reads all rollouts and sites, and tidies up the rollouts of older releases. Tidying that fails is left for the
+// next load.
+func (c *Controller) load(ctx context.Context) error {
+	rollouts, err := c.cfg.Store.List(ctx)
+	if err != nil {
+		return err
+	}
+	legacy := ""
+	if len(rollouts) > 0 {
+		legacy = c.cfg.Catalog.Before(rollouts[len(rollouts)-1].Number)
+	}
+	h := history.New(rollouts, legacy)
+	for _, r := range h.Active {
+		if err := c.cfg.Store.LoadMembers(ctx, r); err != nil {
+			return err
+		}
+	}
+	superseded := h.Supersede(time.Now())
+	c.update(func() { c.history = h })
+	c.written = map[string]writtenStatus{}
+	for _, r := range superseded {
+		if err := c.cfg.Store.WriteStatus(ctx, r.Name, r.APIStatus()); err != nil && ctx.Err() == nil {
+			c.cfg.Log.Warn("a rollout is not noted as superseded", "rollout", r.Name, "err", err)
+		}
+	}
+	for _, r := range h.Expired() {
+		if err := c.cfg.Store.Delete(ctx, r.Name); err != nil && ctx.Err() == nil {
+			c.cfg.Log.Debug("an old rollout stays for now", "rollout", r.Name, "err", err)
+		}
+	}
+	return c.observe(ctx, nil)
+}
+
+// observe reads the named sites again (nil: all).
+func (c *Controller) observe(ctx context.Context, names map[string]bool) error {
+	observed := history.Sites{}
+	if err := c.cfg.Sites.EachSeat(ctx, names, func(s *sites.Seat) { observed[s.Site] = c.history.Observe(s) }); err != nil {
+		return fmt.Errorf("read the sites: %w", err)
+	}
+	if names == nil {
+		c.sites = observed
+		return nil
+	}
+	for name := range names {
+		delete(c.sites, name)
+	}
+	maps.Copy(c.sites, observed)
+	return nil
+}
+
+// step advances one active rollout. It writes the hold, then the status, then assignments, so that a crash between any
+// two leaves a safe state.
+func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error) {
+	r := c.history.Active[i]
+	stored, err := c.cfg.Store.Get(ctx, r.Name)
+	if err != nil || stored == nil { // a deletion triggers a reload
+		return next, err
+	}
+	retargeted := false
+	c.update(func() { retargeted = c.history.Steer(r, stored) })
+	if retargeted || r.Status.State == "" {
+		if err := c.observe(ctx, nil); err != nil {
+			return next, err
+		}
+	}
+	now := time.Now()
+	step := c.sites.Decide(c.history, i, now)
+	c.update(func() { c.decisions.add(time.Since(now)) })
+	if step.Hold {
+		if err := c.cfg.Store.Hold(ctx, r.Name, step.Status.Message); err != nil {
+			return next, err
+		}
+		c.update(func() { r.Spec.Hold, r.Policy.Hold, r.Spec.Reason, r.SteeredBy = true, true, step.Status.Message, "" })
+	}
+	state, transition := step.Status.State, step.Status.State != r.Status.State
+	c.update(func() { r.Status = step.Status })
+	if transition {
+		c.cfg.Audit("rollout."+strings.ToLower(string(state)), "",
+			"rollout", r.Name, "release", r.Spec.Release, "message", r.Status.Message, "by", r.SteeredBy, "reason", r.Spec.Reason)
+		c.cfg.Log.Info("rollout", "rollout", r.Name, "state", state, "message", r.Status.Message)
+	}
+	postponedUntil, err := c.writeStatus(ctx, r, transition)
+	if err != nil {
+		return next, err
+	}
+	if step.More {
+		c.Wake()
+	}
+	return earlier(step.Next, postponedUntil), errors.Join(c.revertUnaccepted(ctx, r, step.Revert), c.assign(ctx, r, step.Assign))
+}
+
+// minStatusInterval separates two status writes that are not state transitions.
+const minStatusInterval = time.Second
+
+type writtenStatus struct {
+	json []byte
+	at   time.Time
+}
+
+// writeStatus stores a rollout's status if it has changed. If it postpones the write, it returns until when.
+func (c *Controller) writeStatus(ctx context.Context, r *history.Rollout, urgent bool) (postponedUntil time.Time, err error) {
+	status, last := r.APIStatus(), c.written[r.Name]
+	encoded, err := json.Marshal(status)
+	if err != nil || bytes.Equal(encoded, last.json) {
+		return time.Time{}, err
+	}
+	if !urgent && time.Since(last.at) < minStatusInterval {
+		return time.Now().Add(minStatusInterval), nil
+	}
+	if err := c.cfg.Store.WriteStatus(ctx, r.Name, status); err != nil {
+		return time.Time{}, err
+	}
+	c.written[r.Name] = writtenStatus{encoded, time.Now()}
+	return time.Time{}, nil
+}
