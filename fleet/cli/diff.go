@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
-	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -16,11 +14,10 @@ import (
 
 	"github.com/pmezard/go-difflib/difflib"
 	"github.com/urfave/cli/v2"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -68,7 +65,7 @@ type differ struct {
 	c         *cli.Context
 	s         Streams
 	site, app string
-	hub       *hubClient
+	hub       *hubclient.Client
 }
 
 var releasePattern = regexp.MustCompile(`^r-\d+$`)
@@ -123,15 +120,7 @@ func (d *differ) release(ctx context.Context, name string) (apps []render.View, 
 	if err := d.connect(); err != nil {
 		return nil, "", err
 	}
-	var out hubapi.Rendered
-	query := url.Values{}
-	if d.site != "" {
-		query.Set("site", d.site)
-	}
-	if d.app != "" {
-		query.Set("app", d.app)
-	}
-	err = d.hub.do(ctx, http.MethodGet, "/v1/releases/"+url.PathEscape(name)+"/rendered?"+query.Encode(), nil, &out)
+	out, err := d.hub.Rendered(ctx, name, d.site, d.app)
 	return out.Apps, out.Before, err
 }
 
@@ -140,11 +129,7 @@ func (d *differ) sites(ctx context.Context) ([]render.Site, error) {
 	if err := d.connect(); err != nil {
 		return nil, err
 	}
-	items, err := listAll(ctx, d.hub.objects, sitesResource, metav1.ListOptions{})
-	if err != nil {
-		return nil, err
-	}
-	list, err := asSites(items)
+	list, err := d.hub.Sites(ctx, "", "")
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +143,7 @@ func (d *differ) sites(ctx context.Context) ([]render.Site, error) {
 func (d *differ) folder(ctx context.Context, folder string, to []render.Site) ([]render.View, error) {
 	renderer := localRenderer(d.c)
 	if d.hub != nil {
-		cohorts, err := cohort.Read(ctx, d.hub.objects)
+		cohorts, err := d.hub.Cohorts(ctx)
 		if err != nil {
 			return nil, err
 		}

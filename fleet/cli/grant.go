@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -9,8 +8,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
@@ -60,20 +57,6 @@ func grantName(kind, name, role string) string {
 	return strings.Trim(text[:min(len(text), 200)], "-.") + "-" + role
 }
 
-// makeGrant creates a grant, or replaces the one with the same subject and role.
-func makeGrant(ctx context.Context, h *hubClient, g *api.Grant) error {
-	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(g)
-	if err != nil {
-		return err
-	}
-	unstructured.RemoveNestedField(content, "metadata", "creationTimestamp")
-	_, err = h.objects.Resource(api.GroupVersion.WithResource("grants")).Apply(ctx, g.Name, &unstructured.Unstructured{Object: content}, metav1.ApplyOptions{FieldManager: "atoll-fleet", Force: true})
-	if err != nil {
-		return fmt.Errorf("create grant %s: %w", g.Name, err)
-	}
-	return nil
-}
-
 func userGrant(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "grant",
@@ -102,7 +85,7 @@ func userGrant(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := makeGrant(c.Context, h, g); err != nil {
+			if err := h.ApplyGrant(c.Context, g); err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "grant %s made\n", g.Name)

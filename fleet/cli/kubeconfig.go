@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -74,20 +75,14 @@ func fleetKubeconfig(s Streams) *cli.Command {
 }
 
 // siteNames lists the sites that are chosen by a selector, or all.
-func siteNames(c *cli.Context, h *hubClient) ([]string, error) {
+func siteNames(c *cli.Context, h *hubclient.Client) ([]string, error) {
+	list, err := h.Sites(c.Context, c.String("selector"), "")
+	if err != nil {
+		return nil, err
+	}
 	var names []string
-	o := metav1.ListOptions{LabelSelector: c.String("selector"), Limit: 500}
-	for {
-		list, err := h.objects.Resource(sitesResource).List(c.Context, o)
-		if err != nil {
-			return nil, fmt.Errorf("list the sites: %w", err)
-		}
-		for i := range list.Items {
-			names = append(names, list.Items[i].GetName())
-		}
-		if o.Continue = list.GetContinue(); o.Continue == "" {
-			break
-		}
+	for i := range list {
+		names = append(names, list[i].Name)
 	}
 	if len(names) == 0 {
 		return nil, remedy.Wrap(errors.New("there are no such sites, or none that you may see"), "atoll fleet site list")

@@ -21,6 +21,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -82,7 +83,7 @@ func hubCA(ctx context.Context, hub, file, hash string) ([]byte, error) {
 	}
 	want := strings.ToLower(strings.ReplaceAll(hash, ":", ""))
 	// What is fetched without knowing from whom is compared with the hash, and used only if it is the one.
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}, Timeout: hubTimeout} //nolint:gosec // see above
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}, Timeout: hubclient.Timeout} //nolint:gosec // see above
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, hub+"/ca.crt", nil)
 	if err != nil {
 		return nil, err
@@ -133,11 +134,7 @@ func sayWho(ctx context.Context, s Streams, path string) error {
 	if err != nil {
 		return err
 	}
-	var who struct {
-		User   string   `json:"user"`
-		Groups []string `json:"groups"`
-	}
-	err = h.do(ctx, http.MethodGet, "/v1/whoami", nil, &who)
+	who, err := h.WhoAmI(ctx)
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
 		return remedy.Wrap(err, "pass the hub's CA with --ca-file or --ca-hash")
@@ -145,6 +142,6 @@ func sayWho(ctx context.Context, s Streams, path string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(s.Err, "logged in to %s as %s; kubectl works with KUBECONFIG=%s\n", h.config.Host, who.User, path)
+	fmt.Fprintf(s.Err, "logged in to %s as %s; kubectl works with KUBECONFIG=%s\n", h.URL(), who.User, path)
 	return nil
 }

@@ -4,29 +4,23 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
-
-var rolloutsResource = api.GroupVersion.WithResource("rollouts")
 
 func fleetRollout(s Streams) *cli.Command {
 	return &cli.Command{
@@ -34,42 +28,42 @@ func fleetRollout(s Streams) *cli.Command {
 		Usage: "inspect, hold, resume, promote and undo rollouts",
 		Subcommands: []*cli.Command{
 			rolloutList(s), rolloutShow(s),
-			rolloutSteer(s, "hold", "stop assigning the release to more sites; sites that have it keep applying it", func(*api.Rollout, string) (map[string]any, string, error) {
-				return map[string]any{"hold": true}, "held", nil
+			rolloutSteer(s, "hold", "stop assigning the release to more sites; sites that have it keep applying it", func(*api.Rollout, string) (hubapi.Steering, string, error) {
+				return hubapi.Steering{Hold: new(true)}, "held", nil
 			}),
-			rolloutSteer(s, "resume", "continue a held, halted or undone rollout; earlier failures no longer count", func(r *api.Rollout, _ string) (map[string]any, string, error) {
+			rolloutSteer(s, "resume", "continue a held, halted or undone rollout; earlier failures no longer count", func(r *api.Rollout, _ string) (hubapi.Steering, string, error) {
 				if r.Status.State == api.RolloutUndone {
-					return map[string]any{"hold": false, "undo": ""}, "resumed", nil
+					return hubapi.Steering{Hold: new(false), Undo: new("")}, "resumed", nil
 				}
 				if !r.Spec.Hold {
-					return nil, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State), "see atoll fleet rollout show %s", r.Name)
+					return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State), "see atoll fleet rollout show %s", r.Name)
 				}
-				return map[string]any{"hold": false}, "resumed", nil
+				return hubapi.Steering{Hold: new(false)}, "resumed", nil
 			}),
-			rolloutSteer(s, "promote", "pass the current wave without waiting for its sites, bake time or approval", func(r *api.Rollout, _ string) (map[string]any, string, error) {
+			rolloutSteer(s, "promote", "pass the current wave without waiting for its sites, bake time or approval", func(r *api.Rollout, _ string) (hubapi.Steering, string, error) {
 				if slices.Contains([]string{api.RolloutDone, api.RolloutSuperseded, api.RolloutUndone}, r.Status.State) {
-					return nil, "", fmt.Errorf("%s has no wave to promote: it is %s", r.Name, r.Status.State)
+					return hubapi.Steering{}, "", fmt.Errorf("%s has no wave to promote: it is %s", r.Name, r.Status.State)
 				}
 				said := fmt.Sprintf("wave %d passes", r.Status.Wave+1)
 				if r.Status.Wave == len(r.Status.Waves)-1 {
 					said = "the last wave passes once its sites have settled; until then it can halt"
 				}
-				return map[string]any{"promote": r.Status.Wave + 1}, said, nil
+				return hubapi.Steering{Promote: new(r.Status.Wave + 1)}, said, nil
 			}),
 			rolloutSteer(s, "undo", "roll all sites back to the previous release at once", undoOf, &cli.StringFlag{Name: "to", Usage: "release to roll back to; the previously approved release if omitted"}),
 		},
 	}
 }
 
-func undoOf(r *api.Rollout, to string) (map[string]any, string, error) {
+func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
 	if to == "" {
 		to = r.Status.Previous
 	}
 	switch {
 	case to == "":
-		return nil, "", remedy.Wrap(fmt.Errorf("no release was approved before %s", r.Name), "name one with --to")
+		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("no release was approved before %s", r.Name), "name one with --to")
 	}
-	return map[string]any{"undo": to}, "all sites roll back to " + to, nil
+	return hubapi.Steering{Undo: new(to)}, "all sites roll back to " + to, nil
 }
 
 func rolloutList(s Streams) *cli.Command {
@@ -79,7 +73,11 @@ func rolloutList(s Streams) *cli.Command {
 		Description: "Example:\n\n   atoll fleet rollout list",
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
-			list, err := listObjects[api.Rollout](c, "rollouts")
+			h, err := connectHub(c)
+			if err != nil {
+				return err
+			}
+			list, err := h.Rollouts(c.Context, "")
 			if err != nil {
 				return err
 			}
@@ -114,22 +112,13 @@ func rolloutShow(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			r, err := h.rollout(c.Context, name)
+			r, err := h.Rollout(c.Context, name)
 			if err != nil {
 				return err
 			}
 			return printAs(s, c.String("output"), r, func(w io.Writer) error { return printRollout(w, r) })
 		},
 	}
-}
-
-func (h *hubClient) rollout(ctx context.Context, name string) (*api.Rollout, error) {
-	o, err := h.objects.Resource(rolloutsResource).Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("get rollout %s: %w", name, err)
-	}
-	r := &api.Rollout{}
-	return r, convert(*o, r)
 }
 
 func printRollout(w io.Writer, r *api.Rollout) error {
@@ -181,7 +170,7 @@ func waveNote(w api.WaveStatus) string {
 }
 
 // rolloutSteer is a command that patches a rollout's spec, as kubectl patch could.
-func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to string) (map[string]any, string, error), more ...cli.Flag) *cli.Command {
+func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to string) (hubapi.Steering, string, error), more ...cli.Flag) *cli.Command {
 	return &cli.Command{
 		Name:      verb,
 		Usage:     usage,
@@ -198,7 +187,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 			if err != nil {
 				return err
 			}
-			r, err := h.rolloutNow(c.Context, name)
+			r, err := rolloutNow(c.Context, h, name)
 			if err != nil {
 				return err
 			}
@@ -206,14 +195,10 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 			if err != nil {
 				return err
 			}
-			if spec["reason"], err = reasonFrom(s, c.String("reason"), term.IsTerminal(s.In)); err != nil {
+			if spec.Reason, err = reasonFrom(s, c.String("reason"), term.IsTerminal(s.In)); err != nil {
 				return err
 			}
-			body, err := json.Marshal(map[string]any{"spec": spec})
-			if err != nil {
-				return err
-			}
-			if _, err := h.objects.Resource(rolloutsResource).Patch(c.Context, name, types.MergePatchType, body, metav1.PatchOptions{}); err != nil {
+			if err := h.Steer(c.Context, name, spec); err != nil {
 				return fmt.Errorf("%s rollout %s: %w", verb, name, err)
 			}
 			fmt.Fprintf(s.Out, "%s: %s\n", name, said)
@@ -223,20 +208,17 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 }
 
 // rolloutNow reads a rollout to change. It refuses one of an older release, because no site would follow the change.
-func (h *hubClient) rolloutNow(ctx context.Context, name string) (*api.Rollout, error) {
-	r, err := h.rollout(ctx, name)
+func rolloutNow(ctx context.Context, h *hubclient.Client, name string) (*api.Rollout, error) {
+	r, err := h.Rollout(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	all, err := listAll(ctx, h.objects, rolloutsResource, metav1.ListOptions{LabelSelector: "fleet.atoll.dev/release"}) // those that the hub made
+	all, err := h.Rollouts(ctx, "fleet.atoll.dev/release") // those that the hub made
 	if err != nil {
 		return nil, err
 	}
 	for i := range all {
-		var other api.Rollout
-		if err := convert(all[i], &other); err != nil {
-			return nil, err
-		}
+		other := &all[i]
 		// The rollout of all other apps is made last: with it the newer release has taken over.
 		if len(other.Spec.Apps) == 0 && other.Spec.Release > r.Spec.Release {
 			return nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "choose a rollout of the newest release: atoll fleet rollout list")
@@ -284,12 +266,8 @@ func fleetWhy(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			query := url.Values{"site": {site}}
-			if app := c.String("app"); app != "" {
-				query.Set("app", app)
-			}
-			var why hubapi.Why
-			if err := h.do(c.Context, http.MethodGet, "/v1/fleet/why?"+query.Encode(), nil, &why); err != nil {
+			why, err := h.Why(c.Context, site, c.String("app"))
+			if err != nil {
 				return err
 			}
 			return printAs(s, c.String("output"), why, func(w io.Writer) error {

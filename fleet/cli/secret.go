@@ -3,29 +3,23 @@ package cli
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// hubRecipient is the public key that Secrets in Git are encrypted to.
-type hubRecipient struct {
-	Recipient string `json:"recipient"`
-}
-
-func recipientOf(c *cli.Context) (hubRecipient, error) {
-	var r hubRecipient
+func recipientOf(c *cli.Context) (hubapi.Recipient, error) {
 	h, err := connectHub(c)
 	if err != nil {
-		return r, err
+		return hubapi.Recipient{}, err
 	}
-	return r, h.do(c.Context, http.MethodGet, "/v1/secrets/recipient", nil, &r)
+	return h.SecretsRecipient(c.Context)
 }
 
 func fleetSecret(s Streams) *cli.Command {

@@ -2,12 +2,9 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"slices"
 	"sort"
 	"strconv"
@@ -17,10 +14,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -30,8 +23,6 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
-
-var sitesResource = api.InventoryVersion.WithResource("sites")
 
 func fleetSite(s Streams) *cli.Command {
 	return &cli.Command{
@@ -100,14 +91,10 @@ func siteAdd(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(site)
-			if err != nil {
-				return err
-			}
-			if _, err := h.objects.Resource(sitesResource).Create(c.Context, &unstructured.Unstructured{Object: content}, metav1.CreateOptions{}); err != nil {
+			if err := h.CreateSite(c.Context, site); err != nil {
 				return fmt.Errorf("add site %s: %w", name, err)
 			}
-			if err := h.do(c.Context, http.MethodPost, "/v1/enrol-tokens", request, &added.MadeToken); err != nil {
+			if added.MadeToken, err = h.CreateEnrolToken(c.Context, request); err != nil {
 				return remedy.Wrap(fmt.Errorf("site %s was added, but has no token: %w", name, err), "atoll fleet token create --site %s", name)
 			}
 			return printAs(s, c.String("output"), added, func(w io.Writer) error { return printToken(w, s.Err, added) })
@@ -204,32 +191,6 @@ func printToken(w, hints io.Writer, made addedSite) error {
 	return err
 }
 
-// listAll reads all pages of a resource.
-func listAll(ctx context.Context, client dynamic.Interface, resource schema.GroupVersionResource, o metav1.ListOptions) ([]unstructured.Unstructured, error) {
-	o.Limit = 2500
-	var all []unstructured.Unstructured
-	for {
-		page, err := client.Resource(resource).List(ctx, o)
-		if err != nil {
-			return nil, fmt.Errorf("list %s: %w", resource.Resource, err)
-		}
-		all = append(all, page.Items...)
-		if o.Continue = page.GetContinue(); o.Continue == "" {
-			return all, nil
-		}
-	}
-}
-
-func asSites(items []unstructured.Unstructured) ([]api.Site, error) {
-	out := make([]api.Site, len(items))
-	for i := range items {
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(items[i].Object, &out[i]); err != nil {
-			return nil, fmt.Errorf("read site %s: %w", items[i].GetName(), err)
-		}
-	}
-	return out, nil
-}
-
 func siteList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "list",
@@ -245,15 +206,7 @@ func siteList(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			o := metav1.ListOptions{LabelSelector: c.String("selector")}
-			if p := c.String("phase"); p != "" {
-				o.FieldSelector = "status.phase=" + p
-			}
-			items, err := listAll(c.Context, h.objects, sitesResource, o)
-			if err != nil {
-				return err
-			}
-			list, err := asSites(items)
+			list, err := h.Sites(c.Context, c.String("selector"), api.Phase(c.String("phase")))
 			if err != nil {
 				return err
 			}
@@ -315,19 +268,15 @@ func siteShow(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			o, err := h.objects.Resource(sitesResource).Get(c.Context, name, metav1.GetOptions{})
+			site, err := h.Site(c.Context, name)
 			if err != nil {
 				return err
 			}
-			one, err := asSites([]unstructured.Unstructured{*o})
+			apps, err := h.SiteApps(c.Context, name)
 			if err != nil {
 				return err
 			}
-			var apps struct{ Items []wire.AppStatus }
-			if err := h.do(c.Context, http.MethodGet, "/v1/sites/"+url.PathEscape(name)+"/apps", nil, &apps); err != nil {
-				return err
-			}
-			d := siteDetails{one[0], apps.Items}
+			d := siteDetails{*site, apps}
 			return printAs(s, c.String("output"), d, func(w io.Writer) error {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
@@ -353,14 +302,14 @@ func siteWaiting(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			var list struct{ Items []enrol.Waiting }
-			if err := h.do(c.Context, http.MethodGet, "/v1/waiting", nil, &list); err != nil {
+			list, err := h.Waiting(c.Context)
+			if err != nil {
 				return err
 			}
-			return printAs(s, c.String("output"), list.Items, func(w io.Writer) error {
+			return printAs(s, c.String("output"), list, func(w io.Writer) error {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 				fmt.Fprintln(tw, "CODE\tREQUESTED NAME\tNODE\tFROM\tSINCE\tAPPROVED AS\tNOTE")
-				for _, x := range list.Items {
+				for _, x := range list {
 					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Wish, x.Node, x.From, x.Since.Format(time.RFC3339), x.Site, x.Note)
 				}
 				return tw.Flush()
@@ -395,7 +344,7 @@ func siteApprove(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := h.do(c.Context, http.MethodPost, "/v1/waiting/"+url.PathEscape(code)+"/approve", hubapi.Approval{Site: c.String("site"), Labels: labels}, nil); err != nil {
+			if err := h.Approve(c.Context, code, hubapi.Approval{Site: c.String("site"), Labels: labels}); err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "%s is approved and will enrol within seconds\n", c.String("site"))
@@ -429,9 +378,9 @@ func siteRevoke(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			var done hubapi.Revoked
 			request := hubapi.Revocation{Reason: c.String("reason"), KeepToken: c.Bool("keep-token")}
-			if err := h.do(c.Context, http.MethodPost, "/v1/sites/"+url.PathEscape(name)+"/revoke", request, &done); err != nil {
+			done, err := h.Revoke(c.Context, name, request)
+			if err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "%s is revoked\n", name)
@@ -482,7 +431,7 @@ func siteDelete(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := h.objects.Resource(sitesResource).Delete(c.Context, name, metav1.DeleteOptions{}); err != nil {
+			if err := h.DeleteSite(c.Context, name); err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "%s is deleted\n", name)

@@ -1,25 +1,18 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/sites"
 )
 
 func fleetStatus(s Streams) *cli.Command {
@@ -39,9 +32,9 @@ func fleetStatus(s Streams) *cli.Command {
 				return err
 			}
 			if c.Bool("watch") {
-				return watchStatus(c.Context, s, c.String("output"), h.status)
+				return watchStatus(c.Context, s, c.String("output"), h.Status)
 			}
-			st, err := h.status(c.Context)
+			st, err := h.Status(c.Context)
 			if err != nil {
 				return err
 			}
@@ -107,7 +100,11 @@ func fleetApp(s Streams) *cli.Command {
 				Description: "Example:\n\n   atoll fleet app list",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
-					list, err := listObjects[api.App](c, "apps")
+					h, err := connectHub(c)
+					if err != nil {
+						return err
+					}
+					list, err := h.Apps(c.Context)
 					if err != nil {
 						return err
 					}
@@ -140,15 +137,14 @@ func fleetApp(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					query := url.Values{"state": c.StringSlice("state")}
-					var list struct{ Items []sites.AppOnSite }
-					if err := h.do(c.Context, http.MethodGet, "/v1/apps/"+url.PathEscape(name)+"/sites?"+query.Encode(), nil, &list); err != nil {
+					list, err := h.AppSites(c.Context, name, c.StringSlice("state"))
+					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list.Items, func(w io.Writer) error {
+					return printAs(s, c.String("output"), list, func(w io.Writer) error {
 						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 						fmt.Fprintln(tw, "SITE\tSTATE\tBUNDLE\tSINCE\tWHY")
-						for _, a := range list.Items {
+						for _, a := range list {
 							fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", a.Site, a.State, a.Bundle.Short(), a.Since.Format(time.RFC3339), a.Text)
 						}
 						return tw.Flush()
@@ -171,7 +167,11 @@ func fleetRelease(s Streams) *cli.Command {
 				Description: "Example:\n\n   atoll fleet release list",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
-					list, err := listObjects[api.Release](c, "releases")
+					h, err := connectHub(c)
+					if err != nil {
+						return err
+					}
+					list, err := h.Releases(c.Context)
 					if err != nil {
 						return err
 					}
@@ -208,15 +208,11 @@ func releaseShow(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			o, err := h.objects.Resource(api.GroupVersion.WithResource("releases")).Get(c.Context, name, metav1.GetOptions{})
+			r, err := h.Release(c.Context, name)
 			if err != nil {
-				return fmt.Errorf("get release %s: %w", name, err)
-			}
-			var r api.Release
-			if err := convert(*o, &r); err != nil {
 				return err
 			}
-			return printAs(s, c.String("output"), r, func(w io.Writer) error { return printRelease(w, &r) })
+			return printAs(s, c.String("output"), r, func(w io.Writer) error { return printRelease(w, r) })
 		},
 	}
 }
@@ -233,29 +229,4 @@ func printRelease(w io.Writer, r *api.Release) error {
 		}
 	}
 	return tw.Flush()
-}
-
-// listObjects reads all objects of a kind of the fleet's group.
-func listObjects[T any](c *cli.Context, resource string) ([]T, error) {
-	h, err := connectHub(c)
-	if err != nil {
-		return nil, err
-	}
-	items, err := listAll(c.Context, h.objects, api.GroupVersion.WithResource(resource), metav1.ListOptions{})
-	if err != nil {
-		return nil, err
-	}
-	out := make([]T, len(items))
-	var errs []error
-	for i := range items {
-		errs = append(errs, convert(items[i], &out[i]))
-	}
-	return out, errors.Join(errs...)
-}
-
-func convert(from unstructured.Unstructured, into any) error {
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(from.Object, into); err != nil {
-		return fmt.Errorf("read %s: %w", from.GetName(), err)
-	}
-	return nil
 }

@@ -1,10 +1,9 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"text/tabwriter"
 	"time"
 
@@ -12,7 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 )
 
 func fleetToken(s Streams) *cli.Command {
@@ -56,7 +55,7 @@ func fleetToken(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					if err := h.do(c.Context, http.MethodPost, "/v1/enrol-tokens", request, &made.MadeToken); err != nil {
+					if made.MadeToken, err = h.CreateEnrolToken(c.Context, request); err != nil {
 						return err
 					}
 					return printAs(s, c.String("output"), made, func(w io.Writer) error { return printToken(w, s.Err, made) })
@@ -72,21 +71,21 @@ func fleetToken(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					var list struct{ Items []enrol.Token }
-					if err := h.do(c.Context, http.MethodGet, "/v1/enrol-tokens", nil, &list); err != nil {
+					list, err := h.EnrolTokens(c.Context)
+					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list.Items, func(w io.Writer) error {
+					return printAs(s, c.String("output"), list, func(w io.Writer) error {
 						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 						fmt.Fprintln(tw, "ID\tSITE\tLABELS\tUSED\tEXPIRES\tBY\tNOTE")
-						for _, t := range list.Items {
+						for _, t := range list {
 							fmt.Fprintf(tw, "%s\t%s\t%s\t%d/%d\t%s\t%s\t%s\n", t.ID, t.Site, joinPairs(t.Labels), len(t.Uses), t.MaxUses, endOf(t), t.By, t.Note)
 						}
 						return tw.Flush()
 					})
 				},
 			},
-			deleteThing(s, "token", "delete a token; sites that enrolled with it stay enrolled", "/v1/enrol-tokens/"),
+			deleteThing(s, "token", "delete a token; sites that enrolled with it stay enrolled", (*hubclient.Client).DeleteEnrolToken),
 		},
 	}
 }
@@ -105,7 +104,7 @@ func orNever(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-func deleteThing(s Streams, what, usage, path string) *cli.Command {
+func deleteThing(s Streams, what, usage string, remove func(*hubclient.Client, context.Context, string) error) *cli.Command {
 	return &cli.Command{
 		Name:        "delete",
 		Usage:       usage,
@@ -121,7 +120,7 @@ func deleteThing(s Streams, what, usage, path string) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := h.do(c.Context, http.MethodDelete, path+url.PathEscape(id), nil, nil); err != nil {
+			if err := remove(h, c.Context, id); err != nil {
 				return err
 			}
 			fmt.Fprintln(s.Err, "deleted")
@@ -161,13 +160,13 @@ func fleetUser(s Streams) *cli.Command {
 						return err
 					}
 					if grant != nil { // first: nobody is to be there without the bounds
-						if err := makeGrant(c.Context, h, grant); err != nil {
+						if err := h.ApplyGrant(c.Context, grant); err != nil {
 							return err
 						}
 					}
-					var made hubapi.MadeUserToken
 					request := hubapi.NewUserToken{User: name, Groups: c.StringSlice("group"), Note: c.String("note"), For: c.Duration("expires")}
-					if err := h.do(c.Context, http.MethodPost, "/v1/user-tokens", request, &made); err != nil {
+					made, err := h.CreateUserToken(c.Context, request)
+					if err != nil {
 						return err
 					}
 					return printAs(s, c.String("output"), made, func(w io.Writer) error {
@@ -187,14 +186,14 @@ func fleetUser(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					var list struct{ Items []sites.UserToken }
-					if err := h.do(c.Context, http.MethodGet, "/v1/user-tokens", nil, &list); err != nil {
+					list, err := h.UserTokens(c.Context)
+					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list.Items, func(w io.Writer) error {
+					return printAs(s, c.String("output"), list, func(w io.Writer) error {
 						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 						fmt.Fprintln(tw, "ID\tUSER\tGROUPS\tEXPIRES\tNOTE")
-						for _, t := range list.Items {
+						for _, t := range list {
 							fmt.Fprintf(tw, "%s\t%s\t%v\t%s\t%s\n", t.ID, t.User, t.Groups, orNever(t.Expires), t.Note)
 						}
 						return tw.Flush()
@@ -202,7 +201,7 @@ func fleetUser(s Streams) *cli.Command {
 				},
 			},
 			userGrant(s),
-			deleteThing(s, "user", "delete a user token; it stops working within ten seconds", "/v1/user-tokens/"),
+			deleteThing(s, "user", "delete a user token; it stops working within ten seconds", (*hubclient.Client).DeleteUserToken),
 		},
 	}
 }

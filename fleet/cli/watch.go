@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"reflect"
 	"runtime"
 	"slices"
@@ -16,11 +15,6 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/term"
 )
-
-func (h *hubClient) status(ctx context.Context) (hubapi.Status, error) {
-	var st hubapi.Status
-	return st, h.do(ctx, http.MethodGet, "/v1/status", nil, &st)
-}
 
 const (
 	watchEvery = time.Second

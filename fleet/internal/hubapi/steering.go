@@ -4,8 +4,8 @@ package hubapi
 type Steering struct {
 	Hold    *bool   `json:"hold,omitempty"`
 	Promote *int    `json:"promote,omitempty"`
-	Undo    *string `json:"undo,omitempty"`
 	Reason  string  `json:"reason"`
+	Undo    *string `json:"undo,omitempty"`
 }
 
 // RolloutPatch is the merge patch that steers a rollout.
