@@ -14,6 +14,7 @@ import (
 )
 
 // NTP returns an NTP server as a source. Its answers are not authenticated: they count only together with what Judge knows.
+// Each Ask sends a request; a Poller limits how often.
 func NTP(address string) Source { return ntpServer{address} }
 
 type ntpServer struct{ address string }
@@ -27,7 +28,7 @@ func (n ntpServer) Ask(ctx context.Context) (Sample, error) {
 	}
 	sent := time.Now()
 	answer, err := ntp.QueryWithOptions(n.address, ntp.QueryOptions{
-		Timeout: time.Until(deadline),
+		Timeout: time.Until(deadline), Extensions: []ntp.Extension{&kissDetector{}},
 		Dialer: func(_, remote string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "udp", remote)
 		},
@@ -87,10 +88,10 @@ func (w *Watcher) Handler() http.Handler {
 	})
 }
 
-// comparedWithNTP keeps nodes from vouching for one another in a circle: only what rests on an NTP server may be passed on.
+// comparedWithNTP keeps nodes from vouching for one another in a circle: only what rests on an NTP server or the hub may be passed on.
 func comparedWithNTP(s Status) bool {
 	for _, name := range s.Agree {
-		if len(name) > 4 && name[:4] == "ntp " {
+		if len(name) > 4 && name[:4] == "ntp " || name == hubName {
 			return true
 		}
 	}

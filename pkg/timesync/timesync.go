@@ -1,7 +1,7 @@
 // Package timesync tells how wrong the clock of this machine is, by other nodes and by NTP servers, and sets it when it is clearly wrong.
 //
 // Keeping a clock right is the business of the host's own service (chrony, systemd-timesyncd): a Watcher never touches a clock that the kernel calls
-// synchronised. Where nothing keeps it, a Watcher does: by NTP, by nodes whose clocks are kept, or else by the site's clock in the middle, so
+// synchronised. Where nothing keeps it, a Watcher does: by NTP, by the hub, by nodes whose clocks are kept, or else by the site's clock in the middle, so
 // that the boxes agree at least. Small offsets are slewed, larger ones stepped. Boxes of shops boot in 1970 or 2099, or with the local time in
 // a clock that should hold UTC, with no internet and nobody to type `date -s`. Judge, which decides, is pure.
 //
