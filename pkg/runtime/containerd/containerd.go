@@ -34,15 +34,23 @@ type Config struct {
 	ConfigFile string // where the daemon's configuration is written
 	LogFile    string
 	Path       string // PATH of the daemon and so of shims, runc and CNI plugins
+	// Environ returns the daemon's environment at each start; nil is that of this process.
+	Environ func() []string
 }
 
 // New returns the component. It is ready when it answers for pods.
-func New(cfg Config, log *slog.Logger) *Daemon { return &Daemon{cfg: cfg, log: log} }
+func New(cfg Config, log *slog.Logger) *Daemon {
+	if cfg.Environ == nil {
+		cfg.Environ = os.Environ
+	}
+	return &Daemon{cfg: cfg, log: log, restarts: make(chan chan struct{})}
+}
 
 // Daemon is the node's containerd.
 type Daemon struct {
-	cfg Config
-	log *slog.Logger
+	cfg      Config
+	log      *slog.Logger
+	restarts chan chan struct{} // each request is closed when the new daemon answers
 }
 
 // Name implements run.Component.
@@ -50,6 +58,36 @@ func (*Daemon) Name() string { return "containerd" }
 
 // Run implements run.Component.
 func (d *Daemon) Run(ctx context.Context, ready func()) error {
+	for {
+		var request chan struct{}
+		if err := d.runOnce(ctx, ready, &request); err != nil || request == nil || ctx.Err() != nil {
+			return err
+		}
+		ready = func() { close(request) }
+	}
+}
+
+// Restart replaces the daemon with one that reads its configuration and environment anew, and waits until that one
+// answers. Containers keep running; pulls and exec sessions in progress are cut.
+func (d *Daemon) Restart(ctx context.Context) error {
+	request := make(chan struct{})
+	select {
+	case d.restarts <- request:
+	case <-ctx.Done():
+		return fmt.Errorf("restart containerd, which is not running: %w", ctx.Err())
+	}
+	select {
+	case <-request:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the restarted containerd: %w", ctx.Err())
+	}
+}
+
+// runOnce runs the daemon until it fails, ctx ends or a restart is requested, which it then stores in request.
+func (d *Daemon) runOnce(ctx context.Context, ready func(), request *chan struct{}) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	for _, dir := range []string{d.cfg.Settings.Root, d.cfg.Settings.State, filepath.Dir(d.cfg.ConfigFile), filepath.Dir(d.cfg.LogFile), filepath.Dir(d.cfg.Settings.Socket), d.cfg.Settings.OptDir, d.cfg.Settings.CNIConf} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
 			return fmt.Errorf("make containerd's folder: %w", err)
@@ -69,7 +107,7 @@ func (d *Daemon) Run(ctx context.Context, ready func()) error {
 	defer logFile.Close()
 
 	cmd := exec.Command(d.cfg.Executable, "containerd", "--config", d.cfg.ConfigFile)
-	cmd.Env = append(withoutPath(os.Environ()), "PATH="+d.cfg.Path, "GOGC=50")
+	cmd.Env = append(withoutPath(d.cfg.Environ()), "PATH="+d.cfg.Path, "GOGC=50")
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	// The daemon must not outlive this process: the next one would fight it for its database. And it must not hear SIGTERM while it starts: what it then
 	// has not reached yet of the containers that run it takes for dead, and removes it.
@@ -91,11 +129,18 @@ func (d *Daemon) Run(ctx context.Context, ready func()) error {
 		return fmt.Errorf("start containerd: %w", err)
 	}
 	var serves atomic.Bool
-	go d.signalReady(ctx, func() { serves.Store(true); ready() })
-	select {
-	case err := <-exited:
-		return fmt.Errorf("containerd ended: %w; its last words: %s", orNil(err), lastLine(d.cfg.LogFile))
-	case <-ctx.Done():
+	serving := make(chan struct{})
+	go d.signalReady(ctx, func() { serves.Store(true); ready(); close(serving) })
+	var restarts chan chan struct{} // nil while the daemon starts
+	for up := serving; *request == nil && ctx.Err() == nil; {
+		select {
+		case err := <-exited:
+			return fmt.Errorf("containerd ended: %w; its last words: %s", orNil(err), lastLine(d.cfg.LogFile))
+		case <-up:
+			up, restarts = nil, d.restarts
+		case *request = <-restarts:
+		case <-ctx.Done():
+		}
 	}
 	if serves.Load() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)

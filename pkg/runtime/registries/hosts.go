@@ -37,6 +37,13 @@ func (c Config) Write(dir string) error {
 		if err := os.MkdirAll(folder, 0o700); err != nil {
 			return remedy.Wrap(fmt.Errorf("make the folder of registry %s: %w", host, err), "check that the file system is writable and not full")
 		}
+		if c.yields[host] {
+			if ours, err := isOurs(folder); err != nil {
+				return err
+			} else if !ours {
+				continue
+			}
+		}
 		file := filepath.Join(folder, hostsFile)
 		if foreign, err := isForeign(file); err != nil {
 			return err

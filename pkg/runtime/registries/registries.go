@@ -33,6 +33,8 @@ const Any = "*"
 type Config struct {
 	Mirrors map[string]Mirror   // by the registry in an image's name: "docker.io", "registry.example.com:5000" or Any
 	Configs map[string]Registry // by the host that is contacted, with its port, or Any
+
+	yields map[string]bool // directories that Write leaves to someone else's files instead of failing; see Over
 }
 
 // Mirror says where images of one registry are looked for before the registry itself.
