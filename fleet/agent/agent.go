@@ -68,6 +68,8 @@ type Config struct {
 	Dir      string
 	Versions wire.Versions
 	Proxy    func(*http.Request) (*url.URL, error) // nil: from the environment
+	// ExtraRoots returns further CAs for the hub, PEM, before each connection. It may be nil.
+	ExtraRoots func() []byte
 	// Reach is the highest role that people get here who come through the hub; access.None keeps them out.
 	Reach access.Role
 	Log   *slog.Logger

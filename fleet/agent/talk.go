@@ -74,7 +74,7 @@ func (t *talk) identity() (channel.Identity, error) {
 	if err != nil {
 		return channel.Identity{}, err
 	}
-	trust, err := id.Trust(t.cfg.Roots)
+	trust, err := t.cfg.trust(id)
 	return channel.Identity{Certificate: certificate, TLS: trust}, err
 }
 

@@ -92,7 +92,7 @@ func (a *Agent) sendVouch(ctx context.Context, v wire.Vouch) error {
 	if err != nil {
 		return err
 	}
-	trust, err := id.Trust(a.cfg.Roots)
+	trust, err := a.cfg.trust(id)
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,8 @@ type Client struct {
 	Roots []byte // by which the hub is known, PEM; empty: the authorities of the machine
 	Own   []byte // those of the hub itself, by which it is known as well, PEM: the token pins them, or the site has them since it enrolled
 	Proxy func(*http.Request) (*url.URL, error)
+	// ExtraRoots returns further CAs, PEM, which may change while the client is in use. It may be nil.
+	ExtraRoots func() []byte
 }
 
 const maxAnswer = 256 << 10
@@ -137,12 +139,21 @@ func (c Client) check(id Identity, answer wire.Enrolled) error {
 	return nil
 }
 
-func (c Client) call(ctx context.Context, method, path string, body any) (wire.Enrolled, http.Header, error) {
+func (c Client) roots() [][]byte {
 	known := [][]byte{c.Roots}
 	if len(c.Own) > 0 {
 		known = append(known, c.Own)
 	}
-	trust, err := proof.Trust(c.URL, known...)
+	if c.ExtraRoots != nil {
+		if extra := c.ExtraRoots(); len(extra) > 0 {
+			known = append(known, extra)
+		}
+	}
+	return known
+}
+
+func (c Client) call(ctx context.Context, method, path string, body any) (wire.Enrolled, http.Header, error) {
+	trust, err := proof.Trust(c.URL, c.roots()...)
 	if err != nil {
 		return wire.Enrolled{}, nil, err
 	}

@@ -93,6 +93,14 @@ func (i Identity) TLS() (tls.Certificate, error) {
 // first is what a balancer before the hub shows, and the second goes on when that is gone.
 func (i Identity) Trust(given []byte) (*tls.Config, error) { return proof.Trust(i.Hub, i.Roots, given) }
 
+// TrustAlso is Trust with further CAs, PEM. An empty extra adds none.
+func (i Identity) TrustAlso(given, extra []byte) (*tls.Config, error) {
+	if len(extra) == 0 {
+		return i.Trust(given)
+	}
+	return proof.Trust(i.Hub, i.Roots, given, extra)
+}
+
 // Leaf is the certificate.
 func (i Identity) Leaf() (*x509.Certificate, error) {
 	cert, err := x509.ParseCertificate(i.Certificate)

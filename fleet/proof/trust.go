@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"time"
 
@@ -18,6 +19,15 @@ const clockSlack = 48 * time.Hour
 // machine, and so does none at all. Several are for a hub behind a balancer that ends TLS, whose certificate is not from the hub's own authority.
 // Certificates that have just expired or are not valid yet count, because it may be our clock that is wrong.
 func Trust(hub string, roots ...[]byte) (*tls.Config, error) {
+	return trust(hub, clockSlack, roots)
+}
+
+// TrustAtAnyTime is Trust whatever this machine's clock says. It is only for asking the hub for the time.
+func TrustAtAnyTime(hub string, roots ...[]byte) (*tls.Config, error) {
+	return trust(hub, math.MaxInt64, roots)
+}
+
+func trust(hub string, slack time.Duration, roots [][]byte) (*tls.Config, error) {
 	u, err := url.Parse(hub)
 	if err != nil || u.Hostname() == "" {
 		return nil, fmt.Errorf("%q is not the address of a hub", hub)
@@ -42,17 +52,17 @@ func Trust(hub string, roots ...[]byte) (*tls.Config, error) {
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does, with a wrong clock in mind
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if s.ServerName != "" && s.ServerName != name { // a proxy that is spoken to by TLS; the machine knows it, or the same authority does
-				return verifyAny(s.PeerCertificates, s.ServerName, append([]*x509.CertPool{nil}, pools...))
+				return verifyAny(s.PeerCertificates, s.ServerName, append([]*x509.CertPool{nil}, pools...), slack)
 			}
-			return verifyAny(s.PeerCertificates, name, pools)
+			return verifyAny(s.PeerCertificates, name, pools, slack)
 		},
 	}, nil
 }
 
 // verifyAny returns nil when one of the pools has the authority of the chain.
-func verifyAny(chain []*x509.Certificate, name string, pools []*x509.CertPool) (err error) {
+func verifyAny(chain []*x509.Certificate, name string, pools []*x509.CertPool, slack time.Duration) (err error) {
 	for _, pool := range pools {
-		problem := verify(chain, name, pool, time.Now())
+		problem := verify(chain, name, pool, time.Now(), slack)
 		if problem == nil {
 			return nil
 		}
@@ -69,7 +79,7 @@ func verifyAny(chain []*x509.Certificate, name string, pools []*x509.CertPool) (
 	return err
 }
 
-func verify(chain []*x509.Certificate, name string, roots *x509.CertPool, now time.Time) error {
+func verify(chain []*x509.Certificate, name string, roots *x509.CertPool, now time.Time, slack time.Duration) error {
 	if len(chain) == 0 {
 		return errors.New("the hub shows no certificate")
 	}
@@ -90,7 +100,7 @@ func verify(chain []*x509.Certificate, name string, roots *x509.CertPool, now ti
 			options.CurrentTime = c.NotAfter
 		}
 	}
-	if d := options.CurrentTime.Sub(now).Abs(); d > clockSlack {
+	if d := options.CurrentTime.Sub(now).Abs(); d > slack {
 		return fmt.Errorf("%w (our clock says %s)", err, now.UTC().Format(time.RFC3339))
 	}
 	_, err = chain[0].Verify(options)

@@ -31,17 +31,17 @@ func TestTrustMindsAWrongClock(t *testing.T) {
 	pool := x509.NewCertPool()
 	pool.AddCert(cert)
 	for off, ok := range map[time.Duration]bool{0: true, -24 * time.Hour: true, 24 * time.Hour: true, -72 * time.Hour: false, 72 * time.Hour: false} {
-		if err := verify([]*x509.Certificate{cert}, "hub", pool, now.Add(off)); (err == nil) != ok {
+		if err := verify([]*x509.Certificate{cert}, "hub", pool, now.Add(off), clockSlack); (err == nil) != ok {
 			t.Errorf("clock wrong by %s: %v", off, err)
 		}
 	}
-	if verify([]*x509.Certificate{cert}, "other", pool, now) == nil || verify([]*x509.Certificate{cert}, "hub", x509.NewCertPool(), now) == nil {
+	if verify([]*x509.Certificate{cert}, "other", pool, now, clockSlack) == nil || verify([]*x509.Certificate{cert}, "hub", x509.NewCertPool(), now, clockSlack) == nil {
 		t.Error("name or authority does not count")
 	}
-	if err := verifyAny([]*x509.Certificate{cert}, "hub", []*x509.CertPool{x509.NewCertPool(), pool}); err != nil {
+	if err := verifyAny([]*x509.Certificate{cert}, "hub", []*x509.CertPool{x509.NewCertPool(), pool}, clockSlack); err != nil {
 		t.Errorf("one of two sets of authorities is enough: %v", err)
 	}
-	if err := verifyAny([]*x509.Certificate{cert}, "hub", []*x509.CertPool{x509.NewCertPool()}); err == nil || remedy.Of(err) == "" {
+	if err := verifyAny([]*x509.Certificate{cert}, "hub", []*x509.CertPool{x509.NewCertPool()}, clockSlack); err == nil || remedy.Of(err) == "" {
 		t.Errorf("an authority that nobody knows: %v", err)
 	}
 }
