@@ -1,0 +1,223 @@
+# Settings that apply to every node of a site. internal/settings validates what this schema cannot express.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: sitesettings.atoll.dev
+spec:
+  group: atoll.dev
+  scope: Cluster
+  names: {kind: SiteSettings, listKind: SiteSettingsList, plural: sitesettings, singular: sitesettings}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: {status: {}}
+      additionalPrinterColumns:
+        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
+        - {name: Status, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message'}
+      schema:
+        openAPIV3Schema:
+          description: SiteSettings sets registries, CAs, DNS, the HTTP proxy and NTP servers for every node of a site.
+          type: object
+          required: [spec]
+          x-kubernetes-validations:
+            - {rule: self.metadata.name == 'atoll', message: "there is one SiteSettings object, and its name is atoll"}
+          properties:
+            spec:
+              type: object
+              properties:
+                registries:
+                  description: Mirrors and credentials for image pulls, in the shape of registries.yaml.
+                  type: object
+                  properties:
+                    mirrors:
+                      description: By the registry in an image's name, or "*" for all others.
+                      type: object
+                      maxProperties: 100
+                      additionalProperties:
+                        type: object
+                        properties:
+                          endpoint:
+                            description: URLs that are tried in order, before the registry itself.
+                            type: array
+                            maxItems: 10
+                            items: {type: string, maxLength: 500, pattern: '^(https?://)?[^\s@?#/]+(/[^\s@?#]*)?$'}
+                          rewrite:
+                            description: 'A path to put before every image name, as "^(.*)$": "proxy/$1".'
+                            type: object
+                            maxProperties: 1
+                            additionalProperties: {type: string, maxLength: 255}
+                    configs:
+                      description: By the host that is contacted, with its port.
+                      type: object
+                      maxProperties: 100
+                      additionalProperties:
+                        type: object
+                        properties:
+                          auth:
+                            type: object
+                            required: [secretRef]
+                            properties:
+                              secretRef:
+                                description: A Secret in kube-system with username and password, auth, identity_token or .dockerconfigjson.
+                                type: object
+                                required: [name]
+                                properties:
+                                  name: {type: string, maxLength: 253, pattern: '^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$'}
+                          tls:
+                            type: object
+                            properties:
+                              secretRef:
+                                description: A Secret in kube-system with ca.crt, or a client certificate in tls.crt and tls.key, or both.
+                                type: object
+                                required: [name]
+                                properties:
+                                  name: {type: string, maxLength: 253, pattern: '^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$'}
+                              insecureSkipVerify:
+                                description: Accepts any certificate from this host.
+                                type: boolean
+                certificateAuthorities:
+                  description: PEM certificates that are trusted in addition to the host's, for image pulls, the hub, snapshot buckets and upgrade downloads.
+                  type: array
+                  maxItems: 16
+                  items: {type: string, maxLength: 16384, pattern: '-----BEGIN CERTIFICATE-----'}
+                dns:
+                  description: Additions to the DNS that pods use. Nodes themselves keep the host's resolver.
+                  type: object
+                  properties:
+                    hosts:
+                      description: Names with fixed addresses.
+                      type: array
+                      maxItems: 500
+                      items:
+                        type: object
+                        required: [ip, hostnames]
+                        properties:
+                          ip:
+                            type: string
+                            maxLength: 45
+                            x-kubernetes-validations:
+                              - {rule: isIP(self), message: must be an IP address}
+                          hostnames:
+                            type: array
+                            minItems: 1
+                            maxItems: 16
+                            items: {type: string, maxLength: 253, pattern: '^[A-Za-z0-9_][-.A-Za-z0-9_]*$'}
+                    forwarders:
+                      description: DNS servers by zone. The zone "." replaces the servers of the host's resolv.conf.
+                      type: array
+                      maxItems: 64
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys: [zone]
+                      items:
+                        type: object
+                        required: [zone, servers]
+                        properties:
+                          zone: {type: string, maxLength: 253, pattern: '^(\.|[A-Za-z0-9_][-.A-Za-z0-9_]*)$'}
+                          servers:
+                            description: IP addresses, each with an optional port.
+                            type: array
+                            minItems: 1
+                            maxItems: 15
+                            items: {type: string, maxLength: 53, pattern: '^([0-9.]+(:[0-9]+)?|[0-9A-Fa-f]*:[0-9A-Fa-f:.]+|\[[0-9A-Fa-f:.]+\]:[0-9]+)$'}
+                proxy:
+                  description: The HTTP proxy for image pulls, the hub, snapshot buckets and upgrade downloads.
+                  type: object
+                  required: [url]
+                  properties:
+                    url:
+                      description: Such as http://proxy.example.com:3128, without credentials.
+                      type: string
+                      maxLength: 300
+                      x-kubernetes-validations:
+                        - rule: self.matches('^https?://[^\\s@?#/]+/?$')
+                          message: must be like http://proxy.example.com:3128; credentials go into the Secret that secretRef names
+                    secretRef:
+                      description: A Secret in kube-system with username and password.
+                      type: object
+                      required: [name]
+                      properties:
+                        name: {type: string, maxLength: 253, pattern: '^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$'}
+                    noProxy:
+                      description: Hosts, domains and CIDRs to reach directly. The site's own nodes, pods and Services always are.
+                      type: array
+                      maxItems: 100
+                      items: {type: string, maxLength: 260, pattern: '^[^\s,]+$'}
+                ntp:
+                  type: object
+                  properties:
+                    servers:
+                      description: Replace the host's servers and the gateway. Each is a name or an address, with an optional port.
+                      type: array
+                      maxItems: 8
+                      items: {type: string, maxLength: 260, pattern: '^[-.:\[\]A-Za-z0-9_]+$'}
+            status:
+              type: object
+              default: {observedGeneration: 0} # so that kstatus calls a new object in progress until it has been validated
+              properties:
+                observedGeneration: {type: integer, format: int64}
+                conditions:
+                  type: array
+                  items:
+                    type: object
+                    required: [type, status]
+                    properties:
+                      type: {type: string}
+                      status: {type: string}
+                      reason: {type: string}
+                      message: {type: string}
+                      lastTransitionTime: {type: string, format: date-time}
+                      observedGeneration: {type: integer, format: int64}
+---
+# Servers validate the settings and publish the accepted ones, with their credentials, in one Secret.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: atoll:site-settings-controller
+rules:
+  - {apiGroups: [atoll.dev], resources: [sitesettings], verbs: [get, list, watch]}
+  - {apiGroups: [atoll.dev], resources: [sitesettings/status], verbs: [update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: atoll:site-settings-controller
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "atoll:site-settings-controller"}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: User, name: "system:atoll-controller"}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: atoll:site-settings-controller
+  namespace: kube-system
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [coredns-custom], verbs: [get, list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: atoll:site-settings-controller
+  namespace: kube-system
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "atoll:site-settings-controller"}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: User, name: "system:atoll-controller"}
+---
+# Nodes read that Secret and no other.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: atoll:site-settings-reader
+  namespace: kube-system
+rules:
+  - {apiGroups: [""], resources: [secrets], resourceNames: [atoll-site-settings], verbs: [get, list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: atoll:site-settings-reader
+  namespace: kube-system
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "atoll:site-settings-reader"}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "atoll:agents"}
