@@ -43,7 +43,9 @@ type Controller struct {
 	Hub func(sum string) (Source, bool)
 	// Online tells whether the hub answers this site; false without a hub.
 	Online func() bool
-	Log    *slog.Logger
+	// Download fetches binaries that have a URL; nil is http.DefaultClient.
+	Download *http.Client
+	Log      *slog.Logger
 }
 
 const (
@@ -361,7 +363,7 @@ func (c *Controller) unpacksTo(ctx context.Context, v *ClusterVersion, p Program
 
 func (c *Controller) source(p Program) (Source, error) {
 	if p.URL != "" {
-		return Source{http.DefaultClient, p.URL, p.URL, "put the binary there"}, nil
+		return Source{cmp.Or(c.Download, http.DefaultClient), p.URL, p.URL, "put the binary there"}, nil
 	}
 	if from, ok := c.Hub(p.SHA256); ok {
 		return from, nil
