@@ -5,29 +5,34 @@
 // not ready. Names outside the cluster go to the servers in the host's resolv.conf. When there are none (no WAN, no DHCP), the
 // cluster's own names still work and others fail at once.
 //
-// Files of the owner: <custom>/*.override adds directives to the main server block, <custom>/*.server adds blocks.
+// Additions come from files on the node, from K3s's ConfigMap coredns-custom and from the site's hosts and forwarders,
+// and win in that order. Each is tried in a second CoreDNS before it goes live. One that fails is reported and
+// replaced by its last good version, which is kept on disk, so an addition never takes DNS down.
 package dns
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
-	"text/template"
+	"sync"
 	"time"
 
 	"github.com/coredns/caddy"
 	"github.com/coredns/coredns/core/dnsserver"
+	"github.com/vishvananda/netlink"
 
-	// Plugins that the Corefile may use.
+	// Plugins that the Corefile may use; corefile.Plugins lists them for users.
 	_ "github.com/coredns/coredns/plugin/acl"
 	_ "github.com/coredns/coredns/plugin/bind"
 	_ "github.com/coredns/coredns/plugin/cache"
 	_ "github.com/coredns/coredns/plugin/errors"
+	_ "github.com/coredns/coredns/plugin/file"
 	_ "github.com/coredns/coredns/plugin/forward"
 	_ "github.com/coredns/coredns/plugin/hosts"
 	_ "github.com/coredns/coredns/plugin/kubernetes"
@@ -36,20 +41,53 @@ import (
 	_ "github.com/coredns/coredns/plugin/rewrite"
 	_ "github.com/coredns/coredns/plugin/template"
 
+	"github.com/atollhq/atoll/internal/corefile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
+
+// pollEvery is how soon a change of the input is noticed.
+const pollEvery = 5 * time.Second
 
 // Config is what the DNS server needs from the node.
 type Config struct {
 	Listen     func(context.Context) (netip.Addr, error) // waits for the address to listen on
 	Domain     string
 	Kubeconfig string
-	ResolvConf string // the host's; re-read every minute
-	Custom     string // folder of the owner's files
+	ResolvConf string // the host's
+	Custom     string // directory of the node's *.override and *.server files
 	// Started is called after CoreDNS has been set up, which takes klog's output for itself.
 	Started func()
 	// Publish tells the cluster that this node answers DNS on addr. It is called until it succeeds.
 	Publish func(ctx context.Context, addr netip.Addr) error
+
+	// Site returns the site's additions; nil: there are none.
+	Site func() Site
+	// StateDir keeps the last good additions; empty: a temporary directory.
+	StateDir string
+	// CheckAPI fails while the API is unreachable. A reload then waits, because it drops the cluster's names until the
+	// API has listed them again. nil: reloads never wait.
+	CheckAPI func(context.Context) error
+}
+
+// Site is what the site sets for the DNS of all its nodes.
+type Site struct {
+	Hosts      []Host
+	Forwarders []Forwarder
+	ConfigMap  map[string]string // the data of coredns-custom
+	// Clients are the pods and the nodes. Once there is any addition, only they and this node get answers.
+	Clients []netip.Prefix
+}
+
+// Host gives names a fixed address.
+type Host struct {
+	IP    string
+	Names []string
+}
+
+// Forwarder sends the queries of a zone to servers.
+type Forwarder struct {
+	Zone    string
+	Servers []string
 }
 
 // New returns the component. It is ready when queries are answered.
@@ -59,6 +97,34 @@ func New(cfg Config, log *slog.Logger) *Server { return &Server{cfg: cfg, log: l
 type Server struct {
 	cfg Config
 	log *slog.Logger
+
+	mu              sync.Mutex
+	problems, notes []error
+}
+
+// Problems returns the additions that are not in force.
+func (s *Server) Problems() []error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.problems
+}
+
+// Notes returns the parts of working additions that have no effect.
+func (s *Server) Notes() []error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.notes
+}
+
+func (s *Server) report(problems, notes []error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, err := range problems {
+		if !slices.ContainsFunc(s.problems, func(known error) bool { return known.Error() == err.Error() }) {
+			s.log.Warn("DNS settings not in force", "err", err)
+		}
+	}
+	s.problems, s.notes = problems, notes
 }
 
 // Name implements run.Component.
@@ -71,20 +137,21 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		return nil //nolint:nilerr // only when ctx has ended
 	}
 	caddy.Quiet, dnsserver.Quiet = true, true
-	corefile, err := s.corefile(addr)
-	if err != nil {
-		return err
+	live := &running{Server: s, state: s.cfg.StateDir}
+	if live.state == "" {
+		live.state, _ = os.MkdirTemp("", "atoll-dns-") // a failure shows when an addition is tried
+		defer os.RemoveAll(live.state)
 	}
-	instance, err := caddy.Start(input(corefile))
-	if err != nil {
-		return remedy.Wrap(fmt.Errorf("start DNS on %s: %w", addr, err), "stop what else holds port 53 on %s, and check the files in %s", addr, s.cfg.Custom)
+	if err := live.apply(ctx, s.read(addr)); err != nil {
+		return remedy.Wrap(fmt.Errorf("start DNS on %s: %w", addr, err), "stop what else holds port 53 on %s", addr)
 	}
-	defer func() { _ = instance.Stop() }() // a later instance replaces it
-	s.cfg.Started()
+	defer func() { stop(live.instance) }() // a reload replaces the instance
 	ready()
-	s.publish(ctx, addr)
+	var publishing sync.WaitGroup
+	defer publishing.Wait()
+	publishing.Go(func() { s.publish(ctx, addr) }) // without quorum this takes long, and reloads must not wait
 
-	tick := time.NewTicker(time.Minute)
+	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -92,19 +159,114 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 			return nil
 		case <-tick.C:
 		}
-		next, err := s.corefile(addr)
-		if err != nil || bytes.Equal(next, corefile) {
-			continue
+		if next := s.read(addr); !reflect.DeepEqual(next, live.applied) {
+			if err := live.apply(ctx, next); err != nil && ctx.Err() == nil {
+				s.report([]error{fmt.Errorf("DNS keeps its previous settings: %w", err)}, nil)
+			}
 		}
-		restarted, err := instance.Restart(input(next))
-		if err != nil {
-			s.log.Warn("DNS keeps its settings, the new ones do not work", "err", err)
-			continue
-		}
-		instance, corefile = restarted, next
-		s.cfg.Started()
-		s.log.Info("DNS settings changed", "upstreams", upstreams(s.cfg.ResolvConf))
 	}
+}
+
+// desired is all input of the Corefile.
+type desired struct {
+	base    base
+	sources []source
+	notes   []error
+}
+
+func (s *Server) read(addr netip.Addr) desired {
+	var site Site
+	if s.cfg.Site != nil {
+		site = s.cfg.Site()
+	}
+	d := desired{base: base{
+		Listen: addr, Domain: s.cfg.Domain, Upstreams: upstreams(s.cfg.ResolvConf), Hosts: site.Hosts, Forwarders: site.Forwarders,
+	}}
+	d.sources, d.notes = sources(s.cfg.Custom, site.ConfigMap)
+	if len(d.sources)+len(site.Hosts)+len(site.Forwarders) > 0 && len(site.Clients) > 0 {
+		d.base.Clients = slices.Concat(site.Clients, ownAddresses())
+	}
+	return d
+}
+
+// ownAddresses are the sources that a pod in the host's network may have. Only the first address of each interface
+// counts, so that a virtual IP that comes and goes causes no reload.
+func ownAddresses() []netip.Prefix {
+	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_V4) // an interrupted dump is corrected by the next poll
+	var own []netip.Prefix
+	seen := map[int]bool{}
+	for _, a := range addrs {
+		if addr, ok := netip.AddrFromSlice(a.IP.To4()); ok && !seen[a.LinkIndex] {
+			seen[a.LinkIndex] = true
+			own = append(own, netip.PrefixFrom(addr, addr.BitLen()))
+		}
+	}
+	return own
+}
+
+// running is the CoreDNS of one Run.
+type running struct {
+	*Server
+	state    string
+	instance *caddy.Instance
+	text     string // its Corefile
+	applied  desired
+}
+
+// apply starts or reloads CoreDNS with the additions that work.
+func (r *running) apply(ctx context.Context, d desired) error {
+	if r.instance != nil && r.cfg.CheckAPI != nil {
+		if err := r.cfg.CheckAPI(ctx); err != nil {
+			r.applied = desired{} // so that the report is replaced even if the change is undone
+			return remedy.Wrap(errors.New("the Kubernetes API is unreachable"), "the change is loaded when a server answers")
+		}
+	}
+	defer r.cfg.Started()
+	if len(d.sources) > 0 {
+		_ = os.MkdirAll(r.state, 0o700) // a failure shows in the trials
+	}
+	chosen := choose(d.sources, loadLastGood(r.state), r.state, func(additions []parsed) error {
+		return d.base.trial(ctx, r.state, additions)
+	})
+	cluster := corefile.Directive{
+		Name: "kubernetes", Args: []string{r.cfg.Domain, "in-addr.arpa", "ip6.arpa"},
+		Body: [][]string{{"kubeconfig", r.cfg.Kubeconfig}, {"pods", "insecure"}, {"fallthrough", "in-addr.arpa", "ip6.arpa"}, {"ttl", "5"}},
+	}
+	text, notes := d.base.compose(53, cluster, chosen.parsed)
+	r.applied = d
+	if err := r.load(text); err != nil {
+		if r.instance != nil {
+			return err
+		}
+		plain, _ := base{Listen: d.base.Listen, Domain: d.base.Domain, Upstreams: d.base.Upstreams}.compose(53, cluster, nil)
+		r.report([]error{fmt.Errorf("DNS runs without any addition: %w", err)}, nil)
+		return r.load(plain)
+	}
+	if ctx.Err() == nil { // otherwise trials have failed through no fault of the additions
+		if err := saveLastGood(r.state, chosen.sources); err != nil {
+			r.log.Warn("last good DNS additions not saved", "err", err)
+		}
+	}
+	r.report(chosen.problems, append(notes, d.notes...))
+	return nil
+}
+
+func (r *running) load(text string) (err error) {
+	switch {
+	case r.instance == nil:
+		r.instance, err = start(text)
+	case text != r.text:
+		var next *caddy.Instance
+		if next, err = r.instance.Restart(input(text)); next == nil {
+			err = errors.New("CoreDNS cannot load the new ones") // Restart has recovered from a panic
+		} else if r.instance = next; err == nil {
+			r.log.Info("DNS settings changed")
+		}
+	}
+	if err == nil {
+		r.text = text
+	}
+	return err
 }
 
 func (s *Server) publish(ctx context.Context, addr netip.Addr) {
@@ -119,56 +281,6 @@ func (s *Server) publish(ctx context.Context, addr netip.Addr) {
 		case <-time.After(time.Second):
 		}
 	}
-}
-
-func input(corefile []byte) caddy.Input {
-	return caddy.CaddyfileInput{Contents: corefile, Filepath: "Corefile", ServerTypeName: "dns"}
-}
-
-var corefileTemplate = template.Must(template.New("Corefile").Parse(`.:53 {
-    bind {{.Listen}}
-    errors
-    kubernetes {{.Domain}} in-addr.arpa ip6.arpa {
-        kubeconfig {{.Kubeconfig}}
-        pods insecure
-        fallthrough in-addr.arpa ip6.arpa
-        ttl 5
-    }
-{{- if .Upstreams}}
-    forward .{{range .Upstreams}} {{.}}{{end}} {
-        max_concurrent 1000
-    }
-{{- end}}
-    cache 30 {
-        disable success {{.Domain}}
-        disable denial {{.Domain}}
-    }
-    loadbalance
-{{- if .Overrides}}
-    import {{.Custom}}/*.override
-{{- end}}
-}
-{{- if .Servers}}
-import {{.Custom}}/*.server
-{{- end}}
-`))
-
-func (s *Server) corefile(addr netip.Addr) ([]byte, error) {
-	var out bytes.Buffer
-	err := corefileTemplate.Execute(&out, map[string]any{
-		"Listen": addr, "Domain": s.cfg.Domain, "Kubeconfig": s.cfg.Kubeconfig, "Upstreams": upstreams(s.cfg.ResolvConf),
-		"Custom": s.cfg.Custom, "Overrides": hasFiles(s.cfg.Custom, ".override"), "Servers": hasFiles(s.cfg.Custom, ".server"),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("render Corefile: %w", err)
-	}
-	return out.Bytes(), nil
-}
-
-// hasFiles tells whether folder has a file with that ending; an import that matches nothing would be an error.
-func hasFiles(folder, ending string) bool {
-	entries, err := os.ReadDir(folder)
-	return err == nil && slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ending) })
 }
 
 // upstreams returns the name servers of a resolv.conf. Those on loopback would be this server itself or one that pods cannot
