@@ -94,7 +94,11 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 			return g.in(p) || !slices.ContainsFunc(others, func(q schema.Problem) bool { return p.Key() == q.Key() })
 		})
 	}
-	return append(problems, refused...)
+	if problems = append(problems, refused...); len(problems) > 0 {
+		return problems
+	}
+	w.warnOfCoreDNS(o, filled, g)
+	return settingsProblems(o, filled, g)
 }
 
 // refused is what an API server says of an object, without what is known of it already.

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 
@@ -8,17 +9,21 @@ import (
 	carried "github.com/atollhq/atoll/manifests"
 )
 
-// ownKind is the file with the kind of object that every site knows besides those of Kubernetes.
-const ownKind = "cluster-version.yaml"
-
-// addOwnKind learns it.
+// addOwnKind learns the kinds that sites know besides those of Kubernetes.
 func (w *work) addOwnKind() error {
+	return errors.Join(w.addKindsOf("cluster-version.yaml"), w.addKindsOf("site-settings.yaml"))
+}
+
+func (w *work) addKindsOf(ownKind string) error {
 	data, err := fs.ReadFile(carried.Files, ownKind)
 	if err != nil {
 		return fmt.Errorf("read the kinds of atoll: %w", err)
 	}
 	objects, findings := parseObjects(ownKind, data)
 	for _, o := range objects {
+		if o.kind() != "CustomResourceDefinition" {
+			continue
+		}
 		if err := w.kinds.Add(o.data); err != nil {
 			findings = append(findings, repo.Finding{File: ownKind, Text: err.Error()})
 		}
