@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -14,12 +15,15 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/agent"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/internal/egress"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -47,13 +51,11 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	proxy := http.ProxyFromEnvironment
+	var fixedProxy *url.URL
 	if !cfg.HubProxy.IsEmpty() {
-		u, err := url.Parse(cfg.HubProxy.Reveal())
-		if err != nil {
+		if fixedProxy, err = url.Parse(cfg.HubProxy.Reveal()); err != nil {
 			return nil, errors.New("hub-proxy is not the address of a proxy")
 		}
-		proxy = http.ProxyURL(u)
 	}
 	most, _ := access.ParseRole(cfg.HubReach) // off is none
 	return func(host node.Host) ([]component.Component, func() []error, error) {
@@ -72,36 +74,55 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 			name = host.SiteName
 		}
 		log := host.Log.With("component", "fleet-agent")
+		leading := func() bool { _, leads := host.Leads(); return leads }
+		kube := &rest.Config{Host: host.API, TLSClientConfig: rest.TLSClientConfig{CAFile: host.APIAuthority, CertFile: host.APICertificate, KeyFile: host.APICertificate}}
+		core, err := corev1client.NewForConfig(kube)
+		if err != nil {
+			return nil, nil, err
+		}
+		routes := hubRoutes{fixed: fixedProxy, egress: host.Egress}
+		failover := &egress.Failover{
+			Configured: routes.configured, Active: leading, Record: hubRouteRecord{core.Secrets(metav1.NamespaceSystem)}, Log: log,
+		}
+		extraRoots := func() []byte { return []byte(failover.Route().CAs) }
+		hubClient := enrol.Client{URL: hub, Roots: roots, ExtraRoots: extraRoots, Proxy: routes.proxy(failover.Route)}
 		var a *agent.Agent
 		keeper, err := enrol.NewKeeper(enrol.KeeperConfig{
-			Client: enrol.Client{URL: hub, Roots: roots, Proxy: proxy}, Token: text, Made: made, Site: name, Node: host.NodeName,
+			Client: hubClient, Token: text, Made: made, Site: name, Node: host.NodeName,
 			File: filepath.Join(dir, "identity.json"), Shared: agent.Value{KV: kv, Key: "identity"}, Secret: []byte(host.SiteToken),
-			Leading: func() bool { _, leads := host.Leads(); return leads }, Changed: func() { a.Retry() }, Log: log,
+			Leading: leading, Changed: func() { a.Retry() }, Log: log,
 		})
 		if err != nil {
 			return nil, nil, err
 		}
 		a, err = agent.New(agent.Config{
-			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Proxy: proxy, Reach: most, Log: log,
-			Kube:     &rest.Config{Host: host.API, TLSClientConfig: rest.TLSClientConfig{CAFile: host.APIAuthority, CertFile: host.APICertificate, KeyFile: host.APICertificate}},
+			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Reach: most, Log: log,
+			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots,
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
 		if err != nil {
 			return nil, nil, err
 		}
+		failover.Link = a
+		host.OfferTime(func(ctx context.Context) (time.Time, error) {
+			client := hubClient
+			id, _ := keeper.Identity()
+			client.Own = id.Roots
+			return client.Time(ctx)
+		})
 		host.OfferPrograms(func(sum string) rolling.Source {
 			return rolling.Source{
 				Client: &http.Client{Transport: a}, URL: agent.ProgramURL(sum), Name: "the hub", Remedy: "put the program with the SHA-256 " + sum + " into the hub's folder of --binaries",
 			}
 		}, a.Online)
 		troubles := func() []error {
-			out := a.Troubles()
+			out := append(failover.Problems(), a.Troubles()...)
 			if err := keeper.Problem(); err != nil {
 				out = append(out, fmt.Errorf("hub: %w", err))
 			}
 			return out
 		}
-		return []component.Component{keeper, a}, troubles, nil
+		return []component.Component{keeper, a, failover}, troubles, nil
 	}, nil
 }
 

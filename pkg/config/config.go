@@ -76,7 +76,7 @@ type Config struct {
 	NodeTaints            []Taint           `name:"node-taint" group:"node" value:"KEY=VALUE:EFFECT" split:"," help:"taint to register the node with"`
 	ProtectKernelDefaults bool              `name:"protect-kernel-defaults" group:"node" help:"refuse to start if kernel settings differ from what the kubelet needs, instead of changing them"`
 	ResolvConf            string            `name:"resolv-conf" env:"ATOLL_RESOLV_CONF" group:"node" value:"FILE" default:"the host's, if it names a server that pods can reach" help:"resolv.conf that pods inherit"`
-	NTPServers            []string          `name:"ntp-server" group:"node" value:"ADDRESS" split:"," default:"the default gateway, and pool.ntp.org" help:"NTP server to compare the clock with; none turns it off"`
+	NTPServers            []string          `name:"ntp-server" group:"node" value:"ADDRESS" split:"," default:"the site's, else the host's and the default gateway" help:"NTP server to compare the clock with; none turns it off"`
 	KubeletArgs           []string          `name:"kubelet-arg" group:"arguments" value:"NAME=VALUE" help:"extra flag for the kubelet"`
 	KubeProxyArgs         []string          `name:"kube-proxy-arg" group:"arguments" value:"NAME=VALUE" help:"extra flag for kube-proxy"`
 

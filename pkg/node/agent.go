@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -59,9 +60,9 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	n.addLANWatch()
 	n.group.Add(lean.New(n.log))
 	n.group.Add(lean.NewSlack(n.log))
-	times := serverTimes(agent)
+	times := clocksync.Joined(agent)
 	if finder != nil {
-		times = boxTimes(finder)
+		times = clocksync.Discovered(finder)
 	}
 	n.group.Add(n.timeWatchOfAgent(times))
 	n.group.Add(n.upgrades.Component(n.trying))
@@ -70,7 +71,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	}
 	// The rest can only be made when the cluster's facts are known, so this part runs a group of its own.
 	n.group.Add(run.Func("member", func(ctx context.Context, ready func()) error {
-		n.awaitClock(ctx)
+		n.time.AwaitPlausible(ctx)
 		cluster, err := agent.Join(ctx)
 		if err == nil {
 			ready()

@@ -34,7 +34,7 @@ func (n *Node) addDNS(g *run.Group, network *cni.Network, site *run.Handle) {
 }
 
 func (n *Node) dns(network *cni.Network) run.Component {
-	return dns.New(dns.Config{
+	server := dns.New(dns.Config{
 		Listen: func(ctx context.Context) (netip.Addr, error) {
 			cidr, err := network.PodCIDR(ctx)
 			if err != nil {
@@ -43,11 +43,34 @@ func (n *Node) dns(network *cni.Network) run.Component {
 			return cni.Gateway(cidr), nil
 		},
 		Domain: n.cfg.ClusterDomain, Kubeconfig: n.dnsKubeconfig(), ResolvConf: n.hostResolvConf(), Custom: "/etc/atoll/dns",
-		Started: n.kubeLog.Reclaim,
+		Started: n.kubeLog.Reclaim, Site: n.siteDNS, StateDir: n.paths.DNSState,
+		CheckAPI: func(ctx context.Context) error {
+			return n.asAgent.Discovery().RESTClient().Get().AbsPath("/version").Timeout(3 * time.Second).Do(ctx).Error()
+		},
 		Publish: func(ctx context.Context, addr netip.Addr) error {
 			return publishDNS(ctx, n.asAgent, n.cfg.NodeName, addr)
 		},
 	}, n.log)
+	n.trouble(server.Problems)
+	n.advise(server.Notes)
+	return server
+}
+
+func (n *Node) siteDNS() dns.Site {
+	d := n.settings.Current()
+	site := dns.Site{ConfigMap: d.CoreDNS, Clients: []netip.Prefix{n.cfg.ClusterCIDR}}
+	for _, addr := range d.Nodes {
+		site.Clients = append(site.Clients, netip.PrefixFrom(addr, addr.BitLen()))
+	}
+	for _, h := range d.Accepted.Spec.DNS.Hosts {
+		site.Hosts = append(site.Hosts, dns.Host{IP: h.IP, Names: h.Hostnames})
+	}
+	for _, f := range d.Accepted.Spec.DNS.Forwarders {
+		if f.Zone != "." || n.cfg.ResolvConf == "" { // --resolv-conf wins
+			site.Forwarders = append(site.Forwarders, dns.Forwarder(f))
+		}
+	}
+	return site
 }
 
 // dnsKubeconfig is the identity of the DNS server: one of its own on servers; agents have one identity for all that is not upstream's.

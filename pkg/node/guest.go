@@ -1,9 +1,12 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
+	"time"
 
+	"github.com/atollhq/atoll/internal/egress"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -21,7 +24,11 @@ type Host struct {
 	Leads func() (term uint64, ok bool)
 	// OfferPrograms takes the place from which programs of other versions come, by their SHA-256, and what tells whether it answers.
 	OfferPrograms func(from func(sum string) rolling.Source, online func() bool)
-	Log           *slog.Logger
+	// Egress returns the proxy and the extra CAs in force.
+	Egress func() egress.Policy
+	// OfferTime takes a clock outside the site, which is asked when no NTP server answers.
+	OfferTime func(now func(context.Context) (time.Time, error))
+	Log       *slog.Logger
 }
 
 // Guest makes parts of a server that this package does not know, such as the agent of the fleet service, and says what troubles them.
@@ -36,7 +43,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, api *run.Handle) error 
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
-			Leads: site.store.Leading, Log: n.log,
+			Leads: site.store.Leading, Egress: n.egress, OfferTime: n.upstream.UseHub, Log: n.log,
 			OfferPrograms: func(from func(sum string) rolling.Source, online func() bool) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -25,11 +25,14 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/internal/endpoints"
+	"github.com/atollhq/atoll/internal/settings/store"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
@@ -64,6 +67,11 @@ type Node struct {
 	name     registration.Name
 	trying   bool // the program is new, and has to show that it works
 
+	settings *store.Store
+	pulls    *imagepull.Manager
+	upstream *timesync.Upstream
+	subnet   func() netip.Prefix // of addr, once that is known
+
 	bundle *bundle.Bundle
 	// Our own parts reach the API with the identity that their work needs, and no more.
 	asKubelet, asAgent, asController kubernetes.Interface
@@ -76,13 +84,12 @@ type Node struct {
 
 	machine func() error // waits for what prepareMachine returns
 
-	mu         sync.Mutex
-	host       []status.Problem // what the check of the machine at the start found
-	pkiNow     []pki.Problem
-	registries error             // why the owner's registries.yaml is not in force
-	member     *run.Group        // the parts of an agent that has joined
-	site       *deploy.Manifests // of a server, once it is made
-	time       *timesync.Watcher
+	mu     sync.Mutex
+	host   []status.Problem // what the check of the machine at the start found
+	pkiNow []pki.Problem
+	member *run.Group        // the parts of an agent that has joined
+	site   *deploy.Manifests // of a server, once it is made
+	time   *clocksync.Keeper
 
 	servers func(context.Context) []status.Server // of the site; nil on an agent
 	guests  []Guest
@@ -97,6 +104,8 @@ func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	paths := layout.New(cfg.DataDir)
 	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: newVIPAddress(cfg, paths.VIP)}
 	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIP: n.vip.Get, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
+	n.settings = store.New(paths.SiteSettings, log)
+	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })
 	return n
 }
 
@@ -111,6 +120,9 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 		}
 	}
 	lean.Start(lean.Room)
+	if err := n.loadSiteSettings(); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(n.cfg.DataDir, 0o755); err != nil {
 		return remedy.Wrap(fmt.Errorf("make the data directory: %w", err), "make it writable, or choose another with --data-dir")
 	}

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -27,7 +28,7 @@ func (n *Node) rangesTrouble() []error {
 // lanOf are the addresses of the LAN that a node cannot do without: its own and the router's.
 func lanOf(addr netip.Addr) []netip.Addr {
 	addrs := []netip.Addr{addr}
-	if text, ok := defaultGateway(); ok {
+	if text, ok := nodeip.DefaultGateway(); ok {
 		if gateway, err := netip.ParseAddr(text); err == nil {
 			addrs = append(addrs, gateway)
 		}

@@ -2,16 +2,15 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/settings"
+	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
 	"github.com/atollhq/atoll/pkg/runtime/images"
-	"github.com/atollhq/atoll/pkg/runtime/registries"
 )
 
 // addRuntime adds what holds containers. It comes before the API, so that it stops after it: until then the kubelet looks at
@@ -54,54 +53,14 @@ func (n *Node) containerd() run.Component {
 			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.ContainerdImports,
 		},
 		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),
+		Environ: func() []string { return n.pulls.Prepare() },
 	}, n.log)
-	n.trouble(n.registriesTrouble)
-	return run.Func(daemon.Name(), func(ctx context.Context, ready func()) error {
-		n.useRegistries()
-		return daemon.Run(ctx, ready)
-	})
-}
-
-// useRegistries puts the owner's registries.yaml into force. A mistake in it is no reason to leave pods off after a power cut, for their images are here: what
-// was right before stays, and the status tells.
-func (n *Node) useRegistries() {
-	err := n.writeRegistries()
-	if err != nil {
-		err = fmt.Errorf("images are pulled as before, until atoll starts with a file that is right: %w", err)
-		n.log.Warn("registries not changed", "err", err, "try", remedy.Of(err))
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.registries = err
-}
-
-func (n *Node) registriesTrouble() []error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.registries == nil {
-		return nil
-	}
-	return []error{n.registries}
-}
-
-// writeRegistries brings the owner's registries.yaml into the form that containerd reads.
-func (n *Node) writeRegistries() error {
-	r, err := registries.Load(n.cfg.PrivateRegistry)
-	if err != nil {
-		return err
-	}
-	if err := r.CheckFiles(); err != nil {
-		n.log.Warn("pulls from a registry will fail", "err", err, "try", remedy.Of(err))
-	}
-	if err := r.Write(n.paths.Registries); err != nil {
-		return err
-	}
-	imports := filepath.Dir(n.paths.ContainerdImports)
-	if err := os.MkdirAll(imports, 0o700); err != nil {
-		return fmt.Errorf("make containerd's directory: %w", err)
-	}
-	_, err = r.WriteAuth(filepath.Join(imports, "registries.toml"))
-	return err
+	n.pulls = imagepull.New(imagepull.Config{
+		File: n.cfg.PrivateRegistry, Site: func() settings.Resolved { return n.settings.Current().Accepted }, Egress: n.egress,
+		HostsDir: n.paths.Registries, AuthFile: n.paths.RegistryAuth, StateDir: n.paths.PullState, Restart: daemon.Restart,
+	}, n.log)
+	n.trouble(n.pulls.Problems)
+	return daemon
 }
 
 func (n *Node) containerdLogLevel() string {

@@ -36,7 +36,7 @@ import (
 // RunServer runs a server until ctx ends or a part fails that cannot be started again.
 func (n *Node) RunServer(ctx context.Context) error {
 	began := time.Now()
-	plan, err := backup.NewPlan(n.cfg)
+	plan, err := backup.NewPlan(n.cfg, n.egress)
 	if err != nil {
 		return err
 	}
@@ -90,9 +90,9 @@ func (n *Node) RunServer(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		n.awaitClock(ctx) // by now the others are known, who may know the time
+		n.time.AwaitPlausible(ctx) // by now the others are known, who may know the time
 		if n.blank.Load() && membership.Joined {
-			n.awaitSiteTime(ctx)
+			n.time.AwaitSite(ctx)
 		}
 		n.blank.Store(false)
 		ready()
@@ -191,6 +191,9 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	n.addWorkload(parts, unpacked, claimed, api, own)
 	n.addServices(parts, own)
 	if err := n.addIngress(parts, unpacked, own, site); err != nil {
+		return err
+	}
+	if err := n.addSiteSettingsController(parts, site, own); err != nil {
 		return err
 	}
 	parts.Add(n.forgetFormerBoxes(site), run.Needs(own))

@@ -3,10 +3,12 @@ package node
 import (
 	"context"
 	"fmt"
+	"net/http"
 
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/egress"
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/run"
@@ -29,7 +31,8 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 	n.mu.Unlock()
 	controller := &rolling.Controller{
 		Versions: versions, API: n.asController, Client: status.Client(StatusSocket), Here: n.upgrades.OpenBinary, Shelf: n.upgrades.Shelf(), Log: n.log,
-		Report: func(ctx context.Context) (status.Report, error) { return status.Ask(ctx, StatusSocket) },
+		Download: &http.Client{Transport: &egress.Transport{Policy: n.egress}},
+		Report:   func(ctx context.Context) (status.Report, error) { return status.Ask(ctx, StatusSocket) },
 		Save: func(ctx context.Context) error {
 			_, err := n.snapshotMaker(site, plan).Save(ctx, rolling.Snapshot)
 			return err

@@ -19,7 +19,8 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 		n.trouble(volumes.Problems)
 		g.Add(volumes, run.Needs(site), run.Restartable())
 	}
-	g.Add(n.kubelet(), run.Needs(api, loader), run.Lingers())
+	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
+	g.Add(n.kubelet(), run.Needs(api, loader, configured), run.Lingers())
 	n.addKubeProxy(g, api, unpacked)
 }
 

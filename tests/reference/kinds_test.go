@@ -20,7 +20,7 @@ const kindsIntro = `# Kinds
 
 <!-- Generated from the CRDs in manifests/ and the types in fleet/api by scripts/reference. Do not edit. -->
 
-The hub serves the kinds of the group ` + "`fleet.atoll.dev`" + `. Each site serves ClusterVersion. None of them is
+The hub serves the kinds of the group ` + "`fleet.atoll.dev`" + `. Each site serves ClusterVersion and SiteSettings. None of them is
 namespaced. ` + "`kubectl explain KIND`" + ` prints the same descriptions. The files of a fleet repository have
 [their own reference](repository.md).
 
@@ -52,7 +52,7 @@ func kindsPage(t *testing.T) string {
 		{"Site", api.GroupVersion.String(), types[api.Site{}.OpenAPIModelName()].Schema},
 		{"AppReport", api.GroupVersion.String(), types[api.AppReport{}.OpenAPIModelName()].Schema},
 	}
-	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml") {
+	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml", "manifests/site-settings.yaml") {
 		var d definition
 		must(t, yaml.Unmarshal([]byte(read(t, file)), &d))
 		for _, v := range d.Spec.Versions {

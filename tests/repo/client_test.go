@@ -31,6 +31,7 @@ func TestClientIsPortable(t *testing.T) {
 			files, ignored, imports := fields[1], fields[2], fields[3]
 			switch {
 			case !ours:
+			case dir == "pkg/runtime/registries": // validates the registries of SiteSettings, and runs nothing
 			case withinAny(dir, servers):
 				t.Errorf("%s: the client imports %s", goos, dir)
 			case strings.Contains(ignored, "_linux.go") && !strings.Contains(files, "_other.go"):

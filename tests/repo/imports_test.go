@@ -17,35 +17,36 @@ const (
 )
 
 // leaves know nothing of Kubernetes sites; anything may use them.
-var leaves = []string{"internal/ingress/annotation", "internal/term", "internal/versioned", "pkg/argument", "pkg/atomicfile", "pkg/config", "pkg/lean", "pkg/remedy", "pkg/retry", "pkg/run", "pkg/status", "pkg/version", "pkg/vfs", "manifests"}
+var leaves = []string{"internal/corefile", "internal/ingress/annotation", "internal/term", "internal/versioned", "pkg/argument", "pkg/atomicfile", "pkg/config", "pkg/lean", "pkg/remedy", "pkg/retry", "pkg/run", "pkg/status", "pkg/version", "pkg/vfs", "manifests"}
 
 // neighbours may import one another although both are features. The key is "importer -> imported".
 var neighbours = exceptions{
-	"pkg/formation -> pkg/pki":                   "joining a site is being given certificates by its authorities",
-	"pkg/network/apiproxy -> pkg/pki":            "its test wants the certificates that nodes have",
-	"pkg/kube/apiserver -> pkg/kube/process":     "upstream's settings per process belong to all of pkg/kube",
-	"pkg/kube/controllers -> pkg/kube/process":   "as above",
-	"pkg/kube/controlplane -> pkg/kube/process":  "as above",
-	"pkg/kube/controlplane -> pkg/datastore":     "its test runs on a real one",
-	"pkg/kube/controlplane -> pkg/pki":           "its test wants the certificates that the hub has",
-	"pkg/kube/controlplane -> pkg/kube/election": "the controllers beside the hub's API are elected like those of a site",
-	"pkg/kube/kubelet -> pkg/kube/process":       "as above",
-	"pkg/kube/metrics -> pkg/kube/process":       "as above",
-	"pkg/kube/proxy -> pkg/kube/process":         "as above",
-	"pkg/kube/apiserver -> pkg/kube/boot":        "the API servers of a site and of a hub begin in the same way",
-	"pkg/kube/controlplane -> pkg/kube/boot":     "as above",
-	"pkg/kube/apiserver -> pkg/pki":              "certificates say of which node an agent is",
-	"pkg/kube/apiserver -> pkg/datastore":        "its test runs on a real one",
-	"fleet/cli -> pkg/formation/sitetoken":       "the client generates the site token, so that the hub never sees it",
-	"fleet/agent -> pkg/kube/apiserver":          "its test wants the API of a site, with Deployments and Jobs",
-	"fleet/agent -> pkg/kube/controllers":        "as above",
+	"internal/settings -> pkg/runtime/registries": "a site's registries follow the rules of registries.yaml",
+	"pkg/formation -> pkg/pki":                    "joining a site is being given certificates by its authorities",
+	"pkg/network/apiproxy -> pkg/pki":             "its test wants the certificates that nodes have",
+	"pkg/kube/apiserver -> pkg/kube/process":      "upstream's settings per process belong to all of pkg/kube",
+	"pkg/kube/controllers -> pkg/kube/process":    "as above",
+	"pkg/kube/controlplane -> pkg/kube/process":   "as above",
+	"pkg/kube/controlplane -> pkg/datastore":      "its test runs on a real one",
+	"pkg/kube/controlplane -> pkg/pki":            "its test wants the certificates that the hub has",
+	"pkg/kube/controlplane -> pkg/kube/election":  "the controllers beside the hub's API are elected like those of a site",
+	"pkg/kube/kubelet -> pkg/kube/process":        "as above",
+	"pkg/kube/metrics -> pkg/kube/process":        "as above",
+	"pkg/kube/proxy -> pkg/kube/process":          "as above",
+	"pkg/kube/apiserver -> pkg/kube/boot":         "the API servers of a site and of a hub begin in the same way",
+	"pkg/kube/controlplane -> pkg/kube/boot":      "as above",
+	"pkg/kube/apiserver -> pkg/pki":               "certificates say of which node an agent is",
+	"pkg/kube/apiserver -> pkg/datastore":         "its test runs on a real one",
+	"fleet/cli -> pkg/formation/sitetoken":        "the client generates the site token, so that the hub never sees it",
+	"fleet/agent -> pkg/kube/apiserver":           "its test wants the API of a site, with Deployments and Jobs",
+	"fleet/agent -> pkg/kube/controllers":         "as above",
 }
 
 // families are features in several folders that are written for one another.
 var families = []string{"internal/ingress", "pkg/datastore", "pkg/formation", "pkg/node", "pkg/upgrade"}
 
 // fleetMayUse is what of pkg the fleet service builds on, besides the leaves.
-var fleetMayUse = []string{"internal/ingress/gateway/crd", "pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
+var fleetMayUse = []string{"internal/ingress/gateway/crd", "internal/settings", "pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
 
 // brokenImports checks every import of a package of this repository, and of Kubernetes' internals.
 func brokenImports(tr tree) []string {

@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/atollhq/atoll/internal/egress"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/snapshot"
@@ -25,7 +26,7 @@ type Plan struct {
 }
 
 // NewPlan parses the snapshot settings of cfg.
-func NewPlan(cfg config.Config) (p Plan, err error) {
+func NewPlan(cfg config.Config, policy func() egress.Policy) (p Plan, err error) {
 	if !cfg.DisableSnapshots {
 		if p.Schedule, err = snapshot.ParseSchedule(cfg.SnapshotSchedule); err != nil {
 			return p, err
@@ -34,12 +35,12 @@ func NewPlan(cfg config.Config) (p Plan, err error) {
 	if p.Recipients, err = snapshot.ParseRecipients(cfg.SnapshotRecipients); err != nil || cfg.SnapshotS3 == "" {
 		return p, err
 	}
-	p.Bucket, err = newBucket(cfg)
+	p.Bucket, err = newBucket(cfg, policy)
 	return p, err
 }
 
 // newBucket returns the S3 bucket for off-site copies.
-func newBucket(cfg config.Config) (*snapshot.Bucket, error) {
+func newBucket(cfg config.Config, policy func() egress.Policy) (*snapshot.Bucket, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone() //nolint:forcetypeassert // net/http guarantees the type
 	if cfg.SnapshotS3CAFile != "" {
 		text, err := os.ReadFile(cfg.SnapshotS3CAFile)
@@ -52,5 +53,10 @@ func newBucket(cfg config.Config) (*snapshot.Bucket, error) {
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
-	return snapshot.NewBucket(cfg.SnapshotS3, cfg.SnapshotS3Region, func() (snapshot.Keys, error) { return snapshot.ReadKeys(cfg.SnapshotS3Keys) }, transport)
+	bucket, err := snapshot.NewBucket(cfg.SnapshotS3, cfg.SnapshotS3Region, func() (snapshot.Keys, error) { return snapshot.ReadKeys(cfg.SnapshotS3Keys) }, transport)
+	if err != nil {
+		return nil, err
+	}
+	bucket.Client.Transport = &egress.Transport{Policy: policy, Base: transport}
+	return bucket, nil
 }

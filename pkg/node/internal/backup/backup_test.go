@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/egress"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -132,11 +133,11 @@ func TestBucketOfTheOwner(t *testing.T) {
 		}
 	}
 	cfg := config.Default()
-	if plan, err := backup.NewPlan(cfg); err != nil || plan.Bucket != nil {
+	if plan, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} }); err != nil || plan.Bucket != nil {
 		t.Errorf("nobody named one: %v, %v", plan.Bucket, err)
 	}
 	cfg.SnapshotS3, cfg.SnapshotS3Keys, cfg.SnapshotS3CAFile = storage.URL+"/backups/shop", keys, caFile
-	plan, err := backup.NewPlan(cfg)
+	plan, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +149,7 @@ func TestBucketOfTheOwner(t *testing.T) {
 		t.Errorf("it was asked with %q", authorization)
 	}
 	cfg.SnapshotS3CAFile = keys
-	if _, err := backup.NewPlan(cfg); err == nil || remedy.Of(err) == "" || strings.Contains(err.Error(), "topsecret") {
+	if _, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} }); err == nil || remedy.Of(err) == "" || strings.Contains(err.Error(), "topsecret") {
 		t.Errorf("a file that is no certificate: %v", err)
 	}
 }

@@ -58,6 +58,9 @@ type Paths struct {
 	HomeUplink                   string // the interface on the site's LAN
 	ResolvConf                   string
 	Ingress                      string // the ingress proxy's routes, control sockets and log
+	SiteSettings                 string // the node's copy of the published settings
+	RegistryAuth                 string // matches ContainerdImports
+	PullState, DNSState          string
 }
 
 // New returns the paths under the data directory data.
@@ -101,5 +104,9 @@ func New(data string) Paths {
 		HomeUplink:        agent("etc", "interface"),
 		ResolvConf:        agent("etc", "resolv.conf"),
 		Ingress:           agent("ingress"),
+		SiteSettings:      agent("etc", "site-settings.json"),
+		RegistryAuth:      agent("etc", "containerd", "config.d", "registries.toml"),
+		PullState:         agent("etc", "containerd", "pull"),
+		DNSState:          agent("etc", "dns"),
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package clocksync
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -27,20 +26,20 @@ func TestAwaitClock(t *testing.T) {
 		{"a clock that may be right", 0, 0, 0},
 		{"1970, set by another node", -30 * 365 * 24 * time.Hour, 3 * time.Second, 3 * time.Second},
 		{"2099, set by another node", 73 * 365 * 24 * time.Hour, 5 * time.Second, 5 * time.Second},
-		{"1970, and nobody knows better", -30 * 365 * 24 * time.Hour, 0, clockPatience},
+		{"1970, and nobody knows better", -30 * 365 * 24 * time.Hour, 0, Patience},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var off atomic.Int64
 				off.Store(int64(row.off))
-				n := &Node{log: slog.New(slog.DiscardHandler), clock: &pki.Clock{
+				k := New(timesync.Config{}, &pki.Clock{
 					Built: time.Now(), Now: func() time.Time { return time.Now().Add(time.Duration(off.Load())) }, Synchronised: func() bool { return false },
-				}}
+				}, slog.New(slog.DiscardHandler))
 				if row.setIn > 0 {
 					time.AfterFunc(row.setIn, func() { off.Store(0) })
 				}
 				began := time.Now()
-				n.awaitClock(context.Background())
+				k.AwaitPlausible(context.Background())
 				if took := time.Since(began); took < row.waits || took > row.waits+time.Second {
 					t.Errorf("it waited %s, want %s", took, row.waits)
 				}
@@ -71,59 +70,42 @@ func TestClockIsConfirmed(t *testing.T) {
 				t.Fatal(err)
 			}
 			never := func() bool { return false }
-			n := &Node{log: slog.New(slog.DiscardHandler), clock: &pki.Clock{Built: time.Now().Add(-time.Hour), File: file, Synchronised: never}}
-			w := timesync.New(timesync.Config{
+			clock := &pki.Clock{Built: time.Now().Add(-time.Hour), File: file, Synchronised: never}
+			w := New(timesync.Config{
 				Sources: func() []timesync.Source { return []timesync.Source{ntpSays(row.off)} }, Synchronised: never, Set: func(time.Time) error { return errors.New("not in a test") },
-			}, n.log)
-			n.watchTime(w)
-			if _, wrong := n.clock.Problem(); !wrong {
+			}, clock, slog.New(slog.DiscardHandler))
+			if _, wrong := clock.Problem(); !wrong {
 				t.Error("the clock is believed before anybody was asked")
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			if err := w.Run(ctx, cancel); err != nil { // one round
 				t.Fatal(err)
 			}
-			if p, wrong := n.clock.Problem(); wrong != row.wrong {
+			if p, wrong := clock.Problem(); wrong != row.wrong {
 				t.Errorf("the clock is wrong: %v, want %v (%s)", wrong, row.wrong, p.Text)
 			}
 		})
 	}
 }
 
-func TestNTPServers(t *testing.T) {
-	const router = "192.0.2.1"
-	for _, row := range []struct {
-		name    string
-		owner   []string
-		gateway string
-		agree   []string
-		want    string
-	}{
-		{"nothing is known", nil, router, nil, router + " " + publicNTP},
-		{"the other boxes agree", nil, router, []string{"node n2", "node n3"}, router + " " + publicNTP},
-		{"the router tells the time", nil, router, []string{"node n2", "ntp " + router}, router},
-		{"no router", nil, "", []string{"node n2"}, publicNTP},
-		{"the owner's", []string{"time.example"}, router, nil, "time.example"},
-		{"none", []string{"None"}, router, nil, ""},
-	} {
-		if got := strings.Join(ntpServers(row.owner, row.gateway, row.agree), " "); got != row.want {
-			t.Errorf("%s: %q, want %q", row.name, got, row.want)
-		}
-	}
-}
-
 // The time that a clock had which was ahead is forgotten when it is set right: the next start shall not wait for a clock that is well.
 func TestClockStepped(t *testing.T) {
 	off := 365 * 24 * time.Hour
-	n := &Node{log: slog.New(slog.DiscardHandler), clock: &pki.Clock{
+	clock := &pki.Clock{
 		Built: time.Now().Add(-time.Hour), File: filepath.Join(t.TempDir(), "time"), Now: func() time.Time { return time.Now().Add(off) }, Synchronised: func() bool { return false },
-	}}
-	if err := n.clock.Save(n.clock.Read()); err != nil {
+	}
+	if err := clock.Save(clock.Read()); err != nil {
 		t.Fatal(err)
 	}
-	off = 0
-	n.clockStepped()
-	if p, wrong := n.clock.Problem(); wrong {
+	k := New(timesync.Config{
+		Sources: func() []timesync.Source { return []timesync.Source{ntpSays(-off)} }, Now: clock.Now, Synchronised: clock.Synchronised,
+		Set: func(time.Time) error { off = 0; return nil },
+	}, clock, slog.New(slog.DiscardHandler))
+	ctx, cancel := context.WithCancel(t.Context())
+	if err := k.Run(ctx, cancel); err != nil || off != 0 { // one round
+		t.Fatalf("the clock is off by %s: %v", off, err)
+	}
+	if p, wrong := clock.Problem(); wrong {
 		t.Errorf("the clock is right, and the status says: %s", p.Text)
 	}
 }
@@ -144,22 +126,20 @@ func TestAwaitSiteTime(t *testing.T) {
 		ahead   time.Duration // of the site
 		sources int
 		waits   time.Duration
-	}{{"the same time", 0, 1, 0}, {"two hours ahead", -2 * time.Hour, 1, 0}, {"nobody answers", 0, 0, clockPatience}} {
+	}{{"the same time", 0, 1, 0}, {"two hours ahead", -2 * time.Hour, 1, 0}, {"nobody answers", 0, 0, Patience}} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var ahead atomic.Int64
 				ahead.Store(int64(row.ahead))
-				n := &Node{log: slog.New(slog.DiscardHandler), clock: &pki.Clock{}}
-				n.blank.Store(true)
-				n.watchTime(timesync.New(timesync.Config{
-					Sources: func() []timesync.Source { return []timesync.Source{siteSays{&ahead}}[:row.sources] }, Blank: n.blank.Load,
+				k := New(timesync.Config{
+					Sources: func() []timesync.Source { return []timesync.Source{siteSays{&ahead}}[:row.sources] }, Blank: func() bool { return true },
 					Synchronised: func() bool { return false }, Set: func(time.Time) error { ahead.Store(0); return nil },
-				}, n.log))
+				}, &pki.Clock{}, slog.New(slog.DiscardHandler))
 				ctx, cancel := context.WithCancel(t.Context())
 				done := make(chan error)
-				go func() { done <- n.time.Run(ctx, func() {}) }()
+				go func() { done <- k.Run(ctx, func() {}) }()
 				began := time.Now()
-				n.awaitSiteTime(ctx)
+				k.AwaitSite(ctx)
 				if took := time.Since(began); took < row.waits || took > row.waits+time.Second || ahead.Load() != 0 {
 					t.Errorf("it waited %s, want %s, and is off by %s", took, row.waits, time.Duration(ahead.Load()))
 				}
