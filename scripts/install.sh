@@ -46,9 +46,9 @@ quote() { printf "'%s'" "$(printf '%s' "$1" | sed "s/'/'\\\\''/g")"; }
 # why_io MESSAGE turns a write error into a remedy.
 why_io() {
     case $1 in
-    *[Rr]ead-only*) echo "the file system is read-only: make it writable, or choose another folder with INSTALL_ATOLL_BIN_DIR or INSTALL_ATOLL_SYSTEMD_DIR" ;;
-    *[Nn]o\ space*) echo "the disk is full: free some space (the program needs about 300 MiB while it is installed), then run this again" ;;
-    *) echo "make the folder writable for root, then run this again" ;;
+    *[Rr]ead-only*) echo "the file system is read-only: make it writable, or choose another directory with INSTALL_ATOLL_BIN_DIR or INSTALL_ATOLL_SYSTEMD_DIR" ;;
+    *[Nn]o\ space*) echo "the disk is full: free some space (the binary needs about 300 MiB while it is installed), then run this again" ;;
+    *) echo "make the directory writable for root, then run this again" ;;
     esac
 }
 
@@ -284,7 +284,7 @@ find_init() {
         init=none
     else
         fatal "neither systemd nor OpenRC runs this machine" \
-            "set INSTALL_ATOLL_SKIP_ENABLE=true to install the program alone, and let your own init system run '$bin_dir/$binary $role'"
+            "set INSTALL_ATOLL_SKIP_ENABLE=true to install the binary alone, and let your own init system run '$bin_dir/$binary $role'"
     fi
 }
 
@@ -298,7 +298,7 @@ check_folder() {
 check_space() {
     cs_free=$(df -Pk "$1" 2>/dev/null | awk 'NR == 2 { print int($4 / 1024) }')
     [ -z "$cs_free" ] || [ "$cs_free" -ge "$2" ] ||
-        fatal "$1 has $cs_free MiB free, $2 are needed" "free some space there, or choose another folder with INSTALL_ATOLL_BIN_DIR"
+        fatal "$1 has $cs_free MiB free, $2 are needed" "free some space there, or choose another directory with INSTALL_ATOLL_BIN_DIR"
 }
 
 # take_lock keeps a second installation out; the kernel lets go of it when this one ends, however it ends.
@@ -373,7 +373,7 @@ fetch() {
     done
     fe_try="check INSTALL_ATOLL_URL and this machine's way there (http_proxy, https_proxy), then run this again; or bring the file here and set INSTALL_ATOLL_LOCAL_FILE"
     case $fe_rc:$url in
-    2:"$default_url") fe_try="give the hub the program for this processor: start it with --binaries and a folder that has atoll-linux-$arch" ;;
+    2:"$default_url") fe_try="give the hub the binary for this processor: start it with --binaries and a directory that has atoll-linux-$arch" ;;
     esac
     fatal "download $1: ${fetch_err:-refused, or ended early}" "$fe_try"
 }
@@ -393,7 +393,7 @@ obtain_binary() {
         ob_sums=$(dirname "$ob_from")/sha256sum-$arch.txt
         [ ! -f "$ob_sums" ] || ob_want=$(wanted_sum "$ob_sums")
     elif case ${INSTALL_ATOLL_SKIP_DOWNLOAD:-} in true | yes | 1 | binary) true ;; *) false ;; esac then
-        [ -x "$root$bin_dir/$binary" ] || fatal "INSTALL_ATOLL_SKIP_DOWNLOAD is set, but there is no program $bin_dir/$binary" "put it there, or set INSTALL_ATOLL_LOCAL_FILE"
+        [ -x "$root$bin_dir/$binary" ] || fatal "INSTALL_ATOLL_SKIP_DOWNLOAD is set, but there is no binary $bin_dir/$binary" "put it there, or set INSTALL_ATOLL_LOCAL_FILE"
         return 0
     else
         download || return 0
@@ -428,7 +428,7 @@ download() {
     [ -n "$ob_want" ] || fatal "$do_base/sha256sum-$arch.txt names no checksum of atoll-linux-$arch" \
         "check INSTALL_ATOLL_URL; a login page of the network may have answered in its place"
     if [ "$ob_want" = "$saved_source_sha" ] && [ -x "$root$bin_dir/$binary" ] && [ "$(sha256 "$root$bin_dir/$binary")" = "$saved_binary_sha" ]; then
-        say "the program is up to date"
+        say "the binary is up to date"
         return 1
     fi
     say "downloading $ob_from"
@@ -448,7 +448,7 @@ remedy_of() {
 
 # unpack turns the downloaded form into the program. A file that is the program already refuses the flag (exit code 2).
 unpack() {
-    [ "$(od -An -tx1 -N4 "$work/download" | tr -d ' \n')" = 7f454c46 ] || fatal "$ob_from is not a program" "check where it comes from"
+    [ "$(od -An -tx1 -N4 "$work/download" | tr -d ' \n')" = 7f454c46 ] || fatal "$ob_from is not a binary" "check where it comes from"
     [ "$(od -An -tx1 -j18 -N2 "$work/download" | tr -d ' \n')" = $elf ] || fatal "$ob_from is made for another processor" "use the file for $arch"
     chmod 0755 "$work/download"
     up_rc=0
@@ -456,14 +456,14 @@ unpack() {
     case $up_rc in
     0) [ -s "$work/atoll" ] || fatal "unpacking $ob_from left nothing" "check where it comes from" ;;
     2) mv "$work/download" "$work/atoll" ;;
-    126) fatal "cannot run a program in $bin_dir: $up_out" "is it mounted noexec? choose another folder with INSTALL_ATOLL_BIN_DIR" ;;
+    126) fatal "cannot run a binary in $bin_dir: $up_out" "is it mounted noexec? choose another directory with INSTALL_ATOLL_BIN_DIR" ;;
     *)
         case $up_out in *[Nn]o\ space*) fatal "unpack $ob_from: $(cause_of "$up_out")" "$(why_io "$up_out")" ;; esac
         fatal "unpack $ob_from: $(cause_of "$up_out")" "$(remedy_of "$up_out" "get the file afresh from where it was published")"
         ;;
     esac
     chmod 0755 "$work/atoll"
-    version=$("$work/atoll" version 2>&1) || fatal "the new program does not run: $(cause_of "$version")" \
+    version=$("$work/atoll" version 2>&1) || fatal "the new binary does not run: $(cause_of "$version")" \
         "check that the file is meant for this machine; nothing was changed"
     binary_sha=$(sha256 "$work/atoll")
     rm -f "$work/download"
@@ -957,7 +957,7 @@ remove_data() {
 main() {
     [ "$(id -u)" = 0 ] || fatal "this needs root" "run: sudo $0"
     data=$(data_folder)
-    case $data in /?*) ;; *) fatal "the data folder is '$data'" "correct data-dir in /etc/atoll/config.yaml" ;; esac
+    case $data in /?*) ;; *) fatal "the data directory is '$data'" "correct data-dir in /etc/atoll/config.yaml" ;; esac
     confirm "$@"
     [ ! -x "$bin_dir/atoll-killall.sh" ] || "$bin_dir/atoll-killall.sh" || exit 1
     remove_service

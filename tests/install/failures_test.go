@@ -32,13 +32,13 @@ func TestFailures(t *testing.T) {
 		{name: "login page", change: func(b *box, s *server) { s.files[sumPath] = []byte("<html>Welcome to the hotel</html>") },
 			err: "names no checksum of atoll-linux-", try: "a login page of the network"},
 		{name: "nobody answers", kinds: kinds[:2], env: []string{"INSTALL_ATOLL_URL=http://127.0.0.1:1"}, err: "download http", try: "check INSTALL_ATOLL_URL"},
-		{name: "not a program", change: func(b *box, s *server) { s.publish("", []byte("hello")) }, err: "is not a program", try: "check where it comes from"},
+		{name: "not a program", change: func(b *box, s *server) { s.publish("", []byte("hello")) }, err: "is not a binary", try: "check where it comes from"},
 		{name: "for another processor", change: func(b *box, s *server) {
 			other := slices.Clone(standins.v2)
 			other[18] ^= 0x40
 			s.publish("", other)
 		}, err: "is made for another processor", try: "use the file for " + runtime.GOARCH},
-		{name: "does not run", change: func(b *box, s *server) { s.publish("", standins.broken) }, err: "the new program does not run: illegal instruction", try: "nothing was changed"},
+		{name: "does not run", change: func(b *box, s *server) { s.publish("", standins.broken) }, err: "the new binary does not run: illegal instruction", try: "nothing was changed"},
 		{name: "carried data damaged", change: func(b *box, s *server) { s.publish("", standins.badUnpack) }, err: "carried data is damaged", try: "something else"},
 		{name: "unsupported processor", kinds: kinds[:1], change: func(b *box, s *server) { b.replace("uname", "#!/bin/sh\n[ $1 = -m ] && echo riscv64 || echo Linux\n") },
 			err: "this machine's processor is riscv64", try: "x86_64 (amd64) or aarch64 (arm64)"},
@@ -61,7 +61,7 @@ func TestFailures(t *testing.T) {
 		{name: "line break in a variable", env: []string{"ATOLL_X=a\nb"}, err: "ATOLL_X contains a line break", try: "config.yaml"},
 		{name: "odd address", env: []string{"INSTALL_ATOLL_URL=ftp://x"}, err: "INSTALL_ATOLL_URL is 'ftp://x'", try: "https://"},
 		{name: "no address", fresh: true, env: []string{"INSTALL_ATOLL_URL="}, err: "INSTALL_ATOLL_URL is not set", try: "https://hub.example"},
-		{name: "nothing there to use", fresh: true, env: []string{"INSTALL_ATOLL_SKIP_DOWNLOAD=true"}, err: "there is no program /usr/local/bin/atoll", try: "put it there"},
+		{name: "nothing there to use", fresh: true, env: []string{"INSTALL_ATOLL_SKIP_DOWNLOAD=true"}, err: "there is no binary /usr/local/bin/atoll", try: "put it there"},
 		{name: "no local file", env: []string{"INSTALL_ATOLL_LOCAL_FILE=/no/such"}, err: "there is no file /no/such", try: "full path"},
 	}
 	for _, r := range rows {

@@ -247,7 +247,7 @@ func TestSources(t *testing.T) {
 			ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: tls.Certificate().Raw})
 			served := strings.NewReplacer(`default_url=""`, "default_url="+tls.URL, `default_ca=""`, "default_ca='"+string(ca)+"'").Replace(string(must(os.ReadFile(script))))
 			r := newBox(t, kind).pipe([]byte(strings.ReplaceAll(served, "default_url="+tls.URL, "default_url="+tls.URL+"/none")), nil, nil)
-			contains(t, "output where the hub has no program", r.out, "Error: download", "Try:   give the hub the program for this processor")
+			contains(t, "output where the hub has no program", r.out, "Error: download", "Try:   give the hub the binary for this processor")
 			b.ok(b.pipe([]byte(served), nil, nil))
 			if b.read("usr/local/bin/atoll") != string(standins.v1Inside) {
 				t.Error("wrong program")
