@@ -32,6 +32,7 @@ import (
 
 // Power fails during `atoll member recover`, after the datastore changed and before the formation record did.
 func TestARecoveryIsFinished(t *testing.T) {
+	t.Parallel() // a survey waits for seconds
 	const clusterID = 7
 	dir := t.TempDir()
 	p, member := layout.New(dir), servertest.Alone(t, dir, clusterID)
@@ -53,6 +54,7 @@ func TestARecoveryIsFinished(t *testing.T) {
 
 // The recovery is interrupted early, and another member answers at the next start. The recovery is undone.
 func TestARecoveryIsTakenBack(t *testing.T) {
+	t.Parallel() // a survey waits for seconds
 	const clusterID = 7
 	dir, member, _ := besideAnother(t, clusterID, clusterID)
 	p := layout.New(dir)
@@ -76,6 +78,7 @@ func TestARecoveryIsTakenBack(t *testing.T) {
 
 // The member that answers at the next start had answered before, as one of too few for quorum.
 func TestARecoveryIsFinishedBesideTooFew(t *testing.T) {
+	t.Parallel() // a survey waits for seconds
 	const clusterID = 7
 	dir, _, peer := besideAnother(t, clusterID, clusterID)
 	p := layout.New(dir)
@@ -94,6 +97,7 @@ func TestARecoveryIsFinishedBesideTooFew(t *testing.T) {
 
 // The survivor's damaged log was moved away, and a server that never voted answers. That does not block the recovery.
 func TestASurvivorWithoutItsLogGoesOn(t *testing.T) {
+	t.Parallel() // a survey waits for seconds
 	const clusterID = 7
 	dir, self, _ := besideAnother(t, clusterID, clusterID)
 	p := layout.New(dir)
@@ -122,6 +126,7 @@ func TestWhatAServerHasWithoutItsLog(t *testing.T) {
 
 // Servers that share only the site token do not block a recovery, but an operator can still make this server join them.
 func TestAPersonHasAServerJoinStrangers(t *testing.T) {
+	t.Parallel() // a survey waits for seconds
 	dir, _, _ := besideAnother(t, 7, 8)
 	if _, err := Survivor(t.Context(), dir, false); err != nil {
 		t.Errorf("as the last survivor: %v", err)
