@@ -18,6 +18,7 @@ import (
 // TestMemberThatDiffersFetchesItsDataAnew makes one member apply something that the others do not have, as a wrong bit in its memory
 // could: its file is sound, and wrong.
 func TestMemberThatDiffersFetchesItsDataAnew(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	t.Run("another leads", func(t *testing.T) { differs(t, 0) })
 	t.Run("it leads itself", func(t *testing.T) { differs(t, 1) })
 }

@@ -110,6 +110,7 @@ func TestRottenValueIsFetchedAnew(t *testing.T) {
 
 // TestLoneMemberLivesWithARottenValue: nobody can give it anew, and everything else is sound.
 func TestLoneMemberLivesWithARottenValue(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	t.Run("a short one", func(t *testing.T) {
 		livesWithout(t, "a value that rots", func(dir string) { flipBit(t, dir, "a value that rots") })
 	})
@@ -178,6 +179,7 @@ func trySnapshot(t *testing.T, n *node) error {
 
 // TestNobodyHasAllValues: each of three members has lost a part. They do not wait for one another for ever.
 func TestNobodyHasAllValues(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	nodes := cluster(t, 3)
 	nodes[0].put("/good", "good")
 	nodes[0].put("/long", long)

@@ -200,6 +200,7 @@ func TestRepairOnAFullDisk(t *testing.T) {
 
 // TestRemainsOfLostValues: what is left of them makes room for the data of another member if that has them all, and not before.
 func TestRemainsOfLostValues(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	full, others, disk, copies := oneOnSmallDisk(t)
 	others[0].put("/bad", "a value that rots")
 	full.want("/bad", "a value that rots")

@@ -481,6 +481,7 @@ func TestSaveAndRestore(t *testing.T) {
 }
 
 func TestWithoutQuorum(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	nodes := cluster(t, 3)
 	nodes[0].put("/a", "1")
 	nodes[1].stop()

@@ -88,6 +88,7 @@ func TestNobodyPutsAServerOutByAWord(t *testing.T) {
 
 // A server that was cut off gives way to the survivor that has all that it has, also while it runs for the first time.
 func TestAServerGivesWayInItsFirstRun(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	s := &boxes{t: t, token: siteToken(t, 3)}
 	survivor, cut := s.add(), s.add()
 	s.add()
@@ -113,6 +114,7 @@ func TestAServerGivesWayInItsFirstRun(t *testing.T) {
 
 // Whoever is to be made the last survivor looks for the others before: a cut cable looks like their death.
 func TestTheSurvivorLooksForTheOthers(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	s := &boxes{t: t, token: siteToken(t, 3)}
 	last := s.add()
 	s.add()
@@ -193,6 +195,7 @@ func TestAMemberAsksGivenAddressesAgain(t *testing.T) {
 
 // Boxes that have met wait for others, and are started again. Now each knows the address of the first only, who tells them that they are both back.
 func TestBoxesMeetAgainThroughAThird(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	s := &boxes{t: t, token: siteToken(t, 5)}
 	first, a, b := s.add(), s.add(), s.add()
 	hints := s.hints()

@@ -450,6 +450,7 @@ func TestAnAgentFindsItsSite(t *testing.T) {
 
 // The last survivor goes on alone; a member of before hears of it, and comes back as a new box that asks for a seat.
 func TestTheSurvivorFencesTheOthers(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	s := &boxes{t: t, token: siteToken(t, 3)}
 	for range 3 {
 		s.add()

@@ -66,6 +66,7 @@ func TestACopiedDiskDoesNotStart(t *testing.T) {
 
 // Somebody without the token repeats what a box said on the LAN before it was started again: it keeps its key, and accuses no copy.
 func TestARecordIsNoCopy(t *testing.T) {
+	t.Parallel() // mostly waits for timers
 	s := &boxes{t: t, token: siteToken(t, 3)}
 	member, blank := s.add(), s.add()
 	one := &boxes{t: t, token: siteToken(t, 1)}
