@@ -91,8 +91,9 @@ func gatewayProblem(g *gatewayv1.Gateway, selected func(gatewayv1.Listener) bool
 		return fmt.Sprintf("no controller has taken on class %s; the built-in class is atoll, unless the site has --disable ingress",
 			g.Spec.GatewayClassName)
 	}
-	if p := cmp.Or(unmet(g.Status.Conditions, g.Generation, "Accepted", "Programmed"),
-		reported(g.Status.Conditions, conditionAddresses, metav1.ConditionFalse)); p != "" {
+	// After a change of class, the new controller may keep atoll's condition.
+	current := slices.DeleteFunc(slices.Clone(g.Status.Conditions), func(c metav1.Condition) bool { return c.ObservedGeneration != g.Generation })
+	if p := cmp.Or(unmet(current, g.Generation, "Accepted", "Programmed"), reported(current, conditionAddresses, metav1.ConditionFalse)); p != "" {
 		return p
 	}
 	for _, l := range g.Spec.Listeners {
