@@ -123,6 +123,8 @@ rules:
   - {apiGroups: [""], resources: [services/status], verbs: [patch, update]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses], verbs: [list]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [update]}
+  - {apiGroups: [gateway.networking.k8s.io], resources: [gateways], verbs: [list]}
+  - {apiGroups: [gateway.networking.k8s.io], resources: [gateways/status], verbs: [patch]}
   - {apiGroups: [""], resources: [nodes], verbs: [patch, delete]} # delete: of servers that were put out
   # Fail-over: nodes that are silent are marked so, pods of dead ones go.
   - {apiGroups: [""], resources: [nodes/status, pods/status], verbs: [patch]}

@@ -48,8 +48,9 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "atoll:ingress-
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "atoll:agents"}
 ---
-# The leader watches each Secret that an Ingress or Gateway names. Its right to write the status of Ingresses is in
-# access.yaml, because it must still withdraw their addresses after --disable ingress has removed this file.
+# The leader watches each Secret that an Ingress or Gateway names. Its right to write the status of Ingresses and
+# Gateways is in access.yaml, because it must still withdraw their addresses after --disable ingress has removed
+# this file.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -57,7 +58,7 @@ metadata:
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses], resourceNames: [atoll], verbs: [patch]}
-  - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status, gateways/status, httproutes/status, grpcroutes/status], verbs: [patch]}
+  - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status, httproutes/status, grpcroutes/status], verbs: [patch]}
   - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -26,9 +27,13 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	// The proxy does not wait for the API: after a reboot it serves its stored routes.
 	proxy := supervisor.New(supervisor.Config{Dir: n.paths.Ingress, Binary: filepath.Join(n.bundle.Paths().Bin, supervisor.BinaryName)}, n.log)
 	g.Add(proxy, run.Needs(unpacked), run.Restartable())
+	gateways, err := n.gatewaySource(server != nil)
+	if err != nil {
+		return err
+	}
 	if n.cfg.Disabled(config.Ingress) {
 		proxy.Apply(route.Table{})
-		g.Add(n.noIngress(server != nil), run.Needs(site))
+		g.Add(n.noIngress(server != nil, gateways), run.Needs(site))
 		return nil
 	}
 	cfg := controller.Config{
@@ -45,10 +50,6 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 			cfg.Leads = func() bool { return true }
 		}
 	}
-	gateways, err := n.gatewaySource(server != nil)
-	if err != nil {
-		return err
-	}
 	cfg.Sources = []source.Source{ingresses.New(ingresses.Config{Reader: cfg.Reader, Writer: cfg.Writer}), gateways}
 	c := controller.New(cfg, n.log)
 	n.trouble(c.Problems)
@@ -56,7 +57,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	return nil
 }
 
-func (n *Node) gatewaySource(server bool) (_ source.Source, err error) {
+func (n *Node) gatewaySource(server bool) (_ *gateway.Source, err error) {
 	cfg := gateway.Config{Log: n.log}
 	if cfg.Read, err = clientcmd.BuildConfigFromFlags("", n.paths.AgentKubeconfig); err != nil {
 		return nil, fmt.Errorf("read %s: %w", n.paths.AgentKubeconfig, err)
@@ -69,8 +70,9 @@ func (n *Node) gatewaySource(server bool) (_ source.Source, err error) {
 	return gateway.New(cfg)
 }
 
-// noIngress withdraws what an earlier run has published: this node's ports, and on a server the addresses of Ingresses.
-func (n *Node) noIngress(server bool) run.Component {
+// noIngress withdraws what an earlier run has published: this node's ports, and on a server the addresses of
+// Ingresses and Gateways.
+func (n *Node) noIngress(server bool, gateways *gateway.Source) run.Component {
 	withdraw := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 		defer cancel()
@@ -79,7 +81,7 @@ func (n *Node) noIngress(server bool) run.Component {
 			err = controller.Announce(ctx, n.asAgent, node, nil)
 		}
 		if err == nil && server {
-			err = ingresses.Withdraw(ctx, n.asController)
+			err = errors.Join(ingresses.Withdraw(ctx, n.asController), gateways.Withdraw(ctx))
 		}
 		return err
 	}
