@@ -72,6 +72,7 @@ func TestIngress(t *testing.T) {
 		{"a till is served on the VIP and on every node, and trusts the site CA", s.tillIsServed, false},
 		{"an agent reads neither the CA's key nor other Secrets", s.agentReadsLittle, false},
 		{"route changes, a rolling update and a restart of an agent drop no request", s.changesDropNothing, false},
+		{"a Gateway splits the till's requests by header and by weight", s.gatewayCanary, false},
 		{"an upgrade of all nodes drops no request to a node's address", s.upgradeDropsNothing, true},
 		{"the last server serves HTTPS after a reboot without quorum or uplink", s.survivorServes, true},
 		{"--disable ingress frees the ports and withdraws the addresses", s.disabled, true},
@@ -280,6 +281,7 @@ func (s *ingressSite) survivorServes(t *testing.T) {
 	must(t, s.lab.Kill(within(t, 60*time.Second, "the power cut"), s.nodes...))
 	s.start(t, last)
 	s.awaitAnswer(t, last.Address(), "https://till.shop.test/", "hello from web-")
+	s.awaitAnswer(t, last.Address(), "http://till.shop.test:8000/", "hello from web-")
 	s.start(t, without(s.nodes, last)...)
 	s.awaitReady(t, 120*time.Second, s.nodes...)
 }
@@ -294,6 +296,7 @@ func (s *ingressSite) disabled(t *testing.T) {
 	}
 	s.noProxyRuns(t)
 	s.awaitOutput(t, "addresses: .", "get", "ingress", "web", "-o=jsonpath=addresses: {.status.loadBalancer.ingress}.")
+	s.awaitOutput(t, "--disable ingress", "get", "gateway", "shop", "-o=jsonpath={.status.conditions[*].message}")
 	s.awaitOutput(t, "not found", "get", "ingressclass", "atoll")
 	apply(t, s.servers[0], fmt.Sprintf(tillService, "LoadBalancer"))
 	awaitPages(t, 60*time.Second, s.vip, s.till, 3)
