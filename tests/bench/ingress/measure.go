@@ -38,7 +38,7 @@ func (b *bench) measure(ctx context.Context, subjects []*subject) error {
 	for round := range b.rounds + 1 {
 		duration := b.duration
 		if round == 0 {
-			duration = time.Second
+			duration = 2 * time.Second
 		}
 		for _, s := range subjects {
 			plain, err := b.wrk(ctx, s, "http", plainHost, s.httpPort, duration)
