@@ -4,21 +4,24 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
-	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
+	firstrelease "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -53,135 +56,198 @@ func download(t *testing.T, program []byte) []byte {
 	return out.Bytes()
 }
 
-// A push brings another version of atoll itself to the boxes of a site, one at a time, and their pods run on. One that does not work is tried on one box: the site
-// stays with the version before and says why, and the rollout halts.
-func TestClusterVersion(t *testing.T) {
-	nodes := 1
-	if os.Getenv("ATOLL_SOAK") != "" {
-		nodes = 3
-	}
-	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: nodes, Servers: nodes, RestartAfter: time.Second})
-	h := hubInLab(t, l)
-	folder := t.TempDir()
-	h.flags = []string{"--binaries", folder}
-	now, err := os.ReadFile(binary(t))
+// offered is a version of atoll that a ClusterVersion can name.
+type offered struct {
+	version string
+	file    []byte   // as the hub serves it
+	runs    [32]byte // the SHA-256 of the binary that a node runs afterwards
+}
+
+func offeredBinary(t *testing.T, path string) offered {
+	t.Helper()
+	file, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	said, err := exec.Command(binary(t), "version").Output()
+	said, err := exec.Command(path, "version").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	version := strings.Fields(string(said))[1]
-	broken := built(t, "../site/badversion")
-	sum := func(program []byte) string {
-		s := sha256.Sum256(program)
-		return hex.EncodeToString(s[:])
+	return offered{strings.Fields(string(said))[1], file, sha256.Sum256(file)}
+}
+
+// putInto makes the version available to a hub whose --binaries is dir.
+func (o offered) putInto(t *testing.T, dir string) {
+	t.Helper()
+	dir = filepath.Join(dir, fmt.Sprintf("%x", o.runs[:4]))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		t.Fatal(err)
 	}
-	offer := func(name string, program []byte) {
-		t.Helper()
-		file := filepath.Join(folder, name, "atoll-linux-"+runtime.GOARCH)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, program, 0o755); err != nil {
-			t.Fatal(err)
-		}
+	if err := os.WriteFile(filepath.Join(dir, "atoll-linux-"+runtime.GOARCH), o.file, 0o755); err != nil {
+		t.Fatal(err)
 	}
-	next := slices.Concat(now, []byte("next")) // bytes behind the end of a program do not change what it does
-	packed := download(t, next)
-	offer("now", now)
-	offer("broken", broken)
-	clusterVersion := func(version string, program []byte) map[string]string {
-		return map[string]string{"atoll/cluster-version.yaml": fmt.Sprintf(`apiVersion: atoll.dev/v1
+}
+
+func (o offered) app() map[string]string {
+	return map[string]string{
+		"atoll/app.yaml": "targets: [{sites: ring=shops}]\nstrategy: {halt: {failures: 1}, progressDeadline: 20m}\n",
+		"atoll/cluster-version.yaml": fmt.Sprintf(`apiVersion: atoll.dev/v1
 kind: ClusterVersion
 metadata: {name: atoll}
-spec: {version: %s, programs: {%s: {sha256: %s}}}
-`, version, runtime.GOARCH, sum(program))}
+spec: {version: %s, programs: {%s: {sha256: %x}}}
+`, o.version, runtime.GOARCH, sha256.Sum256(o.file)),
+	}
+}
+
+// awaitVersion waits until the hub explains the site's app atoll with a text, and checks which binary the nodes have.
+func (s *releasedShop) awaitVersion(text string, want offered) {
+	s.t.Helper()
+	s.explains("atoll", text)
+	for _, n := range s.nodes {
+		if got := s.on(n, "sh", "-c", "sha256sum $(command -v atoll)"); !strings.HasPrefix(got, fmt.Sprintf("%x", want.runs)) {
+			s.t.Fatalf("%s has the binary %s, want %x", n.Name(), got, want.runs)
+		}
+	}
+}
+
+// keepSelling asks each node for the stored receipt five times a second, each time on a new connection. Every request
+// must be answered; a late answer counts, because TCP repeats a lost packet for a till too.
+func (s *releasedShop) keepSelling() (stop func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	var wg sync.WaitGroup
+	for _, n := range s.nodes {
+		url := fmt.Sprintf("http://%s:%d%s", n.Address(), tillPort, readReceipt)
+		wg.Go(func() {
+			var asked, failed int
+			var slowest time.Duration
+			for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+				began := time.Now()
+				_, got, err := ask(client, http.MethodGet, url, "")
+				asked, slowest = asked+1, max(slowest, time.Since(began))
+				if err != nil || got != receipt {
+					if failed++; failed <= 3 {
+						s.t.Errorf("at %s the till got %q from %s: %v", began.Format(time.TimeOnly), got, n.Name(), err)
+					}
+				}
+			}
+			s.t.Logf("%s answered %d of %d requests, the slowest in %s", n.Name(), asked-failed, asked, slowest.Round(time.Millisecond))
+		})
+	}
+	return func() { cancel(); wg.Wait() }
+}
+
+func tillIngress(path string) string {
+	return fmt.Sprintf(`apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: till}
+spec:
+  ingressClassName: atoll
+  rules: [{http: {paths: [{path: %s, pathType: Prefix, backend: {service: {name: till, port: {number: %d}}}}]}}]
+`, path, tillPort)
+}
+
+func (s *releasedShop) awaitIngress(path, want string) {
+	s.t.Helper()
+	for _, n := range s.nodes {
+		url := fmt.Sprintf("http://%s%s", n.Address(), path)
+		s.await(url, func() (string, error) { return fetchFromLAN(s.t.Context(), url) }, equals(want))
+	}
+}
+
+// holdings describes what no upgrade may change: running containers, objects, and the secrets and identity of the site.
+func (s *releasedShop) holdings() string {
+	s.t.Helper()
+	n := s.nodes[0]
+	return strings.Join([]string{
+		s.on(n, "atoll", "kubectl", "get", "pods", "-A", "-o", `jsonpath={range .items[*]}{.metadata.name} {.metadata.uid} `+
+			`{.status.podIP} {.status.containerStatuses[*].containerID} {.status.containerStatuses[*].state}{"\n"}{end}`),
+		s.on(n, "atoll", "kubectl", "get", "deployments,daemonsets,services,configmaps,secrets,pvc,pv,nodes", "-o",
+			`jsonpath={range .items[*]}{.kind} {.metadata.name} {.metadata.uid} {.spec.clusterIP}{"\n"}{end}`),
+		s.on(n, "atoll", "kubectl", "get", "secrets", "-o", "jsonpath={.items[*].data}"),
+		s.on(n, "atoll", "token", "list", "-o", "json"),
+		s.on(n, "cat", "/var/lib/atoll/server/token"),
+		s.hub.kubectl("get", "site", shopName, "-o", "jsonpath={.metadata.uid} {.metadata.labels}"),
+	}, "\n")
+}
+
+// A fleet on the first release is upgraded as docs/fleet/upgrade.md says: the hub, then a three-node site through a
+// ClusterVersion. Meanwhile a rollout waits after its canary, and a till on the LAN keeps selling.
+func TestClusterVersion(t *testing.T) {
+	old, today := offeredBinary(t, firstrelease.Binary(t)), offeredBinary(t, binary(t))
+	today.file = download(t, today.file)
+	l := lab.New(t, lab.Options{Binary: firstrelease.Binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second})
+	h, binaries := hubInLab(t, l), t.TempDir()
+	h.binary, h.flags = firstrelease.Binary(t), []string{"--binaries", binaries}
+	old.putInto(t, binaries)
+	s := openReleasedShop(t, h, l.Site(1).Nodes(), 3, old.app())
+	w := s.repo
+	before := s.holdings()
+	defer s.keepSelling()()
+	began := time.Now()
+	passed := func(step string) {
+		t.Helper()
+		if after := s.holdings(); after != before {
+			t.Fatalf("after %s the site has\n%s\nand before it had\n%s", step, after, before)
+		}
+		t.Logf("%s: %s", step, time.Since(began).Round(time.Second))
+		began = time.Now()
 	}
 
+	h.stop(syscall.SIGTERM)
+	h.binary = binary(t)
 	h.start()
-	w := newWorktree(h, "ann")
-	files := clusterVersion(version, now)
-	files["fleet.yaml"], files["till/app.yaml"], files["till/program.yaml"] = "fleet: 1\n", "", program("till", "hello", "1", "]")
-	files["atoll/app.yaml"] = "strategy: {halt: {failures: 1}, progressDeadline: 20m}\n"
-	w.commit("what runs", files)
-	release := w.push()
-	const name = "shop"
-	token := h.atoll("fleet", "token", "create", "--site", name, "--servers", "0")
-	site := l.Site(1)
-	args := []string{"--hub", h.url(), "--hub-token", token}
-	if nodes > 1 {
-		args = append(args, "--token", h.atoll("token", "generate", "--site", name, "--servers", strconv.Itoa(nodes)))
+	w.git("fetch", "hub") // with the token that the old hub made
+	if got, want := w.git("log", "--format=%H", "hub/main"), w.git("log", "--format=%H", "main"); got != want {
+		t.Errorf("the hub has the commits\n%swant\n%s", got, want)
 	}
-	for _, n := range site.Nodes() {
-		err := n.Configure(func(c *lab.Config) {
-			if nodes > 1 {
-				c.Args = nil // with the lab's own token
-			}
-			c.Args = append(c.Args, args...)
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
-	defer cancel()
-	powerOn(ctx, t, site.Nodes()...)
-	n := site.Node(1)
-	awaitVersion := func(want string) {
-		t.Helper()
-		eventually(t, time.Duration(2+2*nodes)*time.Minute, "the site says "+want, func() error {
-			why, err := h.ask("fleet", "why", name, "--app", "atoll")
-			if err != nil || !strings.Contains(why, want) {
-				out, _ := onNode(t, n, "atoll", "kubectl", "get", "clusterversion", "atoll", "-o", "jsonpath={.status}")
-				return fmt.Errorf("%w: %s; on the site: %s", err, why, out)
-			}
-			return nil
-		})
-	}
-	wantPrograms := func(want []byte) {
-		t.Helper()
-		for _, n := range site.Nodes() {
-			if out, err := onNode(t, n, "sh", "-c", "sha256sum $(command -v atoll)"); err != nil || !strings.HasPrefix(out, sum(want)) {
-				t.Errorf("%s has the program %s, want %s (%v)", n.Name(), out, sum(want), err)
-			}
-		}
-	}
-	pods := func() string {
-		out, err := onNode(t, n, "atoll", "kubectl", "get", "pods", "-o", "jsonpath={range .items[*]}{.metadata.name} {.status.containerStatuses[0].state.running.startedAt}{end}")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out
-	}
-	available(t, n, "default", "till")
-	awaitVersion("it runs " + release)
-	before := pods()
+	w.commit("for an old site", map[string]string{
+		"notice/notice.yaml": configMap("notice", "two"), "web/app.yaml": "", "web/ingress.yaml": tillIngress("/read"),
+	})
+	w.push()
+	s.awaitText("notice", "two")
+	s.explains("web", "needs an upgrade")
+	s.wantPricesWaiting()
+	passed("the upgrade of the hub, and a release to the old site")
 
-	w.commit("the next version", clusterVersion(version, packed))
-	if out, err := w.try("push", "hub", "main"); err == nil || !strings.Contains(out, "has no program for "+runtime.GOARCH) {
+	w.commit("today's version", today.app())
+	if out, err := w.try("push", "hub", "main"); err == nil || !strings.Contains(out, runtime.GOARCH) {
 		t.Errorf("a version that the hub does not have is taken: %v\n%s", err, out)
 	}
-	offer("next", packed)
-	pushed := time.Now()
-	release = w.push()
-	awaitVersion("it runs " + release)
-	h.awaitRollout(release+"-atoll", "Done")
-	t.Logf("from push to %d boxes that run the next version: %s", nodes, time.Since(pushed).Round(time.Second))
-	wantPrograms(next)
-	if after := pods(); after != before {
-		t.Errorf("pods were started again: %s, before %s", after, before)
-	}
+	today.putInto(t, binaries)
+	release := w.push()
+	s.awaitVersion("it runs "+release, today)
+	h.awaitRollout(release+"-atoll", api.RolloutDone)
+	s.awaitCapability(wire.Capability)
+	s.wantPricesWaiting()
+	s.awaitIngress(readReceipt, receipt) // the app that was held back
+	passed("the upgrade of three nodes")
 
-	w.commit("a version that does not work", clusterVersion("v99.0.0", broken))
-	pushed = time.Now()
+	h.atoll("fleet", "rollout", "promote", s.pricesRollout(), "--reason", "the canary sells")
+	s.awaitText("prices", "two")
+	w.commit("another path", map[string]string{"web/ingress.yaml": tillIngress("/env")})
+	w.push()
+	s.awaitIngress("/env?name=PIN", tillPIN)
+	passed("the rest of the rollout, and a new Ingress")
+
+	broken := offered{version: "v99.0.0", file: built(t, "../site/badversion"), runs: [32]byte{99}}
+	broken.putInto(t, binaries)
+	w.commit("a version that does not work", broken.app())
 	release = w.push()
-	awaitVersion("and the node is back on the one before: it ended 3 times before it was healthy")
-	h.awaitRollout(release+"-atoll", "Halted")
-	t.Logf("from push to what was good: %s\n%s", time.Since(pushed).Round(time.Second), h.atoll("fleet", "why", name, "--app", "atoll"))
-	wantPrograms(next)
-	if after := pods(); after != before {
-		t.Errorf("pods were started again: %s, before %s", after, before)
+	s.awaitVersion("and the node is back on the one before: it ended 3 times before it was healthy", today)
+	h.awaitRollout(release+"-atoll", api.RolloutHalted)
+	passed("a broken version")
+
+	if os.Getenv("ATOLL_SOAK") == "" {
+		return
 	}
+	w.commit("back to the first release", old.app())
+	release = w.push()
+	s.awaitVersion("it runs "+release, old)
+	s.awaitCapability(0)
+	s.explains("web", "needs an upgrade")
+	w.commit("for a site that went back", map[string]string{"notice/notice.yaml": configMap("notice", "three")})
+	w.push()
+	s.awaitText("notice", "three")
+	passed("the downgrade of three nodes")
 }
