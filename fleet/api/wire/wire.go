@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// Version is the number of this protocol. A hub serves this one and the one before.
+// Version is the number of this protocol. Sites send it and no hub reads it: features are gated by Capability.
 const Version = 1
 
 // Paths that a site asks the hub for. Those of the first group are ordinary HTTPS, the others go over the channel.
