@@ -40,7 +40,7 @@ type SourceSpec struct {
 	// +kubebuilder:default=main
 	// +kubebuilder:validation:MaxLength=255
 	Branch string `json:"branch,omitempty"`
-	// Path is the folder of the repository that is the fleet; the root when empty.
+	// Path is the directory of the repository that is the fleet; the root when empty.
 	// +kubebuilder:validation:MaxLength=1024
 	Path string `json:"path,omitempty"`
 	// Interval between fetches; the hub adds jitter. A webhook makes the next one happen at once.
@@ -82,7 +82,7 @@ type SourceList struct {
 	Items           []Source `json:"items"`
 }
 
-// App is one folder of a source with targets. The hub writes it with every accepted commit.
+// App is one directory of a source with targets. The hub writes it with every accepted commit.
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:scope=Cluster,categories=fleet
 // +kubebuilder:subresource:status
@@ -107,10 +107,10 @@ type AppSpec struct {
 	// Source is where the app comes from.
 	// +kubebuilder:validation:MaxLength=253
 	Source string `json:"source"`
-	// Path is the folder that holds app.yaml.
+	// Path is the directory that holds app.yaml.
 	// +kubebuilder:validation:MaxLength=1024
 	Path string `json:"path"`
-	// Engine is how the folder becomes objects.
+	// Engine is how the directory becomes objects.
 	// +kubebuilder:validation:Enum=Raw;Kustomize;Helm
 	Engine string `json:"engine"`
 	// Targets choose sites; a site that one of them matches has the app. No target is every site.

@@ -179,7 +179,7 @@ type WaveStatus struct {
 	// Name of the wave.
 	Name       string `json:"name,omitempty"`
 	SiteCounts `json:",inline"`
-	// StartedAt is when its first site was told.
+	// StartedAt is when its first site was assigned the release.
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
 	// BakeUntil is when its bake time ends.
 	BakeUntil *metav1.Time `json:"bakeUntil,omitempty"`

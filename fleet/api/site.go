@@ -80,9 +80,9 @@ type SiteStatus struct {
 	Desired string `json:"desired,omitempty"`
 	// Current is the release that the site runs in full.
 	Current string `json:"current,omitempty"`
-	// Generation is what the site has accepted of what it was told to run.
+	// Generation is the desired state that the site has accepted.
 	Generation int64 `json:"generation,omitempty"`
-	// DesiredGeneration is what the site was told last.
+	// DesiredGeneration is the newest desired state assigned to the site.
 	DesiredGeneration int64 `json:"desiredGeneration,omitempty"`
 	// Apps counts the site's apps by state.
 	Apps AppCounts `json:"apps,omitempty"`
@@ -94,11 +94,11 @@ type SiteStatus struct {
 	Agent string `json:"agent,omitempty"`
 	// Capability is the capability level that the site announced last. Apps that need a higher level are held back.
 	Capability int `json:"capability,omitempty"`
-	// Node is the box of the site that speaks to the hub.
+	// Node is the node that holds the connection to the hub.
 	Node string `json:"node,omitempty"`
 	// Servers is how many servers the site has.
 	Servers int `json:"servers,omitempty"`
-	// Nodes are the boxes of the site as their neighbours last saw them.
+	// Nodes are the nodes of the site, as last reported.
 	Nodes []SiteNode `json:"nodes,omitempty"`
 	// Uplink says in words how the site's way to the hub is.
 	Uplink string `json:"uplink,omitempty"`
@@ -107,7 +107,7 @@ type SiteStatus struct {
 // SiteNode is one box of a site.
 // +k8s:openapi-gen=true
 type SiteNode struct {
-	// Name of the box.
+	// Name of the node.
 	Name string `json:"name"`
 	// Ready tells whether it can run pods.
 	Ready bool `json:"ready"`
@@ -127,7 +127,7 @@ type SiteNode struct {
 	Pods int `json:"pods,omitempty"`
 	// Kubelet is its version.
 	Kubelet string `json:"kubelet,omitempty"`
-	// Atoll is its version on this box.
+	// Atoll is the version of atoll on this node.
 	Atoll string `json:"atoll,omitempty"`
 }
 

@@ -38,7 +38,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: App is one folder of a source with targets. The hub writes it
+        description: App is one directory of a source with targets. The hub writes it
           with every accepted commit.
         properties:
           apiVersion:
@@ -69,14 +69,14 @@ spec:
                 maxItems: 64
                 type: array
               engine:
-                description: Engine is how the folder becomes objects.
+                description: Engine is how the directory becomes objects.
                 enum:
                 - Raw
                 - Kustomize
                 - Helm
                 type: string
               path:
-                description: Path is the folder that holds app.yaml.
+                description: Path is the directory that holds app.yaml.
                 maxLength: 1024
                 type: string
               source:

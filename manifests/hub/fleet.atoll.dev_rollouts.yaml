@@ -351,7 +351,7 @@ spec:
                       description: Sites is how many there are in all.
                       type: integer
                     startedAt:
-                      description: StartedAt is when its first site was told.
+                      description: StartedAt is when its first site was assigned the release.
                       format: date-time
                       type: string
                     unreachable:

@@ -83,7 +83,7 @@ spec:
                 minimum: 0
                 type: integer
               path:
-                description: Path is the folder of the repository that is the fleet;
+                description: Path is the directory of the repository that is the fleet;
                   the root when empty.
                 maxLength: 1024
                 type: string

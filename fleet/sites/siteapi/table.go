@@ -26,10 +26,10 @@ var columns = []metav1.TableColumnDefinition{
 	{Name: "Age", Type: "string"},
 	{Name: "Message", Type: "string", Description: "what is most wrong"},
 	{Name: "Time zone", Type: "string", Priority: 1},
-	{Name: "Node", Type: "string", Priority: 1, Description: "box of the site that speaks to the hub"},
+	{Name: "Node", Type: "string", Priority: 1, Description: "node that holds the connection to the hub"},
 	{Name: "Kubernetes", Type: "string", Priority: 1},
 	{Name: "Atoll", Type: "string", Priority: 1},
-	{Name: "Generation", Type: "integer", Priority: 1, Description: "of what the site was told to run, as far as it has accepted it"},
+	{Name: "Generation", Type: "integer", Priority: 1, Description: "of the desired state that the site has accepted"},
 	{Name: "Capability", Type: "integer", Priority: 1, Description: "level that the site announced; apps that need a higher one are held back"},
 }
 

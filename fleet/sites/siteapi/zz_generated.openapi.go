@@ -377,7 +377,7 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 				Properties: map[string]spec.Schema{
 					"name": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Name of the box.",
+							Description: "Name of the node.",
 							Default:     "",
 							Type:        []string{"string"},
 							Format:      "",
@@ -448,7 +448,7 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 					},
 					"atoll": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Atoll is its version on this box.",
+							Description: "Atoll is the version of atoll on this node.",
 							Type:        []string{"string"},
 							Format:      "",
 						},
@@ -588,14 +588,14 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 					},
 					"generation": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Generation is what the site has accepted of what it was told to run.",
+							Description: "Generation is the desired state that the site has accepted.",
 							Type:        []string{"integer"},
 							Format:      "int64",
 						},
 					},
 					"desiredGeneration": {
 						SchemaProps: spec.SchemaProps{
-							Description: "DesiredGeneration is what the site was told last.",
+							Description: "DesiredGeneration is the newest desired state assigned to the site.",
 							Type:        []string{"integer"},
 							Format:      "int64",
 						},
@@ -637,7 +637,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 					},
 					"node": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Node is the box of the site that speaks to the hub.",
+							Description: "Node is the node that holds the connection to the hub.",
 							Type:        []string{"string"},
 							Format:      "",
 						},
@@ -651,7 +651,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 					},
 					"nodes": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Nodes are the boxes of the site as their neighbours last saw them.",
+							Description: "Nodes are the nodes of the site, as last reported.",
 							Type:        []string{"array"},
 							Items: &spec.SchemaOrArray{
 								Schema: &spec.Schema{
