@@ -2,6 +2,8 @@
 //
 // The part is assigned by the controller manager. It is remembered on disk, so that a node that starts again needs nobody to start
 // its pods. There is no bridge: every packet of a pod crosses the host's forward path, where policies can see it.
+//
+// An Allocator decides which address a pod gets, and keeps that across reboots. DESIGN.md has the rules.
 package cni
 
 import (
@@ -34,6 +36,7 @@ type Config struct {
 	AddressDir string // reservations of addresses; must be lost at a reboot, as the pods are
 	MTU        int    // of pod interfaces; 0 leaves the kernel's
 	Policy     string // socket of the network policy controller, which is asked before a pod starts; "" when there is none
+	IPAM       string // socket at which an Allocator answers; "" lets host-local choose addresses
 }
 
 // New returns the component. It is ready when pods can be given addresses.
@@ -89,7 +92,7 @@ func (n *Network) Run(ctx context.Context, ready func()) error {
 
 // apply writes the CNI configuration and puts the gateway address on the node.
 func (n *Network) apply(cidr netip.Prefix) error {
-	conf, err := Conf(cidr, n.cfg.MTU, n.cfg.AddressDir, n.cfg.Policy)
+	conf, err := render(cidr, n.cfg)
 	if err != nil {
 		return err
 	}
@@ -148,6 +151,9 @@ func (n *Network) watchForChange(ctx context.Context, current netip.Prefix) {
 	}
 }
 
+// networkName is also the directory in Config.AddressDir in which host-local keeps its records.
+const networkName = "atoll"
+
 // conf is what we write of a CNI configuration list, and read back.
 type conf struct {
 	CNIVersion string           `json:"cniVersion"`
@@ -157,27 +163,32 @@ type conf struct {
 
 // Conf renders the CNI configuration for a node with these pod addresses.
 func Conf(cidr netip.Prefix, mtu int, addressDir, policySocket string) ([]byte, error) {
+	return render(cidr, Config{MTU: mtu, AddressDir: addressDir, Policy: policySocket})
+}
+
+func render(cidr netip.Prefix, cfg Config) ([]byte, error) {
 	if !cidr.IsValid() || !cidr.Addr().Is4() {
 		return nil, fmt.Errorf("pod addresses %v are not an IPv4 range", cidr)
 	}
-	ptp := map[string]any{
-		"type": "ptp",
-		"ipam": map[string]any{
-			"type":    "host-local",
-			"dataDir": addressDir,
-			"ranges":  [][]map[string]string{{{"subnet": cidr.Masked().String()}}},
-			"routes":  []map[string]string{{"dst": "0.0.0.0/0"}},
-		},
+	ipam := map[string]any{
+		"type":    "host-local",
+		"dataDir": cfg.AddressDir,
+		"ranges":  [][]map[string]string{{{"subnet": cidr.Masked().String()}}},
+		"routes":  []map[string]string{{"dst": "0.0.0.0/0"}},
 	}
-	if mtu > 0 {
-		ptp["mtu"] = mtu
+	if cfg.IPAM != "" { // the plugin passes the other fields on to host-local
+		ipam["type"], ipam["socket"] = "atoll-policy", cfg.IPAM
+	}
+	ptp := map[string]any{"type": "ptp", "ipam": ipam}
+	if cfg.MTU > 0 {
+		ptp["mtu"] = cfg.MTU
 	}
 	portmap := map[string]any{"type": "portmap", "backend": "nftables", "capabilities": map[string]bool{"portMappings": true}}
 	plugins := []map[string]any{ptp, portmap}
-	if policySocket != "" {
-		plugins = append(plugins, map[string]any{"type": "atoll-policy", "socket": policySocket})
+	if cfg.Policy != "" {
+		plugins = append(plugins, map[string]any{"type": "atoll-policy", "socket": cfg.Policy})
 	}
-	return json.MarshalIndent(conf{CNIVersion: "1.0.0", Name: "atoll", Plugins: plugins}, "", "  ")
+	return json.MarshalIndent(conf{CNIVersion: "1.0.0", Name: networkName, Plugins: plugins}, "", "  ")
 }
 
 // remembered returns the pod addresses in a configuration that Conf wrote.

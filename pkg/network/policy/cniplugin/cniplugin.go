@@ -8,9 +8,15 @@
 // In the network list:
 //
 //	{"type": "atoll-policy", "socket": "/run/atoll/policy.sock"}
+//
+// The same binary is the IPAM plugin of the pod network, because a second one would add a megabyte to the download. In that
+// role it asks the node which address the pod gets, and has host-local hand out that one:
+//
+//	{"type": "ptp", "ipam": {"type": "atoll-policy", "socket": "/run/atoll/ipam.sock", "ranges": [[{"subnet": "10.42.0.0/24"}]]}}
 package cniplugin
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,13 +62,18 @@ type config struct {
 	CNIVersion string          `json:"cniVersion"`
 	Socket     string          `json:"socket"`
 	PrevResult json.RawMessage `json:"prevResult"`
+	IPAM       *ipamConfig     `json:"ipam"` // set when another plugin runs this one for IPAM
 }
 
 // Main runs the plugin once and returns the exit code. getenv is os.Getenv, patience is Patience.
 func Main(getenv func(string) string, stdin io.Reader, stdout io.Writer, patience time.Duration) int {
 	var conf config
-	if err := json.NewDecoder(stdin).Decode(&conf); err != nil && !errors.Is(err, io.EOF) {
+	var raw bytes.Buffer
+	if err := json.NewDecoder(io.TeeReader(stdin, &raw)).Decode(&conf); err != nil && !errors.Is(err, io.EOF) {
 		return fail(stdout, "", 6, fmt.Errorf("read configuration: %w", err))
+	}
+	if conf.IPAM != nil && conf.IPAM.Type == Name {
+		return runIPAM(conf, &raw, getenv, stdout, patience)
 	}
 	switch getenv("CNI_COMMAND") {
 	case "VERSION":
