@@ -101,9 +101,11 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 		return nil
 	}
 	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient, Leads: site.leads.Leads}
+	lan := vip.OnLANOf(func() netip.Addr { return n.addr })
 	cfg := vip.Config{
-		Address: n.cfg.SharedAddress(), Leadership: site.leads, LAN: vip.OnLANOf(func() netip.Addr { return n.addr }),
+		Address: n.cfg.SharedAddress(), Leadership: site.leads, LAN: lan,
 		Healthy: local.Healthy, Changed: n.vipChanged,
+		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return site.store.Degraded() != nil }},
 		Yield: func(ctx context.Context) {
 			n.log.Warn("the API of this server does not answer; another server shall lead")
 			if err := site.store.TransferLeader(ctx); err != nil {

@@ -50,7 +50,12 @@ func TestMain(m *testing.M) {
 // box is the process of one server: it asks the referee about leadership.
 func box(referee string, addr netip.Addr) error {
 	node := netip.MustParseAddr(os.Getenv("ATOLL_TEST_VIP_NODE"))
-	h, err := vip.New(vip.Config{Address: addr, Leadership: asked{referee}, LAN: vip.OnLANOf(func() netip.Addr { return node })},
+	lan := vip.OnLANOf(func() netip.Addr { return node })
+	survivor := &vip.Survivor{LAN: lan, Leaderless: func() bool {
+		line, _ := asked{referee}.say("leaderless")
+		return line == "true\n"
+	}}
+	h, err := vip.New(vip.Config{Address: addr, Leadership: asked{referee}, LAN: lan, Survivor: survivor},
 		slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	if err != nil {
 		return err
@@ -93,10 +98,11 @@ func (a asked) Confirm(context.Context) error {
 
 // referee plays the group: one leader at a time, and members that are cut off and still believe in their own term.
 type referee struct {
-	mu     sync.Mutex
-	term   uint64
-	leader int
-	stale  map[int]uint64 // cut off: the term that the member believes in
+	mu         sync.Mutex
+	term       uint64
+	leader     int
+	stale      map[int]uint64 // cut off: the term that the member believes in
+	leaderless [3]bool        // has known no leader for long
 }
 
 func (r *referee) serve(t *testing.T, id int, path string) {
@@ -118,6 +124,8 @@ func (r *referee) serve(t *testing.T, id int, path string) {
 				defer r.mu.Unlock()
 				stale, cut := r.stale[id]
 				switch {
+				case line == "leaderless\n":
+					fmt.Fprintln(c, r.leaderless[id])
 				case line == "term\n" && cut:
 					fmt.Fprintln(c, stale, true)
 				case line == "term\n":

@@ -208,6 +208,10 @@ func (i *Interface) Announce(addr netip.Addr) error {
 
 // Watch calls found with the hardware address of every other machine that claims to have the address, until ctx ends.
 func (i *Interface) Watch(ctx context.Context, addr netip.Addr, found func(net.HardwareAddr)) error {
+	return i.watch(ctx, addr, false, found)
+}
+
+func (i *Interface) watch(ctx context.Context, addr netip.Addr, probesCount bool, found func(net.HardwareAddr)) error {
 	link, err := i.link(addr)
 	if err != nil {
 		return err
@@ -228,7 +232,7 @@ func (i *Interface) Watch(ctx context.Context, addr netip.Addr, found func(net.H
 		if err != nil {
 			return fmt.Errorf("listen for %s on %s: %w", addr, s.name, err)
 		}
-		if by, ok := claimedBy(buf[:k], addr, s.own, false); ok {
+		if by, ok := claimedBy(buf[:k], addr, s.own, probesCount); ok {
 			found(by)
 		}
 	}

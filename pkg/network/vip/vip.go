@@ -1,8 +1,11 @@
 // Package vip keeps one address of the LAN on exactly one server of a site at a time.
 //
-// The server that leads the datastore's Raft group holds the address, for as long as a majority confirms that it leads. Two servers
+// The server that leads the datastore's Raft group holds the address, for as long as a majority confirms that it leads. Two leaders
 // never answer ARP or neighbour discovery for it, also in a split LAN, and also when the holder's process is killed or stopped:
 // the kernel removes an address that is not renewed. DESIGN.md has the proof and the times.
+//
+// With Config.Survivor, a server without quorum also holds the address while nothing else on its LAN answers for it.
+// Each side of a split LAN may then have a holder.
 //
 // Nothing is on disk. An address that was chosen by `auto` is in the datastore (Memory).
 //
@@ -52,7 +55,8 @@ type Config struct {
 	Address    netip.Addr // zero: choose one (auto)
 	Leadership Leadership
 	LAN        LAN
-	Memory     Memory // for auto
+	Memory     Memory    // for auto
+	Survivor   *Survivor // nil: without a majority nobody holds the address
 
 	Healthy func() bool               // whether what the address fronts works on this server; nil: always
 	Yield   func(ctx context.Context) // hands leadership to another server when Healthy has said no for a while; may be nil
@@ -141,6 +145,9 @@ func (h *Holder) Run(ctx context.Context, ready func()) error {
 		if err := h.cfg.LAN.Drop(a); err != nil { // left over from a process that was killed, on a kernel that is late
 			h.failed(err)
 		}
+	}
+	if h.cfg.Survivor != nil {
+		t.wg.Go(func() { h.survive(ctx) })
 	}
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()

@@ -1,0 +1,110 @@
+package vip
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// Survivor lets a server without quorum hold an IPv4 address for which nothing else on its LAN answers. The address
+// then rests on ARP and not on a majority; DESIGN.md says what that guarantees.
+type Survivor struct {
+	// Leaderless reports whether this server has known no leader for much longer than an election takes.
+	Leaderless func() bool
+	LAN        SurvivorLAN
+}
+
+// SurvivorLAN is what a Survivor needs besides LAN. Interface implements it.
+type SurvivorLAN interface {
+	Ask(ctx context.Context, addr netip.Addr, pace Pace) (answers bool, err error)
+	AwaitRival(ctx context.Context, addr netip.Addr) error
+}
+
+const (
+	survivorPoll = time.Second
+	// survivorLifetime is the address's lifetime in the kernel. It is renewed about four times a second.
+	survivorLifetime = 2 * time.Second
+	// survivorYield lets a leader that met this server as a stranger try again first.
+	survivorYield    = strangerWait + 2*time.Second
+	survivorAnnounce = 10 * time.Second
+)
+
+// survive holds the address whenever there is no leader and no other holder, until ctx ends.
+func (h *Holder) survive(ctx context.Context) {
+	for wait := survivorPoll; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait + rand.N(survivorPoll/4)): // two survivors must not probe in step
+		}
+		wait = survivorPoll
+		addr := h.Status().Address
+		if !addr.Is4() || !h.cfg.Survivor.Leaderless() {
+			continue
+		}
+		free, err := h.unanswered(ctx, addr)
+		if free {
+			err = h.holdAlone(ctx, addr)
+			wait = survivorYield
+		}
+		if ctx.Err() == nil {
+			h.failed(err)
+		}
+	}
+}
+
+// unanswered asks before it probes, because a probe would make another survivor give the address up.
+func (h *Holder) unanswered(ctx context.Context, addr netip.Addr) (bool, error) {
+	if answers, err := h.cfg.Survivor.LAN.Ask(ctx, addr, quick()); answers || err != nil {
+		return false, err
+	}
+	rival, err := h.cfg.LAN.Probe(ctx, addr, quick())
+	return rival == nil && err == nil, err
+}
+
+// holdAlone returns when a leader is known, or when another machine has the address or probes for it.
+func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr) (err error) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() {
+		defer cancel() // also on an error: without watching, this server could keep the address from a leader
+		_ = h.cfg.Survivor.LAN.AwaitRival(ctx, addr)
+	})
+	h.log.Info("this server holds the virtual IP without quorum", "address", addr)
+	h.holds(true)
+	defer func() {
+		if dropErr := h.cfg.LAN.Drop(addr); err == nil {
+			err = dropErr
+		}
+		h.holds(false)
+		h.log.Info("this server has released the virtual IP that it held without quorum", "address", addr)
+	}()
+	var announced time.Time
+	for round := 0; ctx.Err() == nil && h.cfg.Survivor.Leaderless(); round++ {
+		if err := h.cfg.LAN.Put(addr, survivorLifetime); err != nil {
+			return err
+		}
+		if round < probes || time.Since(announced) >= survivorAnnounce {
+			_, announced = h.cfg.LAN.Announce(addr), time.Now() // a lost announcement is repeated
+		}
+		// The question takes 200 ms, which paces the loop. A split LAN that heals shows no other sign.
+		if answers, err := h.cfg.Survivor.LAN.Ask(ctx, addr, quick()); answers || ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AwaitRival returns when another machine claims the address or probes for it, or when ctx ends.
+func (i *Interface) AwaitRival(ctx context.Context, addr netip.Addr) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return i.watch(ctx, addr, true, func(net.HardwareAddr) { cancel() })
+}
