@@ -1,5 +1,5 @@
 # The address of the cluster's DNS. There are no pods behind it: every node answers itself and adds itself as an endpoint.
-# A pod asks its own node, and another one while that is not ready.
+# Queries are spread over the nodes that are Ready: the endpoints carry no hints, so trafficDistribution has no effect.
 apiVersion: v1
 kind: Service
 metadata:

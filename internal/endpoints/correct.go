@@ -71,6 +71,28 @@ func correctSlices(s stored, o observation) []*discoveryv1.EndpointSlice {
 	return out
 }
 
+// withoutDeadNodes marks the endpoints that nodes publish for themselves, those of cluster DNS, as not ready while the
+// node is not Ready. No controller does that, and a dead node cannot. This node's own endpoint always stays.
+func withoutDeadNodes(all []*discoveryv1.EndpointSlice, nodes []*corev1.Node, self string) []*discoveryv1.EndpointSlice {
+	for i, slice := range all {
+		if slice.Labels[discoveryv1.LabelManagedBy] != "atoll" || len(slice.Endpoints) != 1 {
+			continue
+		}
+		name := nodeOf(slice.Endpoints[0], nil)
+		if name != self && slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return n.Name == name && !nodeReady(n) }) {
+			all[i] = slice.DeepCopy()
+			setConditions(&all[i].Endpoints[0], false, false)
+		}
+	}
+	return all
+}
+
+func nodeReady(node *corev1.Node) bool {
+	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+}
+
 func serviceOf(slice *discoveryv1.EndpointSlice) cache.ObjectName {
 	return cache.NewObjectName(slice.Namespace, slice.Labels[discoveryv1.LabelServiceName])
 }

@@ -132,6 +132,23 @@ func TestCorrectSlices(t *testing.T) {
 	}
 }
 
+func TestDNSAvoidsNodesThatAreNotReady(t *testing.T) {
+	s := site() // neither node is Ready
+	var all []*discoveryv1.EndpointSlice
+	for _, e := range s.slices[0].Endpoints {
+		slice := s.slices[0].DeepCopy()
+		slice.Labels[discoveryv1.LabelManagedBy], slice.Endpoints = "atoll", []discoveryv1.Endpoint{e}
+		all = append(all, slice)
+	}
+	if got := readyEndpoints(withoutDeadNodes(slices.Clone(all), s.nodes, "n1")); got != addrA {
+		t.Errorf("ready are %q", got)
+	}
+	s.nodes[1].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+	if got := readyEndpoints(withoutDeadNodes(all, s.nodes, "n1")); got != addrA+" "+addrB {
+		t.Errorf("with n2 Ready, ready are %q", got)
+	}
+}
+
 func TestAddressesFollowTheHolder(t *testing.T) {
 	s := site()
 	s.pods[1].Spec.NodeName = "n1"

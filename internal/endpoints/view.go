@@ -116,16 +116,18 @@ func (v *View) Run(ctx context.Context, ready func()) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	core := v.cfg.Factory.Core().V1()
-	synced := []cache.InformerSynced{core.Pods().Informer().HasSynced, core.Nodes().Informer().HasSynced}
+	synced := []cache.InformerSynced{core.Pods().Informer().HasSynced}
 	changed := make(chan struct{}, 1)
-	for _, informer := range []cache.SharedIndexInformer{core.Services().Informer(), v.cfg.Factory.Discovery().V1().EndpointSlices().Informer()} {
+	for _, informer := range []cache.SharedIndexInformer{
+		core.Services().Informer(), core.Nodes().Informer(), v.cfg.Factory.Discovery().V1().EndpointSlices().Informer(),
+	} {
 		_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 			AddFunc:    func(any) { signal(changed) },
 			UpdateFunc: func(any, any) { signal(changed) },
 			DeleteFunc: func(any) { signal(changed) },
 		})
 		if err != nil {
-			return fmt.Errorf("watch Services and EndpointSlices: %w", err)
+			return fmt.Errorf("watch the stored state: %w", err)
 		}
 		synced = append(synced, informer.HasSynced)
 	}
@@ -204,16 +206,18 @@ func (o observation) settled(self string) bool {
 	return own != nil && (len(own.Pods) > 0 || len(own.Sandboxes) == 0)
 }
 
-// publish replaces the content of the feeds. With a nil observation that is the stored state itself.
+// publish replaces the content of the feeds. A nil observation means that the stored state can be trusted.
 func (v *View) publish(o observation) {
 	var s stored
 	s.services, _ = v.services.List(labels.Everything()) // listers do not fail
 	s.slices, _ = v.slices.List(labels.Everything())
+	s.nodes, _ = v.nodes.List(labels.Everything())
 	var missing []string
 	var addresses map[types.UID]netip.Addr
-	if o != nil {
+	if o == nil {
+		s.slices = withoutDeadNodes(s.slices, s.nodes, v.cfg.NodeName)
+	} else {
 		s.pods, _ = v.pods.List(labels.Everything())
-		s.nodes, _ = v.nodes.List(labels.Everything())
 		slices.SortFunc(s.nodes, func(a, b *corev1.Node) int { return cmp.Compare(a.Name, b.Name) })
 		s.slices = correctSlices(s, o)
 		missing, addresses = unserved(s.slices), o.addresses(s.pods)

@@ -21,13 +21,14 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/dns"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
 // addDNS adds the cluster DNS server, which listens on the gateway address of the pod network.
 func (n *Node) addDNS(g *run.Group, network *cni.Network, site *run.Handle) {
 	if !n.cfg.Disabled(config.CoreDNS) {
-		g.Add(n.dns(network), run.Needs(site), run.Restartable())
+		g.Add(n.withView(n.dns(network), n.dnsKubeconfig(), layout.DNSViewKubeconfig), run.Needs(site), run.Restartable())
 	} else {
 		g.Add(n.noDNS(), run.Needs(site))
 	}
@@ -42,7 +43,7 @@ func (n *Node) dns(network *cni.Network) run.Component {
 			}
 			return cni.Gateway(cidr), nil
 		},
-		Domain: n.cfg.ClusterDomain, Kubeconfig: n.dnsKubeconfig(), ResolvConf: n.hostResolvConf(), Custom: "/etc/atoll/dns",
+		Domain: n.cfg.ClusterDomain, Kubeconfig: layout.DNSViewKubeconfig, ResolvConf: n.hostResolvConf(), Custom: "/etc/atoll/dns",
 		Started: n.kubeLog.Reclaim, Site: n.siteDNS, StateDir: n.paths.DNSState,
 		CheckAPI: func(ctx context.Context) error {
 			return n.asAgent.Discovery().RESTClient().Get().AbsPath("/version").Timeout(3 * time.Second).Do(ctx).Error()

@@ -38,7 +38,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	}
 	cfg := controller.Config{
 		NodeName: n.cfg.NodeName, ClusterDomain: n.cfg.ClusterDomain, Proxy: proxy, Reader: n.asAgent,
-		Factory: n.informers, EndpointSlices: n.informers.Discovery().V1().EndpointSlices().Informer(),
+		Factory: n.informers, EndpointSlices: n.endpoints.EndpointSlices(),
 		Reserved: map[uint16]string{}, HoldsPorts: servicelb.HoldsPorts,
 	}
 	for _, port := range servicelb.Reserved(n.cfg.HTTPSPort) {

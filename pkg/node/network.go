@@ -4,13 +4,25 @@ import (
 	"context"
 	"net/netip"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/atollhq/atoll/internal/endpoints"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/kube/failover"
+	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/masquerade"
 	"github.com/atollhq/atoll/pkg/network/overlay"
 	"github.com/atollhq/atoll/pkg/network/policy"
+	"github.com/atollhq/atoll/pkg/network/policy/cniplugin"
+	"github.com/atollhq/atoll/pkg/network/servicelb"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -23,8 +35,10 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	}
 	network := cni.New(cni.Config{
 		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.CNIConf, AddressDir: n.paths.CNIAddresses,
-		MTU: nodeip.MTU(n.addr, overlay.Header), Policy: policySocket,
+		MTU: nodeip.MTU(n.addr, overlay.Header), Policy: policySocket, IPAM: layout.IPAMSocket,
 	}, n.log)
+	n.addAllocator(g)
+	n.addEndpoints(g, network)
 	addressed := g.Add(network, run.Needs(api), run.Restartable())
 	g.Add(overlay.New(overlay.Config{
 		Kubeconfig: n.paths.AgentKubeconfig, NodeName: n.cfg.NodeName, NodeIP: n.addr, Interface: n.cfg.FlannelIface,
@@ -34,13 +48,76 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		PodCIDRs: []netip.Prefix{n.cfg.ClusterCIDR}, ServiceCIDRs: []netip.Prefix{n.cfg.ServiceCIDR}, Log: n.log,
 	}), run.Needs(unpacked), run.Restartable())
 	if policySocket != "" {
-		g.Add(policy.New(policy.Config{
+		policies := policy.New(policy.Config{
 			NodeName: n.cfg.NodeName, Factory: n.informers, Builtins: []policy.Builtin{policy.DNS(n.cfg.DNSAddress())}, Socket: policySocket, Log: n.log,
-		}), run.Needs(site, unpacked), run.Restartable())
+			Addresses: n.endpoints.Addresses,
+		})
+		n.endpoints.OnAddresses(policies.AddressesChanged)
+		g.Add(policies, run.Needs(site, unpacked), run.Restartable())
 	} else {
 		g.Add(noPolicy(), run.Needs(unpacked), run.Restartable())
 	}
 	n.addDNS(g, network, site)
+}
+
+// addAllocator adds the components that give each pod its reserved address.
+func (n *Node) addAllocator(g *run.Group) {
+	allocator := cni.NewAllocator(cni.AllocatorConfig{
+		NodeName: n.cfg.NodeName, Factory: n.informers, File: n.paths.PodAddresses, AddressDir: n.paths.CNIAddresses,
+	}, n.log)
+	n.trouble(allocator.Problems)
+	g.Add(allocator)
+	g.Add(run.Func("ipam-socket", func(ctx context.Context, ready func()) error {
+		return cniplugin.ServeAddresses(ctx, layout.IPAMSocket, allocator.Assign, ready)
+	}), run.Restartable())
+}
+
+// addEndpoints adds the node's view of Services and EndpointSlices, and sets n.endpoints.
+func (n *Node) addEndpoints(g *run.Group, network *cni.Network) {
+	leases := n.asKubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease)
+	view := endpoints.New(endpoints.Config{
+		NodeName: n.cfg.NodeName, Factory: n.informers, Sandboxes: cni.InUse, BalancerAddress: balancerAddress(n.addr),
+		Lease: func(ctx context.Context) (*coordinationv1.Lease, error) {
+			return leases.Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
+		},
+		Gateway: func(ctx context.Context) (netip.Addr, error) {
+			cidr, err := network.PodCIDR(ctx)
+			return cni.Gateway(cidr), err
+		},
+		LocalPods: func(ctx context.Context) ([]*corev1.Pod, error) { return kubelet.Pods(ctx, layout.KubeletDir) },
+		Paused: func() []types.UID {
+			frozen, _ := failover.Cgroups{}.Frozen() // where pods cannot be frozen, none is
+			return frozen
+		},
+	}, n.log)
+	n.mu.Lock()
+	n.endpoints = view
+	n.mu.Unlock()
+	n.trouble(view.Problems)
+	g.Add(view)
+}
+
+// balancerAddress returns addr for the Services that own their ports on this node, by servicelb's stored decision.
+func balancerAddress(addr netip.Addr) func(*corev1.Service, *corev1.Node) string {
+	return func(svc *corev1.Service, node *corev1.Node) string {
+		decision := meta.FindStatusCondition(svc.Status.Conditions, servicelb.Condition)
+		_, excluded := node.Labels[corev1.LabelNodeExcludeBalancers]
+		if excluded || !servicelb.Ours(svc) || decision == nil ||
+			decision.Reason != servicelb.Assigned && decision.Reason != servicelb.NoLocalEndpoints {
+			return ""
+		}
+		return addr.String()
+	}
+}
+
+// withView runs c after writing the kubeconfig through which c reads the node's view with the identity in from.
+func (n *Node) withView(c run.Component, from, to string) run.Component {
+	return run.Func(c.Name(), func(ctx context.Context, ready func()) error {
+		if err := n.endpoints.WriteKubeconfig(from, to); err != nil {
+			return err
+		}
+		return c.Run(ctx, ready)
+	})
 }
 
 // noPolicy removes the rules of an earlier run, which would otherwise stay in force.
@@ -57,7 +134,8 @@ func noPolicy() run.Component {
 
 // addKubeProxy adds kube-proxy, which needs the bundled nft.
 func (n *Node) addKubeProxy(g *run.Group, api, unpacked *run.Handle) {
-	g.Add(proxy.New(proxy.Config{
-		Args: kubeargs.Proxy(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeProxyArgs, Healthz: kubeargs.ProxyHealthz,
-	}, n.log), run.Needs(api, unpacked), run.Lingers())
+	args := kubeargs.Proxy(n.cfg, n.paths, n.addr)
+	args["kubeconfig"] = layout.KubeProxyViewKubeconfig
+	kubeProxy := proxy.New(proxy.Config{Args: args, UserArgs: n.cfg.KubeProxyArgs, Healthz: kubeargs.ProxyHealthz}, n.log)
+	g.Add(n.withView(kubeProxy, n.paths.KubeProxyKubeconfig, layout.KubeProxyViewKubeconfig), run.Needs(api, unpacked), run.Lingers())
 }

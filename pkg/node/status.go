@@ -117,5 +117,5 @@ func (n *Node) pkiProblems() []pki.Problem {
 func (n *Node) cluster() health.Cluster {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return health.Cluster{NodeName: n.cfg.NodeName, Kubelet: n.asKubelet, Controller: n.asController, Versions: n.versions}
+	return health.Cluster{NodeName: n.cfg.NodeName, Kubelet: n.asKubelet, Controller: n.asController, Versions: n.versions, Correct: n.endpoints.CorrectPods}
 }

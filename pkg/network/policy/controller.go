@@ -13,6 +13,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	networkinglisters "k8s.io/client-go/listers/networking/v1"
@@ -40,7 +41,10 @@ type Config struct {
 	Builtins []Builtin
 	// Socket is where the CNI plugin atoll-policy tells the addresses of starting pods. Empty: nobody does.
 	Socket string
-	Log    *slog.Logger
+	// Addresses returns the pods whose address differs from their stored status; a zero address means none. It may be nil.
+	// Call AddressesChanged when the result changes.
+	Addresses func() map[types.UID]netip.Addr
+	Log       *slog.Logger
 	// NFT opens the table; nil opens the real one with the nft program in PATH.
 	NFT func() (knftables.Interface, error)
 }
@@ -271,6 +275,9 @@ func (c *Controller) compute() (Rules, error) {
 	if err != nil {
 		return Rules{}, err
 	}
+	if c.cfg.Addresses != nil {
+		pods = withAddresses(pods, c.cfg.Addresses())
+	}
 	namespaces, err := c.namespaceLister.List(labels.Everything())
 	if err != nil {
 		return Rules{}, err
@@ -283,6 +290,24 @@ func (c *Controller) compute() (Rules, error) {
 		return Rules{}, err
 	}
 	return Compute(pods, namespaces, policies, node), nil
+}
+
+// AddressesChanged makes the controller call Config.Addresses again.
+func (c *Controller) AddressesChanged() { c.poke() }
+
+// withAddresses replaces the elements of pods that have another address by copies with that address.
+func withAddresses(pods []*corev1.Pod, addresses map[types.UID]netip.Addr) []*corev1.Pod {
+	for i, pod := range pods {
+		if addr, differs := addresses[pod.UID]; differs {
+			moved := *pod
+			moved.Status.PodIP, moved.Status.PodIPs = "", nil
+			if addr.IsValid() {
+				moved.Status.PodIP = addr.String()
+			}
+			pods[i] = &moved
+		}
+	}
+	return pods
 }
 
 func podCIDRs(node *corev1.Node) []netip.Prefix {

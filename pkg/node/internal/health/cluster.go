@@ -25,6 +25,14 @@ type Cluster struct {
 	Kubelet    kubernetes.Interface
 	Controller kubernetes.Interface // servers only
 	Versions   dynamic.Interface    // reads the ClusterVersion; servers with the built-in datastore only
+	// Correct replaces the stored readiness of pods by what the node observes while writes fail. It may be nil.
+	Correct func([]corev1.Pod)
+}
+
+func (c Cluster) correct(pods []corev1.Pod) {
+	if c.Correct != nil {
+		c.Correct(pods)
+	}
 }
 
 // Problems returns what the API shows to be wrong with this node and with the site's version. It also fills in r.Pods
@@ -53,6 +61,7 @@ func (c Cluster) Problems(ctx context.Context, r *status.Report) []status.Proble
 		FieldSelector: fields.OneTermEqualSelector("spec.nodeName", c.NodeName).String(), ResourceVersion: "0",
 	})
 	if err == nil {
+		c.correct(pods.Items)
 		r.Pods = countPods(pods.Items)
 	}
 	return append(out, c.versionProblems(ctx, r)...)

@@ -43,6 +43,7 @@ func (c Cluster) DownWorkloads(ctx context.Context) []status.Workload {
 	if err != nil {
 		return nil
 	}
+	c.correct(pods.Items)
 	return workloadsDown(pods.Items, nodeOnly, time.Now())
 }
 

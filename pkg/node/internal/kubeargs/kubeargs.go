@@ -26,7 +26,8 @@ import (
 
 // FeatureGates are shared by all components of the process. The kubelet does not sync its records of who may use a
 // pulled image. After a power cut they are empty, and a container whose image is present would wait for the registry.
-const FeatureGates = "KubeletEnsureSecretPulledImages=false"
+// PodsAPI is how a node learns the readiness of its pods while their status cannot be written.
+const FeatureGates = "KubeletEnsureSecretPulledImages=false,PodsAPI=true"
 
 // APIServer returns kube-apiserver's flags. addr is the node IP and etcd the datastore's endpoints.
 func APIServer(cfg config.Config, p layout.Paths, addr netip.Addr, etcd string) process.Args {

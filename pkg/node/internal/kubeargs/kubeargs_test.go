@@ -86,7 +86,7 @@ func TestNoPullForImagesThatAreThere(t *testing.T) {
 	cfg := config.Default()
 	cfg.KubeletArgs = []string{"feature-gates=B=true"}
 	args := kubeargs.APIServer(cfg, layout.New(cfg.DataDir), netip.MustParseAddr("192.0.2.1"), "unix:///e").With(kubeargs.APIServerUserArgs(cfg))
-	if got, want := args["feature-gates"], "KubeletEnsureSecretPulledImages=false,B=true"; got != want {
+	if got, want := args["feature-gates"], "KubeletEnsureSecretPulledImages=false,PodsAPI=true,B=true"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }

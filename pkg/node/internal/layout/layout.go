@@ -24,6 +24,11 @@ const (
 	ContainerdSocket = RunDir + "/containerd/containerd.sock"
 	// PolicySocket is where the CNI plugin atoll-policy requests the rules for a new pod.
 	PolicySocket = RunDir + "/policy.sock"
+	// IPAMSocket is where the same plugin requests the address for a new pod.
+	IPAMSocket = RunDir + "/ipam.sock"
+	// KubeProxyViewKubeconfig and DNSViewKubeconfig read the node's view of endpoints, and work inside atoll only.
+	KubeProxyViewKubeconfig = RunDir + "/kube-proxy.kubeconfig"
+	DNSViewKubeconfig       = RunDir + "/dns.kubeconfig"
 )
 
 // Paths are the files and directories of a node. The embedded paths are its certificates, keys and kubeconfigs.
@@ -49,7 +54,8 @@ type Paths struct {
 	Registries                   string
 	Images, ImageRecord          string
 	CNIConf, CNIConfDir          string
-	CNIAddresses                 string // under RunDir, so that a reboot releases all pod IPs
+	CNIAddresses                 string // host-local's records of running sandboxes; under RunDir
+	PodAddresses                 string // the address reserved for each pod
 	FlannelConf                  string
 	KubeletConfig, StaticPods    string
 	VolumePlugins                string
@@ -93,6 +99,7 @@ func New(data string) Paths {
 		ImageRecord:       agent("containerd", "loaded-images.json"),
 		CNIConf:           agent("etc", "cni", "net.d", "10-atoll.conflist"),
 		CNIConfDir:        agent("etc", "cni", "net.d"),
+		PodAddresses:      agent("pod-addresses.json"),
 		CNIAddresses:      filepath.Join(RunDir, "cni"),
 		FlannelConf:       agent("etc", "flannel", "net-conf.json"),
 		KubeletConfig:     agent("etc", "kubelet.yaml"),
