@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -77,7 +78,12 @@ func TestAgentIsCutOff(t *testing.T) {
 	if !strings.Contains(before, agent.Hostname()) {
 		t.Fatalf("no pod of the StatefulSet is on %s: %s", agent.Hostname(), before)
 	}
+	till := openTill(t, l.Site(1), netip.Addr{}, all...)
 	must(t, agent.CutLAN())
+	alone := till.beside(agent)
+	alone.noAPI = true
+	alone.expect(t, agent)
+	till.expect(t, without(all, agent)...)
 	took := awaitPods(t, 60*time.Second, server, "web", 3, without(all, agent)...)
 	t.Logf("pods of the Deployment run elsewhere after %s", took.Round(100*time.Millisecond))
 	wantStatus(t, 4*time.Minute, server, "node "+agent.Hostname()+" is silent, and its pods of StatefulSets") // a server's would have moved long ago
@@ -93,6 +99,7 @@ func TestAgentIsCutOff(t *testing.T) {
 		}
 		return nil
 	})
+	till.await(t, 60*time.Second, all...)
 }
 
 // An agent burns, and a blank box of its name takes its place: not while the site may yet hear from the first one, and then without a hand.
@@ -140,7 +147,7 @@ func TestABurntAgentIsReplaced(t *testing.T) {
 // An agent changes its own objects alone, so this is what it has to be able to: its part of the pod network, of DNS, and volumes. Then a person deletes its
 // Node, which puts it out, and starts it again: with a good token it is back at once.
 func TestADeletedAgentComesBack(t *testing.T) {
-	l := lab.New(t, lab.Options{Nodes: 2, Images: []string{}, RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
+	l := lab.New(t, lab.Options{Nodes: 2, Images: archives(t), RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	s := &shop{lab: l, site: l.Site(1)}
 	server, agent := l.Site(1).Node(1), l.Site(1).Node(2)
 	must(t, l.Up(within(t, 120*time.Second, "the site coming up")))
@@ -163,6 +170,7 @@ func TestADeletedAgentComesBack(t *testing.T) {
 			return nil
 		})
 	}
+	till := openTill(t, s.site, netip.Addr{}, server, agent)
 	on(t, server, "atoll", "kubectl", "delete", "node", agent.Hostname())
 	eventually(t, 20*time.Second, "its password going", func(context.Context) error {
 		if out := get("name", "-n", "kube-system", "secrets"); strings.Contains(out, agent.Hostname()+".node-password") {
@@ -180,6 +188,7 @@ func TestADeletedAgentComesBack(t *testing.T) {
 		return nil
 	})
 	t.Logf("it is back after %s", time.Since(began).Round(100*time.Millisecond))
+	till.await(t, 90*time.Second, server, agent)
 
 	// It is stolen, and with it the token that an agent is given, which never ends by itself.
 	restart := func(token string) {
@@ -196,6 +205,7 @@ func TestADeletedAgentComesBack(t *testing.T) {
 	if nodes := s.nodes(t, server); len(nodes) != 1 {
 		t.Errorf("the nodes are %v", nodes)
 	}
+	till.await(t, 90*time.Second, server)
 	restart(token())
 	eventually(t, 60*time.Second, "the agent being back with a new token", func(context.Context) error {
 		if nodes := s.nodes(t, server); !slices.Contains(nodes, agent.Hostname()+"=True") {

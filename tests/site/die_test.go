@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -41,18 +42,18 @@ func TestBoxesDie(t *testing.T) {
 	promises("n1", "n2", "n3")
 	vip := s.vip(t, all...)
 	awaitPages(t, 20*time.Second, vip, customer, 10)
-	if !t.Run("the leader is cut off: the site's address moves, and nobody else's answers with it", func(t *testing.T) {
+	till := openTill(t, s.site, vip, all...)
+	if !t.Run("the leader is cut off: the virtual IP moves, and has one holder when the cable is back", func(t *testing.T) {
 		must(t, first.CutLAN())
-		took := awaitVIP(t, 5*time.Second, vip, all, rest...)
+		took := awaitVIP(t, 5*time.Second, vip, rest, rest...)
 		t.Logf("the address answers on the other side after %s", took.Round(100*time.Millisecond))
-		if holds(t, first, vip) {
-			t.Error("who is cut off still has the address")
-		}
 		took = awaitPages(t, 10*time.Second, vip, customer, 1)
 		t.Logf("a customer gets a page from it %s later", took.Round(100*time.Millisecond))
 		must(t, first.HealLAN())
-		awaitVIP(t, 10*time.Second, vip, all, all...)
+		awaitVIP(t, 10*time.Second, vip, rest, all...)
 		s.awaitReady(t, 30*time.Second, all...)
+		till.await(t, 60*time.Second, all...)
+		oneHolder(t, vip, all)
 	}) {
 		return
 	}
@@ -78,6 +79,7 @@ func TestBoxesDie(t *testing.T) {
 		t.Logf("pods of the Deployment run elsewhere after %s", time.Since(began).Round(100*time.Millisecond))
 		awaitPages(t, 5*time.Second, vip, customer, 10)
 		t.Logf("and ten pages in a row after %s", time.Since(began).Round(100*time.Millisecond))
+		till.expect(t, rest...)
 		awaitPods(t, 10*time.Second, last, "queue", 3, rest...)
 		t.Logf("pods of the StatefulSet run elsewhere after %s", time.Since(began).Round(100*time.Millisecond))
 		if taints := on(t, last, "atoll", "kubectl", "get", "node", first.Hostname(), "-o", "jsonpath={.spec.taints[*].key}"); !strings.Contains(taints, "node.kubernetes.io/out-of-service") {
@@ -101,15 +103,17 @@ func TestBoxesDie(t *testing.T) {
 		return names
 	}
 	before := append(mine(t, "queue"), mine(t, "web")...)
+	addresses := podAddresses(t, last)
 	if !t.Run("two of three are dead: the last one keeps its pods, and says what it cannot do", func(t *testing.T) {
 		must(t, second.Kill(within(t, 60*time.Second, "the power cut")))
+		till.expect(t, last)
 		wantStatus(t, 40*time.Second, last, "all pods of this node go on")
 		wantStatus(t, 10*time.Second, last, "1 of 3 servers reach each other, 2 are needed; nothing can be changed, and what is read may be old")
-		if text := try(t, last, "atoll", "status"); strings.HasPrefix(text, "OK") || !strings.Contains(text, "the site has no quorum") {
+		if text := try(t, last, "atoll", "status"); strings.HasPrefix(text, "OK") || !strings.Contains(text, "the site has no quorum") ||
+			strings.Contains(text, "its pods run elsewhere") {
 			t.Errorf("status without quorum:\n%s", text)
 		}
-		took := awaitPages(t, 30*time.Second, last.Address(), customer, 1) // nobody holds the site's address
-		t.Logf("a customer gets a page from the last one's own address after %s", took.Round(100*time.Millisecond))
+		awaitPages(t, time.Second, vip, customer, 20)
 		if now := append(mine(t, "queue"), mine(t, "web")...); !slices.Equal(now, before) || len(now) == 0 {
 			t.Errorf("its pods are %v, they were %v", now, before)
 		}
@@ -128,10 +132,13 @@ func TestBoxesDie(t *testing.T) {
 		must(t, last.Kill(within(t, 60*time.Second, "the power cut")))
 		began := time.Now()
 		s.start(t, last)
+		tasks := 2 * (len(before) + 2) // a sandbox and a container for each pod, the till's two included
+		wantAddresses(t, 90*time.Second, last, addresses)
+		till.expect(t, last)
 		eventually(t, 90*time.Second, "the pods of before", func(ctx context.Context) error {
 			out, err := last.Exec(ctx, "atoll", "ctr", "-n", "k8s.io", "tasks", "ls")
-			if got := strings.Count(out, "RUNNING"); err == nil && got != 2*len(before) { // a pod is two: its sandbox and its container
-				err = fmt.Errorf("%d of %d: %s", got, 2*len(before), out)
+			if got := strings.Count(out, "RUNNING"); err == nil && got != tasks {
+				err = fmt.Errorf("%d of %d: %s", got, tasks, out)
 			}
 			return err
 		})
@@ -167,6 +174,7 @@ func TestBoxesDie(t *testing.T) {
 			})
 		}
 		awaitPods(t, 90*time.Second, last, "queue", 3, all...)
+		till.await(t, 60*time.Second, all...)
 	})
 }
 
@@ -176,12 +184,22 @@ func TestACutOffServerIsNoSurvivor(t *testing.T) {
 	if os.Getenv(envSoak) == "" {
 		t.Skipf("takes more than a minute; set %s to run it", envSoak)
 	}
-	s := newShop(t, 3, lab.Options{})
+	s := newShop(t, 3, lab.Options{Images: archives(t), ServerArgs: []string{"--vip", "auto"}})
 	all := s.site.Nodes()
 	s.start(t, all...)
 	s.awaitReady(t, 90*time.Second, all...)
 	s.awaitVoters(t, 20*time.Second, all[0], "n1", "n2", "n3")
 	lone, a, b := all[0], all[1], all[2]
+	till := openTill(t, s.site, s.vip(t, all...), all...)
+	step(t, "each side of a cut serves its own tills", func(t *testing.T) {
+		must(t, lone.CutLAN())
+		till.beside(lone).expect(t, lone)
+		till.expect(t, a, b)
+		must(t, lone.HealLAN())
+		till.await(t, 60*time.Second, all...)
+		oneHolder(t, till.vip, all)
+	})
+	till.vip = netip.Addr{} // two datastore clusters compete for it
 	recovery := func(t *testing.T) string {
 		t.Helper()
 		return try(t, lone, "sh", "-c", "atoll member recover --last-survivor --yes 2>&1")
@@ -220,6 +238,7 @@ func TestACutOffServerIsNoSurvivor(t *testing.T) {
 		for _, n := range []*lab.Node{a, b} { // they trade on, whatever the lone one takes them for
 			on(t, n, "atoll", "kubectl", "create", "configmap", "traded-on-"+n.Hostname())
 		}
+		till.await(t, 60*time.Second, a, b)
 	}) {
 		return
 	}
@@ -250,6 +269,7 @@ func TestACutOffServerIsNoSurvivor(t *testing.T) {
 			return nil
 		})
 		kept(t, lone, "traded")
+		till.await(t, 90*time.Second, all...)
 		if out := on(t, lone, "ls", "/var/lib/atoll/server"); !strings.Contains(out, "db-given-up-of-group-") {
 			t.Errorf("what it had is not kept: %s", out)
 		}

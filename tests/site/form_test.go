@@ -211,12 +211,15 @@ func TestAFourthBoxWorks(t *testing.T) {
 		apply(t, n1, keeper)
 		awaitPods(t, 60*time.Second, n1, "keeper", 1, off)
 		before := identity()
+		till := openTill(t, s.site, netip.Addr{}, all...)
 		must(t, off.Kill(within(t, 60*time.Second, "the switch")))
 		var want []string
 		for _, n := range without(all, off) {
 			want = append(want, n.Hostname())
 		}
+		till.expect(t, without(all, off)...)
 		s.awaitVoters(t, 7*time.Minute, asked, want...)
+		till.expect(t, without(all, off)...)
 		s.start(t, off)
 		s.awaitReady(t, 90*time.Second, off)
 		awaitPods(t, 90*time.Second, off, "keeper", 1, off)
@@ -224,6 +227,7 @@ func TestAFourthBoxWorks(t *testing.T) {
 			t.Errorf("the box was %s and is %s", before, after)
 		}
 		s.awaitVoters(t, 10*time.Second, off, want...)
+		till.await(t, 60*time.Second, all...)
 	})
 	t.Run("one is put out by hand: another votes, and it joins again", func(t *testing.T) {
 		leader := s.leader(t, n1)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -42,6 +43,7 @@ func TestASiteLives(t *testing.T) {
 	}
 	apply(t, n1, deployment("web", 3))
 	awaitPods(t, 60*time.Second, n1, "web", 3, all...)
+	till := openTill(t, s.site, netip.Addr{}, all...)
 	if !t.Run("a box whose address goes away for a moment reaches the pods of the others again", func(t *testing.T) { flicker(t, all) }) {
 		return
 	}
@@ -65,12 +67,17 @@ func TestASiteLives(t *testing.T) {
 		return
 	}
 	if !t.Run("power cut of all three", func(t *testing.T) {
+		addresses := podAddresses(t, n1)
 		must(t, s.lab.Kill(within(t, 60*time.Second, "the power cut"), all...))
 		began := time.Now()
 		s.start(t, all...)
 		s.awaitReady(t, 90*time.Second, all...)
 		t.Logf("from power to three Ready: %s", time.Since(began).Round(100*time.Millisecond))
 		kept(t, n2)
+		for _, n := range all {
+			wantAddresses(t, 60*time.Second, n, addresses)
+		}
+		till.expect(t, all...)
 	}) {
 		return
 	}
@@ -92,7 +99,10 @@ func TestASiteLives(t *testing.T) {
 	}) {
 		return
 	}
-	if !t.Run("the router gives all three other addresses while they run", func(t *testing.T) { s.readdress(t, all) }) {
+	if !t.Run("the router gives all three other addresses while they run", func(t *testing.T) {
+		s.readdress(t, all)
+		till.expect(t, all...)
+	}) {
 		return
 	}
 	t.Run("a box burns and a blank one of its name takes its place", func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,6 +35,7 @@ func TestAYearWithoutARestart(t *testing.T) {
 	s.awaitReady(t, 120*time.Second, all...)
 	apply(t, servers[0], deployment("web", 4))
 	awaitPods(t, 60*time.Second, servers[0], "web", 4, all...)
+	till := openTill(t, s.site, netip.Addr{}, all...)
 	containers := func() string {
 		return on(t, servers[0], "atoll", "kubectl", "get", "pods", "-l", "app=web", "--sort-by=.metadata.name", "-o", "jsonpath={.items[*].status.containerStatuses[0].containerID}")
 	}
@@ -71,6 +73,7 @@ func TestAYearWithoutARestart(t *testing.T) {
 		})
 		awaitWell(t, 60*time.Second, n)
 	}
+	till.expect(t, all...)
 	if now := processesOf(t, all); !slices.Equal(now, processes) {
 		t.Errorf("the processes were %v and are %v", processes, now)
 	}

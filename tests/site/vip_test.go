@@ -56,15 +56,20 @@ func awaitVIP(t *testing.T, d time.Duration, vip netip.Addr, all []*lab.Node, fr
 	return time.Since(began)
 }
 
-// shopWindow is a Service for the LAN: the pods of web under the site's address.
+// shopWindow serves the pods of web to the LAN, on port 80 of every node and of the virtual IP.
 const shopWindow = `
 apiVersion: v1
 kind: Service
 metadata: {name: web}
 spec:
-  type: LoadBalancer
   selector: {app: web}
   ports: [{port: 80, targetPort: 8080}]
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: web}
+spec:
+  defaultBackend: {service: {name: web, port: {number: 80}}}
 `
 
 // awaitPages waits until a machine of the LAN that does not belong to the site gets so many pages in a row from the Service, and returns how long

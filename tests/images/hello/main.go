@@ -7,6 +7,8 @@
 //	/env?name=N            the variable's value; without a name all of them
 //	/ip                    the client's address, as seen here
 //	/headers               the request's headers
+//	/resolve?name=N        the name's addresses, as resolved here
+//	/connect?to=HOST:PORT  200 if a TCP connection from here succeeds
 //	/read?path=P           a file
 //	/write?path=P&data=D   writes a file and syncs it
 //	/burn?cpu=N&for=D      keeps N processors busy
@@ -93,6 +95,8 @@ func (s *server) handler() http.Handler {
 		fmt.Fprintln(w, host)
 	})
 	mux.HandleFunc("/headers", func(w http.ResponseWriter, r *http.Request) { _ = r.Header.Write(w) })
+	mux.HandleFunc("/resolve", resolve)
+	mux.HandleFunc("/connect", connect)
 	mux.HandleFunc("/read", read)
 	mux.HandleFunc("/write", write)
 	mux.HandleFunc("/burn", burn)
@@ -134,6 +138,27 @@ func env(w http.ResponseWriter, r *http.Request) {
 	for _, e := range os.Environ() {
 		fmt.Fprintln(w, e)
 	}
+}
+
+func resolve(w http.ResponseWriter, r *http.Request) {
+	addresses, err := net.DefaultResolver.LookupHost(r.Context(), r.FormValue("name"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+		return
+	}
+	for _, address := range addresses {
+		fmt.Fprintln(w, address)
+	}
+}
+
+func connect(w http.ResponseWriter, r *http.Request) {
+	conn, err := new(net.Dialer).DialContext(r.Context(), "tcp", r.FormValue("to"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+		return
+	}
+	_ = conn.Close()
+	fmt.Fprintln(w, "ok")
 }
 
 func read(w http.ResponseWriter, r *http.Request) {
