@@ -100,7 +100,7 @@ func TestExample(t *testing.T) {
 			}
 		}
 		if v.App == "pos" && v.Name == "large" {
-			if kinds := objectKinds(b); kinds != "ConfigMap Service Deployment Job" {
+			if kinds := objectKinds(b); kinds != "ConfigMap Service Deployment Job Ingress" {
 				t.Errorf("order of pos: %s", kinds)
 			}
 			if replicas := fmt.Sprint(b.Objects[2]["spec"].(map[string]any)["replicas"]); replicas != "3" {
@@ -322,7 +322,7 @@ func TestFindings(t *testing.T) {
 		"template key":                  {edit(t, copyOf(t), chart+"player.yaml", "replicas:", "replicsa:"), "apps/signage/chart/templates/player.yaml:8: spec.replicsa: Deployment signage/signage: there is no such key\n  try: did you mean replicas?"},
 		"template of any size":          {edit(t, copyOf(t), chart+"playlist.yaml", "\ndata:", "\ndata:\n  x: {{ repeat 1000000000 \"ab\" }}"), "apps/signage/chart/templates/playlist.yaml:8: repeat makes more than"},
 		"kustomize from elsewhere":      {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "  - service.yaml", "  - https://example.com/x.yaml\n  - github.com/a/b\n  - service.yaml"), "apps/pos/base/kustomization.yaml:6: resources[1]: https://example.com/x.yaml is not pinned in fleet.lock"},
-		"kustomize file from elsewhere": {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "files: [settings.ini]", "files: [a=HTTPS://example.com/x]"), "apps/pos/base/kustomization.yaml:10: configMapGenerator.files: HTTPS://example.com/x is not pinned in fleet.lock"},
+		"kustomize file from elsewhere": {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "files: [settings.ini]", "files: [a=HTTPS://example.com/x]"), "apps/pos/base/kustomization.yaml:11: configMapGenerator.files: HTTPS://example.com/x is not pinned in fleet.lock"},
 		"kustomize outside":             {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "service.yaml", "../../../../etc/passwd"), "apps/pos/base/kustomization.yaml:6: resources[1]: \"../../../../etc/passwd\" leads out of the repository"},
 		"kustomize plugin":              {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "resources:", "generators: [service.yaml]\nresources:"), "apps/pos/base/kustomization.yaml:4: generators[0]: Service of v1 is not a builtin plugin"},
 		"kustomize no file":             {edit(t, copyOf(t), "apps/pos/base/kustomization.yaml", "service.yaml", "sevice.yaml"), "apps/pos/base/kustomization.yaml:6: resources[1]: there is no apps/pos/base/sevice.yaml"},

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -170,6 +171,7 @@ func TestRealSite(t *testing.T) {
 			if siteToken != "" {
 				c.Args = []string{"--token", siteToken, "--hub", h.url(), "--hub-token", token}
 			}
+			c.Args = append(c.Args, "--vip", "auto")
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -199,6 +201,17 @@ func TestRealSite(t *testing.T) {
 		if err != nil || out != "lanes-14" { // what the site declares, not the group's 12
 			t.Errorf("the site's variable: %q, %v", out, err)
 		}
+		eventually(t, time.Minute, "a page through the Ingress on the VIP", func() error {
+			vip, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "get", "ingress", "pos", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
+			if err != nil || slices.ContainsFunc(site.Nodes(), func(n *lab.Node) bool { return n.Address().String() == vip }) {
+				return fmt.Errorf("the first address is %q: %w", vip, err)
+			}
+			page, err := fetchFromLAN(t.Context(), "http://"+vip+"/")
+			if err == nil && !strings.HasPrefix(page, "hello from pos-") {
+				err = fmt.Errorf("the page is %q", page)
+			}
+			return err
+		})
 	})
 	t.Run("a change rolls it", func(t *testing.T) {
 		path := filepath.Join(w.dir, "apps", "pos", "base", "deployment.yaml")

@@ -11,7 +11,7 @@ spec:
     - from:
         - podSelector: {}
 ---
-# The tills on the shop's LAN reach this one port, through the LoadBalancer Service of the app pos.
+# The tills on the shop's LAN reach this one port, through the Ingress of the app pos. The ingress proxy connects from the nodes' addresses.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

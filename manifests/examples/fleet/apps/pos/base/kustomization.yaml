@@ -4,6 +4,7 @@ namespace: shop
 resources:
   - deployment.yaml
   - service.yaml
+  - ingress.yaml
   - printer-check.yaml
 configMapGenerator:
   - name: pos-settings

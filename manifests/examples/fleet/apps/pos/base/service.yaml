@@ -3,7 +3,6 @@ kind: Service
 metadata:
   name: pos
 spec:
-  type: LoadBalancer
   selector: {app: pos}
   ports:
     - {name: http, port: 80, targetPort: http}
