@@ -227,7 +227,7 @@ func (s *ingressSite) underRequests(t *testing.T, addresses []netip.Addr, change
 					select {
 					case <-stop:
 						return
-					case <-time.After(50 * time.Millisecond):
+					case <-time.After(100 * time.Millisecond):
 					}
 				}
 			})

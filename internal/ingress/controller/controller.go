@@ -194,13 +194,10 @@ func (c *Controller) plan() *plan {
 // Problems returns what keeps this node from serving, and on the leader what is wrong with certificates.
 func (c *Controller) Problems() []error {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Concat(c.nodeProblems(c.latest.Load()), c.leaderProblems)
-}
-
-func (c *Controller) nodeProblems(p *plan) (problems []error) {
-	if p != nil {
-		problems = slices.Clone(p.hostPorts)
+	problems := slices.Clone(c.leaderProblems)
+	c.mu.Unlock()
+	if p := c.latest.Load(); p != nil {
+		problems = append(problems, p.hostPorts...)
 	}
 	for _, problem := range c.cfg.Proxy.Problems() {
 		err := errors.New(problem.Message)

@@ -7,12 +7,12 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/atollhq/atoll/internal/ingress/route"
 	"github.com/atollhq/atoll/internal/ingress/source"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -97,8 +97,8 @@ func (c *Controller) write(ctx context.Context, p *plan, vip netip.Addr) error {
 	exposures := map[string]source.Exposure{}
 	for _, placed := range p.placements {
 		exposure := expose(placed, p.cluster, c.cfg.NodeName, vip)
-		if own := c.nodeProblems(p); len(exposure.Addresses) == 0 && len(own) > 0 {
-			exposure.Problem = strings.TrimSuffix(fmt.Sprintf("no node serves its ports; node %s reports: %v; %s", c.cfg.NodeName, own[0], remedy.Of(own[0])), "; ")
+		if len(exposure.Addresses) == 0 {
+			exposure.Problem = whyUnserved(placed, p.cluster, c.cfg.Proxy.Problems())
 		}
 		exposures[placed.Name] = exposure
 	}
@@ -134,4 +134,21 @@ func expose(p placement, c *cluster, leader string, vip netip.Addr) source.Expos
 		exposure.Addresses = append(exposure.Addresses, addresses...)
 	}
 	return exposure
+}
+
+// whyUnserved explains a frontend that no node serves. The text does not name the writer: with an external datastore all
+// servers write status, and they would overwrite each other.
+func whyUnserved(p placement, c *cluster, own []route.Problem) string {
+	for _, node := range c.nodes {
+		if err := c.hostPortProblem(node.Name, p); err != nil {
+			return fmt.Sprintf("%v; %s", err, remedy.Of(err))
+		}
+	}
+	for _, problem := range own {
+		concerns := slices.ContainsFunc(p.Listeners, func(l route.Listener) bool { return problem.Listener == p.listenerName(l.Port) })
+		if problem.Down && (concerns || problem.Listener == "") {
+			return fmt.Sprintf("no node serves its ports, and a server reports: %s; see `atoll status` on the nodes", problem.Message)
+		}
+	}
+	return ""
 }

@@ -74,6 +74,10 @@ func (p placement) localPort(public uint16) uint16 {
 	return targetPort(p.fallback, public)
 }
 
+func (p placement) listenerName(public uint16) string {
+	return fmt.Sprintf("port %d of %s", public, p.Name)
+}
+
 func (p placement) localPorts() (ports []uint16) {
 	for _, l := range p.Listeners {
 		ports = append(ports, p.localPort(l.Port))
@@ -91,7 +95,7 @@ func tableFor(node string, placements []placement, c *cluster) (table route.Tabl
 			continue
 		}
 		for _, l := range p.Listeners {
-			l.Name, l.PublicPort, l.Port = fmt.Sprintf("port %d of %s", l.Port, p.Name), l.Port, p.localPort(l.Port)
+			l.Name, l.PublicPort, l.Port = p.listenerName(l.Port), l.Port, p.localPort(l.Port)
 			if !used[l.Port] {
 				used[l.Port], table.Listeners = true, append(table.Listeners, l)
 			}
