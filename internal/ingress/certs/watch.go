@@ -71,6 +71,11 @@ func (s *Store) startWatch(ctx context.Context, name types.NamespacedName) *watc
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name.Name).String()
 	})
 	_, _ = informer.AddEventHandler(source.OnChange(s.cfg.Changed)) // fails only on a stopped informer
+	_ = informer.SetWatchErrorHandlerWithContext(func(ctx context.Context, r *cache.Reflector, err error) { // fails only on a started informer
+		if ctx.Err() == nil { // ending the watch is no failure
+			cache.DefaultWatchErrorHandler(ctx, r, err)
+		}
+	})
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var running sync.WaitGroup
 	running.Go(func() { informer.RunWithContext(ctx) })
