@@ -44,7 +44,14 @@ func (n *Node) programs() run.Component {
 
 func (n *Node) containerd() run.Component {
 	b := n.bundle.Paths()
-	daemon := containerd.New(containerd.Config{
+	var daemon *containerd.Daemon
+	n.pulls = imagepull.New(imagepull.Config{
+		File: n.cfg.PrivateRegistry, Site: func() settings.Resolved { return n.settings.Current().Accepted }, Egress: n.egress,
+		HostsDir: n.paths.Registries, AuthFile: n.paths.RegistryAuth, StateDir: n.paths.PullState,
+		Restart: func(ctx context.Context) error { return daemon.Restart(ctx) },
+	}, n.log)
+	n.trouble(n.pulls.Problems)
+	daemon = containerd.New(containerd.Config{
 		Settings: containerd.Settings{
 			Root: n.paths.Containerd, State: RunDir + "/containerd", Socket: ContainerdSocket,
 			Shim: filepath.Join(b.Bin, "containerd-shim-runc-v2"), Runc: filepath.Join(b.Bin, "runc"),
@@ -53,13 +60,8 @@ func (n *Node) containerd() run.Component {
 			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.ContainerdImports,
 		},
 		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),
-		Environ: func() []string { return n.pulls.Prepare() },
+		Environment: n.pulls,
 	}, n.log)
-	n.pulls = imagepull.New(imagepull.Config{
-		File: n.cfg.PrivateRegistry, Site: func() settings.Resolved { return n.settings.Current().Accepted }, Egress: n.egress,
-		HostsDir: n.paths.Registries, AuthFile: n.paths.RegistryAuth, StateDir: n.paths.PullState, Restart: daemon.Restart,
-	}, n.log)
-	n.trouble(n.pulls.Problems)
 	return daemon
 }
 

@@ -34,15 +34,15 @@ type Config struct {
 	ConfigFile string // where the daemon's configuration is written
 	LogFile    string
 	Path       string // PATH of the daemon and so of shims, runc and CNI plugins
-	// Environ returns the daemon's environment at each start; nil is that of this process.
-	Environ func() []string
+	// Environment is asked before each start of the daemon; nil gives it the environment of this process.
+	Environment Environment
 }
+
+// Environment prepares the daemon's environment, and any files that it reads at its start.
+type Environment interface{ Prepare() (environ []string) }
 
 // New returns the component. It is ready when it answers for pods.
 func New(cfg Config, log *slog.Logger) *Daemon {
-	if cfg.Environ == nil {
-		cfg.Environ = os.Environ
-	}
 	return &Daemon{cfg: cfg, log: log, restarts: make(chan chan struct{})}
 }
 
@@ -106,8 +106,12 @@ func (d *Daemon) runOnce(ctx context.Context, ready func(), request *chan struct
 	}
 	defer logFile.Close()
 
+	environ := os.Environ()
+	if d.cfg.Environment != nil {
+		environ = d.cfg.Environment.Prepare()
+	}
 	cmd := exec.Command(d.cfg.Executable, "containerd", "--config", d.cfg.ConfigFile)
-	cmd.Env = append(withoutPath(d.cfg.Environ()), "PATH="+d.cfg.Path, "GOGC=50")
+	cmd.Env = append(withoutPath(environ), "PATH="+d.cfg.Path, "GOGC=50")
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	// The daemon must not outlive this process: the next one would fight it for its database. And it must not hear SIGTERM while it starts: what it then
 	// has not reached yet of the containers that run it takes for dead, and removes it.
