@@ -45,8 +45,12 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// pollEvery is how soon a change of the input is noticed.
-const pollEvery = 5 * time.Second
+const (
+	// pollEvery is how soon a change of the input is noticed.
+	pollEvery = 5 * time.Second
+	// retryEvery is for refused additions: a trial can also fail because of a full disk or an overloaded node.
+	retryEvery = time.Minute
+)
 
 // Config is what the DNS server needs from the node.
 type Config struct {
@@ -159,9 +163,10 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 			return nil
 		case <-tick.C:
 		}
-		if next := s.read(addr); !reflect.DeepEqual(next, live.applied) {
+		retry := len(s.Problems()) > 0 && time.Since(live.tried) >= retryEvery
+		if next := s.read(addr); retry || !reflect.DeepEqual(next, live.applied) {
 			if err := live.apply(ctx, next); err != nil && ctx.Err() == nil {
-				s.report([]error{fmt.Errorf("DNS keeps its previous settings: %w", err)}, nil)
+				s.report(append(slices.Clip(live.refused), fmt.Errorf("DNS keeps its previous settings: %w", err)), s.Notes())
 			}
 		}
 	}
@@ -211,6 +216,8 @@ type running struct {
 	instance *caddy.Instance
 	text     string // its Corefile
 	applied  desired
+	tried    time.Time
+	refused  []error // of applied
 }
 
 // apply starts or reloads CoreDNS with the additions that work.
@@ -233,7 +240,7 @@ func (r *running) apply(ctx context.Context, d desired) error {
 		Body: [][]string{{"kubeconfig", r.cfg.Kubeconfig}, {"pods", "insecure"}, {"fallthrough", "in-addr.arpa", "ip6.arpa"}, {"ttl", "5"}},
 	}
 	text, notes := d.base.compose(53, cluster, chosen.parsed)
-	r.applied = d
+	r.applied, r.tried, r.refused = d, time.Now(), chosen.problems
 	if err := r.load(text); err != nil {
 		if r.instance != nil {
 			return err
