@@ -148,6 +148,18 @@ func TestBucketOfTheOwner(t *testing.T) {
 	if !strings.Contains(authorization, "Credential=shop/") || !strings.Contains(authorization, "/us-east-1/s3/") || strings.Contains(authorization, "topsecret") {
 		t.Errorf("it was asked with %q", authorization)
 	}
+	cfg.SnapshotS3CAFile = ""
+	var route egress.Route
+	if plan, err = backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{Route: route} }); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := plan.Bucket.List(t.Context()); err == nil {
+		t.Error("a bucket with an unknown CA is trusted")
+	}
+	route.CAs = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: storage.Certificate().Raw}))
+	if _, err := plan.Bucket.List(t.Context()); err != nil {
+		t.Errorf("with the site's CA: %v", err)
+	}
 	cfg.SnapshotS3CAFile = keys
 	if _, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} }); err == nil || remedy.Of(err) == "" || strings.Contains(err.Error(), "topsecret") {
 		t.Errorf("a file that is no certificate: %v", err)

@@ -1,0 +1,27 @@
+package render_test
+
+import (
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/render"
+)
+
+func TestSiteSettingsAreChecked(t *testing.T) {
+	const settings = "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec:\n  "
+	const custom = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: coredns-custom, namespace: kube-system}\ndata:\n  "
+	for _, row := range []struct{ manifest, want, outcome string }{
+		{settings + "registries: {configs: {'r:5000': {auth: {secretRef: {name: r}}}}}", "!warning", "!refused"},
+		{settings + "dns: {hosts: [{ip: '${printer}', hostnames: [printer]}]}", "!warning", "!refused"},
+		{settings + "registries: {configs: {r: {auth: {secretRef: {name: r}, username: u}}}}", "username", "refused"},
+		{settings + "proxy: {url: 'socks5://proxy'}", "must be like http://", "refused"},
+		{settings + "certificateAuthorities: ['-----BEGIN CERTIFICATE-----']", "not a complete PEM", "refused"},
+		{settings + "ntp: {servers: ['${ntp}']}", `"10.0.0" is not a host (with the variables of site one)`, "refused"},
+		{custom + "a.override: log", "!warning", "!refused"},
+		{custom + "a.override: etcd", `no CoreDNS plugin "etcd"`, "!refused"},
+	} {
+		files := repoOf("a/m.yaml", row.manifest+"\n",
+			"a/app.yaml", "variables:\n  printer: {type: string, required: true}\n  ntp: {type: string, required: true}\n",
+			"sites/one.yaml", "site: one\nvariables: {printer: 10.0.0.5, ntp: 10.0.0}\n")
+		expectText(t, row.manifest, outcomeOf(files, nil, render.Index{}), row.want, row.outcome)
+	}
+}
