@@ -162,7 +162,7 @@ func TestFailoverReturnsAndBacksOff(t *testing.T) {
 					t.Errorf("%d attempts in an outage of ten hours", u.dials)
 				}
 			})
-			if time.Sleep(11 * time.Minute); !u.Online() {
+			if time.Sleep(12 * time.Minute); !u.Online() {
 				t.Error("the direct route was not tried")
 			}
 			u.locked(func() { u.works = append(u.works, proxy) })
@@ -170,6 +170,21 @@ func TestFailoverReturnsAndBacksOff(t *testing.T) {
 		})
 		if u.dialled != proxy || said != "[]" {
 			t.Errorf("connected with %s, the status says %s", u.dialled, said)
+		}
+	})
+}
+
+func TestAnOutageIsNotBlamedOnTheProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		proxy := egress.Route{Proxy: "http://proxy:1"}
+		u := &uplink{configured: proxy, saved: proxy}
+		said := u.lead(t, func() {
+			time.Sleep(45 * time.Second) // now it is the direct route's turn
+			u.locked(func() { u.works = []egress.Route{proxy, {}} })
+			time.Sleep(5 * time.Second)
+		})
+		if u.dialled != proxy || u.saved != proxy || said != "[]" {
+			t.Errorf("connected with %s, saved %s, the status says %s", u.dialled, u.saved, said)
 		}
 	})
 }

@@ -2,7 +2,6 @@ package egress
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -48,12 +47,14 @@ type Failover struct {
 	Active func() bool
 	Link   Link
 	Record Record
+	// Report, if set, is called with each new result of Problems, or with nil when there is none any more.
+	Report func(problem error)
 	Log    *slog.Logger
 
 	mu       sync.Mutex
 	fallback *Route // nil: the configured route
 	dialled  Route
-	degraded bool // the link is up over a fallback
+	problem  error
 }
 
 // Route returns the route to use now.
@@ -85,13 +86,27 @@ func (f *Failover) lastDialled() Route {
 func (f *Failover) Problems() []error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.degraded {
+	if f.problem == nil {
 		return nil
 	}
-	text := fmt.Sprintf("the hub was not reachable with the site's settings (%s); connected with earlier ones (%s)",
-		f.Configured(), f.dialled)
-	return []error{remedy.Wrap(errors.New(text),
-		"check proxy and certificateAuthorities in the SiteSettings; they are tried again when they change, and hourly")}
+	return []error{f.problem}
+}
+
+// setProblem notes that the link is up over route. That is a problem unless route is the configured one.
+func (f *Failover) setProblem(configured, route Route) {
+	var problem error
+	if route != configured {
+		problem = remedy.Wrap(
+			fmt.Errorf("the hub was not reachable with the site's settings (%s); connected with earlier ones (%s)", configured, route),
+			"check proxy and certificateAuthorities in the SiteSettings; they are tried again when they change, and hourly")
+	}
+	f.mu.Lock()
+	changed := fmt.Sprint(f.problem) != fmt.Sprint(problem)
+	f.problem = problem
+	f.mu.Unlock()
+	if changed && f.Report != nil {
+		f.Report(problem)
+	}
 }
 
 // Name implements run.Component.
@@ -119,13 +134,15 @@ type search struct {
 	configured Route
 	good       Route
 	loaded     bool      // good has been read from the Record
+	doubted    bool      // the configured route has had its second chance
 	tries      int       // routes given up since the link was last up
 	since      time.Time // when the link was last seen up, or the current route was chosen
 	chosen     time.Time // when the current route was chosen
 }
 
 func (f *Failover) supervise(ctx context.Context, tick <-chan time.Time) {
-	defer f.use(nil)
+	defer f.use(Route{}, Route{})
+	defer f.setProblem(Route{}, Route{})
 	s := search{configured: f.Configured(), since: time.Now(), chosen: time.Now()}
 	jitter := rand.N(firstDwell / 3) // sites lose the hub at the same moment
 	for f.Active() {
@@ -135,7 +152,8 @@ func (f *Failover) supervise(ctx context.Context, tick <-chan time.Time) {
 		routes := s.routes()
 		switch {
 		case f.Configured() != s.configured:
-			s.configured, s.tries = f.Configured(), 0
+			s.configured, s.tries, s.doubted = f.Configured(), 0, false
+			f.setProblem(s.configured, s.configured)
 			f.choose(&s, s.configured)
 		case f.Link.Online():
 			f.linkUp(ctx, &s)
@@ -181,12 +199,16 @@ func (f *Failover) linkUp(ctx context.Context, s *search) {
 		f.Link.Reconnect() // an attempt from before the settings changed has succeeded
 		return
 	}
-	f.mu.Lock()
-	if f.fallback, f.degraded = nil, route != s.configured; f.degraded {
-		f.fallback = &route
-	}
-	f.mu.Unlock()
 	s.tries, s.since = 0, time.Now()
+	if route != s.configured && s.good == s.configured && !s.doubted {
+		// The configured route has worked before. More likely than not, an outage ended during the fallback's turn.
+		s.doubted = true
+		f.choose(s, s.configured)
+		return
+	}
+	s.doubted = s.doubted && route != s.configured
+	f.use(s.configured, route)
+	f.setProblem(s.configured, route)
 	if s.loaded && route != s.good {
 		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 		defer cancel()
@@ -208,16 +230,14 @@ func (f *Failover) choose(s *search, r Route) {
 		level = slog.LevelDebug
 	}
 	f.Log.Log(context.Background(), level, "connecting to the hub", "route", r.String(), "fallback", r != s.configured)
-	if r == s.configured {
-		f.use(nil)
-	} else {
-		f.use(&r)
-	}
+	f.use(s.configured, r)
 	f.Link.Reconnect()
 }
 
-func (f *Failover) use(fallback *Route) {
+func (f *Failover) use(configured, r Route) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fallback, f.degraded = fallback, false
+	if f.fallback = nil; r != configured {
+		f.fallback = &r
+	}
 }

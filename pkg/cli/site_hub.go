@@ -82,7 +82,8 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		}
 		routes := hubRoutes{fixed: fixedProxy, egress: host.Egress}
 		failover := &egress.Failover{
-			Configured: routes.configured, Active: leading, Record: hubRouteRecord{core.Secrets(metav1.NamespaceSystem)}, Log: log,
+			Configured: routes.configured, Active: leading, Record: hubRouteRecord{core.Secrets(metav1.NamespaceSystem)},
+			Report: host.SettingsUnusable, Log: log,
 		}
 		extraRoots := func() []byte { return []byte(failover.Route().CAs) }
 		hubClient := enrol.Client{URL: hub, Roots: roots, ExtraRoots: extraRoots, Proxy: routes.proxy(failover.Route)}

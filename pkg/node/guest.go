@@ -26,6 +26,8 @@ type Host struct {
 	OfferPrograms func(from func(sum string) rolling.Source, online func() bool)
 	// Egress returns the proxy and the extra CAs in force.
 	Egress func() egress.Policy
+	// SettingsUnusable takes the reason why the site's settings do not work, or nil, for the status of the object.
+	SettingsUnusable func(error)
 	// OfferTime takes a clock outside the site, which is asked when no NTP server answers.
 	OfferTime func(now func(context.Context) (time.Time, error))
 	Log       *slog.Logger
@@ -43,7 +45,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, api *run.Handle) error 
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
-			Leads: site.store.Leading, Egress: n.egress, OfferTime: n.upstream.UseHub, Log: n.log,
+			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			OfferPrograms: func(from func(sum string) rolling.Source, online func() bool) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

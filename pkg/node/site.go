@@ -44,6 +44,8 @@ type siteServer struct {
 	store   *datastore.Store
 	leads   *membership.Leadership
 	client  *clientv3.Client // of the datastore on this server
+
+	settingsUnusable func(error) // see Host.SettingsUnusable
 }
 
 // connect makes the client. It dials when it is used.

@@ -47,10 +47,12 @@ func (n *Node) addSiteSettingsController(g *run.Group, site *siteServer, own *ru
 		Client: n.asController, Dynamic: objects, Nodes: n.informers.Core().V1().Nodes().Informer(), Log: n.log,
 		Cluster: settings.Cluster{Domain: n.cfg.ClusterDomain, DNS: n.cfg.DNSAddress()},
 	}
+	site.settingsUnusable = func(error) {} // servers that all write the status would disagree about it
 	const name = "site-settings-controller"
 	var component run.Component = run.Func(name, func(ctx context.Context, ready func()) error { ready(); return c.Run(ctx) })
 	if !n.externalDatastore() { // otherwise there is no leader, and every server publishes the same
 		component = election.Follow(election.FollowConfig{Name: name, Leads: site.leads.Settled, Confirm: site.leads.Confirm}, c.Run, n.log)
+		site.settingsUnusable = c.SetUnusable
 	}
 	g.Add(component, run.Needs(own), run.Restartable())
 	return nil

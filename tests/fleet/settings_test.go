@@ -93,6 +93,7 @@ func TestSettingsFromGit(t *testing.T) {
 	w.push()
 	const fallback = "connected with earlier ones"
 	status(fallback, true)
+	site.explains("settings", "progressing", fallback)
 	if err := n.Kill(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -184,12 +184,10 @@ func TestSiteSettings(t *testing.T) {
 		}},
 		{"a blank replacement gets the last good settings", true, func(t *testing.T) {
 			n3 := all[2]
-			old := s.podOn(t, n1, n3)
 			must(t, n3.Blank(within(t, 60*time.Second, "a new disk")))
 			s.start(t, n3)
 			s.awaitReady(t, 180*time.Second, n3)
 			s.wantName(t, n1, n3, "scale.store.test", "192.0.2.1")
-			t.Logf("pod %s is now %s", old, s.podOn(t, n1, n3))
 			s.wantNoFailedPull(t)
 			eventually(t, 60*time.Second, "metrics past the proxy", func(ctx context.Context) error {
 				_, err := n1.Exec(ctx, "atoll", "kubectl", "--server", lab.OwnServer, "--tls-server-name", "kubernetes", "top", "node", agent.Hostname())

@@ -47,6 +47,20 @@ type Controller struct {
 	Nodes   cache.SharedIndexInformer
 	Cluster settings.Cluster
 	Log     *slog.Logger
+
+	mu       sync.Mutex
+	unusable error
+	trigger  func() // of the Run in progress
+}
+
+// SetUnusable reports that the accepted settings do not work, or with nil that they do. They stay published, but the
+// object is not Ready, so that a rollout does not carry them on to other sites.
+func (c *Controller) SetUnusable(problem error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.unusable = problem; c.trigger != nil {
+		c.trigger()
+	}
 }
 
 // Run reconciles after every change of the input until ctx ends.
@@ -58,6 +72,9 @@ func (c *Controller) Run(ctx context.Context) error {
 		default:
 		}
 	}
+	c.mu.Lock()
+	c.trigger = trigger
+	c.mu.Unlock()
 	var informers sync.WaitGroup
 	defer informers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -180,7 +197,10 @@ func (c *Controller) reconcile(ctx context.Context) error {
 	if in.object == nil {
 		return nil
 	}
-	return c.writeStatus(ctx, in.object, statusFor(in.object, problems))
+	c.mu.Lock()
+	unusable := c.unusable
+	c.mu.Unlock()
+	return c.writeStatus(ctx, in.object, statusFor(in.object, problems, unusable))
 }
 
 func (c *Controller) read(ctx context.Context) (input, error) {

@@ -80,7 +80,7 @@ func encodedSize(v any) int {
 
 // statusFor follows the conventions of kstatus, by which the fleet's agent assesses an app: Stalled makes the app
 // degraded at once, Reconciling keeps it progressing.
-func statusFor(o *object, problems []settings.Problem) status {
+func statusFor(o *object, problems []settings.Problem, unusable error) status {
 	ready := metav1.Condition{
 		Type: "Ready", Status: metav1.ConditionTrue, ObservedGeneration: o.Generation,
 		Reason: "Accepted", Message: "accepted and published to the nodes",
@@ -96,6 +96,8 @@ func statusFor(o *object, problems []settings.Problem) status {
 		if slices.ContainsFunc(problems, func(p settings.Problem) bool { return !p.Missing }) {
 			ready.Reason, abnormal = "Invalid", "Stalled"
 		}
+	} else if unusable != nil { // not Stalled: for a moment this may still be about the generation before
+		ready.Status, ready.Reason, ready.Message, abnormal = metav1.ConditionFalse, "Unusable", unusable.Error(), "Reconciling"
 	}
 	conditions := slices.DeleteFunc(slices.Clone(o.Status.Conditions), func(c metav1.Condition) bool {
 		return c.Type != ready.Type && c.Type != abnormal
