@@ -307,6 +307,12 @@ func (n *Node) settleOff(ctx context.Context) error {
 			return fmt.Errorf("power %s off: %w", n.Name(), err)
 		}
 		r.Init = process{}
+		// Closing sockets can keep the node's network namespace alive for minutes, and its kernel would go on answering.
+		if router, err := lab.namespace(n.site.Name()); err == nil {
+			if err := wiring.UnplugNode(router, n.number); err != nil {
+				return fmt.Errorf("power %s off: %w", n.Name(), err)
+			}
+		}
 		return n.waitDiskFree(ctx, *r)
 	})
 }

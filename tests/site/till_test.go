@@ -126,22 +126,28 @@ func (c till) open(t *testing.T, site *lab.Site, nodes ...*lab.Node) till {
 
 // dialFrom dials in the network namespace of a process.
 func dialFrom(pid int) dialFunc {
-	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
-			var ns netns.NsHandle
-			if ns, err = netns.GetFromPid(pid); err != nil {
-				return
-			}
-			defer ns.Close()
-			if err = netns.Set(ns); err == nil {
-				conn, err = new(net.Dialer).DialContext(ctx, network, address)
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		own, err := netns.Get()
+		if err != nil {
+			return nil, err
+		}
+		defer own.Close()
+		other, err := netns.GetFromPid(pid)
+		if err != nil {
+			return nil, err
+		}
+		defer other.Close()
+		if err := netns.Set(other); err != nil {
+			return nil, err
+		}
+		defer func() {
+			if err := netns.Set(own); err != nil {
+				panic(err) // other goroutines would run in the wrong network
 			}
 		}()
-		<-done
-		return conn, err
+		return new(net.Dialer).DialContext(ctx, network, address)
 	}
 }
 

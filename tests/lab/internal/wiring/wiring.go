@@ -258,6 +258,11 @@ func PlugNode(p Plan, router, node Namespace, site, number int) error {
 	return nil
 }
 
+// UnplugNode removes a node's cable, as the kernel does when the node's network namespace is gone.
+func UnplugNode(router Namespace, number int) error {
+	return router.Do(func() error { return removeLink(PortName(number)) })
+}
+
 // PortName is the switch's name for a node's port.
 func PortName(node int) string { return "n" + strconv.Itoa(node) }
 
