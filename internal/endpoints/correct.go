@@ -46,11 +46,11 @@ func correctSlices(s stored, o observation) []*discoveryv1.EndpointSlice {
 				if ref := e.TargetRef; ref != nil && ref.Kind == "Pod" && ref.UID != "" {
 					listed[member{serviceOf(slice), ref.UID}] = true
 					correctPodEndpoint(e, svc, pods[ref.UID], o)
-				} else if o[nodeOf(*e, s.nodes)].down() {
+				} else if node := o[nodeOf(*e, s.nodes)]; node.down() || node.stopped && servedByAtoll(slice) {
 					setConditions(e, false, false)
 				}
 			}
-			if svc.Namespace == metav1.NamespaceDefault && svc.Name == "kubernetes" {
+			if isAPI(slice) {
 				addAPIServers(slice, s.nodes, o)
 			}
 		}
@@ -91,6 +91,15 @@ func nodeReady(node *corev1.Node) bool {
 	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 	})
+}
+
+func isAPI(slice *discoveryv1.EndpointSlice) bool {
+	return serviceOf(slice) == cache.NewObjectName(metav1.NamespaceDefault, "kubernetes")
+}
+
+// servedByAtoll reports whether the endpoints are listeners of the atoll process, which pods outlive.
+func servedByAtoll(slice *discoveryv1.EndpointSlice) bool {
+	return isAPI(slice) || serviceOf(slice) == cache.NewObjectName(metav1.NamespaceSystem, "kube-dns")
 }
 
 func serviceOf(slice *discoveryv1.EndpointSlice) cache.ObjectName {
@@ -141,14 +150,14 @@ func nodeOf(e discoveryv1.Endpoint, nodes []*corev1.Node) string {
 }
 
 // addAPIServers fills the slice of the Service kubernetes if no endpoint is left. An API server withdraws its endpoint
-// when it stops, and cannot add it again without quorum.
+// when it stops, and cannot add it again without quorum. A server that sends no report may be of an older version.
 func addAPIServers(slice *discoveryv1.EndpointSlice, nodes []*corev1.Node, o observation) {
 	if slices.ContainsFunc(slice.Endpoints, endpointReady) {
 		return
 	}
 	for _, node := range nodes {
 		_, server := node.Labels["node-role.kubernetes.io/control-plane"]
-		if addr := nodeAddress(node, corev1.NodeInternalIP); server && addr != "" && o[node.Name].report != nil {
+		if addr := nodeAddress(node, corev1.NodeInternalIP); server && addr != "" && !o[node.Name].down() {
 			e := discoveryv1.Endpoint{Addresses: []string{addr}}
 			setConditions(&e, true, true)
 			slice.Endpoints = append(slice.Endpoints, e)

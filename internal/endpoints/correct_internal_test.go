@@ -116,6 +116,10 @@ func TestCorrectSlices(t *testing.T) {
 		{name: "API servers, and a host outside the site", change: func(s *stored) {
 			apiServers(s, "192.0.2.1", "192.0.2.2", "192.0.2.99")
 		}, n1: a, n2: down, want: "192.0.2.1 192.0.2.99"},
+		{name: "atoll is stopped on a node: its pods", n2: nodeState{stopped: true}, want: both},
+		{name: "atoll is stopped on a node: its API", change: func(s *stored) {
+			apiServers(s, "192.0.2.1", "192.0.2.2")
+		}, n1: a, n2: nodeState{stopped: true}, want: "192.0.2.1"},
 		{name: "the survivor's API server had withdrawn", change: func(s *stored) { apiServers(s, "192.0.2.2") }, n1: a, n2: down, want: "192.0.2.1"},
 	} {
 		s := site()

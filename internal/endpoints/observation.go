@@ -26,6 +26,7 @@ type podState struct {
 type nodeState struct {
 	failures int     // consecutive connections that got no answer at all
 	report   *report // nil if the node is alive but has sent none, like an older version
+	stopped  bool    // the machine answered the last probe, but atoll did not
 }
 
 // failuresUntilDown is more than one, so that a lost packet removes no endpoint.
@@ -43,7 +44,7 @@ func (s nodeState) next(alive bool, r *report) nodeState {
 		}
 		return s
 	case r == nil:
-		r = s.report
+		return nodeState{report: s.report, stopped: true}
 	case len(r.Pods) == 0 && s.report != nil:
 		r = &report{Version: r.Version, Sandboxes: r.Sandboxes, Pods: s.report.Pods}
 	}
