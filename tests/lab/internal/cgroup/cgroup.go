@@ -294,6 +294,9 @@ func (t Tree) Empty(ctx context.Context, name string) error {
 		for _, pid := range pids {
 			_ = unix.Kill(pid, unix.SIGKILL)
 		}
+		if len(pids) > 0 && wait >= 100*time.Millisecond {
+			t.thaw(name)
+		}
 		if len(pids) == 0 {
 			left, err := t.remove(name)
 			if err != nil || left == "" {
@@ -305,6 +308,18 @@ func (t Tree) Empty(ctx context.Context, name string) error {
 			return fmt.Errorf("empty control group %s: %d processes left: %w", name, len(pids), ctx.Err())
 		case <-time.After(wait):
 		}
+	}
+}
+
+// thaw lets killed processes end: in cgroup v1, one that a fence has frozen outlives SIGKILL.
+func (t Tree) thaw(name string) {
+	for _, dir := range t.V1 {
+		_ = filepath.WalkDir(filepath.Join(dir, name), func(path string, d fs.DirEntry, err error) error {
+			if err == nil && d.Name() == "freezer.state" {
+				_ = os.WriteFile(path, []byte("THAWED"), 0) // Empty reports what is left
+			}
+			return nil
+		})
 	}
 }
 
