@@ -2,13 +2,17 @@ package agent_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
 	"sigs.k8s.io/gateway-api/pkg/consts"
 	"sigs.k8s.io/yaml"
 
@@ -71,13 +75,28 @@ func testGatewayHealth(t *testing.T) {
 	s.reports(release(gateway, route(81)), wire.StateProgressing, "has not reported Accepted yet")
 }
 
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
 func testGatewayCRDOwnership(t *testing.T) {
 	api := useAPI(t)
 	crds := api.dynamic.Resource(schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"})
 	const name = "referencegrants." + crd.Group
+	config, loseAnswer := rest.CopyConfig(api.config), false
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
+		return roundTripFunc(func(r *http.Request) (*http.Response, error) {
+			response, err := next.RoundTrip(r)
+			if err == nil && loseAnswer && r.Method == http.MethodPatch { // as when the leader changes
+				loseAnswer = false
+				return nil, errors.Join(io.ErrUnexpectedEOF, response.Body.Close())
+			}
+			return response, err
+		})
+	})
 	install := func(want crd.Result, wantVersion string) {
 		t.Helper()
-		if got, err := crd.Install(t.Context(), api.config); err != nil || got != want {
+		if got, err := crd.Install(t.Context(), config); err != nil || got != want {
 			t.Fatalf("Install: %+v, %v; want %+v", got, err, want)
 		}
 		live, err := crds.Get(t.Context(), name, metav1.GetOptions{})
@@ -100,6 +119,7 @@ func testGatewayCRDOwnership(t *testing.T) {
 	installedByAtoll("v99.0.0")
 	install(crd.Result{Version: "v99.0.0"}, "v99.0.0")
 	installedByAtoll("v1.0.0")
+	loseAnswer = true
 	install(crd.Result{Version: current, Changed: true}, current)
 
 	// The owner applies an older release, as upstream's instructions say: server-side and without force.

@@ -43,6 +43,7 @@ func gatewayAPIInstall(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
+			fmt.Fprintln(s.Err, "Installing the Gateway API CRDs. On a busy server this can take a minute.")
 			result, err := crd.Install(c.Context, cfg)
 			switch {
 			case err != nil:

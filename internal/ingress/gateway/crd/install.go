@@ -2,6 +2,7 @@ package crd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,7 +17,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/gateway-api/pkg/consts"
 )
 
@@ -45,15 +45,24 @@ func Install(ctx context.Context, config *rest.Config) (result Result, err error
 	if err != nil {
 		return result, err
 	}
-	raced := func(err error) bool { return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) }
-	err = retry.OnError(retry.DefaultBackoff, raced, func() (err error) {
-		result, err = install(ctx, client.CustomResourceDefinitions(), wanted)
-		return err
+	slices.Reverse(wanted) // GatewayClass last: the controller starts when that kind is served
+	var last error
+	backoff := wait.Backoff{Duration: 500 * time.Millisecond, Factor: 2, Jitter: 0.2, Steps: 6}
+	err = wait.ExponentialBackoffWithContext(ctx, backoff, func(ctx context.Context) (bool, error) {
+		changed := result.Changed
+		result, last = install(ctx, client.CustomResourceDefinitions(), wanted)
+		result.Changed = result.Changed || changed
+		return last == nil || permanent(last), nil
 	})
-	if err != nil {
+	if err := cmp.Or(last, err); err != nil {
 		return result, fmt.Errorf("install the Gateway API CRDs: %w", err)
 	}
 	return result, nil
+}
+
+// permanent reports errors that a retry cannot mend, unlike a race with another installer or a change of leader.
+func permanent(err error) bool {
+	return apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)
 }
 
 type api = apiextensionsclient.CustomResourceDefinitionInterface
