@@ -41,7 +41,12 @@ spec:
                             description: URLs that are tried in order, before the registry itself.
                             type: array
                             maxItems: 10
-                            items: {type: string, maxLength: 500, pattern: '^(https?://)?[^\s@?#/]+(/[^\s@?#]*)?$'}
+                            items:
+                              type: string
+                              maxLength: 500
+                              x-kubernetes-validations:
+                                - rule: self.matches(r'^(https?://)?[^\s@?#/]+(/[^\s@?#]*)?$')
+                                  message: must be like https://mirror.example.com:5000; credentials go under configs
                           rewrite:
                             description: 'A path to put before every image name, as "^(.*)$": "proxy/$1".'
                             type: object
@@ -102,7 +107,12 @@ spec:
                             type: array
                             minItems: 1
                             maxItems: 16
-                            items: {type: string, maxLength: 253, pattern: '^[A-Za-z0-9_][-.A-Za-z0-9_]*$'}
+                            items:
+                              type: string
+                              maxLength: 253
+                              x-kubernetes-validations:
+                                - rule: self.matches(r'^\w[-.\w]*$')
+                                  message: must be like printer.shop.example; a wildcard needs a template in the ConfigMap coredns-custom
                     forwarders:
                       description: DNS servers by zone. The zone "." replaces the servers of the host's resolv.conf.
                       type: array
@@ -113,13 +123,23 @@ spec:
                         type: object
                         required: [zone, servers]
                         properties:
-                          zone: {type: string, maxLength: 253, pattern: '^(\.|[A-Za-z0-9_][-.A-Za-z0-9_]*)$'}
+                          zone:
+                            type: string
+                            maxLength: 253
+                            x-kubernetes-validations:
+                              - rule: self.matches(r'^(\.|\w[-.\w]*)$')
+                                message: must be like hq.example, which includes all names below it, or "." for every name
                           servers:
                             description: IP addresses, each with an optional port.
                             type: array
                             minItems: 1
                             maxItems: 15
-                            items: {type: string, maxLength: 53, pattern: '^([0-9.]+(:[0-9]+)?|[0-9A-Fa-f]*:[0-9A-Fa-f:.]+|\[[0-9A-Fa-f:.]+\]:[0-9]+)$'}
+                            items:
+                              type: string
+                              maxLength: 53
+                              x-kubernetes-validations:
+                                - rule: self.matches(r'^([0-9.]+(:[0-9]+)?|[0-9A-Fa-f]*:[0-9A-Fa-f:.]+|\[[0-9A-Fa-f:.]+\]:[0-9]+)$')
+                                  message: must be an IP address with an optional port, not a name
                 proxy:
                   description: The HTTP proxy for image pulls, the hub, snapshot buckets and upgrade downloads.
                   type: object
@@ -142,7 +162,12 @@ spec:
                       description: Hosts, domains and CIDRs to reach directly. The site's own nodes, pods and Services always are.
                       type: array
                       maxItems: 100
-                      items: {type: string, maxLength: 260, pattern: '^[^\s,]+$'}
+                      items:
+                        type: string
+                        maxLength: 260
+                        x-kubernetes-validations:
+                          - rule: self.matches(r'^[^\s,]+$')
+                            message: must be one host, domain or CIDR per entry
                 ntp:
                   type: object
                   properties:
@@ -150,7 +175,12 @@ spec:
                       description: Replace the host's servers and the gateway. Each is a name or an address, with an optional port.
                       type: array
                       maxItems: 8
-                      items: {type: string, maxLength: 260, pattern: '^[-.:\[\]A-Za-z0-9_]+$'}
+                      items:
+                        type: string
+                        maxLength: 260
+                        x-kubernetes-validations:
+                          - rule: self.matches(r'^[-.:\[\]A-Za-z0-9_]+$')
+                            message: must be a name or an IP address with an optional port, without options
             status:
               type: object
               default: {observedGeneration: 0} # so that kstatus calls a new object in progress until it has been validated

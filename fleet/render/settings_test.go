@@ -14,6 +14,10 @@ func TestSiteSettingsAreChecked(t *testing.T) {
 		{settings + "dns: {hosts: [{ip: '${printer}', hostnames: [printer]}]}", "!warning", "!refused"},
 		{settings + "registries: {configs: {r: {auth: {secretRef: {name: r}, username: u}}}}", "username", "refused"},
 		{settings + "proxy: {url: 'socks5://proxy'}", "must be like http://", "refused"},
+		{settings + "dns: {hosts: [{ip: 10.0.0.1, hostnames: ['*.a']}]}", "a wildcard needs", "refused"},
+		{settings + "dns: {forwarders: [{zone: a, servers: [dns.a]}]}", "not a name", "refused"},
+		{settings + "{dns: {forwarders: [{zone: ., servers: ['[::1]:53', '10.0.0.1:5353']}]}, ntp: {servers: [a.b]}, " +
+			"registries: {mirrors: {'*': {endpoint: ['https://m:5000/v2/p']}}}, proxy: {url: 'http://p:1', noProxy: [.a]}}", "!warning", "!refused"},
 		{settings + "certificateAuthorities: ['-----BEGIN CERTIFICATE-----']", "not a complete PEM", "refused"},
 		{settings + "ntp: {servers: ['${ntp}']}", `"10.0.0" is not a host (with the variables of site one)`, "refused"},
 		{custom + "a.override: log", "!warning", "!refused"},

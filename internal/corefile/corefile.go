@@ -109,6 +109,9 @@ func (a *Addition) directives(b caddyfile.ServerBlock) ([]Directive, error) {
 			}
 			continue
 		}
+		if strings.ContainsAny(name, ".:") {
+			return nil, fmt.Errorf("line %d: %q is a zone; a server block belongs at the top of a *.server file", tokens[0].Line, name)
+		}
 		if !slices.Contains(Plugins(), name) {
 			return nil, fmt.Errorf("line %d: atoll has no CoreDNS plugin %q; it has %s",
 				tokens[0].Line, name, strings.Join(Plugins(), ", "))

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/runtime/registries"
 )
 
@@ -47,7 +49,7 @@ func (s Spec) Resolve(cluster Cluster, secrets Secrets) (Resolved, []Problem) {
 			ps.add("Secret "+name+" does not exist", "create it with "+keys, path...)
 			ps[len(ps)-1].Missing = true
 		} else if err := read(data); err != nil {
-			ps.add(fmt.Sprintf("Secret %s: %v", name, err), "give the Secret "+keys, path...)
+			ps.add(fmt.Sprintf("Secret %s: %v", name, err), cmp.Or(remedy.Of(err), "give the Secret "+keys), path...)
 		}
 	}
 	for _, host := range slices.Sorted(maps.Keys(s.Registries.Configs)) {
@@ -80,9 +82,10 @@ func (s Spec) Resolve(cluster Cluster, secrets Secrets) (Resolved, []Problem) {
 
 // checkText catches the newline that `echo | base64` adds, which would otherwise show only as failing logins.
 func (c Credentials) checkText() error {
-	for _, text := range []string{c.Username, c.Password, c.IdentityToken} {
-		if !utf8.ValidString(text) || strings.ContainsAny(text, "\r\n\x00") {
-			return errors.New("a credential holds a line break or is not text")
+	for _, field := range [][2]string{{"username", c.Username}, {"password", c.Password}, {"identity_token", c.IdentityToken}} {
+		if key, text := field[0], field[1]; !utf8.ValidString(text) || strings.ContainsAny(text, "\r\n\x00") {
+			return remedy.Wrap(fmt.Errorf("%s holds a line break or is not text", key),
+				"write the value with `printf %%s`, since echo and editors add a line break")
 		}
 	}
 	return nil

@@ -93,7 +93,7 @@ func TestSettingsFromGit(t *testing.T) {
 	w.push()
 	const fallback = "connected with earlier ones"
 	status(fallback, true)
-	site.explains("settings", "progressing", fallback)
+	site.explains("settings", fallback)
 	if err := n.Kill(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -109,5 +109,6 @@ func TestSettingsFromGit(t *testing.T) {
 	t.Log("the app is not healthy while the site refuses its settings")
 	commit("dns: {forwarders: [{zone: ., servers: [10.43.0.10]}]}")
 	w.push()
-	site.explains("settings", "degraded", "queries would loop")
+	status("app settings is degraded", true)
+	site.explains("settings", "queries would loop")
 }

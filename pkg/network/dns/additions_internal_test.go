@@ -109,6 +109,7 @@ func TestABrokenAdditionLeavesItsLastGoodVersion(t *testing.T) {
 		{"a.server", "a.test {\n hosts /etc/coredns/NodeHosts\n}", "does not exist"},
 		{"a.override", "template IN ANY {\n rcode NXDOMAIN\n}", "would no longer resolve"},
 		{"a.override", "}\nb.test {\n log", "closes the main server block"},
+		{"a.override", "b.test:53 {\n log\n}", "is a zone"},
 		{"a.override", "import other", "only in files"},
 		{"a.override", "log . {$HOME}", "only in files"},
 	} {

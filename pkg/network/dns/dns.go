@@ -99,8 +99,9 @@ func New(cfg Config, log *slog.Logger) *Server { return &Server{cfg: cfg, log: l
 
 // Server is the node's DNS server.
 type Server struct {
-	cfg Config
-	log *slog.Logger
+	cfg      Config
+	log      *slog.Logger
+	hookOnce sync.Once
 
 	mu              sync.Mutex
 	problems, notes []error
@@ -141,6 +142,10 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		return nil //nolint:nilerr // only when ctx has ended
 	}
 	caddy.Quiet, dnsserver.Quiet = true, true
+	// The kubernetes plugin takes klog while it is set up, and then waits up to five seconds for the API.
+	s.hookOnce.Do(func() {
+		caddy.RegisterParsingCallback("dns", "kubernetes", func(caddy.Context) error { s.cfg.Started(); return nil })
+	})
 	live := &running{Server: s, state: s.cfg.StateDir}
 	if live.state == "" {
 		live.state, _ = os.MkdirTemp("", "atoll-dns-") // a failure shows when an addition is tried
