@@ -44,7 +44,7 @@ func TestValues(t *testing.T) {
 		{[]string{"t/router.entrypoints=web"}, annotation.Options{NoHTTPS: true}},
 		{[]string{"t/router.entrypoints=web,websecure", "t/router.tls=true"}, annotation.Options{NoHTTP: true}},
 		{[]string{"cert-manager.io/cluster-issuer=x", "kubernetes.io/ingress.class=nginx", "alb.ingress.kubernetes.io/scheme=internal"}, annotation.Options{}},
-		{[]string{"n/proxy-request-buffering=off", "n/enable-global-auth=false", "n/canary=false", "t/router.middlewares="}, annotation.Options{}},
+		{[]string{"n/proxy-request-buffering=off", "n/enable-global-auth=false", "n/canary=false", "ingress.kubernetes.io/ssl-redirect=false", "t/router.middlewares="}, annotation.Options{}},
 	} {
 		if got, findings := annotation.Parse(expand(row.annotations...)); !reflect.DeepEqual(got, row.want) || len(findings) > 0 {
 			t.Errorf("%q: got %+v and %v, want %+v", row.annotations, got, findings, row.want)

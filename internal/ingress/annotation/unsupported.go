@@ -24,10 +24,13 @@ func unsupported(key, value string) (f Finding, matters bool) {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(name, word) })
 	}
 	switch {
-	case value == "", value == "false" && has("enable", "canary", "passthrough"), value == "off" && has("buffering", "auth-tls-verify"):
+	case value == "", value == "false" && has("enable", "canary", "passthrough", "ssl-redirect"), value == "off" && has("buffering", "auth-tls-verify"):
 		return Finding{}, false // asks for what the proxy does anyway
 	case name == "canary":
 		return Finding{key, "is not supported", "split the traffic with an HTTPRoute, which has weights and header matches", true}, true
+	case name == "router.middlewares":
+		return Finding{key, "may restrict access and is not supported", "replace redirectScheme, stripPrefix and ipAllowList by the annotations " +
+			nginx + "force-ssl-redirect, rewrite-target and allowlist-source-range, which work for every class; move other middlewares into the app", true}, true
 	case has("auth", "jwt", "oidc", "middleware", "plugin", "policies", "snippet", "tls.options", "passthrough", "modsecurity", "app-protect",
 		"whitelist", "allowlist", "allow-list", "blacklist", "blocklist", "deny", "ip-allow", "ca-cert", "proxy-ssl-verify", "proxy-ssl-secret") &&
 		!has("limit-"):
