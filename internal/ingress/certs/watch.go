@@ -70,7 +70,7 @@ func (s *Store) startWatch(ctx context.Context, name types.NamespacedName) *watc
 	informer := coreinformers.NewFilteredSecretInformer(s.cfg.Writer, name.Namespace, 0, nil, func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name.Name).String()
 	})
-	_, _ = informer.AddEventHandler(source.OnChange(s.cfg.Changed)) // fails only on a stopped informer
+	_, _ = informer.AddEventHandler(source.OnChange(s.cfg.Changed))                                         // fails only on a stopped informer
 	_ = informer.SetWatchErrorHandlerWithContext(func(ctx context.Context, r *cache.Reflector, err error) { // fails only on a started informer
 		if ctx.Err() == nil { // ending the watch is no failure
 			cache.DefaultWatchErrorHandler(ctx, r, err)
