@@ -33,6 +33,7 @@ func (d *Draft) Object(release string) *api.Rollout {
 	case Continued:
 		out.Spec.Promote = d.From.Spec.Promote
 	case Stopped:
+		out.Annotations = map[string]string{history.AnnotationInheritsStop: d.From.Name}
 		out.Spec.Reason = whyStopped(d.From)
 		if d.From.Policy.Undo {
 			out.Spec.Undo = d.From.Spec.Undo

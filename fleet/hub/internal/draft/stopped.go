@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
@@ -62,7 +61,7 @@ func (s *stopSearch) run(past []*history.Rollout) (map[string]*history.Rollout, 
 		if !r.Policy.Stopped() {
 			continue
 		}
-		if stopInherited(r) { // every release since the stop has such a copy; the newest and the original suffice
+		if r.InheritsStop { // every release since the stop has such a copy; the newest and the original suffice
 			key := fmt.Sprint(r.Spec.Apps, r.Spec.Reason)
 			if seen[key] {
 				continue
@@ -75,7 +74,7 @@ func (s *stopSearch) run(past []*history.Rollout) (map[string]*history.Rollout, 
 		}
 		// The halt rule stops all apps that came together, but only those that failed stay stopped. A user's hold or
 		// undo applies to all of them.
-		onlyFailed := r.SteeredBy == "" && !stopInherited(r) && len(failed) > 0
+		onlyFailed := r.SteeredBy == "" && !r.InheritsStop && len(failed) > 0
 		for _, app := range repeated {
 			if s.found[app] != nil || onlyFailed && !slices.Contains(failed, app) {
 				continue
@@ -137,15 +136,9 @@ func (s *stopSearch) brought(r *history.Rollout, only string) (repeated, failed 
 	return repeated, failed, nil
 }
 
-// pushOrResume ends the reason of a rollout that starts stopped.
-const pushOrResume = "; push a fix, or resume it"
-
-// stopInherited reports whether a rollout is stopped because an earlier one was.
-func stopInherited(r *history.Rollout) bool { return strings.HasSuffix(r.Spec.Reason, pushOrResume) }
-
 // whyStopped returns the reason for a rollout that inherits r's stop.
 func whyStopped(r *history.Rollout) string {
-	if stopInherited(r) {
+	if r.InheritsStop {
 		return r.Spec.Reason
 	}
 	what := "halted"
@@ -159,5 +152,5 @@ func whyStopped(r *history.Rollout) string {
 	if text += " in " + r.Name; r.Spec.Reason != "" {
 		text += " (" + prose.Truncate(r.Spec.Reason, 700) + ")"
 	}
-	return text + pushOrResume
+	return text + "; push a fix, or resume it"
 }

@@ -37,13 +37,13 @@ func TestStops(t *testing.T) {
 		if change != nil {
 			change(&r.Spec)
 		}
-		r.Policy = history.PolicyOf(r.Spec, "")
+		r.Policy, r.InheritsStop = history.PolicyOf(r.Spec, ""), r.Spec.Reason == "inherited"
 		return r
 	}
 	hold := func(s *api.RolloutSpec) { s.Hold = true }
 	undo := func(s *api.RolloutSpec) { s.Undo = "r-000001" }
 	stays := func(s *api.RolloutSpec) {
-		s.Hold, s.Reason = true, "this content was held by boss in r-000002"+pushOrResume
+		s.Hold, s.Reason = true, "inherited"
 	}
 	first := past(1, "", nil)
 	first.Previous = ""
@@ -136,6 +136,7 @@ func TestStopsOfValuesThatAreHeldForLong(t *testing.T) {
 		r := rolloutOf(nil, "pos")
 		r.Name, r.Number, r.Previous, r.SteeredBy = history.ReleaseName(number)+"-pos", number, "r-000001", ""
 		r.Spec = api.RolloutSpec{Release: history.ReleaseName(number), Apps: []string{"pos"}, Hold: true, Reason: whyStopped(first)}
+		r.InheritsStop = true
 		past = append([]*history.Rollout{r}, past...)
 	}
 	for _, r := range past {
@@ -175,6 +176,31 @@ func TestStoppedValuesOfAnAppThatIsMissing(t *testing.T) {
 	} {
 		if again, err := getsAgain("pos", []string{"a"}, row.now, row.was, row.then); again != row.again || row.fails != (err != nil) {
 			t.Errorf("%s: %t, %v", row.name, again, err)
+		}
+	}
+}
+
+// An inherited stop is recorded in an annotation. Rollouts stored by an older hub have only the ending of their reason.
+func TestInheritedStopIsRecorded(t *testing.T) {
+	held := rolloutOf(nil)
+	held.Policy.Hold, held.SteeredBy = true, "ann"
+	const oldReason = "this content was held by ann in r-000002; push a fix, or resume it"
+	for _, row := range []struct {
+		name   string
+		change func(*api.Rollout)
+		want   bool
+	}{
+		{"as created", func(*api.Rollout) {}, true},
+		{"with another wording", func(o *api.Rollout) { o.Spec.Reason = "anything" }, true},
+		{"created by an older hub", func(o *api.Rollout) { o.Annotations, o.Spec.Reason = nil, oldReason }, true},
+		{"steered since", func(o *api.Rollout) { o.Generation = 2 }, false},
+		{"a user typed the old ending", func(o *api.Rollout) { o.Annotations, o.Spec.Reason, o.Generation = nil, oldReason, 2 }, false},
+	} {
+		object := (&Draft{Apps: []string{"pos"}, Inherits: Stopped, From: held}).Object("r-000003")
+		object.Generation = 1
+		row.change(object)
+		if got := history.FromObject(object, nil).InheritsStop; got != row.want {
+			t.Errorf("%s: %t", row.name, got)
 		}
 	}
 }

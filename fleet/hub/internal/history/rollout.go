@@ -23,6 +23,12 @@ const (
 	LabelRelease = "fleet.atoll.dev/release"
 	// AnnotationSteeredBy names the user who last changed a rollout's spec. The hub removes it when it halts a rollout.
 	AnnotationSteeredBy = "fleet.atoll.dev/steered-by"
+	// AnnotationInheritsStop is on a rollout that was created held or undone. Its value is the rollout that it took
+	// the stop from.
+	AnnotationInheritsStop = "fleet.atoll.dev/inherits-stop"
+	// legacyStopSuffix ends the reason of such a rollout if a hub without that annotation created it. It is a stored
+	// format: do not reword it.
+	legacyStopSuffix = "; push a fix, or resume it"
 
 	// siteGrace is how long a wave waits for a site that has just disconnected. All sites are back within that time
 	// after a hub restart.
@@ -39,6 +45,8 @@ type Rollout struct {
 	Status    rollout.Status
 	Previous  string // the release that was approved when the rollout began
 	SteeredBy string // empty if no user has changed the spec since the hub last did
+	// InheritsStop means that the rollout is stopped only because an earlier one with the same content was.
+	InheritsStop bool
 
 	// Named are the apps that have a rollout of their own in this release. The catch-all covers every other app.
 	Named map[string]bool
@@ -79,6 +87,8 @@ func FromObject(o *api.Rollout, exists func(release string) bool) *Rollout {
 		Name: o.Name, Number: number, Spec: o.Spec, Status: statusFrom(o.Status), Previous: o.Status.Previous,
 		SteeredBy: o.Annotations[AnnotationSteeredBy],
 	}
+	// Any later change of the spec is a decision about this rollout itself, and raises the generation.
+	r.InheritsStop = o.Generation <= 1 && (o.Annotations[AnnotationInheritsStop] != "" || strings.HasSuffix(o.Spec.Reason, legacyStopSuffix))
 	r.Policy = PolicyOf(o.Spec, r.Status.State)
 	r.Policy.Undo = r.Policy.Undo && exists(o.Spec.Undo)
 	return r
