@@ -151,7 +151,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		row(cmp.Or(wave.Name, fmt.Sprint(i+1)), wave.SiteCounts, waveNote(wave))
 	}
 	if st.Later.Sites > 0 {
-		row("later", st.Later, "joined after the rollout started, or had nothing to change")
+		row("later", st.Later, "joined or changed after the rollout started")
 	}
 	row("all", st.Totals, "")
 	return tw.Flush()

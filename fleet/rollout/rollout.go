@@ -54,6 +54,8 @@ type Site struct {
 	Busy      bool      // it was not told, and still changes to what it was told before
 	Verdict   Verdict   // of a site that was told
 	Judging   bool      // it says that it is not sure yet of what it was told
+	// Unaffected means that the rollout is not known to change anything at the site, which only gets the release's name.
+	Unaffected bool
 }
 
 // Wave is a step.
@@ -127,16 +129,18 @@ func (s State) Final() bool { return s == Done || s == Superseded || s == Undone
 
 // Status is what is noted between two looks.
 type Status struct {
-	State    State
-	Message  string
-	Since    time.Time
-	Wave     int
-	Waves    []WaveState
-	Later    Counts
-	Totals   Counts
-	HaltAt   int // failures that would halt it now; 0: none
-	Failures int
-	Forgiven int
+	State   State
+	Message string
+	Since   time.Time
+	Wave    int
+	Waves   []WaveState
+	Later   Counts
+	Totals  Counts
+	// Unaffected counts the unaffected sites that have not failed. They are left out of Later and Totals.
+	Unaffected Counts
+	HaltAt     int // failures that would halt it now; 0: none
+	Failures   int
+	Forgiven   int
 }
 
 // Actions are what is to be done now. They are done in this order: Hold is noted before the status, the status before sites are told.
@@ -159,6 +163,7 @@ func Plan(p Policy, before Status, sites []Site, now time.Time) Actions {
 	if l.st.State != before.State || l.st.Since.IsZero() {
 		l.st.Since = now
 	}
+	l.hideUnaffected()
 	l.st.Message = l.message()
 	return Actions{Hold: l.st.State == Halted && !p.Hold, Status: l.st, Tell: l.out, Next: l.next}
 }
@@ -234,7 +239,7 @@ func (l *look) count() {
 	for i := range l.st.Waves {
 		l.st.Waves[i].Counts = Counts{}
 	}
-	l.st.Later, l.st.Totals, l.st.HaltAt = Counts{}, Counts{}, 0
+	l.st.Later, l.st.Totals, l.st.Unaffected, l.st.HaltAt = Counts{}, Counts{}, Counts{}, 0
 	for i := range l.sites {
 		s := &l.sites[i]
 		if s.Held {
@@ -265,6 +270,10 @@ func (l *look) count() {
 		c.add(one)
 		if l.isLate(s) {
 			l.late.add(one)
+		}
+		if s.Unaffected && wave == Later && one.failures() == 0 {
+			one.Sites = 1
+			l.st.Unaffected.add(one)
 		}
 	}
 	for _, w := range l.st.Waves {

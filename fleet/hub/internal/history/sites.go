@@ -134,6 +134,7 @@ func (all Sites) planInput(r *Rollout, i int) (names []string, input []rollout.S
 		input[n] = rollout.Site{
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: !s.eligible || s.ahead && p.assigned,
 			Told: p.assigned, ToldAt: s.assignedAt, Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
+			Unaffected: wave == rollout.Later && p.givenAt.IsZero(),
 		}
 	}
 	return names, input

@@ -195,3 +195,30 @@ func BenchmarkDecision(b *testing.B) {
 		})
 	}
 }
+
+// A rollout of an app that targets 4 of 304 sites is about 4 sites, before and after it is done. The others are still
+// assigned the release.
+func TestUnaffectedSitesAreNotCounted(t *testing.T) {
+	for _, apps := range [][]string{{"pos"}, nil} {
+		r := rolloutOf(apps, apps...)
+		r.Spec.AtOnce = 100
+		r.Policy = PolicyOf(r.Spec, "")
+		r.SetMembers(Membership{Members: []string{"0", "1", "2", "3"}, Waves: []int{4}, Changed: []string{"pos"}})
+		h, all, now := active(r), Sites{}, time.Now()
+		for i := range 304 {
+			all[fmt.Sprint(i)] = h.Observe(&sites.Seat{Phase: api.PhaseConnected, Release: "r-000001"})
+		}
+		if step := all.Decide(h, 0, now); step.Status.Totals != (rollout.Counts{Sites: 4, Waiting: 4}) {
+			t.Errorf("apps %v, at the start: %+v", apps, step.Status.Totals)
+		}
+		updated := &sites.Seat{Phase: api.PhaseConnected, Release: "r-000002", Given: sites.Times{r.Name: now.Unix()}, Apps: []sites.ToldApp{{App: "pos"}},
+			States: []sites.AppState{{App: "pos", State: wire.StateHealthy}}}
+		for _, name := range append(r.Members, "joined later") {
+			all[name] = h.Observe(updated)
+		}
+		step := all.Decide(h, 0, now)
+		if want := "given to all sites: 5 healthy, 0 changing, 0 failed, 0 not reachable"; step.Status.Message != want || len(step.Assign) != 100 {
+			t.Errorf("apps %v, done: %s; %d sites are assigned next", apps, step.Status.Message, len(step.Assign))
+		}
+	}
+}

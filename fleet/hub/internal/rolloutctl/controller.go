@@ -122,7 +122,11 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 	defer c.mu.Unlock()
 	for _, r := range c.history.Active {
 		if s := &r.Status; r.Spec.Release == release {
-			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: s.Message, Left: s.Totals.Waiting + s.Totals.Changing})
+			left := s.Totals.Waiting + s.Totals.Changing
+			if s.State.Final() { // only then are the unaffected sites assigned the release
+				left += s.Unaffected.Waiting + s.Unaffected.Changing
+			}
+			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: s.Message, Left: left})
 		}
 	}
 	return out
