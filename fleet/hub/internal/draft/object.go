@@ -58,6 +58,9 @@ func (d *Draft) Membership() history.Membership {
 	}
 	if d.Inherits == Continued {
 		s := d.From.APIStatus()
+		for i := range s.Waves { // the new rollout counts its sites itself
+			s.Waves[i].SiteCounts = api.SiteCounts{}
+		}
 		m.Begin = &api.RolloutStatus{Wave: s.Wave, Waves: s.Waves, Forgiven: s.Forgiven}
 	}
 	return m

@@ -2,9 +2,11 @@ package history
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
@@ -124,13 +126,28 @@ func (h *History) Expired() []*Rollout {
 	return expired
 }
 
-// Supersede ends the unfinished rollouts of older releases and returns them.
+// Supersede closes the status of older releases' rollouts, which nothing updates any more, and returns those that it
+// changed. An unfinished rollout becomes Superseded. A finished one stops counting sites as waiting or changing.
 func (h *History) Supersede(now time.Time) (changed []*Rollout) {
 	for _, r := range h.Rollouts[len(h.Active):] {
-		if !r.Status.State.Final() {
-			r.Status.State, r.Status.Since, r.Status.Message = rollout.Superseded, now, h.Newest()+" has taken over"
-			changed = append(changed, r)
+		s := &r.Status
+		switch {
+		case !s.State.Final():
+			s.State, s.Since, s.Message = rollout.Superseded, now, h.Newest()+" has taken over"
+		case s.Totals.Waiting+s.Totals.Changing > 0:
+			s.Message = fmt.Sprintf("%s has taken over before %s had settled", h.Newest(), prose.Count(s.Totals.Waiting+s.Totals.Changing, "site"))
+		default:
+			continue
 		}
+		s.Waves = slices.Clone(s.Waves)
+		counts := []*rollout.Counts{&s.Totals, &s.Later}
+		for i := range s.Waves {
+			counts = append(counts, &s.Waves[i].Counts)
+		}
+		for _, c := range counts {
+			c.Waiting, c.Changing = 0, 0
+		}
+		changed = append(changed, r)
 	}
 	return changed
 }

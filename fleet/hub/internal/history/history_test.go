@@ -5,6 +5,9 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -118,5 +121,45 @@ func TestExpired(t *testing.T) {
 	}
 	if !slices.Equal(numbers, []int64{3, 3, 1}) {
 		t.Errorf("rollouts of the releases %v expire", numbers)
+	}
+}
+
+// Nothing updates the rollouts of an older release, so they must not go on showing sites as changing.
+func TestSupersede(t *testing.T) {
+	object := func(release string, state rollout.State, counts api.SiteCounts) *api.Rollout {
+		return &api.Rollout{
+			ObjectMeta: metav1.ObjectMeta{Name: release, Labels: map[string]string{LabelRelease: release}},
+			Spec:       api.RolloutSpec{Release: release},
+			Status:     api.RolloutStatus{State: string(state), Message: "as it was", Totals: counts, Waves: []api.WaveStatus{{SiteCounts: counts}}},
+		}
+	}
+	busy := api.SiteCounts{Sites: 303, Healthy: 111, Changing: 192}
+	objects := []*api.Rollout{
+		object("r-000001", rollout.Done, api.SiteCounts{Sites: 303, Healthy: 303}), object("r-000002", rollout.Done, busy),
+		object("r-000003", rollout.Running, busy), object("r-000004", rollout.Done, busy),
+	}
+	for pass, wantWrites := range []int{2, 0} {
+		var rollouts []*Rollout
+		for _, o := range objects {
+			rollouts = append(rollouts, FromObject(o, nil))
+		}
+		changed := New(Arrange(rollouts), "").Supersede(time.Now())
+		for _, r := range changed {
+			objects[r.Number-1].Status = r.APIStatus()
+		}
+		if len(changed) != wantWrites {
+			t.Errorf("pass %d changes %d rollouts", pass, len(changed))
+		}
+	}
+	for i, want := range []string{
+		"Done, 303 healthy, 0 changing: as it was",
+		"Done, 111 healthy, 0 changing: r-000004 has taken over before 192 sites had settled",
+		"Superseded, 111 healthy, 0 changing: r-000004 has taken over",
+		"Done, 111 healthy, 192 changing: as it was",
+	} {
+		s := objects[i].Status
+		if got := fmt.Sprintf("%s, %d healthy, %d changing: %s", s.State, s.Totals.Healthy, s.Waves[0].Changing, s.Message); got != want {
+			t.Errorf("%s\nwant %s", got, want)
+		}
 	}
 }

@@ -41,9 +41,13 @@ func (r *Rollout) APIStatus() api.RolloutStatus {
 func statusFrom(s api.RolloutStatus) rollout.Status {
 	out := rollout.Status{
 		State: rollout.State(s.State), Message: s.Message, Since: fromTime(s.Since), Wave: s.Wave, HaltAt: s.HaltAt, Failures: s.Failures, Forgiven: s.Forgiven,
+		Later: countsFrom(s.Later), Totals: countsFrom(s.Totals),
 	}
 	for _, one := range s.Waves {
-		out.Waves = append(out.Waves, rollout.WaveState{Started: fromTime(one.StartedAt), BakeUntil: fromTime(one.BakeUntil), Ended: fromTime(one.EndedAt), Forgiven: one.Forgiven})
+		out.Waves = append(out.Waves, rollout.WaveState{
+			Counts: countsFrom(one.SiteCounts), Forgiven: one.Forgiven,
+			Started: fromTime(one.StartedAt), BakeUntil: fromTime(one.BakeUntil), Ended: fromTime(one.EndedAt),
+		})
 	}
 	return out
 }
@@ -64,4 +68,8 @@ func fromTime(t *metav1.Time) time.Time {
 		return time.Time{}
 	}
 	return t.Time
+}
+
+func countsFrom(c api.SiteCounts) rollout.Counts {
+	return rollout.Counts{Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed, Unreachable: c.Unreachable}
 }
