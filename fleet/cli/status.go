@@ -13,6 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 func fleetStatus(s Streams) *cli.Command {
@@ -43,9 +45,16 @@ func fleetStatus(s Streams) *cli.Command {
 	}
 }
 
-func progressLine(st hubapi.Status) string {
+// newestProgress counts the newest release's sites, including those that are not assigned it yet.
+func newestProgress(st hubapi.Status) sites.Progress {
 	n := st.Releases[st.Newest]
-	return fmt.Sprintf("%s: %d of %d sites active, %d with failures, %d away", st.Newest, n.Active, n.Sites, n.Failed, n.Away)
+	n.Sites = max(n.Sites, st.Targeted)
+	return n
+}
+
+func progressLine(st hubapi.Status) string {
+	n := newestProgress(st)
+	return fmt.Sprintf("%s: %d of %s active, %d with failures, %d away", st.Newest, n.Active, prose.Count(n.Sites, "site"), n.Failed, n.Away)
 }
 
 // unfinished are the rollouts that have not brought the newest release everywhere.
@@ -220,7 +229,7 @@ func releaseShow(s Streams) *cli.Command {
 func printRelease(w io.Writer, r *api.Release) error {
 	fmt.Fprintf(w, "%s: commit %s of %s by %s, pushed by %s at %s\n%s\n", r.Name, r.Spec.ShortCommit, r.Spec.Source, r.Spec.Author, r.Spec.PushedBy,
 		r.CreationTimestamp.UTC().Format(time.RFC3339), r.Spec.Title)
-	fmt.Fprintf(w, "%d of %d sites active, %d with failures, %d away\n\n", r.Status.Active, r.Status.Sites, r.Status.Failed, r.Status.Away)
+	fmt.Fprintf(w, "%d of %s active, %d with failures, %d away\n\n", r.Status.Active, prose.Count(r.Status.Sites, "assigned site"), r.Status.Failed, r.Status.Away)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "APP\tBUNDLE\tBYTES\tSITES")
 	for _, app := range r.Spec.Apps {

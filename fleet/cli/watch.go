@@ -94,7 +94,7 @@ func (p *progress) show(s Streams, st hubapi.Status) error {
 		fmt.Fprintf(&screen, "\x1b[%dA\x1b[J", p.lines) // up, and clear to the end
 	}
 	var text bytes.Buffer
-	n := st.Releases[st.Newest]
+	n := newestProgress(st)
 	fmt.Fprintf(&text, "%s %s %d/%d  %s\n", st.Newest, bar(n.Active, n.Sites), n.Active, n.Sites, time.Since(p.began).Round(time.Second))
 	// Long lines wrap, and then what is above would not be written over.
 	st.Troubles, st.Rollouts = nil, slices.Clone(st.Rollouts)

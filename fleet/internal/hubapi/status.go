@@ -18,6 +18,9 @@ type Status struct {
 	Apps     map[string]api.AppCounts  `json:"apps"`
 	Hub      string                    `json:"hub"`
 	Sessions int                       `json:"sessions"`
+	// Targeted is how many sites are to get the newest release, including those whose wave has not come. Releases counts
+	// only the sites that are assigned a release. An older hub omits it.
+	Targeted int `json:"targeted,omitempty"`
 	// Troubles lists the first few sites, by name, on which an app has failed.
 	Troubles []Trouble `json:"troubles,omitempty"`
 }

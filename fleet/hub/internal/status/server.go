@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -71,7 +72,7 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 		st.Sites[site.Status.Phase]++
 	}
 	st.Total, st.Sessions = len(all), st.Sites[api.PhaseConnected]
-	st.Releases, st.Troubles = sites.ProgressOf(all), s.problems(visible)
+	st.Releases, st.Troubles, st.Targeted = sites.ProgressOf(all), s.problems(visible), targeted(all, st.Newest)
 	return st, nil
 }
 
@@ -92,7 +93,8 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	st.Apps = byApp(apps)
+	all, _ := s.Sites.AllRemembered()
+	st.Apps, st.Targeted = byApp(apps), targeted(all, st.Newest)
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	return st, nil
 }
@@ -107,4 +109,17 @@ func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
 	}
 	slices.SortFunc(out, func(a, b hubapi.Trouble) int { return strings.Compare(a.Site, b.Site) })
 	return out[:min(len(out), maxProblems)]
+}
+
+// targeted counts the sites that are assigned the newest release or will be.
+func targeted(all []*api.Site, newest string) (n int) {
+	if newest == "" {
+		return 0
+	}
+	for _, site := range all {
+		if site.Status.Desired == newest || history.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend, Phase: site.Status.Phase}) {
+			n++
+		}
+	}
+	return n
 }
