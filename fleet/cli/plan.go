@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/term"
@@ -87,6 +88,6 @@ func printFindings(s Streams, output, folder string, findings repo.Findings) err
 		return term.ErrProblems
 	}
 	fmt.Fprintln(s.Out, findings)
-	fmt.Fprintf(s.Err, "%d problems in %s\n", len(findings), folder)
+	fmt.Fprintf(s.Err, "%s in %s\n", prose.Count(len(findings), "problem"), folder)
 	return term.ErrProblems
 }

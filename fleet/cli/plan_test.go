@@ -57,3 +57,27 @@ func TestFleetPlan(t *testing.T) {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
 }
+
+func TestPlanOfOneSite(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name, text string) {
+		t.Helper()
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("fleet.yaml", "fleet: 1\n")
+	write("sites/oslo.yaml", "site: oslo\n")
+	write("pos/app.yaml", "{}\n")
+	write("pos/map.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\n")
+	if _, out, errs := call(t, "fleet", "plan", dir); !strings.Contains(out, "1 of 1 site gets something new") {
+		t.Errorf("%s%s", out, errs)
+	}
+	write("pos/app.yaml", "colour: red\n")
+	if _, out, errs := call(t, "fleet", "plan", dir); !strings.Contains(errs, "1 problem in") {
+		t.Errorf("%s%s", out, errs)
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -136,7 +137,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		fmt.Fprintln(w)
 	}
 	if st.HaltAt > 0 {
-		fmt.Fprintf(w, "%d failures; it halts at %d\n", st.Failures, st.HaltAt)
+		fmt.Fprintf(w, "%s; it halts at %d\n", prose.Count(st.Failures, "failure"), st.HaltAt)
 	}
 	if st.Previous != "" {
 		fmt.Fprintf(w, "undo rolls back to %s\n", st.Previous)

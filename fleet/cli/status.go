@@ -70,7 +70,7 @@ func rolloutLine(r hubapi.Rollout) string {
 }
 
 func printStatus(w io.Writer, st hubapi.Status) error {
-	fmt.Fprintf(w, "%d sites: %d connected, %d away, %d pending, %d revoked\n", st.Total,
+	fmt.Fprintf(w, "%s: %d connected, %d away, %d pending, %d revoked\n", prose.Count(st.Total, "site"),
 		st.Sites[api.PhaseConnected], st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Sites[api.PhaseRevoked])
 	if st.Newest != "" {
 		fmt.Fprintf(w, "newest release %s\n", progressLine(st))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 )
 
 // Plan is what a commit would do to the fleet.
@@ -232,7 +233,7 @@ const maxListed = 50
 // String is the plan for a terminal of 80 columns or more.
 func (p Plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d of %s get something new", p.SitesChanged, plural(p.Sites, "site"))
+	fmt.Fprintf(&b, "%d of %s %s something new", p.SitesChanged, plural(p.Sites, "site"), prose.Pick(p.SitesChanged, "gets", "get"))
 	if p.Offline > 0 {
 		fmt.Fprintf(&b, ", %d of them when they are back", p.Offline)
 	}

@@ -3,6 +3,8 @@ package rollout
 import (
 	"fmt"
 	"time"
+
+	"github.com/atollhq/atoll/fleet/internal/prose"
 )
 
 // message says in a sentence what the state means here.
@@ -20,7 +22,7 @@ func (l *look) message() string {
 	case Running:
 		switch {
 		case w.Waiting+w.Changing > 0:
-			text := fmt.Sprintf("%s: %d of %d sites settled, %d changing, %d to go", wave, w.answered(), w.Sites, w.Changing, w.Waiting)
+			text := fmt.Sprintf("%s: %d of %s settled, %d changing, %d to go", wave, w.answered(), plural(w.Sites, "site"), w.Changing, w.Waiting)
 			if l.older > 0 && l.places() == 0 {
 				text += fmt.Sprintf("; %s still on the way to an older release", plural(l.older, "site"))
 			}
@@ -51,13 +53,13 @@ func (l *look) message() string {
 		if !st.Waves[len(st.Waves)-1].Ended.IsZero() { // so it was, at an earlier look
 			return st.Message
 		}
-		return fmt.Sprintf("halted in %s: %d of %d sites that answered failed", wave, st.Failures, t.answered())
+		return fmt.Sprintf("halted in %s: %d of %s that answered failed", wave, st.Failures, plural(t.answered(), "site"))
 	case Done:
 		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d not reachable", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable)
 	case Superseded:
 		return "a newer release has taken over"
 	case Undone:
-		return fmt.Sprintf("undone: %d of %d sites are back", t.Healthy, t.Sites)
+		return fmt.Sprintf("undone: %d of %s %s back", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "is", "are"))
 	}
 	return ""
 }

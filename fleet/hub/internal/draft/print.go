@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/atollhq/atoll/fleet/internal/prose"
 )
 
 // maxNamedApps is how many of a rollout's apps the plan lists by name.
@@ -16,10 +18,12 @@ const maxNamedApps = 4
 // Print writes the plan as `git push` shows it: warnings, inherited rollouts, then the waves of the others.
 func (p *Plan) Print(out io.Writer) {
 	if p.Ahead > 0 {
-		fmt.Fprintf(out, "\nwarning: %d sites have what was released after the backup that this hub was restored from. This release takes its place: push that again first, if it was good\n", p.Ahead)
+		fmt.Fprintf(out, "\nwarning: %s %s what was released after the backup that this hub was restored from. This release takes its place: push that again first, if it was good\n",
+			prose.Count(p.Ahead, "site"), prose.Pick(p.Ahead, "has", "have"))
 	}
 	if p.MaybeAhead > 0 {
-		fmt.Fprintf(out, "\nwarning: %d sites cannot be reached, and may have what was released after the backup that this hub was restored from. They get this release in its waves; to see first what they have, wait until they are back\n", p.MaybeAhead)
+		fmt.Fprintf(out, "\nwarning: %s cannot be reached, and may have what was released after the backup that this hub was restored from. They get this release in its waves; to see first what they have, wait until they are back\n",
+			prose.Count(p.MaybeAhead, "site"))
 	}
 	for _, d := range p.Drafts {
 		if d.Inherits != Stopped {
@@ -35,7 +39,7 @@ func (p *Plan) Print(out io.Writer) {
 		case d.Inherits == Continued:
 			fmt.Fprintf(out, "\n%s goes on as in %s: %s\n", d.changedApps(), d.From.Name, cmp.Or(d.From.Status.Message, "it has just begun"))
 			if more := len(d.members) - len(d.From.Members); more > 0 {
-				fmt.Fprintf(out, "it is now for %d more sites, which get it in the last wave\n", more)
+				fmt.Fprintf(out, "it is now for %s, which %s it in the last wave\n", prose.Count(more, "more site"), prose.Pick(more, "gets", "get"))
 			}
 		case d.Inherits != Stopped && len(d.members) > 0:
 			starting = append(starting, d)

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 )
 
 // refreshEvery is how soon a change appears.
@@ -210,7 +211,7 @@ func waveName(w *api.Wave) string {
 	share := ""
 	switch {
 	case w.Count > 0:
-		share = fmt.Sprintf("%d sites", w.Count)
+		share = prose.Count(w.Count, "site")
 	case w.Percent > 0:
 		share = fmt.Sprintf("%d%%", w.Percent)
 	}
