@@ -67,7 +67,7 @@ func TestACohortChangesWithARelease(t *testing.T) {
 	awaitRollout(t, c.release(), api.RolloutDone)
 	late.runs("pilot", "piloted")
 	eventually(t, "why of the shop that has left", func() string { // until it has reported, the app is still there
-		if got := whyOf(t, "cohort-a", "pilot").Why; !strings.Contains(got, "no target of the app chooses the site") {
+		if got := whyOf(t, "cohort-a", "pilot").Why; !strings.Contains(got, "no target of the app selects it") {
 			return got
 		}
 		return ""

@@ -53,7 +53,7 @@ func (b *Backend) explain(ctx context.Context, d *dashboard.SiteDetail, o *api.S
 	if err != nil {
 		return err
 	}
-	d.Why = why("")
+	d.Why = strings.ReplaceAll(why(""), "\n", "; ") // the page shows one paragraph
 	for i := range d.Apps {
 		if a := &d.Apps[i]; a.State != string(wire.StateHealthy) || a.Desired != a.Actual {
 			a.Why = why(a.Name)

@@ -41,7 +41,7 @@ func (f *facts) assigned(app string) wire.Digest {
 	return ""
 }
 
-// explain answers for one app, or for the whole site if app is "".
+// explain answers for one app, or for the whole site if app is "". Each further app with a problem gets its own line.
 func (f *facts) explain(app string) hubapi.Why {
 	out := hubapi.Why{
 		Site: f.site.Site, App: app, Desired: f.site.ReleaseOf(app), Current: f.object.Status.Current, Newest: f.history.Newest(),
@@ -62,7 +62,7 @@ func (f *facts) explain(app string) hubapi.Why {
 			case name:
 				out.Why = f.site.Unfit[name]
 			case "":
-				out.Why = name + ": " + f.site.Unfit[name] + "; besides, " + out.Why
+				out.Why = name + ": " + f.site.Unfit[name] + "\n" + out.Why
 			}
 		}
 		if app == "" {
@@ -87,7 +87,7 @@ func (a *answer) otherFailures() (text string) {
 	for _, st := range slices.SortedFunc(slices.Values(a.reported), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
 		_, unfit := a.site.Unfit[st.Name]
 		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && v != rollout.Changing {
-			text += "; also " + a.describe(&st)
+			text += "\n" + a.describe(&st)
 		}
 	}
 	return text
@@ -181,7 +181,7 @@ func (a *answer) text() string {
 	case a.verdict() != rollout.Healthy:
 		return a.whyUnsettled()
 	case r.Policy.Undo:
-		return because(fmt.Sprintf("it runs %s, for %s is undone", a.target(), r.Name), r.Spec.Reason)
+		return because(fmt.Sprintf("it runs %s, because %s is undone", a.target(), r.Name), r.Spec.Reason)
 	}
 	return "it runs " + a.target()
 }
@@ -199,18 +199,18 @@ func (a *answer) away() string {
 	case a.site.Phase == api.PhaseConnected:
 		return ""
 	case a.site.Phase == api.PhasePending:
-		return "it has never connected"
+		return "the site has never connected"
 	case a.site.Since.IsZero():
-		return "it cannot be reached"
+		return "the site is unreachable"
 	}
-	return "it cannot be reached since " + a.site.Since.UTC().Format(time.RFC3339)
+	return "the site has been unreachable since " + a.site.Since.UTC().Format(time.RFC3339)
 }
 
 // whyUnassigned says why the site is not assigned the rollout's target.
 func (a *answer) whyUnassigned() string {
 	r, state := a.r, a.r.Status.State
 	if a.app != "" && a.unaffected() {
-		same := fmt.Sprintf("%s is the same in %s as in %s, which it was told", a.app, r.Spec.Release, a.site.ReleaseOf(a.app))
+		same := fmt.Sprintf("%s is the same in %s as in %s, which the site is assigned", a.app, r.Spec.Release, a.site.ReleaseOf(a.app))
 		if a.verdictOf(a.app) != rollout.Healthy {
 			return a.whyUnsettled() + "; " + same
 		}
@@ -219,7 +219,7 @@ func (a *answer) whyUnassigned() string {
 	message := r.APIStatus().Message
 	switch {
 	case r.Policy.Undo:
-		return fmt.Sprintf("%s is undone, and it is about to be told %s", r.Name, a.target())
+		return fmt.Sprintf("%s is undone, and the site is about to be assigned %s", r.Name, a.target())
 	case state == rollout.Halted || state == rollout.Held:
 		if strings.HasPrefix(message, "halted") || strings.HasPrefix(message, "held") {
 			return r.Name + " is " + message
@@ -231,7 +231,7 @@ func (a *answer) whyUnassigned() string {
 	turn := a.turn()
 	switch away := a.away(); {
 	case away == "":
-		return cmp.Or(turn, "it waits for its turn"+atOnce(r))
+		return cmp.Or(turn, "the site waits for its turn"+atOnce(r))
 	case turn != "":
 		return away + "; " + turn
 	default:
@@ -245,15 +245,15 @@ func (a *answer) turn() string {
 	wave, member := r.Wave[a.site.Site]
 	switch {
 	case member && wave > r.Status.Wave:
-		return fmt.Sprintf("it is in wave %s, and %s", waveName(r, wave), r.Status.Message)
+		return fmt.Sprintf("the site is in wave %s, and %s", waveName(r, wave), r.Status.Message)
 	case member || r.Status.State == rollout.Done:
 		return ""
 	case a.newest != nil && !a.object.CreationTimestamp.Time.Before(a.newest.CreationTimestamp.Time):
-		return fmt.Sprintf("it came after %s began, and gets it when all waves have passed", r.Name)
+		return fmt.Sprintf("the site joined after %s began, and gets it when all waves have passed", r.Name)
 	case a.unaffected():
-		return fmt.Sprintf("%s changes nothing here; the site is told so when all waves have passed", r.Name)
+		return fmt.Sprintf("%s changes nothing here; the site is assigned the release when all waves have passed", r.Name)
 	}
-	return fmt.Sprintf("it is in no wave of %s, and gets it when all have passed", r.Name)
+	return fmt.Sprintf("the site is in no wave of %s, and gets it when all have passed", r.Name)
 }
 
 func atOnce(r *history.Rollout) string {
@@ -292,11 +292,11 @@ func (a *answer) whyUnsettled() string {
 	assigned := a.site.ReleaseOf(a.app)
 	switch {
 	case away != "":
-		return fmt.Sprintf("it was told %s, and %s", assigned, away)
+		return fmt.Sprintf("%s is assigned, and %s", assigned, away)
 	case a.site.Accepted != a.site.Generation:
-		return fmt.Sprintf("it was told %s at %s and fetches it", assigned, a.site.ToldAt.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("the site was assigned %s at %s and is fetching it", assigned, a.site.ToldAt.UTC().Format(time.RFC3339))
 	}
-	return fmt.Sprintf("it brings %s in place", assigned)
+	return fmt.Sprintf("the site is applying %s", assigned)
 }
 
 // worst returns the report on the app that does worst with the site's assignment, or nil if all are healthy.

@@ -107,47 +107,48 @@ func TestWhy(t *testing.T) {
 			s.menuFails()
 			s.reports("pos", wire.StateFailed, "pos 1", "pos 2", "")
 			s.reports("base", wire.StateDegraded, "base", "base", "disk full")
-		}, "menu: rolled back: no such image; also base: disk full; also pos cannot be applied"},
-		{"a failing app that the release does not change", "", func(s *shop) { s.two(); s.reports("base", wire.StateDegraded, "base", "base", "disk full") }, "it runs r-000002; also base: disk full"},
-		{"a failing app before the site's turn", "", func(s *shop) { s.reports("pos", wire.StateDegraded, "pos 1", "pos 1", "crashes") }, "it is in wave others, and wave first: 1 of 3 sites settled; also pos: crashes"},
+		}, "menu: rolled back: no such image\nbase: disk full\npos cannot be applied"},
+		{"a failing app that the release does not change", "", func(s *shop) { s.two(); s.reports("base", wire.StateDegraded, "base", "base", "disk full") }, "it runs r-000002\nbase: disk full"},
+		{"a failing app before the site's turn", "", func(s *shop) { s.reports("pos", wire.StateDegraded, "pos 1", "pos 1", "crashes") }, "the site is in wave others, and wave first: 1 of 3 sites settled\npos: crashes"},
+		{"an app that is held back", "", func(s *shop) { s.two(); s.site.Unfit = map[string]string{"oven": "needs an upgrade"} }, "oven: needs an upgrade\nit runs r-000002"},
 		{"no words of its own", "pos", func(s *shop) { s.two(); s.reports("pos", wire.StatePending, "pos 1", "pos 2", "") }, "pos is not applied yet"},
-		{"away with a bad app", "menu", func(s *shop) { s.menuFails(); s.site.Phase = api.PhaseAway }, "menu: rolled back: no such image; it cannot be reached"},
+		{"away with a bad app", "menu", func(s *shop) { s.menuFails(); s.site.Phase = api.PhaseAway }, "menu: rolled back: no such image; the site is unreachable"},
 		{"away since it was told", "pos", func(s *shop) {
 			s.two()
 			s.reports("pos", wire.StateHealthy, "pos 1", "pos 1", "")
 			s.site.Phase = api.PhaseAway
-		}, "it was told r-000002, and it cannot be reached"},
+		}, "r-000002 is assigned, and the site is unreachable"},
 		{"told a moment ago", "pos", func(s *shop) {
 			s.two()
 			s.reports("pos", wire.StateHealthy, "pos 1", "pos 1", "")
 			s.site.Generation, s.site.ToldAt = 2, time.Date(2026, 5, 4, 11, 0, 0, 0, time.UTC)
-		}, "it was told r-000002 at 2026-05-04T11:00:00Z and fetches it"},
+		}, "the site was assigned r-000002 at 2026-05-04T11:00:00Z and is fetching it"},
 
-		{"its wave is to come", "", nil, "it is in wave others, and wave first: 1 of 3 sites settled"},
-		{"its wave is to come, by app", "pos", nil, "it is in wave others, and wave first: 1 of 3 sites settled"},
-		{"its wave is to come, and it is away", "", func(s *shop) { s.site.Phase = api.PhaseAway }, "it cannot be reached; it is in wave others, and wave first: 1 of 3 sites settled"},
-		{"it is its turn", "", func(s *shop) { s.rest.Wave["oslo"] = 0 }, "it waits for its turn: 5 change at a time"},
-		{"it is its turn, and it is away", "", func(s *shop) { s.rest.Wave["oslo"], s.site.Phase = 0, api.PhaseAway }, "it cannot be reached; it gets r-000002 once it is connected"},
-		{"the app is the same", "base", nil, "base is the same in r-000002 as in r-000001, which it was told"},
-		{"the app is the same, and ill", "base", func(s *shop) { s.reports("base", wire.StateDegraded, "base", "base", "disk full") }, "base: disk full; base is the same in r-000002 as in r-000001, which it was told"},
-		{"nothing to change", "", func(s *shop) { s.leave(); s.assign("r-000001", "base", "base") }, "r-000002 changes nothing here; the site is told so when all waves have passed"},
-		{"it came later", "", func(s *shop) { s.leave(); s.object.CreationTimestamp = metav1.Now() }, "it came after r-000002 began, and gets it when all waves have passed"},
-		{"it was pinned when the rollout began", "", (*shop).leave, "it is in no wave of r-000002, and gets it when all have passed"},
+		{"its wave is to come", "", nil, "the site is in wave others, and wave first: 1 of 3 sites settled"},
+		{"its wave is to come, by app", "pos", nil, "the site is in wave others, and wave first: 1 of 3 sites settled"},
+		{"its wave is to come, and it is away", "", func(s *shop) { s.site.Phase = api.PhaseAway }, "the site is unreachable; the site is in wave others, and wave first: 1 of 3 sites settled"},
+		{"it is its turn", "", func(s *shop) { s.rest.Wave["oslo"] = 0 }, "the site waits for its turn: 5 change at a time"},
+		{"it is its turn, and it is away", "", func(s *shop) { s.rest.Wave["oslo"], s.site.Phase = 0, api.PhaseAway }, "the site is unreachable; it gets r-000002 once it is connected"},
+		{"the app is the same", "base", nil, "base is the same in r-000002 as in r-000001, which the site is assigned"},
+		{"the app is the same, and ill", "base", func(s *shop) { s.reports("base", wire.StateDegraded, "base", "base", "disk full") }, "base: disk full; base is the same in r-000002 as in r-000001, which the site is assigned"},
+		{"nothing to change", "", func(s *shop) { s.leave(); s.assign("r-000001", "base", "base") }, "r-000002 changes nothing here; the site is assigned the release when all waves have passed"},
+		{"it came later", "", func(s *shop) { s.leave(); s.object.CreationTimestamp = metav1.Now() }, "the site joined after r-000002 began, and gets it when all waves have passed"},
+		{"it was pinned when the rollout began", "", (*shop).leave, "the site is in no wave of r-000002, and gets it when all have passed"},
 
 		{"its first app came from another rollout", "", func(s *shop) {
 			s.leave()
 			s.assign("")
 			s.site.Apart, s.rest.Status = map[string]string{"oven": "r-000002"}, rollout.Status{State: rollout.Done, Wave: 1}
-		}, "it waits for its turn"},
+		}, "the site waits for its turn"},
 
 		{"halted before it", "pos", (*shop).halt, "r-000002 is halted in wave first: 2 of 3 sites that answered failed"},
-		{"halted, of an app that is the same", "base", (*shop).halt, "base is the same in r-000002 as in r-000001, which it was told"},
+		{"halted, of an app that is the same", "base", (*shop).halt, "base is the same in r-000002 as in r-000001, which the site is assigned"},
 		{"held after it went to all", "", func(s *shop) {
 			s.rest.Spec.Hold, s.rest.Spec.Reason, s.rest.SteeredBy, s.rest.Status.State = true, "stocktaking", "ann", rollout.Done
 			s.rest.Policy = history.PolicyOf(s.rest.Spec, "")
 		}, "r-000002 is held by ann: stocktaking"},
-		{"undone, and back", "pos", (*shop).undo, "it runs r-000001, for r-000002 is undone: prices"},
-		{"undone, and not told yet", "pos", func(s *shop) { s.two(); s.undo() }, "r-000002 is undone, and it is about to be told r-000001"},
+		{"undone, and back", "pos", (*shop).undo, "it runs r-000001, because r-000002 is undone: prices"},
+		{"undone, and not told yet", "pos", func(s *shop) { s.two(); s.undo() }, "r-000002 is undone, and the site is about to be assigned r-000001"},
 		{"pinned", "pos", func(s *shop) { s.site.Pin = "r-000001" }, "the site is pinned to r-000001"},
 		{"suspended", "", func(s *shop) { s.site.Suspend = true }, "the site is suspended: it keeps what it has"},
 		{"nothing was released", "", func(s *shop) { s.history.Active = nil }, "there is no release yet"},
@@ -187,7 +188,7 @@ func TestUntargeted(t *testing.T) {
 	site := &sites.Seat{Site: "oslo", Labels: map[string]string{"region": "north"}}
 	for _, row := range []struct{ app, want, err, try string }{
 		{"pos", "", "", ""},
-		{"screens", "it does not get screens: no target of the app chooses the site", "", ""},
+		{"screens", "the site does not get screens: no target of the app selects it", "", ""},
 		{"psos", "", `there is no such app as "psos"`, "did you mean --app pos?"},
 		{"warehouse", "", `there is no such app as "warehouse"`, "see atoll fleet app list"},
 	} {

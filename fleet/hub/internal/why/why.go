@@ -124,7 +124,7 @@ func untargeted(apps []*repo.App, s *sites.Seat, cohorts []string, app string) (
 		case a.Wants(s.Labels, cohorts):
 			return "", nil
 		default:
-			return fmt.Sprintf("it does not get %s: no target of the app chooses the site", app), nil
+			return fmt.Sprintf("the site does not get %s: no target of the app selects it", app), nil
 		}
 	}
 	err := fmt.Errorf("%w as %q", errNoApp, app)
