@@ -85,8 +85,8 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	return nil
 }
 
-// Validate implements admission.ValidationInterface. It checks a cohort's selector, which a CEL rule cannot, because the
-// number of keys and values has no limit.
+// Validate implements admission.ValidationInterface. It checks a cohort's selector, which a CEL rule cannot, because
+// the number of keys and values has no limit.
 func (p *Plugin) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
 	o, ok := a.GetObject().(*unstructured.Unstructured)
 	if !ok || a.GetResource() != objects.Cohorts || a.GetSubresource() != "" {

@@ -153,6 +153,9 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.update(func() { c.history = &history.History{} }) // another replica may have approved more in the meantime
+	if err := c.loadCatalog(ctx); err != nil {
+		return err
+	}
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(c.cfg.Objects, 0)
 	// The informer only wakes the loop. Its cache could be older than the controller's own writes, so it is never read.
 	if _, err := factory.ForResource(objects.Rollouts).Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
@@ -190,6 +193,13 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 			return nil
 		}
 	}
+}
+
+// loadCatalog reads the releases. The publisher does so too, but starts at the same time, and with an empty catalog the
+// first reconcile would take every undo for one to a missing release and resume the rollout.
+func (c *Controller) loadCatalog(ctx context.Context) error {
+	defer c.cfg.Desired.Lock().Unlock() // a release that is being made must not be missed
+	return c.cfg.Catalog.Load(ctx)
 }
 
 // await sleeps for pause, and then until it is woken or next arrives. It returns false when ctx ends.
