@@ -117,7 +117,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	}
 	retargeted := false
 	c.update(func() { retargeted = c.history.Steer(r, stored) })
-	if retargeted || r.Status.State == "" {
+	if retargeted {
 		if err := c.observe(ctx, nil); err != nil {
 			return next, err
 		}
