@@ -8,6 +8,8 @@
 // (package content), git/ (repositories), site-ca.* and signing/ (authority of the sites' certificates, keys that sign what they are
 // to run), audit.log, and admin.kubeconfig for whoever runs the hub. The folder is the hub: a backup of it is a hub.
 //
+// DESIGN.md maps the packages under internal/.
+//
 // Failure: the process ends when a part fails that cannot be started again, and the init system starts it anew. A push that was
 // answered with success is on disk; everything after it (telling sites, counting) is worked out again from what is there at a start.
 package hub
