@@ -1,0 +1,264 @@
+package draft_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/draft"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// checker states the rules in terms of content, without the concepts of the code under test.
+type checker struct {
+	stoppedContent map[string]bool // an app's bundle and values
+	// canaryBudget is, by pos bundle, how many sites may have it until a user approves it.
+	canaryBudget map[wire.Digest]int
+	approved     map[wire.Digest]bool
+	seen         map[string]int // how often each rule was put to the test
+}
+
+// contentOf lists what a release brings for a rollout's apps and the approved release before it did not.
+func (w *world) contentOf(r *history.Rollout) (content []string) {
+	for _, s := range w.shops[:2] { // one of each region
+		for i, at := range w.releases[r.Spec.Release].appsAt(s) {
+			before := w.releases[r.Previous]
+			if r.Covers(at.App) && (before == nil || !reflect.DeepEqual(before.appsAt(s)[i], at)) {
+				content = append(content, fmt.Sprint(at.Digest, at.Variables))
+			}
+		}
+	}
+	return content
+}
+
+// stopped records a hold or an undo. A halt stops only the content that fails.
+func (w *world) stopped(r *history.Rollout, halted bool) {
+	for _, content := range w.contentOf(r) {
+		if !halted || strings.Contains(content, "broken") {
+			w.stoppedContent[content] = true
+		}
+	}
+}
+
+func (w *world) checkPlan(plan *draft.Plan) {
+	covered := map[string]bool{}
+	for i, d := range plan.Drafts {
+		if (d.Apps == nil) != (i == len(plan.Drafts)-1) {
+			w.fail("the catch-all is not the last draft, or not the only one")
+		}
+		for _, app := range d.Apps {
+			if covered[app] {
+				w.fail("%s has two rollouts", app)
+			}
+			covered[app] = true
+		}
+		w.seen[fmt.Sprint("inheritance ", d.Inherits)]++
+	}
+}
+
+func (w *world) checkAssignment(s *shop, before map[string]string) {
+	if s.Suspend {
+		w.fail("%s is suspended and gets new content", s.Site)
+	}
+	for app := range before {
+		if s.values[app] == "" && slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.App == app }) {
+			w.fail("%s loses %s, which no commit removed", s.Site, app)
+		}
+	}
+	for app, content := range s.values {
+		if content != before[app] && w.stoppedContent[content] {
+			w.fail("%s gets %s, which is stopped", s.Site, content)
+		}
+	}
+	holders := map[wire.Digest]int{}
+	for _, other := range w.shops {
+		for _, a := range other.Apps {
+			if a.App == "pos" && !w.approved[a.Bundle] {
+				if holders[a.Bundle]++; holders[a.Bundle] > w.canaryBudget[a.Bundle] {
+					w.fail("more than %d sites have %s without approval", w.canaryBudget[a.Bundle], a.Bundle)
+				}
+			}
+		}
+	}
+}
+
+func (w *world) pos() wire.Digest { return bundle("pos", w.head.versions["pos"]) }
+
+// newAttempt is a push after which pos draws its canaries again. A wave adds one site if it needs to.
+func (w *world) newAttempt(what string) {
+	w.canaryBudget[w.pos()] += w.head.canaries + 1
+	w.push(what)
+}
+
+func (w *world) randomPush() {
+	switch w.rnd.IntN(7) {
+	case 0:
+		w.head.versions["pos"]++
+		w.newAttempt("a new pos")
+	case 1: // new values are a new attempt, with the same bundle too
+		w.head.southValue++
+		maps.DeleteFunc(w.stoppedContent, func(content string, _ bool) bool { return strings.HasPrefix(content, string(w.pos())) })
+		w.newAttempt("new values")
+	case 2:
+		w.head.canaries = 3 - w.head.canaries
+		w.newAttempt("other waves")
+	case 3:
+		w.head.versions["menu"]++
+		fallthrough
+	default:
+		if slices.ContainsFunc(w.history().Active, func(r *history.Rollout) bool { return r.Covers("pos") && r.Policy.Stopped() }) {
+			w.canaryBudget[w.pos()] += w.head.canaries + 1 // resuming starts at the first wave
+		}
+		w.push("nothing of pos")
+	}
+}
+
+func (w *world) promote(r *history.Rollout) {
+	if r.Covers("pos") {
+		w.approved[w.pos()] = true
+	}
+	w.steer(r.Name, "ann", "promote", func(spec *api.RolloutSpec) { spec.Promote = r.Status.Wave + 1 })
+}
+
+func (w *world) randomSteering() {
+	active := w.history().Active
+	r := active[w.rnd.IntN(len(active))]
+	switch choice := w.rnd.IntN(6); {
+	case r.Status.State == "":
+	case r.Policy.Stopped() && choice < 2:
+		for _, content := range w.contentOf(r) {
+			delete(w.stoppedContent, content)
+		}
+		w.steer(r.Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold, spec.Undo = false, "" })
+		w.seen["resume"]++
+	case r.Policy.Stopped():
+	case r.Previous == "": // with the first release stopped, nothing is approved, and an undo rightly removes the apps
+	case choice == 0:
+		w.stopped(r, false)
+		w.steer(r.Name, "ann", "hold", func(spec *api.RolloutSpec) { spec.Hold = true })
+	case choice == 1:
+		w.stopped(r, false)
+		w.steer(r.Name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = r.Previous })
+		w.seen["undo"]++
+	case r.Status.State == rollout.AwaitingApproval:
+		w.promote(r)
+	}
+}
+
+func (w *world) randomSiteEvent() {
+	switch s := w.shops[w.rnd.IntN(len(w.shops))]; w.rnd.IntN(8) {
+	case 0:
+		w.addShop()
+	case 1:
+		s.Suspend = !s.Suspend
+	default:
+		s.Phase, s.Since = map[api.Phase]api.Phase{api.PhaseAway: api.PhaseConnected, api.PhaseConnected: api.PhaseAway}[s.Phase], w.now
+		w.logf("%s is %s", s.Site, s.Phase)
+	}
+}
+
+// converge pushes good versions to a fleet that is all connected, approves them, and expects every site to run them.
+func (w *world) converge() {
+	for _, s := range w.shops {
+		s.Phase, s.Since, s.Suspend = api.PhaseConnected, w.now, false
+	}
+	w.pass(time.Minute)
+	w.pass(time.Minute)
+	for app, version := range w.head.versions {
+		w.head.versions[app] = version/4*4 + 5
+	}
+	w.newAttempt("good versions")
+	for range 100 {
+		w.pass(2 * time.Minute)
+		w.reconcile(false)
+		h := w.history()
+		settled := true
+		for _, r := range h.Active {
+			if r.Status.State == rollout.AwaitingApproval {
+				w.promote(r)
+			}
+			totals := w.object(r.Name).Status.Totals
+			settled = settled && r.Status.State == rollout.Done && totals.Healthy == len(w.shops)
+		}
+		if !settled {
+			continue
+		}
+		if approved := h.Approved(); approved.Release != h.Newest() || len(approved.Overrides) > 0 {
+			w.fail("%+v is approved, not %s", approved, h.Newest())
+		}
+		for _, s := range w.shops {
+			for _, at := range w.head.appsAt(s) {
+				if s.values[at.App] != fmt.Sprint(at.Digest, at.Variables) {
+					w.fail("the rollouts are done, and %s has %v", s.Site, s.values)
+				}
+			}
+		}
+		return
+	}
+	w.fail("the fleet does not converge")
+}
+
+// Random pushes, steering, outages and hub crashes run through history, draft and the planner. In every fleet:
+//
+//   - no site newly gets content that was held, undone or halted for failing, until a user resumes it;
+//   - content that waits for approval stays within its canaries, whatever else is pushed;
+//   - a suspended site gets nothing, and no site loses an app;
+//   - each app has one rollout, and the same state gives the same decision;
+//   - a good release reaches every site in the end.
+func TestSimulation(t *testing.T) {
+	fleets := uint64(150)
+	if testing.Short() {
+		fleets = 40
+	}
+	seen := map[string]int{}
+	for seed := range fleets {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, seen) })
+	}
+	for _, what := range []string{"inheritance 0", "inheritance 1", "inheritance 2", "inheritance 3", "undo", "resume"} {
+		if seen[what] == 0 {
+			t.Errorf("the simulation never reached %s", what)
+		}
+	}
+	t.Log(seen)
+}
+
+func simulate(t *testing.T, seed uint64, seen map[string]int) {
+	w := &world{
+		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC),
+		releases: map[string]*released{}, rows: map[string][]byte{},
+		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2},
+		checker: checker{
+			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
+		},
+	}
+	if seed%3 > 0 {
+		w.head.fleetStrategy = "strategy: {waves: [{count: 2, bake: 4m}], atOnce: 4, halt: {failures: 2}}\n"
+	}
+	for range 8 + w.rnd.IntN(12) {
+		w.addShop()
+	}
+
+	w.converge()
+	for range 80 {
+		switch n := w.rnd.IntN(10); {
+		case n < 2:
+			w.randomPush()
+		case n < 5:
+			w.randomSteering()
+		case n < 7:
+			w.randomSiteEvent()
+		}
+		w.reconcile(true)
+		w.pass(time.Duration(1+w.rnd.IntN(150)) * time.Second)
+	}
+	w.converge()
+}

@@ -1,0 +1,326 @@
+package draft_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/draft"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// world is a small fleet and a hub that has no memory: every step starts from the stored objects and rows, as after a
+// crash. It stands in for packages release, rolloutctl and desired, which only move data.
+type world struct {
+	t *testing.T
+
+	rnd *rand.Rand
+	now time.Time
+	log []string
+
+	shops    []*shop
+	head     commit
+	releases map[string]*released
+	objects  []*api.Rollout
+	rows     map[string][]byte
+	checker
+}
+
+// commit is the repository: pos has a strategy of its own and a value for the southern shops; menu has neither.
+type commit struct {
+	versions      map[string]int
+	southValue    int
+	canaries      int
+	fleetStrategy string
+}
+
+type released struct {
+	commit
+	fleet *repo.Fleet
+}
+
+type shop struct {
+	sites.Seat
+	values map[string]string // as assigned
+}
+
+func (w *world) fail(format string, args ...any) {
+	w.t.Helper()
+	w.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(w.log[max(0, len(w.log)-40):], "\n"))
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.fail("%v", err)
+	}
+}
+
+func (w *world) logf(format string, args ...any) {
+	w.log = append(w.log, w.now.Format(time.TimeOnly)+" "+fmt.Sprintf(format, args...))
+}
+
+// bundle returns the digest of an app's version. Every fourth version fails at every site.
+func bundle(app string, version int) wire.Digest {
+	if version%4 == 0 {
+		return wire.Digest(fmt.Sprint(app, version, " broken"))
+	}
+	return wire.Digest(fmt.Sprint(app, version))
+}
+
+func broken(d wire.Digest) bool { return strings.HasSuffix(string(d), " broken") }
+
+func (w *world) load(c commit) *repo.Fleet {
+	const object = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\n"
+	files := fstest.MapFS{}
+	for name, text := range map[string]string{
+		"fleet.yaml": fmt.Sprintf("fleet: 1\n%sgroups: {south: {sites: region=south, variables: {pos.lanes: %d}}}\n", c.fleetStrategy, c.southValue),
+		"pos/app.yaml": fmt.Sprintf("variables: {lanes: {type: int, default: 0}}\nstrategy:\n  halt: {failures: 1}\n"+
+			"  waves: [{count: %d, approval: true}, {percent: 50, atOnce: 3, bake: 5m}]\n", c.canaries),
+		"pos/a.yaml": object, "menu/app.yaml": "{}\n", "menu/a.yaml": object,
+	} {
+		files[name] = &fstest.MapFile{Data: []byte(text)}
+	}
+	fleet, findings := repo.Load(files)
+	w.must(findings.Err())
+	return fleet
+}
+
+func (c commit) appsAt(s *shop) []render.AppAt {
+	pos := render.AppAt{App: "pos", Digest: bundle("pos", c.versions["pos"])}
+	if s.Labels["region"] == "south" {
+		pos.Variables = map[string]any{"lanes": c.southValue}
+	}
+	return []render.AppAt{{App: "menu", Digest: bundle("menu", c.versions["menu"])}, pos}
+}
+
+// EachSite implements draft.State.
+func (w *world) EachSite(do func(*sites.Seat)) error {
+	for _, s := range w.shops {
+		do(new(s.Seat))
+	}
+	return nil
+}
+
+// LoadMembers implements draft.State.
+func (w *world) LoadMembers(r *history.Rollout) error {
+	var m history.Membership
+	err := json.Unmarshal(w.rows[r.Name], &m)
+	r.SetMembers(m)
+	return err
+}
+
+// Bundles implements draft.State.
+func (w *world) Bundles(release string) (history.Bundles, error) {
+	if w.releases[release] == nil {
+		return nil, nil
+	}
+	bundles := history.Bundles{}
+	for app, version := range w.releases[release].versions {
+		bundles[app] = []string{string(bundle(app, version))}
+	}
+	return bundles, nil
+}
+
+// Fleet implements draft.State.
+func (w *world) Fleet(release string) (*repo.Fleet, error) { return w.releases[release].fleet, nil }
+
+// Render implements draft.State.
+func (w *world) Render(release string, _ map[string]bool) (*render.Result, error) {
+	result := &render.Result{Sites: map[string][]render.AppAt{}}
+	if rel := w.releases[release]; rel != nil {
+		for _, s := range w.shops {
+			result.Sites[s.Site] = rel.appsAt(s)
+		}
+		for app, version := range rel.versions {
+			result.Variants = append(result.Variants, render.Variant{App: app, Digest: bundle(app, version)})
+		}
+	}
+	return result, nil
+}
+
+func (w *world) rollouts() (all []*history.Rollout) {
+	for _, o := range w.objects {
+		all = append(all, history.FromObject(o, func(release string) bool { return w.releases[release] != nil }))
+	}
+	return history.Arrange(all)
+}
+
+func (w *world) history() *history.History {
+	h := history.New(w.rollouts(), "")
+	for _, r := range h.Active {
+		w.must(w.LoadMembers(r))
+	}
+	return h
+}
+
+func (w *world) object(name string) *api.Rollout {
+	return w.objects[slices.IndexFunc(w.objects, func(o *api.Rollout) bool { return o.Name == name })]
+}
+
+// steer changes a rollout's spec as the API server and package admit do. An empty user is the hub.
+func (w *world) steer(name, user, reason string, change func(*api.RolloutSpec)) {
+	o := w.object(name)
+	change(&o.Spec)
+	o.Spec.Reason = reason
+	o.Generation++
+	metav1.SetMetaDataAnnotation(&o.ObjectMeta, history.AnnotationSteeredBy, user)
+	w.logf("%q steers %s: %s", user, name, reason)
+}
+
+// push releases the head commit.
+func (w *world) push(what string) {
+	name := history.ReleaseName(int64(len(w.releases) + 1))
+	rel := &released{w.head, w.load(w.head)}
+	rel.versions = maps.Clone(rel.versions)
+	w.releases[name] = rel
+	rendered, _ := w.Render(name, nil)
+	plan, err := draft.Build(draft.Input{Seed: name, Fleet: rel.fleet, Rendered: rendered, Past: w.rollouts(), State: w})
+	w.must(err)
+	w.logf("push %s: %s, %v", name, what, rel.versions)
+	for _, d := range plan.Drafts {
+		o := d.Object(name)
+		o.Generation = 1
+		w.objects = append(w.objects, o)
+		w.rows[o.Name], err = json.Marshal(d.Membership())
+		w.must(err)
+		w.logf("  %s inherits %d: %s", o.Name, d.Inherits, w.rows[o.Name])
+	}
+	w.checkPlan(plan)
+}
+
+// reconcile is one pass of the controller. With crash, it may stop between any two writes.
+func (w *world) reconcile(crash bool) {
+	crashes := func() bool { return crash && w.rnd.IntN(15) == 0 }
+	h := w.history()
+	for _, r := range h.Supersede(w.now) {
+		w.object(r.Name).Status = r.APIStatus()
+	}
+	observed, byName := history.Sites{}, map[string]*shop{}
+	for _, s := range w.shops {
+		observed[s.Site], byName[s.Site] = h.Observe(&s.Seat), s
+	}
+	for i, r := range h.Active {
+		step := observed.Decide(h, i, w.now)
+		if again := observed.Decide(h, i, w.now); !reflect.DeepEqual(step, again) {
+			w.fail("the same state gives two decisions:\n%+v\n%+v", step, again)
+		}
+		if step.Hold {
+			w.steer(r.Name, "", step.Status.Message, func(spec *api.RolloutSpec) { spec.Hold = true })
+			r.Spec.Hold, r.Policy.Hold = true, true
+			w.stopped(r, true)
+		}
+		if crashes() {
+			return
+		}
+		if step.Status.Message != r.Status.Message {
+			w.logf("%s %s: %s", r.Name, step.Status.State, step.Status.Message)
+		}
+		r.Status = step.Status
+		w.object(r.Name).Status = r.APIStatus()
+		for _, name := range step.Revert {
+			a, ok, err := h.Revert(&byName[name].Seat, r, w.Bundles)
+			if w.must(err); ok {
+				w.assign(byName[name], a, "reverted by "+r.Name)
+			}
+		}
+		for _, name := range step.Assign {
+			if crashes() {
+				return
+			}
+			if a, ok := h.Advance(&byName[name].Seat, r, h.Approved(), w.now); ok {
+				w.assign(byName[name], a, r.Name)
+				observed.Assigned(h, name, a, w.now)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(slices.Values(observed.TakeUnassigned(h))) {
+		if a, ok := h.Reassign(&byName[name].Seat, false, h.Approved(), w.now); ok {
+			w.assign(byName[name], a, "approved")
+		}
+	}
+}
+
+// assign renders an assignment and stores it as sites.Store.Assign does.
+func (w *world) assign(s *shop, a history.Assignment, cause string) {
+	var apps []sites.ToldApp
+	values, own := map[string]string{}, map[string]map[string]any{}
+	for i, app := range []string{"menu", "pos"} {
+		rel := w.releases[a.ReleaseOf(app)]
+		if rel == nil {
+			continue
+		}
+		at := rel.appsAt(s)[i]
+		apps, values[app] = append(apps, sites.ToldApp{App: app, Bundle: at.Digest}), fmt.Sprint(at.Digest, at.Variables)
+		if at.Variables != nil {
+			own[app] = at.Variables
+		}
+	}
+	s.Release, s.Apart, s.ToldAt = a.Release, a.Overrides, w.now
+	if maps.Equal(values, s.values) {
+		return
+	}
+	w.logf("  %s gets %v: %s", s.Site, values, cause)
+	before := s.values
+	encoded, err := json.Marshal(own)
+	w.must(err)
+	s.Apps, s.Own, s.values = apps, string(encoded), values
+	s.Generation++
+	if a.Given != nil {
+		s.Given = a.Given
+	}
+	w.checkAssignment(s, before)
+}
+
+// tick lets a connected site accept its assignment, or finish applying it.
+func (s *shop) tick() {
+	if s.Phase != api.PhaseConnected {
+		return
+	}
+	var states []sites.AppState
+	for _, a := range s.Apps {
+		st := sites.AppState{App: a.App}
+		if i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App }); i >= 0 {
+			st = s.States[i]
+		}
+		switch {
+		case st.Wanted != a.Bundle:
+			st.Wanted, st.State = a.Bundle, wire.StateProgressing
+		case broken(a.Bundle):
+			st.State = wire.StateRolledBack
+		default:
+			st.Bundle, st.State = a.Bundle, wire.StateHealthy
+		}
+		states = append(states, st)
+	}
+	s.States, s.Accepted = states, s.Generation
+}
+
+func (w *world) pass(d time.Duration) {
+	w.now = w.now.Add(d)
+	for _, s := range w.shops {
+		s.tick()
+	}
+}
+
+func (w *world) addShop() {
+	s := &shop{Seat: sites.Seat{
+		Site: fmt.Sprintf("s%02d", len(w.shops)), Phase: api.PhaseConnected, Since: w.now,
+		Labels: map[string]string{"region": []string{"north", "south"}[len(w.shops)%2]},
+	}}
+	w.shops = append(w.shops, s)
+}
