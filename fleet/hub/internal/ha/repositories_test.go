@@ -104,7 +104,7 @@ func TestPushWhileTheLeadChanges(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			a.lead(t)
 			must(filepath.Dir(ben), "clone", "-q", a.url, ben)
-			defer os.RemoveAll(ben)
+			defer func() { _ = os.RemoveAll(ben) }()
 			must(ben, "commit", "-q", "--allow-empty", "-m", "ben's, "+row.name)
 			must(ann, "commit", "-q", "--allow-empty", "-m", "ann's, "+row.name)
 			a.during = func() {

@@ -20,7 +20,7 @@ func TestMembershipFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer rows.Close()
+	t.Cleanup(func() { _ = rows.Close() })
 	const newer = `{"format":2,"members":{}}`
 	for name, body := range map[string]string{"r-000001": `{"members":["a","b"],"waves":[1,1],"changed":["pos"]}`, "r-000002": newer} {
 		if err := rows.ChangeObject(t.Context(), sites.KindWaves, name, func([]byte) ([]byte, error) { return []byte(body), nil }); err != nil {
