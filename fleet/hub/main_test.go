@@ -37,6 +37,7 @@ type running struct {
 	http     *http.Client // of an administrator
 	nobody   *http.Client // knows the hub, is known by nobody
 	logs     *buffer
+	cleanFor string // the test for which the sites of earlier tests were last deleted
 	balancer []byte // authority of the balancer that is said to be before the hub, PEM
 }
 

@@ -121,6 +121,7 @@ variables:
 
 // From a push to the state of the site, and back to the numbers that people see.
 func TestPushReachesSites(t *testing.T) {
+	dropEarlierSites(t)
 	ctx := t.Context()
 	for _, name := range []string{"push-a", "push-b"} {
 		if _, err := shared.objects.Resource(sitesResource).Create(ctx, site(name, map[string]any{"push": "yes"}, map[string]any{"variables": map[string]any{"store": name}}), metav1.CreateOptions{}); err != nil {

@@ -76,6 +76,7 @@ func as(t *testing.T, token string) dynamic.Interface {
 
 func makeSite(t *testing.T, name, region string) {
 	t.Helper()
+	dropEarlierSites(t)
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site(name, map[string]any{"region": region}, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ var rolloutsResource = api.GroupVersion.WithResource("rollouts")
 // simulate runs sites against the shared hub until the test ends.
 func simulate(t *testing.T, name string, count int) *sim.Sim {
 	t.Helper()
+	dropEarlierSites(t)
 	s, err := sim.New(sim.Config{
 		Hub: shared.url, Roots: shared.config.CAData, Sites: count, Name: name, Healthy: 50 * time.Millisecond, Bad: "broken-on-purpose", Log: slog.New(slog.DiscardHandler),
 		Tokens: func(_ context.Context, uses int) (string, error) {
@@ -59,13 +60,33 @@ func simulate(t *testing.T, name string, count int) *sim.Sim {
 	return s
 }
 
-// fleetClone is a working copy of what the fleet has now.
+// dropEarlierSites deletes the sites of earlier tests, once per test. Each of them would be rendered for at every push,
+// and waited for by waves.
+func dropEarlierSites(t *testing.T) {
+	t.Helper()
+	test, _, _ := strings.Cut(t.Name(), "/")
+	if shared.cleanFor == test {
+		return
+	}
+	shared.cleanFor = test
+	all, _ := shared.hub.Sites().AllRemembered()
+	for _, s := range all {
+		err := shared.objects.Resource(sitesResource).Delete(t.Context(), s.Name, metav1.DeleteOptions{})
+		if err != nil && !apierrors.IsNotFound(err) {
+			t.Fatal(err)
+		}
+	}
+}
+
+// fleetClone is a working copy of the fleet. Its next commit removes the apps and sites of earlier tests.
 func fleetClone(t *testing.T, user string) *clone {
 	t.Helper()
+	dropEarlierSites(t)
 	c := newClone(t)
 	c.git("remote", "add", "hub", userURL(t, user, "atoll-fleet-editor", "fleet"))
 	if _, err := c.try("fetch", "-q", "hub", "main"); err == nil {
 		c.git("reset", "-q", "--hard", "FETCH_HEAD")
+		c.git("rm", "-qr", "--ignore-unmatch", ".")
 	}
 	if _, err := os.Stat(filepath.Join(c.dir, "fleet.yaml")); err != nil {
 		c.write(map[string]string{"fleet.yaml": "fleet: 1\n"})

@@ -28,6 +28,7 @@ func keptMap(name, text string) string {
 // joinShop makes a site with a label and lets a shop in as it.
 func joinShop(t *testing.T, name, label string) *shop {
 	t.Helper()
+	dropEarlierSites(t)
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site(name, map[string]any{label: "yes"}, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 
 // A site that lacks what one app requires goes without that app alone, says so, and is in nobody's way.
 func TestASiteWithoutARequiredVariable(t *testing.T) {
+	dropEarlierSites(t)
 	join := func(name string, variables map[string]any) *shop {
 		t.Helper()
 		o := site(name, map[string]any{"unfit": "yes"}, map[string]any{"variables": variables})

@@ -19,6 +19,10 @@ import (
 
 // What nobody needs goes, once it is old; what a site is to run stays.
 func TestUnusedBundlesGo(t *testing.T) {
+	makeSite(t, "used-a", "used")
+	c := fleetClone(t, "ursula")
+	c.commit("used", map[string]string{"used/app.yaml": "targets: [{sites: region=used}]\n", "used/m.yaml": keptMap("used", "used")})
+	c.release()
 	blobs, err := content.Open(filepath.Join(shared.dir, "blobs"))
 	if err != nil {
 		t.Fatal(err)
