@@ -68,7 +68,35 @@ func correctSlices(s stored, o observation) []*discoveryv1.EndpointSlice {
 			}
 		}
 	}
+	preferReporting(out, services, o)
 	return out
+}
+
+// preferReporting takes the pods of nodes whose atoll is stopped out of every Service that has another ready pod. Such
+// pods usually keep running, but nobody probes or restarts them. Headless Services keep them: DNS names single pods.
+func preferReporting(corrected []*discoveryv1.EndpointSlice, services map[cache.ObjectName]*corev1.Service, o observation) {
+	unverified := map[cache.ObjectName][]*discoveryv1.Endpoint{}
+	served := map[cache.ObjectName]bool{}
+	for _, slice := range corrected {
+		name := serviceOf(slice)
+		if svc := services[name]; svc == nil || svc.Spec.ClusterIP == corev1.ClusterIPNone || slice.AddressType != discoveryv1.AddressTypeIPv4 {
+			continue // also every slice that correctSlices has not copied
+		}
+		for i, e := range slice.Endpoints {
+			switch {
+			case e.TargetRef == nil || !endpointReady(e):
+			case o[nodeOf(e, nil)].stopped:
+				unverified[name] = append(unverified[name], &slice.Endpoints[i])
+			default:
+				served[name] = true
+			}
+		}
+	}
+	for name := range served {
+		for _, e := range unverified[name] {
+			setConditions(e, false, false)
+		}
+	}
 }
 
 // withoutDeadNodes marks the endpoints that nodes publish for themselves, those of cluster DNS, as not ready while the

@@ -116,7 +116,8 @@ func TestCorrectSlices(t *testing.T) {
 		{name: "API servers, and a host outside the site", change: func(s *stored) {
 			apiServers(s, "192.0.2.1", "192.0.2.2", "192.0.2.99")
 		}, n1: a, n2: down, want: "192.0.2.1 192.0.2.99"},
-		{name: "atoll is stopped on a node: its pods", n2: nodeState{stopped: true}, want: both},
+		{name: "atoll is stopped on a node: its pods are avoided", n1: a, n2: nodeState{stopped: true}, want: addrA},
+		{name: "atoll is stopped on a node: its pods are the last", n1: noSandbox, n2: nodeState{stopped: true}, want: addrB},
 		{name: "atoll is stopped on a node: its API", change: func(s *stored) {
 			apiServers(s, "192.0.2.1", "192.0.2.2")
 		}, n1: a, n2: nodeState{stopped: true}, want: "192.0.2.1"},
@@ -150,6 +151,21 @@ func TestDNSAvoidsNodesThatAreNotReady(t *testing.T) {
 	s.nodes[1].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	if got := readyEndpoints(withoutDeadNodes(all, s.nodes, "n1")); got != addrA+" "+addrB {
 		t.Errorf("with n2 Ready, ready are %q", got)
+	}
+}
+
+func TestCorrectionLastsUntilTheSiteKnows(t *testing.T) {
+	s, o := site(), observation{"n2": {failures: failuresUntilDown}}
+	if !o.aheadOf(s.nodes, s.slices) {
+		t.Error("a ready pod on the dead node is overlooked")
+	}
+	setConditions(&s.slices[0].Endpoints[1], false, false)
+	if o.aheadOf(s.nodes, s.slices) {
+		t.Error("the stored state is right, and is not trusted")
+	}
+	s.nodes[1].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+	if !o.aheadOf(s.nodes, s.slices) {
+		t.Error("a dead node that is stored as Ready is overlooked")
 	}
 }
 

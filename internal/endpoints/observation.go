@@ -40,7 +40,7 @@ func (s nodeState) next(alive bool, r *report) nodeState {
 	switch {
 	case !alive:
 		if s.failures++; s.down() {
-			s.report = nil
+			s.report, s.stopped = nil, false
 		}
 		return s
 	case r == nil:
@@ -100,9 +100,11 @@ func (o observation) addresses(pods []*corev1.Pod) map[types.UID]netip.Addr {
 }
 
 // unreachable returns the sorted names of the nodes that are down.
-func (o observation) unreachable() (names []string) {
+func (o observation) unreachable() []string { return o.names(nodeState.down) }
+
+func (o observation) names(match func(nodeState) bool) (names []string) {
 	for name, node := range o {
-		if node.down() {
+		if match(node) {
 			names = append(names, name)
 		}
 	}

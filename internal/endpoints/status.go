@@ -30,6 +30,10 @@ func (v *View) Problems() (problems []error) {
 		add(fmt.Errorf("this node sends no traffic to the pods of unreachable nodes: %s", some(nodes)),
 			"switch those nodes on and check their cables; their pods cannot move while nothing can be written")
 	}
+	if nodes := v.observed.names(func(s nodeState) bool { return s.stopped }); len(nodes) > 0 {
+		add(fmt.Errorf("these nodes are on but report no pods, so they get traffic only as a last resort: %s", some(nodes)),
+			"run `sudo atoll status` on them")
+	}
 	if len(v.unserved) > 0 {
 		add(fmt.Errorf("these Services have no ready pod that this node can reach: %s", some(v.unserved)),
 			"bring the other nodes back, or recover quorum so that the pods can start here")

@@ -33,6 +33,10 @@ import (
 // firstObservationWait bounds how long a node that starts without quorum withholds its first view.
 const firstObservationWait = 5 * time.Second
 
+// maxCatchUp bounds how long a node that can write waits for the site to mark an unreachable node, which takes up to
+// three minutes. After that the probes are at fault, for example because of a firewall.
+const maxCatchUp = 5 * time.Minute
+
 // Config is what a View needs from the node.
 type Config struct {
 	NodeName string
@@ -158,6 +162,7 @@ func (v *View) Run(ctx context.Context, ready func()) error {
 func (v *View) probeWhileNeeded(ctx context.Context, leaseRead <-chan struct{}, out chan<- observation) {
 	var last observation
 	var next <-chan time.Time
+	var lastNeeded time.Time // by the heartbeat
 	started, sent := time.Now(), false
 	for {
 		wake := leaseRead
@@ -173,6 +178,13 @@ func (v *View) probeWhileNeeded(ctx context.Context, leaseRead <-chan struct{}, 
 		v.mu.Lock()
 		correcting := v.heartbeat.correcting(time.Now())
 		v.mu.Unlock()
+		if correcting {
+			lastNeeded = time.Now()
+		} else if last != nil && time.Since(lastNeeded) < maxCatchUp {
+			nodes, _ := v.nodes.List(labels.Everything()) // listers do not fail
+			stored, _ := v.slices.List(labels.Everything())
+			correcting = last.aheadOf(nodes, stored)
+		}
 		switch {
 		case correcting:
 			next = time.After(probeEvery)
@@ -204,6 +216,18 @@ func (o observation) settled(self string) bool {
 	}
 	own := o[self].report
 	return own != nil && (len(own.Pods) > 0 || len(own.Sandboxes) == 0)
+}
+
+// aheadOf reports whether the stored state would still send traffic to a node that does not answer.
+func (o observation) aheadOf(nodes []*corev1.Node, stored []*discoveryv1.EndpointSlice) bool {
+	for _, slice := range stored {
+		for _, e := range slice.Endpoints {
+			if e.TargetRef != nil && endpointReady(e) && o[nodeOf(e, nil)].failures > 0 {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return o[n.Name].failures > 0 && nodeReady(n) })
 }
 
 // publish replaces the content of the feeds. A nil observation means that the stored state can be trusted.
