@@ -76,7 +76,7 @@ type Action struct {
 // Decision is what to do now.
 type Decision struct {
 	Actions []Action
-	Gone    []string // nodes out of service by us
+	Gone    []string // nodes out of service by us. Known on every server
 	Away    []string // nodes that are silent for long and in service: their StatefulSet pods run nowhere else. Known on every server
 	Held    string   // why nothing is done about nodes that look dead; empty when nothing is held back
 }
@@ -94,6 +94,9 @@ func (s Settings) Decide(site Site, nodes []Node) (d Decision) {
 		if heard && n.Lease >= s.LongSilence && n.Ready != "True" && !n.Out && !n.OutOther {
 			d.Away = append(d.Away, n.Name)
 		}
+		if n.Out {
+			d.Gone = append(d.Gone, n.Name)
+		}
 	}
 	if !site.Leading {
 		return d
@@ -105,7 +108,6 @@ func (s Settings) Decide(site Site, nodes []Node) (d Decision) {
 			silent = append(silent, n.Name)
 		}
 		if n.Out {
-			d.Gone = append(d.Gone, n.Name)
 			continue
 		}
 		if s.off(n) {
