@@ -58,6 +58,13 @@ func (s *Store) TransferLeader(ctx context.Context) error {
 	return m.group.TransferLeader(ctx, 0)
 }
 
+// RequestLeadership asks the leader to hand over to this member, and does not wait for the result.
+func (s *Store) RequestLeadership() {
+	if m := s.current(); m != nil {
+		m.group.RequestLeadership()
+	}
+}
+
 // Heard tells how long ago this member, which must lead, has heard of another one. A leader counts from the beginning of its reign: before that
 // the other one spoke to somebody else.
 func (s *Store) Heard(memberID uint64) (ago time.Duration, known bool) {

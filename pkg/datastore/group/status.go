@@ -90,7 +90,8 @@ func (g *Group) Process(ctx context.Context, m raftpb.Message) error {
 		return fmt.Errorf("message of type %s from member %x to %x is not for here", m.Type, m.From, m.To)
 	}
 	if m.Type == raftpb.MsgTransferLeader {
-		return nil // only the leader itself decides on that
+		g.in.call(func() { g.grantLeadership(m.From) }) // only the leader itself decides on that
+		return nil
 	}
 	return g.in.message(ctx, m)
 }
