@@ -162,9 +162,6 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		return err
 	}
 	defer site.client.Close()
-	if err := n.addVIP(parts, site, store); err != nil {
-		return err
-	}
 	parts.Add(site.members, run.Needs())
 	site.box.SetSeats(site.members)
 	proxy := n.apiProxy(n.localFirst(site.box.Servers))
@@ -207,6 +204,10 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	}
 	parts.Add(n.sharedInformers(), run.Needs(own))
 	if err := n.addGuests(parts, site, api); err != nil {
+		return err
+	}
+	// Late in the list, so that it stops before the API does: an API that is going down would make it give up the address.
+	if err := n.addVIP(parts, site, store); err != nil {
 		return err
 	}
 	parts.Add(n.readiness(began, membership.Self.Box), run.Needs(api))

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
@@ -95,6 +96,9 @@ func (n *Node) vipChanged(addr netip.Addr) {
 	}
 }
 
+// vipRestartGrace covers an upgrade on a slow machine. After a stop, the API is missing at the virtual IP for this long.
+const vipRestartGrace = 30 * time.Second
+
 // addVIP adds what keeps the site's address on one living server.
 func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	if n.cfg.VIP == "" {
@@ -102,12 +106,19 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	}
 	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient, Leads: site.leads.Leads}
 	lan := vip.OnLANOf(func() netip.Addr { return n.addr })
+	began := time.Now()
+	serves := func() bool { return health.ServesTraffic(g.Status(), time.Since(began)) }
 	cfg := vip.Config{
 		Address: n.cfg.SharedAddress(), Leadership: site.leads, LAN: lan,
-		Healthy: local.Healthy, Changed: n.vipChanged,
+		Healthy: func() bool { return local.Healthy() && serves() }, Changed: n.vipChanged,
 		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return site.store.Degraded() != nil }},
+		Restart: &vip.Restart{Grace: vipRestartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
+			if serves() && local.Check(ctx) == nil {
+				site.store.RequestLeadership()
+			}
+		}},
 		Yield: func(ctx context.Context) {
-			n.log.Warn("the API of this server does not answer; another server shall lead")
+			n.log.Warn("this server cannot serve the virtual IP; handing over the leadership")
 			if err := site.store.TransferLeader(ctx); err != nil {
 				n.log.Warn("no other server leads", "err", err)
 			}

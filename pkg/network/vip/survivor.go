@@ -42,7 +42,7 @@ func (h *Holder) survive(ctx context.Context) {
 		}
 		wait = survivorPoll
 		addr := h.Status().Address
-		if !addr.Is4() || !h.cfg.Survivor.Leaderless() {
+		if !addr.Is4() || h.asLeader.Load() || !h.cfg.Survivor.Leaderless() {
 			continue
 		}
 		free, err := h.unanswered(ctx, addr)
@@ -65,10 +65,12 @@ func (h *Holder) unanswered(ctx context.Context, addr netip.Addr) (bool, error) 
 	return rival == nil && err == nil, err
 }
 
-// holdAlone returns when a leader is known, or when another machine has the address or probes for it.
+// holdAlone returns when another machine has the address or probes for it, or when this server holds it as the leader.
+// That a leader exists is not enough: the leader may still be starting.
 func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr) (err error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	process := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
@@ -78,6 +80,9 @@ func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr) (err error) {
 	h.log.Info("this server holds the virtual IP without quorum", "address", addr)
 	h.holds(true)
 	defer func() {
+		if h.asLeader.Load() || process.Err() != nil && h.keep(addr) {
+			return
+		}
 		if dropErr := h.cfg.LAN.Drop(addr); err == nil {
 			err = dropErr
 		}
@@ -85,7 +90,7 @@ func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr) (err error) {
 		h.log.Info("this server has released the virtual IP that it held without quorum", "address", addr)
 	}()
 	var announced time.Time
-	for round := 0; ctx.Err() == nil && h.cfg.Survivor.Leaderless(); round++ {
+	for round := 0; ctx.Err() == nil && !h.asLeader.Load() && h.Status().Address == addr; round++ {
 		if err := h.cfg.LAN.Put(addr, survivorLifetime); err != nil {
 			return err
 		}

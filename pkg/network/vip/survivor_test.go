@@ -56,6 +56,11 @@ func TestSurvivorOnARealLAN(t *testing.T) {
 		t.Errorf("with three servers that know no leader, %v answer", got)
 	}
 
+	s.referee.setLeaderless([3]bool{})
+	if got := s.holders(time.Second); !slices.Equal(got, []string{"box0"}) {
+		t.Errorf("while no leader has claimed the address, %v answer", got)
+	}
+
 	s.referee.setLeaderless([3]bool{true})
 	s.referee.elect(1)
 	s.settlesOn("a leader that the holder does not know of", "box1")

@@ -130,6 +130,10 @@ func (t *term) take(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
+	if stranger != nil && t.predecessorMayAnswer(now) {
+		t.notBefore = now + reclaimPoll
+		return
+	}
 	if err != nil || stranger != nil {
 		t.failed(err)
 		t.met(stranger)
@@ -151,6 +155,7 @@ func (t *term) take(ctx context.Context) {
 		return
 	}
 	t.log.Info("this server holds the site's address", "address", t.addr, "term", t.number)
+	t.asLeader.Store(true)
 	t.holds(true)
 	t.announce = []time.Duration{now, now + 200*time.Millisecond, now + time.Second, now + 2*time.Second, now + 4*time.Second}
 	t.speak(now)
@@ -182,6 +187,7 @@ func (t *term) drop() {
 	if t.unwatch != nil {
 		t.unwatch()
 		t.unwatch = nil
+		t.asLeader.Store(false)
 		t.holds(false)
 		t.log.Info("this server no longer holds the site's address", "address", t.addr)
 	}
@@ -227,9 +233,9 @@ func (t *term) defend(mac net.HardwareAddr) {
 	_ = t.cfg.LAN.Announce(t.addr)
 }
 
-// end leaves nothing behind.
+// end leaves nothing behind but the address of a Restart.
 func (t *term) end() {
-	if t.holding {
+	if t.holding && !t.keep(t.addr) {
 		t.drop()
 	}
 	if t.unwatch != nil {

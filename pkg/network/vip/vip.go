@@ -7,6 +7,8 @@
 // With Config.Survivor, a server without quorum also holds the address while nothing else on its LAN answers for it.
 // Each side of a split LAN may then have a holder.
 //
+// With Config.Restart, the address outlasts an orderly stop for a grace period, in which the new leader waits.
+//
 // Nothing is on disk. An address that was chosen by `auto` is in the datastore (Memory).
 //
 // Failure: no interface, no majority, a stranger who has the address: the holder waits, tells so (Problems), and tries again.
@@ -19,6 +21,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -57,6 +60,7 @@ type Config struct {
 	LAN        LAN
 	Memory     Memory    // for auto
 	Survivor   *Survivor // nil: without a majority nobody holds the address
+	Restart    *Restart  // nil: a server that stops gives the address up at once
 
 	Healthy func() bool               // whether what the address fronts works on this server; nil: always
 	Yield   func(ctx context.Context) // hands leadership to another server when Healthy has said no for a while; may be nil
@@ -95,6 +99,8 @@ func New(cfg Config, log *slog.Logger) (*Holder, error) {
 type Holder struct {
 	cfg Config
 	log *slog.Logger
+
+	asLeader atomic.Bool // the address is held by a confirmed leadership
 
 	mu     sync.Mutex
 	status Status
@@ -142,9 +148,14 @@ func (h *Holder) Run(ctx context.Context, ready func()) error {
 	t.wg.Go(func() { h.learn(ctx) })
 	if a := h.Status().Address; a.IsValid() {
 		h.known(a)
-		if err := h.cfg.LAN.Drop(a); err != nil { // left over from a process that was killed, on a kernel that is late
-			h.failed(err)
+		if !h.inherited(a) {
+			if err := h.cfg.LAN.Drop(a); err != nil { // left over from a process that was killed, on a kernel that is late
+				h.failed(err)
+			}
 		}
+	}
+	if h.cfg.Restart != nil {
+		t.wg.Go(func() { h.reclaim(ctx) })
 	}
 	if h.cfg.Survivor != nil {
 		t.wg.Go(func() { h.survive(ctx) })

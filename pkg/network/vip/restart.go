@@ -1,0 +1,79 @@
+package vip
+
+import (
+	"context"
+	"math"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+)
+
+// Restart keeps the address on its server while atoll restarts there. Moving the address would break every open
+// connection, although the pods and the ingress proxy keep running.
+type Restart struct {
+	// Grace is how long the kernel keeps the address after an orderly stop, in whole seconds.
+	Grace time.Duration
+	// Kept reports whether the address is still on this machine. Interface.Kept implements it.
+	Kept func(addr netip.Addr) bool
+	// Reclaim asks for the leadership, if this server is ready for it.
+	Reclaim func(ctx context.Context)
+}
+
+const reclaimPoll = 500 * time.Millisecond
+
+// keep leaves a held address to the next process. It reports false if the caller must drop the address.
+func (h *Holder) keep(addr netip.Addr) bool {
+	if h.cfg.Restart == nil || h.cfg.LAN.Put(addr, h.cfg.Restart.Grace) != nil {
+		return false
+	}
+	h.log.Info("the virtual IP stays on this server in case atoll starts again", "address", addr, "for", h.cfg.Restart.Grace)
+	return true
+}
+
+// inherited reports whether the previous process left the address here.
+func (h *Holder) inherited(addr netip.Addr) bool {
+	return h.cfg.Restart != nil && addr.IsValid() && h.cfg.Restart.Kept(addr)
+}
+
+// reclaim asks for the leadership until this server holds the inherited address again. It never renews the address,
+// so that a server that fails to start loses the address when the grace period ends.
+func (h *Holder) reclaim(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, h.cfg.Restart.Grace)
+	defer cancel()
+	ticker := time.NewTicker(reclaimPoll)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		status := h.Status()
+		if status.Takes > 0 {
+			return
+		}
+		if _, leading := h.cfg.Leadership.Term(); !leading && h.inherited(status.Address) {
+			h.cfg.Restart.Reclaim(ctx)
+		}
+	}
+}
+
+// predecessorMayAnswer reports whether an answer to a probe may come from a former leader that is restarting.
+func (t *term) predecessorMayAnswer(now time.Duration) bool {
+	return t.cfg.Restart != nil && now < t.since+t.cfg.Restart.Grace+t.cfg.Timing.Hold
+}
+
+// Kept reports whether the address is on an interface as Put leaves it: a single address that expires.
+func (i *Interface) Kept(addr netip.Addr) bool {
+	addrs, err := netlink.AddrList(nil, family(addr))
+	if err != nil {
+		return false
+	}
+	for _, a := range addrs {
+		if prefixOf(a) == netip.PrefixFrom(addr, addr.BitLen()) && uint32(a.ValidLft) != math.MaxUint32 {
+			return true
+		}
+	}
+	return false
+}
