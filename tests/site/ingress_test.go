@@ -73,7 +73,9 @@ func TestIngress(t *testing.T) {
 		{"an agent reads neither the CA's key nor other Secrets", s.agentReadsLittle, false},
 		{"route changes, a rolling update and a restart of an agent drop no request", s.changesDropNothing, false},
 		{"a Gateway splits the till's requests by header and by weight", s.gatewayCanary, false},
-		{"an upgrade of all nodes drops no request to a node's address", s.upgradeDropsNothing, true},
+		{"a restart of the server that has the VIP drops no request to the VIP", s.restartKeepsVIP, false},
+		{"the VIP leaves a server on which atoll stays stopped", s.stopReleasesVIP, true},
+		{"an upgrade of all nodes drops no request", s.upgradeDropsNothing, true},
 		{"the last server serves HTTPS after a reboot without quorum or uplink", s.survivorServes, true},
 		{"--disable ingress frees the ports and withdraws the addresses", s.disabled, true},
 	} {
@@ -259,7 +261,7 @@ func (s *ingressSite) changesDropNothing(t *testing.T) {
 
 func (s *ingressSite) upgradeDropsNothing(t *testing.T) {
 	on(t, s.servers[0], "sh", "-c", "cp $(command -v atoll) /etc/next && echo next >>/etc/next && chmod 755 /etc/next")
-	s.underRequests(t, addressesOf(s.nodes), func() {
+	s.underRequests(t, append(addressesOf(s.nodes), s.vip), func() {
 		_, err := s.servers[0].Exec(within(t, 5*time.Minute, "the upgrade"), "atoll", "upgrade", "--to", "/etc/next", "--yes")
 		must(t, err)
 	})
