@@ -29,6 +29,10 @@ type ingressSite struct {
 	roots          *x509.CertPool
 }
 
+// preStop continues the container of a deployment. A pod that closes its connections before the nodes know that it is
+// ending can lose a POST that was just sent, and no proxy may repeat that.
+const preStop = "        lifecycle: {preStop: {sleep: {seconds: 5}}}\n      terminationGracePeriodSeconds: 10\n"
+
 const tillService = `
 apiVersion: v1
 kind: Service
@@ -60,7 +64,7 @@ func TestIngress(t *testing.T) {
 	must(t, s.till.PowerOn(within(t, 30*time.Second, "power")))
 	s.start(t, s.nodes...)
 	s.awaitReady(t, 120*time.Second, s.nodes...)
-	apply(t, all[0], deployment("web", len(s.nodes)), fmt.Sprintf(tillService, "LoadBalancer"))
+	apply(t, all[0], strings.Replace(deployment("web", len(s.nodes)), "      terminationGracePeriodSeconds: 2\n", "", 1)+preStop, fmt.Sprintf(tillService, "LoadBalancer"))
 	s.vip = s.shop.vip(t, s.servers...)
 
 	for _, step := range []struct {
@@ -246,7 +250,6 @@ func (s *ingressSite) underRequests(t *testing.T, addresses []netip.Addr, change
 	change()
 }
 
-// The pods end at once on SIGTERM, without a pause that would let the controller catch up.
 func (s *ingressSite) changesDropNothing(t *testing.T) {
 	s.underRequests(t, append(addressesOf(s.nodes), s.vip), func() {
 		on(t, s.servers[0], "atoll", "kubectl", "set", "env", "deployment/web", "VERSION=2")

@@ -33,6 +33,7 @@ spec:
             limits: {memory: 256Mi}
           volumeMounts:
             - {name: settings, mountPath: /etc/pos}
+          lifecycle: {preStop: {sleep: {seconds: 5}}} # keeps serving until every node knows that the pod is ending
       volumes:
         - name: settings
           configMap: {name: pos-settings}
