@@ -75,7 +75,7 @@ func (s *ingressSite) gatewayCanary(t *testing.T) {
 	on(t, server, "atoll", "gateway-api", "install")
 	apply(t, server, gatewayOn("shop", 8000), gatewayOn("late", 80), canaryRoute(0))
 	s.awaitOutput(t, s.vip.String(), "get", "gateway", "shop", "-o=jsonpath={.status.addresses[0].value}")
-	s.awaitOutput(t, "reachable only inside the cluster: port 80 of the nodes is used by the site's Ingresses",
+	s.awaitOutput(t, "reachable only inside the cluster: port 80 of the nodes is used by the Ingresses",
 		"get", "gateway", "late", "-o=jsonpath={.status.conditions[*].message}")
 	s.kubectl(t, "delete", "gateway", "late")
 	s.awaitOutput(t, "successfully rolled out", "rollout", "status", "deployment/canary", "--watch=false")
