@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/netip"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -36,10 +38,14 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	network := cni.New(cni.Config{
 		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.CNIConf, AddressDir: n.paths.CNIAddresses,
 		MTU: nodeip.MTU(n.addr, overlay.Header), Policy: policySocket, IPAM: layout.IPAMSocket,
+		// No other node routes the old range any more. Pods need new sandboxes, and DNS and the overlay a new start.
+		RangeChanged: func() error {
+			return errors.Join(fmt.Errorf("%w: the node's pod range has changed", errAgain), failover.Cgroups{}.KillAll())
+		},
 	}, n.log)
 	n.addAllocator(g)
 	n.addEndpoints(g, network)
-	addressed := g.Add(network, run.Needs(api), run.Restartable())
+	addressed := g.Add(network, run.Needs(api), run.RestartableAfter(func(err error) bool { return !errors.Is(err, errAgain) }))
 	g.Add(overlay.New(overlay.Config{
 		Kubeconfig: n.paths.AgentKubeconfig, NodeName: n.cfg.NodeName, NodeIP: n.addr, Interface: n.cfg.FlannelIface,
 		ClusterCIDR: n.cfg.ClusterCIDR, Backend: n.cfg.FlannelBackend, ConfFile: n.paths.FlannelConf,

@@ -37,6 +37,9 @@ type Config struct {
 	MTU        int    // of pod interfaces; 0 leaves the kernel's
 	Policy     string // socket of the network policy controller, which is asked before a pod starts; "" when there is none
 	IPAM       string // socket at which an Allocator answers; "" lets host-local choose addresses
+	// RangeChanged is called once new sandboxes get addresses from another range than before. Run returns its error.
+	// It may be nil.
+	RangeChanged func() error
 }
 
 // New returns the component. It is ready when pods can be given addresses.
@@ -86,8 +89,7 @@ func (n *Network) Run(ctx context.Context, ready func()) error {
 	n.cidr = cidr
 	close(n.known)
 	ready()
-	n.watchForChange(ctx, cidr)
-	return nil
+	return n.watchForChange(ctx, cidr)
 }
 
 // apply writes the CNI configuration and puts the gateway address on the node.
@@ -125,28 +127,31 @@ func (n *Network) assigned(ctx context.Context) (netip.Prefix, error) {
 	return netip.Prefix{}, ctx.Err()
 }
 
-// watchForChange ends when ctx does. A node object that was deleted and made again may have other addresses; running pods
-// keep theirs, new pods get new ones.
-func (n *Network) watchForChange(ctx context.Context, current netip.Prefix) {
-	tick := time.NewTicker(time.Minute)
-	defer tick.Stop()
-	for {
+// watchForChange follows the Node's pod range, which may change when the Node is deleted and registered again. The
+// kubelet registers when it starts, so the first checks come soon.
+func (n *Network) watchForChange(ctx context.Context, current netip.Prefix) error {
+	for wait := time.Second; ; wait = min(wait+time.Second, time.Minute) {
 		select {
 		case <-ctx.Done():
-			return
-		case <-tick.C:
+			return nil
+		case <-time.After(wait):
 		}
 		node, err := n.cfg.Client.CoreV1().Nodes().Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 		if err != nil {
 			continue
 		}
 		if cidr, ok := podCIDR(node); ok && cidr != current {
-			n.log.Warn("the node has other pod addresses now; pods keep their old ones until they are made again", "was", current, "is", cidr)
+			n.log.Warn("the node has another pod range now", "was", current, "is", cidr)
 			if err := n.apply(cidr); err != nil {
 				n.log.Warn("cannot change the pod network", "err", err)
 				continue
 			}
 			current = cidr
+			if n.cfg.RangeChanged != nil {
+				if err := n.cfg.RangeChanged(); err != nil {
+					return err
+				}
+			}
 		}
 	}
 }
