@@ -106,9 +106,9 @@ func TestSettingsFromGit(t *testing.T) {
 	t.Log("without an NTP server, the node compares its clock with the hub's")
 	status(`"the hub"`, true)
 
-	t.Log("the app is not healthy while the site refuses its settings")
+	t.Log("settings that the site refuses fail the app, which is rolled back")
 	commit("dns: {forwarders: [{zone: ., servers: [10.43.0.10]}]}")
 	w.push()
-	status("app settings is degraded", true)
+	status("rolled back: SiteSettings/atoll: refused", true)
 	site.explains("settings", "queries would loop")
 }

@@ -106,8 +106,20 @@ func (h *headquarters) serve(t *testing.T, program string, args ...string) {
 	t.Helper()
 	cmd := inNetworkOf(t, h.pid, append([]string{filepath.Join(h.dir, program)}, args...)...)
 	cmd.Dir, cmd.SysProcAttr = h.dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed as the test ends
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	ended := make(chan error, 1)
+	go func() {
+		// The death signal comes when the parent thread ends, and inNamespace ends threads.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		ended <- cmd.Run()
+	}()
+	t.Cleanup(func() { // it is killed as the test ends
+		if err := <-ended; t.Failed() {
+			t.Logf("%s: %v\n%s", program, err, clipped(output.String(), 2000))
+		}
+	})
 }
 
 func (h *headquarters) read(t *testing.T, name string) string {
