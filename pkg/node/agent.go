@@ -60,6 +60,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	n.addLANWatch()
 	n.group.Add(lean.New(n.log))
 	n.group.Add(lean.NewSlack(n.log))
+	n.group.Add(lean.NewIdle(n.log))
 	times := clocksync.Joined(agent)
 	if finder != nil {
 		times = clocksync.Discovered(finder)

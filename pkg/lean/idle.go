@@ -1,0 +1,65 @@
+package lean
+
+import (
+	"context"
+	"log/slog"
+	"runtime/debug"
+	"time"
+
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+const (
+	// idlePercent replaces percent on an idle node. Such a node allocates so little that collecting twice as often
+	// costs less CPU than the 25 MiB of garbage are worth.
+	idlePercent = 15
+	// idleWindow is long enough for a single collection not to count as work.
+	idleWindow = 10 * time.Second
+	// idleWindows is how many quiet windows in a row make a node idle.
+	idleWindows = 6
+)
+
+// NewIdle returns the component that shrinks a node once a burst of work, such as a rollout, is over.
+func NewIdle(log *slog.Logger) run.Component {
+	return run.Func("idle-memory", func(ctx context.Context, ready func()) error {
+		ready()
+		ticker := time.NewTicker(idleWindow)
+		defer ticker.Stop()
+		var state idleState
+		used, at := cpuTime(), time.Now()
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-ticker.C:
+			}
+			next := state.after(float64(cpuTime()-used) / float64(time.Since(at)))
+			switch {
+			case next.idle() && !state.idle():
+				debug.SetGCPercent(idlePercent)
+				if err := Give(); err != nil {
+					log.Debug("memory not given back", "err", err)
+				}
+			case !next.idle() && state.idle():
+				debug.SetGCPercent(percent)
+			}
+			state, used, at = next, cpuTime(), time.Now()
+		}
+	})
+}
+
+// idleState counts consecutive quiet windows, up to idleWindows.
+type idleState int
+
+func (s idleState) idle() bool { return s == idleWindows }
+
+// after returns the state that follows a window in which the process used that share of one core.
+func (s idleState) after(share float64) idleState {
+	switch {
+	case s.idle() && share <= busyShare:
+		return s
+	case share < idleShare:
+		return s + 1
+	}
+	return 0
+}
