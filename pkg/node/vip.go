@@ -96,7 +96,7 @@ func (n *Node) vipChanged(addr netip.Addr) {
 	}
 }
 
-// vipRestartGrace covers an upgrade on a slow machine. After a stop, the API is missing at the virtual IP for this long.
+// vipRestartGrace covers the time between two processes. After a stop, the API is missing at the virtual IP for this long.
 const vipRestartGrace = 30 * time.Second
 
 // addVIP adds what keeps the site's address on one living server.

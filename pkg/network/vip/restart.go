@@ -20,7 +20,13 @@ type Restart struct {
 	Reclaim func(ctx context.Context)
 }
 
-const reclaimPoll = 500 * time.Millisecond
+const (
+	reclaimPoll = 500 * time.Millisecond
+	// startPatience is how long a starting server renews an inherited address. A slow machine needs more than Grace.
+	startPatience = time.Minute
+	// startLifetime is the lifetime of those renewals, so that a process that crashes loses the address soon.
+	startLifetime = 5 * time.Second
+)
 
 // keep leaves a held address to the next process. It reports false if the caller must drop the address.
 func (h *Holder) keep(addr netip.Addr) bool {
@@ -36,10 +42,9 @@ func (h *Holder) inherited(addr netip.Addr) bool {
 	return h.cfg.Restart != nil && addr.IsValid() && h.cfg.Restart.Kept(addr)
 }
 
-// reclaim asks for the leadership until this server holds the inherited address again. It never renews the address,
-// so that a server that fails to start loses the address when the grace period ends.
+// reclaim renews an inherited address and asks for the leadership, until this server holds the address as the leader.
 func (h *Holder) reclaim(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.Restart.Grace)
+	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
 	ticker := time.NewTicker(reclaimPoll)
 	defer ticker.Stop()
@@ -53,7 +58,11 @@ func (h *Holder) reclaim(ctx context.Context) {
 		if status.Takes > 0 {
 			return
 		}
-		if _, leading := h.cfg.Leadership.Term(); !leading && h.inherited(status.Address) {
+		if !h.inherited(status.Address) {
+			continue
+		}
+		h.failed(h.cfg.LAN.Put(status.Address, startLifetime))
+		if _, leading := h.cfg.Leadership.Term(); !leading {
 			h.cfg.Restart.Reclaim(ctx)
 		}
 	}
@@ -61,7 +70,7 @@ func (h *Holder) reclaim(ctx context.Context) {
 
 // predecessorMayAnswer reports whether an answer to a probe may come from a former leader that is restarting.
 func (t *term) predecessorMayAnswer(now time.Duration) bool {
-	return t.cfg.Restart != nil && now < t.since+t.cfg.Restart.Grace+t.cfg.Timing.Hold
+	return t.cfg.Restart != nil && now < t.since+t.cfg.Restart.Grace+startPatience+startLifetime
 }
 
 // Kept reports whether the address is on an interface as Put leaves it: a single address that expires.
