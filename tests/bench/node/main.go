@@ -18,6 +18,7 @@ type subject struct {
 	name     string
 	binary   string
 	programs string // folder to copy to /var/lib/peer; empty for none
+	features bool   // with Ingress, Gateway API and site settings in use
 }
 
 // start is one start on an empty disk, and a restart after it.
@@ -50,6 +51,7 @@ func main() {
 	atoll := flag.String("atoll", "bin/atoll", "the atoll to measure")
 	peer := flag.String("peer", "out/bench/peer", "the program that starts the separate processes")
 	programs := flag.String("programs", "out/bench/programs", "their folder")
+	features := flag.Bool("features", false, "measure an idle atoll that has an Ingress, a Gateway and site settings")
 	flag.StringVar(&o.only, "only", "", "measure `starts` or idle alone, or write the table again; it keeps the rest of an earlier run")
 	flag.StringVar(&o.subject, "subject", "", "measure `atoll` or peer alone")
 	flag.IntVar(&o.runs, "runs", 5, "starts of each, alternating")
@@ -58,7 +60,7 @@ func main() {
 	flag.StringVar(&o.record, "record", "out/bench/node.json", "where the figures are kept")
 	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks.md", "the page that the table is written into; empty for none")
 	flag.Parse()
-	if err := run(context.Background(), []subject{{"atoll", *atoll, ""}, {"peer", *peer, *programs}}, o); err != nil {
+	if err := run(context.Background(), []subject{{"atoll", *atoll, "", *features}, {"peer", *peer, *programs, false}}, o); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
 		os.Exit(1)
 	}

@@ -88,6 +88,11 @@ func measureIdle(ctx context.Context, root string, s subject, settle, idle time.
 	if err := n.WaitReady(ctx); err != nil {
 		return one, err
 	}
+	if s.features {
+		if err := useFeatures(ctx, n); err != nil {
+			return one, err
+		}
+	}
 	time.Sleep(settle)
 	one.Settled, one.Observed = settle, idle
 	pids, err := gauge.Parts(n, s.programs != "")
