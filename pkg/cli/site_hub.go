@@ -113,7 +113,7 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		})
 		host.OfferPrograms(func(sum string) rolling.Source {
 			return rolling.Source{
-				Client: &http.Client{Transport: a}, URL: agent.ProgramURL(sum), Name: "the hub", Remedy: "put the program with the SHA-256 " + sum + " into the hub's folder of --binaries",
+				Client: &http.Client{Transport: a}, URL: agent.ProgramURL(sum), Name: "the hub", Remedy: "put the binary with the SHA-256 " + sum + " into the directory of the hub's --binaries",
 			}
 		}, a.Online)
 		troubles := func() []error {

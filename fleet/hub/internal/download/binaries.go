@@ -43,12 +43,12 @@ func (b *Binaries) path(arch string) (string, error) {
 	if b.dir != "" {
 		path := filepath.Join(b.dir, "atoll-linux-"+arch)
 		if _, err := os.Stat(path); err != nil {
-			return "", remedy.Wrap(fmt.Errorf("this hub has no program for %s", arch), "put atoll-linux-%s into %s, the folder of --binaries", arch, b.dir)
+			return "", remedy.Wrap(fmt.Errorf("this hub has no binary for %s", arch), "put atoll-linux-%s into %s, the directory of --binaries", arch, b.dir)
 		}
 		return path, nil
 	}
 	if arch != runtime.GOARCH {
-		return "", remedy.Wrap(fmt.Errorf("this hub has no program for %s", arch), "give the hub a folder with atoll-linux-%s: --binaries", arch)
+		return "", remedy.Wrap(fmt.Errorf("this hub has no binary for %s", arch), "give the hub a directory with atoll-linux-%s: --binaries", arch)
 	}
 	return os.Executable()
 }
@@ -128,8 +128,8 @@ func (b *Binaries) Check(rendered *render.Result, assigned map[string]map[string
 				one, _ := binary.(map[string]any)
 				checksum, _ := one["sha256"].(string)
 				if _, here := b.ByChecksum(checksum); one["url"] == nil && !here && !strings.Contains(checksum, "${") {
-					return remedy.Wrap(fmt.Errorf("app %s: the ClusterVersion names no url, and this hub has no program for %s with the SHA-256 %s", bundle.App, arch, checksum),
-						"put that atoll-linux-%s into the hub's folder of --binaries, or into a folder in it", arch)
+					return remedy.Wrap(fmt.Errorf("app %s: the ClusterVersion names no url, and this hub has no binary for %s with the SHA-256 %s", bundle.App, arch, checksum),
+						"put that atoll-linux-%s into the directory of the hub's --binaries, or a subdirectory", arch)
 				}
 			}
 		}
