@@ -27,21 +27,25 @@ func NewIdle(log *slog.Logger) run.Component {
 		defer ticker.Stop()
 		var state idleState
 		used, at := cpuTime(), time.Now()
-		for {
+		for window := 1; ; window++ {
 			select {
 			case <-ctx.Done():
 				return nil
 			case <-ticker.C:
 			}
 			next := state.after(float64(cpuTime()-used) / float64(time.Since(at)))
+			var err error
 			switch {
 			case next.idle() && !state.idle():
 				debug.SetGCPercent(idlePercent)
-				if err := Give(); err != nil {
-					log.Debug("memory not given back", "err", err)
-				}
+				err = Give()
 			case !next.idle() && state.idle():
 				debug.SetGCPercent(percent)
+			case next.idle() && window%idleWindows == 0:
+				err = unmapBinary() // code that runs once in minutes would otherwise stay mapped
+			}
+			if err != nil {
+				log.Debug("memory not given back", "err", err)
 			}
 			state, used, at = next, cpuTime(), time.Now()
 		}

@@ -74,6 +74,10 @@ func New(log *slog.Logger) run.Component {
 // their next use, without reading the disk.
 func Give() error {
 	debug.FreeOSMemory()
+	return unmapBinary()
+}
+
+func unmapBinary() error {
 	ranges, err := program()
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ type start struct {
 
 // rest is a node with nothing to do.
 type rest struct {
-	PSS, Anon         float64 // MiB
+	PSS, Anon, Peak   float64 // MiB; Peak is the highest Pss while CPU and disk are observed
 	CPU               float64 // percent of one core
 	Written, Flushes  float64 // MiB a minute, flushes a second
 	Processes         int
@@ -132,8 +132,8 @@ func (r *results) idle(ctx context.Context, root string, subjects []subject, o o
 			return fmt.Errorf("%s at idle: %w", s.name, err)
 		}
 		one.Conditions = gauge.Now()
-		fmt.Fprintf(os.Stderr, "%-6s idle: %.0f MiB (%.0f anonymous) in %d processes, %.1f %% of a core, %.2f MiB a minute, %.2f flushes a second\n",
-			s.name, one.PSS, one.Anon, one.Processes, one.CPU, one.Written, one.Flushes)
+		fmt.Fprintf(os.Stderr, "%-6s idle: %.0f MiB (%.0f anonymous), at most %.0f, in %d processes, %.1f %% of a core, %.2f MiB a minute, %.2f flushes a second\n",
+			s.name, one.PSS, one.Anon, one.Peak, one.Processes, one.CPU, one.Written, one.Flushes)
 		r.Idle[s.name] = one
 	}
 	return nil

@@ -112,10 +112,29 @@ func measureIdle(ctx context.Context, root string, s subject, settle, idle time.
 		return one, err
 	}
 	cpu0, disk0, t0 := gauge.CPU(pids), gauge.DiskOf(loop), time.Now()
-	time.Sleep(idle)
+	if one.Peak, err = peakMemory(pids, idle); err != nil {
+		return one, err
+	}
 	cpu1, disk1, took := gauge.CPU(pids), gauge.DiskOf(loop), time.Since(t0)
 	one.CPU = 100 * (cpu1 - cpu0) / took.Seconds()
 	one.Written = float64(disk1.Sectors-disk0.Sectors) / 2048 / took.Minutes()
 	one.Flushes = float64(disk1.Flushes-disk0.Flushes) / took.Seconds()
 	return one, nil
+}
+
+// peakMemory returns the highest Pss of the processes over a period. A single reading could fall just after the node
+// has given memory back.
+func peakMemory(pids []int, period time.Duration) (peak float64, err error) {
+	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(2 * time.Second) {
+		sum := 0.0
+		for _, pid := range pids {
+			pss, _, err := gauge.Memory(pid)
+			if err != nil {
+				return 0, err
+			}
+			sum += pss
+		}
+		peak = max(peak, sum)
+	}
+	return peak, nil
 }
