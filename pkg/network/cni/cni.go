@@ -37,14 +37,19 @@ type Config struct {
 	MTU        int    // of pod interfaces; 0 leaves the kernel's
 	Policy     string // socket of the network policy controller, which is asked before a pod starts; "" when there is none
 	IPAM       string // socket at which an Allocator answers; "" lets host-local choose addresses
-	// RangeChanged is called once new sandboxes get addresses from another range than before. Run returns its error.
-	// It may be nil.
-	RangeChanged func() error
 }
 
 // New returns the component. It is ready when pods can be given addresses.
 func New(cfg Config, log *slog.Logger) *Network {
 	return &Network{cfg: cfg, log: log, known: make(chan struct{})}
+}
+
+// NewWithRangeHook is New with a function that is called once new sandboxes get addresses from another range than
+// before. Run returns that function's error.
+func NewWithRangeHook(cfg Config, rangeChanged func() error, log *slog.Logger) *Network {
+	n := New(cfg, log)
+	n.rangeChanged = &rangeChanged
+	return n
 }
 
 // Network is the node's part of the pod network.
@@ -53,6 +58,8 @@ type Network struct {
 	log   *slog.Logger
 	known chan struct{} // closed when cidr is set
 	cidr  netip.Prefix
+
+	rangeChanged *func() error // a pointer, because Network was released as a comparable type
 }
 
 // Name implements run.Component.
@@ -147,8 +154,8 @@ func (n *Network) watchForChange(ctx context.Context, current netip.Prefix) erro
 				continue
 			}
 			current = cidr
-			if n.cfg.RangeChanged != nil {
-				if err := n.cfg.RangeChanged(); err != nil {
+			if n.rangeChanged != nil {
+				if err := (*n.rangeChanged)(); err != nil {
 					return err
 				}
 			}
