@@ -2,7 +2,8 @@
 //
 // They are not installed by default: they cost the API server memory, and they would collide with the CRDs of a site
 // that runs another Gateway controller. The files in standard/ are the standard channel of sigs.k8s.io/gateway-api
-// (Copyright The Kubernetes Authors, Apache-2.0) without the field descriptions.
+// (Copyright The Kubernetes Authors, Apache-2.0) without the field descriptions. Only ReferenceGrant keeps v1beta1: the
+// API server compiles a kind's validation rules once per version, and the other kinds have had v1 since 2023.
 package crd
 
 import (
