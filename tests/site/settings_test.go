@@ -313,7 +313,10 @@ func (s settledSite) wantLANRefused(t *testing.T, n *lab.Node) {
 			return inNamespace(router, func() (net.Conn, error) { return net.Dial(network, server.String()+":53") })
 		}}
 		for _, name := range []string{"scale.store.test.", "printer.shop.test."} {
-			if addrs, err := resolver.LookupHost(t.Context(), name); err == nil || !strings.Contains(err.Error(), want) {
+			addrs, err := resolver.LookupHost(t.Context(), name)
+			// The kernel limits the rate of ICMP errors, so a closed UDP port can also look like a timeout.
+			silent := err != nil && server == n.Address() && strings.Contains(err.Error(), "i/o timeout")
+			if err == nil || !silent && !strings.Contains(err.Error(), want) {
 				t.Errorf("the LAN asks %s for %s: %v, %v", server, name, addrs, err)
 			}
 		}
