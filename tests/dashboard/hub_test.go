@@ -248,7 +248,7 @@ func TestHub(t *testing.T) {
 	// In waves: a person lets the next one begin, holds it, lets it go on.
 	h.push(dir, token, "shop: second", map[string]string{"fleet.yaml": waves, "shop/settings.yaml": fmt.Sprintf(settings, "2")})
 	// The site on the screen is told nothing, and why changes all the same.
-	p.live(says(".trade", "It is in wave "))
+	p.live(says(".trade", "The site is in wave "))
 	h.atoll("fleet", "rollout", "hold", "r-000002", "--reason", "stocktaking")
 	p.live(says(".trade", "stocktaking"))
 	p.shot("hub-site-held")
