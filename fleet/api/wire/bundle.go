@@ -35,6 +35,8 @@ type Bundle struct {
 	Chart *Chart `json:"chart,omitempty"`
 	// KeepPods leaves pods running when a release changes a ConfigMap or Secret that they read.
 	KeepPods bool `json:"keepPods,omitempty"`
+	// Images are those that the hub serves for this app, and those that app.yaml lists, sorted by reference.
+	Images []Image `json:"images,omitempty"`
 }
 
 // Progress is how a site judges a release of an app.
@@ -149,7 +151,7 @@ func (b *Bundle) check() error {
 			return fmt.Errorf("health rule %q needs a name and one of cel, http, job", clip(h.Name))
 		}
 	}
-	return b.checkLifecycle()
+	return cmp.Or(b.checkImages(), b.checkLifecycle())
 }
 
 func text(v any) string { s, _ := v.(string); return s }
