@@ -13,9 +13,11 @@ const (
 	CapabilityLifecycle = 1
 	// CapabilityTraffic adds the built-in ingress controller, Gateway API and SiteSettings.
 	CapabilityTraffic = 2
+	// CapabilityStaging adds staging before activation, images from the hub, Desired.Schedule and App.Activation.
+	CapabilityStaging = 3
 
 	// Capability is the level of this binary.
-	Capability = CapabilityTraffic
+	Capability = CapabilityStaging
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

@@ -38,6 +38,8 @@ type AppStatus struct {
 	Text    string    `json:"text,omitempty"` // one line: why it is not healthy
 	Objects int       `json:"objects,omitempty"`
 	Since   time.Time `json:"since"`
+	// Wait is set while Wanted is not activated. An app whose removal waits has an empty Wanted.
+	Wait Wait `json:"wait,omitzero"`
 }
 
 // Report is what changed on a site.
@@ -53,6 +55,8 @@ type Report struct {
 	// States is the StatesHash after this report. The hub that comes to another one asks for all with the answer.
 	States Digest    `json:"states"`
 	Time   time.Time `json:"time"`
+	// Hold is in every report while the site postpones changes; a report without it ends the hold.
+	Hold *Hold `json:"hold,omitempty"`
 }
 
 // Node is one box of a site as its neighbours see it.
@@ -89,7 +93,13 @@ func (r *Report) Check() error {
 		if !ValidName(a.Name) || !slices.Contains(States(), a.State) || (a.Bundle != "" && !a.Bundle.Valid()) || (a.Wanted != "" && !a.Wanted.Valid()) {
 			return fmt.Errorf("report: app %q makes no sense", clip(a.Name))
 		}
+		if err := a.Wait.check(); err != nil {
+			return fmt.Errorf("report: app %s: %w", a.Name, err)
+		}
 		a.Text = OneLine(a.Text)
+	}
+	if r.Hold != nil {
+		r.Hold.Reason = OneLine(r.Hold.Reason)
 	}
 	for _, g := range r.Gone {
 		if !ValidName(g) {

@@ -159,6 +159,8 @@ type Patch struct {
 	Secrets   map[string][]byte `json:"secrets,omitempty"` // by app: App.Secrets, which are sealed anew each time
 	Signature []byte            `json:"signature"`
 	KeyID     string            `json:"keyID"`
+	// Activations holds App.Activation by app, where that is not the default. The Schedule stays as it is.
+	Activations map[string]Activation `json:"activations,omitempty"`
 }
 
 // Poke tells a site that the hub has something new for it. It does not say what: on a line that is cut it may arrive minutes later, when that
@@ -177,6 +179,8 @@ type Desired struct {
 	Commit     string    `json:"commit"`
 	Apps       []App     `json:"apps"`
 	IssuedAt   time.Time `json:"issuedAt"`
+	// Schedule is nil for a site without windows and freezes, and for one below CapabilityStaging.
+	Schedule *Schedule `json:"schedule,omitempty"`
 }
 
 // App is one app of a Desired.
@@ -190,6 +194,8 @@ type App struct {
 	// Unfit is why this site cannot run the app as it is wanted, such as a variable without a value, with the remedy. The site keeps what it has of the
 	// app, and reports this.
 	Unfit string `json:"unfit,omitempty"`
+	// Activation matters only while the site runs something else. Sites below CapabilityStaging ignore it.
+	Activation Activation `json:"activation,omitempty"`
 }
 
 // Check says what is wrong with a Desired. site may be empty.
@@ -214,7 +220,7 @@ func (d *Desired) Check(site string) error {
 			}
 		}
 	}
-	return nil
+	return d.Schedule.check()
 }
 
 // Problem is the body of an answer that is an error (application/problem+json).
