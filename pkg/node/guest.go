@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/egress"
+	"github.com/atollhq/atoll/internal/staging"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -30,7 +31,9 @@ type Host struct {
 	SettingsUnusable func(error)
 	// OfferTime takes a clock outside the site, which is asked when no NTP server answers.
 	OfferTime func(now func(context.Context) (time.Time, error))
-	Log       *slog.Logger
+	// Images puts images on the site's nodes.
+	Images staging.Stager
+	Log    *slog.Logger
 }
 
 // Guest makes parts of a server that this package does not know, such as the agent of the fleet service, and says what troubles them.
