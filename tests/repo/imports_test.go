@@ -17,7 +17,25 @@ const (
 )
 
 // leaves know nothing of Kubernetes sites; anything may use them.
-var leaves = []string{"internal/corefile", "internal/imagesource", "internal/ingress/annotation", "internal/term", "internal/versioned", "pkg/argument", "pkg/atomicfile", "pkg/config", "pkg/lean", "pkg/remedy", "pkg/retry", "pkg/run", "pkg/status", "pkg/version", "pkg/vfs", "manifests"}
+var leaves = []string{
+	"internal/corefile",
+	"internal/imagesource",
+	"internal/ingress/annotation",
+	"internal/staging",
+	"internal/term",
+	"internal/versioned",
+	"manifests",
+	"pkg/argument",
+	"pkg/atomicfile",
+	"pkg/config",
+	"pkg/lean",
+	"pkg/remedy",
+	"pkg/retry",
+	"pkg/run",
+	"pkg/status",
+	"pkg/version",
+	"pkg/vfs",
+}
 
 // neighbours may import one another although both are features. The key is "importer -> imported".
 var neighbours = exceptions{
