@@ -21,9 +21,11 @@ import (
 // settings are what a run is made of.
 type settings struct {
 	atoll, simulator, page string
+	profiles               string
 	sites, apps, rounds    int
 	memoryMiB              int64
-	idle                   bool
+	idle, variables        bool
+	startPerSecond         int
 }
 
 // bench is a run.
@@ -46,6 +48,9 @@ func main() {
 	flag.IntVar(&s.rounds, "rounds", 3, "how often an image is changed, and the hub killed")
 	flag.Int64Var(&s.memoryMiB, "memory", 1024, "MiB above which the kernel kills the hub")
 	flag.BoolVar(&s.idle, "idle", true, "count the bytes of idle sites, which takes half an hour")
+	flag.BoolVar(&s.variables, "variables", false, "declare every site with variables of its own, and put a secret in every app")
+	flag.IntVar(&s.startPerSecond, "start", 200, "sites that are started a second")
+	flag.StringVar(&s.profiles, "profiles", "", "directory for the hub's CPU and heap profiles of each release")
 	flag.Parse()
 	if err := run(s); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
@@ -78,7 +83,12 @@ func run(s settings) (err error) {
 	if b.repo, err = newRepo(ctx, b.hub, filepath.Join(dir, "repo"), s.apps); err != nil {
 		return err
 	}
-	if b.sim, err = startSimulator(s.simulator, b.hub.kubeconfig(), s.sites); err != nil {
+	if s.variables {
+		if err := b.repo.addVariablesAndSecrets(ctx, s.apps, s.sites); err != nil {
+			return err
+		}
+	}
+	if b.sim, err = startSimulator(s, b.hub.kubeconfig()); err != nil {
 		return err
 	}
 	defer b.sim.stop()

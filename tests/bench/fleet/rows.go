@@ -25,14 +25,14 @@ func (s series) text(decimals int) string {
 func (b *bench) enrol(ctx context.Context) error {
 	took, err := b.sim.await(ctx, time.Now(), "online all", "")
 	if err == nil {
-		b.say("all enrolled and connected, 200 started a second, s", "", "%.0f", took)
+		b.say(fmt.Sprintf("all enrolled and connected, %d started a second, s", b.startPerSecond), "", "%.0f", took)
 	}
 	return err
 }
 
 // cost is that of a release; times are in seconds from the beginning of its push.
 type cost struct {
-	push, active, cpu float64
+	push, active, cpu, simCPU float64
 	traffic
 }
 
@@ -44,7 +44,9 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	if err = errors.Join(err, b.repo.commit(ctx)); err != nil {
 		return c, err
 	}
-	began, cpu := time.Now(), b.hub.cpuSeconds()
+	stop := profiler{b.profiles, hubAddress, b.repo.token}.during(ctx, name)
+	defer func() { err = errors.Join(err, stop()) }()
+	began, cpu, simCPU := time.Now(), b.hub.cpuSeconds(), b.sim.cpuSeconds()
 	if err := b.repo.git(ctx, "push", "-q", "hub", "main"); err != nil {
 		return c, err
 	}
@@ -58,7 +60,7 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	if err := wait(ctx, 3*time.Second); err != nil { // the last acknowledgements, and the hub's counting
 		return c, err
 	}
-	c.cpu = b.hub.cpuSeconds() - cpu
+	c.cpu, c.simCPU = b.hub.cpuSeconds()-cpu, b.sim.cpuSeconds()-simCPU
 	c.traffic, err = takeTraffic(ctx, b.sites)
 	return c, err
 }
@@ -69,13 +71,13 @@ func (b *bench) firstPush(ctx context.Context) error {
 		return err
 	}
 	b.say("push of all apps to 99 % activated, s", "60", "%.1f", c.active)
-	b.say("of that `git push`; the hub's CPU, s", "", "%.1f; %.1f", c.push, c.cpu)
+	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%.1f; %.1f; %.1f", c.push, c.cpu, c.simCPU)
 	b.say("bytes to a site; from it; both ways with TCP and IP", "", "%.0f; %.0f; %.0f", c.down, c.up, c.packets)
 	return nil
 }
 
 func (b *bench) bumps(ctx context.Context) error {
-	var active, push, cpu, down, up, packets series
+	var active, push, cpu, simCPU, down, up, packets series
 	for round := range b.rounds {
 		if err := b.repo.write(round%b.apps, fmt.Sprintf("1.%d.0", round+1)); err != nil {
 			return err
@@ -85,10 +87,11 @@ func (b *bench) bumps(ctx context.Context) error {
 			return err
 		}
 		active, push, cpu = append(active, c.active), append(push, c.push), append(cpu, c.cpu)
+		simCPU = append(simCPU, c.simCPU)
 		down, up, packets = append(down, c.down), append(up, c.up), append(packets, c.packets)
 	}
-	b.say("one image changed: push to 99 % activated, s", "60", "%s", active.text(1))
-	b.say("of that `git push`; the hub's CPU, s", "", "%s; %s", push.text(1), cpu.text(1))
+	b.say("one image changed: push to 99 % activated, s", "15", "%s", active.text(1))
+	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%s; %s; %s", push.text(1), cpu.text(1), simCPU.text(1))
 	b.say("bytes to a site for it, with TLS and the answer to its report", "400", "%s", down.text(0))
 	b.say("from it; both ways with TCP and IP", "", "%s; %s", up.text(0), packets.text(0))
 	return nil
@@ -172,6 +175,6 @@ func (b *bench) sizes(context.Context) error {
 		return err
 	}
 	most, err := b.hub.peakMiB()
-	b.say("the hub's memory at the end (Pss); the most ever (resident), MiB", "1024", "%.0f; %.0f", now, most)
+	b.say("the hub's memory at the end (Pss); the most ever (resident), MiB", "600", "%.0f; %.0f", now, most)
 	return err
 }

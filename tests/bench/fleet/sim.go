@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/atollhq/atoll/tests/bench/gauge"
 )
 
 // simulator is the process that all sites are in.
@@ -25,8 +28,14 @@ type event struct {
 	Facts struct{ Release string }
 }
 
-func startSimulator(program, kubeconfig string, sites int) (*simulator, error) {
-	s := &simulator{exec.Command(program, "--kubeconfig", kubeconfig, "--sites", strconv.Itoa(sites), "--every", "24h"), make(chan event, 1000)}
+func startSimulator(cfg settings, kubeconfig string) (*simulator, error) {
+	s := &simulator{exec.Command(cfg.simulator, "--kubeconfig", kubeconfig, "--sites", strconv.Itoa(cfg.sites), "--start", strconv.Itoa(cfg.startPerSecond), "--every", "24h"), make(chan event, 1000)}
+	if cfg.profiles != "" {
+		if err := os.MkdirAll(cfg.profiles, 0o755); err != nil {
+			return nil, err
+		}
+		s.cmd.Args = append(s.cmd.Args, "--cpuprofile", filepath.Join(cfg.profiles, "simulator.pprof"))
+	}
 	s.cmd.Stderr = os.Stderr
 	s.cmd.Env = append(os.Environ(), "GOGC=300") // the cores are the hub's, too
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -50,8 +59,11 @@ func startSimulator(program, kubeconfig string, sites int) (*simulator, error) {
 	return s, nil
 }
 
+func (s *simulator) cpuSeconds() float64 { return gauge.CPU([]int{s.cmd.Process.Pid}) }
+
 func (s *simulator) stop() {
-	_ = s.cmd.Process.Kill()
+	_ = s.cmd.Process.Signal(syscall.SIGTERM) // lets it write its profile
+	defer time.AfterFunc(10*time.Second, func() { _ = s.cmd.Process.Kill() }).Stop()
 	_ = s.cmd.Wait()
 }
 

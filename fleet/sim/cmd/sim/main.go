@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"runtime/pprof"
 	"strings"
 	"sync"
 	"syscall"
@@ -46,6 +47,7 @@ func run(ctx context.Context, args []string) error {
 	bad := f.String("bad", "broken-on-purpose", "text in an app's objects that makes sites go back from them")
 	state := f.String("state", "", "file that keeps the identities for the next run")
 	every := f.Duration("every", 5*time.Second, "between two lines of figures")
+	profile := f.String("cpuprofile", "", "file for a CPU profile of the simulator itself")
 	var line sim.Line
 	f.DurationVar(&line.Latency, "latency", 0, "of a line, one way")
 	f.IntVar(&line.BytesPerSecond, "bandwidth", 0, "of a line, bytes a second each way")
@@ -53,6 +55,16 @@ func run(ctx context.Context, args []string) error {
 	f.DurationVar(&line.CutEvery, "cut", 0, "mean time after which a connection breaks without a word")
 	if err := f.Parse(args); err != nil {
 		return err
+	}
+	if *profile != "" {
+		file, err := os.Create(*profile)
+		if err == nil {
+			err = pprof.StartCPUProfile(file)
+		}
+		if err != nil {
+			return err
+		}
+		defer pprof.StopCPUProfile()
 	}
 	cfg, err := clientcmd.BuildConfigFromFlags("", *kubeconfig)
 	if err != nil {
