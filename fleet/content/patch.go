@@ -37,9 +37,13 @@ func (p *Patcher) Make(reported []wire.AppStatus, want *wire.Desired, seal func(
 		return nil, err
 	}
 	patch := &wire.Patch{Release: want.Release, Commit: want.Commit, IssuedAt: want.IssuedAt, Deltas: deltas, Secrets: map[string][]byte{}, Signature: env.Signature, KeyID: env.KeyID}
+	patch.Activations = map[string]wire.Activation{}
 	for _, a := range want.Apps {
 		if len(a.Secrets) > 0 {
 			patch.Secrets[a.Name] = a.Secrets
+		}
+		if a.Activation != wire.ActivateInWindow {
+			patch.Activations[a.Name] = a.Activation
 		}
 	}
 	if text, err := json.Marshal(patch); err != nil || len(text) > maxPatch {
@@ -117,10 +121,11 @@ func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []
 // patched is what a patch says, unchecked.
 func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Patch) (env wire.Envelope, bundles [][]byte, err error) {
 	want := wire.Desired{Site: have.Site, Generation: generation, Release: patch.Release, Commit: patch.Commit, IssuedAt: patch.IssuedAt, Apps: slices.Clone(have.Apps)}
+	want.Schedule = have.Schedule
 	room := int64(maxPatched)
 	for i := range want.Apps {
 		a := &want.Apps[i]
-		a.Secrets = patch.Secrets[a.Name]
+		a.Secrets, a.Activation = patch.Secrets[a.Name], patch.Activations[a.Name]
 		delta, changes := patch.Deltas[a.Name]
 		if !changes {
 			continue
