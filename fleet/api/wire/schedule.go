@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -80,6 +81,8 @@ type Wait struct {
 	BytesTotal int64      `json:"bytesTotal,omitempty"` // 0 while unknown
 	// Until is when the wait is expected to end, in UTC; zero when that is unknown.
 	Until time.Time `json:"until,omitzero"`
+	// Running is the state of the release that runs meanwhile; empty when none does.
+	Running State `json:"running,omitempty"`
 }
 
 // Staged reports whether the app is completely staged and waits only for its activation.
@@ -107,7 +110,8 @@ func (s *Schedule) check() error {
 
 // check lets unknown reasons pass, because a newer site may have more.
 func (w *Wait) check() error {
-	if w.BytesDone < 0 || w.BytesTotal < 0 || (w.Reason != "" && !ValidName(string(w.Reason))) {
+	if w.BytesDone < 0 || w.BytesTotal < 0 || (w.Reason != "" && !ValidName(string(w.Reason))) ||
+		(w.Running != "" && !slices.Contains(States(), w.Running)) {
 		return errors.New("invalid staging progress")
 	}
 	return nil

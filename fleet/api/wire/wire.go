@@ -181,6 +181,8 @@ type Desired struct {
 	IssuedAt   time.Time `json:"issuedAt"`
 	// Schedule is nil for a site without windows and freezes, and for one below CapabilityStaging.
 	Schedule *Schedule `json:"schedule,omitempty"`
+	// Removals holds, by name, the Activation of removing an app that is not in Apps, where that is not the default.
+	Removals map[string]Activation `json:"removals,omitempty"`
 }
 
 // App is one app of a Desired.
