@@ -115,7 +115,7 @@ func (b *boxes) gone(o any) {
 func boxOf(n *corev1.Node) wire.Node {
 	box := wire.Node{
 		Name: n.Name, Role: "agent", CPU: n.Status.Allocatable.Cpu().MilliValue(), Memory: n.Status.Allocatable.Memory().Value(), Kubelet: n.Status.NodeInfo.KubeletVersion,
-		Atoll: n.Annotations[versionAnnotation], Since: n.CreationTimestamp.UTC(),
+		Atoll: n.Annotations[versionAnnotation], Since: n.CreationTimestamp.UTC(), Arch: n.Status.NodeInfo.Architecture,
 	}
 	if _, server := n.Labels["node-role.kubernetes.io/control-plane"]; server {
 		box.Role = "server"

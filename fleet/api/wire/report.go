@@ -73,6 +73,7 @@ type Node struct {
 	Pods       int    `json:"pods,omitempty"`
 	Kubelet    string `json:"kubelet,omitempty"`
 	Atoll      string `json:"atoll,omitempty"` // its version
+	Arch       string `json:"arch,omitempty"`  // as Go names it
 }
 
 // Received is the answer to a Report.
@@ -135,6 +136,7 @@ func checkNodes(nodes []Node) error {
 	for i := range nodes {
 		n := &nodes[i]
 		n.Kubelet, n.Atoll = clip(OneLine(n.Kubelet)), clip(OneLine(n.Atoll))
+		n.Arch = clip(OneLine(n.Arch))
 		negative := slices.Min([]int64{n.CPU, n.Memory, n.UsedCPU, n.UsedMemory, int64(n.Pods)}) < 0
 		if !ValidName(n.Name) || negative || (n.Role != "server" && n.Role != "agent") {
 			return fmt.Errorf("report: node %q makes no sense", clip(n.Name))

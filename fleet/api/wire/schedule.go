@@ -44,7 +44,7 @@ type Window struct {
 	LastDay  string   `json:"lastDay,omitempty"`  // YYYY-MM-DD, the last day on which it begins
 }
 
-// Activation says when a site activates an app that it has staged. A site treats an unknown value as ActivateQueued.
+// Activation says when a site activates an app that it has staged. A site treats an unknown value as ActivateWithheld.
 type Activation string
 
 // The kinds of activation.
@@ -53,6 +53,8 @@ const (
 	ActivateInWindow Activation = ""
 	// ActivateQueued also waits for the hub to clear this mark, but only while the site is connected.
 	ActivateQueued Activation = "queued"
+	// ActivateWithheld stages and never activates. It has no effect once the site has activated the release.
+	ActivateWithheld Activation = "withheld"
 	// ActivateNow is for an undo or an emergency override. It ignores the Schedule and the site's Hold.
 	ActivateNow Activation = "now"
 )
@@ -67,6 +69,7 @@ const (
 	WaitFreeze     WaitReason = "freeze"     // a freeze is in force
 	WaitHold       WaitReason = "hold"       // somebody ran atoll hold at the site
 	WaitQueued     WaitReason = "queued"     // the window is open and the hub has not cleared ActivateQueued
+	WaitWithheld   WaitReason = "withheld"   // the hub has set ActivateWithheld
 	WaitExpired    WaitReason = "expired"    // the approval has expired
 	WaitClock      WaitReason = "clock"      // the site cannot trust its clock, or cannot read the Schedule
 	WaitDependency WaitReason = "dependency" // another app of the release goes first
