@@ -77,6 +77,9 @@ func (u *Upgrade) agent(ctx context.Context, n *corev1.Node) error {
 	}
 	wish := sum + " " + u.Wish
 	if n.Annotations[ToAnnotation] != wish {
+		if err := u.gate.pass(ctx, func() error { return u.gate.check(ctx) }); err != nil {
+			return err
+		}
 		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]string{ToAnnotation: wish}}})
 		if err != nil {
 			return err

@@ -45,7 +45,9 @@ type Controller struct {
 	Online func() bool
 	// Download fetches binaries that have a URL; nil is http.DefaultClient.
 	Download *http.Client
-	Log      *slog.Logger
+	// Gate may postpone the upgrade before each node; nil never does. A server that joins later does not wait for it.
+	Gate Gate
+	Log  *slog.Logger
 }
 
 const (
@@ -218,6 +220,7 @@ func (c *Controller) upgrade(ctx context.Context, v *ClusterVersion, say func(st
 	if err := c.checkVersion(ctx, u, v, report.Version); err != nil {
 		return did, err
 	}
+	u.gate = c.gateFor(ctx, v)
 	return u.Run(ctx)
 }
 

@@ -84,6 +84,7 @@ type Upgrade struct {
 	Wish string // tells this upgrade from others, also from earlier ones to the same program
 	Say  func(text string)
 
+	gate    *gate
 	servers []server
 	before  map[server]upgrade.Record // the last upgrade of those that answered when this one began
 }
@@ -124,7 +125,8 @@ func (u *Upgrade) Run(ctx context.Context) (did Result, err error) {
 		return did, err
 	}
 	if u.Save != nil {
-		if err := u.patiently(ctx, "the site is not saved yet", beginWithin, u.save); err != nil {
+		save := func() error { return u.patiently(ctx, "the site is not saved yet", beginWithin, u.save) }
+		if err := u.gate.pass(ctx, save); err != nil {
 			return did, err
 		}
 	}
@@ -219,6 +221,9 @@ func (u *Upgrade) save(ctx context.Context) error {
 	if u.begun(ctx) {
 		return nil
 	}
+	if err := u.gate.check(ctx); err != nil {
+		return err
+	}
 	for _, s := range u.servers {
 		switch now, err := u.ask(ctx, s); {
 		case err != nil:
@@ -268,9 +273,11 @@ func (u *Upgrade) patiently(ctx context.Context, name string, within time.Durati
 // one upgrades one box and returns when it is healthy.
 func (u *Upgrade) one(ctx context.Context, s server) error {
 	already := false
-	if err := u.patiently(ctx, s.name, beginWithin, func(ctx context.Context) (err error) {
-		already, err = u.begin(ctx, s)
-		return err
+	if err := u.gate.pass(ctx, func() error {
+		return u.patiently(ctx, s.name, beginWithin, func(ctx context.Context) (err error) {
+			already, err = u.begin(ctx, s)
+			return err
+		})
 	}); err != nil {
 		return err
 	}
@@ -317,6 +324,9 @@ func (u *Upgrade) begin(ctx context.Context, s server) (already bool, err error)
 		}
 	}
 	if err := u.triedElsewhere(ctx); err != nil {
+		return false, err
+	}
+	if err := u.gate.check(ctx); err != nil {
 		return false, err
 	}
 	return false, u.call(ctx, http.MethodPost, s.path+"?sum="+sum+"&wish="+url.QueryEscape(u.Wish), nil, &now)

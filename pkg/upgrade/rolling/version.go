@@ -139,9 +139,12 @@ func (v *ClusterVersion) restored(boxes []string) bool {
 func (v *ClusterVersion) set(is, text string) (changed bool) {
 	changed = v.Status.ObservedGeneration != v.Generation
 	v.Status.ObservedGeneration = v.Generation
-	reason := map[string]string{Ready: "Upgraded", Reconciling: "Upgrading", Stalled: "Failed", hubLost: hubLost}[is]
-	if is == hubLost {
+	reason := map[string]string{Ready: "Upgraded", Reconciling: "Upgrading", Stalled: "Failed", hubLost: hubLost, Postponed: Postponed}[is]
+	switch is {
+	case hubLost:
 		is = Stalled
+	case Postponed:
+		is = Reconciling
 	}
 	for _, c := range []string{Ready, Reconciling, Stalled} {
 		status := metav1.ConditionFalse
