@@ -54,8 +54,10 @@ type Manifest struct {
 type Reader interface {
 	// Serves reports whether a reference names the hub itself or a listed upstream. It calls no registry.
 	Serves(ctx context.Context, reference string) (bool, error)
+	// Hosts reports whether a reference names the hub itself, so that a node cannot pull it from anywhere else.
+	Hosts(reference string) bool
 	// Resolve returns the manifest that a reference names now; a digest in the reference wins over its tag. An upstream
-	// is asked every time for a tag. The result is safe from collection for an hour, so that a release can name it.
+	// is asked every time for a tag. The result is safe from collection for Grace, so that a release can name it.
 	Resolve(ctx context.Context, reference string) (ocispec.Descriptor, error)
 	// Manifest returns a manifest of the reference's repository.
 	Manifest(ctx context.Context, reference string, d digest.Digest) (Manifest, error)
