@@ -46,7 +46,7 @@ type RolloutSpec struct {
 	Halt HaltRule `json:"halt,omitempty"`
 	// ProgressDeadline is how long a site may take to become healthy.
 	ProgressDeadline *metav1.Duration `json:"progressDeadline,omitempty"`
-	// Hold stops new sites from being told; those that were go on. The hub sets it when it halts a rollout; taking it away resumes.
+	// Hold keeps the release from every site that has not activated it. The hub sets it when it halts a rollout; taking it away resumes.
 	Hold bool `json:"hold,omitempty"`
 	// Promote is how many waves a person has let pass, whatever they wait for.
 	// +kubebuilder:validation:Minimum=0
@@ -55,6 +55,9 @@ type RolloutSpec struct {
 	// Undo is the release that all sites of this rollout go back to, at once.
 	// +kubebuilder:validation:MaxLength=253
 	Undo string `json:"undo,omitempty"`
+	// Override lets sites activate the release outside their windows, in freezes, and despite their own holds. Waves
+	// still apply. Setting it takes the admin role and a reason.
+	Override bool `json:"override,omitempty"`
 	// Reason is why somebody changed hold, promote or undo last.
 	// +kubebuilder:validation:MaxLength=1024
 	Reason string `json:"reason,omitempty"`
@@ -172,6 +175,15 @@ type SiteCounts struct {
 	// Unreachable are away and not known to have settled.
 	// +optional
 	Unreachable int `json:"unreachable"`
+	// Staging are downloading the release while the previous one runs.
+	// +optional
+	Staging int `json:"staging"`
+	// Staged have the release on their nodes and wait for their window or their turn.
+	// +optional
+	Staged int `json:"staged"`
+	// Postponed are not waited for: they are on hold, or have no window within a week.
+	// +optional
+	Postponed int `json:"postponed"`
 }
 
 // WaveStatus tells how far a wave is.
@@ -246,6 +258,15 @@ type CohortList struct {
 	metav1.ListMeta `json:"metadata,omitempty"`
 	Items           []Cohort `json:"items"`
 }
+
+// LabelDeclared marks a Window that the fleet repository declares. Only a push changes such a window.
+const LabelDeclared = "fleet.atoll.dev/declared"
+
+// The values of WindowSpec.Kind.
+const (
+	KindWindow = "Window"
+	KindFreeze = "Freeze"
+)
 
 // Window says when sites may change, in their own time; or, as a freeze, when they may not.
 // +kubebuilder:object:root=true

@@ -28,7 +28,7 @@ type Site struct {
 type SiteSpec struct {
 	// Variables are filled into the objects of apps by the site: strings, whole numbers, booleans.
 	Variables map[string]Value `json:"variables,omitempty"`
-	// TimeZone is the site's own, in IANA's form: America/Chicago.
+	// TimeZone is the site's own, in IANA's form: America/Chicago. Windows apply in UTC to a site without one.
 	TimeZone string `json:"timeZone,omitempty"`
 	// Network describes the site's line to the hub.
 	Network NetworkProfile `json:"network,omitempty"`
@@ -102,6 +102,21 @@ type SiteStatus struct {
 	Nodes []SiteNode `json:"nodes,omitempty"`
 	// Uplink says in words how the site's way to the hub is.
 	Uplink string `json:"uplink,omitempty"`
+	// Hold is set while the site postpones changes with atoll hold.
+	Hold *SiteHold `json:"hold,omitempty"`
+	// ActivatedAt is when an app last stopped staging or waiting, by the hub's clock. Progress deadlines count from then.
+	ActivatedAt *metav1.Time `json:"activatedAt,omitempty"`
+}
+
+// SiteHold is a site's own request to postpone changes.
+// +k8s:openapi-gen=true
+type SiteHold struct {
+	// Reason is what the person at the site gave.
+	Reason string `json:"reason,omitempty"`
+	// Since is when the hold began.
+	Since *metav1.Time `json:"since,omitempty"`
+	// Until is when the hold ends. Without it, the hold lasts until atoll resume.
+	Until *metav1.Time `json:"until,omitempty"`
 }
 
 // SiteNode is one box of a site.
@@ -129,6 +144,8 @@ type SiteNode struct {
 	Kubelet string `json:"kubelet,omitempty"`
 	// Atoll is the version of atoll on this node.
 	Atoll string `json:"atoll,omitempty"`
+	// Arch is the node's CPU architecture, as amd64. Older sites do not report it.
+	Arch string `json:"arch,omitempty"`
 }
 
 // ReadyNodes counts the boxes that are ready.
@@ -155,6 +172,10 @@ type AppCounts struct {
 	RolledBack int `json:"rolledBack,omitempty"`
 	// Pending are changing, or were not heard of.
 	Pending int `json:"pending,omitempty"`
+	// Staging are those of a site's pending apps whose new version is being downloaded.
+	Staging int `json:"staging,omitempty"`
+	// Staged are those of a site's pending apps whose new version waits for its activation.
+	Staged int `json:"staged,omitempty"`
 }
 
 // SiteResource is the name of the resource, for errors of the API.
@@ -231,6 +252,7 @@ func (SiteList) OpenAPIModelName() string       { return modelPrefix + "SiteList
 func (SiteSpec) OpenAPIModelName() string       { return modelPrefix + "SiteSpec" }
 func (SiteStatus) OpenAPIModelName() string     { return modelPrefix + "SiteStatus" }
 func (SiteNode) OpenAPIModelName() string       { return modelPrefix + "SiteNode" }
+func (SiteHold) OpenAPIModelName() string       { return modelPrefix + "SiteHold" }
 func (NetworkProfile) OpenAPIModelName() string { return modelPrefix + "NetworkProfile" }
 func (AppCounts) OpenAPIModelName() string      { return modelPrefix + "AppCounts" }
 func (Value) OpenAPIModelName() string          { return modelPrefix + "Value" }

@@ -38,8 +38,8 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: App is one directory of a source with targets. The hub writes it
-          with every accepted commit.
+        description: App is one directory of a source with targets. The hub writes
+          it with every accepted commit.
         properties:
           apiVersion:
             description: |-
@@ -202,6 +202,14 @@ spec:
                   rolledBack:
                     description: 'RolledBack are those of the failed ones that went
                       back by themselves: the last good release runs, and is well.'
+                    type: integer
+                  staged:
+                    description: Staged are those of a site's pending apps whose new
+                      version waits for its activation.
+                    type: integer
+                  staging:
+                    description: Staging are those of a site's pending apps whose
+                      new version is being downloaded.
                     type: integer
                   total:
                     description: Total is how many there are in all.

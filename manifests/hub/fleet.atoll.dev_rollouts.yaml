@@ -102,8 +102,13 @@ spec:
                     type: integer
                 type: object
               hold:
-                description: Hold stops new sites from being told; those that were
-                  go on. The hub sets it when it halts a rollout; taking it away resumes.
+                description: Hold keeps the release from every site that has not activated
+                  it. The hub sets it when it halts a rollout; taking it away resumes.
+                type: boolean
+              override:
+                description: |-
+                  Override lets sites activate the release outside their windows, in freezes, and despite their own holds. Waves
+                  still apply. Setting it takes the admin role and a reason.
                 type: boolean
               progressDeadline:
                 description: ProgressDeadline is how long a site may take to become
@@ -260,11 +265,23 @@ spec:
                   healthy:
                     description: Healthy run the release and are well.
                     type: integer
+                  postponed:
+                    description: 'Postponed are not waited for: they are on hold,
+                      or have no window within a week.'
+                    type: integer
                   rolledBack:
                     description: RolledBack have gone back by themselves.
                     type: integer
                   sites:
                     description: Sites is how many there are in all.
+                    type: integer
+                  staged:
+                    description: Staged have the release on their nodes and wait for
+                      their window or their turn.
+                    type: integer
+                  staging:
+                    description: Staging are downloading the release while the previous
+                      one runs.
                     type: integer
                   unreachable:
                     description: Unreachable are away and not known to have settled.
@@ -300,11 +317,23 @@ spec:
                   healthy:
                     description: Healthy run the release and are well.
                     type: integer
+                  postponed:
+                    description: 'Postponed are not waited for: they are on hold,
+                      or have no window within a week.'
+                    type: integer
                   rolledBack:
                     description: RolledBack have gone back by themselves.
                     type: integer
                   sites:
                     description: Sites is how many there are in all.
+                    type: integer
+                  staged:
+                    description: Staged have the release on their nodes and wait for
+                      their window or their turn.
+                    type: integer
+                  staging:
+                    description: Staging are downloading the release while the previous
+                      one runs.
                     type: integer
                   unreachable:
                     description: Unreachable are away and not known to have settled.
@@ -344,14 +373,27 @@ spec:
                     name:
                       description: Name of the wave.
                       type: string
+                    postponed:
+                      description: 'Postponed are not waited for: they are on hold,
+                        or have no window within a week.'
+                      type: integer
                     rolledBack:
                       description: RolledBack have gone back by themselves.
                       type: integer
                     sites:
                       description: Sites is how many there are in all.
                       type: integer
+                    staged:
+                      description: Staged have the release on their nodes and wait
+                        for their window or their turn.
+                      type: integer
+                    staging:
+                      description: Staging are downloading the release while the previous
+                        one runs.
+                      type: integer
                     startedAt:
-                      description: StartedAt is when its first site was assigned the release.
+                      description: StartedAt is when its first site was assigned the
+                        release.
                       format: date-time
                       type: string
                     unreachable:

@@ -20,6 +20,7 @@ func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenA
 		api.AppState{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_AppState(ref),
 		api.NetworkProfile{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
 		api.Site{}.OpenAPIModelName():           schema_atollhq_atoll_fleet_api_Site(ref),
+		api.SiteHold{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteHold(ref),
 		api.SiteList{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteList(ref),
 		api.SiteNode{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteNode(ref),
 		api.SiteSpec{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteSpec(ref),
@@ -66,6 +67,20 @@ func schema_atollhq_atoll_fleet_api_AppCounts(ref common.ReferenceCallback) comm
 					"pending": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Pending are changing, or were not heard of.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"staging": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Staging are those of a site's pending apps whose new version is being downloaded.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"staged": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Staged are those of a site's pending apps whose new version waits for its activation.",
 							Type:        []string{"integer"},
 							Format:      "int32",
 						},
@@ -319,6 +334,40 @@ func schema_atollhq_atoll_fleet_api_Site(ref common.ReferenceCallback) common.Op
 	}
 }
 
+func schema_atollhq_atoll_fleet_api_SiteHold(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteHold is a site's own request to postpone changes.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"reason": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Reason is what the person at the site gave.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"since": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Since is when the hold began.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+					"until": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Until is when the hold ends. Without it, the hold lasts until atoll resume.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+			},
+		},
+		Dependencies: []string{
+			metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
 func schema_atollhq_atoll_fleet_api_SiteList(ref common.ReferenceCallback) common.OpenAPIDefinition {
 	return common.OpenAPIDefinition{
 		Schema: spec.Schema{
@@ -453,6 +502,13 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 							Format:      "",
 						},
 					},
+					"arch": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Arch is the node's CPU architecture, as amd64. Older sites do not report it.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
 				},
 				Required: []string{"name", "ready"},
 			},
@@ -485,7 +541,7 @@ func schema_atollhq_atoll_fleet_api_SiteSpec(ref common.ReferenceCallback) commo
 					},
 					"timeZone": {
 						SchemaProps: spec.SchemaProps{
-							Description: "TimeZone is the site's own, in IANA's form: America/Chicago.",
+							Description: "TimeZone is the site's own, in IANA's form: America/Chicago. Windows apply in UTC to a site without one.",
 							Type:        []string{"string"},
 							Format:      "",
 						},
@@ -670,11 +726,23 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Format:      "",
 						},
 					},
+					"hold": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Hold is set while the site postpones changes with atoll hold.",
+							Ref:         ref(api.SiteHold{}.OpenAPIModelName()),
+						},
+					},
+					"activatedAt": {
+						SchemaProps: spec.SchemaProps{
+							Description: "ActivatedAt is when an app last stopped staging or waiting, by the hub's clock. Progress deadlines count from then.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
 				},
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 

@@ -16,6 +16,7 @@ type Assignment struct {
 	Release   string
 	Overrides map[string]string // by app; the release "" means that the site does not get the app yet
 	Given     sites.Times       // see sites.Assignment.Given
+	Terms     *sites.Terms      // nil leaves them as they are
 }
 
 // AssignmentOf returns a site's current assignment.

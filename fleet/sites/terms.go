@@ -1,0 +1,87 @@
+package sites
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// Terms say when a site may activate its assignment. The zero value means as soon as it is staged.
+type Terms struct {
+	Schedule *wire.Schedule  `json:"schedule,omitempty"`
+	Gates    map[string]Gate `json:"gates,omitempty"` // by app, until the site has activated it
+}
+
+// Gate is what the hub has decided about an app that a site has not activated.
+type Gate struct {
+	Activation wire.Activation `json:"activation,omitempty"`
+	// Running is the bundle that the site ran when the gate was set. Another one shows that the site has moved on.
+	Running wire.Digest `json:"running,omitempty"`
+	// Back means that the assignment comes from an undo or from the revert of a halt.
+	Back bool `json:"back,omitempty"`
+}
+
+// IsZero reports whether the terms restrict nothing.
+func (t Terms) IsZero() bool { return t.Schedule == nil && len(t.Gates) == 0 }
+
+// Equal reports whether two terms are the same.
+func (t Terms) Equal(o Terms) bool {
+	return maps.Equal(t.Gates, o.Gates) && (t.Schedule == o.Schedule || reflect.DeepEqual(t.Schedule, o.Schedule))
+}
+
+// addTo puts the terms into a desired state that already has its apps.
+func (t Terms) addTo(d *wire.Desired) {
+	d.Schedule = t.Schedule
+	for app, gate := range t.Gates {
+		switch i := slices.IndexFunc(d.Apps, func(a wire.App) bool { return a.Name == app }); {
+		case gate.Activation == wire.ActivateInWindow:
+		case i >= 0:
+			d.Apps[i].Activation = gate.Activation
+		case d.Removals == nil:
+			d.Removals = map[string]wire.Activation{app: gate.Activation}
+		default:
+			d.Removals[app] = gate.Activation
+		}
+	}
+}
+
+// noteWaits counts the apps that a site has not activated into st.Apps. before are the counts prior to this report.
+func noteWaits(st *api.SiteStatus, before api.AppCounts, apps []wire.AppStatus, now time.Time) {
+	st.Apps.Staging, st.Apps.Staged = 0, 0
+	for i := range apps {
+		switch a := &apps[i]; {
+		case a.State == wire.StateFailed || a.Wait.Reason == "":
+		case a.Wait.Staged():
+			st.Apps.Staged++
+		default:
+			st.Apps.Staging++
+		}
+	}
+	if st.Apps.Staging+st.Apps.Staged < before.Staging+before.Staged {
+		st.ActivatedAt = &metav1.Time{Time: now.UTC().Truncate(time.Second)}
+	}
+}
+
+// noteHold records the hold in a report. A site's clock may be wrong, so the hold begins when the hub first hears of it.
+func noteHold(st *api.SiteStatus, hold *wire.Hold, now time.Time) {
+	if hold == nil {
+		st.Hold = nil
+		return
+	}
+	next := &api.SiteHold{Reason: hold.Reason, Since: &metav1.Time{Time: now.UTC().Truncate(time.Second)}}
+	if st.Hold != nil {
+		next.Since = st.Hold.Since
+	}
+	if !hold.Until.IsZero() {
+		next.Until = &metav1.Time{Time: hold.Until.UTC().Truncate(time.Second)}
+	}
+	if old := st.Hold; old == nil || old.Reason != next.Reason || !old.Until.Equal(next.Until) {
+		st.Hold = next
+	}
+}
