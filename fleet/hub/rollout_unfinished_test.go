@@ -170,6 +170,9 @@ func TestAPushAfterARestoreGoesInWaves(t *testing.T) {
 	forget(t, `UPDATE sites SET status = json_set(status, '$.generation', 1000000000000000000, '$.phase', 'Revoked') WHERE name = 'back-stolen'`)
 	<-time.After(time.Second) // numbers follow the time
 	forget(t, `UPDATE site_desired SET generation = generation - 1 WHERE site IN (SELECT id FROM sites WHERE name LIKE 'back-%')`)
+	forget(t, `BEGIN IMMEDIATE; -- the hub reads rows again that have a new version
+		UPDATE sites SET version = id + (SELECT value FROM counters WHERE name = 'version') WHERE name LIKE 'back-%';
+		UPDATE counters SET value = value + (SELECT max(id) FROM sites) WHERE name = 'version'; COMMIT`)
 
 	c.commit("words", map[string]string{"README.md": "words about a backup"})
 	out := c.git("push", "hub", "main")

@@ -27,6 +27,7 @@ type database struct {
 
 	rowStmts sync.Map   // *sql.Stmt on read, by query
 	vectors  *lru.Cache // []vectorApp by digest: they never change
+	records  recordCache
 
 	// Of the goroutine that writes, alone:
 	conn  *sql.Conn            // to SQLite
@@ -35,12 +36,14 @@ type database struct {
 
 func openDatabase(ctx context.Context, cfg Config) (*database, error) {
 	d := &database{postgres: cfg.Postgres, stmts: map[string]*sql.Stmt{}, vectors: lru.New(mostVectors)}
+	d.records.byName = map[string]*record{}
 	var err error
 	if cfg.Postgres != "" {
 		if d.read, err = sql.Open("pgx", cfg.Postgres); err != nil {
 			return nil, remedy.Wrap(fmt.Errorf("open the database of sites: %w", err), "write it as postgres://user:password@host:5432/database")
 		}
 		d.read.SetMaxOpenConns(8)
+		d.read.SetMaxIdleConns(8) // or every burst of requests would open new connections
 		d.write = d.read
 	} else {
 		// What is sorted and taken back stays in memory: the hub's image has no folder for temporary files. Caches are small: each of five
@@ -109,17 +112,37 @@ func (d *database) row(ctx context.Context, query string, args ...any) scanner {
 	if d.postgres != "" {
 		return d.read.QueryRowContext(ctx, d.q(query), args...)
 	}
+	s, err := d.prepared(ctx, query)
+	if err != nil {
+		return failedRow{err}
+	}
+	return s.QueryRowContext(ctx, args...)
+}
+
+// rows is row for a few hundred rows at most.
+func (d *database) rows(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	if d.postgres != "" {
+		return d.query(ctx, query, args...)
+	}
+	s, err := d.prepared(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	return s.QueryContext(brief(ctx), args...)
+}
+
+func (d *database) prepared(ctx context.Context, query string) (*sql.Stmt, error) {
 	kept, ok := d.rowStmts.Load(query)
 	if !ok {
 		s, err := d.read.PrepareContext(ctx, query)
 		if err != nil {
-			return failedRow{err}
+			return nil, err
 		}
 		if kept, ok = d.rowStmts.LoadOrStore(query, s); ok {
 			_ = s.Close()
 		}
 	}
-	return kept.(*sql.Stmt).QueryRowContext(ctx, args...)
+	return kept.(*sql.Stmt), nil
 }
 
 // brief is the context of a statement that takes SQLite microseconds. To watch for a cancel would take longer, with goroutines of its own.
@@ -130,6 +153,10 @@ type tx struct {
 	conn    *sql.Conn
 	db      *database
 	touched bool // sites changed: watchers have something to read
+
+	lastVersion int64                  // 0 until lockSites
+	queued      []statement            // run before the commit
+	vectors     map[string][]vectorApp // that are queued, by digest
 }
 
 // prepared returns a statement that SQLite has parsed already, which takes longer than to run it. pgx does this by itself.
@@ -187,22 +214,40 @@ type failedRow struct{ err error }
 
 func (f failedRow) Scan(...any) error { return f.err }
 
-// next counts a counter up. With several processes its row is locked until the commit, which makes versions follow the order of commits.
+// next counts a counter up. With several processes its row is locked until the commit.
 func (t *tx) next(ctx context.Context, counter string) (n int64, err error) {
 	err = t.row(ctx, `UPDATE counters SET value = value + 1 WHERE name = ? RETURNING value`, counter).Scan(&n)
 	return n, err
 }
 
-// version takes the next resource version for a change of a site.
-func (t *tx) version(ctx context.Context) (int64, error) {
-	t.touched = true
-	return t.next(ctx, "version")
+// lockSites locks the version counter until the commit. Every change of a site takes this lock first, so that versions
+// follow the order of commits, and replicas that lock rows in different orders cannot deadlock.
+func (t *tx) lockSites(ctx context.Context) error {
+	if t.lastVersion != 0 {
+		return nil
+	}
+	query := selectVersion
+	if t.db.postgres != "" {
+		query += ` FOR UPDATE`
+	}
+	return t.row(ctx, query).Scan(&t.lastVersion)
 }
 
-// job is a change that waits for its transaction.
+// version takes the next resource version for a change of a site.
+func (t *tx) version(ctx context.Context) (int64, error) {
+	if err := t.lockSites(ctx); err != nil {
+		return 0, err
+	}
+	t.touched = true
+	t.lastVersion++
+	return t.lastVersion, nil
+}
+
+// job is a change that waits for its transaction. It has either do or edit.
 type job struct {
 	ctx  context.Context //nolint:containedctx // of the caller, who waits
 	do   func(ctx context.Context, t *tx) error
+	edit *edit
 	done chan error
 }
 
@@ -212,7 +257,11 @@ var errClosed = errors.New("the database of sites is closed")
 // change runs do inside a transaction and returns after the commit. Others' changes may be in the same transaction; an error of do takes
 // only its own back.
 func (s *Store) change(ctx context.Context, do func(ctx context.Context, t *tx) error) error {
-	j := &job{ctx: ctx, do: do, done: make(chan error, 1)}
+	return s.submit(ctx, &job{do: do})
+}
+
+func (s *Store) submit(ctx context.Context, j *job) error {
+	j.ctx, j.done = ctx, make(chan error, 1)
 	select {
 	case s.jobs <- j:
 	case <-ctx.Done():
@@ -326,16 +375,17 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 		return false, fmt.Errorf("begin: %w", err)
 	}
 	defer func() { release(err) }()
-	t := &tx{conn: raw, db: s.db}
+	t := &tx{conn: raw, db: s.db, vectors: map[string][]vectorApp{}}
 	for i, j := range batch {
-		if j.ctx.Err() != nil {
-			results[i] = j.ctx.Err()
+		if results[i] = j.ctx.Err(); results[i] != nil || j.do == nil {
 			continue
 		}
+		lastVersion, touched := t.lastVersion, t.touched
 		if _, err := t.exec(ctx, "SAVEPOINT change"); err != nil {
 			return false, err
 		}
 		if results[i] = j.do(ctx, t); results[i] != nil {
+			t.lastVersion, t.touched = lastVersion, touched // the rollback also releases a lock that the job took
 			if _, err := t.exec(ctx, "ROLLBACK TO SAVEPOINT change"); err != nil {
 				return false, err
 			}
@@ -344,13 +394,24 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 			return false, err
 		}
 	}
+	records, err := t.runEdits(ctx, batch, results)
+	if err != nil {
+		return false, err
+	}
+	if t.touched {
+		t.queue(`UPDATE counters SET value = ? WHERE name = 'version'`, t.lastVersion)
+	}
 	if t.touched && s.db.postgres != "" {
-		if _, err := raw.ExecContext(ctx, "NOTIFY "+channelOfChanges); err != nil {
-			return false, err
-		}
+		t.queue("NOTIFY " + channelOfChanges)
+	}
+	if err := t.flush(ctx); err != nil {
+		return false, err
 	}
 	if _, err := raw.ExecContext(ctx, "COMMIT"); err != nil {
 		return false, fmt.Errorf("commit: %w", err)
+	}
+	for _, r := range records {
+		s.db.records.put(r)
 	}
 	return t.touched, nil
 }

@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"database/sql"
@@ -8,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
+	"unique"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -47,35 +50,98 @@ type variables map[string]map[string]any // app, name, value
 // unfit stands among the variables where an app would, and holds what wire.App.Unfit says, by app. It is the first key, and no app is called so.
 const unfit = ""
 
-// split takes an assignment apart into what sites share and what is the site's own.
-func split(apps []wire.App) (vector, own []byte, digest [sha256.Size]byte, err error) {
-	sorted := slices.Clone(apps)
-	slices.SortFunc(sorted, func(a, b wire.App) int {
-		if a.Name < b.Name {
-			return -1
+// decodeVariables reads the column variables. Apps with equal values share one map, which saves most of the decoding.
+func decodeVariables(text string) (variables, error) {
+	var raw map[string]json.RawMessage
+	if err := decodeOptional(text, &raw); err != nil {
+		return nil, err
+	}
+	all, distinct := make(variables, len(raw)), map[string]map[string]any{}
+	for app, encoded := range raw {
+		values, known := distinct[string(encoded)]
+		if !known {
+			var decoded map[string]any
+			if err := wire.Unmarshal(encoded, &decoded); err != nil {
+				return nil, err
+			}
+			values, distinct[string(encoded)] = decoded, decoded
 		}
-		return 1
-	})
-	shared, mine := make([]vectorApp, 0, len(sorted)), variables{}
-	for _, a := range sorted {
-		shared = append(shared, vectorApp{a.Name, a.Bundle, a.Size})
-		if len(a.Variables) > 0 {
-			mine[a.Name] = a.Variables
+		all[app] = values
+	}
+	return all, nil
+}
+
+// desiredRow is a site's row in site_desired; zero when there is none.
+type desiredRow struct {
+	generation, issued int64
+	release, commit    string
+	vector             string // its SHA-256, not in hexadecimal
+	// JSON:
+	own, apart, given, terms string
+}
+
+func (r *desiredRow) exists() bool { return r.vector != "" }
+
+const desiredColumns = `generation, issued, release, source_commit, vector, variables, apart, given, terms`
+
+func scanDesired(row scanner) (r desiredRow, err error) {
+	err = row.Scan(&r.generation, &r.issued, &r.release, &r.commit, &r.vector, &r.own, &r.apart, &r.given, &r.terms)
+	return r, err
+}
+
+func (t *tx) saveDesired(site int64, r desiredRow) {
+	t.queue(`INSERT INTO site_desired (site, `+desiredColumns+`) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+		ON CONFLICT (site) DO UPDATE SET generation = excluded.generation, issued = excluded.issued, release = excluded.release,
+		source_commit = excluded.source_commit, vector = excluded.vector, variables = excluded.variables, apart = excluded.apart,
+		given = excluded.given, terms = excluded.terms`,
+		site, r.generation, r.issued, r.release, r.commit, []byte(r.vector), r.own, r.apart, r.given, r.terms)
+}
+
+// encodedVector is what sites share of an assignment.
+type encodedVector struct {
+	apps         []vectorApp
+	text, digest string
+}
+
+// newDesiredRow encodes an assignment, all but its generation and time. The vector of the site before, which may be nil,
+// is returned again if it fits, as it mostly does.
+func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector *encodedVector, err error) {
+	shared, mine := make([]vectorApp, 0, len(a.Apps)), variables{}
+	for _, app := range a.Apps {
+		shared = append(shared, vectorApp{app.Name, app.Bundle, app.Size})
+		if len(app.Variables) > 0 {
+			mine[app.Name] = app.Variables
 		}
-		if a.Unfit != "" {
+		if app.Unfit != "" {
 			if mine[unfit] == nil {
 				mine[unfit] = map[string]any{}
 			}
-			mine[unfit][a.Name] = a.Unfit
+			mine[unfit][app.Name] = app.Unfit
 		}
 	}
-	if vector, err = json.Marshal(shared); err != nil {
-		return nil, nil, digest, err
+	slices.SortFunc(shared, func(a, b vectorApp) int { return strings.Compare(a.Name, b.Name) })
+	if vector = before; vector == nil || !slices.Equal(vector.apps, shared) {
+		text, err := json.Marshal(shared)
+		if err != nil {
+			return row, nil, err
+		}
+		digest := sha256.Sum256(text)
+		vector = &encodedVector{shared, string(text), string(digest[:])}
 	}
-	if own, err = json.Marshal(mine); err != nil {
-		return nil, nil, digest, err
+	own, err := json.Marshal(mine)
+	if err != nil {
+		return row, nil, err
 	}
-	return vector, own, sha256.Sum256(vector), nil
+	row = desiredRow{release: a.Release, commit: a.Commit, vector: vector.digest, own: string(own)}
+	if a.Given != nil {
+		given, err := json.Marshal(a.Given)
+		if err != nil {
+			return row, nil, err
+		}
+		row.given = string(given)
+	}
+	row.apart, err = apartText(a.Apart)
+	return row, vector, err
 }
 
 // assignAtOnce is how many sites one change of the database gives their assignments.
@@ -85,22 +151,24 @@ const assignAtOnce = 250
 // it is at the new release without having to do anything. Sites that do not exist any more are passed over.
 func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, error) {
 	var told []Told
+	var vector *encodedVector
 	for part := range slices.Chunk(assignments, assignAtOnce) {
-		var now []Told
-		err := s.change(ctx, func(ctx context.Context, t *tx) error {
-			now = now[:0]
-			known := map[[sha256.Size]byte]bool{}
-			for _, a := range part {
-				generation, changed, err := t.assign(ctx, a, s.now(), known)
-				if err != nil && !errors.Is(err, ErrNotFound) {
-					return fmt.Errorf("site %s: %w", a.Site, err)
-				}
-				if changed {
-					now = append(now, Told{a.Site, generation})
-				}
+		names, rows, vectors := make([]string, len(part)), make([]desiredRow, len(part)), make([]*encodedVector, len(part))
+		for i, a := range part { // outside the transaction, for which reports wait
+			var err error
+			if rows[i], vector, err = newDesiredRow(a, vector); err != nil {
+				return told, fmt.Errorf("tell sites what to run: site %s: %w", a.Site, err)
 			}
-			return nil
-		})
+			names[i], vectors[i] = a.Site, vector
+		}
+		var now []Told
+		err := s.edit(ctx, edit{names, true, func(ctx context.Context, t *tx, i int, d *draft) error {
+			changed, err := t.assign(ctx, d, rows[i], vectors[i], s.now())
+			if changed {
+				now = append(now, Told{names[i], d.desired.generation})
+			}
+			return err
+		}})
 		if err != nil {
 			return told, fmt.Errorf("tell sites what to run: %w", err)
 		}
@@ -109,183 +177,83 @@ func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, e
 	return told, nil
 }
 
-// assign writes one assignment. known are vectors that this transaction has written already.
-func (t *tx) assign(ctx context.Context, a Assignment, now time.Time, known map[[sha256.Size]byte]bool) (generation int64, changed bool, err error) {
-	vector, own, digest, err := split(a.Apps)
-	if err != nil {
-		return 0, false, err
-	}
-	id, err := t.id(ctx, a.Site)
-	if err != nil {
-		return 0, false, err
-	}
-	apart, err := apartText(a.Apart)
-	if err != nil {
-		return 0, false, err
-	}
-	var release, oldOwn, oldApart, given string
-	var oldVector []byte
-	var issued int64
-	err = t.row(ctx, `SELECT generation, release, vector, variables, apart, issued, given FROM site_desired WHERE site = ?`, id).Scan(&generation, &release, &oldVector, &oldOwn, &oldApart, &issued, &given)
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return 0, false, err
-	}
-	changed = errors.Is(err, sql.ErrNoRows) || !slices.Equal(oldVector, digest[:]) || oldOwn != string(own)
-	if !changed && release == a.Release && apart == oldApart {
-		return generation, false, nil
+// assign gives a site one assignment.
+func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encodedVector, now time.Time) (changed bool, err error) {
+	old := d.desired
+	changed = row.vector != old.vector || row.own != old.own || row.terms != old.terms
+	if !changed && row.release == old.release && row.apart == old.apart {
+		return false, nil
 	}
 	// Sites take nothing that was issued before what they have; of the same time, the higher generation counts. So a clock that was set back,
 	// or that of another hub, must not show here.
-	issued = max(issued, now.Unix())
-	if changed {
-		// No number comes twice, also not from a hub that was restored from a backup and has forgotten the last ones that it gave: a site that
-		// holds one of those would take the next for what it has. So they follow the time.
-		generation = max(generation+1, issued)
-		if !known[digest] {
-			if _, err := t.exec(ctx, `INSERT INTO vectors (digest, apps) VALUES (?, ?) ON CONFLICT (digest) DO NOTHING`, digest[:], string(vector)); err != nil {
-				return 0, false, err
-			}
-			known[digest] = true
-		}
-		if a.Given != nil {
-			text, err := json.Marshal(a.Given)
-			if err != nil {
-				return 0, false, err
-			}
-			given = string(text)
-		}
-	}
-	if _, err := t.exec(ctx, `INSERT INTO site_desired (site, generation, release, source_commit, vector, variables, issued, apart, given) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
-		ON CONFLICT (site) DO UPDATE SET generation = excluded.generation, release = excluded.release, source_commit = excluded.source_commit,
-		vector = excluded.vector, variables = excluded.variables, issued = excluded.issued, apart = excluded.apart, given = excluded.given`,
-		id, generation, a.Release, a.Commit, digest[:], string(own), issued, apart, given); err != nil {
-		return 0, false, err
+	row.issued = max(old.issued, now.Unix())
+	if !changed || row.given == "" {
+		row.given = old.given
 	}
 	if !changed { // the same apps under another name: the site may be there already
-		_, err = t.summarize(ctx, id, a.Site, 0, false)
-		return generation, false, err
+		row.generation = old.generation
+		d.desired = row
+		return false, t.summarize(ctx, d, d.apps.statuses(), 0)
 	}
-	return generation, true, t.noteDesired(ctx, id, a.Release, generation)
+	// No number comes twice, also not from a hub that was restored from a backup and has forgotten the last ones that it gave: a site that
+	// holds one of those would take the next for what it has. So they follow the time.
+	row.generation = max(old.generation+1, row.issued)
+	if _, queued := t.vectors[row.vector]; !queued {
+		t.queue(`INSERT INTO vectors (digest, apps) VALUES (?, ?) ON CONFLICT (digest) DO NOTHING`, []byte(row.vector), vector.text)
+		t.vectors[row.vector] = vector.apps
+	}
+	d.desired = row
+	d.site.Status.Desired, d.site.Status.DesiredGeneration = row.release, row.generation
+	return true, nil
 }
 
 // unassign takes back what a site was told, as if it had never been told anything. Its generation goes on counting.
-func (t *tx) unassign(ctx context.Context, id int64) error {
-	n, err := t.exec(ctx, `UPDATE site_desired SET release = '', apart = '', source_commit = '' WHERE site = ?`, id)
-	if err != nil || n == 0 {
-		return err
+func (d *draft) unassign() {
+	if d.desired.exists() {
+		d.desired.release, d.desired.apart, d.desired.commit = "", "", ""
+		d.site.Status.Desired, d.site.Status.DesiredGeneration = "", 0
 	}
-	return t.noteDesired(ctx, id, "", 0)
-}
-
-// noteDesired is the part of summarize that a new assignment changes.
-func (t *tx) noteDesired(ctx context.Context, id int64, release string, generation int64) error {
-	var text string
-	if err := t.row(ctx, `SELECT status FROM sites WHERE id = ?`, id).Scan(&text); err != nil {
-		return err
-	}
-	var st api.SiteStatus
-	if err := json.Unmarshal([]byte(text), &st); err != nil {
-		return fmt.Errorf("its row is damaged: %w", err)
-	}
-	st.Desired, st.DesiredGeneration = release, generation
-	status, err := json.Marshal(st)
-	if err != nil {
-		return err
-	}
-	version, err := t.version(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = t.exec(ctx, `UPDATE sites SET version = ?, status = ? WHERE id = ?`, version, string(status), id)
-	return err
-}
-
-func (t *tx) id(ctx context.Context, site string) (id int64, err error) {
-	err = t.row(ctx, `SELECT id FROM sites WHERE name = ?`, site).Scan(&id)
-	if errors.Is(err, sql.ErrNoRows) {
-		return 0, ErrNotFound
-	}
-	return id, err
 }
 
 // Desired returns what a site is to run. Errors: ErrNotFound, also for a site that has never been told anything.
 func (s *Store) Desired(ctx context.Context, site string) (*wire.Desired, error) {
-	var issued int64
-	var vector []byte
-	var own string
-	d := &wire.Desired{Site: site}
-	err := s.db.row(ctx, `SELECT d.generation, d.release, d.source_commit, d.issued, d.vector, d.variables
-		FROM site_desired d WHERE d.site = (SELECT id FROM sites WHERE name = ?) AND (d.release <> '' OR d.apart <> '')`, site).
-		Scan(&d.Generation, &d.Release, &d.Commit, &issued, &vector, &own)
-	if errors.Is(err, sql.ErrNoRows) {
-		return nil, ErrNotFound
-	}
+	st, err := s.State(ctx, site)
 	if err != nil {
 		return nil, err
 	}
-	d.IssuedAt = time.Unix(issued, 0).UTC()
-	shared, err := s.db.vector(ctx, s.db, vector)
-	if err != nil {
-		return nil, fmt.Errorf("what site %s is to run: %w", site, err)
-	}
-	var mine variables
-	if err := wire.Unmarshal([]byte(own), &mine); err != nil {
-		return nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", site, err)
-	}
-	d.Apps = make([]wire.App, 0, len(shared))
-	for _, a := range shared {
-		why, _ := mine[unfit][a.Name].(string)
-		d.Apps = append(d.Apps, wire.App{Name: a.Name, Bundle: a.Bundle, Size: a.Size, Variables: mine[a.Name], Unfit: why})
-	}
-	return d, nil
+	return st.Desired(ctx)
 }
 
-// DesiredApps returns which bundle each app of each site is to run, and with which values of variables.
+// DesiredApps returns which bundle each app of each site is to run, and with which values of variables. Equal maps may be shared.
 func (s *Store) DesiredApps(ctx context.Context) (digests map[string]map[string]wire.Digest, values map[string]map[string]map[string]any, err error) {
-	vectors := map[string]map[string]wire.Digest{} // by digest; sites with the same one share the map
-	rows, err := s.db.query(ctx, `SELECT digest, apps FROM vectors`)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var digest []byte
-		var text string
-		if err := rows.Scan(&digest, &text); err != nil {
-			return nil, nil, err
-		}
-		var shared []vectorApp
-		if err := json.Unmarshal([]byte(text), &shared); err != nil {
-			return nil, nil, fmt.Errorf("a vector is damaged: %w", err)
-		}
-		apps := make(map[string]wire.Digest, len(shared))
-		for _, a := range shared {
-			apps[a.Name] = a.Bundle
-		}
-		vectors[string(digest)] = apps
-	}
-	if err := rows.Err(); err != nil {
-		return nil, nil, err
-	}
-	desired, err := s.db.query(ctx, `SELECT s.name, d.vector, d.variables FROM site_desired d JOIN sites s ON s.id = d.site`)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer desired.Close()
+	vectors := map[string]map[string]wire.Digest{} // by digest
 	digests, values = map[string]map[string]wire.Digest{}, map[string]map[string]map[string]any{}
-	for desired.Next() {
-		var name, own string
-		var vector []byte
-		if err := desired.Scan(&name, &vector, &own); err != nil {
-			return nil, nil, err
+	err = s.eachRecord(ctx, nil, true, func(r *record) error {
+		name, row := r.site.Name, &r.details.desired
+		if !row.exists() {
+			return nil
 		}
-		var mine variables
-		if err := wire.Unmarshal([]byte(own), &mine); err != nil {
-			return nil, nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", name, err)
+		if vectors[row.vector] == nil {
+			shared, err := s.db.vector(ctx, s.db, row.vector)
+			if err != nil {
+				return err
+			}
+			vectors[row.vector] = make(map[string]wire.Digest, len(shared))
+			for _, a := range shared {
+				vectors[row.vector][a.Name] = a.Bundle
+			}
 		}
-		digests[name], values[name] = vectors[string(vector)], mine
+		mine, err := decodeVariables(row.own)
+		if err != nil {
+			return fmt.Errorf("what site %s is to run: its row is damaged: %w", name, err)
+		}
+		digests[name], values[name] = vectors[row.vector], mine
+		return nil
+	})
+	if err != nil {
+		return nil, nil, err
 	}
-	return digests, values, desired.Err()
+	return digests, values, nil
 }
 
 // Generation returns which generation a site should have; 0 when it has never been told anything. Errors: ErrNotFound.
@@ -325,6 +293,9 @@ func (s *Store) Vectors(ctx context.Context) (map[wire.Digest]int, error) {
 // ForgetVectors removes vectors that no site is to run any more.
 func (s *Store) ForgetVectors(ctx context.Context) error {
 	return s.change(ctx, func(ctx context.Context, t *tx) error {
+		if err := t.lockSites(ctx); err != nil { // another replica may be assigning a vector that is unused so far
+			return err
+		}
 		_, err := t.exec(ctx, `DELETE FROM vectors WHERE digest NOT IN (SELECT vector FROM site_desired)`)
 		return err
 	})
@@ -348,22 +319,29 @@ type Count struct {
 
 // CountApps counts all apps of all sites by state.
 func (s *Store) CountApps(ctx context.Context) ([]Count, error) {
-	rows, err := s.db.query(ctx, `SELECT app, state, count(*) FROM site_apps GROUP BY app, state ORDER BY app, state`)
+	// Sites share equal reports, so counting by handle first saves hashing a name for every site and app.
+	equal := map[unique.Handle[wire.AppStatus]]int{}
+	err := s.eachRecord(ctx, nil, true, func(r *record) error {
+		for _, a := range r.details.apps {
+			equal[a.shared]++
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer rows.Close()
-	var counts []Count
-	for rows.Next() {
-		var c Count
-		var state int
-		if err := rows.Scan(&c.App, &state, &c.Sites); err != nil {
-			return nil, err
-		}
-		c.State = stateOf(state)
-		counts = append(counts, c)
+	sums := map[Count]int{}
+	for a, n := range equal {
+		sums[Count{App: a.Value().Name, State: a.Value().State}] += n
 	}
-	return counts, rows.Err()
+	var counts []Count
+	for c, n := range sums {
+		counts = append(counts, Count{c.App, c.State, n})
+	}
+	slices.SortFunc(counts, func(a, b Count) int {
+		return cmp.Or(strings.Compare(a.App, b.App), slices.Index(stateNumbers, a.State)-slices.Index(stateNumbers, b.State))
+	})
+	return counts, nil
 }
 
 // Progress counts sites by the release that they are to run.

@@ -2,8 +2,11 @@ package sites
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"log/slog"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -46,15 +49,8 @@ type feed struct {
 	seen     int64 // version of the newest event
 	oldest   int64 // changes up to this one are not in ring
 	ring     []Event
-	known    map[string]*api.Site // the sites that are there, without what is long; nobody changes them
+	known    map[string]*api.Site // the sites that are there; nobody changes them
 	watchers map[*Watcher]struct{}
-}
-
-// known returns what the feed remembers of a site: enough to tell what a change changed, and to show the site.
-func known(site *api.Site) *api.Site {
-	short := *site
-	short.ManagedFields, short.Spec.Variables = nil, nil
-	return &short
 }
 
 func newFeed(db *database, log *slog.Logger) *feed {
@@ -67,19 +63,26 @@ func (f *feed) load(ctx context.Context) error {
 		return err
 	}
 	f.oldest = f.seen
-	rows, err := f.db.query(ctx, `SELECT `+siteColumns+` FROM sites WHERE version <= ?`, f.seen)
+	rows, err := f.db.query(ctx, `SELECT id, `+siteColumns+` FROM sites WHERE version <= ?`, f.seen)
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
 	for rows.Next() {
-		site, err := scanSite(rows)
+		r, err := scanRecord(rows)
 		if err != nil {
 			return err
 		}
-		f.known[site.Name] = known(site)
+		f.db.records.put(r)
+		f.known[r.site.Name] = r.site
 	}
 	return rows.Err()
+}
+
+func (f *feed) names() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.AppendSeq(make([]string, 0, len(f.known)), maps.Keys(f.known))
 }
 
 func (f *feed) kick() {
@@ -194,13 +197,14 @@ func (f *feed) read(ctx context.Context, from reader) (int, error) {
 			e.CapabilityChanged = before.Status.AssumedCapability() != e.Site.Status.AssumedCapability()
 		}
 		if e.Deleted {
+			f.db.records.remove(e.Site.Name)
 			if !there { // made and deleted since the last reading
 				f.seen = e.Version
 				continue
 			}
 			delete(f.known, e.Site.Name)
 		} else {
-			f.known[e.Site.Name] = known(e.Site)
+			f.known[e.Site.Name] = e.Site
 		}
 		f.seen = e.Version
 		f.ring = append(f.ring, e)
@@ -219,29 +223,36 @@ func (f *feed) read(ctx context.Context, from reader) (int, error) {
 // changed reads rows with a higher version. Deleted and living sites come from two tables; both are cut at the same version, so that
 // nothing between is skipped when there are more than fit.
 func (f *feed) changed(ctx context.Context, from reader, since int64) ([]Event, error) {
-	rows, err := from.query(ctx, `SELECT name, version, meta, spec, status, '' FROM sites WHERE version > ?
-		UNION ALL SELECT name, version, '', '', '', object FROM gone_sites WHERE version > ? ORDER BY 2 LIMIT ?`, since, since, readAtOnce)
+	rows, err := from.query(ctx, `SELECT id, name, version, meta, spec, status, '' FROM sites WHERE version > ?
+		UNION ALL SELECT 0, name, version, '', '', '', object FROM gone_sites WHERE version > ? ORDER BY 3 LIMIT ?`, since, since, readAtOnce)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	var events []Event
+	var id, version int64
+	var name string
+	var meta, spec, status, object sql.RawBytes
 	for rows.Next() {
-		var name, meta, spec, status, object string
-		var version int64
-		if err := rows.Scan(&name, &version, &meta, &spec, &status, &object); err != nil {
+		if err := rows.Scan(&id, &name, &version, &meta, &spec, &status, &object); err != nil {
 			return nil, err
 		}
-		e := Event{Version: version, Site: &api.Site{}, Deleted: object != ""}
-		for text, into := range map[string]any{meta: &e.Site.ObjectMeta, spec: &e.Site.Spec, status: &e.Site.Status, object: e.Site} {
-			if text == "" {
-				continue
-			}
-			if err := json.Unmarshal([]byte(text), into); err != nil {
+		e := Event{Version: version, Deleted: len(object) > 0}
+		switch cached := f.db.records.get(name, version); {
+		case e.Deleted:
+			e.Site = &api.Site{}
+			if err := json.Unmarshal(object, e.Site); err != nil {
 				return nil, err
 			}
+			e.Site.ResourceVersion = strconv.FormatInt(version, 10)
+		case cached != nil:
+			e.Site = cached.site
+		default:
+			if e.Site, err = decodeSite(name, version, string(meta), string(spec), string(status)); err != nil {
+				return nil, err
+			}
+			f.db.records.put(&record{id: id, version: version, site: e.Site})
 		}
-		e.Site.ResourceVersion = strconv.FormatInt(version, 10)
 		events = append(events, e)
 	}
 	return events, rows.Err()
@@ -327,7 +338,7 @@ func (s *Store) Seen() int64 {
 	return s.feed.seen
 }
 
-// Remembered returns a site as it is in memory: without variables and field managers, and a moment behind the database. Nobody changes it.
+// Remembered returns a site as it is in memory: a moment behind the database. Nobody changes it.
 func (s *Store) Remembered(name string) (*api.Site, bool) {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()

@@ -3,7 +3,6 @@ package sites
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"strings"
 	"time"
 
@@ -12,19 +11,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
-
-// setNodes stores what the boxes of a site say of one another; nothing when they said nothing.
-func (t *tx) setNodes(ctx context.Context, site string, nodes []wire.Node) error {
-	if len(nodes) == 0 {
-		return nil
-	}
-	return t.modify(ctx, site, func(s *api.Site) (bool, error) {
-		before := s.Status
-		takeNodes(&s.Status, nodes)
-		s.Status.Uplink = uplink(&s.Status)
-		return !reflect.DeepEqual(s.Status, before), nil
-	})
-}
 
 func takeNodes(st *api.SiteStatus, nodes []wire.Node) {
 	st.Nodes, st.Servers = make([]api.SiteNode, 0, len(nodes)), 0

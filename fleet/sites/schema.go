@@ -61,10 +61,17 @@ var changes = [][]string{
 	{`ALTER TABLE site_desired ADD COLUMN apart TEXT NOT NULL DEFAULT ''`},
 	// When rollouts brought a site something new: JSON, by rollout, in seconds; empty when none has.
 	{`ALTER TABLE site_desired ADD COLUMN given TEXT NOT NULL DEFAULT ''`},
+	// When a site may activate its assignment, and why an app waits: JSON, empty without windows. Secrets as sealed for a
+	// site. Replicas of version 3 can go on writing until they are restarted.
+	{
+		`ALTER TABLE site_desired ADD COLUMN terms TEXT NOT NULL DEFAULT ''`,
+		`ALTER TABLE site_apps ADD COLUMN wait TEXT NOT NULL DEFAULT ''`,
+		`CREATE TABLE site_secrets (site BIGINT NOT NULL, k %BLOB% NOT NULL, sealed %BLOB% NOT NULL, PRIMARY KEY (site, k)) %ROWS%`,
+	},
 }
 
 // schemaVersion is written into the database; a higher one is a newer atoll's.
-const schemaVersion = 3
+const schemaVersion = 4
 
 func (d *database) migrate(ctx context.Context) error {
 	if _, err := d.write.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS atoll_schema (version BIGINT PRIMARY KEY)`); err != nil {

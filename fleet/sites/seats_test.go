@@ -84,7 +84,9 @@ func TestTablesOfTheVersionBefore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, step := range []string{"ALTER TABLE site_desired DROP COLUMN apart", "ALTER TABLE site_desired DROP COLUMN given", "DELETE FROM atoll_schema", "INSERT INTO atoll_schema (version) VALUES (1)"} {
+	for _, step := range []string{"ALTER TABLE site_desired DROP COLUMN apart", "ALTER TABLE site_desired DROP COLUMN given",
+		"ALTER TABLE site_desired DROP COLUMN terms", "ALTER TABLE site_apps DROP COLUMN wait", "DROP TABLE site_secrets",
+		"DELETE FROM atoll_schema", "INSERT INTO atoll_schema (version) VALUES (1)"} {
 		if _, err := db.Exec(step); err != nil {
 			t.Fatal(err)
 		}

@@ -3,11 +3,8 @@ package sites
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
@@ -20,18 +17,10 @@ import (
 // Connected notes that a site has a session with this hub, and what its hello said. A revoked site stays revoked: its session is about to end.
 // What a shop was told before it was rebuilt is taken back: that may have been halted since.
 func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hello) error {
-	return s.change(ctx, func(ctx context.Context, t *tx) error {
-		id, err := t.id(ctx, site)
-		if err != nil {
-			return err
-		}
-		rebuilt, news, accepted := false, false, hello.Generation
-		err = t.modify(ctx, site, func(o *api.Site) (bool, error) {
-			st := &o.Status
-			if st.Phase == api.PhaseRevoked {
-				return false, nil
-			}
-			before := *st
+	return s.editOne(ctx, site, true, func(ctx context.Context, t *tx, d *draft) error {
+		st, accepted := &d.site.Status, hello.Generation
+		rebuilt, news := false, false
+		if st.Phase != api.PhaseRevoked {
 			// It has enrolled again and comes for the first time since. Boxes that have nothing are new, others go on as they are.
 			if rebuilt = st.Phase == api.PhaseAway && st.Since.Equal(st.EnrolledAt) && st.Generation != 0 && hello.Generation == 0; rebuilt {
 				st.Generation, st.Current = 0, ""
@@ -41,25 +30,18 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			st.Hub, st.Node = hub, hello.Node
 			st.Kubernetes, st.Agent, st.Capability = hello.Versions.Kubernetes, hello.Versions.Atoll, hello.Versions.Capability
 			st.Uplink = uplink(st)
-			return !reflect.DeepEqual(*st, before), nil
-		})
-		if err == nil && rebuilt {
-			return t.unassign(ctx, id)
 		}
-		if err != nil || accepted == 0 {
-			return err
+		if rebuilt {
+			d.unassign()
 		}
-		if news { // what is known of its apps may be of before; then both come with its report
-			apps, err := t.apps(ctx, id)
-			if err != nil {
-				return err
-			}
-			if wire.StatesHash(apps) != hello.States {
-				accepted = 0
-			}
+		if accepted == 0 {
+			return nil
 		}
-		_, err = t.summarize(ctx, id, site, accepted, false)
-		return err
+		apps := d.apps.statuses()
+		if news && wire.StatesHash(apps) != hello.States { // what is known of its apps may be of before; then both come with its report
+			accepted = 0
+		}
+		return t.summarize(ctx, d, apps, accepted)
 	})
 }
 
@@ -81,84 +63,59 @@ func Restored(ctx context.Context, path string) error {
 
 // Disconnected notes that a site's session with this hub has ended.
 func (s *Store) Disconnected(ctx context.Context, site, hub string) error {
-	err := s.Modify(ctx, site, s.leave(hub))
-	if errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	return err
+	return s.editStatus(ctx, []string{site}, func(_ string, st *api.SiteStatus) {
+		if st.Hub == hub { // a site that is with another hub by now is left alone
+			s.leave(st)
+		}
+	})
 }
 
 // DisconnectAll notes that no site has a session with a hub that is gone. It returns how many were noted as connected.
 func (s *Store) DisconnectAll(ctx context.Context, gone func(hub string) bool) (int, error) {
-	type session struct{ site, hub string }
-	var left []session
-	rows, err := s.db.query(ctx, `SELECT name, status FROM sites`)
+	all, err := s.Current(ctx, nil)
 	if err != nil {
 		return 0, err
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var name, text string
-		if err := rows.Scan(&name, &text); err != nil {
-			return 0, err
-		}
-		var st struct{ Hub string }
-		if err := json.Unmarshal([]byte(text), &st); err != nil {
-			return 0, fmt.Errorf("site %s: its row is damaged: %w", name, err)
-		}
-		if st.Hub != "" && gone(st.Hub) {
-			left = append(left, session{name, st.Hub})
+	left := map[string]string{} // hub by site
+	for _, site := range all {
+		if hub := site.Status.Hub; hub != "" && gone(hub) {
+			left[site.Name] = hub
 		}
 	}
-	if err := rows.Err(); err != nil {
+	err = s.editStatus(ctx, slices.Sorted(maps.Keys(left)), func(name string, st *api.SiteStatus) {
+		if st.Hub == left[name] {
+			s.leave(st)
+		}
+	})
+	if err != nil {
 		return 0, err
-	}
-	for some := range slices.Chunk(left, mostPerTransaction) {
-		err := s.change(ctx, func(ctx context.Context, t *tx) error {
-			for _, one := range some {
-				if err := t.modify(ctx, one.site, s.leave(one.hub)); err != nil && !errors.Is(err, ErrNotFound) {
-					return err
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			return 0, err
-		}
 	}
 	return len(left), nil
 }
 
-// leave notes the end of a site's session with a hub. A site that is with another hub by now is left alone.
-func (s *Store) leave(hub string) func(o *api.Site) (bool, error) {
-	return func(o *api.Site) (bool, error) {
-		if o.Status.Hub != hub {
-			return false, nil
-		}
-		o.Status.Hub = ""
-		if o.Status.Phase == api.PhaseConnected {
-			s.setPhase(&o.Status, api.PhaseAway)
-		}
-		o.Status.Uplink = uplink(&o.Status)
-		return true, nil
+// leave notes the end of a site's session with a hub.
+func (s *Store) leave(st *api.SiteStatus) {
+	st.Hub = ""
+	if st.Phase == api.PhaseConnected {
+		s.setPhase(st, api.PhaseAway)
 	}
+	st.Uplink = uplink(st)
 }
 
 // SeenAt writes when sites were last heard of, for many at once.
 func (s *Store) SeenAt(ctx context.Context, seen map[string]time.Time) error {
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(seen)), mostPerTransaction) {
-		err := s.change(ctx, func(ctx context.Context, t *tx) error {
-			for _, name := range names {
-				err := t.modify(ctx, name, func(o *api.Site) (bool, error) {
-					o.Status.LastSeen = &metav1.Time{Time: seen[name].UTC().Truncate(time.Second)}
-					return true, nil
-				})
-				if err != nil && !errors.Is(err, ErrNotFound) {
-					return err
-				}
-			}
+	return s.editStatus(ctx, slices.Sorted(maps.Keys(seen)), func(name string, st *api.SiteStatus) {
+		st.LastSeen = &metav1.Time{Time: seen[name].UTC().Truncate(time.Second)}
+	})
+}
+
+// editStatus changes the status of those of the named sites that exist.
+func (s *Store) editStatus(ctx context.Context, names []string, change func(name string, st *api.SiteStatus)) error {
+	for some := range slices.Chunk(names, mostPerTransaction) {
+		err := s.edit(ctx, edit{names: some, apply: func(_ context.Context, _ *tx, i int, d *draft) error {
+			change(some[i], &d.site.Status)
 			return nil
-		})
+		}})
 		if err != nil {
 			return err
 		}

@@ -32,6 +32,10 @@ func scanSite(row scanner) (*api.Site, error) {
 		}
 		return nil, err
 	}
+	return decodeSite(name, version, meta, spec, status)
+}
+
+func decodeSite(name string, version int64, meta, spec, status string) (*api.Site, error) {
 	site := &api.Site{}
 	if err := errors.Join(json.Unmarshal([]byte(meta), &site.ObjectMeta), json.Unmarshal([]byte(spec), &site.Spec), json.Unmarshal([]byte(status), &site.Status)); err != nil {
 		return nil, fmt.Errorf("site %s: its row is damaged: %w", name, err)
@@ -214,11 +218,10 @@ func (s *Store) Update(ctx context.Context, site *api.Site) (*api.Site, error) {
 }
 
 func (t *tx) get(ctx context.Context, name string) (*api.Site, error) {
-	query := `SELECT ` + siteColumns + ` FROM sites WHERE name = ?`
-	if t.db.postgres != "" {
-		query += ` FOR UPDATE`
+	if err := t.lockSites(ctx); err != nil {
+		return nil, err
 	}
-	return scanSite(t.row(ctx, query, name))
+	return scanSite(t.row(ctx, `SELECT `+siteColumns+` FROM sites WHERE name = ?`, name))
 }
 
 func (t *tx) update(ctx context.Context, old, site *api.Site) error {
@@ -239,20 +242,14 @@ func (t *tx) update(ctx context.Context, old, site *api.Site) error {
 
 // Modify changes a site as it is now. fn tells whether it changed anything; with nothing changed, nothing is written. Errors: ErrNotFound, fn's.
 func (s *Store) Modify(ctx context.Context, name string, fn func(site *api.Site) (changed bool, err error)) error {
-	return s.change(ctx, func(ctx context.Context, t *tx) error { return t.modify(ctx, name, fn) })
-}
-
-func (t *tx) modify(ctx context.Context, name string, fn func(site *api.Site) (changed bool, err error)) error {
-	old, err := t.get(ctx, name)
-	if err != nil {
+	return s.editOne(ctx, name, false, func(_ context.Context, _ *tx, d *draft) error {
+		site := d.site.DeepCopy()
+		changed, err := fn(site)
+		if changed {
+			d.site, d.edited = *site, true
+		}
 		return err
-	}
-	site := old.DeepCopy()
-	changed, err := fn(site)
-	if err != nil || !changed {
-		return err
-	}
-	return t.update(ctx, old, site)
+	})
 }
 
 // Delete removes a site and all that is known of it, and returns its last state. version, when set, must be its version.
@@ -290,6 +287,7 @@ func (t *tx) delete(ctx context.Context, last *api.Site) error {
 	}{
 		{`DELETE FROM site_apps WHERE site = (SELECT id FROM sites WHERE name = ?)`, []any{last.Name}},
 		{`DELETE FROM site_desired WHERE site = (SELECT id FROM sites WHERE name = ?)`, []any{last.Name}},
+		{`DELETE FROM site_secrets WHERE site = (SELECT id FROM sites WHERE name = ?)`, []any{last.Name}},
 		{`DELETE FROM site_labels WHERE name = ?`, []any{last.Name}},
 		{`DELETE FROM objects WHERE kind = 'site' AND name = ? AND body NOT LIKE '%"revoked":"%'`, []any{last.Name}},
 		{`DELETE FROM sites WHERE name = ?`, []any{last.Name}},

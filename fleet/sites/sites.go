@@ -9,6 +9,8 @@
 // Each change of a site takes the next resource version from a counter in the database, in the order of commits. A process learns
 // of its own and of others' changes by reading rows with a higher version than the last it saw (feed.go); between two readings the
 // states of a site in the middle may be skipped, never the last one.
+//
+// Decoded rows are cached by version (record.go), and frequent changes are computed in memory (edit.go).
 package sites
 
 import (

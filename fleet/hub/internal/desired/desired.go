@@ -65,6 +65,7 @@ func (tx *Tx) Unlock() { tx.unlock() }
 // Reset forgets everything, because another replica may have led in the meantime.
 func (tx *Tx) Reset() {
 	clear(tx.cache)
+	tx.sites.DropCache()
 	tx.rolledOut = ""
 }
 

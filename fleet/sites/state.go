@@ -1,0 +1,57 @@
+package sites
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// State is everything that the hub needs to answer a site, read with one query.
+type State struct {
+	Site   *api.Site // shared: callers must not change it
+	db     *database
+	record *record
+}
+
+// State returns a site's current state. Errors: ErrNotFound.
+func (s *Store) State(ctx context.Context, site string) (st State, err error) {
+	err = s.eachRecord(ctx, map[string]bool{site: true}, true, func(r *record) error {
+		st = State{Site: r.site, db: s.db, record: r}
+		return nil
+	})
+	if err == nil && st.record == nil {
+		err = ErrNotFound
+	}
+	return st, err
+}
+
+// Apps returns what the site last reported of its apps, by name.
+func (st State) Apps() []wire.AppStatus { return st.record.details.apps.statuses() }
+
+// Desired returns what the site is to run. Apps with equal variables share the map. Errors: ErrNotFound.
+func (st State) Desired(ctx context.Context) (*wire.Desired, error) {
+	row := &st.record.details.desired
+	if row.release == "" && row.apart == "" {
+		return nil, ErrNotFound
+	}
+	shared, err := st.db.vector(ctx, st.db, row.vector)
+	if err != nil {
+		return nil, fmt.Errorf("what site %s is to run: %w", st.Site.Name, err)
+	}
+	mine, err := decodeVariables(row.own)
+	if err != nil {
+		return nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", st.Site.Name, err)
+	}
+	d := &wire.Desired{
+		Site: st.Site.Name, Generation: row.generation, Release: row.release, Commit: row.commit,
+		IssuedAt: time.Unix(row.issued, 0).UTC(), Apps: make([]wire.App, 0, len(shared)),
+	}
+	for _, a := range shared {
+		why, _ := mine[unfit][a.Name].(string)
+		d.Apps = append(d.Apps, wire.App{Name: a.Name, Bundle: a.Bundle, Size: a.Size, Variables: mine[a.Name], Unfit: why})
+	}
+	return d, nil
+}
