@@ -152,6 +152,7 @@ func brief(ctx context.Context) context.Context { return context.WithoutCancel(c
 type tx struct {
 	conn    *sql.Conn
 	db      *database
+	now     time.Time
 	touched bool // sites changed: watchers have something to read
 
 	lastVersion int64                  // 0 until lockSites
@@ -375,7 +376,7 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 		return false, fmt.Errorf("begin: %w", err)
 	}
 	defer func() { release(err) }()
-	t := &tx{conn: raw, db: s.db, vectors: map[string][]vectorApp{}}
+	t := &tx{conn: raw, db: s.db, now: s.now(), vectors: map[string][]vectorApp{}}
 	for i, j := range batch {
 		if results[i] = j.ctx.Err(); results[i] != nil || j.do == nil {
 			continue

@@ -27,6 +27,8 @@ type Assignment struct {
 	Apart map[string]string
 	// Given is when rollouts have brought the site something new, by name, with those that do so now. It is noted if the apps change; nil leaves it as it is.
 	Given Times
+	// Terms that differ from the stored ones make a new generation, as changed apps do. nil leaves them as they are.
+	Terms *Terms
 }
 
 // Times are moments, in seconds, by what happened then.
@@ -82,6 +84,8 @@ type desiredRow struct {
 
 func (r *desiredRow) exists() bool { return r.vector != "" }
 
+func (r *desiredRow) assigned() bool { return r.release != "" || r.apart != "" }
+
 const desiredColumns = `generation, issued, release, source_commit, vector, variables, apart, given, terms`
 
 func scanDesired(row scanner) (r desiredRow, err error) {
@@ -103,7 +107,7 @@ type encodedVector struct {
 	text, digest string
 }
 
-// newDesiredRow encodes an assignment, all but its generation and time. The vector of the site before, which may be nil,
+// newDesiredRow encodes an assignment, all but its terms, generation and time. The vector of the site before, which may be nil,
 // is returned again if it fits, as it mostly does.
 func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector *encodedVector, err error) {
 	shared, mine := make([]vectorApp, 0, len(a.Apps)), variables{}
@@ -163,7 +167,7 @@ func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, e
 		}
 		var now []Told
 		err := s.edit(ctx, edit{names, true, func(ctx context.Context, t *tx, i int, d *draft) error {
-			changed, err := t.assign(ctx, d, rows[i], vectors[i], s.now())
+			changed, err := t.assign(ctx, d, rows[i], vectors[i], part[i].Terms, s.now())
 			if changed {
 				now = append(now, Told{names[i], d.desired.generation})
 			}
@@ -178,41 +182,49 @@ func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, e
 }
 
 // assign gives a site one assignment.
-func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encodedVector, now time.Time) (changed bool, err error) {
+func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encodedVector, next *Terms, now time.Time) (changed bool, err error) {
 	old := d.desired
-	changed = row.vector != old.vector || row.own != old.own || row.terms != old.terms
-	if !changed && row.release == old.release && row.apart == old.apart {
-		return false, nil
+	terms, err := old.storedTerms()
+	if err != nil {
+		return false, err
 	}
-	// Sites take nothing that was issued before what they have; of the same time, the higher generation counts. So a clock that was set back,
-	// or that of another hub, must not show here.
-	row.issued = max(old.issued, now.Unix())
-	if !changed || row.given == "" {
-		row.given = old.given
-	}
-	if !changed { // the same apps under another name: the site may be there already
-		row.generation = old.generation
-		d.desired = row
+	newApps, newTerms := row.vector != old.vector || row.own != old.own, next != nil && !next.Equal(terms.Terms)
+	if !newApps && !newTerms { // the same apps, perhaps under another name: the site may be there already
+		if row.release == old.release && row.apart == old.apart {
+			return false, nil
+		}
+		d.desired.release, d.desired.commit, d.desired.apart = row.release, row.commit, row.apart
+		d.desired.issued = max(old.issued, now.Unix())
 		return false, t.summarize(ctx, d, d.apps.statuses(), 0)
 	}
-	// No number comes twice, also not from a hub that was restored from a backup and has forgotten the last ones that it gave: a site that
-	// holds one of those would take the next for what it has. So they follow the time.
-	row.generation = max(old.generation+1, row.issued)
+	if newTerms {
+		terms.Terms = *next
+	}
+	if newApps {
+		terms.AppsGeneration, terms.Edited = 0, row.given == ""
+	} else {
+		terms.AppsGeneration = cmp.Or(terms.AppsGeneration, old.generation)
+	}
 	if _, queued := t.vectors[row.vector]; !queued {
 		t.queue(`INSERT INTO vectors (digest, apps) VALUES (?, ?) ON CONFLICT (digest) DO NOTHING`, []byte(row.vector), vector.text)
 		t.vectors[row.vector] = vector.apps
 	}
+	row.generation, row.issued, row.given = old.generation, old.issued, cmp.Or(row.given, old.given)
 	d.desired = row
-	d.site.Status.Desired, d.site.Status.DesiredGeneration = row.release, row.generation
-	return true, nil
+	d.nextGeneration(now)
+	return true, d.desired.setTerms(terms)
 }
 
 // unassign takes back what a site was told, as if it had never been told anything. Its generation goes on counting.
-func (d *draft) unassign() {
-	if d.desired.exists() {
-		d.desired.release, d.desired.apart, d.desired.commit = "", "", ""
-		d.site.Status.Desired, d.site.Status.DesiredGeneration = "", 0
+func (d *draft) unassign() error {
+	terms, err := d.desired.storedTerms()
+	if err != nil || !d.desired.exists() {
+		return err
 	}
+	d.desired.release, d.desired.apart, d.desired.commit = "", "", ""
+	d.site.Status.Desired, d.site.Status.DesiredGeneration = "", 0
+	terms.Gates = nil
+	return d.desired.setTerms(terms)
 }
 
 // Desired returns what a site is to run. Errors: ErrNotFound, also for a site that has never been told anything.

@@ -35,6 +35,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 			takeNodes(st, r.Nodes)
 			st.Uplink = uplink(st)
 		}
+		noteHold(&d.site.Status, r.Hold, s.now())
 		apps = d.apps.statuses()
 		return t.summarize(ctx, d, apps, r.Generation)
 	})
@@ -112,6 +113,7 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 	}
 	release, generation := d.desired.release, d.desired.generation
 	st.Desired, st.DesiredGeneration = release, generation
+	before := st.Apps
 	st.Apps = api.AppCounts{Total: len(apps)}
 	st.Message = ""
 	settled := has(apps, want) // a first report may be of some of them alone
@@ -139,6 +141,7 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 			st.Message = a.Name + ": " + a.Text
 		}
 	}
+	noteWaits(st, before, apps, t.now)
 	if release != "" && st.Generation == generation && settled {
 		st.Current = release
 	}

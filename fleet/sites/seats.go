@@ -34,6 +34,16 @@ type Seat struct {
 	Own        string            // values of its variables, as text that is equal for equal values
 	Unfit      map[string]string // apps that it was told it cannot run, with the reason
 	States     []AppState
+
+	Terms Terms
+	// AppsGeneration is the generation at which the apps or variables last changed; 0 if that is Generation.
+	AppsGeneration int64
+	Edited         bool // that change did not come from a rollout
+
+	// From the site's status:
+	Current     string
+	ActivatedAt time.Time
+	Hold        *api.SiteHold // shared: nobody changes it
 }
 
 // ToldApp is an app that a site was told to run. Seats share the list.
@@ -47,7 +57,7 @@ type AppState struct {
 	App            string
 	Bundle, Wanted wire.Digest
 	State          wire.State
-	Wait           wire.Wait
+	Wait           wire.WaitReason
 }
 
 // ReleaseOf is the release that an app of the site was told to be at.
@@ -94,21 +104,29 @@ func (s *Store) EachSeat(ctx context.Context, only map[string]bool, do func(*Sea
 
 func seatOf(r *record, apps []ToldApp) (*Seat, error) {
 	site, row := r.site, &r.details.desired
+	terms, err := row.storedTerms()
+	if err != nil {
+		return nil, err
+	}
 	seat := &Seat{
 		Site: site.Name, Labels: site.Labels, Phase: site.Status.Phase, Pin: site.Spec.Pin, Suspend: site.Spec.Suspend,
 		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
+		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,
 		States: slices.Grow([]AppState(nil), len(r.details.apps)),
 	}
 	if since := site.Status.Since; since != nil {
 		seat.Since = since.UTC()
+	}
+	if at := site.Status.ActivatedAt; at != nil {
+		seat.ActivatedAt = at.UTC()
 	}
 	if row.exists() {
 		seat.ToldAt = time.Unix(row.issued, 0).UTC()
 	}
 	for _, reported := range r.details.apps {
 		a := reported.shared.Value()
-		seat.States = append(seat.States, AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait})
+		seat.States = append(seat.States, AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason})
 	}
 	if strings.HasPrefix(row.own, `{"":`) { // few have any
 		all, err := decodeVariables(row.own)

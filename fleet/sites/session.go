@@ -32,7 +32,7 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			st.Uplink = uplink(st)
 		}
 		if rebuilt {
-			d.unassign()
+			return d.unassign()
 		}
 		if accepted == 0 {
 			return nil

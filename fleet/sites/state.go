@@ -2,6 +2,7 @@ package sites
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -34,15 +35,16 @@ func (st State) Apps() []wire.AppStatus { return st.record.details.apps.statuses
 // Desired returns what the site is to run. Apps with equal variables share the map. Errors: ErrNotFound.
 func (st State) Desired(ctx context.Context) (*wire.Desired, error) {
 	row := &st.record.details.desired
-	if row.release == "" && row.apart == "" {
+	if !row.assigned() {
 		return nil, ErrNotFound
 	}
 	shared, err := st.db.vector(ctx, st.db, row.vector)
 	if err != nil {
 		return nil, fmt.Errorf("what site %s is to run: %w", st.Site.Name, err)
 	}
+	terms, termsErr := row.storedTerms()
 	mine, err := decodeVariables(row.own)
-	if err != nil {
+	if err = errors.Join(err, termsErr); err != nil {
 		return nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", st.Site.Name, err)
 	}
 	d := &wire.Desired{
@@ -53,5 +55,6 @@ func (st State) Desired(ctx context.Context) (*wire.Desired, error) {
 		why, _ := mine[unfit][a.Name].(string)
 		d.Apps = append(d.Apps, wire.App{Name: a.Name, Bundle: a.Bundle, Size: a.Size, Variables: mine[a.Name], Unfit: why})
 	}
+	terms.addTo(d)
 	return d, nil
 }

@@ -152,6 +152,11 @@ func (tx *Tx) Assign(ctx context.Context, assignments map[string]history.Assignm
 	return errors.Join(append(errs, err)...)
 }
 
+// SetTerms changes when sites may activate what they are assigned. It renders nothing.
+func (tx *Tx) SetTerms(ctx context.Context, bySite map[string]sites.Terms) error {
+	return tx.sites.SetTerms(ctx, bySite)
+}
+
 // render returns a release's apps for at least the named sites, or nil if rendering failed. If only some apps failed,
 // it returns the others together with an error.
 func (tx *Tx) render(ctx context.Context, release string, names map[string]bool) (renderedSites, error) {
