@@ -51,6 +51,7 @@ type Config struct {
 	Sites         *sites.Store
 	Blobs         *content.Store
 	Binary        func(sha256 string) (path string, ok bool)
+	Images        func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathBlobs+"images/"
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring
 	SiteCADir     string

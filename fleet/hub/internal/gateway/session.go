@@ -44,6 +44,8 @@ func (g *Gateway) sessionHandler(site string, _ wire.Hello) http.Handler {
 			g.report(w, r, site)
 		case route == "POST "+wire.PathParcel:
 			g.batches.ServeHTTP(w, r)
+		case g.cfg.Images != nil && strings.HasPrefix(r.URL.Path, wire.PathBlobs+"images/"):
+			g.cfg.Images(w, r, site)
 		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):
 			g.serveBlob(w, r)
 		default:
