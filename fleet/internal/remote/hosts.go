@@ -22,6 +22,7 @@ type Host struct {
 	Username, Password string
 	CA                 []byte // PEM; trusted for this host in addition to the system's CAs
 	PlainHTTP          bool   // allows http://, and makes it the scheme of an OCI registry
+	Images             bool   // the hub caches this registry's images for its sites
 	// Identity is a private SSH key in PEM form, and KnownHosts lists the host's public keys.
 	Identity, KnownHosts []byte
 }
@@ -55,21 +56,26 @@ func CanonicalHost(name string) string {
 
 // host returns the first settings that are configured for a host, or none.
 func (f *Fetcher) host(ctx context.Context, name string) (Host, error) {
+	host, _, err := f.lookUp(ctx, name)
+	return host, err
+}
+
+func (f *Fetcher) lookUp(ctx context.Context, name string) (host Host, configured bool, err error) {
 	if f.cfg.Offline {
-		return Host{}, remedy.Wrap(errors.New("it is not in the cache"), "run the command without --fetch=false")
+		return Host{}, false, remedy.Wrap(errors.New("it is not in the cache"), "run the command without --fetch=false")
 	}
 	if f.cfg.Hosts != nil {
 		all, err := f.cfg.Hosts(ctx)
 		if err != nil {
-			return Host{}, err
+			return Host{}, false, err
 		}
 		for _, h := range all {
 			if CanonicalHost(h.Name) == CanonicalHost(name) {
-				return h, nil
+				return h, true, nil
 			}
 		}
 	}
-	return Host{Name: name}, nil
+	return Host{Name: name}, false, nil
 }
 
 // Client returns an HTTP client that follows the package's policy and logs in to configured hosts.
@@ -80,8 +86,9 @@ func (f *Fetcher) Client() *http.Client {
 // policyTransport applies the settings of each request's own host. Credentials are added here, below the client that
 // follows redirects, so there is no header that a redirect could carry elsewhere.
 type policyTransport struct {
-	fetcher   *Fetcher
-	basicAuth bool // false for registries, which ask for a login themselves
+	fetcher    *Fetcher
+	basicAuth  bool // false for registries, which ask for a login themselves
+	publicOnly bool // hosts that are not configured must have a public address
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -113,7 +120,7 @@ func (h Host) username() string {
 }
 
 func (t *policyTransport) prepare(r *http.Request) (*http.Transport, Host, error) {
-	host, err := t.fetcher.host(r.Context(), r.URL.Host)
+	host, configured, err := t.fetcher.lookUp(r.Context(), r.URL.Host)
 	if err != nil {
 		return nil, host, err
 	}
@@ -135,7 +142,10 @@ func (t *policyTransport) prepare(r *http.Request) (*http.Transport, Host, error
 		roots.AppendCertsFromPEM(host.CA)
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
-	return transport, host, nil
+	if t.publicOnly && !configured {
+		err = t.fetcher.requirePublic(transport, r)
+	}
+	return transport, host, err
 }
 
 const maxRedirects = 5
