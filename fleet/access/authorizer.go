@@ -81,6 +81,8 @@ func (a Authorizer) fleet(scope Scope, q authorizer.Attributes, read bool) (auth
 	switch resource := q.GetResource(); {
 	case resource == "sources" && q.GetSubresource() == "git" && q.GetName() == a.Source && givesGit(scope, read):
 		return allow(true)
+	case resource == "images" && givesGit(scope, read): // whoever replaces an image decides what sites run, as by a push
+		return allow(true)
 	case read && slices.Contains(readable, resource):
 		return allow(scope.Anywhere(View))
 	case read:

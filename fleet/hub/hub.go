@@ -1,11 +1,11 @@
 // Package hub joins the parts of the fleet service in one process with one data folder and one port.
 //
-// On the port, which speaks TLS 1.3 alone, are the Kubernetes-style API (kubectl, RBAC, watch), Git (/git/NAME), what sites need
+// On the port, which speaks TLS 1.3 alone, are the Kubernetes-style API (kubectl, RBAC, watch), Git (/git/NAME), images (/v2/), what sites need
 // (/v1/enrol, /v1/renew, /v1/channel, /install.sh, /bin/), and /readyz and /metrics. All of them know a caller by the same credentials
 // and ask the same RBAC what he may do.
 //
 // In the data folder: server/ (authorities, certificates, keys of the API), datastore/ (its objects), sites.db (package sites), blobs/
-// (package content), git/ (repositories), site-ca.* and signing/ (authority of the sites' certificates, keys that sign what they are
+// (package content), git/ (repositories), images/ (package imagestore), site-ca.* and signing/ (authority of the sites' certificates, keys that sign what they are
 // to run), audit.log, and admin.kubeconfig for whoever runs the hub. The folder is the hub: a backup of it is a hub.
 //
 // DESIGN.md maps the packages under internal/.
@@ -33,6 +33,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -64,6 +65,9 @@ type Config struct {
 	PeerURL string
 	// Binaries is a folder with atoll-linux-ARCH for /bin/; empty: the running program for its own architecture alone.
 	Binaries string
+	// ImageBucket is https://ENDPOINT/BUCKET/PREFIX of S3 storage for images, which replicas need. Empty: the data
+	// directory. ImageBucketCredentials is a file in the format of ~/.aws/credentials; empty: the AWS_ variables.
+	ImageBucket, ImageBucketRegion, ImageBucketCredentials string
 	// APIArgs are flags for the API server, name=value, such as those for OIDC.
 	APIArgs []string
 	// Render is the command of a process that calls render.Serve: what is pushed is rendered there, with a limit of memory and time. Empty: in this one.
@@ -85,6 +89,8 @@ type Hub struct {
 	// addresses of this machine at the start. Interfaces come and go, and each change would be another certificate.
 	addresses  []netip.Addr
 	listenPort uint16
+
+	imageBackend imagestore.Backend // nil: the data directory
 
 	group *run.Group
 	api   *controlplane.Server
@@ -119,6 +125,9 @@ func New(cfg Config) (*Hub, error) {
 		}
 		u.Path = ""
 		h.url = u
+	}
+	if h.imageBackend, err = imageBackend(cfg); err != nil {
+		return nil, err
 	}
 	return h, nil
 }
@@ -265,7 +274,7 @@ func (h *Hub) setReady(now bool) {
 
 // prepareFolder makes the data folder and takes it for this process alone.
 func (h *Hub) prepareFolder() (unlock func(), err error) {
-	for _, dir := range []string{h.cfg.DataDir, h.paths.datastore, h.paths.blobs, h.paths.git, h.paths.signing} {
+	for _, dir := range []string{h.cfg.DataDir, h.paths.datastore, h.paths.blobs, h.paths.git, h.paths.signing, h.paths.images} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, remedy.Wrap(fmt.Errorf("make the data folder: %w", err), "make it writable, or choose another with --data-dir")
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
@@ -23,6 +24,7 @@ type collector struct {
 	releases *release.Publisher
 	rollouts *rolloutctl.Controller
 	gateway  *gateway.Gateway
+	images   *imagestore.Store
 }
 
 func describe(name, help string, labels ...string) *metrics.Desc {
@@ -41,11 +43,14 @@ var (
 	descLongest  = describe("rollout_seconds_longest", "Duration of the longest rollout reconcile (label value look) and of the longest decision.", "of")
 	descCount    = describe("rollout_looks_total", "Rollout reconciles (label value look) and decisions.", "of")
 	descBytes    = describe("channel_bytes", "Bytes over the sessions that are open now, without TLS and TCP.", "direction")
+
+	descImageBytes    = describe("image_bytes", "Size of the image store after the last collection.")
+	descImagesMissing = describe("images_missing", "Images that releases name and the hub lacked at the last collection.")
 )
 
 // DescribeWithStability implements metrics.StableCollector.
 func (c *collector) DescribeWithStability(ch chan<- *metrics.Desc) {
-	for _, d := range []*metrics.Desc{descSites, descSessions, descNewest, descPushes, descReleases, descReports, descBytes, descLooks, descLongest, descCount} {
+	for _, d := range []*metrics.Desc{descSites, descSessions, descNewest, descPushes, descReleases, descReports, descBytes, descLooks, descLongest, descCount, descImageBytes, descImagesMissing} {
 		ch <- d
 	}
 }
@@ -90,6 +95,10 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 	count(descPushes, refused, "refused")
 	count(descReleases, c.releases.Published())
 	count(descReports, c.gateway.Reports())
+	if usage := c.images.Usage(); usage != nil {
+		gauge(descImageBytes, float64(usage.Bytes))
+		gauge(descImagesMissing, float64(len(usage.Missing)))
+	}
 }
 
 // register puts the numbers into the process's registry, which the API server serves.

@@ -15,6 +15,8 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/download"
 	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
+	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
@@ -43,6 +45,8 @@ type parts struct {
 	secretKeys  *secrets.Keyring
 	blobs       *content.Store
 	binaries    *download.Binaries
+	images      *imagestore.Store
+	imageServer *imageserve.Server
 
 	elector     *ha.Elector // nil for a single hub
 	sharedBlobs *ha.Blobs   // nil for a single hub
@@ -75,6 +79,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	if p.sources, err = h.openSources(p); err != nil {
 		return nil, err
 	}
+	h.wireImages(p)
 	h.wireReleases(p)
 	if p.gateway, err = h.newGateway(p); err != nil {
 		return nil, err
@@ -86,7 +91,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	if err != nil {
 		return nil, err
 	}
-	metrics := &collector{sites: h.sites, sources: p.sources, releases: p.releases, rollouts: p.rollouts, gateway: p.gateway}
+	metrics := &collector{sites: h.sites, sources: p.sources, releases: p.releases, rollouts: p.rollouts, gateway: p.gateway, images: p.images}
 	if err := metrics.register(); err != nil {
 		return nil, err
 	}
@@ -179,7 +184,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 		return nil, err
 	}
 	return gateway.New(gateway.Config{
-		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum,
+		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,
 		SigningKeys: p.signingKeys, SecretKeys: p.secretKeys, SiteCADir: h.paths.siteCA, Roots: roots,
 		Gate: p.gate, StillValid: p.users.StillValid, Audit: p.audit.Record, Log: h.log,
 		Events: gateway.Events{
@@ -194,6 +199,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 
 func (p *parts) close() {
 	p.gateway.Close()
+	p.images.Close()
 	_ = p.audit.Close()
 }
 
@@ -201,6 +207,7 @@ func (p *parts) close() {
 func (h *Hub) routes(mux *http.ServeMux) {
 	p := h.parts
 	p.gateway.Routes(mux)
+	h.registryRoutes(mux)
 	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
 	mux.Handle("GET /v1/releases/{release}/rendered", p.forward.ToLeader(p.releases.RenderedHandler(p.gate)))
@@ -231,12 +238,15 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{Name: "cohorts", Run: p.releases.RunCohorts},
 		{Name: "counts", Run: p.counts.Run},
 		{Name: "unused-bundles", Run: p.releases.RunGC},
+		{Name: "unused-images", Run: p.images.RunCollector},
 	}
 	all := []ha.Task{
 		{Name: "tell-sites", Run: p.gateway.Notify},
 		{Name: "last-seen", Run: p.gateway.RecordLastSeen},
 		{Name: "reach", Run: p.gateway.Reach().Run},
 		{Name: "dashboard", Run: p.dashboard.Run},
+		{Name: "image-uploads", Run: p.images.RunCleaner},
+		{Name: "image-deltas", Run: p.imageServer.Run},
 	}
 	if t := p.elector; t != nil {
 		all = append(all, ha.Task{Name: "leader", Run: func(ctx context.Context, ready func()) error { ready(); return t.Lead(ctx, leaders) }},

@@ -18,7 +18,7 @@ type paths struct {
 	pki.Paths
 	datastore, socket           string
 	sites, blobs, git           string
-	archives, temporary         string
+	archives, temporary, images string
 	siteCA, signing             string
 	secretsKey                  string
 	auditPolicy, auditLog       string
@@ -33,7 +33,7 @@ func newPaths(dir string) paths {
 		sites: in("sites.db"), blobs: in("blobs"), git: in("git"), archives: in("archives"), temporary: in("tmp"),
 		siteCA: in("site-ca"), signing: in("signing"), secretsKey: filepath.Join(in("signing"), "secrets.key"),
 		auditPolicy: in("audit-policy.yaml"), auditLog: in("audit.log"), auditFleet: in("audit-fleet.log"),
-		adminKubeconfig: in("admin.kubeconfig"),
+		adminKubeconfig: in("admin.kubeconfig"), images: in("images"),
 	}
 }
 

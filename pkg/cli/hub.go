@@ -42,6 +42,9 @@ func hubCommand(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "secret-file", Usage: "file with the secret, of 20 characters or more, that all replicas on one --datastore share", EnvVars: []string{"ATOLL_HUB_SECRET_FILE"}},
 			&cli.StringFlag{Name: "peer-url", Usage: "URL at which other replicas reach this one (https://address:port); the default is the machine's first address", EnvVars: []string{"ATOLL_HUB_PEER_URL"}},
 			&cli.StringFlag{Name: "binaries", Usage: "directory with the atoll-linux-ARCH files that new nodes download; without it they get the hub's own binary, which is three times as large and suits one architecture only"},
+			&cli.StringFlag{Name: "image-bucket", Usage: "S3 bucket for images (https://ENDPOINT/BUCKET/PREFIX), required for images on replicas; the default is the data directory", EnvVars: []string{"ATOLL_HUB_IMAGE_BUCKET"}},
+			&cli.StringFlag{Name: "image-bucket-region", Usage: "region of --image-bucket; the default is to ask the storage", EnvVars: []string{"ATOLL_HUB_IMAGE_BUCKET_REGION"}},
+			&cli.StringFlag{Name: "image-bucket-credentials", Usage: "file with the keys for --image-bucket, in the format of ~/.aws/credentials; the default is AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", EnvVars: []string{"ATOLL_HUB_IMAGE_BUCKET_CREDENTIALS"}},
 			&cli.StringSliceFlag{Name: "api-arg", Usage: "flag for the API server, name=value, such as oidc-issuer-url=https://id.example"},
 			&cli.BoolFlag{Name: "debug", Usage: "log debug messages"},
 		},
@@ -74,6 +77,7 @@ func hubCommand(s Streams) *cli.Command {
 				URLRoots: roots, Secret: secret, PeerURL: c.String("peer-url"),
 				DataDir: c.String("data-dir"), Listen: c.String("listen"), URL: c.String("url"), Names: c.StringSlice("tls-san"),
 				Postgres: c.String("datastore"), Binaries: c.String("binaries"), APIArgs: c.StringSlice("api-arg"), Built: version.BuiltAt(),
+				ImageBucket: c.String("image-bucket"), ImageBucketRegion: c.String("image-bucket-region"), ImageBucketCredentials: c.String("image-bucket-credentials"),
 				Render: []string{"/proc/self/exe", renderName}, Settled: logging.Settle, Log: log,
 			})
 			if err != nil {
@@ -148,13 +152,14 @@ func hubBackup(s Streams) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "data directory of the hub", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
 			&cli.StringFlag{Name: "to", Usage: "file to write, or - for standard output"},
+			&cli.BoolFlag{Name: "skip-images", Usage: "leave out the directory images, if it is saved by other means"},
 			&cli.StringSliceFlag{Name: "recipient", Usage: "age public key (age1...) to encrypt the backup to"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.String("to") == "" {
 				return argument.Wrong(remedy.Wrap(errors.New("--to is missing"), "add --to FILE, or --to - for standard output"))
 			}
-			o := backup.Options{Program: version.Version, Now: time.Now()}
+			o := backup.Options{Program: version.Version, Now: time.Now(), SkipImages: c.Bool("skip-images")}
 			for _, text := range c.StringSlice("recipient") {
 				r, err := age.ParseX25519Recipient(text)
 				if err != nil {

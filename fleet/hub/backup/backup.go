@@ -1,4 +1,4 @@
-// Package backup saves a whole hub in one file and gives it back: objects, sites, repositories, bundles, archives, authorities and keys.
+// Package backup saves a whole hub in one file and gives it back: objects, sites, repositories, bundles, archives, images, authorities and keys.
 //
 // The file is a tar archive, compressed (zstd) and, when recipients are named, encrypted (age). It begins with manifest.json and ends with
 // sums.json, which lists every file with its size and SHA-256; a file without a complete and correct list is refused.
@@ -72,6 +72,8 @@ type Options struct {
 	Program    string // version of atoll
 	Recipients []age.Recipient
 	Now        time.Time
+	// SkipImages leaves out the images in the data directory. Images in a bucket are never in a backup.
+	SkipImages bool
 }
 
 // Save writes a backup of the hub in dir, running or not.
@@ -155,6 +157,11 @@ func save(ctx context.Context, dir string, w io.Writer, o Options, running bool)
 	// Nobody may answer at their addresses any more. What is still being fetched has a name that begins with a dot.
 	if err := a.tree(dir, "archives", func(name string) bool { return strings.HasPrefix(name, "archives/.") }); err != nil {
 		return err
+	}
+	if !o.SkipImages {
+		if err := a.images(dir); err != nil {
+			return err
+		}
 	}
 	sums, err := json.Marshal(a.sums)
 	if err != nil {
@@ -316,8 +323,26 @@ func (a *archive) repositories(dir string) error {
 	return a.tree(dir, "git", func(name string) bool { return strings.Contains(name, "quarantine") || strings.Contains(name, ".tmp") })
 }
 
+// images saves tags before content: a push writes them in the opposite order, and content outlives its tag by hours.
+// Unfinished uploads and deltas are left out.
+func (a *archive) images(dir string) error {
+	for _, name := range []string{"format.json", "repositories", "cache", "blobs"} {
+		if err := a.tree(dir, filepath.Join("images", name), nil); err != nil {
+			return err
+		}
+	}
+	total := int64(0)
+	for _, one := range a.sums {
+		total += one.Size
+	}
+	if total > mostBytes-mostManifest {
+		return remedy.Wrap(errors.New("with its images the backup exceeds 1 TiB, and could not be restored"), "add --skip-images, and copy the directory images by other means")
+	}
+	return nil
+}
+
 // names are the first parts of what a backup may hold.
-var names = []string{manifestName, sumsName, objectsName, sitesName, "datastore", "server", "agent", "site-ca", "signing", "audit-policy.yaml", "audit-fleet.log", "git", "blobs", "archives"}
+var names = []string{manifestName, sumsName, objectsName, sitesName, "datastore", "server", "agent", "site-ca", "signing", "audit-policy.yaml", "audit-fleet.log", "git", "blobs", "archives", "images"}
 
 // cleanName checks the name of an entry: below one of the known parts and nowhere else.
 func cleanName(name string) error {

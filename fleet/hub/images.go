@@ -1,0 +1,84 @@
+package hub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore/bucket"
+	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// imageBackend returns nil for images in the data directory.
+func imageBackend(cfg Config) (imagestore.Backend, error) {
+	if cfg.ImageBucket != "" {
+		return bucket.New(bucket.Config{URL: cfg.ImageBucket, Region: cfg.ImageBucketRegion, CredentialsFile: cfg.ImageBucketCredentials})
+	}
+	if cfg.ImageBucketRegion != "" || cfg.ImageBucketCredentials != "" {
+		return nil, remedy.Wrap(errors.New("the image bucket has a region or credentials, but no address"), "add --image-bucket https://ENDPOINT/BUCKET/PREFIX")
+	}
+	return nil, nil
+}
+
+// wireImages builds the image store, and the server through which sites read it.
+func (h *Hub) wireImages(p *parts) {
+	names := []string{h.url.Host}
+	for _, name := range h.cfg.Names {
+		names = append(names, net.JoinHostPort(name, h.port()))
+	}
+	registries := p.sources.Remotes().Registries()
+	p.images = imagestore.New(imagestore.Config{
+		Dir: h.paths.images, Backend: h.imageBackend, Replicated: h.several(), Names: names,
+		Upstreams: func(ctx context.Context, host string) (*imagestore.Upstream, error) {
+			client, plainHTTP, err := registries.Client(ctx, host)
+			if client == nil {
+				return nil, err
+			}
+			return &imagestore.Upstream{Client: client, PlainHTTP: plainHTTP}, nil
+		},
+		Log: h.log.With("component", "images"),
+	})
+	p.imageServer = imageserve.New(imageserve.Config{
+		Desired: func(ctx context.Context, site string) (*wire.Desired, error) {
+			d, err := h.sites.Desired(ctx, site)
+			if errors.Is(err, sites.ErrNotFound) {
+				return nil, nil
+			}
+			return d, err
+		},
+		ReadBundle: p.blobs.Read, Images: p.images, Derived: p.images, ScratchDir: h.paths.images,
+		Log: h.log.With("component", "image-transfer"),
+	})
+}
+
+func (h *Hub) registryRoutes(mux *http.ServeMux) {
+	p := h.parts
+	registry.Config{
+		Store: p.images, Authorize: authorizeImages(p.gate), Audit: p.audit.Record, Log: h.log.With("component", "registry"),
+	}.Routes(mux, p.forward.ToLeader)
+}
+
+// authorizeImages asks RBAC about the resource "images", with the repository as the resource's name.
+func authorizeImages(gate *auth.Gate) func(r *http.Request, verb, repository string) (string, error) {
+	return func(r *http.Request, verb, repository string) (string, error) {
+		who, err := gate.User(r)
+		if err != nil {
+			return "", remedy.Wrap(registry.ErrUnauthenticated, "log in with any user name, and a token from `atoll fleet user create` as the password")
+		}
+		if verb == registry.VerbLogin {
+			return who.GetName(), nil
+		}
+		if err = gate.May(r.Context(), who, verb, "images", repository); errors.Is(err, auth.ErrForbidden) {
+			err = fmt.Errorf("%w: %w", registry.ErrForbidden, err)
+		}
+		return who.GetName(), err
+	}
+}
