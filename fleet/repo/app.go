@@ -45,6 +45,9 @@ type App struct {
 	Guards    wire.Guards
 	Strategy  Strategy
 	Adaptation
+	Images []ListedImage
+	// Repin asks, whenever it changes, for the digests that the app's tags have now.
+	Repin string
 
 	DependsLine, HealthLine int
 }
@@ -140,7 +143,7 @@ func (l *loader) readApp(file string) {
 	a := &App{Dir: path.Dir(file), File: file, Namespace: l.defaults.namespace, Guards: l.defaults.guards, Strategy: l.fleet.Strategy, Variables: map[string]Variable{}}
 	a.Name = path.Base(a.Dir)
 	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "chart", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
-		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow")
+		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow", "images", "repin")
 	if f, ok := fields["name"]; ok {
 		a.Name = f.name()
 	}
@@ -182,6 +185,7 @@ func (l *loader) readApp(file string) {
 	}
 	l.readEngine(a, v, fields)
 	l.readAdaptation(a, fields)
+	readImages(a, fields)
 	if f, ok := fields["overlays"]; ok {
 		for _, o := range f.list() {
 			l.readOverlay(a, o)

@@ -70,6 +70,9 @@ func (fs Findings) Error() string {
 	return strings.Join(lines, "\n")
 }
 
+// Printable returns text of a repository as findings print it: on one line, shortened, without control characters.
+func Printable(s string) string { return printable(s) }
+
 // printable keeps text of a repository from steering the terminal that shows it.
 func printable(s string) string {
 	const longest = 500

@@ -35,6 +35,8 @@ func appSchema() schema {
 		"guards":          guards(),
 		"strategy":        strategy(),
 		"patches":         patches(),
+		"images":          list("Images that only an operator names. Sites stage them with the app.", text("")),
+		"repin":           scalar("Change this value to pin the app's image tags to the digests that they have now."),
 		"apiVersions":     list("APIs that sites have but the repository does not define: group/version[/Kind].", text("")),
 		"namespaceLabels": mapOf("Labels for the app's namespace.", text("")),
 		"substitute":      oneOf[any]("Where ${name} is replaced. true means auto and false means off.", "auto", "variables", "off", true, false),
