@@ -3,10 +3,11 @@ package render
 import "maps"
 
 // appsAt is what a site gets of the variants that were made.
-func (s *place) appsAt(made map[*variant]Variant) []AppAt {
+func (s *place) appsAt(made map[bundleKey]Variant) []AppAt {
 	all := make([]AppAt, 0, len(s.apps))
 	for _, a := range s.apps {
-		at := AppAt{App: a.v.app.Name, Digest: made[a.v].Digest, Size: made[a.v].Size}
+		bundle := made[a.bundleKey()]
+		at := AppAt{App: a.v.app.Name, Digest: bundle.Digest, Size: bundle.Size}
 		if a.unfit != "" {
 			at.Unfit = a.unfit + ": " + a.remedy
 		}

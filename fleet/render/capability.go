@@ -17,10 +17,14 @@ func (w *work) holdBack(s *place) {
 	}
 	cause := map[string]string{} // by held app: the app that needs the higher level
 	for _, a := range s.apps {
-		if a.v.requires > *s.level {
+		if level := a.requires(); level > *s.level {
 			cause[a.v.app.Name] = a.v.app.Name
-			a.refuse(fmt.Sprintf("the site needs an upgrade (the app needs capability level %d, the site has %d)",
-				a.v.requires, *s.level), upgradeRemedy)
+			reason := ""
+			if level == wire.CapabilityStaging {
+				reason = " to fetch images from the hub"
+			}
+			a.refuse(fmt.Sprintf("the site needs an upgrade (the app needs capability level %d%s, the site has %d)",
+				level, reason, *s.level), upgradeRemedy)
 		}
 	}
 	for known := 0; known != len(cause); {

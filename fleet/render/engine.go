@@ -25,6 +25,7 @@ type variant struct {
 	missing       string        // why it could not be built
 	made          []byte        // the bundle that it was before; nil when it is built now
 	madeVariables []string      // of that bundle
+	madeImages    []wire.Image  // of that bundle
 	requires      int           // the capability level that a site needs for it
 	greedy        bool          // it needs more memory or time than it may have
 }
@@ -70,7 +71,7 @@ func (r *Renderer) reuse(v *variant) (findings repo.Findings, reused bool) {
 	if err != nil {
 		return repo.Findings{{File: v.app.File, Text: err.Error()}}, true
 	}
-	v.made, v.requires = data, b.Requires
+	v.made, v.requires, v.madeImages = data, b.Requires, b.Images
 	for _, o := range b.Objects {
 		v.objects = append(v.objects, &object{data: o, file: v.app.File})
 	}

@@ -2,8 +2,8 @@ package render
 
 import (
 	"strconv"
-	"strings"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -20,21 +20,16 @@ func (w *work) warnOfPulls(o *object, filled map[string]any, g guesses) {
 			for i := range containers {
 				container := append(at[:len(at):len(at)], strconv.Itoa(i))
 				image := append(container[:len(container):len(container)], "image")
-				if !alwaysPulls(textAt(filled, image...), textAt(containers[i], "imagePullPolicy")) || g.at(schema.Problem{Path: image}) {
-					continue
+				use := wire.ImageUse{Reference: textAt(filled, image...), PullPolicy: textAt(containers[i], "imagePullPolicy")}
+				if (use.Reference != "" || use.PullPolicy != "") && use.AlwaysPulls() && !g.at(schema.Problem{Path: image}) {
+					w.warn(pullWarning(o, image))
 				}
-				w.warn(o.finding(image, "the container "+textAt(containers[i], "name")+" does not start while the line is down, even after a power cut: use a fixed tag and imagePullPolicy IfNotPresent", "").String())
 			}
 		}
 	}
 }
 
-// alwaysPulls has upstream's defaults: the newest image is asked for again and again.
-func alwaysPulls(image, policy string) bool {
-	if image == "" || policy != "" {
-		return policy == "Always"
-	}
-	name, _, digest := strings.Cut(image[strings.LastIndexByte(image, '/')+1:], "@")
-	_, tag, tagged := strings.Cut(name, ":")
-	return tag == "latest" || !tagged && !digest
+func pullWarning(o *object, image []string) string {
+	name := textAt(dryrun.At(o.data, image[:len(image)-1]), "name")
+	return o.finding(image, "the container "+name+" does not start while the line is down, even after a power cut: use a fixed tag and imagePullPolicy IfNotPresent", "").String()
 }

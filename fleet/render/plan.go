@@ -2,6 +2,7 @@ package render
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"reflect"
@@ -24,6 +25,8 @@ type Plan struct {
 	BytesPerSite int64    `json:"bytesPerSite"`
 	BytesTotal   int64    `json:"bytesTotal"`
 	Warnings     []string `json:"warnings,omitempty"`
+	// Images are those of the apps that change. The bytes above include the images that the hub serves.
+	Images []ImagePlan `json:"images,omitempty"`
 }
 
 // AppPlan is what happens to one app.
@@ -59,13 +62,15 @@ type Removal struct {
 }
 
 // makePlan compares what sites were told before with what they are told now.
-func makePlan(w *work, r *Result, previous Index) Plan {
+func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	p := Plan{Sites: len(w.sites)}
 	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]*contents{}, bytes: map[[2]wire.Digest]int64{}}
 	c.replaced, p.Warnings = checkUpdates(w, c)
 	p.Warnings = append(p.Warnings, w.warnings...)
+	images := newImageCosts(ctx, w, c)
 	for _, s := range w.sites {
 		total, changed := c.site(s.name)
+		total += images.site(s)
 		p.BytesPerSite = max(p.BytesPerSite, total)
 		p.BytesTotal += total
 		if changed {
@@ -80,6 +85,7 @@ func makePlan(w *work, r *Result, previous Index) Plan {
 		c.addLifecycle(&app)
 		p.Apps = append(p.Apps, app)
 	}
+	images.addImages(w, &p)
 	return p
 }
 
@@ -239,6 +245,7 @@ func (p Plan) String() string {
 	}
 	if p.SitesChanged > 0 {
 		fmt.Fprintf(&b, "; at most %s to fetch for a site, %s for all", size(p.BytesPerSite), size(p.BytesTotal))
+		b.WriteString(p.uncountedImages())
 	}
 	b.WriteString("\n\n")
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -262,6 +269,7 @@ func (p Plan) String() string {
 		a.writeRemovals(&b)
 	}
 	writeLifecycle(&b, p.Apps)
+	writeImages(&b, p.Images)
 	for i, text := range p.Warnings {
 		if i == 0 {
 			b.WriteString("\n")

@@ -36,6 +36,8 @@ type Site struct {
 	Offline    bool // for the plan: it will get this later
 	// Capability is the site's capability level. Nil is the level of this binary.
 	Capability *int
+	// Architectures are those of the site's nodes, as amd64, when they are known.
+	Architectures []string
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -99,6 +101,8 @@ type Renderer struct {
 	Made func(app, key string) ([]byte, error)
 	// Remote supplies the charts and kustomize bases that fleet.lock pins. Nil: none can be fetched.
 	Remote Remote
+	// Images pins image references to digests. Nil: they stay as written.
+	Images Images
 }
 
 // Render is Renderer.Render without archives.
@@ -139,7 +143,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	for _, v := range w.variants {
 		w.checkObjects(v)
 	}
-	w.checkSites()
+	w.checkSites(ctx)
 	if !r.Accepted {
 		w.scanSecrets()
 	}
@@ -150,7 +154,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if err != nil {
 		return nil, repo.Findings{{File: ".", Text: err.Error()}}
 	}
-	if result.Plan = makePlan(w, result, previous); len(w.findings) > 0 { // updates that no site can carry out
+	if result.Plan = makePlan(ctx, w, result, previous); len(w.findings) > 0 { // updates that no site can carry out
 		return nil, w.findings.Sorted()
 	}
 	return result, nil
@@ -189,13 +193,16 @@ type place struct {
 	level    *int   // as Site.Capability
 	lineup   string // equal for sites with the same variants
 	apps     []*onSite
+
+	architectures []string
 }
 
 // onSite is an app on a site.
 type onSite struct {
 	v      *variant
 	values map[string]repo.Given
-	key    string // equal for equal values
+	key    string    // equal for equal values
+	images *imageSet // nil if the app names no image
 
 	unfit, remedy string // why the site cannot run it
 }
@@ -213,6 +220,7 @@ type work struct {
 	warnings []string
 	// incomplete tells that some variant could not be built, and with it, perhaps, definitions of kinds that others use.
 	incomplete bool
+	imageSets  []*imageSet
 }
 
 // add notes what is wrong with the commit, as long as it can be refused.
@@ -227,6 +235,7 @@ func (w *work) allSites(given []Site) []*place {
 	byName := map[string]*place{}
 	for _, s := range given {
 		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability, own: map[string]repo.Given{}}
+		p.architectures = s.Architectures
 		for name, v := range s.Variables {
 			p.own[name] = repo.Given{Value: v, File: p.file, Key: "variables." + name}
 		}
@@ -525,27 +534,24 @@ func deepCopy(v any) any {
 // result writes the bundles that sites need.
 func (w *work) result() (*Result, error) {
 	r := &Result{Bundles: map[wire.Digest][]byte{}, Sites: map[string][]AppAt{}, Missing: map[string]string{}}
-	count := map[*variant]int{}
-	for _, s := range w.sites {
-		for _, a := range s.apps {
-			count[a.v]++
-		}
-	}
-	made := map[*variant]Variant{}
-	for _, v := range w.variants {
-		if count[v] > 0 && v.missing != "" {
+	keys, sites := w.bundleKeys()
+	made := map[bundleKey]Variant{}
+	for _, k := range keys {
+		v := k.v
+		if v.missing != "" {
 			r.Missing[v.app.Name] = v.missing
-		}
-		if count[v] == 0 || v.missing != "" {
 			continue
 		}
-		data, digest, err := w.bundle(v)
+		data, key, err := w.bundleWithImages(k)
 		if err != nil {
 			return nil, err
 		}
+		digest := wire.DigestOf(data)
 		r.Bundles[digest] = data
-		made[v] = Variant{App: v.app.Name, Name: v.name(), Digest: digest, Size: int64(len(data)), Sites: count[v], Key: v.key()}
-		r.Variants = append(r.Variants, made[v])
+		made[k] = Variant{App: v.app.Name, Name: v.name(), Digest: digest, Size: int64(len(data)), Sites: sites[k], Key: key}
+		if err := r.addVariant(made[k]); err != nil {
+			return nil, err
+		}
 	}
 	var last []AppAt
 	for _, s := range w.sites {

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +19,7 @@ const valueSetsChecked = 200
 //
 // What is wrong at a site that the repository declares is for the author of the commit. Other sites came by themselves, perhaps since the commit was
 // accepted: one of them must not keep the fleet from a release, nor the others from what they are to run. It alone is told why an app is not for it.
-func (w *work) checkSites() {
+func (w *work) checkSites(ctx context.Context) {
 	used := map[*variant]map[string]bool{}
 	builtins := map[*variant]map[string]bool{}
 	for _, v := range w.variants {
@@ -44,6 +45,9 @@ func (w *work) checkSites() {
 			combinations[key] = clashes
 		}
 		w.blame(s, clashes)
+	}
+	w.pinImages(ctx)
+	for _, s := range w.sites {
 		w.holdBack(s)
 	}
 	general := w.warnings
