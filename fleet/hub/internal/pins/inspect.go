@@ -1,0 +1,104 @@
+package pins
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/fleet/internal/pinning"
+)
+
+const (
+	inspectTimeout = 10 * time.Second
+	maxPlatforms   = 32      // of an index that are read
+	maxConfig      = 4 << 20 // bytes
+)
+
+// Inspect implements pinning.Resolver. The store keeps the manifests, so a registry is asked once for each image.
+func (s *Service) Inspect(ctx context.Context, images []wire.Image) map[wire.Digest][]pinning.Platform {
+	var mu sync.Mutex
+	all := map[wire.Digest][]pinning.Platform{}
+	var jobs []func(context.Context)
+	seen := map[wire.Digest]bool{}
+	for _, image := range images {
+		if seen[image.Digest] {
+			continue
+		}
+		seen[image.Digest] = true
+		jobs = append(jobs, func(ctx context.Context) {
+			if platforms, err := s.platforms(ctx, image); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				all[image.Digest] = platforms
+			}
+		})
+	}
+	runAll(ctx, inspectTimeout, jobs)
+	return all
+}
+
+func (s *Service) platforms(ctx context.Context, image wire.Image) ([]pinning.Platform, error) {
+	top, err := s.Store.Manifest(ctx, image.Reference, digest.Digest(image.Digest))
+	if err != nil {
+		return nil, err
+	}
+	if top.Config != nil {
+		return []pinning.Platform{{Arch: s.architecture(ctx, image, *top.Config), Blobs: sizes(top)}}, nil
+	}
+	var platforms []pinning.Platform
+	for _, child := range top.Manifests {
+		arch := ""
+		if p := child.Platform; p != nil {
+			// Nodes have one of these, and each further manifest would count against an upstream's rate limit.
+			if arch = p.Architecture; p.OS != "linux" || arch != "amd64" && arch != "arm64" && arch != "arm" {
+				continue
+			}
+		}
+		if len(platforms) == maxPlatforms {
+			break
+		}
+		manifest, err := s.Store.Manifest(ctx, image.Reference, child.Digest)
+		if err != nil {
+			return nil, err
+		}
+		blobs := sizes(manifest)
+		blobs[image.Digest] = top.Descriptor.Size
+		platforms = append(platforms, pinning.Platform{Arch: arch, Blobs: blobs})
+	}
+	return platforms, nil
+}
+
+func sizes(m imagestore.Manifest) map[wire.Digest]int64 {
+	blobs := map[wire.Digest]int64{wire.Digest(m.Descriptor.Digest): m.Descriptor.Size}
+	if m.Config != nil {
+		blobs[wire.Digest(m.Config.Digest)] = m.Config.Size
+	}
+	for _, layer := range m.Layers {
+		blobs[wire.Digest(layer.Digest)] = layer.Size
+	}
+	return blobs
+}
+
+// architecture returns "" if the config cannot be read or names none; the site then finds out.
+func (s *Service) architecture(ctx context.Context, image wire.Image, config ocispec.Descriptor) string {
+	if config.Size > maxConfig {
+		return ""
+	}
+	blob, err := s.Store.OpenBlob(ctx, image.Reference, config.Digest)
+	if err != nil {
+		return ""
+	}
+	defer blob.Close()
+	var platform ocispec.Platform
+	if json.NewDecoder(io.LimitReader(blob, maxConfig)).Decode(&platform) != nil {
+		return ""
+	}
+	return platform.Architecture
+}
