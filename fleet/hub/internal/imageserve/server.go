@@ -165,14 +165,23 @@ func parsePath(p string) (route string, digests []digest.Digest) {
 
 func send(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) {
 	w.Header().Set("Content-Type", "application/octet-stream")
-	http.ServeContent(deadlineWriter{w}, r, "", time.Time{}, content)
+	// A site that abandons a download only half-closes its stream, and a blocked write would not notice for a minute.
+	stop := context.AfterFunc(r.Context(), func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) })
+	defer stop()
+	http.ServeContent(deadlineWriter{w, r}, r, "", time.Time{}, content)
 }
 
 // deadlineWriter gives each write its own deadline, in place of one for the whole answer.
-type deadlineWriter struct{ http.ResponseWriter }
+type deadlineWriter struct {
+	http.ResponseWriter
+	request *http.Request
+}
 
 func (w deadlineWriter) Write(p []byte) (int, error) {
 	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(stallTimeout))
+	if err := w.request.Context().Err(); err != nil {
+		return 0, err
+	}
 	return w.ResponseWriter.Write(p)
 }
 
