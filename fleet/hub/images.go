@@ -54,7 +54,7 @@ func (h *Hub) wireImages(p *parts) {
 			}
 			return d, err
 		},
-		ReadBundle: p.blobs.Read, Images: p.images, Derived: p.images, ScratchDir: h.paths.images,
+		ReadBundle: p.blobs.Read, Images: p.images, Derived: p.images, Scratch: p.images.Scratch,
 		Log: h.log.With("component", "image-transfer"),
 	})
 }

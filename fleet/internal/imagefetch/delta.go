@@ -114,11 +114,14 @@ func rebuild(ctx context.Context, req imagesource.Request, base imagesource.Base
 		return fmt.Errorf("open the base: %w", err)
 	}
 	defer func() { _ = held.Close() }()
-	scratch, err := layerdelta.Scratch(req.Dir, wire.Digest(req.Digest).Hex())
+	scratch, err := os.Create(fileName(req, "base"))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = scratch.Close() }()
+	if err := os.Remove(scratch.Name()); err != nil { // so that a crash leaves nothing behind
+		return err
+	}
 	plain, err := layerdelta.UnpackBase(ctx, held, offer.BaseSize, offer.BaseSize, scratch)
 	if err != nil {
 		return fmt.Errorf("unpack the base: %w", err)

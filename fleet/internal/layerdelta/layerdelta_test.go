@@ -164,8 +164,7 @@ func TestUnpackBase(t *testing.T) {
 		"gzip": bytes.NewReader(gzipped(t, plain)), "zstd": bytes.NewReader(encoder.EncodeAll(plain, nil)),
 		"plain": bytes.NewReader(plain), "plain stream": bytes.NewBuffer(plain),
 	} {
-		dir := t.TempDir()
-		scratch, err := layerdelta.Scratch(dir, "x")
+		scratch, err := os.CreateTemp(t.TempDir(), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,9 +174,6 @@ func TestUnpackBase(t *testing.T) {
 		}
 		if got, err := io.ReadAll(base); errors.Join(err, scratch.Close()) != nil || !bytes.Equal(got, plain) {
 			t.Errorf("%s: not the plain tar: %v", name, err)
-		}
-		if left, _ := os.ReadDir(dir); len(left) > 0 {
-			t.Errorf("%s: left %v", name, left)
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -62,7 +61,7 @@ func (r *boundedReader) Read(p []byte) (int, error) {
 
 // UnpackBase is Unpack with random access. A plain layer that is an io.ReaderAt of known size is used in place; any
 // other is written to scratch. size is that of the plain tar if the layer is plain.
-func UnpackBase(ctx context.Context, layer io.Reader, size, limit int64, scratch *os.File) (*io.SectionReader, error) {
+func UnpackBase(ctx context.Context, layer io.Reader, size, limit int64, scratch Scratch) (*io.SectionReader, error) {
 	if at, ok := layer.(io.ReaderAt); ok {
 		start := make([]byte, len(zstdMagic))
 		n, _ := at.ReadAt(start, 0) // the read below reports an error
@@ -78,14 +77,8 @@ func UnpackBase(ctx context.Context, layer io.Reader, size, limit int64, scratch
 	return io.NewSectionReader(scratch, 0, n), errors.Join(err, plain.Close())
 }
 
-// Scratch returns a file in dir that has no name, so that a crash leaves nothing behind.
-func Scratch(dir, prefix string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, prefix+".scratch-")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+// Scratch is an empty temporary file.
+type Scratch interface {
+	io.Writer
+	io.ReaderAt
 }

@@ -108,13 +108,13 @@ func startHub(t *testing.T, changes ...func(*imageserve.Config, *imagestore.Conf
 			}
 			return nil, os.ErrNotExist
 		},
-		Derived: h, ScratchDir: t.TempDir(), Log: log,
+		Derived: h, Log: log,
 	}
 	for _, change := range changes {
 		change(&cfg, &storeConfig)
 	}
 	h.store = imagestore.New(storeConfig)
-	cfg.Images = h.store
+	cfg.Images, cfg.Scratch = h.store, h.store.Scratch
 	images := imageserve.New(cfg)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = images.Run(t.Context(), func() {}) })

@@ -5,17 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/internal/layerdelta"
 )
-
-// reserveBytes of the scratch directory's disk stay free, because the hub's databases are usually on that disk.
-const reserveBytes = 1 << 30
 
 // deltaLimit is the size above which a delta is not offered: the plain tar that it yields takes more of a site's disk
 // than the compressed layer.
@@ -26,10 +22,7 @@ func plainLimit(layerSize int64) int64 { return 64<<20 + 50*layerSize }
 
 // store makes a pair's delta, and stores the delta and its record. It returns nil if a delta would save too little.
 func (d *deltas) store(ctx context.Context, j job) (*wire.DeltaOffer, error) {
-	if err := os.MkdirAll(d.cfg.ScratchDir, 0o700); err != nil {
-		return nil, err
-	}
-	file, err := layerdelta.Scratch(d.cfg.ScratchDir, "delta")
+	file, err := d.cfg.Scratch()
 	if err != nil {
 		return nil, err
 	}
@@ -57,18 +50,18 @@ func (d *deltas) store(ctx context.Context, j job) (*wire.DeltaOffer, error) {
 	})
 }
 
-func (d *deltas) make(ctx context.Context, j job, out *os.File) (*wire.DeltaOffer, error) {
+func (d *deltas) make(ctx context.Context, j job, file io.Writer) (*wire.DeltaOffer, error) {
 	target, err := d.cfg.Images.OpenBlob(ctx, j.reference, j.target)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = target.Close() }()
-	scratch, err := layerdelta.Scratch(d.cfg.ScratchDir, "base")
+	scratch, err := d.cfg.Scratch()
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = scratch.Close() }()
-	base, err := d.unpackBase(ctx, j, scratch, deltaLimit(target.Size()))
+	base, err := d.unpackBase(ctx, j, scratch)
 	if err != nil {
 		return nil, fmt.Errorf("unpack the base: %w", err)
 	}
@@ -79,7 +72,8 @@ func (d *deltas) make(ctx context.Context, j job, out *os.File) (*wire.DeltaOffe
 	defer func() { _ = plain.Close() }()
 	digester := digest.SHA256.Digester()
 	offer := &wire.DeltaOffer{BaseSize: base.Size()}
-	offer.TargetSize, err = layerdelta.Make(ctx, io.MultiWriter(out, digester.Hash()), base, plain, deltaLimit(target.Size()))
+	out := io.MultiWriter(file, digester.Hash(), countingWriter{&offer.Size})
+	offer.TargetSize, err = layerdelta.Make(ctx, out, base, plain, deltaLimit(target.Size()))
 	if errors.Is(err, layerdelta.ErrTooLarge) {
 		return nil, nil
 	}
@@ -87,26 +81,23 @@ func (d *deltas) make(ctx context.Context, j job, out *os.File) (*wire.DeltaOffe
 		return nil, err
 	}
 	offer.Digest = wire.Digest(digester.Digest())
-	offer.Size, err = out.Seek(0, io.SeekCurrent)
-	return offer, err
+	return offer, nil
 }
 
-// unpackBase leaves room on the disk for a delta of deltaBytes.
-func (d *deltas) unpackBase(ctx context.Context, j job, scratch *os.File, deltaBytes int64) (*io.SectionReader, error) {
-	var disk unix.Statfs_t
-	if err := unix.Fstatfs(int(scratch.Fd()), &disk); err != nil {
-		return nil, err
-	}
-	room := int64(disk.Bavail)*int64(disk.Bsize) - reserveBytes - deltaBytes
+func (d *deltas) unpackBase(ctx context.Context, j job, scratch imagestore.Scratch) (*io.SectionReader, error) {
 	blob, err := d.cfg.Images.OpenBlob(ctx, j.reference, j.base)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = blob.Close() }()
 	// Hiding ReadAt has even a plain layer copied: in a bucket, each of the many small reads would be a request.
-	base, err := layerdelta.UnpackBase(ctx, struct{ io.Reader }{blob}, 0, min(room, plainLimit(blob.Size())), scratch)
-	if errors.Is(err, layerdelta.ErrTooLarge) && room < plainLimit(blob.Size()) {
-		return nil, fmt.Errorf("too little free space in %s", d.cfg.ScratchDir)
-	}
-	return base, err
+	return layerdelta.UnpackBase(ctx, struct{ io.Reader }{blob}, 0, plainLimit(blob.Size()), scratch)
+}
+
+// countingWriter adds the bytes that it is given to a count.
+type countingWriter struct{ count *int64 }
+
+func (w countingWriter) Write(p []byte) (int, error) {
+	*w.count += int64(len(p))
+	return len(p), nil
 }

@@ -43,8 +43,8 @@ type Config struct {
 	ReadBundle func(wire.Digest) ([]byte, error)
 	Images     imagestore.Reader
 	Derived    imagestore.Derived
-	ScratchDir string // on disk; holds one unpacked layer and one delta while the delta is made
-	AtOnce     int    // requests that are served at once; 0 means 512
+	Scratch    func() (imagestore.Scratch, error) // for one unpacked layer and one delta while the delta is made
+	AtOnce     int                                // requests that are served at once; 0 means 512
 	Log        *slog.Logger
 }
 
