@@ -156,11 +156,13 @@ type Patch struct {
 	Commit    string            `json:"commit"`
 	IssuedAt  time.Time         `json:"issuedAt"`
 	Deltas    map[string][]byte `json:"deltas"`            // by app: a zstd frame of its new bundle, with the old one as dictionary
-	Secrets   map[string][]byte `json:"secrets,omitempty"` // by app: App.Secrets, which are sealed anew each time
+	Secrets   map[string][]byte `json:"secrets,omitempty"` // by app: App.Secrets
 	Signature []byte            `json:"signature"`
 	KeyID     string            `json:"keyID"`
 	// Activations holds App.Activation by app, where that is not the default. The Schedule stays as it is.
 	Activations map[string]Activation `json:"activations,omitempty"`
+	// KeepSecrets tells a site from CapabilityStaging on to keep the secrets of the apps whose bundle stays.
+	KeepSecrets bool `json:"keepSecrets,omitempty"`
 }
 
 // Poke tells a site that the hub has something new for it. It does not say what: on a line that is cut it may arrive minutes later, when that
