@@ -9,6 +9,7 @@
 //     waits for a few frames and not for a file.
 //   - An idle channel is a ping of some 250 bytes as seldom as the path allows. The site learns how seldom: twice as often after a death
 //     that nobody announced, a little less often after each ping that went well.
+//   - An idle channel costs the hub one goroutine (lazymux.go), and a small request one packet each way (wsConn.Write).
 //   - Sites that lose the hub together come back spread over the time that the hub has named.
 //   - Nothing that a site sends makes the hub hold more than a few MiB for it: streams, their windows, headers and documents are bounded.
 //   - Of two sessions of a site the one with the higher epoch stays; at the same epoch the newer.
@@ -31,9 +32,10 @@ const (
 	headerBytes    = 16 << 10
 	notSentBytes   = 32 << 10 // unsent bytes that the kernel takes before a write waits
 
-	writeTimeout = 30 * time.Second // for one frame, and for the answer to a ping
-	openTimeout  = 75 * time.Second
-	helloTimeout = 20 * time.Second // for the upgrade
+	writeTimeout  = 30 * time.Second // for one frame, and for the answer to a ping
+	openTimeout   = 75 * time.Second
+	answerTimeout = 5 * time.Minute  // for the header of an answer
+	helloTimeout  = 20 * time.Second // for the upgrade
 )
 
 // Reasons for which the hub closes a session; they are codes of WebSocket's private range.

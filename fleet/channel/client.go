@@ -61,7 +61,6 @@ type Client struct {
 
 	mu     sync.Mutex
 	mux    *yamux.Session
-	order  *order
 	conn   *wsConn
 	status Status
 	over   time.Duration
@@ -87,15 +86,18 @@ func NewClient(cfg ClientConfig) *Client {
 		cfg.Proxy = http.ProxyFromEnvironment
 	}
 	c := &Client{cfg: cfg, keepalive: NewKeepalive(), status: Status{Since: time.Now()}, again: make(chan struct{})}
-	c.transport = transport(func(context.Context, string) (*yamux.Session, *order, error) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.mux == nil {
-			return nil, nil, ErrOffline
-		}
-		return c.mux, c.order, nil
-	})
+	c.transport = transport(func(string) (*stream, error) { return c.open() })
 	return c
+}
+
+func (c *Client) open() (*stream, error) {
+	c.mu.Lock()
+	mux, conn := c.mux, c.conn
+	c.mu.Unlock()
+	if mux == nil {
+		return nil, ErrOffline
+	}
+	return openStream(mux, conn)
 }
 
 // Name implements run.Component.
@@ -243,7 +245,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	}
 	began := time.Now()
 	c.mu.Lock()
-	c.mux, c.order, c.conn = mux, &order{}, conn
+	c.mux, c.conn = mux, conn
 	c.status = Status{Online: true, Since: began}
 	c.mu.Unlock()
 	c.cfg.Log.Info("channel to the hub is open")
@@ -255,12 +257,12 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	if c.cfg.Online != nil {
 		wg.Go(func() { c.cfg.Online(here) })
 	}
-	acceptErr := server.accept(newPeer(mux, c.order, c.cfg.Handler, streamsOfHub))
+	acceptErr := server.accept(mux, newPeer(conn, c.cfg.Handler, streamsOfHub))
 	cancel()
 	stop()
 	_ = mux.Close()
 	c.mu.Lock()
-	c.mux, c.order, c.conn = nil, nil, nil
+	c.mux, c.conn = nil, nil
 	c.total[0] += conn.in.Load()
 	c.total[1] += conn.out.Load()
 	c.mu.Unlock()
@@ -341,11 +343,22 @@ func (c *Client) exchange(r *http.Request, limit int64) (answer *http.Response, 
 			return nil, err
 		}
 	}
-	if answer, err = c.transport.RoundTrip(r); err != nil {
+	if answer, err = c.send(r); err != nil {
 		return nil, err
 	}
 	c.coding.Store(answer.Header.Get(headerCoding) == codingZstd)
 	return answer, decodeAnswer(answer, max(limit, wire.MaxHello))
+}
+
+func (c *Client) send(r *http.Request) (*http.Response, error) {
+	if !isSmall(r) {
+		return c.transport.RoundTrip(r)
+	}
+	st, err := c.open()
+	if err != nil {
+		return nil, err
+	}
+	return roundTripSmall(st, r)
 }
 
 // BaseURL begins the addresses of requests over the channel.

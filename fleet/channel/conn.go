@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/binary"
 	"io"
 	"log/slog"
 	"net"
@@ -26,10 +25,15 @@ type wsConn struct {
 	in, out atomic.Int64
 	heard   atomic.Int64 // UnixNano
 	failed  atomic.Pointer[error]
+	order   order
 
-	// Of yamux's sender alone:
-	held   *bytes.Buffer // what goes out with a later write; nil when there is nothing
-	inBody bool          // the next write is the body of a frame
+	corked atomic.Int32 // streams that are writing what their close follows at once
+
+	mu      sync.Mutex
+	held    *bytes.Buffer // what goes out with a later write; nil when there is nothing
+	hasData bool          // held has the body of a frame
+	inBody  bool          // the next write is the body of a frame
+	timer   *time.Timer   // sends held if no later write does; nil when it is not running
 }
 
 func (s *Server) newConn(ws *websocket.Conn) *wsConn {
@@ -50,28 +54,69 @@ func (c *wsConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write makes one message of what belongs together: the header of a yamux frame and its body, which come as two writes, and the pieces of a stream's
-// write. A whole piece is always followed by another, unless the stream's window is full; what is held back is far less than the half of it that a reader
-// takes before it makes room.
+// holdFor is how long a frame that nobody waits for is held back, to share a packet with the next.
+const holdFor = 25 * time.Millisecond
+
+// Write makes one message of what belongs together, because a packet costs more than the request in it. yamux writes
+// each of these separately:
+//
+//   - The header of a frame and its body.
+//   - The pieces of a stream's write. A whole piece is always followed by another, unless the stream's window is full; what is held back is far less than
+//     the half of it that a reader takes before it makes room.
+//   - The opening of a stream and the request, and the acknowledgement, the answer and the close.
 func (c *wsConn) Write(p []byte) (int, error) {
-	const headerSize, typeData = 12, 0
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.held == nil {
 		c.held = c.buffers.Get().(*bytes.Buffer)
 	}
 	c.held.Write(p)
-	c.inBody = !c.inBody && len(p) == headerSize && p[1] == typeData && binary.BigEndian.Uint32(p[8:]) > 0
-	if c.inBody || len(p) == pieceBytes && c.held.Len() < frameBytes {
+	canWait := false
+	if header := frameHeader(p); c.inBody || len(p) != frameHeaderBytes {
+		c.inBody, c.hasData = false, true
+		if len(p) == pieceBytes && c.held.Len() < frameBytes {
+			return len(p), nil
+		}
+		canWait = c.corked.Load() > 0
+	} else {
+		if c.inBody = header.bodyBytes() > 0; c.inBody {
+			return len(p), nil
+		}
+		canWait = header.is(typeWindowUpdate, flagSYN|flagACK) || header.is(typeWindowUpdate, flagFIN) && !c.hasData
+	}
+	if canWait && c.held.Len() < frameBytes {
+		if c.timer == nil {
+			c.timer = time.AfterFunc(holdFor, c.flushLate)
+		}
 		return len(p), nil
+	}
+	if err := c.flush(); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+func (c *wsConn) flushLate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.held != nil && c.flush() != nil {
+		_ = c.Close() // the reader reports it
+	}
+}
+
+// flush is called with mu held.
+func (c *wsConn) flush() error {
+	if c.timer != nil {
+		c.timer.Stop()
 	}
 	_ = c.Conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 	n, err := c.held.WriteTo(c.Conn)
+	_ = c.Conn.SetWriteDeadline(time.Time{}) // or its timer would fire on the idle connection
 	c.out.Add(n)
-	if err != nil {
-		return 0, err
-	}
+	c.held.Reset()
 	c.buffers.Put(c.held)
-	c.held = nil
-	return len(p), nil
+	c.held, c.hasData, c.timer = nil, false, nil
+	return err
 }
 
 // Close ends the connection at once; whoever wants to say why has done so through ws.
@@ -128,7 +173,8 @@ func (o *order) yield() {
 // stream is one stream; it writes short frames, so that other streams get their turn.
 type stream struct {
 	*yamux.Stream
-	order  *order
+	conn   *wsConn
+	last   atomic.Bool // Close follows the next writes at once
 	bulk   atomic.Bool // a blob goes out
 	closed func()      // once
 	done   atomic.Bool
@@ -137,11 +183,15 @@ type stream struct {
 // send writes one frame in its turn.
 func (s *stream) send(p []byte) (int, error) {
 	if s.bulk.Load() {
-		s.order.yield()
+		s.conn.order.yield()
 		return s.inPieces(p)
 	}
-	s.order.waiting.Add(1)
-	defer s.order.waiting.Add(-1)
+	s.conn.order.waiting.Add(1)
+	defer s.conn.order.waiting.Add(-1)
+	if s.last.Load() {
+		s.conn.corked.Add(1)
+		defer s.conn.corked.Add(-1)
+	}
 	return s.inPieces(p)
 }
 

@@ -1,7 +1,6 @@
 package channel
 
 import (
-	"context"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -46,6 +45,8 @@ type Listener struct {
 	cfg       ListenerConfig
 	server    *Server
 	transport *http.Transport
+	muxConfig *yamux.Config
+	frames    sync.Pool // of *[]byte, for the few sessions that are receiving
 	limiter   limiter
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -60,8 +61,8 @@ type session struct {
 	site  string
 	hello wire.Hello
 	conn  *wsConn
-	mux   *yamux.Session
-	order order
+	mux   lazyMux
+	peer  *peer
 	since time.Time
 	gone  chan struct{} // closed when the end of the session has been told
 	once  sync.Once
@@ -82,19 +83,31 @@ func NewListener(cfg ListenerConfig) *Listener {
 		cfg.Changed = func(string, bool, wire.Hello) {}
 	}
 	l := &Listener{cfg: cfg, server: NewServer(cfg.Log), stop: make(chan struct{}), sessions: map[string]*session{}, limiter: limiter{perSecond: float64(cfg.PerSecond)}}
-	l.transport = transport(func(_ context.Context, site string) (*yamux.Session, *order, error) {
-		s := l.session(site)
-		if s == nil {
-			return nil, nil, fmt.Errorf("site %s: %w", site, ErrOffline)
-		}
-		if s.mux.NumStreams() >= streamsOfHub {
-			return nil, nil, fmt.Errorf("site %s: %w", site, errTooMany)
-		}
-		return s.mux, &s.order, nil
-	})
+	l.muxConfig = muxConfig(cfg.Log)
+	l.frames.New = func() any { return new(make([]byte, 4*pieceBytes)) }
+	l.transport = transport(l.open)
 	l.transport.ResponseHeaderTimeout = 0 // people follow logs in which nothing is written for hours, and headers come with the first line
 	l.running.Go(l.sweep)
 	return l
+}
+
+// open opens a stream to a site. Errors: ErrOffline.
+func (l *Listener) open(site string) (st *stream, err error) {
+	s := l.session(site)
+	if s == nil {
+		return nil, fmt.Errorf("site %s: %w", site, ErrOffline)
+	}
+	err = s.mux.use(func(mux *yamux.Session) (err error) {
+		if mux.NumStreams() >= streamsOfHub {
+			return fmt.Errorf("site %s: %w", site, errTooMany)
+		}
+		st, err = openStream(mux, s.conn)
+		return err
+	})
+	if errors.Is(err, yamux.ErrSessionShutdown) {
+		err = fmt.Errorf("site %s: %w", site, ErrOffline)
+	}
+	return st, err
 }
 
 // ServeHTTP upgrades a request of a site.
@@ -139,10 +152,8 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = ws.CloseNow()
 		return
 	}
-	go func() { // of its own, so that the stack that TLS needed is given back
-		defer l.running.Done()
-		l.run(&session{site: site, hello: hello, conn: l.server.newConn(ws), since: time.Now(), gone: make(chan struct{})})
-	}()
+	// Return at once, so that the HTTP server releases its buffers.
+	go l.start(&session{site: site, hello: hello, conn: l.server.newConn(ws), since: time.Now(), gone: make(chan struct{})})
 }
 
 // begin counts a session that Stop waits for; false when there are to be no more.
@@ -202,26 +213,31 @@ func helloOf(r *http.Request) (h wire.Hello, raw []byte, err error) {
 	return h, raw, nil
 }
 
-// run is the life of one session.
-func (l *Listener) run(s *session) {
-	mux, err := yamux.Server(s.conn, muxConfig(l.cfg.Log))
-	if err != nil {
-		_ = s.conn.Close()
-		return
-	}
-	s.mux = mux
+// start registers a session that begin has counted, and starts receiving.
+func (l *Listener) start(s *session) {
+	s.peer = newPeer(s.conn, l.cfg.Handler(s.site, s.hello), streamsOfSite)
+	s.mux = lazyMux{conn: s.conn, config: l.muxConfig, buffers: &l.frames, started: func(mux *yamux.Session) {
+		l.running.Go(func() { l.serve(s, mux) })
+	}}
 	if !l.enter(s) {
 		s.close(closeSuperseded, "a newer one is connected")
+		l.running.Done()
 		return
 	}
 	l.cfg.Changed(s.site, true, s.hello)
-	err = l.server.accept(newPeer(mux, &s.order, l.cfg.Handler(s.site, s.hello), streamsOfSite))
-	if errors.Is(err, errTooMany) {
+	go s.mux.receive(func() { // on a new, small stack
+		l.leave(s)
+		l.running.Done()
+	})
+}
+
+// serve answers a site's requests until the yamux session ends.
+func (l *Listener) serve(s *session, mux *yamux.Session) {
+	if err := l.server.accept(mux, s.peer); errors.Is(err, errTooMany) {
 		l.cfg.Log.Warn("a site opens too many streams and was cut off", "site", s.site, "node", s.hello.Node)
 		s.close(closeTooMuch, "too many streams")
 	}
-	_ = mux.Close()
-	l.leave(s)
+	_ = mux.Close() // and the connection, unless the session has ended for being idle
 }
 
 // enter puts a session in the place of an older one, and waits until that has ended, so that news of one site come in order.
@@ -240,7 +256,7 @@ func (l *Listener) enter(s *session) bool {
 		}
 		l.mu.Unlock()
 		go old.close(closeSuperseded, "server "+s.hello.Node+" of the site has connected")
-		_ = old.mux.GoAway()
+		old.peer.refuse()
 		select {
 		case <-old.gone:
 		case <-time.After(2 * time.Second): // the other end does not answer: no more courtesy
@@ -262,9 +278,7 @@ func (l *Listener) leave(s *session) {
 func (s *session) close(code websocket.StatusCode, reason string) {
 	s.once.Do(func() {
 		_ = s.conn.ws.Close(code, reason[:min(len(reason), 120)])
-		if s.mux != nil {
-			_ = s.mux.Close()
-		}
+		s.mux.close()
 	})
 }
 

@@ -36,10 +36,9 @@ type servedStream struct {
 
 // peer is one end of a session, as far as serving goes.
 type peer struct {
-	mux     *yamux.Session
 	handler http.Handler
 	limit   int
-	order   *order
+	conn    *wsConn
 	bulk    chan struct{}
 
 	mu       sync.Mutex
@@ -47,8 +46,8 @@ type peer struct {
 	refusals int
 }
 
-func newPeer(mux *yamux.Session, o *order, handler http.Handler, limit int) *peer {
-	return &peer{mux: mux, order: o, handler: handler, limit: limit, bulk: make(chan struct{}, bulkAtOnce)}
+func newPeer(conn *wsConn, handler http.Handler, limit int) *peer {
+	return &peer{conn: conn, handler: handler, limit: limit, bulk: make(chan struct{}, bulkAtOnce)}
 }
 
 // NewServer returns a server that runs until Close.
@@ -110,7 +109,9 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+	st.last.Store(r.URL.Path == wire.PathPoke)
 	if limit, ok := coded[r.URL.Path]; ok {
+		defer st.last.Store(true)
 		serveCoded(w, r, limit, p.handler)
 		return
 	}
@@ -121,9 +122,9 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 var errTooMany = errors.New("too many streams")
 
 // accept hands the streams of a session to the server until the session ends.
-func (s *Server) accept(p *peer) error {
+func (s *Server) accept(mux *yamux.Session, p *peer) error {
 	for {
-		st, err := p.mux.AcceptStream()
+		st, err := mux.AcceptStream()
 		if err != nil {
 			return err
 		}
@@ -134,7 +135,7 @@ func (s *Server) accept(p *peer) error {
 			}
 			continue
 		}
-		conn := &servedStream{peer: p, stream: &stream{Stream: st, order: p.order, closed: p.put}}
+		conn := &servedStream{peer: p, stream: &stream{Stream: st, conn: p.conn, closed: p.put}}
 		select {
 		case s.streams <- conn:
 		case <-s.closed:
@@ -155,6 +156,13 @@ func (p *peer) take() (ok, kill bool) {
 	return true, false
 }
 
+// refuse closes all further streams at once.
+func (p *peer) refuse() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.limit = 0
+}
+
 func (p *peer) put() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -162,25 +170,29 @@ func (p *peer) put() {
 	p.refusals = max(0, p.refusals-1)
 }
 
-// transport sends requests over a session that open returns.
-func transport(open func(ctx context.Context, host string) (*yamux.Session, *order, error)) *http.Transport {
+// transport sends requests over the streams that open returns.
+func transport(open func(host string) (*stream, error)) *http.Transport {
 	return &http.Transport{
-		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+		DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
 			host, _, err := net.SplitHostPort(address)
 			if err != nil {
 				return nil, err
 			}
-			mux, o, err := open(ctx, host)
+			st, err := open(host)
 			if err != nil {
 				return nil, err
 			}
-			st, err := mux.OpenStream()
-			if err != nil {
-				return nil, errors.Join(ErrOffline, err)
-			}
-			return &stream{Stream: st, order: o}, nil
+			return st, nil
 		},
 		DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: headerBytes,
-		ResponseHeaderTimeout: 5 * time.Minute, ReadBufferSize: 4 << 10, WriteBufferSize: 4 << 10,
+		ResponseHeaderTimeout: answerTimeout, ReadBufferSize: 4 << 10, WriteBufferSize: 4 << 10,
 	}
+}
+
+func openStream(mux *yamux.Session, conn *wsConn) (*stream, error) {
+	st, err := mux.OpenStream()
+	if err != nil {
+		return nil, errors.Join(ErrOffline, err)
+	}
+	return &stream{Stream: st, conn: conn}, nil
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/yamux"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
@@ -63,8 +65,10 @@ func (l *Listener) Check(site string, within time.Duration) {
 	}
 	answer := make(chan error, 1)
 	go func() {
-		_, err := s.mux.Ping()
-		answer <- err
+		answer <- s.mux.use(func(mux *yamux.Session) error {
+			_, err := mux.Ping()
+			return err
+		})
 	}()
 	select {
 	case err := <-answer:
@@ -85,7 +89,11 @@ func (l *Listener) Poke(ctx context.Context, site string, generation int64) erro
 		return err
 	}
 	r.Header.Set("User-Agent", "")
-	answer, err := l.Client().Do(r)
+	st, err := l.open(site)
+	if err != nil {
+		return err
+	}
+	answer, err := roundTripSmall(st, r)
 	if err != nil {
 		return err
 	}
