@@ -26,9 +26,6 @@ import (
 // maxCachedReleases is how many of the newest releases keep their renderings in memory.
 const maxCachedReleases = 3
 
-// renderedSites holds a release's apps by site.
-type renderedSites = map[string][]render.AppAt
-
 // Writer hands out one Tx at a time.
 type Writer struct {
 	mu sync.Mutex
@@ -76,7 +73,10 @@ func (tx *Tx) RolledOut() string { return tx.rolledOut }
 func (tx *Tx) SetRolledOut(release string) { tx.rolledOut = release }
 
 // Cache takes over a release's rendering for all sites, so that Assign need not repeat it.
-func (tx *Tx) Cache(release string, result *render.Result) { tx.cache[release] = result.Sites }
+func (tx *Tx) Cache(release string, result *render.Result) {
+	tx.cache[release] = make(renderedSites, len(result.Sites))
+	tx.cache[release].add(result, maps.Keys(result.Sites))
+}
 
 // Reassign renders again for sites that are new or were edited (nil: all). See history.History.Reassign.
 func (tx *Tx) Reassign(ctx context.Context, changed map[string]bool, h *history.History) error {
@@ -181,11 +181,7 @@ func (tx *Tx) render(ctx context.Context, release string, names map[string]bool)
 	if err = catalog.MissingApps(result); err != nil { // keep it out of the cache, so that it is tried again
 		bySite, err = maps.Clone(bySite), fmt.Errorf("render %s: %w", release, err)
 	}
-	for name := range uncached {
-		if apps, ok := result.Sites[name]; ok {
-			bySite[name] = apps
-		}
-	}
+	bySite.add(result, maps.Keys(uncached))
 	return bySite, err
 }
 
@@ -193,6 +189,7 @@ func (tx *Tx) render(ctx context.Context, release string, names map[string]bool)
 // is of the same release. Otherwise complete is false: the site would seem to have a release that it lacks.
 func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, rendered map[string]renderedSites) (apps []wire.App, complete bool, err error) {
 	for release, bySite := range rendered {
+		apps = slices.Grow(apps, len(bySite[site]))
 		for _, app := range bySite[site] {
 			switch {
 			case a.ReleaseOf(app.App) != release:
@@ -203,7 +200,7 @@ func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, re
 				}
 				apps = append(apps, current...)
 			default:
-				apps = append(apps, wire.App{Name: app.App, Bundle: app.Digest, Size: app.Size, Variables: app.Variables, Unfit: wire.OneLine(app.Unfit)})
+				apps = append(apps, wire.App{Name: app.App, Bundle: app.Digest, Size: app.Size, Variables: app.variables, Unfit: wire.OneLine(app.Unfit)})
 			}
 		}
 	}
