@@ -38,7 +38,9 @@ type Config struct {
 	Blobs    *content.Store
 	Tree     func(ctx context.Context, source *api.Source, commit string) (fs.FS, error)
 	Renderer render.Renderer // for commits that were accepted
-	Log      *slog.Logger
+	// Images returns the image digests that were recorded with a release. Nil pins nothing.
+	Images func(release string) render.Images
+	Log    *slog.Logger
 }
 
 // Entry is what the index holds of a release.

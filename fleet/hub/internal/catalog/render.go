@@ -54,7 +54,11 @@ func (c *Catalog) render(ctx context.Context, e Entry, only map[string]bool, ind
 	if err != nil {
 		return nil, nil, err
 	}
-	result, findings := renderer.Render(ctx, fleet, targets, index)
+	some := *fleet
+	if only != nil { // the renderer adds every site that the repository declares
+		some.Sites = slices.DeleteFunc(slices.Clone(fleet.Sites), func(s *repo.Site) bool { return !only[s.Name] })
+	}
+	result, findings := renderer.Render(ctx, &some, targets, index)
 	if err := findings.Err(); err != nil {
 		return nil, nil, fmt.Errorf("render %s for sites as they are now: %w", e.Name, err)
 	}
@@ -73,6 +77,9 @@ func (c *Catalog) renderer(ctx context.Context, release string) (*render.Rendere
 	}
 	renderer := c.cfg.Renderer
 	renderer.Cohorts = cohorts.Of
+	if c.cfg.Images != nil {
+		renderer.Images = c.cfg.Images(release)
+	}
 	renderer.Made = func(app, key string) ([]byte, error) {
 		digest, ok := bundles[app][key]
 		if !ok {
