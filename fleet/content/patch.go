@@ -28,6 +28,16 @@ func NewPatcher(store *Store) *Patcher { return &Patcher{store: store, deltas: n
 // secrets to want, and signs it. There is no patch, and seal is rarely called, when apps come or go, no bundle changes, or too much does.
 // Errors are those of seal.
 func (p *Patcher) Make(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error)) (*wire.Patch, error) {
+	return p.make(reported, want, seal, false)
+}
+
+// MakeKeepingSecrets is Make for a site that reads wire.Patch.KeepSecrets, and a seal that returns the same secrets as
+// before for an app whose bundle stays. The patch leaves those out.
+func (p *Patcher) MakeKeepingSecrets(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error)) (*wire.Patch, error) {
+	return p.make(reported, want, seal, true)
+}
+
+func (p *Patcher) make(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error), keepSecrets bool) (*wire.Patch, error) {
 	deltas := p.between(reported, want.Apps)
 	if len(deltas) == 0 {
 		return nil, nil
@@ -39,7 +49,11 @@ func (p *Patcher) Make(reported []wire.AppStatus, want *wire.Desired, seal func(
 	patch := &wire.Patch{Release: want.Release, Commit: want.Commit, IssuedAt: want.IssuedAt, Deltas: deltas, Secrets: map[string][]byte{}, Signature: env.Signature, KeyID: env.KeyID}
 	patch.Activations = map[string]wire.Activation{}
 	for _, a := range want.Apps {
-		if len(a.Secrets) > 0 {
+		switch _, changes := deltas[a.Name]; {
+		case len(a.Secrets) == 0:
+		case keepSecrets && !changes:
+			patch.KeepSecrets = true
+		default:
 			patch.Secrets[a.Name] = a.Secrets
 		}
 		if a.Activation != wire.ActivateInWindow {
@@ -125,8 +139,11 @@ func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Pa
 	room := int64(maxPatched)
 	for i := range want.Apps {
 		a := &want.Apps[i]
-		a.Secrets, a.Activation = patch.Secrets[a.Name], patch.Activations[a.Name]
+		a.Activation = patch.Activations[a.Name]
 		delta, changes := patch.Deltas[a.Name]
+		if changes || !patch.KeepSecrets {
+			a.Secrets = patch.Secrets[a.Name]
+		}
 		if !changes {
 			continue
 		}

@@ -71,6 +71,32 @@ func TestPatchOfOneImage(t *testing.T) {
 	}
 }
 
+func TestPatchLeavesOutSecretsThatStay(t *testing.T) {
+	b := newBump(t)
+	for i := range b.have.Apps {
+		b.have.Apps[i].Secrets = make([]byte, 500)
+		b.want.Apps[i].Secrets = b.have.Apps[i].Secrets
+	}
+	b.want.Apps[0].Secrets = []byte("sealed for the new bundle")
+	if b.welcome(t).Patch != nil {
+		t.Error("a site that cannot keep secrets gets a patch, although they do not fit")
+	}
+	patch, err := content.NewPatcher(b.hub).MakeKeepingSecrets(b.reported, &b.want, func() (wire.Envelope, error) {
+		return wire.SealDesired(&b.want, b.key)
+	})
+	if err != nil || patch == nil || len(patch.Secrets) != 1 {
+		t.Fatalf("patch %+v: %v", patch, err)
+	}
+	w := wire.Welcome{Generation: b.want.Generation, Patch: patch}
+	if got, err := b.apply(w); err != nil || !reflect.DeepEqual(got, &b.want) {
+		t.Errorf("the site makes %+v of it: %v", got, err)
+	}
+	b.have.Apps[7].Secrets = []byte("sealed at another time")
+	if _, err := b.apply(w); err == nil {
+		t.Error("a site with other secrets takes the patch")
+	}
+}
+
 func TestNoPatch(t *testing.T) {
 	for name, change := range map[string]func(*bump){
 		"an app goes":            func(b *bump) { b.want.Apps = b.want.Apps[:29] },

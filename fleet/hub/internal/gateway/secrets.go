@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // vault decrypts the secrets in bundles. Plain text stays in memory.
@@ -80,9 +82,12 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 }
 
 // sealSecrets adds each app's secrets to the desired state, encrypted for that site. An app whose secrets cannot be
-// decrypted goes without them and reports that; the site's other apps are unaffected.
-func (g *Gateway) sealSecrets(ctx context.Context, d *wire.Desired) error {
+// decrypted goes without them and reports that; the site's other apps are unaffected. Sealed secrets are stored and
+// used again for as long as the bundle and the site's key stay the same.
+func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.Desired) error {
 	recipient := ""
+	var unused map[sites.SealedKey][]byte
+	changes := map[sites.SealedKey][]byte{}
 	for i := range d.Apps {
 		a := &d.Apps[i]
 		values, err := g.vault.values(a.Bundle)
@@ -96,16 +101,36 @@ func (g *Gateway) sealSecrets(ctx context.Context, d *wire.Desired) error {
 		if len(values) == 0 {
 			continue
 		}
-		if recipient == "" {
+		if unused == nil {
 			site, err := enrolStore{g.cfg.Sites}.Site(ctx, d.Site)
 			if err != nil {
 				return err
 			}
 			recipient = site.Seal
+			if unused, err = state.Sealed(ctx); err != nil {
+				return err
+			}
+		}
+		sum := sha256.Sum256([]byte(recipient + "\n" + string(a.Bundle)))
+		key := sites.SealedKey(sum[:])
+		if a.Secrets = unused[key]; a.Secrets != nil {
+			delete(unused, key)
+			continue
 		}
 		if a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: values}, recipient); err != nil {
 			g.cfg.Log.Error("the secrets of an app cannot be sealed", "app", a.Name, "site", d.Site, "err", err)
+			continue
 		}
+		changes[key] = a.Secrets
+	}
+	for key := range unused {
+		changes[key] = nil
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	if err := g.cfg.Sites.ChangeSealed(ctx, d.Site, changes); err != nil && ctx.Err() == nil {
+		g.cfg.Log.Warn("sealed secrets are not stored, and will be sealed again", "site", d.Site, "err", err)
 	}
 	return nil
 }

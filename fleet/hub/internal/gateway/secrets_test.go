@@ -1,13 +1,21 @@
 package gateway
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"testing"
 
+	"filippo.io/age"
+
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // A site that receives its apps without their secrets does not retry soon, so a transient read error fails the request.
@@ -21,9 +29,58 @@ func TestNoSecretsWhileTheDiskFails(t *testing.T) {
 		{"the bundle is gone", fmt.Errorf("read blob: %w", content.ErrNotFound), true},
 	} {
 		g := &Gateway{cfg: Config{Log: slog.New(slog.DiscardHandler)}, vault: newVault(nil, func(wire.Digest) ([]byte, error) { return nil, row.fails })}
-		err := g.sealSecrets(t.Context(), &wire.Desired{Site: "a", Apps: []wire.App{{Name: "pos", Bundle: wire.DigestOf(nil)}}})
+		err := g.sealSecrets(t.Context(), sites.State{}, &wire.Desired{Site: "a", Apps: []wire.App{{Name: "pos", Bundle: wire.DigestOf(nil)}}})
 		if (err == nil) != row.served {
 			t.Errorf("%s: %v", row.name, err)
 		}
 	}
+}
+
+func TestSecretsAreSealedAgainOnlyForANewBundleOrKey(t *testing.T) {
+	ctx := t.Context()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	store, err := sites.Open(ctx, sites.Config{Path: filepath.Join(t.TempDir(), "sites.db")})
+	check(err)
+	defer func() { check(store.Close()) }()
+	site := &api.Site{}
+	site.Name = "a"
+	_, err = store.Create(ctx, site)
+	check(err)
+	g := &Gateway{cfg: Config{Sites: store, Log: slog.New(slog.DiscardHandler)}, vault: newVault(nil, nil)}
+	var key *age.X25519Identity
+	enrolAgain := func() {
+		key, err = age.GenerateX25519Identity()
+		check(err)
+		check(enrolStore{store}.ChangeSite(ctx, "a", func(s *enrol.Site) error { s.Seal = key.Recipient().String(); return nil }))
+	}
+	seal := func(bundles ...wire.Digest) []wire.App {
+		t.Helper()
+		d := &wire.Desired{Site: "a"}
+		for _, b := range bundles {
+			g.vault.known[b], d.Apps = make([]secrets.Value, 1), append(d.Apps, wire.App{Bundle: b})
+		}
+		state, err := store.State(ctx, "a")
+		check(err)
+		check(g.sealSecrets(ctx, state, d))
+		for _, a := range d.Apps {
+			_, err := secrets.Unseal(a.Secrets, key.String(), "a", a.Bundle)
+			check(err)
+		}
+		if stored, err := state.Sealed(ctx); err != nil || len(stored) != len(bundles) {
+			t.Errorf("%d are stored for %d apps: %v", len(stored), len(bundles), err)
+		}
+		return d.Apps
+	}
+	enrolAgain()
+	before, after := seal("pos", "web"), seal("pos", "web 2")
+	if !bytes.Equal(before[0].Secrets, after[0].Secrets) {
+		t.Error("an app that stays is sealed again")
+	}
+	enrolAgain()
+	seal("pos", "web 2")
 }

@@ -61,16 +61,12 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 		return
 	}
 	defer g.notifier.track(site)()
-	row, err := g.cfg.Sites.Get(r.Context(), site)
+	state, err := g.cfg.Sites.State(r.Context(), site)
 	if err != nil {
 		g.writeSiteError(w, site, err)
 		return
 	}
-	apps, err := g.cfg.Sites.Apps(r.Context(), site)
-	if err != nil {
-		g.writeSiteError(w, site, err)
-		return
-	}
+	row, apps := state.Site, state.Apps()
 	// The row says away if other replicas took this one for dead, or if the database failed when the site connected.
 	away := row.Status.Phase != api.PhaseConnected || row.Status.Hub != g.cfg.HubID
 	upgraded := hello.Versions.Atoll != row.Status.Agent || hello.Versions.Capability != row.Status.Capability
@@ -79,6 +75,12 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 			g.writeSiteError(w, site, err)
 			return
 		}
+		// That may have taken the assignment of a rebuilt site back, which must then not go out in a patch.
+		if state, err = g.cfg.Sites.State(r.Context(), site); err != nil {
+			g.writeSiteError(w, site, err)
+			return
+		}
+		row, apps = state.Site, state.Apps()
 	}
 	// After the hub is restored from a backup, a site may have a newer generation. It accepts nothing older, so it has
 	// nothing to fetch until the next release.
@@ -89,7 +91,7 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
 	}
 	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(apps) > 0 {
-		if welcome.Patch, err = g.patch(r.Context(), site, apps); err != nil {
+		if welcome.Patch, err = g.patch(r.Context(), state, apps, hello.Versions.Capability); err != nil {
 			g.cfg.Log.Debug("a site gets no patch, and fetches its release", "site", site, "err", err)
 		}
 	}
@@ -97,17 +99,21 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 }
 
 // patch returns the difference between a site's reported apps and its desired state, or nil.
-func (g *Gateway) patch(ctx context.Context, site string, reported []wire.AppStatus) (*wire.Patch, error) {
-	d, err := g.cfg.Sites.Desired(ctx, site)
+func (g *Gateway) patch(ctx context.Context, state sites.State, reported []wire.AppStatus, capability int) (*wire.Patch, error) {
+	d, err := state.Desired(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return g.patcher.Make(reported, d, func() (wire.Envelope, error) { return g.seal(ctx, d) })
+	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d) }
+	if capability >= wire.CapabilityStaging {
+		return g.patcher.MakeKeepingSecrets(reported, d, seal)
+	}
+	return g.patcher.Make(reported, d, seal)
 }
 
 // seal adds a site's secrets to its desired state and signs the result.
-func (g *Gateway) seal(ctx context.Context, d *wire.Desired) (wire.Envelope, error) {
-	if err := g.sealSecrets(ctx, d); err != nil {
+func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired) (wire.Envelope, error) {
+	if err := g.sealSecrets(ctx, state, d); err != nil {
 		return wire.Envelope{}, err
 	}
 	return wire.SealDesired(d, g.cfg.SigningKeys.Current())
@@ -115,12 +121,16 @@ func (g *Gateway) seal(ctx context.Context, d *wire.Desired) (wire.Envelope, err
 
 func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
 	defer g.notifier.track(site)()
-	d, err := g.cfg.Sites.Desired(r.Context(), site)
+	var d *wire.Desired
+	state, err := g.cfg.Sites.State(r.Context(), site)
+	if err == nil {
+		d, err = state.Desired(r.Context())
+	}
 	if err != nil {
 		g.writeSiteError(w, site, err)
 		return
 	}
-	envelope, err := g.seal(r.Context(), d)
+	envelope, err := g.seal(r.Context(), state, d)
 	if err != nil {
 		g.writeSiteError(w, site, err)
 		return
