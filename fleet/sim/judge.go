@@ -3,7 +3,8 @@ package sim
 import (
 	"bytes"
 	"context"
-	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 // judge is what a site says of its apps: one whose bundle or variables hold the text of Config.Bad has gone back to the last good one, if there was any. It is
 // called with mu held.
 func (t *site) judge(want *wire.Desired, now time.Time) []wire.AppStatus {
-	var out []wire.AppStatus
+	out := make([]wire.AppStatus, 0, len(want.Apps))
 	for _, a := range want.Apps {
 		st := wire.AppStatus{Name: a.Name, Bundle: a.Bundle, Wanted: a.Bundle, State: wire.StateHealthy, Objects: 1, Since: now}
 		if t.sim.fails(a) {
@@ -30,7 +31,15 @@ func (t *site) judge(want *wire.Desired, now time.Time) []wire.AppStatus {
 }
 
 func (s *Sim) fails(a wire.App) bool {
-	return s.cfg.Bad != "" && (s.blobs.holds(a.Bundle, s.cfg.Bad) || strings.Contains(fmt.Sprint(a.Variables), s.cfg.Bad))
+	if s.cfg.Bad == "" {
+		return false
+	}
+	for _, value := range a.Variables {
+		if text, ok := value.(string); ok && strings.Contains(text, s.cfg.Bad) {
+			return true
+		}
+	}
+	return s.blobs.holds(a.Bundle, s.cfg.Bad)
 }
 
 // keepReleases is of how many releases a site keeps the bundles.
@@ -38,18 +47,31 @@ const keepReleases = 3
 
 // keep notes which bundles are on the disk now. It is called with mu held.
 func (t *site) keep(want *wire.Desired) {
-	t.recent = append(t.recent, want)
-	t.recent = t.recent[max(0, len(t.recent)-keepReleases):]
-	stored := map[wire.Digest]bool{}
-	for _, d := range t.recent {
-		for _, a := range d.Apps {
-			stored[a.Bundle] = true
+	bundles := make([]wire.Digest, len(want.Apps))
+	for i, a := range want.Apps {
+		bundles[i] = a.Bundle
+	}
+	t.recent = append(t.recent, bundles)
+	t.recent = slices.Delete(t.recent, 0, max(0, len(t.recent)-keepReleases))
+}
+
+// missing returns the apps whose bundles are not on the disk, and the bundle that the site has of each app.
+func (t *site) missing(want *wire.Desired) (missing map[wire.Digest]wire.App, had map[string]wire.Digest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	missing, had = map[wire.Digest]wire.App{}, map[string]wire.Digest{}
+	if t.now != nil {
+		for _, a := range t.now.Apps {
+			had[a.Name] = a.Bundle
 		}
 	}
-	for _, digest := range t.good {
-		stored[digest] = true
+	stored := slices.AppendSeq(slices.Concat(t.recent...), maps.Values(t.good))
+	for _, a := range want.Apps {
+		if !slices.Contains(stored, a.Bundle) {
+			missing[a.Bundle] = a
+		}
 	}
-	t.stored = stored
+	return missing, had
 }
 
 // holds tells whether a bundle holds a text.

@@ -209,18 +209,18 @@ type site struct {
 	mu    sync.Mutex
 	now   *wire.Desired
 	apps  []wire.AppStatus
-	known map[string]wire.AppStatus // what the hub has been told
+	hash  wire.Digest      // of apps
+	known []wire.AppStatus // what the hub has been told
 	sent  bool
 
 	good   map[string]wire.Digest // the last good bundle of each app
-	stored map[wire.Digest]bool   // bundles on the disk: those of the last releases
-	recent []*wire.Desired
+	recent [][]wire.Digest        // the bundles of the last releases, which are on the disk
 	hangUp func()
 	mended chan struct{} // set while the line is cut
 }
 
 func (s *Sim) newSite(name string, id enrol.Identity) *site {
-	t := &site{sim: s, name: name, id: id, poked: make(chan struct{}, 1), good: map[string]wire.Digest{}}
+	t := &site{sim: s, name: name, id: id, poked: make(chan struct{}, 1), good: map[string]wire.Digest{}, hash: wire.StatesHash(nil)}
 	t.client = channel.NewClient(channel.ClientConfig{
 		URL: s.cfg.Hub, Proxy: direct, Server: s.server, Log: s.cfg.Log, Dial: s.cfg.Line.dialer(&s.meter), Hello: t.hello, Online: t.online,
 		Identity: func() (channel.Identity, error) {
@@ -256,7 +256,7 @@ func followed(w http.ResponseWriter, r *http.Request) {
 func (t *site) hello() wire.Hello {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := wire.Hello{Site: t.name, Node: "sim", Epoch: 1, Versions: wire.Versions{Atoll: "sim", Wire: wire.Version, Capability: wire.Capability}, States: wire.StatesHash(t.apps), Patches: true, Time: time.Now().UTC()}
+	h := wire.Hello{Site: t.name, Node: "sim", Epoch: 1, Versions: wire.Versions{Atoll: "sim", Wire: wire.Version, Capability: wire.Capability}, States: t.hash, Patches: true, Time: time.Now().UTC()}
 	if t.now != nil {
 		h.Generation = t.now.Generation
 	}
@@ -319,20 +319,10 @@ func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
 		return err
 	}
 	t.sim.began(want.Release)
-	had := map[string]wire.Digest{}
-	t.mu.Lock()
-	stored := t.stored
-	if t.now != nil {
-		for _, a := range t.now.Apps {
-			had[a.Name] = a.Bundle
-		}
-	}
-	t.mu.Unlock()
-	missing := map[wire.Digest]wire.App{}
-	for _, a := range want.Apps {
-		if !stored[a.Bundle] && !patched {
-			missing[a.Bundle] = a
-		}
+	var missing map[wire.Digest]wire.App
+	var had map[string]wire.Digest
+	if !patched {
+		missing, had = t.missing(want)
 	}
 	if len(missing) > 1 {
 		if err := t.parcel(ctx, missing, had); err != nil {
@@ -357,6 +347,7 @@ func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
 	now := time.Now().UTC().Truncate(time.Second)
 	t.mu.Lock()
 	t.now, t.apps, t.sent = want, t.judge(want, now), false
+	t.hash = wire.StatesHash(t.apps)
 	t.keep(want)
 	t.mu.Unlock()
 	if err := t.report(ctx, false); err != nil {
@@ -434,17 +425,16 @@ func (t *site) blob(ctx context.Context, a wire.App, have wire.Digest) error {
 // report sends what has changed, as a site does.
 func (t *site) report(ctx context.Context, all bool) error {
 	t.mu.Lock()
-	r := wire.Report{Epoch: 1, All: all, States: wire.StatesHash(t.apps), Time: time.Now().UTC()}
-	now := map[string]wire.AppStatus{}
-	for _, a := range t.apps {
-		now[a.Name] = a
-		if was, told := t.known[a.Name]; all || !told || was.Bundle != a.Bundle || was.Wanted != a.Wanted || was.State != a.State || was.Text != a.Text {
+	r := wire.Report{Epoch: 1, All: all, States: t.hash, Time: time.Now().UTC()}
+	now := t.apps
+	for _, a := range now {
+		if was, told := find(t.known, a.Name); all || !told || was.Bundle != a.Bundle || was.Wanted != a.Wanted || was.State != a.State || was.Text != a.Text {
 			r.Apps = append(r.Apps, a)
 		}
 	}
-	for name := range t.known {
-		if _, still := now[name]; !still {
-			r.Gone = append(r.Gone, name)
+	for _, was := range t.known {
+		if _, still := find(now, was.Name); !still {
+			r.Gone = append(r.Gone, was.Name)
 		}
 	}
 	if t.now != nil {
@@ -460,6 +450,15 @@ func (t *site) report(ctx context.Context, all bool) error {
 		return t.report(ctx, true)
 	}
 	return nil
+}
+
+// find looks an app up in a list that is in the order of names, as the hub sends them.
+func find(apps []wire.AppStatus, name string) (wire.AppStatus, bool) {
+	i, found := slices.BinarySearchFunc(apps, name, func(a wire.AppStatus, name string) int { return strings.Compare(a.Name, name) })
+	if !found {
+		return wire.AppStatus{}, false
+	}
+	return apps[i], true
 }
 
 func (t *site) call(ctx context.Context, method, path string, body, answer any) error {

@@ -70,6 +70,9 @@ func (s *Sim) Figures() Figures {
 	return f
 }
 
+// lostBelow is the share of sites online below which the hub counts as lost. The loss of one replica of several counts.
+const lostBelow = 0.9
+
 // watch tells when sites have lost the hub and when they are back.
 func (s *Sim) watch(ctx context.Context) {
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -83,7 +86,7 @@ func (s *Sim) watch(ctx context.Context) {
 		case <-tick.C:
 		}
 		online := float64(s.online.Load()) / float64(max(1, s.cfg.Sites))
-		if online < 0.5 && (said["online all"] || said["online 99%"]) {
+		if online < lostBelow && (said["online all"] || said["online 99%"]) {
 			lost, said = time.Now(), map[string]bool{}
 			s.event("hub lost", map[string]any{"online": s.online.Load()})
 		}
