@@ -24,9 +24,11 @@ const (
 	hubAddress = "127.0.0.1:" + hubPort
 )
 
-// hub is the process that is measured.
+// hub is a process that is measured.
 type hub struct {
 	program, dir string
+	address      string
+	args         []string
 	limit        *lab.MemoryLimit
 	died         func(error) // is told when it ends by itself
 
@@ -41,7 +43,8 @@ func (h *hub) kubeconfig() string { return filepath.Join(h.dir, "admin.kubeconfi
 // start returns when the hub is ready. Its profiles are at /debug/pprof.
 func (h *hub) start(ctx context.Context) error {
 	var log bytes.Buffer
-	h.cmd = exec.Command(h.program, "hub", "--data-dir", h.dir, "--listen", hubAddress, "--api-arg", "profiling=true")
+	h.cmd = exec.Command(h.program, "hub", "--data-dir", h.dir, "--listen", h.address, "--api-arg", "profiling=true")
+	h.cmd.Args = append(h.cmd.Args, h.args...)
 	h.cmd.Stdout, h.cmd.Stderr = &log, &log
 	h.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := h.cmd.Start(); err != nil {
@@ -58,15 +61,15 @@ func (h *hub) start(ctx context.Context) error {
 	if err := h.limit.Join(h.cmd.Process.Pid); err != nil {
 		return err
 	}
-	return awaitReady(ctx)
+	return awaitReady(ctx, h.address)
 }
 
-func awaitReady(ctx context.Context) error {
+func awaitReady(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	web := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // asks only whether it is up
 	for {
-		if answer, err := web.Get("https://" + hubAddress + "/readyz"); err == nil {
+		if answer, err := web.Get("https://" + address + "/readyz"); err == nil {
 			answer.Body.Close()
 			if answer.StatusCode == http.StatusOK {
 				return nil

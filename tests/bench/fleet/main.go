@@ -20,18 +20,20 @@ import (
 
 // settings are what a run is made of.
 type settings struct {
-	atoll, simulator, page string
-	profiles               string
-	sites, apps, rounds    int
-	memoryMiB              int64
-	idle, variables        bool
-	startPerSecond         int
+	atoll, simulator, page   string
+	profiles                 string
+	sites, apps, rounds      int
+	memoryMiB                int64
+	idle, variables          bool
+	replicas, startPerSecond int
 }
 
 // bench is a run.
 type bench struct {
 	settings
-	hub      *hub
+	hubs     []*hub
+	hub      *hub      // the first, which starts as the leader
+	postgres *postgres // nil with SQLite
 	sim      *simulator
 	repo     *repo
 	releases int
@@ -46,8 +48,9 @@ func main() {
 	flag.IntVar(&s.sites, "sites", 10_000, "simulated sites")
 	flag.IntVar(&s.apps, "apps", 30, "apps of the fleet")
 	flag.IntVar(&s.rounds, "rounds", 3, "how often an image is changed, and the hub killed")
-	flag.Int64Var(&s.memoryMiB, "memory", 1024, "MiB above which the kernel kills the hub")
+	flag.Int64Var(&s.memoryMiB, "memory", 1024, "MiB above which the kernel kills the hub; replicas share so much for each")
 	flag.BoolVar(&s.idle, "idle", true, "count the bytes of idle sites, which takes half an hour")
+	flag.IntVar(&s.replicas, "replicas", 0, "hub replicas on PostgreSQL; 0 is one hub on SQLite")
 	flag.BoolVar(&s.variables, "variables", false, "declare every site with variables of its own, and put a secret in every app")
 	flag.IntVar(&s.startPerSecond, "start", 200, "sites that are started a second")
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the hub's CPU and heap profiles of each release")
@@ -71,14 +74,29 @@ func run(s settings) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	limit, err := lab.LimitMemory(ctx, s.memoryMiB<<20)
+	limit, err := lab.LimitMemory(ctx, int64(max(1, s.replicas))*s.memoryMiB<<20)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, limit.Remove(context.WithoutCancel(ctx))) }()
-	b := &bench{settings: s, hub: &hub{program: s.atoll, dir: filepath.Join(dir, "hub"), limit: limit, died: fail}}
-	if err := b.hub.start(ctx); err != nil {
-		return err
+	b := &bench{settings: s}
+	for i := range max(1, s.replicas) {
+		b.hubs = append(b.hubs, &hub{program: s.atoll, dir: filepath.Join(dir, fmt.Sprint("hub", i)), address: hubAddress, limit: limit, died: fail})
+	}
+	b.hub = b.hubs[0]
+	if s.replicas > 0 {
+		if b.postgres, err = startPostgres(ctx); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, b.postgres.stop()) }()
+		if err := asReplicas(ctx, b.hubs, dir); err != nil {
+			return err
+		}
+	}
+	for _, h := range b.hubs {
+		if err := h.start(ctx); err != nil {
+			return err
+		}
 	}
 	if b.repo, err = newRepo(ctx, b.hub, filepath.Join(dir, "repo"), s.apps); err != nil {
 		return err
@@ -96,8 +114,8 @@ func run(s settings) (err error) {
 }
 
 func (b *bench) measure(ctx context.Context) error {
-	fmt.Fprintf(&b.table, "%s, %s, commit %s. %d sites, %d apps, the hub limited to %d MiB. With a range: median of %d (min to max).\n\n| | target | measured |\n|---|---|---|\n",
-		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, b.sites, b.apps, b.memoryMiB, b.rounds)
+	fmt.Fprintf(&b.table, "%s, %s, commit %s. %d sites, %d apps%s, the hub limited to %d MiB. With a range: median of %d (min to max).\n\n| | target | measured |\n|---|---|---|\n",
+		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, b.sites, b.apps, b.scenario(), b.memoryMiB, b.rounds)
 	for _, step := range []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.list, b.storms, b.rest, b.sizes} {
 		if err := step(ctx); err != nil {
 			return err
@@ -107,7 +125,24 @@ func (b *bench) measure(ctx context.Context) error {
 	if b.page == "" {
 		return nil
 	}
-	return gauge.ReplaceTable(b.page, "<!-- scripts/bench-fleet writes from here -->", "<!-- bench-fleet: to here -->", b.table.String())
+	options := "" // each scenario has a section of its own
+	if b.variables {
+		options += " -variables"
+	}
+	if b.replicas > 0 {
+		options += " -replicas"
+	}
+	return gauge.ReplaceTable(b.page, "<!-- scripts/bench-fleet"+options+" writes from here -->", "<!-- bench-fleet"+options+": to here -->", b.table.String())
+}
+
+func (s settings) scenario() (text string) {
+	if s.variables {
+		text += " with variables and secrets"
+	}
+	if s.replicas > 0 {
+		text += fmt.Sprintf(", %d replicas on PostgreSQL", s.replicas)
+	}
+	return text
 }
 
 // say adds a row to the table, and tells it at once.

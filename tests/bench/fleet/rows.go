@@ -33,7 +33,15 @@ func (b *bench) enrol(ctx context.Context) error {
 // cost is that of a release; times are in seconds from the beginning of its push.
 type cost struct {
 	push, active, cpu, simCPU float64
+	firstCPU, postgresCPU     float64 // with replicas; cpu is that of all
 	traffic
+}
+
+func (b *bench) cpuSeconds() (sum float64) {
+	for _, h := range b.hubs {
+		sum += h.cpuSeconds()
+	}
+	return sum
 }
 
 // release pushes what is in the working copy, and waits until all sites run it.
@@ -44,9 +52,10 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	if err = errors.Join(err, b.repo.commit(ctx)); err != nil {
 		return c, err
 	}
-	stop := profiler{b.profiles, hubAddress, b.repo.token}.during(ctx, name)
+	stop := profiler{b.profiles, b.hub.address, b.repo.token}.during(ctx, name)
 	defer func() { err = errors.Join(err, stop()) }()
-	began, cpu, simCPU := time.Now(), b.hub.cpuSeconds(), b.sim.cpuSeconds()
+	cpu, simCPU, firstCPU, postgresCPU := b.cpuSeconds(), b.sim.cpuSeconds(), b.hub.cpuSeconds(), b.postgres.cpuSeconds()
+	began := time.Now()
 	if err := b.repo.git(ctx, "push", "-q", "hub", "main"); err != nil {
 		return c, err
 	}
@@ -60,7 +69,8 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	if err := wait(ctx, 3*time.Second); err != nil { // the last acknowledgements, and the hub's counting
 		return c, err
 	}
-	c.cpu, c.simCPU = b.hub.cpuSeconds()-cpu, b.sim.cpuSeconds()-simCPU
+	c.cpu, c.simCPU = b.cpuSeconds()-cpu, b.sim.cpuSeconds()-simCPU
+	c.firstCPU, c.postgresCPU = b.hub.cpuSeconds()-firstCPU, b.postgres.cpuSeconds()-postgresCPU
 	c.traffic, err = takeTraffic(ctx, b.sites)
 	return c, err
 }
@@ -77,7 +87,7 @@ func (b *bench) firstPush(ctx context.Context) error {
 }
 
 func (b *bench) bumps(ctx context.Context) error {
-	var active, push, cpu, simCPU, down, up, packets series
+	var active, push, cpu, simCPU, firstCPU, postgresCPU, down, up, packets series
 	for round := range b.rounds {
 		if err := b.repo.write(round%b.apps, fmt.Sprintf("1.%d.0", round+1)); err != nil {
 			return err
@@ -87,11 +97,14 @@ func (b *bench) bumps(ctx context.Context) error {
 			return err
 		}
 		active, push, cpu = append(active, c.active), append(push, c.push), append(cpu, c.cpu)
-		simCPU = append(simCPU, c.simCPU)
+		simCPU, firstCPU, postgresCPU = append(simCPU, c.simCPU), append(firstCPU, c.firstCPU), append(postgresCPU, c.postgresCPU)
 		down, up, packets = append(down, c.down), append(up, c.up), append(packets, c.packets)
 	}
 	b.say("one image changed: push to 99 % activated, s", "15", "%s", active.text(1))
 	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%s; %s; %s", push.text(1), cpu.text(1), simCPU.text(1))
+	if b.postgres != nil {
+		b.say("the leader's share of the hub's CPU; PostgreSQL's CPU, s", "", "%s; %s", firstCPU.text(1), postgresCPU.text(1))
+	}
 	b.say("bytes to a site for it, with TLS and the answer to its report", "400", "%s", down.text(0))
 	b.say("from it; both ways with TCP and IP", "", "%s; %s", up.text(0), packets.text(0))
 	return nil
@@ -129,7 +142,11 @@ func (b *bench) storms(ctx context.Context) error {
 		}
 		back = append(back, took)
 	}
-	b.say("the hub killed, to ready again, s", "", "%s", ready.text(1))
+	what := "the hub"
+	if b.postgres != nil {
+		what = "the first replica"
+	}
+	b.say(what+" killed, to ready again, s", "", "%s", ready.text(1))
 	b.say("the same, to all sites back, s", "60", "%s", back.text(1))
 	return nil
 }
@@ -143,7 +160,7 @@ func (b *bench) rest(ctx context.Context) error {
 	if _, err := takeTraffic(ctx, b.sites); err != nil {
 		return err
 	}
-	began, cpu := time.Now(), b.hub.cpuSeconds()
+	began, cpu := time.Now(), b.cpuSeconds()
 	var perDay []string
 	for range 3 {
 		if err := wait(ctx, stretch); err != nil {
@@ -156,25 +173,48 @@ func (b *bench) rest(ctx context.Context) error {
 		perDay = append(perDay, fmt.Sprintf("%.3f", t.packets*24/stretch.Hours()/1e6))
 	}
 	b.say(fmt.Sprintf("an idle site, both ways with TCP and IP, in its first, second and third %.0f minutes, MB a day", stretch.Minutes()), "0.4", "%s", strings.Join(perDay, "; "))
-	b.say("the hub's CPU meanwhile, % of one core", "", "%.1f", 100*(b.hub.cpuSeconds()-cpu)/time.Since(began).Seconds())
+	b.say("the hub's CPU meanwhile, % of one core", "", "%.1f", 100*(b.cpuSeconds()-cpu)/time.Since(began).Seconds())
 	return nil
 }
 
-func (b *bench) sizes(context.Context) error {
-	var size int64
-	for _, name := range []string{"sites.db", "sites.db-wal"} {
-		info, err := os.Stat(filepath.Join(b.hub.dir, name))
-		if err != nil {
-			return err
-		}
-		size += info.Size()
-	}
-	b.say("the hub's database of sites with its log, bytes a site and app", "300", "%d", size/int64(b.sites*b.apps))
-	now, _, err := gauge.Memory(b.hub.cmd.Process.Pid)
+func (b *bench) sizes(ctx context.Context) error {
+	size, err := b.databaseBytes(ctx)
 	if err != nil {
 		return err
 	}
-	most, err := b.hub.peakMiB()
-	b.say("the hub's memory at the end (Pss); the most ever (resident), MiB", "600", "%.0f; %.0f", now, most)
-	return err
+	if b.postgres != nil {
+		b.say("the whole database, bytes a site and app", "", "%d", size/int64(b.sites*b.apps))
+	} else {
+		b.say("the hub's database of sites with its log, bytes a site and app", "300", "%d", size/int64(b.sites*b.apps))
+	}
+	for i, h := range b.hubs {
+		now, _, err := gauge.Memory(h.cmd.Process.Pid)
+		if err != nil {
+			return err
+		}
+		most, err := h.peakMiB()
+		if err != nil {
+			return err
+		}
+		whose := "the hub's"
+		if b.postgres != nil {
+			whose = fmt.Sprintf("replica %d:", i+1)
+		}
+		b.say(whose+" memory at the end (Pss); the most ever (resident), MiB", "600", "%.0f; %.0f", now, most)
+	}
+	return nil
+}
+
+func (b *bench) databaseBytes(ctx context.Context) (size int64, err error) {
+	if b.postgres != nil {
+		return b.postgres.sizeBytes(ctx)
+	}
+	for _, name := range []string{"sites.db", "sites.db-wal"} {
+		info, err := os.Stat(filepath.Join(b.hub.dir, name))
+		if err != nil {
+			return 0, err
+		}
+		size += info.Size()
+	}
+	return size, nil
 }
