@@ -124,7 +124,9 @@ func (n *Node) runMember(ctx context.Context, agent *formation.Agent, cluster fo
 		return nil
 	}), run.Needs(proxy))
 	unpacked, loader := n.addRuntime(&members)
-	n.addWorkload(&members, unpacked, loader, joined, joined)
+	if err := n.addWorkload(&members, unpacked, loader, joined, joined); err != nil {
+		return err
+	}
 	if err := n.addIngress(&members, unpacked, joined, nil); err != nil {
 		return err
 	}

@@ -31,6 +31,10 @@ type Host struct {
 	SettingsUnusable func(error)
 	// OfferTime takes a clock outside the site, which is asked when no NTP server answers.
 	OfferTime func(now func(context.Context) (time.Time, error))
+	// OfferNotes takes what `atoll status` shows for information.
+	OfferNotes func(notes func() []error)
+	// OfferUpgradeGate takes what may postpone the site's ClusterVersion.
+	OfferUpgradeGate func(rolling.Gate)
 	// Images puts images on the site's nodes.
 	Images staging.Stager
 	Log    *slog.Logger
@@ -49,6 +53,12 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, api *run.Handle) error 
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
+			Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
+			OfferUpgradeGate: func(gate rolling.Gate) {
+				n.mu.Lock()
+				defer n.mu.Unlock()
+				n.upgradeGate = gate
+			},
 			OfferPrograms: func(from func(sum string) rolling.Source, online func() bool) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

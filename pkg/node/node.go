@@ -36,6 +36,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -69,6 +70,7 @@ type Node struct {
 
 	settings *store.Store
 	pulls    *imagepull.Manager
+	stager   *stager.Stager
 	upstream *timesync.Upstream
 	subnet   func() netip.Prefix // of addr, once that is known
 
@@ -96,6 +98,7 @@ type Node struct {
 	// hubPrograms is where the hub has programs of other versions; nil without a hub.
 	hubPrograms func(sum string) rolling.Source
 	hubOnline   func() bool       // nil as well
+	upgradeGate rolling.Gate      // nil as well
 	versions    dynamic.Interface // reads the ClusterVersion; nil on an agent, and with somebody else's datastore
 }
 

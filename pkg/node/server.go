@@ -186,7 +186,9 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		return err
 	}
 	claimed := parts.Add(registration.Claim(n.asKubelet, n.cfg.NodeName, membership.Self.Box, n.log), run.Needs(api, loader)) // before the kubelet
-	n.addWorkload(parts, unpacked, claimed, api, own)
+	if err := n.addWorkload(parts, unpacked, claimed, api, own); err != nil {
+		return err
+	}
 	n.addServices(parts, own)
 	if err := n.addIngress(parts, unpacked, own, site); err != nil {
 		return err

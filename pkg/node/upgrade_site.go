@@ -45,6 +45,15 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 			}
 			return n.hubPrograms(sum), true
 		},
+		Gate: func(ctx context.Context, labels map[string]string) string {
+			n.mu.Lock()
+			gate := n.upgradeGate
+			n.mu.Unlock()
+			if gate == nil {
+				return ""
+			}
+			return gate(ctx, labels)
+		},
 		Online: func() bool {
 			n.mu.Lock()
 			online := n.hubOnline

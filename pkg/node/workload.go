@@ -12,7 +12,7 @@ import (
 )
 
 // addWorkload adds what every node needs to run pods. api is ready when the API answers, site when it also knows the rights of our parts.
-func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle) {
+func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle) error {
 	n.addNetwork(g, api, site, unpacked)
 	if !n.cfg.Disabled(config.LocalStorage) {
 		volumes := storage.New(storage.Config{Client: n.asAgent, NodeName: n.cfg.NodeName, Folder: n.cfg.StoragePath()}, n.log)
@@ -20,8 +20,13 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 		g.Add(volumes, run.Needs(site), run.Restartable())
 	}
 	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
-	g.Add(n.kubelet(), run.Needs(api, loader, configured), run.Lingers())
+	images, err := n.addSiteImages(g, configured)
+	if err != nil {
+		return err
+	}
+	g.Add(n.kubelet(), run.Needs(api, loader, configured, images), run.Lingers())
 	n.addKubeProxy(g, api, unpacked)
+	return nil
 }
 
 func (n *Node) kubelet() run.Component {
@@ -30,7 +35,7 @@ func (n *Node) kubelet() run.Component {
 	}
 	return run.Func("kubelet", func(ctx context.Context, ready func()) error {
 		file, err := kubelet.Settings{
-			ContainerdSocket: ContainerdSocket, ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
+			ContainerdSocket: ContainerdSocket, ImageSocket: n.kubeletImageSocket(), ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
 			ResolvConf: n.podResolvConf(), ClientCA: n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
 			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: systemdCgroups(), GracefulShutdown: systemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
 		}.File()

@@ -12,6 +12,7 @@ import (
 // Settings is what a node decides about its kubelet.
 type Settings struct {
 	ContainerdSocket      string
+	ImageSocket           string // of the image service; empty for containerd's own
 	ClusterDNS            string
 	ClusterDomain         string
 	ResolvConf            string
@@ -68,6 +69,9 @@ func (s Settings) File() ([]byte, error) {
 		ImageGCLowThresholdPercent:  new(int32(85)),
 		// With upstream's 5 min a shop whose disk has room again would wait that long for its pods.
 		EvictionPressureTransitionPeriod: metav1.Duration{Duration: 30 * time.Second},
+	}
+	if s.ImageSocket != "" {
+		c.ImageServiceEndpoint = "unix://" + s.ImageSocket
 	}
 	if s.GracefulShutdown {
 		c.ShutdownGracePeriod = metav1.Duration{Duration: 30 * time.Second}

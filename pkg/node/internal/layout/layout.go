@@ -22,6 +22,8 @@ const (
 	DatastoreSocket = RunDir + "/kine.sock"
 	// ContainerdSocket is the container runtime's endpoint.
 	ContainerdSocket = RunDir + "/containerd/containerd.sock"
+	// ImageSocket is the image service that the kubelet uses, in front of containerd's.
+	ImageSocket = RunDir + "/images/cri.sock"
 	// PolicySocket is where the CNI plugin atoll-policy requests the rules for a new pod.
 	PolicySocket = RunDir + "/policy.sock"
 	// IPAMSocket is where the same plugin requests the address for a new pod.
@@ -53,6 +55,8 @@ type Paths struct {
 	ContainerdImports            string // a glob
 	Registries                   string
 	Images, ImageRecord          string
+	StagedImages                 string // the images assigned to this node
+	ImageDownloads               string // partial downloads from the hub
 	CNIConf, CNIConfDir          string
 	CNIAddresses                 string // host-local's records of running sandboxes; under RunDir
 	PodAddresses                 string // the address reserved for each pod
@@ -97,6 +101,8 @@ func New(data string) Paths {
 		ContainerdOpt:     agent("containerd", "opt"),
 		Images:            agent("images"),
 		ImageRecord:       agent("containerd", "loaded-images.json"),
+		StagedImages:      agent("containerd", "staged-images.json"),
+		ImageDownloads:    agent("containerd", "downloads"),
 		CNIConf:           agent("etc", "cni", "net.d", "10-atoll.conflist"),
 		CNIConfDir:        agent("etc", "cni", "net.d"),
 		PodAddresses:      agent("pod-addresses.json"),

@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/atollhq/atoll/pkg/kube/kubelet"
+	"github.com/atollhq/atoll/pkg/kube/process"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/siteimages/holder"
+	"github.com/atollhq/atoll/pkg/node/internal/siteimages/peer"
+	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
+	"github.com/atollhq/atoll/pkg/node/internal/siteimages/store"
+	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+// addSiteImages adds the components by which nodes share images, and sets n.stager, which only the fleet agent of a
+// server runs. The result is ready when the kubelet's image service answers. configured is ready when containerd may pull.
+func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle, error) {
+	images, err := store.New(store.Config{
+		Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Root: n.paths.Containerd, Downloads: n.paths.ImageDownloads,
+		Node: n.cfg.NodeName,
+	})
+	if err != nil {
+		return nil, err
+	}
+	informer := n.informers.Core().V1().Nodes()
+	lister := informer.Lister()
+	nodes := func() []*corev1.Node {
+		all, _ := lister.List(labels.Everything()) // listers do not fail
+		return all
+	}
+	id := peer.Identity{
+		Name: n.cfg.NodeName, CAFile: n.paths.AgentClientCA, ServerUser: pki.UserController,
+		NodeFile: n.paths.AgentClient, NodePrefix: pki.UserAgentPrefix, NodeGroup: pki.GroupAgents,
+		Nodes: func() (members []peer.Node) {
+			for _, node := range nodes() {
+				members = append(members, peer.NodeOf(node))
+			}
+			return members
+		},
+	}
+	log := n.log.With("component", "staged-images")
+	neighbours, asServer := peer.NewClient(id, n.paths.AgentClient, peer.Port), peer.NewClient(id, n.paths.Controller, peer.Port)
+	local := holder.New(holder.Config{Store: images, Neighbours: neighbours, File: n.paths.StagedImages, Log: log})
+	n.stager = stager.New(stager.Config{
+		Self: n.cfg.NodeName, Nodes: nodes, Store: images, Neighbours: neighbours, Log: log,
+		Credentials: kubelet.PullCredentials, KubeletMayPull: n.kubeletArg("image-credential-provider-config") != "",
+		Worker: func(node string) peer.Worker {
+			if node == n.cfg.NodeName {
+				return local
+			}
+			return asServer.Worker(node)
+		},
+	})
+	wake := func(any) { n.stager.Wake() }
+	_, err = informer.Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc: wake, UpdateFunc: func(_, node any) { wake(node) }, DeleteFunc: wake,
+	})
+	if err != nil {
+		return nil, err
+	}
+	n.trouble(local.Problems, n.stager.Problems)
+	n.advise(local.Notes)
+
+	holding := g.Add(local, run.Needs(configured), run.Restartable())
+	g.Add(run.Func("image-peers", func(ctx context.Context, ready func()) error {
+		ready() // the address comes with the pod network, whose own component reports any delay
+		l, err := listenForPeers(ctx, id)
+		if l == nil {
+			return err
+		}
+		return peer.Serve(ctx, l, id, local.Library(), local)
+	}), run.Needs(holding), run.Restartable())
+	return g.Add(run.Func("image-service", func(ctx context.Context, ready func()) error {
+		return local.ServeKubelet(ctx, layout.ImageSocket, ready)
+	}), run.Needs(holding), run.Restartable()), nil
+}
+
+// listenForPeers waits for the node's address in the pod network. It returns nil and no error when ctx ends.
+func listenForPeers(ctx context.Context, id peer.Identity) (net.Listener, error) {
+	for {
+		for _, node := range id.Nodes() {
+			if node.Name != id.Name || !node.Address.IsValid() {
+				continue
+			}
+			l, err := net.Listen("tcp", netip.AddrPortFrom(node.Address, peer.Port).String())
+			if err == nil {
+				return l, nil
+			} else if !errors.Is(err, syscall.EADDRNOTAVAIL) {
+				return nil, remedy.Wrap(fmt.Errorf("serve images to other nodes: %w", err),
+					"stop the process that holds port %d (`ss -ltnp` names it)", peer.Port)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil, nil
+		case <-time.After(250 * time.Millisecond):
+		}
+	}
+}
+
+// kubeletArg returns the value that the user has given to one of the kubelet's flags.
+func (n *Node) kubeletArg(name string) string { return process.Args{}.With(n.cfg.KubeletArgs)[name] }
+
+// kubeletImageSocket is empty if the user has pointed the kubelet at another runtime, which has its own images.
+func (n *Node) kubeletImageSocket() string {
+	if n.kubeletArg("container-runtime-endpoint") != "" {
+		return ""
+	}
+	return layout.ImageSocket
+}
