@@ -117,6 +117,9 @@ func (s *imageService) PullImage(ctx context.Context, r *cri.PullImageRequest) (
 			patience = pinnedPatience
 		}
 		resp, err := s.pullWithin(ctx, r, patience)
+		if err == nil && staged {
+			s.poke() // the tag may have moved
+		}
 		if err == nil || ctx.Err() != nil || !pinned && errors.Is(store.Explain(err), store.ErrRefused) {
 			return resp, err
 		}

@@ -74,7 +74,7 @@ func (h *Holder) place(ctx context.Context, p placement) (placed, error) {
 			return nil
 		}
 		if err = s.Unpack(ctx, hold); err != nil && ctx.Err() == nil {
-			h.scrub(ctx, hold) // so that the next attempt replaces a corrupt blob
+			h.dropCorrupt(ctx, hold) // so that the next attempt replaces a corrupt blob
 		}
 		return err
 	}

@@ -19,28 +19,55 @@ const (
 	scrubBytesPerSecond = 32 << 20
 )
 
-// scrubDaily finds corrupt blobs while a neighbour still has them intact.
 func (h *Holder) scrubDaily(ctx context.Context) {
 	for pause := scrubAfter; sleep(ctx, pause); pause = scrubEvery {
 		h.cfg.Store.ExpireDownloads()
-		holds, err := h.cfg.Store.Holds(ctx)
-		if err != nil && ctx.Err() == nil {
-			h.cfg.Log.Warn("staged images not verified", "err", err)
+		h.Scrub(ctx)
+	}
+}
+
+// Scrub verifies the blobs and the unpacked files of all staged images, so that damage is found while a neighbour still
+// has a good copy.
+func (h *Holder) Scrub(ctx context.Context) {
+	s := h.cfg.Store
+	holds, err := s.Holds(ctx)
+	if err != nil && ctx.Err() == nil {
+		h.cfg.Log.Warn("staged images not verified", "err", err)
+	}
+	pace := &throttle{done: ctx.Done()}
+	blobs, snapshots := map[digest.Digest]bool{}, map[digest.Digest]bool{}
+	for _, hold := range holds {
+		if !hold.Pinned {
+			continue
 		}
-		seen := map[digest.Digest]bool{}
-		for _, hold := range holds {
-			for _, d := range hold.Blobs {
-				if hold.Pinned && !seen[d] {
-					seen[d] = true
-					_ = h.Read(ctx, d, 0, throttle{ctx}) // Read acts on what it finds
-				}
+		damaged := false
+		for _, d := range hold.Blobs {
+			if !blobs[d] {
+				blobs[d] = true
+				damaged = errors.Is(h.Read(ctx, d, 0, pace), store.ErrCorrupt) || damaged
+			}
+		}
+		if want, ok := h.assigned(hold.Name); ok && damaged {
+			h.try(ctx, want) // the files are compared with the blobs
+		}
+		img, _ := s.Resolve(ctx, hold.Root, hold.Arch, nil) // a missing blob is the business of pass
+		for _, l := range img.Layers {
+			if snapshots[l.ChainID] {
+				continue
+			}
+			snapshots[l.ChainID] = true
+			if files, err := s.RepairSnapshot(ctx, l, pace); err != nil && ctx.Err() == nil {
+				h.cfg.Log.Warn("unpacked layer not verified", "image", hold.Name, "layer", l.Digest, "err", err)
+			} else if len(files) > 0 {
+				h.cfg.Log.Warn("corrupt files of an image restored", "image", hold.Name, "count", len(files), "first", files[0],
+					"try", "restart the image's pods on this node, and check the disk")
 			}
 		}
 	}
 }
 
-// scrub drops the corrupt blobs of one image.
-func (h *Holder) scrub(ctx context.Context, hold store.Hold) {
+// dropCorrupt drops the corrupt blobs of one image.
+func (h *Holder) dropCorrupt(ctx context.Context, hold store.Hold) {
 	for _, d := range hold.Blobs {
 		_ = h.Read(ctx, d, 0, io.Discard) // Read acts on what it finds
 	}
@@ -57,11 +84,23 @@ func (h *Holder) Read(ctx context.Context, d digest.Digest, offset int64, w io.W
 }
 
 // throttle discards bytes at scrubBytesPerSecond.
-type throttle struct{ ctx context.Context }
+type throttle struct {
+	done <-chan struct{}
+	owed time.Duration
+}
 
-func (t throttle) Write(p []byte) (int, error) {
-	sleep(t.ctx, time.Duration(len(p))*time.Second/scrubBytesPerSecond)
-	return len(p), t.ctx.Err()
+func (t *throttle) Write(p []byte) (int, error) {
+	// Timers of an idle node are coarse, so short pauses are added up.
+	if t.owed += time.Duration(len(p)) * time.Second / scrubBytesPerSecond; t.owed < 100*time.Millisecond {
+		return len(p), nil
+	}
+	select {
+	case <-t.done:
+		return 0, context.Canceled
+	case <-time.After(t.owed):
+		t.owed = 0
+		return len(p), nil
+	}
 }
 
 // sleep reports whether the time has passed before ctx has ended.
