@@ -71,8 +71,13 @@ func hostOf(data map[string][]byte) (remote.Host, error) {
 			if host.PlainHTTP, err = strconv.ParseBool(text); err != nil {
 				return host, fmt.Errorf("%s must be true or false", key)
 			}
+		case "images":
+			var err error
+			if host.Images, err = strconv.ParseBool(text); err != nil {
+				return host, fmt.Errorf("%s must be true or false", key)
+			}
 		default:
-			return host, fmt.Errorf("%q is not one of the keys host, username, password, ca.crt, plainHTTP, identity and known_hosts", key)
+			return host, fmt.Errorf("%q is not one of the keys host, username, password, ca.crt, plainHTTP, images, identity and known_hosts", key)
 		}
 	}
 	return host, host.Validate()
