@@ -21,8 +21,7 @@ import (
 )
 
 const (
-	// lookupTimeout is how long a push waits for the lookup of a new reference.
-	lookupTimeout = 20 * time.Second
+	defaultLookupTimeout = 20 * time.Second
 	// adviceTimeout is how long a push waits in all for lookups that cannot refuse it.
 	adviceTimeout = 3 * time.Second
 	parallel      = 8
@@ -74,7 +73,7 @@ func (s *Service) decide(ctx context.Context, previous *record, requests []pinni
 	var both sync.WaitGroup
 	both.Go(func() { runAll(ctx, adviceTimeout, advisory) })
 	// A large first push gets more time, but a registry that hangs is not waited for once per image.
-	runAll(ctx, lookupTimeout+time.Duration(len(required)/parallel)*time.Second, required)
+	runAll(ctx, cmp.Or(s.LookupTimeout, defaultLookupTimeout)+time.Duration(len(required)/parallel)*time.Second, required)
 	both.Wait()
 	return decisions, ctx.Err()
 }

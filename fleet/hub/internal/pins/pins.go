@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
@@ -35,6 +36,8 @@ type Service struct {
 	Bundle func(wire.Digest) ([]byte, error)
 	// Policy reads the administrator's signature policy.
 	Policy func(context.Context) (*signature.Policy, error)
+	// LookupTimeout is how long a push waits for a new reference. The default is 20 seconds.
+	LookupTimeout time.Duration
 }
 
 type record struct {
