@@ -66,6 +66,7 @@ type differ struct {
 	s         Streams
 	site, app string
 	hub       *hubclient.Client
+	images    render.Images // the digests of the release that a directory is compared with
 }
 
 var releasePattern = regexp.MustCompile(`^r-\d+$`)
@@ -104,6 +105,7 @@ func (d *differ) sides(ctx context.Context) (before, after []render.View, err er
 	if before, _, err = d.release(ctx, hubapi.Newest); err != nil {
 		return nil, nil, err
 	}
+	d.images = render.ImagesOf(before)
 	after, err = d.folder(ctx, folder, to)
 	return before, after, err
 }
@@ -147,7 +149,7 @@ func (d *differ) folder(ctx context.Context, folder string, to []render.Site) ([
 		if err != nil {
 			return nil, err
 		}
-		renderer.Cohorts = cohorts.Of
+		renderer.Cohorts, renderer.Images = cohorts.Of, d.images
 	}
 	result, err := renderFolder(ctx, d.s, renderer, folder, to, render.Index{}, d.c.String("output"))
 	if err != nil {

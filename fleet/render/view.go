@@ -14,7 +14,8 @@ type View struct {
 	Digest  wire.Digest      `json:"digest"`
 	Sites   int              `json:"sites,omitempty"` // that have this variant
 	Objects []map[string]any `json:"objects"`
-	Hooks   []wire.Hook      `json:"hooks,omitempty"` // of a chart, in the order in which they run
+	Hooks   []wire.Hook      `json:"hooks,omitempty"`  // of a chart, in the order in which they run
+	Images  []wire.Image     `json:"images,omitempty"` // that the hub serves, or app.yaml lists
 }
 
 // Views shows what was rendered. With a site: its apps, with its variables in place of their names. Without: every variant that some site has, with
@@ -27,8 +28,7 @@ func (r *Result) Views(site, app string) ([]View, error) {
 				continue
 			}
 			v := View{App: at.App, Variant: r.variantOf(at), Digest: at.Digest}
-			var err error
-			if v.Objects, v.Hooks, err = r.objects(at.Digest, at.Variables, true); err != nil {
+			if err := r.fillView(&v, at.Variables, true); err != nil {
 				return nil, fmt.Errorf("app %s at %s: %w", at.App, site, err)
 			}
 			out = append(out, v)
@@ -39,11 +39,11 @@ func (r *Result) Views(site, app string) ([]View, error) {
 		if app != "" && one.App != app {
 			continue
 		}
-		objects, hooks, err := r.objects(one.Digest, nil, false)
-		if err != nil {
+		v := View{App: one.App, Variant: one.Name, Digest: one.Digest, Sites: one.Sites}
+		if err := r.fillView(&v, nil, false); err != nil {
 			return nil, fmt.Errorf("app %s: %w", one.App, err)
 		}
-		out = append(out, View{one.App, one.Name, one.Digest, one.Sites, objects, hooks})
+		out = append(out, v)
 	}
 	return out, nil
 }
@@ -56,17 +56,18 @@ func (r *Result) variantOf(at AppAt) string {
 	return r.Variants[i].Name
 }
 
-func (r *Result) objects(digest wire.Digest, given map[string]any, fill bool) ([]map[string]any, []wire.Hook, error) {
-	b, err := wire.DecodeBundle(r.Bundles[digest])
+func (r *Result) fillView(v *View, given map[string]any, fill bool) error {
+	b, err := wire.DecodeBundle(r.Bundles[v.Digest])
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
+	v.Objects, v.Hooks, v.Images = b.Objects, b.Hooks, b.Images
 	if !fill {
-		return b.Objects, b.Hooks, nil
+		return nil
 	}
 	values, err := wire.Resolve(b.Variables, given)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	all := slices.Clone(b.Objects)
 	for _, h := range b.Hooks {
@@ -77,8 +78,8 @@ func (r *Result) objects(digest wire.Digest, given map[string]any, fill bool) ([
 			continue
 		}
 		if _, err := wire.Fill(o, values); err != nil { // in place
-			return nil, nil, err
+			return err
 		}
 	}
-	return b.Objects, b.Hooks, nil
+	return nil
 }

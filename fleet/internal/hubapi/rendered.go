@@ -1,6 +1,8 @@
 package hubapi
 
 import (
+	"slices"
+
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/render"
 )
@@ -22,6 +24,11 @@ func TargetOf(s *api.Site) render.Site {
 		Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone, Offline: s.Status.Phase != api.PhaseConnected,
 		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
 		Capability: new(s.Status.AssumedCapability()),
+	}
+	for _, node := range s.Status.Nodes {
+		if node.Arch != "" && !slices.Contains(t.Architectures, node.Arch) {
+			t.Architectures = append(t.Architectures, node.Arch)
+		}
 	}
 	for name, v := range s.Spec.Variables {
 		t.Variables[name] = v.Any()
