@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
@@ -44,7 +46,8 @@ func (h *Hub) wireImages(p *parts) {
 			}
 			return &imagestore.Upstream{Client: client, PlainHTTP: plainHTTP}, nil
 		},
-		Log: h.log.With("component", "images"),
+		Roots: func(ctx context.Context) ([]digest.Digest, error) { return p.releases.ImageRoots(ctx) },
+		Log:   h.log.With("component", "images"),
 	})
 	p.imageServer = imageserve.New(imageserve.Config{
 		Desired: func(ctx context.Context, site string) (*wire.Desired, error) {

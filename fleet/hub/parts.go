@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
@@ -156,15 +157,17 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 		strict.Apart = &apart.Child{Command: h.cfg.Render}
 	}
 	accepted := render.Renderer{Archives: archives.FetchAtTimes, Remote: remotes.WithBackoff(), Accepted: true, Apart: strict.Apart}
+	images := &pins.Service{Store: p.images, Sites: h.sites, Bundle: p.blobs.Read, Policy: release.SignaturePolicy(p.objects)}
 	releases := catalog.New(catalog.Config{
 		Objects: p.objects, Sites: h.sites, Blobs: p.blobs, Tree: repositories.Tree, Renderer: accepted, Log: h.log,
+		Images: images.Of,
 	})
 	return release.Config{
 		Objects: p.objects, Sites: h.sites, Blobs: p.blobs, Repositories: repositories, Catalog: releases,
 		Desired:  desired.NewWriter(h.sites, releases, h.log),
 		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has},
 		Strict:   strict, Accepted: accepted, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
-		Audit: p.audit.Record, Log: h.log,
+		Pins: images, Audit: p.audit.Record, Log: h.log,
 	}
 }
 

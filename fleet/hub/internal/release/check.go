@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -21,6 +22,7 @@ type checkedCommit struct {
 	commit   string
 	rendered *render.Result
 	cohorts  cohort.Set
+	images   *pins.Draft
 	targets  []render.Site // as they were at the check
 }
 
@@ -44,7 +46,8 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 		return err
 	}
 	renderer := p.cfg.Strict
-	renderer.Cohorts = cohorts.Of
+	images := p.cfg.Pins.Draft(p.Newest())
+	renderer.Cohorts, renderer.Images = cohorts.Of, images
 	fleet, rendered, findings := renderer.Check(ctx, tree, targets, render.Index{Sites: assigned, Values: values, Bundle: p.cfg.Blobs.Read, Running: running})
 	if err := findings.Err(); err != nil {
 		return err
@@ -74,21 +77,21 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 	}
 	p.checkedMu.Lock()
 	defer p.checkedMu.Unlock()
-	p.checked = checkedCommit{commit, rendered, cohorts, targets}
+	p.checked = checkedCommit{commit, rendered, cohorts, images, targets}
 	return nil
 }
 
-// takeChecked returns the rendering and cohorts from a commit's check, or nil. Sites that were edited since are
-// rendered again by reconcile.
-func (p *Publisher) takeChecked(commit string) (*render.Result, cohort.Set) {
+// takeChecked returns the result of a commit's check, which is empty if there is none. Sites that were edited since
+// are rendered again by reconcile.
+func (p *Publisher) takeChecked(commit string) checkedCommit {
 	p.checkedMu.Lock()
 	defer p.checkedMu.Unlock()
 	checked := p.checked
 	p.checked = checkedCommit{}
 	if checked.commit != commit || p.capabilityChanged(checked.targets) {
-		return nil, nil
+		return checkedCommit{}
 	}
-	return checked.rendered, checked.cohorts
+	return checked
 }
 
 // capabilityChanged reports whether a site was upgraded or downgraded since a commit was rendered for it. The hub has

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/prose"
@@ -67,12 +68,14 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	if err := p.declareSites(ctx, fleet); err != nil {
 		return err
 	}
-	rendered, cohorts := p.takeChecked(commit)
+	checked := p.takeChecked(commit)
+	rendered, cohorts, images := checked.rendered, checked.cohorts, checked.images
 	if rendered == nil {
+		images = p.cfg.Pins.Draft(p.newest)
 		if cohorts, err = cohort.Read(ctx, p.cfg.Objects); err != nil {
 			return err
 		}
-		if rendered, err = p.renderCommit(ctx, commit, fleet, cohorts); err != nil {
+		if rendered, err = p.renderCommit(ctx, commit, fleet, cohorts, images); err != nil {
 			return fmt.Errorf("render commit %s: %w", short, err)
 		}
 	}
@@ -80,7 +83,7 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	if err != nil {
 		return err
 	}
-	if err := p.create(ctx, rel, cohorts); err != nil {
+	if err := p.create(ctx, rel, cohorts, images); err != nil {
 		return err
 	}
 	p.cfg.Catalog.Add(rel)
@@ -99,13 +102,13 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 }
 
 // renderCommit renders a commit for all sites and stores its bundles.
-func (p *Publisher) renderCommit(ctx context.Context, commit string, fleet *repo.Fleet, cohorts cohort.Set) (*render.Result, error) {
+func (p *Publisher) renderCommit(ctx context.Context, commit string, fleet *repo.Fleet, cohorts cohort.Set, images *pins.Draft) (*render.Result, error) {
 	targets, err := p.cfg.Catalog.Targets(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	renderer := p.cfg.Accepted
-	renderer.Cohorts = cohorts.Of
+	renderer.Cohorts, renderer.Images = cohorts.Of, images
 	if source.IsArchive(commit) { // an archive is not pushed, so nothing has checked it yet
 		renderer.Accepted, renderer.Secrets = false, p.cfg.Strict.Secrets
 	}
@@ -121,7 +124,7 @@ func (p *Publisher) renderCommit(ctx context.Context, commit string, fleet *repo
 
 // create numbers a release and creates its object. It skips numbers that are taken: the counter of a restored hub may
 // be behind its Release objects.
-func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort.Set) error {
+func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort.Set, images *pins.Draft) error {
 	for {
 		number, err := p.cfg.Sites.NextRelease(ctx)
 		if err != nil {
@@ -130,6 +133,11 @@ func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort
 		rel.Name, rel.Spec.Number = history.ReleaseName(number), number
 		if err := p.cfg.Catalog.RecordCohorts(ctx, rel.Name, cohorts); err != nil {
 			return err
+		}
+		if !p.cfg.Catalog.Has(rel.Name) { // the record of an existing release must not be replaced
+			if err := images.Record(ctx, rel.Name); err != nil {
+				return err
+			}
 		}
 		switch err := p.cfg.Objects.Create(ctx, objects.Releases, rel); {
 		case err == nil:

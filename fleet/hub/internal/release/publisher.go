@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/render"
@@ -57,6 +58,7 @@ type Config struct {
 	Desired      *desired.Writer
 	Rollouts     *rolloutstore.Store
 	Controller   Controller
+	Pins         *pins.Service
 	// Strict renders commits that are being pushed, and Accepted those that have passed that check.
 	Strict, Accepted render.Renderer
 	// CheckBinaries is download.Binaries.Check.
@@ -72,6 +74,7 @@ type Publisher struct {
 	wakes     chan struct{}
 	recounts  chan struct{} // of cohorts
 	published atomic.Int64
+	loaded    atomic.Bool // the catalog's index is current
 
 	changedMu  sync.Mutex
 	changed    map[string]bool // sites to render again
@@ -136,6 +139,11 @@ func (p *Publisher) Run(ctx context.Context, ready func()) error {
 	if err := p.load(ctx); err != nil {
 		return err
 	}
+	p.loaded.Store(true)
+	defer p.loaded.Store(false)
+	var retries sync.WaitGroup
+	defer retries.Wait()
+	retries.Go(func() { p.retryImages(ctx) })
 	ready()
 	p.SitesChanged() // anything may have changed while this replica did not lead
 	retry := time.Second
