@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
@@ -40,6 +41,7 @@ type decider struct {
 	*Service
 	previous *record
 	assigned func() (assignedImages, error) // reads every site, so it is called only when needed
+	served   map[string]bool                // by registry
 	policy   *signature.Policy
 	// policyErr refuses new images only: a mistake in the policy must neither stop other changes nor switch it off.
 	policyErr error
@@ -52,7 +54,7 @@ type lookup struct {
 }
 
 func (s *Service) decide(ctx context.Context, previous *record, requests []pinning.Request) ([]decision, error) {
-	d := &decider{Service: s, previous: previous}
+	d := &decider{Service: s, previous: previous, served: map[string]bool{}}
 	d.assigned = sync.OnceValues(func() (assignedImages, error) { return s.readAssigned(ctx) })
 	if d.policy, d.policyErr = s.Policy(ctx); d.policyErr != nil {
 		d.policy = &signature.Policy{}
@@ -145,7 +147,7 @@ func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request, mustPin bo
 	if repo.CheckImageReference(q.Reference) != nil {
 		return "not a valid image reference", nil
 	}
-	switch served, err := d.Store.Serves(ctx, q.Reference); {
+	switch served, err := d.serves(ctx, q.Reference); {
 	case err != nil:
 		return "", err
 	case !served:
@@ -154,6 +156,21 @@ func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request, mustPin bo
 		return "not through the hub: " + q.CannotPin, nil
 	}
 	return "", nil
+}
+
+// serves asks the store once for each registry, because the store reads the list of upstreams at every call.
+func (d *decider) serves(ctx context.Context, image string) (bool, error) {
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil {
+		return false, err
+	}
+	served, known := d.served[reference.Domain(named)]
+	if !known {
+		if served, err = d.Store.Serves(ctx, image); err == nil {
+			d.served[reference.Domain(named)] = served
+		}
+	}
+	return served, err
 }
 
 // resolve looks up a reference, and verifies its signature if the policy asks for one.
