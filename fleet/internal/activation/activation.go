@@ -134,7 +134,7 @@ func after(c Change) Decision {
 	if c.After == "" {
 		return Decision{}
 	}
-	return Decision{Reason: wire.WaitDependency, Text: "waits for the new release of " + c.After}
+	return Decision{Reason: wire.WaitDependency, Text: "waits for app " + c.After}
 }
 
 func resetClock() Decision {
