@@ -5,7 +5,8 @@
 // on after a power cut, with the line to the hub cut too.
 //
 // A release is accepted when its document is signed by a key of the hub and all of its bundles are here and have their digests: then it is
-// written to the site's datastore and from there to each server's disk, and only then applied. A release that arrived in part changes nothing.
+// written to the site's datastore and from there to each server's disk. A release that arrived in part changes nothing. Each changed app is
+// then staged while its previous release runs, and activated when its images are on the nodes and the site's windows allow it.
 //
 // Each app is applied by itself (server-side apply: definitions first, then the rest; a dry run of all before the first change), so that
 // one that fails says why in a line while the others go on. What an app has put into the cluster is in its inventory; it is written before
@@ -34,7 +35,9 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/internal/imagefetch"
 	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/internal/staging"
 )
 
 // KV is the site's datastore, as far as the agent needs it. Keys are its own; values may have 512 KiB.
@@ -73,6 +76,10 @@ type Config struct {
 	// Reach is the highest role that people get here who come through the hub; access.None keeps them out.
 	Reach access.Role
 	Log   *slog.Logger
+	// Stager puts the images of a release on the nodes before its activation. Without one, pods pull their images.
+	Stager staging.Stager
+	// Now is the site's clock, by which windows and holds are judged; nil is time.Now.
+	Now func() time.Time
 
 	// Pace is how the agent takes its time; zero values are for sites, tests have less patience.
 	Pace Pace
@@ -80,17 +87,18 @@ type Config struct {
 
 // Pace are the times of an agent.
 type Pace struct {
-	Leading time.Duration // between two looks at who leads; 1 s
-	Mirror  time.Duration // between two looks of the others at what was accepted; 10 s
-	Health  time.Duration // between two looks at an app that is not healthy yet; 3 s
-	Steady  time.Duration // that pods of a new release have to be well before it counts as healthy; 10 s
-	Probe   time.Duration // between two looks at rules that nothing announces, such as HTTP; 30 s
-	Verify  time.Duration // between two comparisons of everything; 1 h
-	Retry   time.Duration // first pause after a failure, doubled up to 60 times; 5 s
-	Report  time.Duration // changes within it go in one report; 2 s
-	Hello   time.Duration // between two hellos when nothing happens; 6 h
-	Silent  time.Duration // that the channel is gone before the other servers are told; 1 min
-	Usage   time.Duration // between two looks at what the boxes use, and twice as long between two reports of it; 5 min
+	Leading  time.Duration // between two looks at who leads; 1 s
+	Mirror   time.Duration // between two looks of the others at what was accepted; 10 s
+	Health   time.Duration // between two looks at an app that is not healthy yet; 3 s
+	Steady   time.Duration // that pods of a new release have to be well before it counts as healthy; 10 s
+	Probe    time.Duration // between two looks at rules that nothing announces, such as HTTP; 30 s
+	Verify   time.Duration // between two comparisons of everything; 1 h
+	Retry    time.Duration // first pause after a failure, doubled up to 60 times; 5 s
+	Report   time.Duration // changes within it go in one report; 2 s
+	Hello    time.Duration // between two hellos when nothing happens; 6 h
+	Silent   time.Duration // that the channel is gone before the other servers are told; 1 min
+	Usage    time.Duration // between two looks at what the boxes use, and twice as long between two reports of it; 5 min
+	Progress time.Duration // between two reports of how many bytes are staged; 15 s
 }
 
 func (p *Pace) defaults() {
@@ -110,6 +118,7 @@ func (p *Pace) defaults() {
 	set(&p.Hello, 6*time.Hour)
 	set(&p.Silent, time.Minute)
 	set(&p.Usage, 5*time.Minute)
+	set(&p.Progress, 15*time.Second)
 }
 
 // Agent is the site's side. It is a run.Component.
@@ -131,6 +140,9 @@ type Agent struct {
 // New opens the folder of the agent and starts nothing.
 func New(cfg Config) (*Agent, error) {
 	cfg.Pace.defaults()
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	store, err := content.Open(filepath.Join(cfg.Dir, "blobs"))
 	if err != nil {
 		return nil, err
@@ -230,7 +242,20 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		a.channel, a.worker, a.talk = nil, nil, nil
 		a.mu.Unlock()
 	}()
-	talk.accepted = work.accepted
+	wake := make(chan struct{}, 1)
+	images := &imageSets{worker: work, changed: func() { poke(wake) }}
+	talk.activator = &activator{
+		cfg: a.cfg, depot: a.depot, states: states, progress: images.progress, activated: work.accepted, wake: wake,
+		active: a.depot.current(),
+		contact: &contact{
+			patience: a.cfg.Pace.Silent, askedAt: time.Now(),
+			hello: func() { poke(talk.poked) }, online: func() bool { return talk.client.Status().Online },
+		},
+	}
+	wg.Go(func() { talk.activator.run(ctx) })
+	wg.Go(func() {
+		images.run(ctx, imagefetch.New(imagefetch.Config{HTTP: talk.http, Base: channel.BaseURL, Log: a.log}))
+	})
 	wg.Go(func() { talk.run(ctx) })
 	wg.Go(func() { work.run(ctx) })
 	wg.Go(func() { boxes.run(ctx) })
@@ -316,7 +341,13 @@ func (a *Agent) Troubles() []error {
 	if s.Channel != nil && s.Channel.Refused != nil && !expired(s.Channel) {
 		out = append(out, s.Channel.Refused)
 	}
-	for _, app := range s.Apps {
+	a.mu.Lock()
+	work := a.worker
+	a.mu.Unlock()
+	if work == nil {
+		return out
+	}
+	for _, app := range work.states.running() {
 		if app.State == wire.StateFailed || app.State == wire.StateDegraded || app.State == wire.StateHeld || app.State == wire.StateRolledBack {
 			out = append(out, fmt.Errorf("app %s is %s: %s", app.Name, app.State, app.Text))
 		}

@@ -23,8 +23,16 @@ import (
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
-// renderChart renders a bundle's chart for this site, and stores what the chart has generated.
-func (w *worker) renderChart(ctx context.Context, in *releaseInput, l *lifecycle) (*release, error) {
+// renderMode says whether a rendering stores what the chart has generated.
+type renderMode bool
+
+const (
+	forApply renderMode = true
+	dryRun   renderMode = false
+)
+
+// renderChart renders a bundle's chart for this site.
+func (w *worker) renderChart(ctx context.Context, in *releaseInput, l *lifecycle, mode renderMode) (*release, error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	chart, err := in.decryptedChart()
@@ -47,7 +55,7 @@ func (w *worker) renderChart(ctx context.Context, in *releaseInput, l *lifecycle
 	}
 	in.hide(record)
 	data, err := json.Marshal(record)
-	if err == nil && len(record) > 0 && !bytes.Equal(data, secret.Data[storedKey]) {
+	if err == nil && mode == forApply && len(record) > 0 && !bytes.Equal(data, secret.Data[storedKey]) {
 		err = w.c.writeSecret(ctx, secret, data)
 	}
 	if err != nil {

@@ -99,6 +99,7 @@ func (c *cluster) objectsOf(b *wire.Bundle, given map[string]any, hidden []secre
 				return nil, fmt.Errorf("object %d of the bundle: %w", i+1, err)
 			}
 		}
+		wire.PinImages(content, b.Images)
 		plainNumbers(content)
 		o := &unstructured.Unstructured{Object: content}
 		// Server-side apply never removes a key that came as stringData. Other kinds stay as written: the round trip

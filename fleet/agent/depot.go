@@ -36,9 +36,12 @@ type depot struct {
 	// release, so the depot then offers and accepts nothing.
 	refused error
 
-	mu  sync.Mutex
-	now *wire.Desired // newest on this disk
-	rec record
+	writing sync.Mutex // held by settle and commit, which the worker and the activator may call at once
+
+	mu   sync.Mutex
+	now  *wire.Desired // newest on this disk
+	next *wire.Desired // of rec.Assigned
+	rec  record
 	// good are bundles that apps may go back to; they stay, however old. Nothing is removed before it is known which.
 	good      map[wire.Digest]bool
 	goodKnown bool
@@ -51,6 +54,10 @@ type record struct {
 	Generation int64       `json:"generation"`
 	IssuedAt   time.Time   `json:"issuedAt"`
 	AcceptedAt time.Time   `json:"acceptedAt"`
+	// Assigned is the envelope of the hub's document while apps of it wait; see depot_assigned.go.
+	Assigned wire.Digest `json:"assigned,omitempty"`
+	// Step orders the records of one assignment.
+	Step int64 `json:"step,omitempty"`
 }
 
 const (
@@ -83,11 +90,18 @@ func openDepot(dir string, store *content.Store, kv KV, log *slog.Logger) (*depo
 			d.refused = err
 			break
 		}
+		var next *wire.Desired
+		if err == nil {
+			next, err = d.waiting(rec)
+		}
+		if err == nil && next != nil {
+			err = d.whole(next)
+		}
 		if err != nil {
 			log.Warn("an accepted release on this disk cannot be used", "file", f, "err", err)
 			continue
 		}
-		d.rec, d.now = rec, want
+		d.rec, d.now, d.next = rec, want, next
 		break
 	}
 	return d, nil
@@ -173,19 +187,7 @@ func (d *depot) accept(ctx context.Context, env wire.Envelope, want *wire.Desire
 	if err := d.whole(want); err != nil {
 		return fmt.Errorf("accept release %s: %w", want.Release, err)
 	}
-	data, err := json.Marshal(env)
-	if err != nil {
-		return err
-	}
-	digest, err := d.store.Put(data)
-	if err != nil {
-		return err
-	}
-	rec := record{Document: digest, Generation: want.Generation, IssuedAt: want.IssuedAt, AcceptedAt: time.Now().UTC()}
-	if err := d.publish(ctx, rec, want); err != nil {
-		return fmt.Errorf("accept release %s: %w", want.Release, err)
-	}
-	return d.keep(rec, want)
+	return d.commit(ctx, env, want, "")
 }
 
 // publish writes a release into the datastore, its pieces first.
@@ -194,13 +196,17 @@ func (d *depot) publish(ctx context.Context, rec record, want *wire.Desired) err
 	if err != nil {
 		return err
 	}
-	if old.Document == rec.Document {
+	if old.sameDocuments(rec) {
 		return nil
 	}
-	if !newer(old, want) {
+	if !newer(old, want) || rec.behind(old) {
 		return fmt.Errorf("a newer one, of generation %d, was accepted meanwhile", old.Generation)
 	}
-	for _, digest := range digests(rec, want) {
+	blobs, err := d.blobs(rec, want)
+	if err != nil {
+		return err
+	}
+	for _, digest := range blobs {
 		if err := d.publishBlob(ctx, digest); err != nil {
 			return err
 		}
@@ -216,16 +222,7 @@ func (d *depot) publish(ctx context.Context, rec record, want *wire.Desired) err
 	if !ok {
 		return errors.New("another server of the site accepts a release at this moment")
 	}
-	return d.prune(ctx, rec, want)
-}
-
-func digests(rec record, want *wire.Desired) []wire.Digest {
-	out := []wire.Digest{rec.Document}
-	for _, a := range want.Apps {
-		out = append(out, a.Bundle)
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	return d.prune(ctx, blobs)
 }
 
 func (d *depot) accepted(ctx context.Context) (rec record, revision int64, err error) {
@@ -285,7 +282,7 @@ func pieceKey(digest wire.Digest, n int) string {
 }
 
 // prune removes from the datastore what the accepted release does not need. Older ones are on the servers' disks.
-func (d *depot) prune(ctx context.Context, rec record, want *wire.Desired) error {
+func (d *depot) prune(ctx context.Context, blobs []wire.Digest) error {
 	if err := d.learnGood(ctx); err != nil {
 		return err
 	}
@@ -293,7 +290,7 @@ func (d *depot) prune(ctx context.Context, rec record, want *wire.Desired) error
 	for _, digest := range d.goodOnes() {
 		needed[digest.Hex()] = true
 	}
-	for _, digest := range digests(rec, want) {
+	for _, digest := range blobs {
 		needed[digest.Hex()] = true
 	}
 	for _, prefix := range []string{keyBlob, keyPiece} {
@@ -322,7 +319,7 @@ func (d *depot) mirror(ctx context.Context) error {
 	d.mu.Lock()
 	mine := d.rec
 	d.mu.Unlock()
-	if rec.Document == "" || rec.Document == mine.Document {
+	if rec.Document == "" || rec.sameDocuments(mine) && rec.Step == mine.Step {
 		return nil
 	}
 	if err := d.copyBlob(ctx, rec.Document); err != nil {
@@ -332,7 +329,16 @@ func (d *depot) mirror(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, digest := range digests(rec, want) {
+	if rec.Assigned != "" {
+		if err := d.copyBlob(ctx, rec.Assigned); err != nil {
+			return err
+		}
+	}
+	blobs, err := d.blobs(rec, want)
+	if err != nil {
+		return err
+	}
+	for _, digest := range blobs {
 		if err := d.copyBlob(ctx, digest); err != nil {
 			return err
 		}
@@ -387,6 +393,8 @@ func (d *depot) copyBlob(ctx context.Context, digest wire.Digest) error {
 
 // settle brings disk and datastore together when this server begins to lead: the newer of both counts.
 func (d *depot) settle(ctx context.Context) error {
+	d.writing.Lock()
+	defer d.writing.Unlock()
 	rec, _, err := d.accepted(ctx)
 	if err != nil {
 		return err
@@ -394,7 +402,7 @@ func (d *depot) settle(ctx context.Context) error {
 	d.mu.Lock()
 	mine, now := d.rec, d.now
 	d.mu.Unlock()
-	if now != nil && rec.Document != mine.Document && newer(rec, now) {
+	if now != nil && !rec.sameDocuments(mine) && newer(rec, now) && !mine.behind(rec) {
 		return d.publish(ctx, mine, now)
 	}
 	return d.mirror(ctx)
@@ -402,6 +410,10 @@ func (d *depot) settle(ctx context.Context) error {
 
 // keep writes which release was accepted to this disk, and forgets all but the last three.
 func (d *depot) keep(rec record, want *wire.Desired) error {
+	next, err := d.waiting(rec)
+	if err != nil {
+		return err
+	}
 	data, err := acceptedFormat.Marshal(rec)
 	if err != nil {
 		return err
@@ -411,7 +423,7 @@ func (d *depot) keep(rec record, want *wire.Desired) error {
 		return err
 	}
 	d.mu.Lock()
-	d.rec, d.now = rec, want
+	d.rec, d.now, d.next = rec, want, next
 	d.mu.Unlock()
 	return d.forget()
 }
@@ -442,7 +454,8 @@ func (d *depot) forget() error {
 		if err != nil {
 			continue
 		}
-		for _, digest := range digests(rec, want) {
+		blobs, _ := d.blobs(rec, want) // a record that is not whole needs none
+		for _, digest := range blobs {
 			needed[digest] = true
 		}
 	}

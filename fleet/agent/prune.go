@@ -124,14 +124,18 @@ func (w *worker) handOver(ctx context.Context, app string, old, now []ref) (mine
 	return mine, later, nil
 }
 
-// heldByOthers are the objects of all wanted apps but one.
+// heldByOthers are the objects of all wanted apps but one, those of releases that wait included.
 func (w *worker) heldByOthers(app string) (map[ref]bool, error) {
 	held := map[ref]bool{}
 	want := w.depot.current()
 	if want == nil {
 		return held, nil
 	}
-	for _, a := range want.Apps {
+	apps := want.Apps
+	if assigned := w.depot.assigned(); assigned != want {
+		apps = slices.Concat(apps, assigned.Apps)
+	}
+	for _, a := range apps {
 		if a.Name == app {
 			continue
 		}

@@ -61,6 +61,9 @@ func (r *release) rules(c *cluster, all []wire.HealthRule) []wire.HealthRule {
 // releaseOf fills in variables and secrets. The indexes of hidden count the objects, then the hooks.
 func (c *cluster) releaseOf(in *releaseInput, objects []wire.Manifest, hooks []wire.Hook, hidden []secrets.Value) (*release, error) {
 	all := wire.Bundle{App: in.bundle.App, Variables: in.bundle.Variables, Objects: slices.Clone(objects)}
+	if in.bundle.Chart != nil { // the hub has pinned all other objects
+		all.Images = in.bundle.Images
+	}
 	for _, h := range hooks {
 		all.Objects = append(all.Objects, h.Object)
 	}
@@ -83,7 +86,7 @@ func (c *cluster) releaseOf(in *releaseInput, objects []wire.Manifest, hooks []w
 // depends on the cluster, and the hooks, which a deletion needs when the bundle is gone.
 func (w *worker) makeRelease(ctx context.Context, in *releaseInput, l *lifecycle) (rel *release, err error) {
 	if in.bundle.Chart != nil {
-		if rel, err = w.renderChart(ctx, in, l); err != nil {
+		if rel, err = w.renderChart(ctx, in, l, forApply); err != nil {
 			return nil, err
 		}
 		return rel, w.c.storeRelease(ctx, in, rel)

@@ -18,6 +18,63 @@ type states struct {
 	wanted  []string                  // apps that have to have a state before all can be told
 	begun   bool
 	changed chan struct{}
+	// review is the activator's last word, nil before its first. apps has the worker's, which is about what runs.
+	review *review
+}
+
+// review is what the hub is to know beyond the worker's states.
+type review struct {
+	generation int64 // that is assigned
+	waits      map[string]wire.AppStatus
+	hold       wire.Hold // zero without one
+}
+
+// setReview replaces generation and waits together. Otherwise the hub would take the health of the release that runs for that of the
+// assigned one.
+func (s *states) setReview(r review) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if was := s.review; was == nil || was.generation != r.generation || was.hold != r.hold || !maps.Equal(was.waits, r.waits) {
+		s.review = &r
+		poke(s.changed)
+	}
+}
+
+func (s *states) reviewed() *review {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.review
+}
+
+// visible returns the states as the hub sees them. The caller holds mu.
+func (s *states) visible() map[string]wire.AppStatus {
+	if s.review == nil || len(s.review.waits) == 0 {
+		return s.apps
+	}
+	apps := maps.Clone(s.apps)
+	for name, wait := range s.review.waits {
+		if running, runs := apps[name]; runs {
+			wait = withRunning(wait, running)
+		}
+		apps[name] = wait
+	}
+	return apps
+}
+
+// running lists the worker's states by name.
+func (s *states) running() []wire.AppStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return sorted(s.apps)
+}
+
+func (s *states) setIfUnknown(app wire.AppStatus) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, known := s.apps[app.Name]; !known {
+		app.Since = time.Now().UTC().Truncate(time.Second)
+		s.apps[app.Name] = app
+	}
 }
 
 func newStates() *states {
@@ -75,25 +132,28 @@ func (s *states) of(name string) (wire.AppStatus, bool) {
 func (s *states) all() ([]wire.AppStatus, wire.Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return sorted(s.apps), wire.StatesHash(sorted(s.apps))
+	apps := sorted(s.visible())
+	return apps, wire.StatesHash(apps)
 }
 
 // unsent returns what the hub does not know; everything when it has asked for that.
 func (s *states) unsent(everything bool) (changed []wire.AppStatus, gone []string, hash wire.Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, a := range sorted(s.apps) {
+	visible := s.visible()
+	apps := sorted(visible)
+	for _, a := range apps {
 		if everything || s.sent[a.Name] != a {
 			changed = append(changed, a)
 		}
 	}
 	for name := range s.sent {
-		if _, has := s.apps[name]; !has {
+		if _, has := visible[name]; !has {
 			gone = append(gone, name)
 		}
 	}
 	slices.Sort(gone)
-	return changed, gone, wire.StatesHash(sorted(s.apps))
+	return changed, gone, wire.StatesHash(apps)
 }
 
 // confirm notes what the hub has received.

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,21 +21,22 @@ import (
 
 // talk is the conversation with the hub, while this server leads.
 type talk struct {
-	cfg      Config
-	depot    *depot
-	store    *content.Store
-	states   *states
-	boxes    *boxes
-	reach    http.Handler
-	epoch    uint64
-	client   *channel.Client
-	http     *http.Client
-	poked    chan struct{}
-	accepted func(before *wire.Desired) // a new release is on the disk
+	cfg       Config
+	depot     *depot
+	store     *content.Store
+	states    *states
+	boxes     *boxes
+	reach     http.Handler
+	epoch     uint64
+	client    *channel.Client
+	http      *http.Client
+	poked     chan struct{}
+	activator *activator
 
 	greeted  atomic.Bool // the hub has answered a hello
 	all      bool        // the hub wants the states of all apps
 	reported int64       // generation that the hub knows to be accepted
+	hold     wire.Hold   // that the hub knows of
 }
 
 const requestTimeout = 30 * time.Second
@@ -107,6 +109,9 @@ func (t *talk) handler() http.Handler {
 func (t *talk) online(ctx context.Context) {
 	pause := t.cfg.Pace.Retry
 	hello := true
+	if t.hold != (wire.Hold{}) {
+		t.reported = 0 // the hub may have started anew, and the hash of the states does not cover the hold
+	}
 	for ctx.Err() == nil {
 		err := t.round(ctx, hello)
 		if err != nil {
@@ -144,11 +149,14 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 		t.greeted.Store(true)
 		t.client.Obey(welcome)
 		t.all = t.all || welcome.Report
-		now := t.depot.current()
-		if welcome.Generation > 0 && (now == nil || now.Generation != welcome.Generation || unreadable(t.cfg.Identity, now, t.store.Read)) {
-			if err := t.fetch(ctx, welcome); err != nil {
-				return errors.Join(err, t.report(ctx))
-			}
+		t.activator.contact.heard(welcome.Generation, cmp.Or(welcome.Time, t.cfg.Now()))
+		now := t.depot.assigned()
+		if welcome.Generation > 0 && (now == nil || now.Generation != welcome.Generation || unreadable(t.cfg.Identity, now, t.store.Read) || t.depot.lostAssignment()) {
+			err = t.fetch(ctx, welcome)
+		}
+		poke(t.activator.wake)
+		if err != nil {
+			return errors.Join(err, t.report(ctx))
 		}
 	}
 	return t.report(ctx)
@@ -165,7 +173,7 @@ func (t *talk) desired(ctx context.Context, welcome wire.Welcome) (env wire.Enve
 	if !ok {
 		return env, nil, errors.New("this site has not enrolled at the hub yet")
 	}
-	if have := t.depot.current(); have != nil && have.Site == id.Site && welcome.Patch != nil {
+	if have := t.depot.assigned(); have != nil && have.Site == id.Site && welcome.Patch != nil {
 		if env, want, err = content.ApplyPatch(t.store, have, welcome, id.Keys); err == nil {
 			return env, want, nil
 		}
@@ -192,7 +200,7 @@ func (t *talk) fetch(ctx context.Context, welcome wire.Welcome) error {
 	}
 	had := map[string]wire.Digest{}
 	var others []wire.Digest
-	before := t.depot.current()
+	before := t.depot.assigned()
 	if before != nil {
 		for _, a := range before.Apps {
 			had[a.Name] = a.Bundle
@@ -215,11 +223,11 @@ func (t *talk) fetch(ctx context.Context, welcome wire.Welcome) error {
 			return fmt.Errorf("release %s, app %s: %w", want.Release, a.Name, err)
 		}
 	}
-	if err := t.depot.accept(ctx, env, want); err != nil {
+	t.activator.contact.fetched(want.Generation)
+	if _, err := t.activator.review(ctx, &assignment{env, want}); err != nil {
 		return err
 	}
 	t.cfg.Log.Info("release accepted", "release", want.Release, "generation", want.Generation, "apps", len(want.Apps))
-	t.accepted(before)
 	return nil
 }
 
@@ -287,16 +295,18 @@ func (t *talk) unpack(f parcel.Frame, size int64) error {
 // report sends what has changed, if anything has.
 func (t *talk) report(ctx context.Context) error {
 	for range 2 {
-		if t.all && !t.states.whole() {
+		review := t.states.reviewed() // before the states, which are then at least as new as its generation
+		if review == nil || t.all && !t.states.whole() {
 			return nil // it follows when every app has a state
 		}
 		apps, gone, hash := t.states.unsent(t.all)
 		r := wire.Report{Epoch: t.epoch, All: t.all, Apps: apps, Gone: gone, States: hash, Time: time.Now().UTC()}
-		if now := t.depot.current(); now != nil {
-			r.Generation = now.Generation
+		r.Generation = review.generation
+		if review.hold != (wire.Hold{}) {
+			r.Hold = &review.hold
 		}
 		r.Nodes = t.boxes.unsent(t.all, time.Now())
-		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Generation == t.reported {
+		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Generation == t.reported && review.hold == t.hold {
 			return nil
 		}
 		var received wire.Received
@@ -305,7 +315,7 @@ func (t *talk) report(ctx context.Context) error {
 		}
 		t.states.confirm(apps, gone)
 		t.boxes.confirm(r.Nodes, time.Now())
-		t.reported = r.Generation
+		t.reported, t.hold = r.Generation, review.hold
 		t.all = received.All && !r.All
 		if !t.all {
 			return nil

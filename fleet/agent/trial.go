@@ -20,6 +20,8 @@ type trial struct {
 	Since  time.Time `json:"since,omitzero"`   // when that began
 	Bad    string    `json:"bad,omitempty"`    // wantKey of what failed; it is not tried again until something else is wanted
 	Reason string    `json:"reason,omitempty"` // why
+	// Previous is the good release before Good, without its secrets. Its bundle and images stay, so that an undo downloads nothing.
+	Previous *wire.App `json:"previous,omitempty"`
 
 	revision int64
 }
@@ -76,13 +78,21 @@ func goodBundles(ctx context.Context, kv KV) ([]wire.Digest, error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, a := range []*wire.App{t.Good, t.Before} {
-			if a != nil && a.Bundle.Valid() {
-				out = append(out, a.Bundle)
-			}
+		for _, a := range t.kept() {
+			out = append(out, a.Bundle)
 		}
 	}
 	return out, nil
+}
+
+// kept lists the good releases that a rollback or an undo may return to.
+func (t *trial) kept() (apps []wire.App) {
+	for _, a := range []*wire.App{t.Good, t.Before, t.Previous} {
+		if a != nil && a.Bundle.Valid() {
+			apps = append(apps, *a)
+		}
+	}
+	return apps
 }
 
 // effective is what is to run: what is wanted, or, when that has failed here, the last that was well.
@@ -128,6 +138,10 @@ func (w *worker) passed(ctx context.Context, a wire.App, key string, s *appState
 	}
 	if t.Trying == key && s.runs() && !s.progress.Hold && len(t.Good.Secrets)+len(a.Secrets) <= wire.MaxSecrets { // both are in one value
 		t.Before = t.Good
+	}
+	if t.Good != nil && wantKey(*t.Good) != key {
+		previous := *t.Good
+		previous.Secrets, t.Previous = nil, &previous
 	}
 	w.depot.protect(a.Bundle)
 	good := a

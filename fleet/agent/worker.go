@@ -30,6 +30,9 @@ type worker struct {
 	queue  workqueue.TypedRateLimitingInterface[string]
 	watch  *watcher
 	c      *cluster
+	begun  chan struct{} // closed once c is set
+	// releasesChanged is poked when other releases may be assigned, running or good than before.
+	releasesChanged chan struct{}
 
 	mu   sync.Mutex
 	apps map[string]*appState
@@ -37,25 +40,26 @@ type worker struct {
 
 // appState is what the worker remembers of an app between two looks at it. The queue lets one look at it at a time; mu guards what watches touch.
 type appState struct {
-	done     string    // wantKey of what is applied in full
-	at       time.Time // when
-	verified time.Time
-	objects  []ref
-	sources  map[ref]*unstructured.Unstructured // as they were applied, to put right what changes
-	rules    []wire.HealthRule
-	hidden   []secrets.Value // that are never said
-	note     string          // what was kept although it left the app
-	alone    []string        // objects that say that they are to be left as they are
-	held     bool
-	fresh    bool       // the site has not had it before
-	said     wire.State // how it did at the last look
-	progress wire.Progress
-	trial    *trial // nil until it was read
-	tried    string // wantKey that this server tries
-	triedAt  time.Time
-	wellAt   time.Time     // since when what is tried or watched has been well without a break
-	pulled   time.Duration // that pods have waited for images since another release was applied
-	pullsAt  time.Time     // when they were seen to wait last; zero: they do not
+	done      string    // wantKey of what is applied in full
+	at        time.Time // when
+	verified  time.Time
+	objects   []ref
+	sources   map[ref]*unstructured.Unstructured // as they were applied, to put right what changes
+	rules     []wire.HealthRule
+	hidden    []secrets.Value // that are never said
+	note      string          // what was kept although it left the app
+	alone     []string        // objects that say that they are to be left as they are
+	held      bool
+	fresh     bool       // the site has not had it before
+	said      wire.State // how it did at the last look
+	progress  wire.Progress
+	trial     *trial // nil until it was read
+	tried     string // wantKey that this server tries
+	triedAt   time.Time
+	wellAt    time.Time     // since when what is tried or watched has been well without a break
+	pulled    time.Duration // that pods have waited for images since another release was applied
+	pullsAt   time.Time     // when they were seen to wait last; zero: they do not
+	postponed bool          // the app's ClusterVersion waits for a window or a hold
 
 	guards   wire.Guards // of the release that is applied
 	remarks  []string    // where that release could not be followed
@@ -79,7 +83,10 @@ const (
 
 func newWorker(cfg Config, d *depot, s *states, epoch uint64) *worker {
 	limit := workqueue.NewTypedItemExponentialFailureRateLimiter[string](cfg.Pace.Retry, retryMost*cfg.Pace.Retry)
-	return &worker{cfg: cfg, log: cfg.Log, depot: d, states: s, epoch: epoch, queue: workqueue.NewTypedRateLimitingQueue(limit), apps: map[string]*appState{}}
+	return &worker{
+		cfg: cfg, log: cfg.Log, depot: d, states: s, epoch: epoch, queue: workqueue.NewTypedRateLimitingQueue(limit), apps: map[string]*appState{},
+		begun: make(chan struct{}), releasesChanged: make(chan struct{}, 1),
+	}
 }
 
 // accepted notes that another release is wanted than before, which may be nil. The hub hears in the same moment that the site has it and that what differs of
@@ -99,6 +106,7 @@ func (w *worker) accepted(before *wire.Desired) {
 	}
 	w.mu.Unlock()
 	w.wake()
+	poke(w.releasesChanged)
 }
 
 // say notes how an app does with what was wanted when it was looked at; false when something else is wanted by now, of which that says nothing.
@@ -163,6 +171,7 @@ func (w *worker) begin(ctx context.Context) bool {
 	for pause := w.cfg.Pace.Retry; ; pause = min(2*pause, time.Minute) {
 		err := w.prepare(ctx)
 		if err == nil {
+			close(w.begun)
 			w.wake()
 			return true
 		}
@@ -266,6 +275,7 @@ func (w *worker) look(ctx context.Context, name string) {
 	}
 	if was.State != status.State {
 		w.log.Info("app", "app", name, "state", status.State, "text", status.Text)
+		poke(w.releasesChanged)
 		if works(status.State) {
 			w.wakeOthers(want, name)
 		}
@@ -341,6 +351,9 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return st, 0, err
 	}
 	st.State, st.Text = v.state, v.text
+	if err := w.notePostponed(ctx, key, s, &st); err != nil {
+		return st, 0, err
+	}
 	switch {
 	case back:
 		st.State, st.Text = rolledBack(v, s.trial.Reason)
@@ -373,6 +386,9 @@ func (w *worker) judge(ctx context.Context, key string, s *appState) verdict {
 		f.objects = append(f.objects, w.readersHealth(ctx, s)...)
 	}
 	s.waitForImages(f.pulls, time.Now())
+	if s.postponed = w.c.upgradePostponed(ctx, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
+		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
+	}
 	v := f.verdict(most, s.late(key))
 	if trying := s.trial.Trying == key; trying || s.trial.watched(key) {
 		v = s.steady(v, time.Now(), trying, w.cfg.Pace.Steady)

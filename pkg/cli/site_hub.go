@@ -98,13 +98,15 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		}
 		a, err = agent.New(agent.Config{
 			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Reach: most, Log: log,
-			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots,
+			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
 		if err != nil {
 			return nil, nil, err
 		}
 		failover.Link = a
+		host.OfferNotes(a.Notes)
+		host.OfferUpgradeGate(a.UpgradeGate)
 		host.OfferTime(func(ctx context.Context) (time.Time, error) {
 			client := hubClient
 			id, _ := keeper.Identity()

@@ -53,6 +53,9 @@ type Hub struct {
 	blobGate   func(*http.Request) bool // false: the connection is cut in the middle
 	unfit      map[string]string        // by app: why sites cannot run it
 	generation int64
+	schedule   *wire.Schedule
+	marks      map[string]wire.Activation // by app, also for its removal
+	holds      map[string]*wire.Hold
 }
 
 // Start runs a hub until the test ends.
@@ -80,6 +83,7 @@ func Start(t testing.TB) *Hub {
 		t.Fatal(err)
 	}
 	h := &Hub{Secrets: ring, Store: enrol.NewMemoryStore(), Blobs: blobs, key: key, desired: map[string]wire.Desired{}, apps: map[string]map[string]wire.AppStatus{}, first: map[string]map[string]wire.AppStatus{}, vouched: map[string]wire.Vouch{}}
+	h.holds = map[string]*wire.Hold{}
 	mux := http.NewServeMux()
 	h.server = httptest.NewUnstartedServer(mux)
 	h.server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert, MinVersion: tls.VersionTLS13}
@@ -156,11 +160,30 @@ func (h *Hub) Push(t testing.TB, site string, variables map[string]any, bundles 
 		d.Apps = append(d.Apps, wire.App{Name: b.App, Bundle: digest, Size: int64(len(data)), Variables: given})
 	}
 	h.mu.Lock()
+	d.Schedule, d.Removals = h.schedule, maps.Clone(h.marks)
+	for i, a := range d.Apps {
+		d.Apps[i].Activation = h.marks[a.Name]
+		delete(d.Removals, a.Name)
+	}
 	h.desired[site] = d
 	delete(h.first, site)
 	h.mu.Unlock()
 	_ = h.Listener.Poke(context.Background(), site, d.Generation) // a site that is not there asks when it comes
 	return d
+}
+
+// SetSchedule sets the schedule and the activation marks, by app, of later pushes.
+func (h *Hub) SetSchedule(s *wire.Schedule, marks map[string]wire.Activation) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.schedule, h.marks = s, marks
+}
+
+// Hold returns the hold that a site has reported, or nil.
+func (h *Hub) Hold(site string) *wire.Hold {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.holds[site]
 }
 
 // State returns what a site has reported of an app.
@@ -346,6 +369,7 @@ func (h *Hub) take(site string, r wire.Report) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.reports++
+	h.holds[site] = r.Hold
 	if h.apps[site] == nil || r.All {
 		h.apps[site] = map[string]wire.AppStatus{}
 	}
