@@ -82,7 +82,7 @@ func newApp(s Streams) *cli.App {
 	app.CommandNotFound = nil
 	app.Commands = []*cli.Command{
 		serverCommand(s), agentCommand(s),
-		statusCommand(s), kubectlCommand(s), ctrCommand(),
+		statusCommand(s), holdCommand(s), resumeCommand(s), kubectlCommand(s), ctrCommand(),
 		tokenCommand(s), memberCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),
 		volumeCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),

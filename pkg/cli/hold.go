@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"time"
+
+	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/atollhq/atoll/fleet/agent"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/node"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+const maxHoldReason = 200 // characters, which leaves room for the rest of an app's status line
+
+func holdCommand(s Streams) *cli.Command {
+	return &cli.Command{
+		Name:  "hold",
+		Usage: "postpone the hub's changes to this site",
+		Description: "Run this on any server; the uplink may be down. Releases are still staged, but none is activated and no further node is\n" +
+			"upgraded. Drift correction, rollbacks, and an undo or emergency override from the hub go on. The hub shows the hold.\n" +
+			"A second hold replaces the first.\n\n" +
+			"Examples:\n\n   sudo atoll hold --reason stocktaking --for 4h\n   sudo atoll hold --reason 'card terminal under repair'",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "reason", Usage: "why, for the people who run the fleet"},
+			&cli.DurationFlag{Name: "for", Usage: "end the hold after this time, such as 90m or 48h", DefaultText: "until atoll resume"},
+		},
+		Action: func(c *cli.Context) error {
+			if c.Args().Present() {
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("unexpected argument %q", c.Args().First()), "give the reason with --reason, in quotes"))
+			}
+			hold, err := newHold(c.String("reason"), c.Duration("for"), c.IsSet("for"), time.Now())
+			if err != nil {
+				return argument.Wrong(err)
+			}
+			if err := withSiteKeys(c.Context, func(ctx context.Context, kv agent.KV) error { return agent.SetHold(ctx, kv, hold) }); err != nil {
+				return fmt.Errorf("hold changes: %w", err)
+			}
+			until := "`sudo atoll resume`"
+			if !hold.Until.IsZero() {
+				until = hold.Until.Local().Format("2006-01-02 15:04 MST")
+			}
+			fmt.Fprintf(s.Out, "Changes are on hold until %s.\n", until)
+			return nil
+		},
+	}
+}
+
+func newHold(reason string, duration time.Duration, limited bool, now time.Time) (*wire.Hold, error) {
+	hold := &wire.Hold{Reason: wire.OneLine(reason), Since: now.UTC().Truncate(time.Second)}
+	switch {
+	case hold.Reason == "":
+		return nil, remedy.Wrap(errors.New("a hold needs a reason"), "add --reason, such as --reason stocktaking")
+	case len([]rune(hold.Reason)) > maxHoldReason:
+		return nil, remedy.Wrap(errors.New("the reason is too long"), "use at most %d characters", maxHoldReason)
+	case limited && duration < time.Second:
+		return nil, remedy.Wrap(fmt.Errorf("a hold cannot last %s", duration), "give a duration such as 4h, or leave out --for")
+	case limited:
+		hold.Until = hold.Since.Add(duration)
+	}
+	return hold, nil
+}
+
+func resumeCommand(s Streams) *cli.Command {
+	return &cli.Command{
+		Name:        "resume",
+		Usage:       "end this site's hold on changes",
+		Description: "Run this on any server. Staged releases are then activated as the site's windows allow.\n\nExample:\n\n   sudo atoll resume",
+		Action: func(c *cli.Context) error {
+			if c.Args().Present() {
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("unexpected argument %q", c.Args().First()), "to resume a rollout, see `atoll fleet rollout --help`"))
+			}
+			var hold *wire.Hold
+			err := withSiteKeys(c.Context, func(ctx context.Context, kv agent.KV) (err error) {
+				if hold, err = agent.ReadHold(ctx, kv); err != nil {
+					return err
+				}
+				return agent.SetHold(ctx, kv, nil)
+			})
+			switch {
+			case err != nil:
+				return fmt.Errorf("resume changes: %w", err)
+			case hold.Active(time.Now()):
+				fmt.Fprintf(s.Out, "The hold has ended (%s).\n", hold.Reason)
+			default:
+				fmt.Fprintln(s.Out, "There was no hold.")
+			}
+			return nil
+		},
+	}
+}
+
+// withSiteKeys calls do with the fleet agent's keys in the datastore of this server.
+func withSiteKeys(ctx context.Context, do func(context.Context, agent.KV) error) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	// The etcd client would retry until the deadline, and hide the cause.
+	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", node.DatastoreSocket)
+	if errors.Is(err, fs.ErrPermission) {
+		return remedy.Wrap(errors.New("only root may do this"), "run the command with sudo")
+	}
+	if err != nil {
+		return remedy.Wrap(errors.New("no atoll server runs on this machine"), "run the command on a server of the site")
+	}
+	_ = conn.Close() // nothing was written
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"unix://" + node.DatastoreSocket}, Logger: zap.NewNop()})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	err = do(ctx, agent.NewKV(client, siteKeys))
+	if err != nil && remedy.Of(err) == "" {
+		return remedy.Wrap(err, "most servers of the site must be running; see `sudo atoll status`")
+	}
+	return err
+}
