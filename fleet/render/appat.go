@@ -1,21 +1,48 @@
 package render
 
-import "maps"
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// setValues stores the values of an app at a site. A map for every site and app would take hundreds of megabytes in a
+// large fleet, and the apps of a site mostly ask for the same few variables, so those with equal values share one.
+func (s *place) setValues(a *onSite, given map[string]repo.Given) {
+	if len(given) == 0 {
+		return
+	}
+	for _, other := range s.apps {
+		if other == a {
+			break
+		}
+		if maps.EqualFunc(other.values, given, func(v any, g repo.Given) bool { return v == g.Value }) {
+			a.values, a.key = other.values, other.key
+			return
+		}
+	}
+	a.values = make(map[string]any, len(given))
+	var key strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		a.values[name] = given[name].Value
+		if name != repo.VariableSite { // every site has another one
+			fmt.Fprintf(&key, "%s=%v\x00", name, given[name].Value)
+		}
+	}
+	a.key = key.String()
+}
 
 // appsAt is what a site gets of the variants that were made.
 func (s *place) appsAt(made map[bundleKey]Variant) []AppAt {
 	all := make([]AppAt, 0, len(s.apps))
 	for _, a := range s.apps {
 		bundle := made[a.bundleKey()]
-		at := AppAt{App: a.v.app.Name, Digest: bundle.Digest, Size: bundle.Size}
+		at := AppAt{App: a.v.app.Name, Digest: bundle.Digest, Size: bundle.Size, Variables: a.values}
 		if a.unfit != "" {
 			at.Unfit = a.unfit + ": " + a.remedy
-		}
-		for name, g := range a.values {
-			if at.Variables == nil {
-				at.Variables = map[string]any{}
-			}
-			at.Variables[name] = g.Value
 		}
 		all = append(all, at)
 	}

@@ -141,8 +141,8 @@ func (s *place) imageValues(a *onSite) map[string]any {
 	}
 	values := map[string]any{repo.VariableSite: s.name, repo.VariableTimeZone: cmp.Or(s.timeZone, "UTC")}
 	for name, declared := range a.v.app.Variables {
-		if given, ok := a.values[name]; ok {
-			values[name] = given.Value
+		if value, ok := a.values[name]; ok {
+			values[name] = value
 		} else {
 			values[name] = sampleValue(declared) // the default: a site that lacks a required value is unfit
 		}
@@ -199,7 +199,7 @@ func (w *work) reportImage(set *imageSet, i int) {
 	reported := pin.Inherited
 	for _, s := range set.sites {
 		a := s.apps[slices.IndexFunc(s.apps, func(a *onSite) bool { return a.v == set.v })]
-		if !reported && (s.declared || !s.givesValueFor(use, a)) {
+		if !reported && (s.declared || !s.givesValueFor(w.fleet, use, a)) {
 			if reported = true; use.hasVariables() {
 				f.Text += " (with the variables of site " + s.name + ")"
 			}
@@ -210,8 +210,8 @@ func (w *work) reportImage(set *imageSet, i int) {
 }
 
 // givesValueFor reports whether a reference depends on the site's own name or variables, not only on the repository.
-func (s *place) givesValueFor(use imageUse, a *onSite) bool {
-	for name, given := range a.values {
+func (s *place) givesValueFor(fleet *repo.Fleet, use imageUse, a *onSite) bool {
+	for name, given := range fleet.ValuesFor(a.v.app, s.labels, s.own) {
 		if given.File == s.file && strings.Contains(use.Reference, "${"+name+"}") {
 			return true
 		}

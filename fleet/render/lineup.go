@@ -50,7 +50,9 @@ func (w *work) siteWithoutLabels() *place {
 	s := &place{declared: true}
 	for _, v := range w.variants {
 		if v.app.Wants(nil, nil) && slices.Equal(v.overlays, v.app.OverlaysFor(nil, nil)) {
-			s.apps = append(s.apps, &onSite{v: v, values: w.fleet.ValuesFor(v.app, nil, nil)})
+			a := &onSite{v: v}
+			s.setValues(a, w.fleet.ValuesFor(v.app, nil, nil))
+			s.apps = append(s.apps, a)
 		}
 	}
 	return s
@@ -61,8 +63,8 @@ func (w *work) valuesAt(a *onSite) map[string]any {
 	values := map[string]any{}
 	for name, d := range w.declared(a.v.app) {
 		values[name] = sampleValue(d)
-		if g, ok := a.values[name]; ok {
-			values[name] = g.Value
+		if value, ok := a.values[name]; ok {
+			values[name] = value
 		}
 	}
 	return values

@@ -138,7 +138,7 @@ func (c *comparison) site(name string) (bytes int64, changed bool) {
 
 // sameValues compares values that may have been through JSON.
 func sameValues(a, b map[string]any) bool {
-	return maps.EqualFunc(a, b, func(x, y any) bool { return fmt.Sprint(x) == fmt.Sprint(y) })
+	return maps.EqualFunc(a, b, func(x, y any) bool { return x == y || fmt.Sprint(x) == fmt.Sprint(y) })
 }
 
 // cost is how many bytes a site fetches to get from one bundle to another.

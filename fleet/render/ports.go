@@ -76,7 +76,7 @@ func (p *portCheck) check(s *place) {
 	keys := make([]string, len(s.apps))
 	for i, a := range s.apps {
 		for _, name := range p.servicesOf(a.v).variables {
-			keys[i] += fmt.Sprint(a.values[name].Value, "\x00")
+			keys[i] += fmt.Sprint(a.values[name], "\x00")
 		}
 	}
 	all := s.lineup + strings.Join(keys, "")

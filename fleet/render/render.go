@@ -200,9 +200,9 @@ type place struct {
 // onSite is an app on a site.
 type onSite struct {
 	v      *variant
-	values map[string]repo.Given
-	key    string    // equal for equal values
-	images *imageSet // nil if the app names no image
+	values map[string]any // nil without any; shared with the site's other apps that have equal ones
+	key    string         // equal for equal values
+	images *imageSet      // nil if the app names no image
 
 	unfit, remedy string // why the site cannot run it
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -22,13 +23,14 @@ const valueSetsChecked = 200
 func (w *work) checkSites(ctx context.Context) {
 	used := map[*variant]map[string]bool{}
 	builtins := map[*variant]map[string]bool{}
+	names := map[*variant][]string{}
 	for _, v := range w.variants {
-		builtins[v] = w.builtins(v)
+		builtins[v], names[v] = w.builtins(v), slices.Sorted(maps.Keys(v.app.Variables))
 	}
 	combinations := map[string][]clash{}
 	for _, s := range w.sites {
 		for _, a := range s.apps {
-			w.resolve(s, a, builtins[a.v])
+			w.resolve(s, a, builtins[a.v], names[a.v])
 			if used[a.v] == nil {
 				used[a.v] = map[string]bool{}
 			}
@@ -63,45 +65,48 @@ func (w *work) authors(s *place) bool { return s.declared && !w.renderer.Accepte
 func combination(s *place) string {
 	var b strings.Builder
 	for _, a := range s.apps {
-		fmt.Fprintf(&b, "%s%v ", a.v.app.Name, a.v.overlays)
+		b.WriteString(a.v.app.Name)
+		for _, i := range a.v.overlays {
+			b.WriteString("+" + strconv.Itoa(i))
+		}
+		b.WriteByte(' ')
 	}
 	return b.String()
 }
 
-// resolve collects and checks the values of one app on one site.
-func (w *work) resolve(s *place, a *onSite, builtins map[string]bool) {
+// resolve collects and checks the values of one app on one site. names are its declared variables, sorted.
+func (w *work) resolve(s *place, a *onSite, builtins map[string]bool, names []string) {
 	app := a.v.app
-	a.values = w.fleet.ValuesFor(app, s.labels, s.own)
+	given := w.fleet.ValuesFor(app, s.labels, s.own)
 	if builtins[repo.VariableSite] {
-		a.values[repo.VariableSite] = repo.Given{Value: s.name}
+		given[repo.VariableSite] = repo.Given{Value: s.name}
 	}
 	if builtins[repo.VariableTimeZone] && s.timeZone != "" {
-		a.values[repo.VariableTimeZone] = repo.Given{Value: s.timeZone}
+		given[repo.VariableTimeZone] = repo.Given{Value: s.timeZone}
 	}
-	var key strings.Builder
 	wrong := map[string]bool{}
-	for _, name := range slices.Sorted(maps.Keys(a.values)) {
-		g := a.values[name]
+	for _, name := range names {
+		g, ok := given[name]
+		if !ok {
+			continue
+		}
 		if d, declared := app.Variables[name]; declared {
 			if text, try := d.Check(g.Value); text != "" {
 				if w.authors(s) || g.File != s.file { // a value of a group is the author's, whoever declared the site
 					w.add(g.Finding(fmt.Sprintf("variable %s of app %s: %s", name, app.Name, text), try))
 				}
 				a.refuse(fmt.Sprintf("variable %s: %s", name, text), fmt.Sprintf("%s (%s)", try, s.whereToEdit()))
-				delete(a.values, name)
+				delete(given, name)
 				wrong[name] = true
 				continue
 			}
 			g.Value, _ = wire.Typed(d.Type, g.Value) // checked above
-			a.values[name] = g
-		}
-		if name != repo.VariableSite { // every site has another one
-			fmt.Fprintf(&key, "%s=%v\x00", name, g.Value)
+			given[name] = g
 		}
 	}
-	a.key = key.String()
-	for _, name := range slices.Sorted(maps.Keys(app.Variables)) {
-		if _, given := a.values[name]; given || !app.Variables[name].Required || wrong[name] {
+	s.setValues(a, given)
+	for _, name := range names {
+		if _, ok := given[name]; ok || !app.Variables[name].Required || wrong[name] {
 			continue
 		}
 		if w.authors(s) {
@@ -160,8 +165,8 @@ func (w *work) checkWithValues(s *place, a *onSite) {
 	values := map[string]any{}
 	for name, d := range w.declared(a.v.app) {
 		values[name] = sampleValue(d)
-		if g, ok := a.values[name]; ok {
-			typed, err := wire.Typed(d.Type, g.Value)
+		if value, ok := a.values[name]; ok {
+			typed, err := wire.Typed(d.Type, value)
 			if err != nil {
 				return // said by resolve
 			}
