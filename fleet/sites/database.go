@@ -279,6 +279,9 @@ func (s *Store) submit(ctx context.Context, j *job) error {
 const (
 	mostPerTransaction = 250
 	transactionWithin  = 30 * time.Second
+	// gatherFor separates transactions while changes arrive concurrently. A commit costs as much as several changes, and
+	// on a busy hub the writer would otherwise wake for every one or two.
+	gatherFor = 8 * time.Millisecond
 )
 
 // writeLoop gathers the changes that wait and writes them in one transaction, again and again.
@@ -301,7 +304,11 @@ func (s *Store) writeLoop(ctx context.Context) {
 				break more
 			}
 		}
+		began := time.Now()
 		s.write(ctx, batch)
+		if len(batch) > 1 && len(batch) < mostPerTransaction {
+			<-time.After(gatherFor - time.Since(began))
+		}
 	}
 }
 

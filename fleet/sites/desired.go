@@ -47,32 +47,6 @@ type vectorApp struct {
 	Size   int64       `json:"s"`
 }
 
-type variables map[string]map[string]any // app, name, value
-
-// unfit stands among the variables where an app would, and holds what wire.App.Unfit says, by app. It is the first key, and no app is called so.
-const unfit = ""
-
-// decodeVariables reads the column variables. Apps with equal values share one map, which saves most of the decoding.
-func decodeVariables(text string) (variables, error) {
-	var raw map[string]json.RawMessage
-	if err := decodeOptional(text, &raw); err != nil {
-		return nil, err
-	}
-	all, distinct := make(variables, len(raw)), map[string]map[string]any{}
-	for app, encoded := range raw {
-		values, known := distinct[string(encoded)]
-		if !known {
-			var decoded map[string]any
-			if err := wire.Unmarshal(encoded, &decoded); err != nil {
-				return nil, err
-			}
-			values, distinct[string(encoded)] = decoded, decoded
-		}
-		all[app] = values
-	}
-	return all, nil
-}
-
 // desiredRow is a site's row in site_desired; zero when there is none.
 type desiredRow struct {
 	generation, issued int64
@@ -132,11 +106,11 @@ func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector 
 		digest := sha256.Sum256(text)
 		vector = &encodedVector{shared, string(text), string(digest[:])}
 	}
-	own, err := json.Marshal(mine)
+	own, err := mine.encode()
 	if err != nil {
 		return row, nil, err
 	}
-	row = desiredRow{release: a.Release, commit: a.Commit, vector: vector.digest, own: string(own)}
+	row = desiredRow{release: a.Release, commit: a.Commit, vector: vector.digest, own: own}
 	if a.Given != nil {
 		given, err := json.Marshal(a.Given)
 		if err != nil {

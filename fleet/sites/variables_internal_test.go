@@ -1,0 +1,41 @@
+package sites
+
+import (
+	"encoding/json"
+	"reflect"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// The column is compared as text with what the first release wrote, so encoding/json is the reference.
+func FuzzVariables(f *testing.F) {
+	f.Add("shopName", "Roma", int64(4))
+	f.Add(`a":{`, `"},"pos":{"x":"\`, int64(-1))
+	f.Add("}", "<\xff\u2028", int64(0))
+	f.Fuzz(func(t *testing.T, name, text string, number int64) {
+		for _, v := range []variables{{}, {
+			unfit: {"web": text}, "pos": {name: text, "n": number}, "tax": {name: text, "n": number}, "web": {name: true},
+		}} {
+			reference, err := json.Marshal(v)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := v.encode(); err != nil || got != string(reference) {
+				t.Fatalf("got %s, want %s: %v", got, reference, err)
+			}
+			var want variables
+			if err := wire.Unmarshal(reference, &want); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := decodeVariables(string(reference)); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("got %v, want %v: %v", got, want, err)
+			}
+			matches := (&Seat{Own: string(reference)}).ValuesMatcher()
+			if !matches("pos", v["pos"]) || !matches("other", nil) || matches("web", map[string]any{name: false}) {
+				t.Errorf("wrong matches in %s", reference)
+			}
+		}
+		_, _ = decodeVariables(text) // must not panic
+	})
+}
