@@ -309,6 +309,8 @@ func explain(cause, accept error) error {
 		return errors.New("the connection to the hub has ended")
 	}
 	switch closed.Code {
+	case websocket.StatusNormalClosure, websocket.StatusGoingAway:
+		return errors.New("the connection to the hub has ended")
 	case closeSuperseded:
 		return fmt.Errorf("%w: %s", ErrSuperseded, closed.Reason)
 	case closeRevoked, closeTooMuch:

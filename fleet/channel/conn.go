@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -19,31 +20,33 @@ import (
 
 // wsConn is a WebSocket as yamux uses it. It counts, remembers when something was heard, and keeps why reading ended.
 type wsConn struct {
-	net.Conn
 	ws      *websocket.Conn
 	buffers *sync.Pool
 	in, out atomic.Int64
 	heard   atomic.Int64 // UnixNano
 	failed  atomic.Pointer[error]
+	message io.Reader // that is being read; nil between two
 	order   order
 
-	corked atomic.Int32 // streams that are writing what their close follows at once
+	corked atomic.Int32 // streams that are writing what another frame follows at once
 
 	mu      sync.Mutex
 	held    *bytes.Buffer // what goes out with a later write; nil when there is nothing
 	hasData bool          // held has the body of a frame
 	inBody  bool          // the next write is the body of a frame
+	due     time.Time     // of timer
 	timer   *time.Timer   // sends held if no later write does; nil when it is not running
 }
 
 func (s *Server) newConn(ws *websocket.Conn) *wsConn {
-	c := &wsConn{ws: ws, buffers: &s.buffers, Conn: websocket.NetConn(context.Background(), ws, websocket.MessageBinary)}
+	c := &wsConn{ws: ws, buffers: &s.buffers}
+	ws.SetReadLimit(-1) // messages are streamed, and yamux bounds what it holds
 	c.heard.Store(time.Now().UnixNano())
 	return c
 }
 
 func (c *wsConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
+	n, err := c.read(p)
 	if n > 0 {
 		c.in.Add(int64(n))
 		c.heard.Store(time.Now().UnixNano())
@@ -54,8 +57,31 @@ func (c *wsConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// holdFor is how long a frame that nobody waits for is held back, to share a packet with the next.
-const holdFor = 25 * time.Millisecond
+// read does not use websocket.NetConn, whose contexts and timers take over a kilobyte for each connection.
+func (c *wsConn) read(p []byte) (n int, err error) {
+	for n == 0 && err == nil && len(p) > 0 {
+		if c.message == nil {
+			var kind websocket.MessageType
+			kind, c.message, err = c.ws.Reader(context.Background())
+			if err == nil && kind != websocket.MessageBinary {
+				c.message, err = nil, errors.New("the peer has sent a text message")
+			}
+			if err != nil {
+				return 0, err
+			}
+		}
+		if n, err = c.message.Read(p); err == io.EOF {
+			c.message, err = nil, nil
+		}
+	}
+	return n, err
+}
+
+// How long a frame is held back to share a packet with the next.
+const (
+	holdBriefly = 25 * time.Millisecond  // the peer may be waiting for it
+	holdLong    = 500 * time.Millisecond // nobody waits for it
+)
 
 // Write makes one message of what belongs together, because a packet costs more than the request in it. yamux writes
 // each of these separately:
@@ -71,29 +97,44 @@ func (c *wsConn) Write(p []byte) (int, error) {
 		c.held = c.buffers.Get().(*bytes.Buffer)
 	}
 	c.held.Write(p)
-	canWait := false
+	var hold time.Duration
 	if header := frameHeader(p); c.inBody || len(p) != frameHeaderBytes {
 		c.inBody, c.hasData = false, true
 		if len(p) == pieceBytes && c.held.Len() < frameBytes {
 			return len(p), nil
 		}
-		canWait = c.corked.Load() > 0
+		if c.corked.Load() > 0 {
+			hold = holdBriefly
+		}
 	} else {
 		if c.inBody = header.bodyBytes() > 0; c.inBody {
 			return len(p), nil
 		}
-		canWait = header.is(typeWindowUpdate, flagSYN|flagACK) || header.is(typeWindowUpdate, flagFIN) && !c.hasData
-	}
-	if canWait && c.held.Len() < frameBytes {
-		if c.timer == nil {
-			c.timer = time.AfterFunc(holdFor, c.flushLate)
+		switch closes := header.is(typeWindowUpdate, flagFIN) && !c.hasData; {
+		case header.is(typeWindowUpdate, flagSYN|flagACK) && !header.is(typeWindowUpdate, flagFIN), closes && c.corked.Load() > 0:
+			hold = holdLong
+		case closes:
+			hold = holdBriefly
 		}
+	}
+	if hold > 0 && c.held.Len() < frameBytes {
+		c.flushWithin(hold)
 		return len(p), nil
 	}
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+func (c *wsConn) flushWithin(hold time.Duration) {
+	switch due := time.Now().Add(hold); {
+	case c.timer == nil:
+		c.due, c.timer = due, time.AfterFunc(hold, c.flushLate)
+	case due.Before(c.due):
+		c.due = due
+		c.timer.Reset(hold)
+	}
 }
 
 func (c *wsConn) flushLate() {
@@ -109,10 +150,10 @@ func (c *wsConn) flush() error {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
-	_ = c.Conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	n, err := c.held.WriteTo(c.Conn)
-	_ = c.Conn.SetWriteDeadline(time.Time{}) // or its timer would fire on the idle connection
-	c.out.Add(n)
+	timeout := time.AfterFunc(writeTimeout, func() { _ = c.Close() })
+	err := c.ws.Write(context.Background(), websocket.MessageBinary, c.held.Bytes())
+	timeout.Stop()
+	c.out.Add(int64(c.held.Len()))
 	c.held.Reset()
 	c.buffers.Put(c.held)
 	c.held, c.hasData, c.timer = nil, false, nil

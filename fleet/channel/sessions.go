@@ -97,6 +97,8 @@ func (l *Listener) Poke(ctx context.Context, site string, generation int64) erro
 	if err != nil {
 		return err
 	}
+	st.conn.corked.Add(1) // the close goes with the answer to the hello that follows
+	defer st.conn.corked.Add(-1)
 	return answer.Body.Close()
 }
 
