@@ -107,6 +107,8 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		failover.Link = a
 		host.OfferNotes(a.Notes)
 		host.OfferUpgradeGate(a.UpgradeGate)
+		host.OfferNotes(a.Notes)
+		host.OfferUpgradeGate(a.UpgradeGate)
 		host.OfferTime(func(ctx context.Context) (time.Time, error) {
 			client := hubClient
 			id, _ := keeper.Identity()
