@@ -28,7 +28,7 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 			[]*cli.Command{fleetLogin(s), fleetStatus(s), fleetSite(s), fleetApp(s), fleetRelease(s), fleetRollout(s), fleetWhy(s)},
 			[]*cli.Command{fleetInit(s)},
 			repositoryCommands(s),
-			[]*cli.Command{fleetSecret(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), backup},
+			[]*cli.Command{fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), backup},
 		),
 	}
 }
