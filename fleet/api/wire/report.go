@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -171,10 +172,24 @@ func OneLine(text string) string {
 
 // StatesHash is the same on both sides when they know the same of all apps. The order of apps and Since do not count.
 func StatesHash(apps []AppStatus) Digest {
-	lines := make([]string, 0, len(apps))
-	for _, a := range apps {
-		lines = append(lines, strings.Join([]string{a.Name, string(a.Bundle), string(a.Wanted), string(a.State), OneLine(a.Text)}, "\x00"))
+	// The lines share one buffer, because a hub computes this for every hello and report.
+	size := 0
+	for i := range apps {
+		a := &apps[i]
+		size += len(a.Name) + len(a.Bundle) + len(a.Wanted) + len(a.State) + len(a.Text) + 5
 	}
-	slices.Sort(lines)
-	return DigestOf([]byte(strings.Join(lines, "\n")))
+	text, lines := make([]byte, 0, size), make([][]byte, 0, len(apps))
+	for i := range apps {
+		a, start := &apps[i], len(text)
+		for _, field := range [...]string{a.Name, string(a.Bundle), string(a.Wanted), string(a.State)} {
+			text = append(append(text, field...), 0)
+		}
+		text = append(append(text, OneLine(a.Text)...), '\n')
+		lines = append(lines, text[start:len(text)-1])
+	}
+	if !slices.IsSortedFunc(lines, bytes.Compare) {
+		slices.SortFunc(lines, bytes.Compare)
+		return DigestOf(bytes.Join(lines, []byte("\n")))
+	}
+	return DigestOf(text[:max(0, len(text)-1)])
 }
