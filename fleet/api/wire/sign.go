@@ -45,23 +45,32 @@ func NamePublicKey(key ed25519.PublicKey) PublicKey {
 
 // SealDesired signs d.
 func SealDesired(d *Desired, key ed25519.PrivateKey) (Envelope, error) {
-	payload, err := json.Marshal(d)
-	if err != nil {
+	signed := bytes.NewBufferString(desiredContext)
+	if err := json.NewEncoder(signed).Encode(d); err != nil { // as Marshal, without a second copy
 		return Envelope{}, fmt.Errorf("write the desired state of %s: %w", d.Site, err)
 	}
+	signed.Truncate(signed.Len() - len("\n"))
 	return Envelope{
-		Payload: payload, Signature: ed25519.Sign(key, append([]byte(desiredContext), payload...)),
+		Payload: signed.Bytes()[len(desiredContext):], Signature: ed25519.Sign(key, signed.Bytes()),
 		KeyID: KeyID(key.Public().(ed25519.PublicKey)),
 	}, nil
 }
 
-// OpenDesired checks the signature and reads the document. Errors: ErrSignature.
-func OpenDesired(e Envelope, keys []PublicKey, site string) (*Desired, error) {
+// VerifyDesired is OpenDesired for a caller that has encoded the payload itself. Errors: ErrSignature.
+func VerifyDesired(e Envelope, keys []PublicKey) error {
 	if !e.signedBy(keys, desiredContext) {
-		return nil, ErrSignature
+		return ErrSignature
 	}
 	if len(e.Payload) > MaxDesired {
-		return nil, errors.New("desired state is too long")
+		return errors.New("desired state is too long")
+	}
+	return nil
+}
+
+// OpenDesired checks the signature and reads the document. Errors: ErrSignature.
+func OpenDesired(e Envelope, keys []PublicKey, site string) (*Desired, error) {
+	if err := VerifyDesired(e, keys); err != nil {
+		return nil, err
 	}
 	var d Desired
 	if err := Unmarshal(e.Payload, &d); err != nil {
