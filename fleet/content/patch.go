@@ -114,13 +114,19 @@ type Bundles interface {
 }
 
 // ApplyPatch makes the document of a welcome with a patch out of the one that the site has, and keeps its new bundles if one of the keys has signed it.
-// Errors: wire.ErrSignature, also when the hub has guessed wrong what the site has.
+// It shares variables and secrets with have. Errors: wire.ErrSignature, also when the hub has guessed wrong what the site has.
 func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []wire.PublicKey) (wire.Envelope, *wire.Desired, error) {
-	env, bundles, err := patched(store, have, welcome.Generation, welcome.Patch)
+	want, bundles, err := patched(store, have, welcome.Generation, welcome.Patch)
 	if err != nil {
-		return env, nil, err
+		return wire.Envelope{}, nil, err
 	}
-	want, err := wire.OpenDesired(env, keys, have.Site)
+	env := wire.Envelope{Signature: welcome.Patch.Signature, KeyID: welcome.Patch.KeyID}
+	if env.Payload, err = json.Marshal(want); err == nil {
+		err = wire.VerifyDesired(env, keys)
+	}
+	if err == nil {
+		err = want.Check(have.Site)
+	}
 	if err != nil {
 		return env, nil, err
 	}
@@ -133,8 +139,8 @@ func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []
 }
 
 // patched is what a patch says, unchecked.
-func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Patch) (env wire.Envelope, bundles [][]byte, err error) {
-	want := wire.Desired{Site: have.Site, Generation: generation, Release: patch.Release, Commit: patch.Commit, IssuedAt: patch.IssuedAt, Apps: slices.Clone(have.Apps)}
+func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Patch) (want *wire.Desired, bundles [][]byte, err error) {
+	want = &wire.Desired{Site: have.Site, Generation: generation, Release: patch.Release, Commit: patch.Commit, IssuedAt: patch.IssuedAt, Apps: slices.Clone(have.Apps)}
 	want.Schedule = have.Schedule
 	room := int64(maxPatched)
 	for i := range want.Apps {
@@ -152,11 +158,10 @@ func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Pa
 			data, err = Decompress(delta, data, room)
 		}
 		if err != nil {
-			return env, nil, fmt.Errorf("patch app %s: %w", a.Name, err)
+			return nil, nil, fmt.Errorf("patch app %s: %w", a.Name, err)
 		}
 		a.Bundle, a.Size = wire.DigestOf(data), int64(len(data))
 		bundles, room = append(bundles, data), room-a.Size
 	}
-	payload, err := json.Marshal(&want)
-	return wire.Envelope{Payload: payload, Signature: patch.Signature, KeyID: patch.KeyID}, bundles, err
+	return want, bundles, nil
 }
