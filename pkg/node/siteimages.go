@@ -55,7 +55,7 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	neighbours, asServer := peer.NewClient(id, n.paths.AgentClient, peer.Port), peer.NewClient(id, n.paths.Controller, peer.Port)
 	local := holder.New(holder.Config{Store: images, Neighbours: neighbours, File: n.paths.StagedImages, Log: log})
 	n.stager = stager.New(stager.Config{
-		Self: n.cfg.NodeName, Nodes: nodes, Store: images, Neighbours: neighbours, Log: log,
+		Self: n.cfg.NodeName, Nodes: nodes, Store: images, Neighbours: asServer, Log: log,
 		Credentials: kubelet.PullCredentials, KubeletMayPull: n.kubeletArg("image-credential-provider-config") != "",
 		Worker: func(node string) peer.Worker {
 			if node == n.cfg.NodeName {

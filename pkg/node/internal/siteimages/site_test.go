@@ -277,7 +277,8 @@ func setOf(bundle string, role staging.Role, images ...staging.Image) staging.Se
 // hub is an imagesource.Source. It sends a plain tar whenever it is offered a base, as a delta would yield.
 type hub struct {
 	imagetest.Registry
-	down atomic.Bool
+	down    atomic.Bool
+	resumed atomic.Int64 // size of the last partial download that Fetch has found
 }
 
 // add returns the use of an image as a release pins it.
@@ -311,6 +312,9 @@ func (h *hub) Fetch(ctx context.Context, req imagesource.Request) (imagesource.R
 	}
 	if err != nil {
 		return imagesource.Result{}, err
+	}
+	if info, err := os.Stat(filepath.Join(req.Dir, digest.Digest(req.Digest).Encoded()+".partial")); err == nil {
+		h.resumed.Store(info.Size())
 	}
 	if req.Progress != nil {
 		req.Progress(req.Size, req.Size)

@@ -31,6 +31,7 @@ func TestSite(t *testing.T) {
 		{"a pod's own pull uses the neighbours", kubeletPulls},
 		{"a dead node does not block and is filled later", deadNode},
 		{"the leader relays what it cannot run", relay},
+		{"a new leader takes over a partial download", takeOver},
 		{"a corrupt layer is replaced", corruptLayer},
 		{"images that cannot be staged", unusable},
 		{"too little disk space", diskSpace},
@@ -195,6 +196,24 @@ func relay(t *testing.T, s *site) {
 	}
 }
 
+func takeOver(t *testing.T, s *site) {
+	img := oneLayer(15, mib)
+	layer := img.Layers[0].Digest
+	former := s.nodes[1].store
+	must(t, os.MkdirAll(former.Downloads(), 0o700))
+	must(t, os.WriteFile(former.Downloads()+"/"+layer.Encoded()+".partial", img.Blobs[layer][:mib/2], 0o600))
+	s.stager.Want([]staging.Set{setOf("v", staging.Staging, s.hub.add("half:1", img))})
+	s.await(t, "v", complete)
+	if resumed := s.hub.resumed.Load(); resumed != mib/2 {
+		t.Errorf("the source found %d bytes to resume from, want %d", resumed, mib/2)
+	}
+	for _, n := range s.nodes {
+		if left, err := n.store.DownloadOf(layer); err == nil {
+			t.Errorf("%s keeps %v", n.name, left)
+		}
+	}
+}
+
 func corruptLayer(t *testing.T, s *site) {
 	img := oneLayer(9, mib)
 	layer := img.Layers[0].Digest
@@ -272,6 +291,14 @@ func unusable(t *testing.T, s *site) {
 		if p.Complete || !strings.Contains(p.Problem.Error(), row.want) || remedy.Of(p.Problem) == "" {
 			t.Errorf("%s: %+v, want %q and a remedy", row.name, p, row.want)
 		}
+	}
+
+	s.registry.Push("private/other:1", oneLayer(16, 100))
+	fixed := rows[5].image
+	fixed.PullSecrets = []corev1.Secret{{Data: map[string][]byte{"password": []byte("hush")}}}
+	s.stager.Want([]staging.Set{setOf("fixed", staging.Staging, fixed)})
+	if p := s.await(t, "fixed", func(p staging.Progress) bool { return p.Complete || troubled(p) }); !p.Complete {
+		t.Errorf("a release with the right credentials inherits the last one's failure: %+v", p)
 	}
 
 	s.stager.Want([]staging.Set{setOf("v", staging.Current, rows[4].image)})

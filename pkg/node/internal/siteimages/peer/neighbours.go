@@ -154,3 +154,25 @@ func (c *Client) CopyLayer(ctx context.Context, l store.Layer, into *store.Store
 	}
 	return miss
 }
+
+// TakeDownload moves a neighbour's partial download of a layer into a store, if that is further on than the store's own.
+// The client must present a server's certificate.
+func (c *Client) TakeDownload(ctx context.Context, l store.Layer, into *store.Store) error {
+	path := "/v1/downloads/" + l.Digest.String()
+	var best answer[store.Download]
+	best.value, _ = into.DownloadOf(l.Digest)
+	for a := range ask[store.Download](ctx, c, path) {
+		if a.err == nil && a.value.Size > best.value.Size {
+			best = a
+		}
+	}
+	if best.node == "" {
+		return nil
+	}
+	body, err := c.open(ctx, best.node, http.MethodPost, path+"/take", nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	return into.TakeDownload(l.Digest, best.value, body)
+}

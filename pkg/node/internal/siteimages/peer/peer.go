@@ -93,12 +93,15 @@ type Worker interface {
 	Pull(ctx context.Context, p Pull, progress func(doneBytes, totalBytes int64)) error
 }
 
-// Library is what any node may ask of a node. Its methods return store.ErrMissing for what the node lacks.
+// Library is what nodes may read from a node. Its methods return store.ErrMissing for what the node lacks.
 type Library interface {
 	Lookup(ctx context.Context, name store.Name) (store.Known, error)
 	Encoding(ctx context.Context, l store.Layer) (store.Blob, error)
 	Size(ctx context.Context, d digest.Digest) (int64, error)
 	Read(ctx context.Context, d digest.Digest, offset int64, w io.Writer) error
+	// A new leader takes over what the last one had downloaded. Only servers may ask.
+	DownloadOf(d digest.Digest) (store.Download, error)
+	GiveDownload(d digest.Digest, w io.Writer) error
 }
 
 // Problem is an error on its way to another node.

@@ -24,6 +24,8 @@ func Serve(ctx context.Context, l net.Listener, id Identity, library Library, wo
 	mux.Handle("GET /v1/images", s.allow(false, s.lookup))
 	mux.Handle("GET /v1/layers/{digest}/{diffID}", s.allow(false, s.encoding))
 	mux.Handle("GET /v1/blobs/{digest}", s.allow(false, s.blob))
+	mux.Handle("GET /v1/downloads/{digest}", s.allow(true, s.download))
+	mux.Handle("POST /v1/downloads/{digest}/take", s.allow(true, s.giveDownload))
 	mux.Handle("PUT /v1/assignment", s.allow(true, s.assign))
 	mux.Handle("POST /v1/room", s.allow(true, s.makeRoom))
 	mux.Handle("POST /v1/pulls", s.allow(true, s.pull))
@@ -113,6 +115,23 @@ func (s *server) blob(w http.ResponseWriter, r *http.Request) (any, error) {
 	w.Header().Set("Content-Length", strconv.FormatInt(size-offset, 10))
 	// The receiver notices a failure by the length or the digest. It may hang up before this node has done the same.
 	_ = s.library.Read(context.WithoutCancel(r.Context()), d, offset, impatientWriter{w})
+	return nil, nil
+}
+
+func (s *server) download(_ http.ResponseWriter, r *http.Request) (any, error) {
+	d, err := digest.Parse(r.PathValue("digest"))
+	if err != nil {
+		return nil, err
+	}
+	return s.library.DownloadOf(d)
+}
+
+func (s *server) giveDownload(w http.ResponseWriter, r *http.Request) (any, error) {
+	d, err := digest.Parse(r.PathValue("digest"))
+	if err != nil {
+		return nil, err
+	}
+	_ = s.library.GiveDownload(d, impatientWriter{w}) // the receiver notices a failure by the length
 	return nil, nil
 }
 

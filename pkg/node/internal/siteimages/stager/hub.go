@@ -172,6 +172,9 @@ func (d download) layer(ctx context.Context, index int, progress func(done, tota
 	if err := d.cfg.Neighbours.CopyLayer(ctx, l, s); !errors.Is(err, store.ErrMissing) {
 		return err
 	}
+	if err := d.cfg.Neighbours.TakeDownload(ctx, l, s); err != nil {
+		d.cfg.Log.Warn("the last leader's partial download was not taken over", "layer", l.Digest, "err", err)
+	}
 	file, err := d.source.Fetch(ctx, imagesource.Request{
 		Layer: sourceLayer(d.image, index), Dir: s.Downloads(), Bases: d.bases(ctx), Progress: progress,
 		Space: max(1, s.Spare()/2), // the result is written a second time, into containerd
@@ -189,7 +192,7 @@ func (d download) layer(ctx context.Context, index int, progress func(done, tota
 			io.Closer
 		}{io.NewSectionReader(f, offset, file.Size-offset), f}, nil
 	})
-	if err == nil {
+	if err == nil || errors.Is(err, store.ErrCorrupt) {
 		s.DiscardDownloads([]store.Layer{l})
 	}
 	return err

@@ -31,6 +31,7 @@ type origin struct {
 	pull    bool // some use allows a pull from the registry
 	needed  bool // by the current or the last good release
 	secrets []corev1.Secret
+	sets    []string // that name the image
 	nodes   []string // that could run the image, sorted
 }
 
@@ -94,7 +95,7 @@ func makePlan(sets []staging.Set, nodes []*corev1.Node, leader string) plan {
 				if img.Digest != "" && !o.hub {
 					o.hub, fromHub = true, append(fromHub, key)
 				}
-				o.add(img, node.Name)
+				o.add(set, img, node.Name)
 				i := slices.IndexFunc(a.Images, func(other peer.Image) bool { return other.Name == name })
 				if i < 0 {
 					i, a.Images = len(a.Images), append(a.Images, peer.Image{Name: name, Tags: tags[name]})
@@ -116,7 +117,18 @@ func makePlan(sets []staging.Set, nodes []*corev1.Node, leader string) plan {
 	return p
 }
 
-func (o *origin) add(img staging.Image, node string) {
+func idOf(set staging.Set) string { return set.App + " " + set.Bundle }
+
+// renews reports whether o has a set or a secret that old lacks, which deserves a fresh try at a refused image.
+func (o *origin) renews(old *origin) bool {
+	return !reflect.DeepEqual(o.secrets, old.secrets) ||
+		slices.ContainsFunc(o.sets, func(id string) bool { return !slices.Contains(old.sets, id) })
+}
+
+func (o *origin) add(set staging.Set, img staging.Image, node string) {
+	if !slices.Contains(o.sets, idOf(set)) {
+		o.sets = append(o.sets, idOf(set))
+	}
 	o.pull = o.pull || !img.NeverPull
 	if !slices.Contains(o.nodes, node) {
 		o.nodes = append(o.nodes, node)

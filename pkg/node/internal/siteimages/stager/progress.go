@@ -38,6 +38,7 @@ type report struct {
 
 // fetch is the state of bringing an image into the site.
 type fetch struct {
+	origin                *origin // as last planned
 	doneBytes, totalBytes int64
 	err                   error // of the last attempt
 	failures, refusals    int   // in a row
@@ -77,8 +78,8 @@ func (v view) progress(set staging.Set, kubeletMayPull bool, now time.Time) stag
 			}
 			key := store.Key{Name: name, Arch: archOf(node)}
 			var f fetch
-			if v.fetches[key] != nil {
-				f = *v.fetches[key]
+			if known := v.fetches[key]; known != nil && slices.Contains(known.origin.sets, idOf(set)) {
+				f = *known
 			}
 			if !slices.Contains(counted, key) {
 				counted = append(counted, key)

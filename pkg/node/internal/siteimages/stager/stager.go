@@ -7,7 +7,6 @@ package stager
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -29,8 +28,6 @@ const (
 	busyEvery, stuckEvery, idleEvery = time.Second, 5 * time.Second, 30 * time.Second
 	busyFor                          = 15 * time.Second // after the last change
 	assignTimeout                    = 5 * time.Second
-	// Pauses between attempts at a fetch. A registry that has said no is asked less often.
-	retryFirst, retryMost, retryRefused = 2 * time.Second, 30 * time.Second, 10 * time.Minute
 )
 
 // Config is what a Stager needs.
@@ -39,7 +36,7 @@ type Config struct {
 	Nodes      func() []*corev1.Node
 	Worker     func(node string) peer.Worker
 	Store      *store.Store
-	Neighbours *peer.Client
+	Neighbours *peer.Client // with a server's certificate
 	// Credentials returns what the kubelet would try for an image.
 	Credentials func(name string, secrets []corev1.Secret) ([]*cri.AuthConfig, error)
 	// KubeletMayPull is set if the kubelet has credential providers, which the stager cannot ask.
@@ -167,111 +164,6 @@ func (s *Stager) assign(ctx context.Context) {
 	for i, node := range nodes {
 		s.view.reports[node.Name] = reports[i]
 	}
-}
-
-// startFetches starts an attempt for each image that has to come from outside, and ends those that nobody wants.
-func (s *Stager) startFetches(ctx context.Context, source imagesource.Source, fetching *sync.WaitGroup) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for key, f := range s.view.fetches {
-		if s.plan.origins[key] != nil {
-			continue
-		} else if f.cancel == nil {
-			delete(s.view.fetches, key)
-		} else {
-			f.cancel()
-		}
-	}
-	for key, o := range s.plan.origins {
-		lacking := s.view.lacking(key, o)
-		if len(lacking) == 0 {
-			continue
-		}
-		f := cmp.Or(s.view.fetches[key], &fetch{})
-		s.view.fetches[key] = f
-		if f.cancel != nil || time.Now().Before(f.notBefore) {
-			continue
-		}
-		// The first attempts of all images go to one node, where containerd fetches a shared layer once. Later ones take
-		// turns, since a node may have lost its own way out of the site.
-		puller := lacking[f.failures%len(lacking)]
-		// A release is useless until it fits on all nodes, but one full disk must not keep a running app's image from the rest.
-		mustFit := slices.DeleteFunc(slices.Clone(o.nodes), func(node string) bool {
-			r := s.view.reports[node]
-			return node != s.cfg.Self && (o.needed || r.states == nil || r.err != nil)
-		})
-		attempt, cancel := context.WithCancel(ctx)
-		f.cancel = cancel
-		progress := func(done, total int64) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			if total > 0 { // what an earlier attempt has fetched stays counted
-				f.totalBytes = max(total, f.totalBytes)
-				if o.hub {
-					f.totalBytes = total
-				}
-				f.doneBytes = f.totalBytes - (total - done)
-			}
-			if done > 0 && done < total {
-				f.err = nil
-			}
-		}
-		fetching.Go(func() {
-			defer cancel()
-			var err error
-			switch {
-			case o.hub:
-				err = s.fromHub(attempt, source, key, mustFit, progress)
-				if attempt.Err() != nil && ctx.Err() == nil {
-					s.abandon(ctx, key)
-				}
-			case o.pull:
-				err = s.fromRegistry(attempt, key, o, puller, progress)
-			default:
-				err = remedy.Wrap(errors.New("no node has it, and its imagePullPolicy is Never"),
-					"copy an archive of the image into agent/images in the data directory of any node")
-			}
-			s.ended(attempt, key, f, err)
-		})
-	}
-}
-
-func (s *Stager) fromRegistry(ctx context.Context, key store.Key, o *origin, node string, progress func(done, total int64)) error {
-	credentials, err := s.cfg.Credentials(string(key.Name), o.secrets)
-	if err != nil {
-		return remedy.Wrap(fmt.Errorf("read the pull secrets: %w", err), "correct the Secrets that imagePullSecrets names")
-	}
-	if err := s.cfg.Worker(node).Pull(ctx, peer.Pull{Name: key.Name, Credentials: credentials}, progress); err != nil {
-		return fmt.Errorf("pull on node %s: %w", node, err)
-	}
-	return nil
-}
-
-// ended records the outcome of an attempt.
-func (s *Stager) ended(attempt context.Context, key store.Key, f *fetch, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	defer s.Wake()
-	if f.cancel = nil; attempt.Err() != nil {
-		return
-	}
-	if err != nil && f.failures == 0 {
-		s.cfg.Log.Warn("image not fetched", "image", key.Name, "err", err)
-	}
-	f.err = err
-	if err == nil {
-		f.failures, f.refusals, f.notBefore = 0, 0, time.Now().Add(retryFirst)
-		return
-	}
-	if f.refusals++; !errors.Is(err, store.ErrRefused) {
-		f.refusals = 0
-	}
-	most := retryMost
-	if f.permanent() {
-		most = retryRefused
-	}
-	f.notBefore = time.Now().Add(min(retryFirst<<min(f.failures, 10), most))
-	f.failures++
 }
 
 // summarize returns a text that changes when any Progress does, and whether every live node has everything.

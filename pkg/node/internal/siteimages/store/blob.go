@@ -6,10 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/leases"
@@ -175,38 +172,4 @@ func (s *Store) WriteLayer(ctx context.Context, l Layer, b Blob, open func(offse
 		return nil
 	}
 	return err
-}
-
-// Downloads returns the directory of partial downloads. Each file's name starts with the hexadecimal digest of a blob.
-func (s *Store) Downloads() string { return s.cfg.Downloads }
-
-// downloadsOf returns the partial downloads of a blob. A directory that cannot be read has none.
-func (s *Store) downloadsOf(d digest.Digest) []string {
-	entries, _ := os.ReadDir(s.cfg.Downloads)
-	var files []string
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), d.Encoded()+".") {
-			files = append(files, filepath.Join(s.cfg.Downloads, e.Name()))
-		}
-	}
-	return files
-}
-
-// DiscardDownloads removes the partial downloads of layers. What stays behind expires.
-func (s *Store) DiscardDownloads(layers []Layer) {
-	for _, l := range layers {
-		for _, file := range s.downloadsOf(l.Digest) {
-			_ = os.Remove(file)
-		}
-	}
-}
-
-// ExpireDownloads removes the partial downloads that nobody has resumed for a week.
-func (s *Store) ExpireDownloads() {
-	entries, _ := os.ReadDir(s.cfg.Downloads)
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > draftLifetime {
-			_ = os.Remove(filepath.Join(s.cfg.Downloads, e.Name())) // or at the next call
-		}
-	}
 }

@@ -195,7 +195,7 @@ func (i *Image) readLayers(layers []ocispec.Descriptor, read func(ocispec.Descri
 		return remedy.Wrap(fmt.Errorf("%w: its configuration does not list its layers", ErrUnusable),
 			"publish a container image; containerd neither runs nor mounts other artifacts")
 	}
-	chain := identity.ChainIDs(slices.Clone(config.RootFS.DiffIDs))
+	chain := identity.ChainIDs(slices.Clone(config.RootFS.DiffIDs)) // it writes into its argument
 	for n, l := range layers {
 		layer := Layer{Digest: l.Digest, Size: l.Size, DiffID: config.RootFS.DiffIDs[n], ChainID: chain[n]}
 		if layer.Digest.Validate() != nil || layer.DiffID.Validate() != nil || l.Size < 0 || l.Size > maxLayerBytes {

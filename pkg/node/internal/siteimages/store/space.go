@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -55,9 +54,14 @@ func (s *Store) Spare() int64 {
 
 // NoSpace returns the error for a need that exceeds Spare.
 func (s *Store) NoSpace(needBytes int64) error {
+	// Two digits, because the text goes to the hub whenever it changes, and free space never stands still.
+	spare, unit := s.Spare()/1e6, int64(1)
+	for ; spare >= 100; spare /= 10 {
+		unit *= 10
+	}
 	return remedy.Wrap(
-		fmt.Errorf("%w on node %s: at least %.1f MB are needed, and %.1f MB can be used without evicting pods",
-			ErrNoSpace, s.cfg.Node, float64(needBytes)/1e6, float64(s.Spare())/1e6),
+		fmt.Errorf("%w on node %s: at least %.1f MB are needed, and %d MB can be used without evicting pods",
+			ErrNoSpace, s.cfg.Node, float64(needBytes)/1e6, spare*unit),
 		"free space or inodes on the file system of %s on node %s; staging continues by itself", s.cfg.Root, s.cfg.Node)
 }
 
@@ -101,11 +105,8 @@ func (s *Store) Need(ctx context.Context, d Demand) (int64, error) {
 
 // partial returns how much of a blob is on the disk already.
 func (s *Store) partial(ctx context.Context, d digest.Digest) (sizeBytes int64) {
-	for _, file := range s.downloadsOf(d) {
-		if info, err := os.Stat(file); err == nil {
-			sizeBytes += info.Size()
-		}
-	}
+	download, _ := s.DownloadOf(d)
+	sizeBytes = download.Size
 	// The references of this package's ingests and of containerd's pulls both end in the digest.
 	ingests, _ := s.client.ContentStore().ListStatuses(inNamespace(ctx), fmt.Sprintf("ref~=%q", d.Encoded()+"$"))
 	for _, ingest := range ingests {
