@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/staging"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -192,6 +193,12 @@ func (a *activator) changes(ctx context.Context, assigned *wire.Desired, first m
 			return nil, err
 		}
 		c := pendingChange{wanted: app.Bundle, running: running.Bundle, key: key, progress: a.progress(app)}
+		// The worker would apply the release whenever its secrets arrive, which may be long after the window.
+		if assigned.Schedule != nil && a.facts(app.Bundle).encrypted {
+			if _, err := unsealSecrets(a.cfg.Identity, app); err != nil {
+				c.progress.Complete, c.progress.Problem = false, err
+			}
+		}
 		c.Name, c.New, c.Mark, c.First = app.Name, !runs, app.Activation, !runs && first[app.Name] != ""
 		c.DependsOn, c.RunningDependsOn = a.facts(app.Bundle).dependsOn, a.facts(running.Bundle).dependsOn
 		c.Harmless = runs && t.Bad == wantKey(running) && t.Good != nil && wantKey(*t.Good) == key
@@ -212,6 +219,7 @@ func (a *activator) changes(ctx context.Context, assigned *wire.Desired, first m
 type bundleFacts struct {
 	dependsOn []string
 	progress  wire.Progress
+	encrypted bool
 }
 
 // facts are empty for a bundle that cannot be read, which the worker reports after the activation.
@@ -227,7 +235,7 @@ func (a *activator) facts(bundle wire.Digest) bundleFacts {
 	if a.bundles == nil {
 		a.bundles = map[wire.Digest]bundleFacts{}
 	}
-	a.bundles[bundle] = bundleFacts{b.DependsOn, b.Progress}
+	a.bundles[bundle] = bundleFacts{b.DependsOn, b.Progress, slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted)}
 	return a.bundles[bundle]
 }
 

@@ -13,6 +13,10 @@ func secretsOf(who Identity, a wire.App, b *wire.Bundle) ([]secrets.Value, error
 	if !slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted) {
 		return nil, nil
 	}
+	return unsealSecrets(who, a)
+}
+
+func unsealSecrets(who Identity, a wire.App) ([]secrets.Value, error) {
 	id, ok := who.Identity()
 	if !ok {
 		return nil, errors.New("this site has not enrolled at the hub yet, and has no key for secrets")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -62,7 +63,7 @@ func (a *Agent) Notes() []error {
 	}
 	record, _, err := readActivation(ctx, a.cfg.KV)
 	if err != nil {
-		if ctx.Err() == nil {
+		if errors.Is(err, versioned.ErrNewer) {
 			notes = append(notes, err)
 		}
 		return notes

@@ -178,3 +178,25 @@ func TestHoldAndResume(t *testing.T) {
 	s.setClocks(2 * time.Hour)
 	s.applied(third)
 }
+
+// Secrets that the hub sends only after the window has closed must not start the release then.
+func TestLateSecretsWaitForTheNextWindow(t *testing.T) {
+	s := openShop(t, 1)
+	s.applied(s.hub.Push(t, s.name, nil, judged(s.name, "yes 1")))
+	s.hub.SetSchedule(laterWindow(), nil)
+	s.setClocks(untilWindow)
+	s.hub.Shut(true)
+	next := judged(s.name, "yes 2")
+	next.Objects = append(next.Objects, s.hide("apiVersion: v1\nkind: Secret\nmetadata: {name: till, namespace: "+s.name+"}\nstringData: {password: x}\n", ""))
+	d := s.hub.Push(t, s.name, nil, next)
+	if st := s.awaitWait("pos", wire.WaitStaging); !strings.Contains(st.Text, "sent no secrets") {
+		t.Errorf("the site says: %s", st.Text)
+	}
+	s.setClocks(2 * untilWindow)
+	s.hub.Shut(false)
+	if err := s.hub.Listener.Poke(t.Context(), s.name, d.Generation); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitWait("pos", wire.WaitWindow)
+	s.wantTill("yes 1")
+}
