@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestHoldChecksItsArguments(t *testing.T) {
+	for args, want := range map[string]string{
+		"hold":                      "needs a reason",
+		"hold stocktaking":          "give the reason with --reason",
+		"hold --reason x --for 0":   "cannot last 0s",
+		"hold --reason x --for -1h": "cannot last -1h",
+		"hold --reason x --for 2d":  "for",
+		"hold --reason " + strings.Repeat("x", maxHoldReason+1): "too long",
+		"resume r-000001": "atoll fleet rollout",
+	} {
+		var out strings.Builder
+		code := Main(t.Context(), Streams{Out: &out, Err: &out}, strings.Fields("atoll "+args))
+		if code != exitUsage || !strings.Contains(out.String(), want) {
+			t.Errorf("%s: exit code %d:\n%s", args, code, &out)
+		}
+	}
+	now := time.Now()
+	if hold, err := newHold("stock\ntaking", time.Hour, true, now); err != nil || hold.Reason != "stock taking" || !hold.Active(now) || hold.Active(now.Add(time.Hour)) {
+		t.Errorf("%+v, %v", hold, err)
+	}
+}
