@@ -181,7 +181,7 @@ type SiteCounts struct {
 	// Staged have the release on their nodes and wait for their window or their turn.
 	// +optional
 	Staged int `json:"staged"`
-	// Postponed are not waited for: they are on hold, or have no window within a week.
+	// Postponed are not waited for: they are on hold, have missed their window, or have none within a week.
 	// +optional
 	Postponed int `json:"postponed"`
 }
@@ -309,6 +309,10 @@ type WindowSpec struct {
 	// LastDay is the last date, YYYY-MM-DD, in the site's time.
 	// +kubebuilder:validation:Pattern=`^[0-9]{4}-[0-9]{2}-[0-9]{2}$`
 	LastDay string `json:"lastDay,omitempty"`
+	// ApprovalTTL is how long after its last contact with the hub a selected site may still activate a staged release.
+	// The shortest among a site's rules applies; without any, it is 168h.
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('2160h')",message="approvalTTL is a time from 1m to 2160h"
+	ApprovalTTL *metav1.Duration `json:"approvalTTL,omitempty"`
 }
 
 // WindowList is a list of windows.

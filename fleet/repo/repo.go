@@ -18,6 +18,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/config"
 )
@@ -53,6 +54,8 @@ type Fleet struct {
 	Objections Findings
 	// Warnings name files that seem meant to be read, and are not.
 	Warnings Findings
+	// Windows are the windows and freezes that fleet.yaml declares.
+	Windows []api.Window
 }
 
 // Group is a named choice of sites, and what they have in common.
@@ -269,7 +272,7 @@ func (l *loader) readFleet() {
 	if !ok {
 		return
 	}
-	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy")
+	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy", "windows", "freezes")
 	if f, ok := fields["fleet"]; !ok || f.integer(1, 1) != 1 {
 		v.finding("does not say which convention it follows", "begin with the line `fleet: 1`")
 	}
@@ -291,6 +294,7 @@ func (l *loader) readFleet() {
 	if f, ok := fields["strategy"]; ok { // after the groups, which waves name
 		l.fleet.Strategy = l.readStrategy(f, Strategy{})
 	}
+	l.readWindows(fields)
 }
 
 // name reads the name of something in Kubernetes.

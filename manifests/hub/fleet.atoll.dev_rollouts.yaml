@@ -267,7 +267,7 @@ spec:
                     type: integer
                   postponed:
                     description: 'Postponed are not waited for: they are on hold,
-                      or have no window within a week.'
+                      have missed their window, or have none within a week.'
                     type: integer
                   rolledBack:
                     description: RolledBack have gone back by themselves.
@@ -319,7 +319,7 @@ spec:
                     type: integer
                   postponed:
                     description: 'Postponed are not waited for: they are on hold,
-                      or have no window within a week.'
+                      have missed their window, or have none within a week.'
                     type: integer
                   rolledBack:
                     description: RolledBack have gone back by themselves.
@@ -375,7 +375,7 @@ spec:
                       type: string
                     postponed:
                       description: 'Postponed are not waited for: they are on hold,
-                        or have no window within a week.'
+                        have missed their window, or have none within a week.'
                       type: integer
                     rolledBack:
                       description: RolledBack have gone back by themselves.

@@ -58,6 +58,14 @@ spec:
           spec:
             description: Spec is the rule.
             properties:
+              approvalTTL:
+                description: |-
+                  ApprovalTTL is how long after its last contact with the hub a selected site may still activate a staged release.
+                  The shortest among a site's rules applies; without any, it is 168h.
+                type: string
+                x-kubernetes-validations:
+                - message: approvalTTL is a time from 1m to 2160h
+                  rule: duration(self) >= duration('1m') && duration(self) <= duration('2160h')
               days:
                 description: Days of the week on which the window opens; every day
                   when empty.

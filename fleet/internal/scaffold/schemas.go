@@ -22,7 +22,23 @@ func fleetSchema() schema {
 		}, "sites")),
 		"guards":   guards(),
 		"strategy": strategy(),
+		"windows":  mapOf("When sites may activate a release, in each site's own time zone.", windowRule("A window.", "from", "to")),
+		"freezes":  mapOf("When sites may not activate a release, even inside a window.", windowRule("A freeze.")),
 	}, "fleet")
+}
+
+func windowRule(description string, required ...string) schema {
+	const clock, date = `^([01][0-9]|2[0-3]):[0-5][0-9]$`, `^[0-9]{4}-[0-9]{2}-[0-9]{2}$`
+	return object(description, properties{
+		"sites":       selector(),
+		"group":       text("A group from fleet.yaml. Without sites or group, the rule is for all sites."),
+		"days":        list("Days of the week on which it begins. The default is every day.", oneOf("", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")),
+		"from":        matching("When it begins, as 02:00.", clock),
+		"to":          matching("When it ends, as 05:00; on the next day unless that is after from.", clock),
+		"firstDay":    matching("The first date on which it begins, as 2026-12-20.", date),
+		"lastDay":     matching("The last date on which it begins.", date),
+		"approvalTTL": duration("How long a site that is cut off may still activate a staged release. The default is 168h."),
+	}, required...)
 }
 
 func siteSchema() schema {
