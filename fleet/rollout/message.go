@@ -18,11 +18,14 @@ func (l *look) message() string {
 		if l.cutOff() {
 			return fmt.Sprintf("%s: %s; it goes on when one is back, or when a person promotes it", wave, l.silence())
 		}
+		if w.Postponed > 0 {
+			return postponedText(wave, w.Postponed)
+		}
 		return fmt.Sprintf("no site of %s can be reached; it goes on when one is back, or when a person promotes it", wave)
 	case Running:
 		switch {
-		case w.Waiting+w.Changing > 0:
-			text := fmt.Sprintf("%s: %d of %s settled, %d changing, %d to go", wave, w.answered(), plural(w.Sites, "site"), w.Changing, w.Waiting)
+		case w.pending()+w.Changing > 0:
+			text := fmt.Sprintf("%s: %d of %s settled, %d changing, %d to go", wave, w.answered(), plural(w.Sites, "site"), w.Changing, w.Waiting) + stagingText(w.Counts)
 			if l.older > 0 && l.places() == 0 {
 				text += fmt.Sprintf("; %s still on the way to an older release", plural(l.older, "site"))
 			}
@@ -55,7 +58,7 @@ func (l *look) message() string {
 		}
 		return fmt.Sprintf("halted in %s: %d of %s that answered failed", wave, st.Failures, plural(t.answered(), "site"))
 	case Done:
-		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d not reachable", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable)
+		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d not reachable", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable) + stagingText(t)
 	case Superseded:
 		return "a newer release has taken over"
 	case Undone:

@@ -56,6 +56,15 @@ type Site struct {
 	Judging   bool      // it says that it is not sure yet of what it was told
 	// Unaffected means that the rollout is not known to change anything at the site, which only gets the release's name.
 	Unaffected bool
+
+	// Stage is set while the site has not activated the release. A site that is queued is not Told.
+	Stage Stage
+	// Queue means that the site can be queued: assigned the release to stage it, and told only later.
+	Queue bool
+	// Blocked means that the site must not be told now: its window is closed, or it has not staged the release.
+	Blocked bool
+	// Postponed is since when the site is not expected to activate soon. Like an offline site, it then blocks nothing.
+	Postponed time.Time
 }
 
 // Wave is a step.
@@ -96,6 +105,7 @@ func (p Policy) Stopped() bool { return p.Hold || p.Undo }
 // Counts are sites by how far they are.
 type Counts struct {
 	Sites, Waiting, Changing, Healthy, RolledBack, Failed, Unreachable int
+	Staging, Staged, Postponed                                         int
 }
 
 func (c Counts) failures() int { return c.RolledBack + c.Failed }
@@ -148,6 +158,7 @@ type Actions struct {
 	Hold   bool // the rollout has halted: hold it, until a person takes that away
 	Status Status
 	Tell   []int     // indexes of sites to tell
+	Queue  []int     // indexes of sites to queue
 	Next   time.Time // when to look again if nothing happens; zero: never
 }
 
@@ -165,7 +176,7 @@ func Plan(p Policy, before Status, sites []Site, now time.Time) Actions {
 	}
 	l.hideUnaffected()
 	l.st.Message = l.message()
-	return Actions{Hold: l.st.State == Halted && !p.Hold, Status: l.st, Tell: l.out, Next: l.next}
+	return Actions{Hold: l.st.State == Halted && !p.Hold, Status: l.st, Tell: l.out, Queue: l.queued, Next: l.next}
 }
 
 // look is one call of Plan.
@@ -185,9 +196,10 @@ type look struct {
 	late     Counts // sites that were told after the rollout was done
 	returned int    // sites that came in the last moments
 	members  int
+	blocked  int // pending members that cannot activate now
 
-	out  []int
-	next time.Time
+	out, queued []int
+	next        time.Time
 }
 
 // heard is how many sites that have the release can be reached, and how many have not been heard of since they got it.
@@ -254,7 +266,7 @@ func (l *look) count() {
 			c = &l.st.Waves[wave].Counts
 			l.members++
 			switch {
-			case !s.Told:
+			case !s.Told, s.Stage != NotStaged:
 			case s.Given.IsZero():
 				l.had[wave].add(s, s.ToldAt)
 			default:
@@ -285,11 +297,12 @@ func (l *look) count() {
 
 func (l *look) countOne(s *Site, c *Counts, wave int) {
 	switch {
+	case l.countPending(s, c, wave):
 	case s.Told && s.Verdict == Healthy:
 		c.Healthy++
-	case s.Told && s.Verdict == RolledBack:
+	case s.tried() && s.Verdict == RolledBack:
 		c.RolledBack++
-	case s.Told && (s.Verdict == Failed || s.Reachable && !l.now.Before(l.until(s))):
+	case s.tried() && s.Verdict == Failed, s.Told && s.Reachable && !l.now.Before(l.until(s)):
 		c.Failed++
 	case s.Told:
 		if s.Reachable {
@@ -359,6 +372,9 @@ func (c *Counts) add(o Counts) {
 	c.RolledBack += o.RolledBack
 	c.Failed += o.Failed
 	c.Unreachable += o.Unreachable
+	c.Staging += o.Staging
+	c.Staged += o.Staged
+	c.Postponed += o.Postponed
 }
 
 // wake asks for another look at a time that is still to come.
@@ -420,7 +436,7 @@ func (l *look) judge() bool {
 	if h.FailedPercent > 0 {
 		// The wave by itself: a thousand shops that did well say nothing about those with other printers.
 		w := st.Waves[st.Wave]
-		over := w.Waiting == 0 && l.busy[st.Wave] == 0
+		over := w.pending() == 0 && l.busy[st.Wave] == 0
 		most := percentOf(h, w.answered()-w.Forgiven, over)
 		at(st.Failures + most - (w.failures() - w.Forgiven))
 		at(st.Forgiven + percentOf(h, st.Totals.answered()-st.Forgiven, over))
@@ -472,10 +488,13 @@ func (l *look) advance() {
 // waveState is what the current wave waits for; Done when for nothing.
 func (l *look) waveState(w *WaveState, p Wave) State {
 	promoted := l.p.Promote > l.st.Wave
-	waiting, busy, answered := w.Waiting, l.busy[l.st.Wave], w.answered()
+	waiting, busy, answered := w.pending(), l.busy[l.st.Wave], w.answered()
 	if l.st.Wave == len(l.p.Waves)-1 {
 		// Nobody judges a rollout that is done: it is not while members of any wave are to be told or change, promoted or not.
 		waiting, busy = l.open()
+		if promoted {
+			waiting -= l.blocked
+		}
 		answered = l.st.Totals.answered() // no shops come after it, so those before it are enough
 	} else if promoted {
 		return Done
@@ -490,7 +509,7 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 		return Done
 	}
 	// That its shops are closed lets no wave pass untried. Those that are away for longer than that are not waited for, unless nobody else is there.
-	if answered == 0 && w.Sites > 0 && (l.closed[l.st.Wave] > 0 || l.st.Totals.answered()+l.st.Totals.Waiting == 0) {
+	if answered == 0 && w.Sites > 0 && (l.closed[l.st.Wave] > 0 || l.st.Totals.answered()+l.st.Totals.pending() == 0) {
 		return Waiting
 	}
 	if w.Unreachable > 0 && (l.lost[l.st.Wave] > 0 || l.storm()) {
@@ -527,7 +546,7 @@ const cutOffLeast = 3
 // it when one is back, or when a person lets the wave pass. A canary of one that is gone has shown nothing either.
 func (l *look) cutOff() bool {
 	wave, least := l.st.Wave, cutOffLeast
-	if l.st.Waves[wave].Waiting == 0 && !slices.ContainsFunc(l.given, func(h heard) bool { return h.here > 0 }) {
+	if l.st.Waves[wave].pending() == 0 && !slices.ContainsFunc(l.given, func(h heard) bool { return h.here > 0 }) {
 		least = 1
 	}
 	by := l.judges()
@@ -546,7 +565,7 @@ func (l *look) judges() heard {
 // open counts the sites of all waves that can be reached and have not been told, and those that change.
 func (l *look) open() (waiting, busy int) {
 	for i := range l.st.Waves {
-		waiting += l.st.Waves[i].Waiting
+		waiting += l.st.Waves[i].pending()
 		busy += l.busy[i]
 	}
 	return waiting, busy
@@ -554,47 +573,3 @@ func (l *look) open() (waiting, busy int) {
 
 // storm tells whether sites are coming back in numbers.
 func (l *look) storm() bool { return l.returned >= 3 && l.returned*100 >= l.members }
-
-// tell chooses the sites that get the release now.
-func (l *look) tell() {
-	all := func(*Site) bool { return true }
-	switch l.st.State {
-	case Undone:
-		l.choose(len(l.sites), true, all)
-	case Done:
-		if !l.p.Hold {
-			l.choose(l.places(), l.p.Waves[l.st.Wave].AtOnce == 0, all)
-		}
-	case Running, Baking, AwaitingApproval, Waiting:
-		// Sites of waves that have passed come first: they were away.
-		free := l.choose(l.places(), false, func(s *Site) bool { return s.Wave >= 0 && s.Wave < l.st.Wave })
-		if !l.cutOff() {
-			l.choose(free, false, func(s *Site) bool { return s.Wave == l.st.Wave || s.Wave > l.st.Wave && l.st.Wave == len(l.p.Waves)-1 })
-		}
-	}
-}
-
-// places is how many sites may begin now.
-func (l *look) places() int {
-	limit := l.p.Waves[l.st.Wave].AtOnce
-	if limit == 0 {
-		return len(l.sites)
-	}
-	return max(limit-l.busyAll, 0)
-}
-
-// choose takes sites as long as there are places, and returns how many are left. Those that cannot be reached are taken too if away says so.
-func (l *look) choose(places int, away bool, which func(*Site) bool) int {
-	for i := range l.sites {
-		s := &l.sites[i]
-		keeps := l.keepsPlace(s)
-		if s.Told || s.Held || !s.Reachable && !away || places <= 0 && !keeps || !which(s) {
-			continue
-		}
-		l.out = append(l.out, i)
-		if !keeps {
-			places--
-		}
-	}
-	return places
-}

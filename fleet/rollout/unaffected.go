@@ -5,6 +5,7 @@ package rollout
 func (l *look) hideUnaffected() {
 	n := l.st.Unaffected
 	minus := Counts{Sites: -n.Sites, Waiting: -n.Waiting, Changing: -n.Changing, Healthy: -n.Healthy, Unreachable: -n.Unreachable}
+	minus.Staging, minus.Staged, minus.Postponed = -n.Staging, -n.Staged, -n.Postponed
 	l.st.Later.add(minus)
 	l.st.Totals.add(minus)
 }

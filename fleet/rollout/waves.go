@@ -31,7 +31,11 @@ type Candidate struct {
 	Tries   bool // it has a release that did not go to all
 	Has     bool // nothing is new for it: it tries just this already
 	Untried bool // no site tries what it is to get, although others try the release: its values are other ones, or its variant
+	// Postponed sites are on hold or have no window soon, so a wave needs another site besides.
+	Postponed bool
 }
+
+func (c *Candidate) canTry() bool { return !c.Away && !c.Postponed }
 
 // Assign gives each site a wave, and returns them in the order in which they are told. Sites that no wave takes are in the one after the last.
 // Who is among the first of a part depends on the seed, so that it is not always the same shops: the name of the release. But those that try out
@@ -81,9 +85,9 @@ func Assign(waves []Choice, sites []Candidate, seed string) (order []string, wav
 			most = (w.Percent*chosen + 99) / 100
 		}
 		most = min(max(most, 0), len(free))
-		i := slices.IndexFunc(free, func(i int) bool { return !all[i].Away && all[i].Untried })
+		i := slices.IndexFunc(free, func(i int) bool { return all[i].canTry() && all[i].Untried })
 		if i < 0 {
-			i = slices.IndexFunc(free, func(i int) bool { return !all[i].Away })
+			i = slices.IndexFunc(free, func(i int) bool { return all[i].canTry() })
 		}
 		if most > 0 && i >= most {
 			free[most], free[i] = free[i], free[most]
