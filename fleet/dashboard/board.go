@@ -16,6 +16,9 @@ type Counts struct {
 	RolledBack  int `json:"rolledBack"`
 	Failed      int `json:"failed"`
 	Unreachable int `json:"unreachable"`
+	Staging     int `json:"staging,omitempty"`
+	Staged      int `json:"staged,omitempty"`
+	Postponed   int `json:"postponed,omitempty"`
 }
 
 // Wave is a step of a rollout.
@@ -53,6 +56,8 @@ type Rollout struct {
 	Can []string `json:"steps,omitempty"`
 	// Real tells that there is an object to steer. Otherwise these are numbers of a release that goes to all sites at once.
 	Real bool `json:"real"`
+	// Override means that the rollout ignores windows, freezes and sites' holds.
+	Override bool `json:"override,omitempty"`
 }
 
 // States of a rollout.

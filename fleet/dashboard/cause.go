@@ -10,6 +10,7 @@ var sameCause = []struct {
 	what *regexp.Regexp
 	as   string
 }{
+	{regexp.MustCompile(`\b\d+ % staged, [\d.]+ \w+ to go`), "staging"},
 	{regexp.MustCompile(`sha256:[0-9a-f]{8,}`), "sha256:…"},
 	{regexp.MustCompile(`\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b`), "…"},
 	{regexp.MustCompile(`(-[0-9a-z]+)*-[bcdf0-9ghj-np-tvwxz]{8,10}-[bcdfghj-np-tvwxz2456789]{5}\b`), "-…"}, // pod of a deployment

@@ -37,6 +37,9 @@ type SiteDetail struct {
 	Trade      Trade             `json:"trade"`
 	// Reach tells that the site's own API can be asked through the hub.
 	Reach bool `json:"reach,omitempty"`
+	// Hold describes the site's own hold, and Windows its windows and freezes.
+	Hold    string   `json:"hold,omitempty"`
+	Windows []string `json:"windows,omitempty"`
 }
 
 // Node is a box of a site.
@@ -64,6 +67,9 @@ type SiteApp struct {
 	Objects int        `json:"objects,omitempty"`
 	Since   *time.Time `json:"since,omitempty"`
 	Why     string     `json:"why,omitempty"`
+	// Stage is staging or staged while the site has not activated Wanted. Running is then the state of what it runs.
+	Stage   string `json:"stage,omitempty"`
+	Running string `json:"running,omitempty"`
 }
 
 // States of an app at a site that mean that it works.
@@ -115,7 +121,7 @@ func judge(s *SiteDetail) Trade {
 		a := &s.Apps[i]
 		switch {
 		case a.State == appHealthy || a.State == appHeld:
-		case a.State == appDegraded || a.State == appFailed:
+		case cmp.Or(a.Running, a.State) == appDegraded || cmp.Or(a.Running, a.State) == appFailed:
 			bad = append(bad, a.Name)
 		case a.State == appBack:
 			back = append(back, a.Name)

@@ -57,6 +57,8 @@ type Site struct {
 	// Boxes and BoxesDown are as the site said last. Uplink is on the site's own page alone, which is fetched again when its row is sent.
 	Boxes, BoxesDown int
 	Uplink           string
+	// Hold is the reason for which the site postpones changes, if it does.
+	Hold string
 }
 
 // Health returns how a site is at a time.

@@ -144,7 +144,11 @@ func way(r *Rollout, now time.Time) []Part {
 	case StateWaiting:
 		return about(Part{"waits for sites", toneBusy}, Part{Text: ": " + r.Message})
 	}
-	return about(Part{"is rolling out", toneBusy}, Part{Text: where + ": " + thousands(r.Totals.Healthy) + " of " + plural(r.Totals.Sites, "site") + " have it"})
+	text := where + ": " + thousands(r.Totals.Healthy) + " of " + plural(r.Totals.Sites, "site") + " have it"
+	if n := r.Totals.Staged; n > 0 {
+		text += ", " + thousands(n) + " staged and waiting"
+	}
+	return about(Part{"is rolling out", toneBusy}, Part{Text: text})
 }
 
 // Text is the sentence without tones.

@@ -80,7 +80,7 @@ function apps(s) {
       ? h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["App", "State", "Runs", "Should run", "Since", ...(why ? ["Why"] : [])].map((t) => h("th", { scope: "col" }, t)))),
         h("tbody", null, s.apps.map((a) => {
           const want = a.desired || a.wanted;
-          return h("tr", { data: { key: a.name } }, h("td", null, appLink(a.name)), h("td", null, appStatus(a.state)), h("td", { class: "mono" }, short(a.actual) || "–"), want === a.actual ? h("td", { class: "quiet" }, "the same") : h("td", { class: "mono" }, short(want) || "–"), h("td", { class: "nowrap" }, a.since ? ago(a.since) : ""), why ? h("td", { class: "why" }, human(a.why || a.text)) : null);
+          return h("tr", { data: { key: a.name } }, h("td", null, appLink(a.name)), h("td", null, appStatus(a.stage || a.state)), h("td", { class: "mono" }, short(a.actual) || "–"), want === a.actual ? h("td", { class: "quiet" }, "the same") : h("td", { class: "mono" }, short(want) || "–"), h("td", { class: "nowrap" }, a.since ? ago(a.since) : ""), why ? h("td", { class: "why" }, human(a.why || a.text)) : null);
         }))))
       : empty("No apps here", "No app's targets choose this site, or it has not reported yet."));
 }
@@ -101,6 +101,7 @@ function facts(s) {
   return h("section", { class: "panel", "aria-label": "Facts" }, h("header", null, h("h2", null, "Facts")), h("div", { class: "inside" }, h("dl", { class: "facts" },
     row("Last seen", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Local time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.agent), row("Connected through", s.node),
     row("Enrolled", when(s.enrolledAt)), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: it stays at what it has" : ""),
+    row("On hold", s.hold ? human(s.hold) : ""), row("Schedule", s.windows?.map((/** @type {string} */ text) => h("div", null, text))),
     row("Assigned", (s.generation ?? 0) < (s.desiredGeneration ?? 0) ? "a change that it has not accepted yet" : ""), variables.map(([k, v]) => row(k, h("code", null, String(v)))))));
 }
 export { icon };

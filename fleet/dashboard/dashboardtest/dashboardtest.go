@@ -29,6 +29,8 @@ const Markup = "<img src=x onerror=alert(1)>"
 
 // Hub implements dashboard.Backend and dashboard.SessionStore.
 type Hub struct {
+	holds sync.Map // reasons, by site
+
 	Fleet *dashboard.Fleet
 	began time.Time
 
@@ -316,6 +318,7 @@ func (h *Hub) Site(_ context.Context, name string) (*dashboard.SiteDetail, error
 		}
 		d.Apps = append(d.Apps, a)
 	}
+	h.showHold(d)
 	return d, nil
 }
 
