@@ -39,7 +39,9 @@ type shop struct {
 	bundles map[wire.Digest][]byte
 	sick    map[string]string // app, why
 	failed  error
-	old     bool // announces no capability level
+	old     bool                              // announces no capability level
+	amend   func(*wire.Desired, *wire.Report) // called with mu held, before a report is sent
+	poke    func()
 }
 
 // enrolShop lets a site in with a token.
@@ -74,6 +76,7 @@ func openWith(t *testing.T, id enrol.Identity, more func(*http.ServeMux)) *shop 
 		default:
 		}
 	}
+	s.poke = poke
 	pokes.HandleFunc("POST "+wire.PathPoke, func(http.ResponseWriter, *http.Request) { poke() })
 	more(pokes)
 	trust, err := proof.Trust(shared.url, id.Roots)
@@ -202,8 +205,11 @@ func (s *shop) sync(ctx context.Context) error {
 		}
 		report.Apps = append(report.Apps, st)
 	}
-	report.States = wire.StatesHash(report.Apps)
 	s.mu.Lock()
+	if s.amend != nil {
+		s.amend(desired, &report)
+	}
+	report.States = wire.StatesHash(report.Apps)
 	s.desired = desired
 	s.mu.Unlock()
 	var received wire.Received

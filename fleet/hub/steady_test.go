@@ -12,7 +12,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -266,14 +265,6 @@ func TestWhatIsRefused(t *testing.T) {
 	}
 	if err := shared.objects.Resource(rolloutsResource).DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}); !apierrors.IsForbidden(err) {
 		t.Errorf("all rollouts are deleted: %v", err)
-	}
-	freeze := &unstructured.Unstructured{Object: map[string]any{
-		"apiVersion": api.GroupVersion.String(), "kind": "Window", "metadata": map[string]any{"name": "december"},
-		"spec": map[string]any{"kind": "Freeze", "firstDay": "2026-12-01", "lastDay": "2026-12-31"},
-	}}
-	_, err = shared.objects.Resource(api.GroupVersion.WithResource("windows")).Create(t.Context(), freeze, metav1.CreateOptions{})
-	if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "do not keep to windows") {
-		t.Errorf("a freeze is made: %v", err)
 	}
 }
 

@@ -51,11 +51,16 @@ func (t Terms) addTo(d *wire.Desired) {
 	}
 }
 
-// noteWaits counts the apps that a site has not activated into st.Apps. before are the counts prior to this report.
+// noteWaits counts the apps that a site has not activated into st.Apps, whose other counts are fresh. before are the counts prior to this report.
 func noteWaits(st *api.SiteStatus, before api.AppCounts, apps []wire.AppStatus, now time.Time) {
 	st.Apps.Staging, st.Apps.Staged = 0, 0
 	for i := range apps {
-		switch a := &apps[i]; {
+		a := &apps[i]
+		if a.State == wire.StatePending && (a.Wait.Running == wire.StateDegraded || a.Wait.Running == wire.StateFailed) {
+			st.Apps.Pending-- // the wait for a new release must not hide that the running one is broken
+			st.Apps.Failed++
+		}
+		switch {
 		case a.State == wire.StateFailed || a.Wait.Reason == "":
 		case a.Wait.Staged():
 			st.Apps.Staged++

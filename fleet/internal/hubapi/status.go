@@ -23,6 +23,12 @@ type Status struct {
 	Targeted int `json:"targeted,omitempty"`
 	// Troubles lists the first few sites, by name, on which an app has failed.
 	Troubles []Trouble `json:"troubles,omitempty"`
+	// Staging and Staged count the sites that download a release, and those that have it and wait to activate it.
+	Staging int `json:"staging,omitempty"`
+	Staged  int `json:"staged,omitempty"`
+	// OnHold counts the sites that postpone changes themselves. Holds lists the first few, with their reasons.
+	OnHold int       `json:"onHold,omitempty"`
+	Holds  []Trouble `json:"holds,omitempty"`
 }
 
 // Rollout is the progress of one rollout.

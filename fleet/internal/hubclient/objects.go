@@ -88,6 +88,11 @@ func (c *Client) Rollout(ctx context.Context, name string) (*api.Rollout, error)
 	return rollout, nil
 }
 
+// Windows lists the windows and freezes.
+func (c *Client) Windows(ctx context.Context) ([]api.Window, error) {
+	return list[api.Window](ctx, c, api.GroupVersion.WithResource("windows"), metav1.ListOptions{})
+}
+
 // Steer holds, resumes, promotes or undoes a rollout.
 func (c *Client) Steer(ctx context.Context, name string, change hubapi.Steering) error {
 	body, err := json.Marshal(hubapi.RolloutPatch{Spec: change})

@@ -48,7 +48,7 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	}
 	switch a.GetOperation() {
 	case admission.Create:
-		return mayCreate(a)
+		return nil
 	case admission.Delete:
 		return p.mayDelete(ctx, a)
 	}
@@ -86,8 +86,14 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 }
 
 // Validate implements admission.ValidationInterface. It checks a cohort's selector, which a CEL rule cannot, because
-// the number of keys and values has no limit.
-func (p *Plugin) Validate(_ context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+// the number of keys and values has no limit. It also checks windows and their override.
+func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
+	switch a.GetResource() {
+	case rolloutstore.WindowResource:
+		return p.validateWindow(ctx, a)
+	case objects.Rollouts:
+		return p.mayOverride(a)
+	}
 	o, ok := a.GetObject().(*unstructured.Unstructured)
 	if !ok || a.GetResource() != objects.Cohorts || a.GetSubresource() != "" {
 		return nil
@@ -100,15 +106,6 @@ func (p *Plugin) Validate(_ context.Context, a admission.Attributes, _ admission
 		return apierrors.NewInvalid(a.GetKind().GroupKind(), c.Name, errs)
 	}
 	return nil
-}
-
-// mayCreate refuses windows and freezes: rollouts do not obey them yet, and a user would rely on them.
-func mayCreate(a admission.Attributes) error {
-	if a.GetResource().Resource != "windows" {
-		return nil
-	}
-	return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(),
-		errors.New("rollouts do not keep to windows and freezes yet: hold them for that time with `atoll fleet rollout hold`"))
 }
 
 // mayDelete protects the releases and rollouts that determine what sites run. Without them no push would be rolled out,

@@ -86,9 +86,9 @@ func hasReason(method string, body []byte) bool {
 func auditFacts(body []byte) []any {
 	var patch struct {
 		Spec struct {
-			Hold         *bool
-			Promote      *int
-			Undo, Reason *string
+			Hold, Override *bool
+			Promote        *int
+			Undo, Reason   *string
 		}
 	}
 	if json.Unmarshal(body, &patch) != nil {
@@ -103,6 +103,9 @@ func auditFacts(body []byte) []any {
 	}
 	if patch.Spec.Undo != nil {
 		facts = append(facts, "undo", *patch.Spec.Undo)
+	}
+	if patch.Spec.Override != nil {
+		facts = append(facts, "override", *patch.Spec.Override)
 	}
 	if patch.Spec.Reason != nil {
 		facts = append(facts, "reason", prose.Truncate(*patch.Spec.Reason, 1000))

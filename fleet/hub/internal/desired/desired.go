@@ -137,7 +137,7 @@ func (tx *Tx) Assign(ctx context.Context, assignments map[string]history.Assignm
 			return err
 		}
 		if complete {
-			rows = append(rows, sites.Assignment{Site: site, Release: a.Release, Commit: base.Commit, Apart: a.Overrides, Apps: apps, Given: a.Given})
+			rows = append(rows, sites.Assignment{Site: site, Release: a.Release, Commit: base.Commit, Apart: a.Overrides, Apps: apps, Given: a.Given, Terms: a.Terms})
 		}
 	}
 	changed, err := tx.sites.Assign(ctx, rows)

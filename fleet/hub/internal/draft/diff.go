@@ -35,12 +35,14 @@ func (b *builder) diffSites() error {
 		}
 		changed, failed := changedApps(s, apps), failedApps(s, apps)
 		tries, trying := b.open.observe(s, changed)
+		changed = b.withUnreleased(s, changed)
 		if len(changed)+len(failed)+len(trying) == 0 {
 			return
 		}
 		b.diffs = append(b.diffs, siteDiff{
 			Candidate: rollout.Candidate{
 				Name: s.Site, Labels: s.Labels, Cohorts: b.Cohorts.Of(s.Site, s.Labels), Away: s.Phase != api.PhaseConnected, Tries: tries,
+				Postponed: len(changed) > 0 && b.postponed(s),
 			},
 			changed: changed, untried: b.open.untried(s, apps, b.Fleet), failed: failed, trying: trying, ahead: history.Ahead(s),
 		})

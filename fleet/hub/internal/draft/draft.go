@@ -12,10 +12,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -45,6 +47,8 @@ type Input struct {
 	Cohorts  cohort.Set
 	Past     []*history.Rollout // of earlier releases, as history.Arrange returns them
 	State    State
+	Windows  *schedule.Set // as they are with this release
+	Now      time.Time
 }
 
 // Plan is the result of Build.
@@ -56,6 +60,8 @@ type Plan struct {
 	// Warnings name earlier releases that could not be read. They are not errors, because the commit that repairs the
 	// cause must get in.
 	Warnings []error
+
+	timing timing
 }
 
 // Inheritance is what a draft takes over from the earlier rollout that brought the same content.
@@ -98,11 +104,12 @@ type builder struct {
 	diffs    []siteDiff
 	stopped  map[string]*history.Rollout // by app
 	warnings []error
+	timing   timing
 }
 
 // Build drafts the rollouts of a release.
 func Build(in Input) (*Plan, error) {
-	b := &builder{Input: in, bundles: history.Bundles{}}
+	b := &builder{Input: in, bundles: history.Bundles{}, timing: timing{openings: schedule.Openings{Now: in.Now}}}
 	for _, v := range in.Rendered.Variants {
 		b.bundles[v.App] = append(b.bundles[v.App], string(v.Digest))
 	}
@@ -122,7 +129,7 @@ func Build(in Input) (*Plan, error) {
 	own, byApp := b.group(removed)
 	catchAll := newDraft(in.Fleet.Strategy, Fresh, nil)
 	b.addCandidates(func(app string) *Draft { return cmp.Or(byApp[app], catchAll) })
-	plan := &Plan{Drafts: withCatchAll(own, catchAll), Warnings: b.warnings}
+	plan := &Plan{Drafts: withCatchAll(own, catchAll), Warnings: b.warnings, timing: b.timing}
 	for _, d := range plan.Drafts {
 		if err := b.fillWaves(d); err != nil {
 			return nil, err

@@ -80,7 +80,7 @@ func (p *inProgress) observe(s *sites.Seat, changed []string) (tries bool, tryin
 		if _, member := r.Wave[s.Site]; !member || len(r.Changed) == 0 || !r.AsKnownTo(s).AssignedIn(history.AssignmentOf(s)) {
 			continue
 		}
-		tries = true
+		tries = tries || !r.KeptBack(s) // a site that has only staged the content is not exposed to it
 		for _, a := range s.Apps {
 			if r.Changed[a.App] && s.Unfit[a.App] == "" {
 				trying = append(trying, a.App)

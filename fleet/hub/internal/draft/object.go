@@ -31,7 +31,7 @@ func (d *Draft) Object(release string) *api.Rollout {
 	}
 	switch d.Inherits {
 	case Continued:
-		out.Spec.Promote = d.From.Spec.Promote
+		out.Spec.Promote, out.Spec.Override = d.From.Spec.Promote, d.From.Spec.Override
 	case Stopped:
 		out.Annotations = map[string]string{history.AnnotationInheritsStop: d.From.Name}
 		out.Spec.Reason = whyStopped(d.From)

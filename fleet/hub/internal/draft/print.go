@@ -47,6 +47,7 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	if len(starting) > 0 {
 		printWaves(out, starting)
+		p.timing.print(out)
 	}
 }
 

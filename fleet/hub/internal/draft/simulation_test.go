@@ -3,7 +3,6 @@ package draft_test
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -25,6 +24,13 @@ type checker struct {
 	canaryBudget map[wire.Digest]int
 	approved     map[wire.Digest]bool
 	seen         map[string]int // how often each rule was put to the test
+
+	// For checkActivation.
+	rules      []hours
+	inForce    *decisions
+	born       map[string]int // the first release that had some content
+	overridden map[string]bool
+	zones      map[string]*time.Location
 }
 
 // contentOf lists what a release brings for a rollout's apps and the approved release before it did not.
@@ -79,16 +85,25 @@ func (w *world) checkAssignment(s *shop, before map[string]string) {
 			w.fail("%s gets %s, which is stopped", s.Site, content)
 		}
 	}
+	if w.large {
+		return
+	}
 	holders := map[wire.Digest]int{}
 	for _, other := range w.shops {
 		for _, a := range other.Apps {
-			if a.App == "pos" && !w.approved[a.Bundle] {
+			if a.App == "pos" && !w.approved[a.Bundle] && !w.takenBack(other) {
 				if holders[a.Bundle]++; holders[a.Bundle] > w.canaryBudget[a.Bundle] {
 					w.fail("more than %d sites have %s without approval", w.canaryBudget[a.Bundle], a.Bundle)
 				}
 			}
 		}
 	}
+}
+
+// takenBack reports whether a site has only staged pos, for a rollout that a newer one has replaced.
+func (w *world) takenBack(s *shop) bool {
+	_, gated := s.Terms.Gates["pos"]
+	return gated && s.ReleaseOf("pos") != history.ReleaseName(int64(len(w.releases)))
 }
 
 func (w *world) pos() wire.Digest { return bundle("pos", w.head.versions["pos"]) }
@@ -132,7 +147,7 @@ func (w *world) promote(r *history.Rollout) {
 func (w *world) randomSteering() {
 	active := w.history().Active
 	r := active[w.rnd.IntN(len(active))]
-	switch choice := w.rnd.IntN(6); {
+	switch choice := w.rnd.IntN(7); {
 	case r.Status.State == "":
 	case r.Policy.Stopped() && choice < 2:
 		for _, content := range w.contentOf(r) {
@@ -149,27 +164,55 @@ func (w *world) randomSteering() {
 		w.stopped(r, false)
 		w.steer(r.Name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = r.Previous })
 		w.seen["undo"]++
+	case choice == 2 && w.windows != nil:
+		w.steer(r.Name, "ann", "override", func(spec *api.RolloutSpec) { spec.Override = true })
 	case r.Status.State == rollout.AwaitingApproval:
 		w.promote(r)
 	}
 }
 
 func (w *world) randomSiteEvent() {
-	switch s := w.shops[w.rnd.IntN(len(w.shops))]; w.rnd.IntN(8) {
+	switch s := w.shops[w.rnd.IntN(len(w.shops))]; w.rnd.IntN(9) {
 	case 0:
-		w.addShop()
+		w.addRandomShop()
 	case 1:
 		s.Suspend = !s.Suspend
+	case 2:
+		if s.agent.hold = nil; s.Hold == nil && history.Stages(&s.Seat) {
+			s.agent.hold = &wire.Hold{Reason: "stocktaking"}
+		}
 	default:
-		s.Phase, s.Since = map[api.Phase]api.Phase{api.PhaseAway: api.PhaseConnected, api.PhaseConnected: api.PhaseAway}[s.Phase], w.now
-		w.logf("%s is %s", s.Site, s.Phase)
+		w.setPhase(s, map[api.Phase]api.Phase{api.PhaseAway: api.PhaseConnected, api.PhaseConnected: api.PhaseAway}[s.Phase])
 	}
+}
+
+func (w *world) addRandomShop() {
+	s := w.addShop()
+	s.TimeZone = []string{"", "Europe/Berlin", "America/Chicago", "Asia/Kolkata"}[w.rnd.IntN(4)]
+	s.agent.download = time.Duration(w.rnd.IntN(3)*w.rnd.IntN(20)) * time.Minute
+	if w.rnd.IntN(5) == 0 {
+		s.Capability = wire.CapabilityTraffic
+	}
+}
+
+// randomRules gives the north, the south or both a window, and perhaps a freeze for tomorrow.
+func (w *world) randomRules() {
+	from := w.rnd.IntN(24)
+	rules := []hours{{region: []string{"", "north", "south"}[w.rnd.IntN(3)], from: from, to: (from + 4 + w.rnd.IntN(8)) % 24}}
+	if w.rnd.IntN(3) == 0 {
+		rules = append(rules, hours{frozen: w.now.AddDate(0, 0, 1).Format(time.DateOnly)})
+	}
+	w.setRules(rules...)
 }
 
 // converge pushes good versions to a fleet that is all connected, approves them, and expects every site to run them.
 func (w *world) converge() {
 	for _, s := range w.shops {
-		s.Phase, s.Since, s.Suspend = api.PhaseConnected, w.now, false
+		s.Phase, s.Since, s.Suspend, s.agent.hold = api.PhaseConnected, w.now, false, nil
+	}
+	step := 2 * time.Minute
+	if w.windows != nil {
+		step = 20 * time.Minute
 	}
 	w.pass(time.Minute)
 	w.pass(time.Minute)
@@ -177,8 +220,8 @@ func (w *world) converge() {
 		w.head.versions[app] = version/4*4 + 5
 	}
 	w.newAttempt("good versions")
-	for range 100 {
-		w.pass(2 * time.Minute)
+	for range 1000 {
+		w.pass(step)
 		w.reconcile(false)
 		h := w.history()
 		settled := true
@@ -197,7 +240,8 @@ func (w *world) converge() {
 		}
 		for _, s := range w.shops {
 			for _, at := range w.head.appsAt(s) {
-				if s.values[at.App] != fmt.Sprint(at.Digest, at.Variables) {
+				content := fmt.Sprint(at.Digest, at.Variables)
+				if !slices.ContainsFunc(s.agent.apps, func(app *shopApp) bool { return app.active == content && app.wanted == content }) {
 					w.fail("the rollouts are done, and %s has %v", s.Site, s.values)
 				}
 			}
@@ -213,6 +257,8 @@ func (w *world) converge() {
 //   - content that waits for approval stays within its canaries, whatever else is pushed;
 //   - a suspended site gets nothing, and no site loses an app;
 //   - each app has one rollout, and the same state gives the same decision;
+//   - no site activates anything outside its windows or during its hold, except a rollback or an override;
+//   - a site that stages or waits never fails by a deadline;
 //   - a good release reaches every site in the end.
 func TestSimulation(t *testing.T) {
 	fleets := uint64(150)
@@ -223,7 +269,10 @@ func TestSimulation(t *testing.T) {
 	for seed := range fleets {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, seen) })
 	}
-	for _, what := range []string{"inheritance 0", "inheritance 1", "inheritance 2", "inheritance 3", "undo", "resume"} {
+	for _, what := range []string{
+		"inheritance 0", "inheritance 1", "inheritance 2", "inheritance 3", "undo", "resume", "queued", "withheld", "activation in a window",
+		"activation while cut off", "activation of an older site", "rollback outside a window", "override outside a window",
+	} {
 		if seen[what] == 0 {
 			t.Errorf("the simulation never reached %s", what)
 		}
@@ -232,22 +281,18 @@ func TestSimulation(t *testing.T) {
 }
 
 func simulate(t *testing.T, seed uint64, seen map[string]int) {
-	w := &world{
-		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC),
-		releases: map[string]*released{}, rows: map[string][]byte{},
-		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2},
-		checker: checker{
-			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
-		},
-	}
+	w := newWorld(t, seed, time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC), seen)
 	if seed%3 > 0 {
 		w.head.fleetStrategy = "strategy: {waves: [{count: 2, bake: 4m}], atOnce: 4, halt: {failures: 2}}\n"
 	}
 	for range 8 + w.rnd.IntN(12) {
-		w.addShop()
+		w.addRandomShop()
 	}
 
 	w.converge()
+	if seed%2 == 1 {
+		w.randomRules()
+	}
 	for range 80 {
 		switch n := w.rnd.IntN(10); {
 		case n < 2:
@@ -256,9 +301,15 @@ func simulate(t *testing.T, seed uint64, seen map[string]int) {
 			w.randomSteering()
 		case n < 7:
 			w.randomSiteEvent()
+		case w.windows != nil && w.rnd.IntN(10) == 0:
+			w.randomRules()
 		}
 		w.reconcile(true)
 		w.pass(time.Duration(1+w.rnd.IntN(150)) * time.Second)
+		if w.windows != nil && w.rnd.IntN(3) == 0 {
+			w.reconcile(true)
+			w.pass(time.Duration(w.rnd.IntN(600)) * time.Minute)
+		}
 	}
 	w.converge()
 }

@@ -1,6 +1,7 @@
 package draft_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -18,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -37,6 +39,11 @@ type world struct {
 	releases map[string]*released
 	objects  []*api.Rollout
 	rows     map[string][]byte
+	windows  *schedule.Set
+	byName   map[string]*shop
+	// A large world keeps its observations between steps, as the controller does, and skips the costly checks.
+	large    bool
+	observed history.Sites
 	checker
 }
 
@@ -53,14 +60,24 @@ type released struct {
 	fleet *repo.Fleet
 }
 
-type shop struct {
-	sites.Seat
-	values map[string]string // as assigned
+func newWorld(t *testing.T, seed uint64, now time.Time, seen map[string]int) *world {
+	return &world{
+		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string][]byte{},
+		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2}, byName: map[string]*shop{},
+		checker: checker{
+			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
+			born: map[string]int{}, overridden: map[string]bool{}, zones: map[string]*time.Location{}, inForce: &decisions{},
+		},
+	}
 }
 
 func (w *world) fail(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(w.log[max(0, len(w.log)-40):], "\n"))
+	text := fmt.Sprintf(format, args...)
+	subject, _, _ := strings.Cut(text, " ") // often a site, whose whole story is worth having
+	cut := max(0, len(w.log)-40)
+	earlier := slices.DeleteFunc(slices.Clone(w.log[:cut]), func(line string) bool { return !strings.Contains(line, " "+subject) })
+	w.t.Fatalf("%s\n%s", text, strings.Join(append(earlier, w.log[cut:]...), "\n"))
 }
 
 func (w *world) must(err error) {
@@ -71,7 +88,10 @@ func (w *world) must(err error) {
 }
 
 func (w *world) logf(format string, args ...any) {
-	w.log = append(w.log, w.now.Format(time.TimeOnly)+" "+fmt.Sprintf(format, args...))
+	if len(w.log) > 1000 {
+		w.log = w.log[900:]
+	}
+	w.log = append(w.log, w.now.Format(time.Stamp)+" "+fmt.Sprintf(format, args...))
 }
 
 // bundle returns the digest of an app's version. Every fourth version fails at every site.
@@ -162,6 +182,7 @@ func (w *world) rollouts() (all []*history.Rollout) {
 
 func (w *world) history() *history.History {
 	h := history.New(w.rollouts(), "")
+	h.Windows = w.windows
 	for _, r := range h.Active {
 		w.must(w.LoadMembers(r))
 	}
@@ -178,6 +199,7 @@ func (w *world) steer(name, user, reason string, change func(*api.RolloutSpec)) 
 	change(&o.Spec)
 	o.Spec.Reason = reason
 	o.Generation++
+	w.observed = nil
 	metav1.SetMetaDataAnnotation(&o.ObjectMeta, history.AnnotationSteeredBy, user)
 	w.logf("%q steers %s: %s", user, name, reason)
 }
@@ -189,7 +211,7 @@ func (w *world) push(what string) {
 	rel.versions = maps.Clone(rel.versions)
 	w.releases[name] = rel
 	rendered, _ := w.Render(name, nil)
-	plan, err := draft.Build(draft.Input{Seed: name, Fleet: rel.fleet, Rendered: rendered, Past: w.rollouts(), State: w})
+	plan, err := draft.Build(draft.Input{Seed: name, Fleet: rel.fleet, Rendered: rendered, Past: w.rollouts(), State: w, Windows: w.windows, Now: w.now})
 	w.must(err)
 	w.logf("push %s: %s, %v", name, what, rel.versions)
 	for _, d := range plan.Drafts {
@@ -198,7 +220,14 @@ func (w *world) push(what string) {
 		w.objects = append(w.objects, o)
 		w.rows[o.Name], err = json.Marshal(d.Membership())
 		w.must(err)
-		w.logf("  %s inherits %d: %s", o.Name, d.Inherits, w.rows[o.Name])
+		w.logf("  %s inherits %d: %.400s", o.Name, d.Inherits, w.rows[o.Name])
+	}
+	w.observed = nil
+	for _, s := range w.shops[:2] {
+		for _, at := range rel.appsAt(s) {
+			content := fmt.Sprint(at.Digest, at.Variables)
+			w.born[content] = cmp.Or(w.born[content], len(w.releases))
+		}
 	}
 	w.checkPlan(plan)
 }
@@ -210,19 +239,20 @@ func (w *world) reconcile(crash bool) {
 	for _, r := range h.Supersede(w.now) {
 		w.object(r.Name).Status = r.APIStatus()
 	}
-	observed, byName := history.Sites{}, map[string]*shop{}
-	for _, s := range w.shops {
-		observed[s.Site], byName[s.Site] = h.Observe(&s.Seat), s
-	}
+	observed, byName := w.observe(h), w.byName
 	for i, r := range h.Active {
 		step := observed.Decide(h, i, w.now)
-		if again := observed.Decide(h, i, w.now); !reflect.DeepEqual(step, again) {
-			w.fail("the same state gives two decisions:\n%+v\n%+v", step, again)
+		if !w.large && !reflect.DeepEqual(step, observed.Decide(h, i, w.now)) {
+			w.fail("the same state gives another decision than %+v", step)
+		}
+		if step.Status.Totals.Failed > 0 { // simulated sites roll back, so this can only be a deadline
+			w.fail("%s counts a site as failed: %+v", r.Name, step.Status)
 		}
 		if step.Hold {
 			w.steer(r.Name, "", step.Status.Message, func(spec *api.RolloutSpec) { spec.Hold = true })
 			r.Spec.Hold, r.Policy.Hold = true, true
 			w.stopped(r, true)
+			w.seen["halt"]++
 		}
 		if crashes() {
 			return
@@ -238,21 +268,50 @@ func (w *world) reconcile(crash bool) {
 				w.assign(byName[name], a, "reverted by "+r.Name)
 			}
 		}
-		for _, name := range step.Assign {
+		for n, name := range slices.Concat(step.Assign, step.Queue) {
 			if crashes() {
 				return
 			}
-			if a, ok := h.Advance(&byName[name].Seat, r, h.Approved(), w.now); ok {
+			advance := h.Advance
+			if n >= len(step.Assign) {
+				advance = h.Queue
+			}
+			if a, ok := advance(&byName[name].Seat, r, h.Approved(), w.now); ok {
 				w.assign(byName[name], a, r.Name)
+				for app, content := range byName[name].values {
+					w.overridden[content] = w.overridden[content] || r.Spec.Override && r.Covers(app)
+				}
 				observed.Assigned(h, name, a, w.now)
 			}
 		}
+		if step.Hold {
+			observed = w.observe(h)
+		}
+	}
+	if crashes() {
+		return
+	}
+	for _, name := range observed.Stale() {
+		w.setTerms(byName[name], h.Terms(&byName[name].Seat))
 	}
 	for _, name := range slices.Sorted(slices.Values(observed.TakeUnassigned(h))) {
 		if a, ok := h.Reassign(&byName[name].Seat, false, h.Approved(), w.now); ok {
 			w.assign(byName[name], a, "approved")
 		}
 	}
+	w.noteDecisions()
+}
+
+func (w *world) observe(h *history.History) history.Sites {
+	if w.observed == nil || !w.large {
+		w.observed = history.Sites{}
+	}
+	for _, s := range w.shops {
+		if s.dirty || w.observed[s.Site] == nil {
+			w.observed[s.Site], s.dirty = h.Observe(&s.Seat), false
+		}
+	}
+	return w.observed
 }
 
 // assign renders an assignment and stores it as sites.Store.Assign does.
@@ -270,7 +329,10 @@ func (w *world) assign(s *shop, a history.Assignment, cause string) {
 			own[app] = at.Variables
 		}
 	}
-	s.Release, s.Apart, s.ToldAt = a.Release, a.Overrides, w.now
+	s.Release, s.Apart, s.ToldAt, s.dirty = a.Release, a.Overrides, w.now, true
+	if a.Terms != nil && w.setTerms(s, *a.Terms) && a.Given != nil {
+		s.Given = a.Given
+	}
 	if maps.Equal(values, s.values) {
 		return
 	}
@@ -280,47 +342,25 @@ func (w *world) assign(s *shop, a history.Assignment, cause string) {
 	w.must(err)
 	s.Apps, s.Own, s.values = apps, string(encoded), values
 	s.Generation++
+	s.AppsGeneration, s.Edited = s.Generation, a.Given == nil
 	if a.Given != nil {
 		s.Given = a.Given
 	}
+	w.noteAssignment(s, before)
 	w.checkAssignment(s, before)
 }
 
-// tick lets a connected site accept its assignment, or finish applying it.
-func (s *shop) tick() {
-	if s.Phase != api.PhaseConnected {
-		return
-	}
-	var states []sites.AppState
-	for _, a := range s.Apps {
-		st := sites.AppState{App: a.App}
-		if i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App }); i >= 0 {
-			st = s.States[i]
-		}
-		switch {
-		case st.Wanted != a.Bundle:
-			st.Wanted, st.State = a.Bundle, wire.StateProgressing
-		case broken(a.Bundle):
-			st.State = wire.StateRolledBack
-		default:
-			st.Bundle, st.State = a.Bundle, wire.StateHealthy
-		}
-		states = append(states, st)
-	}
-	s.States, s.Accepted = states, s.Generation
+func (w *world) setPhase(s *shop, phase api.Phase) {
+	s.Phase, s.Since, s.dirty = phase, w.now, true
+	w.logf("%s is %s", s.Site, s.Phase)
 }
 
-func (w *world) pass(d time.Duration) {
-	w.now = w.now.Add(d)
-	for _, s := range w.shops {
-		s.tick()
-	}
-}
-
-func (w *world) addShop() {
+func (w *world) addShop() *shop {
 	s := &shop{Seat: sites.Seat{
-		Site: fmt.Sprintf("s%02d", len(w.shops)), Phase: api.PhaseConnected, Since: w.now,
+		Site: fmt.Sprintf("s%05d", len(w.shops)), Phase: api.PhaseConnected, Since: w.now, Capability: wire.Capability,
 		Labels: map[string]string{"region": []string{"north", "south"}[len(w.shops)%2]},
 	}}
-	w.shops = append(w.shops, s)
+	s.agent.unscheduled = map[string]bool{}
+	w.shops, w.byName[s.Site] = append(w.shops, s), s
+	return s
 }

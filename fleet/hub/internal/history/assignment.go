@@ -11,7 +11,7 @@ import (
 )
 
 // Assignment names the releases that a site is to run. The methods in this file are the only ways in which a site's
-// assignment changes: Advance, Reassign and Revert.
+// assignment changes: Advance (or Queue), Reassign and Revert.
 type Assignment struct {
 	Release   string
 	Overrides map[string]string // by app; the release "" means that the site does not get the app yet
@@ -48,9 +48,21 @@ func Eligible(s *sites.Seat) bool { return s.Pin == "" && !s.Suspend && s.Phase 
 func Ahead(s *sites.Seat) bool { return s.Accepted > s.Generation }
 
 // Advance returns the assignment of a site whose turn in r has come. approved is h.Approved(). ok is false if the site
-// is not eligible.
+// is not eligible, or must not be assigned anything now.
 func (h *History) Advance(s *sites.Seat, r *Rollout, approved Assignment, now time.Time) (a Assignment, ok bool) {
-	if !Eligible(s) {
+	return h.advance(s, r, approved, now, false)
+}
+
+// Queue is Advance for a site that is to stage the release and wait for its turn.
+func (h *History) Queue(s *sites.Seat, r *Rollout, approved Assignment, now time.Time) (a Assignment, ok bool) {
+	if !Stages(s) {
+		return Assignment{}, false
+	}
+	return h.advance(s, r, approved, now, true)
+}
+
+func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, now time.Time, queue bool) (a Assignment, ok bool) {
+	if !Eligible(s) || h.outsideWindow(s, now) && !r.skipsWindows(s) {
 		return Assignment{}, false
 	}
 	if a = AssignmentOf(s); a.Empty() { // a new site also needs the apps of the other rollouts
@@ -58,21 +70,28 @@ func (h *History) Advance(s *sites.Seat, r *Rollout, approved Assignment, now ti
 	}
 	a.Given = h.given(s, now)
 	a.Given[r.Name] = now.Unix()
-	return r.ApplyTo(a), true
+	a = r.ApplyTo(a)
+	a.Terms = h.termsFor(s, r, queue)
+	return a, true
 }
 
 // Reassign returns the assignment of a site that is new or was edited: its pin, else the releases that it has, else
 // the approved ones. An edit thus never moves a site ahead of its wave. ok is false if nothing is to be written.
 func (h *History) Reassign(s *sites.Seat, pinExists bool, approved Assignment, now time.Time) (a Assignment, ok bool) {
+	terms := h.Terms(s)
+	if !Stages(s) && len(terms.Gates) == 0 {
+		terms = sites.Terms{} // the new generation makes a downgraded site activate what it had staged
+	}
 	switch current := AssignmentOf(s); {
-	case s.Suspend:
+	case s.Suspend, h.Loading, h.outsideWindow(s, now):
 		return Assignment{}, false
 	case s.Pin != "" && pinExists:
-		return Assignment{Release: s.Pin}, true
+		return Assignment{Release: s.Pin, Terms: &sites.Terms{Schedule: terms.Schedule}}, true
 	case !current.Empty():
+		current.Terms = &terms
 		return current, true
 	}
-	approved.Given = h.given(s, now)
+	approved.Given, approved.Terms = h.given(s, now), &sites.Terms{Schedule: terms.Schedule}
 	return approved, approved.Release != ""
 }
 
@@ -93,19 +112,19 @@ func (h *History) given(s *sites.Seat, now time.Time) sites.Times {
 	return given
 }
 
-// Revert returns the previously approved assignment for a site that was assigned the halted rollout r and has not
-// accepted it: the site was off, and would otherwise apply the halted content when it opens. ok is false if the site
-// keeps its assignment. An assignment made after the halt comes from an edit of the site, and stays.
+// Revert returns the previously approved assignment for a site that was assigned the halted or held rollout r and
+// has not accepted it: the site was off, and would otherwise apply the stopped content when it opens. ok is false if the
+// site keeps its assignment. One that comes from an edit of the site after the stop stays.
 func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf func(release string) (Bundles, error)) (a Assignment, ok bool, err error) {
 	current := AssignmentOf(s)
 	if r.Previous == "" && r.IsCatchAll() { // nothing came before the very first release
 		return Assignment{}, false, nil
 	}
-	if !Eligible(s) || s.Accepted >= s.Generation || s.ToldAt.After(r.Status.Since) || !r.AsKnownTo(s).AssignedIn(current) {
+	if !Eligible(s) || Accepted(s) || editedSinceStop(r.Status, s.Edited, s.ToldAt) || !r.AsKnownTo(s).AssignedIn(current) {
 		return Assignment{}, false, nil
 	}
 	undone := *r
-	undone.Spec.Undo, undone.Policy.Undo = r.Previous, true
+	undone.Spec.Undo, undone.Policy.Undo, undone.Spec.Override = r.Previous, true, false
 	undone.UndoOverrides = h.undoOverrides(&undone)
 	a = undone.ApplyTo(current)
 	for _, st := range s.States { // do not take away a running app that no approved release has yet
@@ -114,5 +133,15 @@ func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf func(release strin
 			return Assignment{}, false, err
 		}
 	}
+	a.Terms = h.termsFor(s, &undone, false)
 	return a, true, nil
+}
+
+// editedSinceStop reports whether a site's assignment comes from an edit that a stop leaves alone. Only the time of a
+// halt is known.
+func editedSinceStop(st rollout.Status, edited bool, assignedAt time.Time) bool {
+	if st.State == rollout.Halted {
+		return assignedAt.After(st.Since)
+	}
+	return edited
 }

@@ -10,7 +10,7 @@ import (
 
 // Verdict is how a site is doing with the apps that the rollout changes.
 func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
-	if !r.AssignedIn(AssignmentOf(s)) || s.Accepted < s.Generation {
+	if !r.AssignedIn(AssignmentOf(s)) || !Accepted(s) {
 		return rollout.Changing // the report describes an earlier assignment, even if the bundle is the same
 	}
 	reported := map[string]sites.AppState{}
@@ -50,7 +50,7 @@ func (r *Rollout) Assesses(app string) bool {
 func (r *Rollout) busy(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool {
 		i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App })
-		if !r.Assesses(a.App) || s.Unfit[a.App] != "" {
+		if !r.Assesses(a.App) || s.Unfit[a.App] != "" || keptBack(s, a.App) || i >= 0 && s.States[i].Wait != "" && s.States[i].Wait != wire.WaitStaging {
 			return false
 		}
 		if i < 0 {

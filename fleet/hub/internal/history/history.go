@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/rollout"
 )
@@ -19,6 +20,10 @@ type History struct {
 	Active   []*Rollout // those of the newest release; only they assign anything
 	// Legacy is the newest release older than every rollout. Hubs without rollouts gave each release to all sites.
 	Legacy string
+	// Windows are the fleet's windows and freezes.
+	Windows *schedule.Set
+	// Loading means that the rollouts and windows have not been read yet, so no assignment may change.
+	Loading bool
 }
 
 // Arrange sorts rollouts, newest release first and each release's catch-all last, and fills in Named. It drops the
@@ -68,7 +73,7 @@ func New(rollouts []*Rollout, legacy string) *History {
 
 // Clone returns a snapshot. It shares the rollouts' maps and slices, which are replaced but never modified.
 func (h *History) Clone() *History {
-	out := &History{Legacy: h.Legacy}
+	out := &History{Legacy: h.Legacy, Windows: h.Windows, Loading: h.Loading}
 	for _, r := range h.Rollouts {
 		out.Rollouts = append(out.Rollouts, new(*r))
 	}
@@ -84,10 +89,11 @@ func (h *History) Newest() string {
 	return h.Active[0].Spec.Release
 }
 
-// Steer updates r with the spec of stored, a fresh read of the same rollout. It reports whether the target changed,
-// in which case every site must be observed again.
+// Steer updates r with the spec of stored, a fresh read of the same rollout. It reports whether the target, the
+// hold or the override changed, in which case every site must be observed again.
 func (h *History) Steer(r, stored *Rollout) (retargeted bool) {
 	retargeted = stored.Policy.Undo != r.Policy.Undo || stored.Policy.Undo && stored.Spec.Undo != r.Spec.Undo
+	retargeted = retargeted || stored.Policy.Hold != r.Policy.Hold || stored.Spec.Override != r.Spec.Override
 	r.Spec, r.Policy, r.SteeredBy = stored.Spec, stored.Policy, stored.SteeredBy
 	r.UndoOverrides = h.undoOverrides(r)
 	return retargeted
@@ -134,8 +140,8 @@ func (h *History) Supersede(now time.Time) (changed []*Rollout) {
 		switch {
 		case !s.State.Final():
 			s.State, s.Since, s.Message = rollout.Superseded, now, h.Newest()+" has taken over"
-		case s.Totals.Waiting+s.Totals.Changing > 0:
-			s.Message = fmt.Sprintf("%s has taken over before %s had settled", h.Newest(), prose.Count(s.Totals.Waiting+s.Totals.Changing, "site"))
+		case Unsettled(s.Totals)+s.Totals.Postponed > 0:
+			s.Message = fmt.Sprintf("%s has taken over before %s had settled", h.Newest(), prose.Count(Unsettled(s.Totals)+s.Totals.Postponed, "site"))
 		default:
 			continue
 		}
@@ -145,12 +151,15 @@ func (h *History) Supersede(now time.Time) (changed []*Rollout) {
 			counts = append(counts, &s.Waves[i].Counts)
 		}
 		for _, c := range counts {
-			c.Waiting, c.Changing = 0, 0
+			c.Waiting, c.Changing, c.Staging, c.Staged, c.Postponed = 0, 0, 0, 0, 0
 		}
 		changed = append(changed, r)
 	}
 	return changed
 }
+
+// Unsettled counts the reachable sites that a rollout still waits for.
+func Unsettled(c rollout.Counts) int { return c.Waiting + c.Changing + c.Staging + c.Staged }
 
 // namedApps returns the apps that ever had a rollout of their own.
 func (h *History) namedApps() map[string]bool {

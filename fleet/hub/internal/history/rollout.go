@@ -222,5 +222,6 @@ func (r *Rollout) givenAt(s *sites.Seat) time.Time {
 // stored, a fresh read of r, is steered in the same way. stored is nil if the rollout was deleted.
 func (r *Rollout) StillCurrent(stored *Rollout, rolledOut string) bool {
 	newest, _ := ReleaseNumber(rolledOut)
-	return stored != nil && newest <= r.Number && stored.Spec.Undo == r.Spec.Undo && r.Policy.Same(stored.Policy)
+	return stored != nil && newest <= r.Number && stored.Spec.Undo == r.Spec.Undo &&
+		stored.Spec.Override == r.Spec.Override && r.Policy.Same(stored.Policy)
 }

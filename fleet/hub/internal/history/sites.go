@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -25,8 +26,14 @@ type Site struct {
 	unaccepted bool // the site has not confirmed its latest assignment
 	ahead      bool // connected and Ahead
 	requested  bool // returned by TakeUnassigned
+	stages     bool
+	edited     bool
+	stale      bool // its terms have to be written
 	since      time.Time
 	assignedAt time.Time
+	beganAt    time.Time // when it last began to activate something
+	schedule   *schedule.Site
+	hold       *api.SiteHold
 	rollouts   []progress // parallel to History.Active
 }
 
@@ -37,6 +44,7 @@ type progress struct {
 	starting  bool
 	unrelated bool // the site has none of the rollout's apps
 	verdict   rollout.Verdict
+	staging   staging
 	givenAt   time.Time
 }
 
@@ -44,15 +52,17 @@ type progress struct {
 func (h *History) Observe(s *sites.Seat) *Site {
 	connected := s.Phase == api.PhaseConnected
 	out := &Site{
-		reachable: connected, eligible: Eligible(s), empty: AssignmentOf(s).Empty(), unaccepted: s.Accepted < s.Generation,
+		reachable: connected, eligible: Eligible(s), empty: AssignmentOf(s).Empty(), unaccepted: !Accepted(s),
 		ahead: connected && Ahead(s), since: s.Since, assignedAt: s.ToldAt, rollouts: make([]progress, len(h.Active)),
+		stages: Stages(s), edited: s.Edited, beganAt: s.ActivatedAt, schedule: h.ScheduleOf(s), hold: s.Hold,
+		stale: !AssignmentOf(s).Empty() && !h.Terms(s).Equal(s.Terms),
 	}
 	for i, r := range h.Active {
 		r = r.AsKnownTo(s)
 		assigned := r.AssignedIn(AssignmentOf(s))
 		out.rollouts[i] = progress{
 			assigned: assigned, busy: !assigned && r.busy(s), starting: r.starting(s), unrelated: !r.concerns(s),
-			verdict: r.Verdict(s), givenAt: r.givenAt(s),
+			verdict: r.Verdict(s), givenAt: r.givenAt(s), staging: h.stagingOf(s, r, assigned),
 		}
 	}
 	return out
@@ -78,37 +88,52 @@ type Step struct {
 	Hold   bool // the rollout has halted; set spec.hold before anything else is written
 	Status rollout.Status
 	Assign []string  // candidates for History.Advance
+	Queue  []string  // candidates for History.Queue
 	Revert []string  // candidates for History.Revert
-	More   bool      // MaxInFlight has shortened Assign
+	More   bool      // MaxInFlight has shortened Assign or Queue
 	Next   time.Time // when to decide again if nothing happens; zero means never
 }
 
 // Decide returns the next step of the active rollout with index i.
 func (all Sites) Decide(h *History, i int, now time.Time) Step {
 	r := h.Active[i]
-	names, input := all.planInput(r, i)
+	names, input, opens := all.planInput(r, i, now)
 	actions := rollout.Plan(r.Policy, r.Status, input, now)
-	step := Step{Hold: actions.Hold, Status: actions.Status, Next: actions.Next}
-	if step.Status.State == rollout.Halted {
+	step := Step{Hold: actions.Hold, Status: actions.Status, Next: Earlier(actions.Next, opens)}
+	if halted := step.Status.State == rollout.Halted; halted || r.Policy.Hold && !r.Policy.Undo {
 		for name, s := range all {
-			if s.unaccepted && s.eligible && s.rollouts[i].assigned && !s.assignedAt.After(step.Status.Since) {
+			// A hold needs this only for older sites; Terms withholds the release from the others.
+			if s.unaccepted && s.eligible && s.rollouts[i].assigned && (halted || !s.stages) && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
 				step.Revert = append(step.Revert, name)
 			}
 		}
 		slices.Sort(step.Revert)
 	}
-	if len(actions.Tell) > 0 {
-		n := min(len(actions.Tell), all.capacity(r.Policy, now))
+	if wanted := len(actions.Tell) + len(actions.Queue); wanted > 0 {
+		free := all.capacity(r.Policy, now)
+		n := min(len(actions.Tell), free)
 		for _, site := range actions.Tell[:n] {
 			step.Assign = append(step.Assign, names[site])
 		}
-		step.More = n < len(actions.Tell)
+		for _, site := range actions.Queue[:min(len(actions.Queue), free-n)] {
+			step.Queue = append(step.Queue, names[site])
+		}
+		step.More = free < wanted
 	}
 	return step
 }
 
-// planInput lists the sites for the planner, with their names: the members in order, then the others.
-func (all Sites) planInput(r *Rollout, i int) (names []string, input []rollout.Site) {
+// Earlier returns the earlier of two times, where zero means never.
+func Earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// planInput lists the sites for the planner, with their names: the members in order, then the others. opens is when
+// the next window opens that a site waits for.
+func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, input []rollout.Site, opens time.Time) {
 	names = make([]string, 0, len(all))
 	for _, name := range r.Members {
 		if all[name] != nil {
@@ -125,6 +150,7 @@ func (all Sites) planInput(r *Rollout, i int) (names []string, input []rollout.S
 	}
 	slices.Sort(names[members:])
 	input = make([]rollout.Site, len(names))
+	times := newWindowTimes(r, now)
 	for n, name := range names {
 		s, wave := all[name], rollout.Later
 		if n < members {
@@ -136,8 +162,12 @@ func (all Sites) planInput(r *Rollout, i int) (names []string, input []rollout.S
 			Told: p.assigned, ToldAt: s.assignedAt, Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
 			Unaffected: wave == rollout.Later && p.givenAt.IsZero(),
 		}
+		if p.assigned && s.beganAt.After(s.assignedAt) {
+			input[n].ToldAt = s.beganAt
+		}
+		opens = Earlier(opens, s.addStaging(&input[n], r, p, times))
 	}
-	return names, input
+	return names, input, opens
 }
 
 // capacity returns how many sites may be assigned now. An undo or an immediate rollout does not wait for acceptance.

@@ -53,7 +53,10 @@ func statusFrom(s api.RolloutStatus) rollout.Status {
 }
 
 func countsTo(c rollout.Counts) api.SiteCounts {
-	return api.SiteCounts{Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed, Unreachable: c.Unreachable}
+	return api.SiteCounts{
+		Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed,
+		Unreachable: c.Unreachable, Staging: c.Staging, Staged: c.Staged, Postponed: c.Postponed,
+	}
 }
 
 func timeOf(t time.Time) *metav1.Time {
@@ -71,5 +74,8 @@ func fromTime(t *metav1.Time) time.Time {
 }
 
 func countsFrom(c api.SiteCounts) rollout.Counts {
-	return rollout.Counts{Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed, Unreachable: c.Unreachable}
+	return rollout.Counts{
+		Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed,
+		Unreachable: c.Unreachable, Staging: c.Staging, Staged: c.Staged, Postponed: c.Postponed,
+	}
 }

@@ -63,6 +63,9 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 	if err := draft.CheckMoves(fleet, rendered.Plan, newest); err != nil {
 		return err
 	}
+	if err := p.checkWindows(ctx, fleet, out); err != nil {
+		return err
+	}
 	// The release has no name yet, so the sites of partial waves will differ from this plan's, but not their number.
 	plan, err := p.plan(ctx, draft.Input{Seed: commit, Fleet: fleet, Rendered: rendered, Cohorts: cohorts})
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -22,6 +23,9 @@ import (
 // createRollouts creates the rollouts of the newest release. The catch-all comes last and marks the set as complete.
 func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *repo.Fleet, rendered *render.Result) error {
 	tx.Cache(p.newest, rendered)
+	if err := p.cfg.Rollouts.DeclareWindows(ctx, fleet.Windows); err != nil { // they bind the commit's own rollouts
+		return err
+	}
 	cohorts, err := p.cfg.Catalog.Cohorts(ctx, p.newest)
 	if err != nil {
 		return err
@@ -69,6 +73,10 @@ func (p *Publisher) plan(ctx context.Context, in draft.Input) (*draft.Plan, erro
 	if err != nil {
 		return nil, err
 	}
+	if in.Windows, err = p.windowsWith(ctx, in.Fleet); err != nil {
+		return nil, err
+	}
+	in.Now = time.Now()
 	// A crash may have left some of this release's own rollouts.
 	in.Past = slices.DeleteFunc(past, func(r *history.Rollout) bool { return r.Spec.Release == in.Seed })
 	in.State = storedState{ctx: ctx, cfg: &p.cfg, bundles: p.cfg.Catalog.BundlesReader(ctx)}

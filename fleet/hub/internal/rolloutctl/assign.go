@@ -12,14 +12,17 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
+// advancer is History.Advance or History.Queue.
+type advancer func(*sites.Seat, *history.Rollout, history.Assignment, time.Time) (history.Assignment, bool)
+
 // assign gives sites the rollout's release.
-func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []string) error {
+func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []string, advance advancer) error {
 	if len(names) == 0 {
 		return nil
 	}
 	approved := c.history.Approved()
 	assigned, err := c.write(ctx, r, names, func(s *sites.Seat) (history.Assignment, bool, error) {
-		a, ok := c.history.Advance(s, r, approved, time.Now())
+		a, ok := advance(s, r, approved, time.Now())
 		return a, ok, nil
 	})
 	if err != nil {
@@ -33,7 +36,7 @@ func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []str
 	return nil
 }
 
-// revertUnaccepted takes a halted rollout back from the sites that have not accepted it. Resuming assigns it again.
+// revertUnaccepted takes a stopped rollout back from the sites that have not accepted it. Resuming assigns it again.
 func (c *Controller) revertUnaccepted(ctx context.Context, r *history.Rollout, names []string) error {
 	if len(names) == 0 || r.Previous != "" && !c.cfg.Catalog.Has(r.Previous) {
 		return nil

@@ -41,7 +41,8 @@ type Config struct {
 	Store   *rolloutstore.Store
 	Catalog *catalog.Catalog
 	Desired *desired.Writer
-	// Unassigned is called with sites that have no assignment although a release is approved.
+	// Unassigned is called with sites that have no assignment although a release is approved, and with sites
+	// whose edits may be due now. No name means all.
 	Unassigned func(sites ...string)
 	Audit      auth.Recorder
 	Log        *slog.Logger
@@ -60,10 +61,12 @@ type Controller struct {
 	mu                    sync.Mutex
 	history               *history.History
 	reconciles, decisions Timing
+	askedEarly            bool // History was called before the first load; mu guards it for every goroutine
 
 	// Only Run's goroutine uses these.
-	sites   history.Sites
-	written map[string]writtenStatus // by rollout
+	sites    history.Sites
+	written  map[string]writtenStatus // by rollout
+	inWindow map[string]bool          // see history.Sites.InWindow
 }
 
 // Timing sums up the durations of an operation.
@@ -80,7 +83,7 @@ func (t *Timing) add(d time.Duration) {
 
 // New returns a controller.
 func New(cfg Config) *Controller {
-	return &Controller{cfg: cfg, wakes: make(chan struct{}, 1), dirty: map[string]bool{}, history: &history.History{}}
+	return &Controller{cfg: cfg, wakes: make(chan struct{}, 1), dirty: map[string]bool{}, history: &history.History{Loading: true}}
 }
 
 // Touch asks for sites to be read again.
@@ -113,6 +116,7 @@ func (c *Controller) Wake() {
 func (c *Controller) History() *history.History {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.askedEarly = c.askedEarly || c.history.Loading
 	return c.history.Clone()
 }
 
@@ -122,7 +126,7 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 	defer c.mu.Unlock()
 	for _, r := range c.history.Active {
 		if s := &r.Status; r.Spec.Release == release {
-			left := s.Totals.Waiting + s.Totals.Changing
+			left := history.Unsettled(s.Totals)
 			if s.State.Final() { // only then are the unaffected sites assigned the release
 				left += s.Unaffected.Waiting + s.Unaffected.Changing
 			}
@@ -152,7 +156,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.update(func() { c.history = &history.History{} }) // another replica may have approved more in the meantime
+	c.update(func() { c.history = &history.History{Loading: true} }) // another replica may have approved more in the meantime
 	if err := c.loadCatalog(ctx); err != nil {
 		return err
 	}
@@ -165,6 +169,11 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 			}
 		},
 		DeleteFunc: func(any) { c.Reload() },
+	}); err != nil {
+		return err
+	}
+	if _, err := factory.ForResource(rolloutstore.WindowResource).Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc: func(any) { c.Reload() }, UpdateFunc: func(_, _ any) { c.Reload() }, DeleteFunc: func(any) { c.Reload() },
 	}); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -41,20 +42,14 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 	var errs []error
 	for i := range c.history.Active {
 		at, err := c.step(ctx, i)
-		next, errs = earlier(next, at), append(errs, err)
+		next, errs = history.Earlier(next, at), append(errs, err)
 	}
+	errs = append(errs, c.writeTerms(ctx))
+	c.reassignInWindow()
 	if names := c.sites.TakeUnassigned(c.history); len(names) > 0 {
 		c.cfg.Unassigned(names...)
 	}
 	return next, errors.Join(errs...)
-}
-
-// earlier returns the earlier of two times, where zero means never.
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }
 
 // load reads all rollouts and sites, and tidies up the rollouts of older releases. Tidying that fails is left for the
@@ -68,14 +63,26 @@ func (c *Controller) load(ctx context.Context) error {
 	if len(rollouts) > 0 {
 		legacy = c.cfg.Catalog.Before(rollouts[len(rollouts)-1].Number)
 	}
+	windows, err := c.cfg.Store.Windows(ctx) // after the rollouts, which are created after their commit's windows
+	if err != nil {
+		return err
+	}
 	h := history.New(rollouts, legacy)
+	h.Windows = schedule.NewSet(windows)
 	for _, r := range h.Active {
 		if err := c.cfg.Store.LoadMembers(ctx, r); err != nil {
 			return err
 		}
 	}
 	superseded := h.Supersede(time.Now())
-	c.update(func() { c.history = h })
+	deferred := false // Reassign may have put off edits that it would now apply
+	c.update(func() {
+		deferred = c.askedEarly || c.history.Windows != nil && !c.history.Windows.Same(h.Windows)
+		c.history, c.askedEarly = h, false
+	})
+	if deferred {
+		c.cfg.Unassigned()
+	}
 	c.written = map[string]writtenStatus{}
 	for _, r := range superseded {
 		if err := c.cfg.Store.WriteStatus(ctx, r.Name, r.APIStatus()); err != nil && ctx.Err() == nil {
@@ -115,6 +122,9 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	if err != nil || stored == nil { // a deletion triggers a reload
 		return next, err
 	}
+	if stored.Spec.Override != r.Spec.Override {
+		c.cfg.Audit("rollout.override", stored.SteeredBy, "rollout", r.Name, "override", stored.Spec.Override, "reason", stored.Spec.Reason)
+	}
 	retargeted := false
 	c.update(func() { retargeted = c.history.Steer(r, stored) })
 	if retargeted {
@@ -145,7 +155,12 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	if step.More {
 		c.Wake()
 	}
-	return earlier(step.Next, postponedUntil), errors.Join(c.revertUnaccepted(ctx, r, step.Revert), c.assign(ctx, r, step.Assign))
+	err = errors.Join(c.revertUnaccepted(ctx, r, step.Revert),
+		c.assign(ctx, r, step.Assign, c.history.Advance), c.assign(ctx, r, step.Queue, c.history.Queue))
+	if step.Hold { // the terms of sites that have not activated the release are stale now
+		err = errors.Join(err, c.observe(ctx, nil))
+	}
+	return history.Earlier(step.Next, postponedUntil), err
 }
 
 // minStatusInterval separates two status writes that are not state transitions.

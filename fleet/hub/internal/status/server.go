@@ -73,6 +73,7 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 	}
 	st.Total, st.Sessions = len(all), st.Sites[api.PhaseConnected]
 	st.Releases, st.Troubles, st.Targeted = sites.ProgressOf(all), s.problems(visible), targeted(all, st.Newest)
+	countWaits(st, all)
 	return st, nil
 }
 
@@ -95,6 +96,7 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	}
 	all, _ := s.Sites.AllRemembered()
 	st.Apps, st.Targeted = byApp(apps), targeted(all, st.Newest)
+	countWaits(st, all)
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	return st, nil
 }

@@ -174,7 +174,7 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 	out := dashboard.Rollout{
 		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
 		Totals: countsView(st.Totals),
-		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By,
+		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Override: r.Spec.Override,
 		Previous: st.Previous, Since: r.CreationTimestamp.UTC(), Real: r.Labels[history.LabelRelease] != "",
 	}
 	if out.State == "" {
@@ -203,7 +203,10 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 }
 
 func countsView(c api.SiteCounts) dashboard.Counts {
-	return dashboard.Counts{Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed, Unreachable: c.Unreachable}
+	return dashboard.Counts{
+		Sites: c.Sites, Waiting: c.Waiting, Changing: c.Changing, Healthy: c.Healthy, RolledBack: c.RolledBack, Failed: c.Failed,
+		Unreachable: c.Unreachable, Staging: c.Staging, Staged: c.Staged, Postponed: c.Postponed,
+	}
 }
 
 // waveName names an unnamed wave by the sites that it takes.

@@ -36,7 +36,7 @@ func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail,
 		Desired: st.Desired, Current: st.Current, Generation: st.Generation, DesiredGen: st.DesiredGeneration,
 		Message: st.Message, Kubernetes: st.Kubernetes, Agent: st.Agent,
 		Node: st.Node, Servers: st.Servers, Pin: o.Spec.Pin, Suspend: o.Spec.Suspend, Variables: variablesOf(o), Apps: siteApps(reported, desired),
-		Uplink: st.Uplink, Reach: true,
+		Uplink: st.Uplink, Reach: true, Hold: holdView(st.Hold), Windows: windowsView(desired),
 	}
 	for i := range st.Nodes {
 		d.Nodes = append(d.Nodes, nodeView(&st.Nodes[i]))
@@ -78,6 +78,7 @@ func siteApps(reported []wire.AppStatus, desired *wire.Desired) []dashboard.Site
 		since := a.Since
 		out = append(out, dashboard.SiteApp{
 			Name: a.Name, State: string(a.State), Text: a.Text, Wanted: string(a.Wanted), Actual: string(a.Bundle), Desired: string(bundles[a.Name]), Objects: a.Objects, Since: &since,
+			Stage: stageView(a), Running: string(a.Wait.Running),
 		})
 		delete(bundles, a.Name)
 	}

@@ -157,7 +157,7 @@ func siteView(o *api.Site) dashboard.Site {
 		Generation: st.Generation, DesiredGeneration: st.DesiredGeneration,
 		Apps: st.Apps.Total, AppsReady: st.Apps.Ready, AppsFailed: st.Apps.Failed - st.Apps.RolledBack, RolledBack: st.Apps.RolledBack > 0,
 		Message: st.Message, Pinned: o.Spec.Pin != "", Suspended: o.Spec.Suspend,
-		Boxes: len(st.Nodes), BoxesDown: len(st.Nodes) - st.ReadyNodes(), Uplink: st.Uplink,
+		Boxes: len(st.Nodes), BoxesDown: len(st.Nodes) - st.ReadyNodes(), Uplink: st.Uplink, Hold: holdView(st.Hold),
 	}
 	if st.Since != nil {
 		s.Since = st.Since.Time

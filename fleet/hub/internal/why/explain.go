@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -23,7 +22,8 @@ type facts struct {
 	object     *api.Site
 	reported   []wire.AppStatus
 	newest     *api.Release // nil if it could not be read
-	untargeted string       // why the site does not get the app in question; empty if it does
+	now        time.Time
+	untargeted string // why the site does not get the app in question; empty if it does
 }
 
 // has reports whether the site is assigned an app or still runs it.
@@ -70,6 +70,7 @@ func (f *facts) explain(app string) hubapi.Why {
 		}
 		break
 	}
+	out.Why += f.hold()
 	return out
 }
 
@@ -96,6 +97,8 @@ func (a *answer) otherFailures() (text string) {
 // describe says how an app that is not healthy is doing.
 func (a *answer) describe(st *wire.AppStatus) string {
 	switch {
+	case st.Wait.Reason != "" && st.State != wire.StateFailed && a.assigned(st.Name) != "":
+		return a.describeWait(st)
 	case a.assigned(st.Name) == "":
 		return because(st.Name+" is to go, and is still there", st.Text)
 	case st.Text != "":
@@ -128,7 +131,7 @@ func (a *answer) verdict() rollout.Verdict {
 		return rollout.Changing
 	}
 	v := a.verdictOf(a.app)
-	if v == rollout.Healthy && a.site.Accepted != a.site.Generation {
+	if v == rollout.Healthy && (!history.Accepted(a.site) || history.Ahead(a.site)) {
 		return rollout.Changing
 	}
 	return v
@@ -216,22 +219,16 @@ func (a *answer) whyUnassigned() string {
 		}
 		return same
 	}
-	message := r.APIStatus().Message
 	switch {
 	case r.Policy.Undo:
-		return fmt.Sprintf("%s is undone, and the site is about to be assigned %s", r.Name, a.target())
-	case state == rollout.Halted || state == rollout.Held:
-		if strings.HasPrefix(message, "halted") || strings.HasPrefix(message, "held") {
-			return r.Name + " is " + message
-		}
-		return r.Name + ": " + message
-	case r.Policy.Hold: // held after it was done
-		return because(fmt.Sprintf("%s is held by %s", r.Name, cmp.Or(r.SteeredBy, "the hub")), r.Spec.Reason)
+		return cmp.Or(a.closedWindow(), fmt.Sprintf("%s is undone, and the site is about to be assigned %s", r.Name, a.target()))
+	case state == rollout.Halted || state == rollout.Held || r.Policy.Hold:
+		return a.stopped()
 	}
 	turn := a.turn()
 	switch away := a.away(); {
 	case away == "":
-		return cmp.Or(turn, "the site waits for its turn"+atOnce(r))
+		return cmp.Or(turn, a.closedWindow(), "the site waits for its turn"+atOnce(r))
 	case turn != "":
 		return away + "; " + turn
 	default:

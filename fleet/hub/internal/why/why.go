@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
@@ -84,7 +85,7 @@ func (s *Service) read(ctx context.Context, name string) (*facts, error) {
 }
 
 func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.AppStatus) (*facts, error) {
-	f := &facts{object: site, reported: reported, history: s.History()}
+	f := &facts{object: site, reported: reported, history: s.History(), now: time.Now()}
 	if err := s.Sites.EachSeat(ctx, map[string]bool{site.Name: true}, func(state *sites.Seat) { f.site = state }); err != nil {
 		return nil, err
 	}

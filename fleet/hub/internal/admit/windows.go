@@ -1,0 +1,86 @@
+package admit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// validateWindow checks what the schema cannot, and keeps users from changing a window that the repository declares.
+func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes) error {
+	if a.GetUserInfo().GetName() == user.APIServerUser { // the push has checked it
+		return nil
+	}
+	forbidden := func(err error) error {
+		return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(), err)
+	}
+	for _, object := range []runtime.Object{a.GetOldObject(), a.GetObject()} {
+		if o, ok := object.(*unstructured.Unstructured); ok && o.GetLabels()[api.LabelDeclared] != "" {
+			return forbidden(fmt.Errorf("the repository declares it: change it in %s and push", repo.FleetFile))
+		}
+	}
+	o, ok := a.GetObject().(*unstructured.Unstructured)
+	if !ok { // a deletion
+		return nil
+	}
+	var w api.Window
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &w); err != nil {
+		return apierrors.NewBadRequest(err.Error())
+	}
+	spec := field.NewPath("spec")
+	errs := metavalidation.ValidateLabelSelector(w.Spec.Selector, metavalidation.LabelSelectorValidationOptions{}, spec.Child("selector"))
+	if problem, try := repo.CheckWindow(&w); problem != "" {
+		errs = append(errs, field.Invalid(spec, field.OmitValueType{}, problem+"; "+try))
+	}
+	if len(errs) > 0 {
+		return apierrors.NewInvalid(a.GetKind().GroupKind(), w.Name, errs)
+	}
+	if a.GetOperation() != admission.Create {
+		return nil
+	}
+	all, err := p.Rollouts.Windows(ctx)
+	if err == nil && len(all) >= wire.MaxWindows {
+		return forbidden(fmt.Errorf("a fleet has at most %d windows and freezes: delete those that have ended, or let one select several sites", wire.MaxWindows))
+	}
+	return err
+}
+
+// mayOverride lets only an administrator of the whole fleet set a rollout's override, and only with a reason. Whoever
+// may steer the rollout may clear it.
+func (p *Plugin) mayOverride(a admission.Attributes) error {
+	overrides := func(object runtime.Object) (set bool, reason string) {
+		if o, ok := object.(*unstructured.Unstructured); ok {
+			set, _, _ = unstructured.NestedBool(o.Object, "spec", "override") // the schema has checked the types
+			reason, _, _ = unstructured.NestedString(o.Object, "spec", "reason")
+		}
+		return set, reason
+	}
+	was, _ := overrides(a.GetOldObject())
+	set, reason := overrides(a.GetObject())
+	var err error
+	switch who := a.GetUserInfo(); {
+	case was || !set || who.GetName() == user.APIServerUser:
+		return nil
+	case !p.Gate.Scope(who).Everywhere(access.Administer):
+		err = errors.New("overriding windows and freezes takes the admin role for all sites: ask an administrator to run `atoll fleet rollout override`")
+	case strings.TrimSpace(reason) == "":
+		err = errors.New("overriding windows and freezes needs a reason for the audit log: set spec.reason in the same change")
+	default:
+		return nil
+	}
+	return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(), err)
+}

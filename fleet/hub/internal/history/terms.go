@@ -1,0 +1,228 @@
+package history
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// An assignment says what a site stages, and its terms say when the site may activate that. The terms are the site's
+// schedule and a gate for each app that the hub holds back or hurries. A gate lasts until the site has activated the app.
+
+// Stages reports whether a site keeps to terms. For an older site the hub keeps to the schedule, by not assigning.
+func Stages(s *sites.Seat) bool { return s.Capability >= wire.CapabilityStaging }
+
+// Accepted reports whether a site has its current apps. It may still lack a later change of its terms.
+func Accepted(s *sites.Seat) bool { return s.Accepted >= cmp.Or(s.AppsGeneration, s.Generation) }
+
+// ScheduleOf returns a site's windows and freezes, or nil.
+func (h *History) ScheduleOf(s *sites.Seat) *schedule.Site {
+	return h.Windows.For(s.Labels, s.TimeZone)
+}
+
+// Terms returns the terms that a site's current assignment should have. The controller stores them if they differ.
+func (h *History) Terms(s *sites.Seat) sites.Terms {
+	if !Stages(s) || Ahead(s) {
+		// A new generation would make a downgraded site activate what it had only staged, and take a site that is
+		// ahead back to the hub's backup.
+		return s.Terms
+	}
+	return h.currentTerms(s)
+}
+
+func (h *History) currentTerms(s *sites.Seat) sites.Terms {
+	var t sites.Terms
+	if site := h.ScheduleOf(s); site != nil {
+		t.Schedule = site.Wire
+	}
+	for app, gate := range s.Terms.Gates {
+		if gate, keep := h.review(s, app, gate); keep {
+			setGate(&t, app, gate)
+		}
+	}
+	for _, app := range h.stoppedBeforeActivation(s) {
+		if _, ok := t.Gates[app]; !ok {
+			setGate(&t, app, sites.Gate{Activation: wire.ActivateWithheld, Running: stateOf(s, app).Bundle})
+		}
+	}
+	return t
+}
+
+func setGate(t *sites.Terms, app string, gate sites.Gate) {
+	if t.Gates == nil {
+		t.Gates = map[string]sites.Gate{}
+	}
+	t.Gates[app] = gate
+}
+
+// review brings one gate up to date with the rollouts and the site's reports.
+func (h *History) review(s *sites.Seat, app string, gate sites.Gate) (_ sites.Gate, keep bool) {
+	st := stateOf(s, app)
+	// An upgrade of the cluster asks again before each node, so it needs its mark until it has finished.
+	if activated(s, app) && (gate.Activation != wire.ActivateNow || st.State != wire.StateProgressing) {
+		return gate, false
+	}
+	if gate.Back {
+		// A site that never activated the stopped release and runs an even older one moves forward, so it waits.
+		if st.Bundle != gate.Running || !older(s.Current, s.ReleaseOf(app)) {
+			gate.Activation = wire.ActivateNow
+		}
+		return gate, true
+	}
+	r := rolloutFor(h.Active, h.Newest(), app)
+	switch assigned := r != nil && r.AsKnownTo(s).AssignedIn(AssignmentOf(s)); {
+	case !Eligible(s):
+		gate.Activation = wire.ActivateWithheld
+	case assigned && !r.Policy.Stopped():
+		if gate.Activation != wire.ActivateNow || !r.Spec.Override {
+			gate.Activation = wire.ActivateQueued
+		}
+	case assigned && r.Policy.Undo, isApproved(h.Rollouts, s.ReleaseOf(app), app):
+		return gate, false // no rollout gives the site a turn any more, so its own window decides
+	default:
+		gate.Activation = wire.ActivateWithheld
+	}
+	return gate, true
+}
+
+// stoppedBeforeActivation lists the apps that a site has from a held or halted rollout and has not activated. The edit of
+// a site is a user's own decision, and goes ahead.
+func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
+	for _, r := range h.Active {
+		if !r.Policy.Hold || r.Policy.Undo || s.Edited || s.Pin != "" {
+			continue
+		}
+		for app := range r.Changed {
+			// The site may have the content under the name of an earlier release, whose rollout was not stopped itself.
+			if from := rolloutFor(h.Rollouts, s.ReleaseOf(app), app); from != nil && !from.approves() && !activated(s, app) {
+				apps = append(apps, app)
+			}
+		}
+	}
+	return apps
+}
+
+// Unreleased lists the apps that a site is assigned and will not activate unless a new rollout lets it. past is as
+// Arrange returns it.
+func Unreleased(s *sites.Seat, past []*Rollout) (apps []string) {
+	for app, gate := range s.Terms.Gates {
+		if !gate.Back && !activated(s, app) && !isApproved(past, s.ReleaseOf(app), app) {
+			apps = append(apps, app)
+		}
+	}
+	slices.Sort(apps)
+	return apps
+}
+
+// rolloutFor returns the rollout of a release that covers an app, or nil.
+func rolloutFor(rollouts []*Rollout, release, app string) *Rollout {
+	for _, r := range rollouts {
+		if r.Spec.Release == release && r.Covers(app) {
+			return r
+		}
+	}
+	return nil
+}
+
+func isApproved(rollouts []*Rollout, release, app string) bool {
+	r := rolloutFor(rollouts, release, app)
+	return r != nil && r.approves()
+}
+
+func (r *Rollout) approves() bool { return r.Status.State == rollout.Done && !r.Policy.Stopped() }
+
+// older reports whether release a came before b. No release comes before all.
+func older(a, b string) bool {
+	x, _ := ReleaseNumber(a)
+	y, _ := ReleaseNumber(b)
+	return x < y
+}
+
+// stateOf returns a site's report on an app, or the zero value.
+func stateOf(s *sites.Seat, app string) sites.AppState {
+	if i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == app }); i >= 0 {
+		return s.States[i]
+	}
+	return sites.AppState{}
+}
+
+// activated reports whether a site has begun to apply, or to remove, an app as it is assigned.
+func activated(s *sites.Seat, app string) bool {
+	if !Accepted(s) {
+		return false
+	}
+	st := stateOf(s, app)
+	i := slices.IndexFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == app })
+	return s.Unfit[app] != "" || st.Wait == "" && (i < 0 || st.Wanted == s.Apps[i].Bundle)
+}
+
+// termsFor returns the terms with which r assigns its apps to a site. With queue, the site only stages them.
+func (h *History) termsFor(s *sites.Seat, r *Rollout, queue bool) *sites.Terms {
+	if !Stages(s) {
+		return &sites.Terms{}
+	}
+	t := h.currentTerms(s)
+	maps.DeleteFunc(t.Gates, func(app string, _ sites.Gate) bool { return r.Covers(app) })
+	if !queue && (!r.Policy.Undo && !r.Spec.Override || t.Schedule == nil && s.Hold == nil) {
+		return &t
+	}
+	for _, app := range r.appsAt(s) {
+		gate := sites.Gate{Activation: wire.ActivateNow, Running: stateOf(s, app).Bundle}
+		earlier, gated := s.Terms.Gates[app]
+		switch {
+		case queue:
+			gate.Activation = wire.ActivateQueued
+		case r.Spec.Override:
+			gate.Back = r.Policy.Undo
+		case !older(r.TargetOf(app), s.ReleaseOf(app)) && !earlier.Back:
+			continue // the undo takes this site forward
+		case (gated || stateOf(s, app).Wait != "") && older(s.Current, r.TargetOf(app)):
+			gate.Back, gate.Activation = true, wire.ActivateInWindow // until review sees that the site has moved
+		default:
+			gate.Back = true
+		}
+		setGate(&t, app, gate)
+	}
+	return &t
+}
+
+// appsAt lists the apps that the rollout may change at a site. It may hold duplicates.
+func (r *Rollout) appsAt(s *sites.Seat) []string {
+	apps := slices.AppendSeq(slices.Collect(maps.Keys(r.Changed)), maps.Keys(s.Terms.Gates))
+	if r.Policy.Undo && r.Spec.Undo != r.Previous { // the releases in between changed further apps
+		for _, a := range s.Apps {
+			apps = append(apps, a.App)
+		}
+	}
+	return slices.DeleteFunc(apps, func(app string) bool { return !r.Covers(app) })
+}
+
+// scheduledByHub returns the schedule of a site that cannot keep to it itself, or nil. A site that runs nothing has
+// nothing to disturb.
+func (h *History) scheduledByHub(s *sites.Seat) *schedule.Site {
+	if Stages(s) || len(s.States) == 0 {
+		return nil
+	}
+	return h.ScheduleOf(s)
+}
+
+// outsideWindow reports whether the hub must not assign anything to an older site now. One that is offline would apply
+// the assignment whenever it returns.
+func (h *History) outsideWindow(s *sites.Seat, now time.Time) bool {
+	site := h.scheduledByHub(s)
+	return site != nil && (s.Phase != api.PhaseConnected || !site.Open(now))
+}
+
+// skipsWindows reports whether r goes ahead at an older site whatever its schedule says.
+func (r *Rollout) skipsWindows(s *sites.Seat) bool {
+	return r.Spec.Override || r.Policy.Undo && slices.ContainsFunc(append(r.appsAt(s), ""), func(app string) bool {
+		return r.Covers(app) && older(r.TargetOf(app), s.ReleaseOf(app))
+	})
+}

@@ -1,0 +1,81 @@
+package release
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// windowsWith returns the fleet's windows as they are once a commit is released.
+func (p *Publisher) windowsWith(ctx context.Context, fleet *repo.Fleet) (*schedule.Set, error) {
+	stored, err := p.cfg.Rollouts.Windows(ctx)
+	stored = slices.DeleteFunc(stored, func(w api.Window) bool { return isDeclared(&w) || findWindow(fleet.Windows, w.Name) != nil })
+	return schedule.NewSet(append(stored, fleet.Windows...)), err
+}
+
+// checkWindows refuses declared windows that clash with those created in the API, and lists the changes to out.
+func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.Writer) error {
+	stored, err := p.cfg.Rollouts.Windows(ctx)
+	if err != nil {
+		return err
+	}
+	total := len(fleet.Windows)
+	for i := range stored {
+		switch w := &stored[i]; {
+		case !isDeclared(w) && findWindow(fleet.Windows, w.Name) != nil:
+			return remedy.Wrap(fmt.Errorf("%s declares %s, and the hub's API has a Window of that name", repo.FleetFile, w.Name),
+				"choose another name, push, and then: kubectl delete window %s", w.Name)
+		case !isDeclared(w):
+			total++
+		case findWindow(fleet.Windows, w.Name) == nil:
+			fmt.Fprintf(out, "%s %s is removed, at once\n", w.Spec.Kind, w.Name)
+		}
+	}
+	if total > wire.MaxWindows {
+		return remedy.Wrap(fmt.Errorf("the fleet would have %d windows and freezes, more than %d", total, wire.MaxWindows),
+			"remove those that have ended: atoll fleet window list")
+	}
+	for i := range fleet.Windows {
+		w := &fleet.Windows[i]
+		switch old := findWindow(stored, w.Name); {
+		case old == nil:
+			fmt.Fprintf(out, "%s %s is added, at once\n", w.Spec.Kind, w.Name)
+		case !objects.SameJSON(old.Spec, w.Spec):
+			fmt.Fprintf(out, "%s %s is changed, at once\n", w.Spec.Kind, w.Name)
+		}
+		if !p.selectsSite(w, fleet) {
+			fmt.Fprintf(out, "warning: %s %s selects no site\n", w.Spec.Kind, w.Name)
+		}
+	}
+	return nil
+}
+
+func (p *Publisher) selectsSite(w *api.Window, fleet *repo.Fleet) bool {
+	selector, err := metav1.LabelSelectorAsSelector(w.Spec.Selector)
+	if w.Spec.Selector == nil || err != nil {
+		return err == nil
+	}
+	all, _ := p.cfg.Sites.AllRemembered()
+	return slices.ContainsFunc(fleet.Sites, func(s *repo.Site) bool { return selector.Matches(labels.Set(s.Labels)) }) ||
+		slices.ContainsFunc(all, func(s *api.Site) bool { return selector.Matches(labels.Set(s.Labels)) && fleet.Site(s.Name) == nil })
+}
+
+func isDeclared(w *api.Window) bool { return w.Labels[api.LabelDeclared] != "" }
+
+func findWindow(windows []api.Window, name string) *api.Window {
+	if i := slices.IndexFunc(windows, func(w api.Window) bool { return w.Name == name }); i >= 0 {
+		return &windows[i]
+	}
+	return nil
+}

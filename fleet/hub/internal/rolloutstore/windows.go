@@ -1,0 +1,80 @@
+package rolloutstore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+)
+
+// WindowResource is the resource of Window objects.
+var WindowResource = api.GroupVersion.WithResource("windows")
+
+// Windows returns all windows and freezes, including those that the repository declares.
+func (s *Store) Windows(ctx context.Context) ([]api.Window, error) {
+	list, err := s.Objects.Resource(WindowResource).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read the windows: %w", err)
+	}
+	windows := make([]api.Window, len(list.Items))
+	for i := range list.Items {
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &windows[i]); err != nil {
+			return nil, fmt.Errorf("read window %s: %w", list.Items[i].GetName(), err)
+		}
+	}
+	return windows, nil
+}
+
+// DeclareWindows makes the declared Window objects equal to the repository's. It can be repeated after a crash.
+func (s *Store) DeclareWindows(ctx context.Context, declared []api.Window) error {
+	stored, err := s.Windows(ctx)
+	if err != nil {
+		return err
+	}
+	// Freezes come first and deletions last, so that a site is not left open between two steps.
+	for _, kind := range []string{api.KindFreeze, api.KindWindow} {
+		for i := range declared {
+			if w := &declared[i]; w.Spec.Kind == kind {
+				if err := s.writeWindow(ctx, w, stored); err != nil {
+					return fmt.Errorf("write window %s: %w", w.Name, err)
+				}
+			}
+		}
+	}
+	for i := range stored {
+		name := stored[i].Name
+		if stored[i].Labels[api.LabelDeclared] == "" || slices.ContainsFunc(declared, func(w api.Window) bool { return w.Name == name }) {
+			continue
+		}
+		if err := s.Objects.Resource(WindowResource).Delete(ctx, name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("delete window %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (s *Store) writeWindow(ctx context.Context, declared *api.Window, stored []api.Window) error {
+	w := declared.DeepCopy()
+	w.TypeMeta = metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Window"}
+	w.Labels = map[string]string{api.LabelDeclared: "true"}
+	i := slices.IndexFunc(stored, func(o api.Window) bool { return o.Name == w.Name })
+	if i < 0 {
+		return s.Objects.Create(ctx, WindowResource, w)
+	}
+	if stored[i].Labels[api.LabelDeclared] != "" && objects.SameJSON(stored[i].Spec, w.Spec) {
+		return nil
+	}
+	w.ResourceVersion = stored[i].ResourceVersion
+	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(w)
+	if err != nil {
+		return err
+	}
+	_, err = s.Objects.Resource(WindowResource).Update(ctx, objects.New(w.APIVersion, w.Kind, w.Name, fields), metav1.UpdateOptions{FieldManager: objects.FieldManager})
+	return err
+}
