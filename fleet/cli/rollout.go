@@ -29,10 +29,10 @@ func fleetRollout(s Streams) *cli.Command {
 		Usage: "inspect, hold, resume, promote and undo rollouts",
 		Subcommands: []*cli.Command{
 			rolloutList(s), rolloutShow(s),
-			rolloutSteer(s, "hold", "stop assigning the release to more sites; sites that have it keep applying it", func(*api.Rollout, string) (hubapi.Steering, string, error) {
+			rolloutSteer(s, "hold", "keep the release from all sites that have not activated it yet", func(*api.Rollout, *cli.Context) (hubapi.Steering, string, error) {
 				return hubapi.Steering{Hold: new(true)}, "held", nil
 			}),
-			rolloutSteer(s, "resume", "continue a held, halted or undone rollout; earlier failures no longer count", func(r *api.Rollout, _ string) (hubapi.Steering, string, error) {
+			rolloutSteer(s, "resume", "continue a held, halted or undone rollout; earlier failures no longer count", func(r *api.Rollout, _ *cli.Context) (hubapi.Steering, string, error) {
 				if r.Status.State == api.RolloutUndone {
 					return hubapi.Steering{Hold: new(false), Undo: new("")}, "resumed", nil
 				}
@@ -41,7 +41,7 @@ func fleetRollout(s Streams) *cli.Command {
 				}
 				return hubapi.Steering{Hold: new(false)}, "resumed", nil
 			}),
-			rolloutSteer(s, "promote", "pass the current wave without waiting for its sites, bake time or approval", func(r *api.Rollout, _ string) (hubapi.Steering, string, error) {
+			rolloutSteer(s, "promote", "pass the current wave without waiting for its sites, bake time or approval", func(r *api.Rollout, _ *cli.Context) (hubapi.Steering, string, error) {
 				if slices.Contains([]string{api.RolloutDone, api.RolloutSuperseded, api.RolloutUndone}, r.Status.State) {
 					return hubapi.Steering{}, "", fmt.Errorf("%s has no wave to promote: it is %s", r.Name, r.Status.State)
 				}
@@ -51,7 +51,10 @@ func fleetRollout(s Streams) *cli.Command {
 				}
 				return hubapi.Steering{Promote: new(r.Status.Wave + 1)}, said, nil
 			}),
-			rolloutSteer(s, "undo", "roll all sites back to the previous release at once", undoOf, &cli.StringFlag{Name: "to", Usage: "release to roll back to; the previously approved release if omitted"}),
+			rolloutSteer(s, "undo", "roll all sites back to the previous release at once", func(r *api.Rollout, c *cli.Context) (hubapi.Steering, string, error) {
+				return undoOf(r, c.String("to"))
+			}, &cli.StringFlag{Name: "to", Usage: "release to roll back to; the previously approved release if omitted"}),
+			rolloutOverride(s),
 		},
 	}
 }
@@ -136,6 +139,9 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		}
 		fmt.Fprintln(w)
 	}
+	if r.Spec.Override {
+		fmt.Fprintln(w, "it overrides windows, freezes and sites' holds")
+	}
 	if st.HaltAt > 0 {
 		fmt.Fprintf(w, "%s; it halts at %d\n", prose.Count(st.Failures, "failure"), st.HaltAt)
 	}
@@ -144,9 +150,10 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	}
 	fmt.Fprintln(w)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "WAVE\tSITES\tWAITING\tCHANGING\tHEALTHY\tROLLED BACK\tFAILED\tUNREACHABLE\tNOTE")
+	fmt.Fprintln(tw, "WAVE\tSITES\tWAITING\tSTAGING\tSTAGED\tCHANGING\tHEALTHY\tROLLED BACK\tFAILED\tUNREACHABLE\tPOSTPONED\tNOTE")
 	row := func(name string, n api.SiteCounts, note string) {
-		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", name, n.Sites, n.Waiting, n.Changing, n.Healthy, n.RolledBack, n.Failed, n.Unreachable, note)
+		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", name, n.Sites, n.Waiting, n.Staging, n.Staged, n.Changing, n.Healthy,
+			n.RolledBack, n.Failed, n.Unreachable, n.Postponed, note)
 	}
 	for i, wave := range st.Waves {
 		row(cmp.Or(wave.Name, fmt.Sprint(i+1)), wave.SiteCounts, waveNote(wave))
@@ -171,7 +178,7 @@ func waveNote(w api.WaveStatus) string {
 }
 
 // rolloutSteer is a command that patches a rollout's spec, as kubectl patch could.
-func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to string) (hubapi.Steering, string, error), more ...cli.Flag) *cli.Command {
+func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.Context) (hubapi.Steering, string, error), more ...cli.Flag) *cli.Command {
 	return &cli.Command{
 		Name:      verb,
 		Usage:     usage,
@@ -192,7 +199,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(r *api.Rollout, to 
 			if err != nil {
 				return err
 			}
-			spec, said, err := change(r, c.String("to"))
+			spec, said, err := change(r, c)
 			if err != nil {
 				return err
 			}

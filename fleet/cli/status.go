@@ -75,6 +75,7 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 	if st.Newest != "" {
 		fmt.Fprintf(w, "newest release %s\n", progressLine(st))
 	}
+	printWaits(w, st)
 	for _, r := range unfinished(st) {
 		fmt.Fprintln(w, rolloutLine(r))
 	}
