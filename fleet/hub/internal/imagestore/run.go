@@ -45,6 +45,7 @@ func (s *Store) RunCleaner(ctx context.Context, ready func()) error {
 		s.cfg.Log.Warn("the hub cannot store images", "err", err, "try", remedy.Of(err))
 	}
 	for wait := time.Duration(0); sleep(ctx, wait); wait = cleanEvery {
+		s.leases.expire(time.Now().Add(-Grace)) // for replicas that never collect; too old to matter to a running collection
 		if err := s.RemoveAbandoned(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("abandoned uploads were not removed", "err", err)
 		}
