@@ -12,9 +12,13 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// maxReserve bounds the tenth of a file system that images leave free. The hub's databases share that file system, and
-// must go on working when images have filled the rest.
-const maxReserve = 2 << 30
+// Images leave a tenth of the file system free, within these bounds. The hub's databases share that file system, and
+// must go on working when images have filled the rest. The datastore stops taking writes below 64 MiB, and resumes
+// at 128 MiB.
+const (
+	minReserve = 256 << 20
+	maxReserve = 2 << 30
+)
 
 func (s *Store) spoolDir() string { return filepath.Join(s.cfg.Dir, "uploads") }
 
@@ -83,7 +87,7 @@ func diskSpace(dir string) (free, reserve int64, err error) {
 		return 0, 0, fmt.Errorf("measure the free space in %s: %w", dir, err)
 	}
 	block := uint64(stat.Bsize)
-	return int64(stat.Bavail * block), int64(min(stat.Blocks*block/10, maxReserve)), nil
+	return int64(stat.Bavail * block), int64(min(max(stat.Blocks*block/10, minReserve), maxReserve)), nil
 }
 
 // discard removes the file unless the backend has moved it. RemoveAbandoned takes a file that cannot be removed now.
