@@ -14,7 +14,7 @@ import (
 // Routes registers /v2/ and /v1/images. toLeader must send requests to the replica that collects, whose leases protect
 // a push, and whose disk holds the unfinished uploads.
 func (cfg Config) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
-	mux.Handle("/v2/", toLeader(cfg.Handler()))
+	mux.Handle("/v2/", linger(toLeader(cfg.Handler())))
 	mux.Handle("GET /v1/images", toLeader(withProblems(cfg.listImages)))
 	mux.Handle("DELETE /v1/images/{image...}", toLeader(withProblems(cfg.deleteImage)))
 }

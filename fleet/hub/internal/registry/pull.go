@@ -20,9 +20,11 @@ import (
 const headerDigest = "Docker-Content-Digest"
 
 func (q *request) writeJSON(status int, contentType string, v any) {
+	body, _ := json.Marshal(v) // all callers pass plain structs
 	q.w.Header().Set("Content-Type", contentType)
+	q.w.Header().Set("Content-Length", strconv.Itoa(len(body))) // the answer is complete while the handler lingers
 	q.w.WriteHeader(status)
-	_ = json.NewEncoder(q.w).Encode(v) // fails only if the client has left
+	_, _ = q.w.Write(body) // fails only if the client has left
 }
 
 func (q *request) ping() error {

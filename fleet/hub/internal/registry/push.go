@@ -17,6 +17,31 @@ import (
 // bodyIdleTimeout ends a request whose body stands still, which frees its upload for the client's next attempt.
 const bodyIdleTimeout = 2 * time.Minute
 
+// lingerFor is how long the rest of a refused body is read.
+const lingerFor = 5 * time.Second
+
+// linger lets a client read why its upload was refused. net/http would close an HTTP/1 connection with much of the body
+// unread, and the client would see only the reset.
+func linger(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		if r.ProtoMajor != 1 || r.ContentLength == 0 || control.EnableFullDuplex() != nil {
+			next.ServeHTTP(w, r)
+			return
+		}
+		kept := r.WithContext(r.Context())
+		kept.Body = io.NopCloser(r.Body) // a proxy to the leader closes the body
+		next.ServeHTTP(w, kept)
+		err := errors.Join(control.Flush(), control.SetReadDeadline(time.Now().Add(lingerFor)))
+		if err == nil {
+			_, err = io.Copy(io.Discard, r.Body) // ends when the client has read the answer and stops sending
+		}
+		if err != nil {
+			panic(http.ErrAbortHandler) // closes the connection, so that the rest of the body is never taken for a request
+		}
+	})
+}
+
 // Read reads the request's body. Its errors are the client's, not the hub's.
 func (q *request) Read(p []byte) (int, error) {
 	// The deadline is lifted after each read: it would also cancel a request whose body is complete. A writer without

@@ -2,11 +2,13 @@ package registry_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"runtime"
 	"slices"
@@ -172,6 +174,34 @@ func TestLayersAreNotHeldInMemory(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	if allocated := after.TotalAlloc - before.TotalAlloc; w.Code != http.StatusCreated || allocated > size/8 {
 		t.Errorf("status %d, %d bytes allocated", w.Code, allocated)
+	}
+}
+
+func TestARefusalReachesAClientThatIsStillSending(t *testing.T) {
+	leader := httptest.NewServer(newHub(t, imagestore.Config{Replicated: true}).handler)
+	defer leader.Close()
+	follower := http.NewServeMux()
+	registry.Config{}.Routes(follower, func(http.Handler) http.Handler {
+		return httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: leader.Listener.Addr().String()})
+	})
+	front := httptest.NewServer(follower)
+	defer front.Close()
+	for range 20 {
+		for _, server := range []*httptest.Server{leader, front} {
+			r, err := http.NewRequestWithContext(t.Context(), "POST", server.URL+"/v2/a/blobs/uploads/?digest="+digest.FromString("").String(), zeros{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.SetBasicAuth(allVerbs, "")
+			response, err := server.Client().Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, err := io.ReadAll(response.Body)
+			if err = errors.Join(err, response.Body.Close()); err != nil || !strings.Contains(string(body), "--image-bucket") {
+				t.Fatalf("%s: %s, %v", response.Status, body, err)
+			}
+		}
 	}
 }
 
