@@ -20,12 +20,12 @@ import (
 
 // settings are what a run is made of.
 type settings struct {
-	atoll, simulator, page   string
-	profiles                 string
-	sites, apps, rounds      int
-	memoryMiB                int64
-	idle, variables          bool
-	replicas, startPerSecond int
+	atoll, simulator, page     string
+	profiles                   string
+	sites, apps, rounds, kills int
+	memoryMiB                  int64
+	idle, variables            bool
+	replicas, startPerSecond   int
 }
 
 // bench is a run.
@@ -47,7 +47,8 @@ func main() {
 	flag.StringVar(&s.page, "page", "", "page whose marked section gets the table")
 	flag.IntVar(&s.sites, "sites", 10_000, "simulated sites")
 	flag.IntVar(&s.apps, "apps", 30, "apps of the fleet")
-	flag.IntVar(&s.rounds, "rounds", 3, "how often an image is changed, and the hub killed")
+	flag.IntVar(&s.rounds, "rounds", 3, "how often an image is changed")
+	flag.IntVar(&s.kills, "kills", 3, "how often the hub is killed")
 	flag.Int64Var(&s.memoryMiB, "memory", 1024, "MiB above which the kernel kills the hub; replicas share so much for each")
 	flag.BoolVar(&s.idle, "idle", true, "count the bytes of idle sites, which takes half an hour")
 	flag.IntVar(&s.replicas, "replicas", 0, "hub replicas on PostgreSQL; 0 is one hub on SQLite")
@@ -114,8 +115,8 @@ func run(s settings) (err error) {
 }
 
 func (b *bench) measure(ctx context.Context) error {
-	fmt.Fprintf(&b.table, "%s, %s, commit %s. %d sites, %d apps%s, the hub limited to %d MiB. With a range: median of %d (min to max).\n\n| | target | measured |\n|---|---|---|\n",
-		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, b.sites, b.apps, b.scenario(), b.memoryMiB, b.rounds)
+	fmt.Fprintf(&b.table, "%s, %s, commit %s. %d sites, %d apps%s, the hub limited to %d MiB. With a range: median (min to max) of %d releases or %d kills.\n\n| | target | measured |\n|---|---|---|\n",
+		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, b.sites, b.apps, b.scenario(), b.memoryMiB, b.rounds, b.kills)
 	for _, step := range []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.list, b.storms, b.rest, b.sizes} {
 		if err := step(ctx); err != nil {
 			return err

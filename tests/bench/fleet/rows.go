@@ -18,6 +18,9 @@ import (
 type series []float64
 
 func (s series) text(decimals int) string {
+	if len(s) == 1 {
+		return fmt.Sprintf("%.*f", decimals, s[0])
+	}
 	slices.Sort(s)
 	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, s[len(s)/2], decimals, s[0], decimals, s[len(s)-1])
 }
@@ -129,8 +132,11 @@ func (b *bench) list(ctx context.Context) error {
 }
 
 func (b *bench) storms(ctx context.Context) error {
+	if b.kills == 0 {
+		return nil
+	}
 	var ready, back series
-	for range b.rounds {
+	for range b.kills {
 		killed := time.Now()
 		if err := errors.Join(b.hub.kill(), b.hub.start(ctx)); err != nil {
 			return err
