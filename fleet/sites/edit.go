@@ -104,8 +104,7 @@ func (t *tx) lockAndRead(ctx context.Context, withDetails map[string]bool) ([]*r
 	if err := t.lockSites(ctx); err != nil {
 		return nil, err
 	}
-	in, names := oneOf(t.db, slices.Collect(maps.Keys(withDetails)))
-	records, err := t.db.current(ctx, t, `name`+in, names)
+	records, err := t.db.current(ctx, t, slices.Collect(maps.Keys(withDetails)))
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,7 @@ type Event struct {
 
 const (
 	ringSize         = 20_000 // events that a watcher may be behind when it starts
+	keepRecent       = 1_000  // events that are never compacted
 	lagMost          = 5_000  // events that a watcher may be behind while it watches
 	channelOfChanges = "atoll_sites"
 	pollEvery        = 2 * time.Second // for others' changes, should a notification get lost
@@ -45,12 +46,13 @@ type feed struct {
 	wakes   chan struct{}
 	reading chan struct{} // held by the one who reads changes
 
-	mu       sync.Mutex
-	seen     int64 // version of the newest event
-	oldest   int64 // changes up to this one are not in ring
-	ring     []Event
-	known    map[string]*api.Site // the sites that are there; nobody changes them
-	watchers map[*Watcher]struct{}
+	mu        sync.Mutex
+	seen      int64 // version of the newest event
+	oldest    int64 // changes up to this one are not in ring
+	ring      []Event
+	compactAt int                  // the length of ring
+	known     map[string]*api.Site // the sites that are there; nobody changes them
+	watchers  map[*Watcher]struct{}
 }
 
 func newFeed(db *database, log *slog.Logger) *feed {
@@ -79,10 +81,22 @@ func (f *feed) load(ctx context.Context) error {
 	return rows.Err()
 }
 
-func (f *feed) names() []string {
+// records returns the cached records of the known sites that only names (nil: all). The feed caches whatever it reads,
+// so they are at least as new as the feed.
+func (f *feed) records(only map[string]bool) []*record {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.AppendSeq(make([]string, 0, len(f.known)), maps.Keys(f.known))
+	names := maps.Keys(only)
+	if only == nil {
+		names = maps.Keys(f.known)
+	}
+	var all []*record
+	for name := range names {
+		if r := f.db.records.newest(name); r != nil && f.known[name] != nil {
+			all = append(all, r)
+		}
+	}
+	return all
 }
 
 func (f *feed) kick() {
@@ -197,7 +211,7 @@ func (f *feed) read(ctx context.Context, from reader) (int, error) {
 			e.CapabilityChanged = before.Status.AssumedCapability() != e.Site.Status.AssumedCapability()
 		}
 		if e.Deleted {
-			f.db.records.remove(e.Site.Name)
+			f.db.records.remove(e.Site.Name, e.Version)
 			if !there { // made and deleted since the last reading
 				f.seen = e.Version
 				continue
@@ -212,12 +226,27 @@ func (f *feed) read(ctx context.Context, from reader) (int, error) {
 			w.offer(e)
 		}
 	}
+	if len(f.ring) > f.compactAt {
+		f.compact()
+	}
 	if len(f.ring) > ringSize+ringSize/4 { // cut seldom: cutting moves all
 		drop := len(f.ring) - ringSize
 		f.oldest = f.ring[drop-1].Version
 		f.ring = append([]Event(nil), f.ring[drop:]...)
 	}
 	return len(events), nil
+}
+
+// compact drops the older events that only changed a status which has changed again. Each holds a copy of its site, and a
+// watcher may skip states in the middle. The caller holds mu.
+func (f *feed) compact() {
+	older := max(0, len(f.ring)-keepRecent)
+	kept := slices.DeleteFunc(f.ring[:older], func(e Event) bool {
+		onlyStatus := !e.Created && !e.Deleted && !e.SpecChanged && !e.CapabilityChanged && maps.Equal(e.Before, e.Site.Labels)
+		return onlyStatus && f.known[e.Site.Name] != e.Site
+	})
+	f.ring = slices.Delete(f.ring, len(kept), older)
+	f.compactAt = len(f.ring) + keepRecent
 }
 
 // changed reads rows with a higher version. Deleted and living sites come from two tables; both are cut at the same version, so that

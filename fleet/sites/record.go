@@ -37,12 +37,16 @@ type recordCache struct {
 }
 
 func (c *recordCache) get(name string, version int64) *record {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if r := c.byName[name]; r != nil && r.version == version {
+	if r := c.newest(name); r != nil && r.version == version {
 		return r
 	}
 	return nil
+}
+
+func (c *recordCache) newest(name string) *record {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byName[name]
 }
 
 func (c *recordCache) put(r *record) {
@@ -54,10 +58,13 @@ func (c *recordCache) put(r *record) {
 	}
 }
 
-func (c *recordCache) remove(name string) {
+// remove forgets a site that was deleted at a version, unless it has been created again since.
+func (c *recordCache) remove(name string, version int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.byName, name)
+	if r := c.byName[name]; r != nil && r.version < version {
+		delete(c.byName, name)
+	}
 }
 
 // DropCache makes the store read the sites' assignments and reports again. A replica calls it when it becomes the
@@ -104,13 +111,14 @@ func oneOf[T string | int64](d *database, values []T) (condition string, arg any
 	return ` IN (SELECT value FROM json_each(?))`, string(text)
 }
 
-// current returns the records of the sites that a condition selects, by name. It reads only what the cache lacks.
-func (d *database) current(ctx context.Context, from source, where string, arg any) ([]*record, error) {
+// current returns the records of those of the named sites that exist. It reads only what the cache lacks.
+func (d *database) current(ctx context.Context, from source, names []string) ([]*record, error) {
 	var found []*record
 	var stale []string
 	var name string
 	var version int64
-	err := eachRow(ctx, from, `SELECT name, version FROM sites WHERE `+where, arg, func(rows *sql.Rows) error {
+	in, arg := oneOf(d, names)
+	err := eachRow(ctx, from, `SELECT name, version FROM sites WHERE name`+in, arg, func(rows *sql.Rows) error {
 		if err := rows.Scan(&name, &version); err != nil {
 			return err
 		}
@@ -129,11 +137,7 @@ func (d *database) current(ctx context.Context, from source, where string, arg a
 			return err
 		})
 	}
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(found, func(a, b *record) int { return strings.Compare(a.site.Name, b.site.Name) })
-	return found, nil
+	return found, err
 }
 
 // scanRecord reads a row of id and siteColumns.
@@ -148,7 +152,7 @@ func scanRecord(row scanner) (r *record, err error) {
 }
 
 // addDetails replaces the records that lack details. Outside a transaction the details may be newer than the record's
-// version, which is harmless: that version is then obsolete, and the record is never taken from the cache.
+// version, which is harmless: the feed is about to replace that record.
 func (d *database) addDetails(ctx context.Context, from source, records []*record) error {
 	byID := map[int64]*details{}
 	for i, r := range records {
@@ -194,33 +198,36 @@ const recordsAtOnce = 500
 
 // eachRecord calls do with the current records of the sites that only names (nil: all), in the order of their names.
 func (s *Store) eachRecord(ctx context.Context, only map[string]bool, withDetails bool, do func(*record) error) error {
-	page := func(names []string) error {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		in, arg := oneOf(s.db, names)
-		records, err := s.db.current(ctx, s.db, `name`+in, arg)
-		if err == nil && withDetails {
-			err = s.db.addDetails(ctx, s.db, records)
-		}
-		for i := 0; i < len(records) && err == nil; i++ {
-			s.db.records.put(records[i])
-			err = do(records[i])
-		}
+	if err := s.feed.catchUp(ctx); err != nil {
 		return err
 	}
-	names := slices.Collect(maps.Keys(only))
-	if only == nil {
-		if err := s.feed.catchUp(ctx); err != nil {
+	all := s.feed.records(only)
+	slices.SortFunc(all, func(a, b *record) int { return strings.Compare(a.site.Name, b.site.Name) })
+	for records := range slices.Chunk(all, recordsAtOnce) {
+		err := ctx.Err()
+		if err == nil && withDetails {
+			err = s.db.loadDetails(ctx, records)
+		}
+		for i := 0; i < len(records) && err == nil; i++ {
+			err = do(records[i])
+		}
+		if err != nil {
 			return err
 		}
-		names = s.feed.names()
 	}
-	slices.Sort(names)
-	for some := range slices.Chunk(names, recordsAtOnce) {
-		if err := page(some); err != nil {
-			return err
-		}
+	return nil
+}
+
+// loadDetails is addDetails outside a transaction, so the outcome can be cached.
+func (d *database) loadDetails(ctx context.Context, records []*record) error {
+	if !slices.ContainsFunc(records, func(r *record) bool { return r.details == nil }) {
+		return nil
+	}
+	if err := d.addDetails(ctx, d, records); err != nil {
+		return err
+	}
+	for _, r := range records {
+		d.records.put(r)
 	}
 	return nil
 }

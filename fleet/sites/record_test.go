@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"reflect"
 	"sync"
 	"testing"
@@ -131,4 +132,40 @@ func TestSealedSecretsGoWithTheirSite(t *testing.T) {
 			t.Errorf("a new site of the same name has %q", got)
 		}
 	})
+}
+
+// A watcher that starts far behind may miss states in the middle, but no change of labels and no site's last state.
+func TestWatchFromFarBehind(t *testing.T) {
+	s, ctx := open(t, sites.Config{Path: filepath.Join(t.TempDir(), "sites.db")}), t.Context()
+	const count, rounds = 200, 20
+	seen := map[string]time.Time{}
+	for i := range count {
+		create(t, s, site(fmt.Sprint("s", i)))
+		seen[fmt.Sprint("s", i)] = time.Time{}
+	}
+	from := must(s.List(ctx, nil, "", 0))(t).Version
+	for round := range rounds {
+		for name := range seen {
+			seen[name] = time.Unix(int64(1+round), 0)
+		}
+		err := s.SeenAt(ctx, seen)
+		if round == 0 && err == nil {
+			err = s.Modify(ctx, "s1", func(o *api.Site) (bool, error) { o.Labels = map[string]string{"new": ""}; return true, nil })
+			delete(seen, "s0")
+		}
+		must(s.Current(ctx, nil))(t) // the feed has caught up
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	w := must(s.Watch(from))(t)
+	w.Stop()
+	events, relabelled, last := 0, false, map[string]int64{}
+	for e := range w.Events() {
+		events, last[e.Site.Name] = events+1, e.Site.Status.LastSeen.Unix()
+		relabelled = relabelled || len(e.Before) != len(e.Site.Labels)
+	}
+	if events >= (count-1)*rounds || !relabelled || len(last) != count || last["s0"] != 1 || last["s1"] != rounds {
+		t.Errorf("%d events, relabelled %v, last states %v", events, relabelled, last)
+	}
 }

@@ -18,15 +18,18 @@ type State struct {
 }
 
 // State returns a site's current state. Errors: ErrNotFound.
-func (s *Store) State(ctx context.Context, site string) (st State, err error) {
-	err = s.eachRecord(ctx, map[string]bool{site: true}, true, func(r *record) error {
-		st = State{Site: r.site, db: s.db, record: r}
-		return nil
-	})
-	if err == nil && st.record == nil {
-		err = ErrNotFound
+func (s *Store) State(ctx context.Context, site string) (State, error) {
+	found, err := s.db.current(ctx, s.db, []string{site})
+	if err == nil {
+		err = s.db.loadDetails(ctx, found)
 	}
-	return st, err
+	if err != nil {
+		return State{}, err
+	}
+	if len(found) == 0 {
+		return State{}, ErrNotFound
+	}
+	return State{Site: found[0].site, db: s.db, record: found[0]}, nil
 }
 
 // Apps returns what the site last reported of its apps, by name.
