@@ -32,14 +32,15 @@ func (p *Patcher) Make(reported []wire.AppStatus, want *wire.Desired, seal func(
 }
 
 // MakeKeepingSecrets is Make for a site that reads wire.Patch.KeepSecrets, and a seal that returns the same secrets as
-// before for an app whose bundle stays. The patch leaves those out.
+// before for an app whose bundle stays. The patch leaves those out. There is a patch even if no bundle changes, because
+// such a site gets new generations that only change an app's Activation.
 func (p *Patcher) MakeKeepingSecrets(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error)) (*wire.Patch, error) {
 	return p.make(reported, want, seal, true)
 }
 
 func (p *Patcher) make(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error), keepSecrets bool) (*wire.Patch, error) {
 	deltas := p.between(reported, want.Apps)
-	if len(deltas) == 0 {
+	if deltas == nil || len(deltas) == 0 && !keepSecrets {
 		return nil, nil
 	}
 	env, err := seal()

@@ -97,6 +97,21 @@ func TestPatchLeavesOutSecretsThatStay(t *testing.T) {
 	}
 }
 
+func TestPatchOfAnActivation(t *testing.T) {
+	b := newBump(t)
+	b.want.Apps[0] = b.have.Apps[0]
+	b.have.Apps[0].Activation = wire.ActivateQueued
+	patch, err := content.NewPatcher(b.hub).MakeKeepingSecrets(b.reported, &b.want, func() (wire.Envelope, error) {
+		return wire.SealDesired(&b.want, b.key)
+	})
+	if err != nil || patch == nil {
+		t.Fatalf("no patch: %v", err)
+	}
+	if got, err := b.apply(wire.Welcome{Generation: b.want.Generation, Patch: patch}); err != nil || !reflect.DeepEqual(got, &b.want) {
+		t.Errorf("the site makes %+v of it: %v", got, err)
+	}
+}
+
 func TestNoPatch(t *testing.T) {
 	for name, change := range map[string]func(*bump){
 		"an app goes":            func(b *bump) { b.want.Apps = b.want.Apps[:29] },
