@@ -19,9 +19,14 @@ type renderedApp struct {
 func (all renderedSites) add(result *render.Result, names iter.Seq[string]) {
 	type key struct{ app, digest, unfit string }
 	shared := map[key]*render.AppAt{}
+	lists := map[*render.AppAt][]renderedApp{} // by first element, for the lists that sites share
 	for name := range names {
 		apps, ok := result.Sites[name]
 		if !ok {
+			continue
+		}
+		if len(apps) > 0 && lists[&apps[0]] != nil {
+			all[name] = lists[&apps[0]]
 			continue
 		}
 		compact := make([]renderedApp, len(apps))
@@ -32,6 +37,8 @@ func (all renderedSites) add(result *render.Result, names iter.Seq[string]) {
 			}
 			compact[i] = renderedApp{shared[k], a.Variables}
 		}
-		all[name] = compact
+		if all[name] = compact; len(apps) > 0 {
+			lists[&apps[0]] = compact
+		}
 	}
 }

@@ -24,7 +24,7 @@ import (
 )
 
 // maxCachedReleases is how many of the newest releases keep their renderings in memory.
-const maxCachedReleases = 3
+const maxCachedReleases = 2
 
 // Writer hands out one Tx at a time.
 type Writer struct {
