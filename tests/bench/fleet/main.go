@@ -24,7 +24,7 @@ type settings struct {
 	profiles                   string
 	sites, apps, rounds, kills int
 	memoryMiB                  int64
-	idle, variables            bool
+	idle, variables, pause     bool
 	replicas, startPerSecond   int
 }
 
@@ -54,6 +54,7 @@ func main() {
 	flag.IntVar(&s.replicas, "replicas", 0, "hub replicas on PostgreSQL; 0 is one hub on SQLite")
 	flag.BoolVar(&s.variables, "variables", false, "declare every site with variables of its own, and put a secret in every app")
 	flag.IntVar(&s.startPerSecond, "start", 200, "sites that are started a second")
+	flag.BoolVar(&s.pause, "pause", false, "wait for Enter when the sites have enrolled; only what follows needs an idle machine")
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the hub's CPU and heap profiles of each release")
 	flag.Parse()
 	if err := run(s); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,12 @@ func (s series) text(decimals int) string {
 
 func (b *bench) enrol(ctx context.Context) error {
 	took, err := b.sim.await(ctx, time.Now(), "online all", "")
-	if err == nil {
+	switch {
+	case err != nil:
+	case b.pause: // the machine may have been busy, so the time says nothing
+		fmt.Fprintln(os.Stderr, "All sites are connected. Press Enter to go on.")
+		_, err = bufio.NewReader(os.Stdin).ReadString('\n')
+	default:
 		b.say(fmt.Sprintf("all enrolled and connected, %d started a second, s", b.startPerSecond), "", "%.0f", took)
 	}
 	return err
