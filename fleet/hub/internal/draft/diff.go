@@ -52,8 +52,8 @@ func (b *builder) diffSites() error {
 // changedApps lists the apps that are added, changed or removed at a site. For a site that is ahead of the hub, that is
 // all of them.
 func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
-	values, ahead := assignedValues(s), history.Ahead(s)
-	assigned := map[string]wire.Digest{}
+	hasValues, ahead := s.ValuesMatcher(), history.Ahead(s)
+	assigned := make(map[string]wire.Digest, len(s.Apps))
 	if ahead {
 		for _, st := range s.States {
 			assigned[st.App] = st.Wanted
@@ -69,7 +69,7 @@ func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
 		if a.Unfit != "" || a.Digest == "" {
 			continue // the site keeps what it has
 		}
-		if ahead || had != a.Digest || string(values[a.App]) != valuesOf(a) {
+		if ahead || had != a.Digest || !hasValues(a.App, a.Variables) {
 			changed = append(changed, a.App)
 		}
 	}
@@ -80,12 +80,11 @@ func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
 // not try them again.
 func failedApps(s *sites.Seat, rendered []render.AppAt) []string {
 	var out []string
-	values := assignedValues(s)
 	for _, st := range s.States {
 		switch history.AppVerdict(st, true) {
 		case rollout.RolledBack, rollout.Failed, rollout.Failing:
 			if s.Unfit[st.App] == "" && slices.ContainsFunc(rendered, func(a render.AppAt) bool {
-				return a.App == st.App && a.Digest == st.Wanted && valuesOf(a) == string(values[a.App])
+				return a.App == st.App && a.Digest == st.Wanted && s.ValuesMatcher()(a.App, a.Variables)
 			}) {
 				out = append(out, st.App)
 			}
@@ -94,13 +93,7 @@ func failedApps(s *sites.Seat, rendered []render.AppAt) []string {
 	return out
 }
 
-// assignedValues returns the variable values in a site's assignment, as JSON by app.
-func assignedValues(s *sites.Seat) (values map[string]json.RawMessage) {
-	_ = json.Unmarshal([]byte(s.Own), &values) // empty if the site has no assignment
-	return values
-}
-
-// valuesOf encodes an app's variable values as assignedValues does.
+// valuesOf encodes an app's variable values as JSON.
 func valuesOf(a render.AppAt) string {
 	if len(a.Variables) == 0 {
 		return ""
