@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -32,7 +33,7 @@ func (l *loader) readWindows(fields map[string]value) {
 func (l *loader) readWindow(name, kind string, v value) {
 	before := len(l.findings)
 	switch {
-	case !wire.ValidName(name):
+	case len(validation.IsDNS1123Label(name)) > 0: // it names a Window object
 		v.finding(fmt.Sprintf("%q cannot be a name", name), "use lower case letters, digits and dashes")
 	case slices.ContainsFunc(l.fleet.Windows, func(w api.Window) bool { return w.Name == name }):
 		v.finding("a window has the same name", "rename one of them")
