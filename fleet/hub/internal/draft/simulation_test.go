@@ -49,6 +49,9 @@ func (w *world) contentOf(r *history.Rollout) (content []string) {
 // stopped records a hold or an undo. A halt stops only the content that fails.
 func (w *world) stopped(r *history.Rollout, halted bool) {
 	for _, content := range w.contentOf(r) {
+		if r.Previous == "" && int64(w.born[content]) < r.Number {
+			continue // without an approved release to compare with, contentOf lists what other rollouts brought too
+		}
 		if !halted || strings.Contains(content, "broken") {
 			w.stoppedContent[content] = true
 		}
@@ -81,7 +84,8 @@ func (w *world) checkAssignment(s *shop, before map[string]string) {
 		}
 	}
 	for app, content := range s.values {
-		if content != before[app] && w.stoppedContent[content] {
+		// Nothing came before the first release, so an undo returns to it even if it is stopped.
+		if content != before[app] && w.stoppedContent[content] && (w.born[content] > 1 || before[app] == "") {
 			w.fail("%s gets %s, which is stopped", s.Site, content)
 		}
 	}
@@ -156,11 +160,10 @@ func (w *world) randomSteering() {
 		w.steer(r.Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold, spec.Undo = false, "" })
 		w.seen["resume"]++
 	case r.Policy.Stopped():
-	case r.Previous == "": // with the first release stopped, nothing is approved, and an undo rightly removes the apps
 	case choice == 0:
 		w.stopped(r, false)
 		w.steer(r.Name, "ann", "hold", func(spec *api.RolloutSpec) { spec.Hold = true })
-	case choice == 1:
+	case choice == 1 && r.Previous != "":
 		w.stopped(r, false)
 		w.steer(r.Name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = r.Previous })
 		w.seen["undo"]++

@@ -127,6 +127,11 @@ func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf func(release strin
 	undone.Spec.Undo, undone.Policy.Undo, undone.Spec.Override = r.Previous, true, false
 	undone.UndoOverrides = h.undoOverrides(&undone)
 	a = undone.ApplyTo(current)
+	for app, release := range undone.UndoOverrides {
+		if r.Covers(app) {
+			a.Overrides[app] = release // unlike a user's undo, never content that is stopped
+		}
+	}
 	for _, st := range s.States { // do not take away a running app that no approved release has yet
 		bundles, err := contentOf(a.ReleaseOf(st.App))
 		if err != nil || len(bundles[st.App]) == 0 {

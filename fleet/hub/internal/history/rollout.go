@@ -149,17 +149,30 @@ func (r *Rollout) TargetOf(app string) string {
 	return r.Target()
 }
 
+// targetIn is TargetOf for a site with some assignment. If no version of an app was ever approved, because the very
+// first release was stopped, an undo neither takes the app from sites that have it nor gives it to others.
+func (r *Rollout) targetIn(a Assignment, app string) string {
+	switch target, current := r.TargetOf(app), a.ReleaseOf(app); {
+	case target != "" || r.Spec.Undo == "":
+		return target
+	case older(r.Spec.Undo, current):
+		return r.Spec.Undo
+	default:
+		return current
+	}
+}
+
 // AssignedIn reports whether an assignment has every app of the rollout at its target.
 func (r *Rollout) AssignedIn(a Assignment) bool {
 	if !r.IsCatchAll() {
-		return !slices.ContainsFunc(r.Spec.Apps, func(app string) bool { return a.ReleaseOf(app) != r.TargetOf(app) })
+		return !slices.ContainsFunc(r.Spec.Apps, func(app string) bool { return a.ReleaseOf(app) != r.targetIn(a, app) })
 	}
 	if a.Release != r.Target() {
 		return false
 	}
 	for _, apps := range []map[string]string{a.Overrides, r.UndoOverrides} {
 		for app := range apps {
-			if r.Covers(app) && a.ReleaseOf(app) != r.TargetOf(app) {
+			if r.Covers(app) && a.ReleaseOf(app) != r.targetIn(a, app) {
 				return false
 			}
 		}
@@ -177,16 +190,16 @@ func (r *Rollout) ApplyTo(a Assignment) Assignment {
 				out.Overrides[app] = current
 			}
 		}
-		for app, release := range r.UndoOverrides {
+		for app := range r.UndoOverrides {
 			if r.Covers(app) {
-				out.Overrides[app] = release
+				out.Overrides[app] = r.targetIn(a, app)
 			}
 		}
 		return out
 	}
 	maps.Copy(out.Overrides, a.Overrides)
 	for _, app := range r.Spec.Apps {
-		if out.Overrides[app] = r.TargetOf(app); out.Overrides[app] == out.Release {
+		if out.Overrides[app] = r.targetIn(a, app); out.Overrides[app] == out.Release {
 			delete(out.Overrides, app)
 		}
 	}

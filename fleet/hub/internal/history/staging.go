@@ -71,7 +71,10 @@ func (r *Rollout) whileQueued(s *sites.Seat, gated []string) staging {
 			out.stage, out.stuck = rollout.Staging, true
 		case st.Wait == wire.WaitClock:
 			out.wrongClock = true
-		case st.Wait == wire.WaitQueued, st.Wait == wire.WaitDependency, st.Wait == wire.WaitStaging:
+		case st.Wait == wire.WaitStaging:
+			out.stage = rollout.Staging
+			fallthrough
+		case st.Wait == wire.WaitQueued, st.Wait == wire.WaitDependency:
 			out.notReady = out.notReady && s.Accepted < s.Generation
 		}
 	}

@@ -1,0 +1,129 @@
+package history
+
+import (
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// nightly returns a history whose sites may change from 02:00 to 05:00. The rollouts are newest first.
+func nightly(rollouts ...*Rollout) *History {
+	for _, r := range rollouts {
+		r.Changed, r.Wave = map[string]bool{"pos": true}, map[string]int{"oslo": 0}
+	}
+	h := New(Arrange(rollouts), "")
+	h.Windows = schedule.NewSet([]api.Window{{Spec: api.WindowSpec{Kind: api.KindWindow, From: "02:00", To: "05:00"}}})
+	return h
+}
+
+// stagedSite runs pos from release 1 and has staged that of a later one.
+func stagedSite(release int64, mark wire.Activation) *sites.Seat {
+	s := &sites.Seat{
+		Site: "oslo", Phase: api.PhaseConnected, Capability: wire.Capability, Release: ReleaseName(release), Current: ReleaseName(1),
+		Generation: 7, Accepted: 7, Apps: []sites.ToldApp{{App: "pos", Bundle: "new"}},
+		States: []sites.AppState{{App: "pos", Bundle: "old", Wanted: "new", State: wire.StatePending, Wait: wire.WaitWindow}},
+	}
+	if mark != "" {
+		s.Terms.Gates = map[string]sites.Gate{"pos": {Activation: mark, Running: "old"}}
+	}
+	return s
+}
+
+func TestGates(t *testing.T) {
+	const queued, withheld, now, none = wire.ActivateQueued, wire.ActivateWithheld, wire.ActivateNow, wire.ActivateInWindow
+	var plain api.RolloutSpec
+	running, held := stored(2, rollout.Running, plain), stored(2, rollout.Held, api.RolloutSpec{Hold: true})
+	newer := stored(3, rollout.Running, plain)
+	for _, row := range []struct {
+		name       string
+		rollouts   []*Rollout
+		edit       func(*sites.Seat)
+		have, want wire.Activation
+	}{
+		{"a hold withholds what is queued", []*Rollout{held}, nil, queued, withheld},
+		{"and what has had its turn", []*Rollout{held}, nil, none, withheld},
+		{"but not the edit of a site", []*Rollout{held}, func(s *sites.Seat) { s.Edited = true }, none, none},
+		{"resuming queues it again", []*Rollout{running}, nil, withheld, queued},
+		{"a suspended site keeps what it runs", []*Rollout{running}, func(s *sites.Seat) { s.Suspend = true }, queued, withheld},
+		{"a newer release withholds what was not approved", []*Rollout{newer, stored(2, rollout.Superseded, plain)}, nil, queued, withheld},
+		{"and lets through what was", []*Rollout{newer, stored(2, rollout.Done, plain)}, nil, queued, none},
+		{"an override that has ended", []*Rollout{running}, nil, now, queued},
+		{"a site that activated while cut off", []*Rollout{held}, func(s *sites.Seat) { s.States[0].Wait = "" }, queued, none},
+		{"a site that is ahead of a restored hub", []*Rollout{held}, func(s *sites.Seat) { s.Accepted++ }, queued, queued},
+	} {
+		s := stagedSite(2, row.have)
+		if row.edit != nil {
+			row.edit(s)
+		}
+		if got := nightly(row.rollouts...).Terms(s).Gates["pos"].Activation; got != row.want {
+			t.Errorf("%s: %q, want %q", row.name, got, row.want)
+		}
+	}
+}
+
+// An undo to release 2 must not make a site that still runs release 1 activate anything at noon.
+func TestUndoOfASiteThatIsBehind(t *testing.T) {
+	h := nightly(stored(3, rollout.Undone, api.RolloutSpec{Undo: ReleaseName(2)}), stored(2, rollout.Done, api.RolloutSpec{}))
+	s := stagedSite(3, wire.ActivateQueued)
+	a, ok := h.Advance(s, h.Active[0], h.Approved(), time.Now())
+	if !ok || a.Release != ReleaseName(2) || a.Terms.Gates["pos"].Activation != wire.ActivateInWindow {
+		t.Fatalf("%+v, %+v", a, a.Terms)
+	}
+	// It turns out to have activated release 3 while it was cut off.
+	s.Release, s.Terms, s.Apps[0].Bundle = a.Release, *a.Terms, "second"
+	s.States[0].Bundle, s.States[0].Wanted = "new", "second"
+	if got := h.Terms(s).Gates["pos"].Activation; got != wire.ActivateNow {
+		t.Errorf("the rollback is marked %q", got)
+	}
+}
+
+func TestEditOfAnOlderSite(t *testing.T) {
+	h := nightly(stored(2, rollout.Done, api.RolloutSpec{}))
+	night := time.Date(2026, 5, 4, 1, 0, 0, 0, time.UTC) // 03:00 in Oslo
+	for _, row := range []struct {
+		now   time.Time
+		phase api.Phase
+		want  bool
+	}{{night, api.PhaseConnected, true}, {night, api.PhaseAway, false}, {night.Add(2 * time.Hour), api.PhaseConnected, false}} {
+		s := stagedSite(2, "")
+		s.Capability, s.TimeZone, s.Phase = wire.CapabilityTraffic, "Europe/Oslo", row.phase
+		a, ok := h.Reassign(s, false, h.Approved(), row.now)
+		if due := (Sites{"oslo": h.Observe(s)}).InWindow(row.now)["oslo"]; ok != row.want || due != row.want || ok && !a.Terms.IsZero() {
+			t.Errorf("%s at %s: assigned %t, due %t, terms %+v", row.phase, row.now, ok, due, a.Terms)
+		}
+	}
+}
+
+// Days of staging do not use up the time that a site has to become healthy.
+func TestDeadlineRunsFromTheActivation(t *testing.T) {
+	h, now := nightly(stored(2, rollout.Running, api.RolloutSpec{AtOnce: 1})), time.Now()
+	h.Active[0].Members = []string{"oslo"}
+	s := stagedSite(2, "")
+	s.States[0].State, s.States[0].Wait, s.ToldAt, s.ActivatedAt = wire.StateProgressing, "", now.Add(-72*time.Hour), now
+	for after, failed := range map[time.Duration]int{time.Minute: 0, 3 * time.Hour: 1} {
+		if got := (Sites{"oslo": h.Observe(s)}).Decide(h, 0, now.Add(after)).Status.Totals; got.Failed != failed {
+			t.Errorf("after %s: %+v", after, got)
+		}
+	}
+}
+
+// The very first release was held, so no version of pos was ever approved.
+func TestUndoKeepsAppsThatWereNeverApproved(t *testing.T) {
+	held := api.RolloutSpec{Hold: true}
+	h := New(Arrange([]*Rollout{
+		stored(3, rollout.Undone, api.RolloutSpec{Undo: ReleaseName(2)}),
+		stored(2, rollout.Superseded, held, "pos"), stored(2, rollout.Done, api.RolloutSpec{}), stored(1, rollout.Done, held),
+	}), "")
+	r := h.Active[0]
+	for have, want := range map[string]string{ReleaseName(3): ReleaseName(2), ReleaseName(1): ReleaseName(1), "": ""} {
+		a := r.ApplyTo(Assignment{Release: ReleaseName(3), Overrides: map[string]string{"pos": have}})
+		if a.ReleaseOf("pos") != want || !r.AssignedIn(a) {
+			t.Errorf("pos at %q goes to %+v", have, a)
+		}
+	}
+}
