@@ -225,6 +225,11 @@ type stream struct {
 func (s *stream) send(p []byte) (int, error) {
 	if s.bulk.Load() {
 		s.conn.order.yield()
+		if len(p) > pieceBytes {
+			// Pieces would add over 1 % to an image. Only the hub sends blobs, and its yamux session, with the longer
+			// buffer, ends soon after them.
+			return s.Stream.Write(p)
+		}
 		return s.inPieces(p)
 	}
 	s.conn.order.waiting.Add(1)
