@@ -155,7 +155,7 @@ type tx struct {
 	now     time.Time
 	touched bool // sites changed: watchers have something to read
 
-	lastVersion int64                  // 0 until lockSites
+	lastVersion int64
 	queued      []statement            // run before the commit
 	vectors     map[string][]vectorApp // that are queued, by digest
 }
@@ -221,12 +221,9 @@ func (t *tx) next(ctx context.Context, counter string) (n int64, err error) {
 	return n, err
 }
 
-// lockSites locks the version counter until the commit. Every change of a site takes this lock first, so that versions
-// follow the order of commits, and replicas that lock rows in different orders cannot deadlock.
-func (t *tx) lockSites(ctx context.Context) error {
-	if t.lastVersion != 0 {
-		return nil
-	}
+// lock locks the version counter until the commit. Every transaction begins with it, so that versions follow the order of
+// commits, and replicas whose batches lock other rows in different orders cannot deadlock.
+func (t *tx) lock(ctx context.Context) error {
 	query := selectVersion
 	if t.db.postgres != "" {
 		query += ` FOR UPDATE`
@@ -235,13 +232,10 @@ func (t *tx) lockSites(ctx context.Context) error {
 }
 
 // version takes the next resource version for a change of a site.
-func (t *tx) version(ctx context.Context) (int64, error) {
-	if err := t.lockSites(ctx); err != nil {
-		return 0, err
-	}
+func (t *tx) version() int64 {
 	t.touched = true
 	t.lastVersion++
-	return t.lastVersion, nil
+	return t.lastVersion
 }
 
 // job is a change that waits for its transaction. It has either do or edit.
@@ -384,6 +378,9 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 	}
 	defer func() { release(err) }()
 	t := &tx{conn: raw, db: s.db, now: s.now(), vectors: map[string][]vectorApp{}}
+	if err := t.lock(ctx); err != nil {
+		return false, err
+	}
 	for i, j := range batch {
 		if results[i] = j.ctx.Err(); results[i] != nil || j.do == nil {
 			continue
@@ -393,7 +390,7 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 			return false, err
 		}
 		if results[i] = j.do(ctx, t); results[i] != nil {
-			t.lastVersion, t.touched = lastVersion, touched // the rollback also releases a lock that the job took
+			t.lastVersion, t.touched = lastVersion, touched
 			if _, err := t.exec(ctx, "ROLLBACK TO SAVEPOINT change"); err != nil {
 				return false, err
 			}

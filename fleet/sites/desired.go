@@ -279,9 +279,6 @@ func (s *Store) Vectors(ctx context.Context) (map[wire.Digest]int, error) {
 // ForgetVectors removes vectors that no site is to run any more.
 func (s *Store) ForgetVectors(ctx context.Context) error {
 	return s.change(ctx, func(ctx context.Context, t *tx) error {
-		if err := t.lockSites(ctx); err != nil { // another replica may be assigning a vector that is unused so far
-			return err
-		}
 		_, err := t.exec(ctx, `DELETE FROM vectors WHERE digest NOT IN (SELECT vector FROM site_desired)`)
 		return err
 	})

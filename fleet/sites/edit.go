@@ -75,7 +75,7 @@ func (t *tx) runEdits(ctx context.Context, batch []*job, results []error) ([]*re
 	if len(withDetails) == 0 {
 		return nil, nil
 	}
-	records, err := t.lockAndRead(ctx, withDetails)
+	records, err := t.read(ctx, withDetails)
 	if err != nil {
 		return nil, err
 	}
@@ -93,17 +93,14 @@ func (t *tx) runEdits(ctx context.Context, batch []*job, results []error) ([]*re
 		}
 	}
 	for i, r := range records {
-		if records[i], err = t.save(ctx, r, drafts[r.site.Name]); err != nil {
+		if records[i], err = t.save(r, drafts[r.site.Name]); err != nil {
 			return nil, fmt.Errorf("site %s: %w", r.site.Name, err)
 		}
 	}
 	return records, nil
 }
 
-func (t *tx) lockAndRead(ctx context.Context, withDetails map[string]bool) ([]*record, error) {
-	if err := t.lockSites(ctx); err != nil {
-		return nil, err
-	}
+func (t *tx) read(ctx context.Context, withDetails map[string]bool) ([]*record, error) {
 	records, err := t.db.current(ctx, t, slices.Collect(maps.Keys(withDetails)))
 	if err != nil {
 		return nil, err
@@ -138,7 +135,7 @@ func (e *edit) run(ctx context.Context, t *tx, drafts map[string]*draft) error {
 }
 
 // save queues the writes that turn a record into a draft, and returns the new record.
-func (t *tx) save(ctx context.Context, old *record, d *draft) (*record, error) {
+func (t *tx) save(old *record, d *draft) (*record, error) {
 	t.queued = append(t.queued, d.extra...)
 	var before details
 	if old.details != nil {
@@ -147,10 +144,7 @@ func (t *tx) save(ctx context.Context, old *record, d *draft) (*record, error) {
 	if !d.touched && !d.edited && d.desired == before.desired && reflect.DeepEqual(&d.site.Status, &old.site.Status) {
 		return old, nil
 	}
-	version, err := t.version(ctx)
-	if err != nil {
-		return nil, err
-	}
+	version := t.version()
 	r := &record{id: old.id, version: version}
 	if old.details != nil {
 		r.details = new(d.details)
@@ -160,6 +154,7 @@ func (t *tx) save(ctx context.Context, old *record, d *draft) (*record, error) {
 		t.saveApps(d.id, before.apps, d.apps)
 	}
 	if d.edited {
+		var err error
 		r.site, err = t.saveSite(old.site, &d.site, version)
 		return r, err
 	}

@@ -31,7 +31,9 @@ func changeAtRandom(t *testing.T, s *sites.Store, r *rand.Rand) error {
 	app := func() string { return fmt.Sprint("app", r.IntN(3)) }
 	bundle := func() wire.Digest { return wire.DigestOf([]byte{byte(r.IntN(2))}) }
 	var err error
-	switch r.IntN(12) {
+	switch r.IntN(14) {
+	case 12, 13: // as enrolments do with their tokens
+		err = s.ChangeObject(ctx, sites.KindToken, app(), func([]byte) ([]byte, error) { return []byte("{}"), nil })
 	case 0:
 		_, err = s.Create(ctx, site(name))
 	case 1:

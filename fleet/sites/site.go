@@ -162,10 +162,7 @@ func (t *tx) create(ctx context.Context, site *api.Site) error {
 	if err != nil {
 		return err
 	}
-	version, err := t.version(ctx)
-	if err != nil {
-		return err
-	}
+	version := t.version()
 	n, err := t.exec(ctx, `INSERT INTO sites (name, version, meta, spec, status) VALUES (?, ?, ?, ?, ?) ON CONFLICT (name) DO NOTHING`,
 		site.Name, version, meta, spec, status)
 	if err != nil {
@@ -218,9 +215,6 @@ func (s *Store) Update(ctx context.Context, site *api.Site) (*api.Site, error) {
 }
 
 func (t *tx) get(ctx context.Context, name string) (*api.Site, error) {
-	if err := t.lockSites(ctx); err != nil {
-		return nil, err
-	}
 	return scanSite(t.row(ctx, `SELECT `+siteColumns+` FROM sites WHERE name = ?`, name))
 }
 
@@ -229,10 +223,7 @@ func (t *tx) update(ctx context.Context, old, site *api.Site) error {
 	if err != nil {
 		return err
 	}
-	version, err := t.version(ctx)
-	if err != nil {
-		return err
-	}
+	version := t.version()
 	if _, err := t.exec(ctx, `UPDATE sites SET version = ?, meta = ?, spec = ?, status = ? WHERE name = ?`, version, meta, spec, status, site.Name); err != nil {
 		return err
 	}
@@ -272,10 +263,7 @@ func (s *Store) Delete(ctx context.Context, name, version string) (last *api.Sit
 const keepGone = 2000
 
 func (t *tx) delete(ctx context.Context, last *api.Site) error {
-	version, err := t.version(ctx)
-	if err != nil {
-		return err
-	}
+	version := t.version()
 	last.ResourceVersion = strconv.FormatInt(version, 10)
 	object, err := json.Marshal(last)
 	if err != nil {
