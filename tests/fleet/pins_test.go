@@ -1,0 +1,130 @@
+package fleet_test
+
+import (
+	"bytes"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/images"
+)
+
+// pushImage packs one file as /bin/NAME of an image, pushes it with skopeo as the worktree's user, and returns its digest.
+func (w *worktree) pushImage(repository, name string, content []byte) string {
+	t := w.h.t
+	t.Helper()
+	if _, err := exec.LookPath("skopeo"); err != nil {
+		t.Fatal("skopeo is missing: scripts/deps test")
+	}
+	dir := t.TempDir()
+	put := func(name string, data []byte) string {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	skopeo := func(stdin string, args ...string) {
+		t.Helper()
+		argv := slices.Concat(w.h.in, []string{"skopeo", "--insecure-policy"}, args)
+		cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+		cmd.Env = append(w.env[:len(w.env):len(w.env)], "SSL_CERT_FILE="+w.h.caFile(), "NO_PROXY=*",
+			"REGISTRY_AUTH_FILE="+filepath.Join(dir, "auth.json"))
+		cmd.Stdin = strings.NewReader(stdin)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("skopeo %s: %v\n%s", args[0], err, out)
+		}
+	}
+	var archive bytes.Buffer
+	reference := w.h.address + "/" + repository
+	if err := images.Pack(&archive, images.Image{Ref: reference}, put(name, content)); err != nil {
+		t.Fatal(err)
+	}
+	remote, err := url.Parse(strings.TrimSpace(w.git("remote", "get-url", "hub")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	token, _ := remote.User.Password()
+	skopeo(token, "login", "--username", remote.User.Username(), "--password-stdin", w.h.address)
+	skopeo("", "copy", "--digestfile", put("digest", nil), "oci-archive:"+put("image.tar", archive.Bytes()), "docker://"+reference)
+	digest, err := os.ReadFile(filepath.Join(dir, "digest"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(digest)
+}
+
+// wantText fails unless a text has all parts, however its columns are spaced.
+func wantText(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(strings.Join(strings.Fields(text), " "), part) {
+			t.Fatalf("want %q in:\n%s", part, text)
+		}
+	}
+}
+
+// What `git push` does about images, with a real hub and simulated sites.
+func TestPushPinsImages(t *testing.T) {
+	h := newHub(t, porttest.Reserve(t).String())
+	h.start()
+	w := newWorktree(h, "ann")
+	simulate(h, "shop", 2)
+	till := func(tag string) map[string]string {
+		return map[string]string{"till/pod.yaml": "apiVersion: v1\nkind: Pod\nmetadata: {name: till}\nspec:\n" +
+			"  containers: [{name: till, image: '" + h.address + "/till:" + tag + "'}]\n"}
+	}
+	push := func(message string, files map[string]string, want ...string) string {
+		t.Helper()
+		w.commit(message, files)
+		out := w.git("push", "hub", "main")
+		t.Log(out)
+		wantText(t, out, want...)
+		release := w.released(out)
+		awaitActive(h, release, 2)
+		return release
+	}
+	refused := func(want ...string) {
+		t.Helper()
+		out, err := w.try("push", "hub", "main")
+		if err == nil {
+			t.Fatalf("the push was accepted:\n%s", out)
+		}
+		t.Log(out)
+		wantText(t, out, want...)
+	}
+	short := func(digest string) string { return strings.TrimPrefix(digest, "sha256:")[:12] }
+
+	w.commit("the till", till("1"))
+	w.commit("the fleet", map[string]string{"fleet.yaml": "fleet: 1\n", "till/app.yaml": "# no settings\n"})
+	refused("till/pod.yaml:5", "/till:1: the hub has no such image", "try: push the image to the hub first")
+
+	first := w.pushImage("till:1", "till", randomBytes(1, 300_000))
+	pinned := push("a note", map[string]string{"README": "1"}, "at most 30", "KB to fetch for a site", "/till:1 till "+short(first))
+	if diff, _, _ := h.try("fleet", "diff", w.dir); strings.Contains(diff, "image:") {
+		t.Errorf("the digest shows as a difference:\n%s", diff)
+	}
+
+	second := w.pushImage("till:1", "till", randomBytes(2, 300_000))
+	h.stop(syscall.SIGTERM)
+	h.start()
+	push("another note", map[string]string{"README": "2"}, "0 of 2 sites get", "the tag has moved to "+short(second))
+	followed := push("follow the tag", map[string]string{"till/app.yaml": "repin: 1\n"}, "2 of 2 sites get", "was "+short(first))
+	diff, _, _ := h.try("fleet", "diff", pinned, followed)
+	wantText(t, diff, "/till:1@"+first, "/till:1@"+second)
+
+	h.kubectl("-n", "atoll-fleet", "create", "secret", "generic", "image-keys", "--type", "fleet.atoll.dev/image-keys",
+		"--from-file", "../../fleet/hub/internal/signature/testdata/cosign.pub")
+	w.pushImage("till:2", "till", randomBytes(3, 1000))
+	w.commit("an unsigned image", till("2"))
+	refused("has no signature by one of the hub's keys", "try: cosign sign")
+	if out, _, _ := h.try("kubectl", "auth", "can-i", "-n", "atoll-fleet", "delete", "secrets", "--as", "ann"); strings.TrimSpace(out) != "no" {
+		t.Errorf("may a user who pushes delete the keys? %q", out)
+	}
+}
