@@ -167,11 +167,12 @@ func (w *work) imageRequests() (requests []pinning.Request, index map[appImage]i
 			if _, seen := index[key]; !seen {
 				index[key] = len(requests)
 				requests = append(requests, pinning.Request{
-					App: app.Name, Reference: key.reference, Repin: app.Repin, Preloaded: true, Idle: true,
+					App: app.Name, Reference: key.reference, Repin: app.Repin, Preloaded: true, Idle: true, Unused: true,
 				})
 			}
 			r := &requests[index[key]]
 			r.Preloaded, r.Idle = r.Preloaded && use.PullPolicy == "Never", r.Idle && use.Idle
+			r.Unused = r.Unused && len(set.sites) == 0
 			if ignored {
 				r.CannotPin = "sites render this chart, and some of them need an upgrade"
 			}
@@ -203,7 +204,10 @@ func (w *work) reportImage(set *imageSet, i int) {
 			if reported = true; use.hasVariables() {
 				f.Text += " (with the variables of site " + s.name + ")"
 			}
-			w.add(f)
+			if w.add(f); w.renderer.Accepted {
+				// The release waits. If the sites were held back instead, all would get the app at once later.
+				set.v.missing = f.Text
+			}
 		}
 		a.refuse(text, pin.Remedy)
 	}

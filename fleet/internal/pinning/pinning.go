@@ -24,6 +24,8 @@ type Request struct {
 	Preloaded bool
 	// Idle reports that no use asks for a pod at present, so the image need not exist yet.
 	Idle bool
+	// Unused reports that only variants without a site have the reference.
+	Unused bool
 	// CannotPin is why sites could not apply a digest, or "". It does not bind images that only the hub has.
 	CannotPin string
 }

@@ -130,7 +130,9 @@ func (d *Draft) Pin(ctx context.Context, requests []pinning.Request) ([]pinning.
 	}
 	pins := make([]pinning.Pin, len(requests))
 	for i, decision := range decisions {
-		d.decided.set(requests[i], decision.entry)
+		if decision.Problem == "" || !requests[i].Unused { // else the commit that gives the variant a site is refused
+			d.decided.set(requests[i], decision.entry)
+		}
 		old, _ := previous.get(requests[i])
 		pins[i] = decision.pin()
 		pins[i].Note, pins[i].Notable, pins[i].Inherited = decision.note, decision.notable, old.Problem != ""
@@ -161,7 +163,10 @@ func (r released) Pin(ctx context.Context, requests []pinning.Request) ([]pinnin
 	if err != nil {
 		return nil, err
 	}
-	unseen := slices.DeleteFunc(slices.Clone(requests), func(q pinning.Request) bool { _, found := rec.get(q); return found })
+	unseen := slices.DeleteFunc(slices.Clone(requests), func(q pinning.Request) bool {
+		_, found := rec.get(q)
+		return found || q.Unused
+	})
 	if rec != nil && len(unseen) > 0 {
 		if rec, err = r.extend(ctx, r.release, rec, unseen); err != nil {
 			return nil, err
@@ -171,6 +176,7 @@ func (r released) Pin(ctx context.Context, requests []pinning.Request) ([]pinnin
 	for i, q := range requests {
 		e, _ := rec.get(q)
 		pins[i] = e.pin()
+		pins[i].Inherited = true
 	}
 	return pins, nil
 }

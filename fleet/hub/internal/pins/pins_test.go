@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
 )
 
 func TestEveryEngineAndPlaceIsPinned(t *testing.T) {
@@ -199,6 +200,30 @@ func TestImageThroughSiteVariable(t *testing.T) {
 
 	w.write("till/app.yaml", "variables: {version: {type: string, default: '7'}}")
 	w.refused("image hub.test/till:7: the hub has no such image (with the variables of site north)")
+}
+
+func TestMissingImageOfUnusedOverlay(t *testing.T) {
+	w := newWorld(t)
+	w.app("till", "overlays: [{name: big, sites: size=big, path: big}]", "elsewhere.test/till:1")
+	w.write("till/big/m.yaml", deployment("till", "image: UPSTREAM/till:big"))
+	contains(t, w.push(), "warning: till/big/m.yaml:9", "does not exist (no site has variant big)")
+	w.reproducible()
+	w.write("sites/north.yaml", "site: north\nlabels: {size: big}")
+	w.refused("till/big/m.yaml:9", "does not exist")
+}
+
+// A commit is resolved again if the hub restarts between its check and its release.
+func TestAcceptedCommitWaitsForItsImages(t *testing.T) {
+	w := newWorld(t)
+	w.app("till", "", "UPSTREAM/till:1")
+	w.status.Store(http.StatusBadGateway)
+	fleet, _ := repo.Load(w.files)
+	renderer := render.Renderer{Accepted: true, Images: w.service.Draft("")}
+	result, findings := renderer.Render(t.Context(), fleet, w.sites, render.Index{})
+	if err := findings.Err(); err != nil {
+		t.Fatal(err)
+	}
+	contains(t, result.Missing["till"], "/till:1", "unreachable")
 }
 
 func TestOlderSiteIsHeldBackFromHostedImagesOnly(t *testing.T) {
