@@ -2,6 +2,7 @@ package fleet_test
 
 import (
 	"bytes"
+	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/images"
@@ -118,6 +120,37 @@ func TestPushPinsImages(t *testing.T) {
 	followed := push("follow the tag", map[string]string{"till/app.yaml": "repin: 1\n"}, "2 of 2 sites get", "was "+short(first))
 	diff, _, _ := h.try("fleet", "diff", pinned, followed)
 	wantText(t, diff, "/till:1@"+first, "/till:1@"+second)
+
+	// A site that is edited after the push names an image that the push has not seen.
+	scale := till("${version}")["till/pod.yaml"]
+	push("an image through a variable", map[string]string{
+		"scale/app.yaml": "variables: {version: {type: string, default: '1'}}\n",
+		"scale/pod.yaml": strings.ReplaceAll(scale, "name: till", "name: scale"),
+	}, "scale new 2")
+	site := h.kubectl("get", "sites", "-o", "jsonpath={.items[0].metadata.name}")
+	edit := func(version string) {
+		h.kubectl("patch", "site", site, "--type", "merge", "-p", `{"spec":{"variables":{"version":"`+version+`"}}}`)
+	}
+	await := func(want string, args ...string) {
+		t.Helper()
+		eventually(t, 3*time.Minute, want, func() error {
+			if out, err := h.ask(args...); !strings.Contains(out, want) {
+				time.Sleep(time.Second) // each try starts a process
+				return fmt.Errorf("%q, %w", out, err)
+			}
+			return nil
+		})
+	}
+	rendered := []string{"kubectl", "get", "--raw", "/v1/releases/newest/rendered?app=scale&site=" + site}
+	edited := w.pushImage("till:edited", "till", randomBytes(4, 1000))
+	edit("edited")
+	await("/till:edited@"+edited, rendered...)
+	if os.Getenv("ATOLL_SOAK") != "" { // the hub looks for a missing image once a minute
+		edit("late")
+		await("/till:late: the hub has no such image", "fleet", "why", site)
+		await("/till:late@"+w.pushImage("till:late", "till", randomBytes(5, 1000)), rendered...)
+		await("2/2", "kubectl", "get", "site", site, "-o", "jsonpath={.status.apps.ready}/{.status.apps.total}")
+	}
 
 	h.kubectl("-n", "atoll-fleet", "create", "secret", "generic", "image-keys", "--type", "fleet.atoll.dev/image-keys",
 		"--from-file", "../../fleet/hub/internal/signature/testdata/cosign.pub")
