@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -59,7 +60,8 @@ func (v view) progress(set staging.Set, kubeletMayPull bool, now time.Time) stag
 	lack := func(img staging.Image, err error, permanent bool) {
 		p.Complete = false
 		if err != nil && (p.Problem == nil || permanent && !p.Permanent) {
-			p.Problem, p.Permanent = fmt.Errorf("image %s: %w", img.Reference, err), permanent
+			short, _, _ := strings.Cut(img.Reference, "@") // reports have one line
+			p.Problem, p.Permanent = fmt.Errorf("image %s: %w", short, err), permanent
 		}
 	}
 	var counted []store.Key
@@ -90,6 +92,8 @@ func (v view) progress(set staging.Set, kubeletMayPull bool, now time.Time) stag
 			case state.Ready, state.Missing && kubeletMayPull && errors.Is(f.err, store.ErrRefused):
 			case state.Missing && f.err != nil:
 				lack(img, f.err, f.permanent())
+			case errors.Is(own, store.ErrNoSpace): // which names the node
+				lack(img, own, false)
 			case own != nil:
 				lack(img, fmt.Errorf("node %s: %w", node.Name, own), errors.Is(own, store.ErrUnusable))
 			default:
