@@ -26,7 +26,8 @@ import (
 )
 
 // addSiteImages adds the components by which nodes share images, and sets n.stager, which only the fleet agent of a
-// server runs. The result is ready when the kubelet's image service answers. configured is ready when containerd may pull.
+// server runs. The result is ready when the kubelet's image service answers. configured is ready when containerd may
+// pull.
 func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle, error) {
 	images, err := store.New(store.Config{
 		Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Root: n.paths.Containerd, Downloads: n.paths.ImageDownloads,

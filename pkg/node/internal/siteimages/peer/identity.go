@@ -15,8 +15,8 @@ import (
 type Identity struct {
 	Name   string // of this node
 	CAFile string // the site's client CA
-	// NodeFile holds the certificate and key that every node has. Its common name is NodePrefix and the node's name, and
-	// its organization NodeGroup.
+	// NodeFile holds the certificate and key that every node has. Its common name is NodePrefix and the node's name,
+	// and its organization NodeGroup.
 	NodeFile, NodePrefix, NodeGroup string
 	// ServerUser is the common name of a certificate that only servers have.
 	ServerUser string

@@ -155,8 +155,8 @@ func (c *Client) CopyLayer(ctx context.Context, l store.Layer, into *store.Store
 	return miss
 }
 
-// TakeDownload moves a neighbour's partial download of a layer into a store, if that is further on than the store's own.
-// The client must present a server's certificate.
+// TakeDownload moves a neighbour's partial download of a layer into a store, if that is further on than the store's
+// own. The client must present a server's certificate.
 func (c *Client) TakeDownload(ctx context.Context, l store.Layer, into *store.Store) error {
 	path := "/v1/downloads/" + l.Digest.String()
 	var best answer[store.Download]

@@ -45,7 +45,8 @@ func NodeOf(node *corev1.Node) Node {
 // Assignment is all that a node has to hold.
 type Assignment struct {
 	Images []Image `json:"images,omitempty"` // the most urgent first
-	// Relayed are images that the node may have fetched for other nodes. It keeps them, but neither fetches nor unpacks them.
+	// Relayed are images that the node may have fetched for other nodes. It keeps them, but neither fetches nor unpacks
+	// them.
 	Relayed []store.Key `json:"relayed,omitempty"`
 }
 

@@ -46,10 +46,11 @@ func (s *Stager) startFetches(ctx context.Context, source imagesource.Source, fe
 		if f.cancel != nil || time.Now().Before(f.notBefore) {
 			continue
 		}
-		// The first attempts of all images go to one node, where containerd fetches a shared layer once. Later ones take
-		// turns, since a node may have lost its own way out of the site.
+		// The first attempts of all images go to one node, where containerd fetches a shared layer once. Later ones
+		// take turns, since a node may have lost its own way out of the site.
 		puller := lacking[f.failures%len(lacking)]
-		// A release is useless until it fits on all nodes, but one full disk must not keep a running app's image from the rest.
+		// A release is useless until it fits on all nodes, but one full disk must not keep a running app's image from
+		// the rest.
 		mustFit := slices.DeleteFunc(slices.Clone(o.nodes), func(node string) bool {
 			r := s.view.reports[node]
 			return node != s.cfg.Self && (o.needed || r.states == nil || r.err != nil)
@@ -82,7 +83,8 @@ func (s *Stager) meter(f *fetch) func(done, total int64) {
 	return func(done, total int64) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		// An attempt that has got nowhere yet must not look like a step back, nor like the end of the last one's problem.
+		// An attempt that has got nowhere yet must not look like a step back, nor like the end of the last one's
+		// problem.
 		if done > 0 || f.doneBytes == 0 && total > 0 {
 			f.doneBytes, f.totalBytes = done, total
 		}

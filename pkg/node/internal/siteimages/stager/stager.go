@@ -1,7 +1,8 @@
 // Package stager runs on the leader. It assigns the wanted images to the nodes that could run them, and brings into the
 // site, once, what no node has.
 //
-// The stager keeps nothing on disk. A new leader learns the wanted sets from the fleet agent and the rest from the nodes.
+// The stager keeps nothing on disk. A new leader learns the wanted sets from the fleet agent and the rest from the
+// nodes.
 package stager
 
 import (

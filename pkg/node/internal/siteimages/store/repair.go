@@ -25,8 +25,8 @@ import (
 // RepairSnapshot compares the regular files of an unpacked layer with the layer's blob, and rewrites those that differ.
 // It returns their names. Everything that it reads is also written to pace, which may slow it down.
 //
-// The snapshot is repaired in place, because containerd cannot replace one that containers or other layers are built on.
-// Containers that start afterwards see the new files. Only overlayfs keeps a layer in a directory of its own; with
+// The snapshot is repaired in place, because containerd cannot replace one that containers or other layers are built
+// on. Containers that start afterwards see the new files. Only overlayfs keeps a layer in a directory of its own; with
 // another snapshotter RepairSnapshot does nothing.
 func (s *Store) RepairSnapshot(ctx context.Context, l Layer, pace io.Writer) ([]string, error) {
 	if s.cfg.Snapshotter != "overlayfs" || !s.Unpacked(ctx, l) {
