@@ -104,7 +104,7 @@ type SiteStatus struct {
 	Uplink string `json:"uplink,omitempty"`
 	// Hold is set while the site postpones changes with atoll hold.
 	Hold *SiteHold `json:"hold,omitempty"`
-	// ActivatedAt is when an app last stopped staging or waiting, by the hub's clock. Progress deadlines count from then.
+	// ActivatedAt is when an app last stopped waiting or a hold ended, by the hub's clock. Progress deadlines count from then.
 	ActivatedAt *metav1.Time `json:"activatedAt,omitempty"`
 }
 

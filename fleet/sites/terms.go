@@ -76,7 +76,9 @@ func noteWaits(st *api.SiteStatus, before api.AppCounts, apps []wire.AppStatus, 
 // noteHold records the hold in a report. A site's clock may be wrong, so the hold begins when the hub first hears of it.
 func noteHold(st *api.SiteStatus, hold *wire.Hold, now time.Time) {
 	if hold == nil {
-		st.Hold = nil
+		if st.Hold != nil {
+			st.Hold, st.ActivatedAt = nil, &metav1.Time{Time: now.UTC().Truncate(time.Second)}
+		}
 		return
 	}
 	next := &api.SiteHold{Reason: hold.Reason, Since: &metav1.Time{Time: now.UTC().Truncate(time.Second)}}

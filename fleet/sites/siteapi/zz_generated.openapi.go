@@ -734,7 +734,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 					},
 					"activatedAt": {
 						SchemaProps: spec.SchemaProps{
-							Description: "ActivatedAt is when an app last stopped staging or waiting, by the hub's clock. Progress deadlines count from then.",
+							Description: "ActivatedAt is when an app last stopped waiting or a hold ended, by the hub's clock. Progress deadlines count from then.",
 							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
 						},
 					},

@@ -33,13 +33,13 @@ func TestWeek(t *testing.T) {
 		size = 10_000
 	}
 	start := time.Date(2026, 3, 25, 0, 0, 0, 0, time.UTC)
-	w := newWorld(t, 1, start.Add(-time.Hour), map[string]int{})
-	w.large = true
+	w := newWorld(t, 1, start.AddDate(0, 0, -2), map[string]int{})
 	atOnce := size / 25
+	w.large, w.head.posAtOnce = true, size
 	w.head.fleetStrategy = fmt.Sprintf("strategy: {waves: [{percent: 2, bake: 10m}], atOnce: %d, halt: {failures: 3}}\n", atOnce)
 	for i := range size {
 		s := w.addShop()
-		s.TimeZone, s.agent.download = weekZones()[i/2%24], time.Duration(w.rnd.IntN(60))*time.Minute
+		s.TimeZone = weekZones()[i/2%24]
 		switch n := w.rnd.IntN(50); {
 		case n < 2:
 			s.Capability = wire.CapabilityTraffic
@@ -48,6 +48,10 @@ func TestWeek(t *testing.T) {
 		}
 	}
 	w.converge()
+	w.now = start
+	for _, s := range w.shops {
+		s.agent.download = time.Duration(w.rnd.IntN(60)) * time.Minute
+	}
 	north, south := hours{region: "north", from: 2, to: 5}, hours{region: "south", from: 23, to: 3}
 	w.setRules(north, south, hours{region: "south", frozen: "2026-03-28"})
 
@@ -83,13 +87,18 @@ func TestWeek(t *testing.T) {
 			hour++
 		}
 		w.reconcile(false)
+		before := w.seen["activation in a window"]
 		w.pass(time.Duration(3+w.rnd.IntN(4))*time.Minute + 7*time.Second)
+		w.seen["most at once"] = max(w.seen["most at once"], w.seen["activation in a window"]-before)
 	}
 	t.Logf("%d sites: %v", size, w.seen)
 	for _, what := range []string{"halt", "activation while cut off", "activation of an older site", "rollback outside a window", "withheld"} {
 		if w.seen[what] == 0 {
 			t.Errorf("the week had no %s", what)
 		}
+	}
+	if n := w.seen["most at once"]; n > atOnce {
+		t.Errorf("%d connected sites activated in one step, and atOnce is %d", n, atOnce)
 	}
 	if n := w.seen["activation in a window"]; n < 2*size {
 		t.Errorf("only %d activations in a window, at %d sites", n, size)

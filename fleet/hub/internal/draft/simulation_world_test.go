@@ -52,6 +52,7 @@ type commit struct {
 	versions      map[string]int
 	southValue    int
 	canaries      int
+	posAtOnce     int
 	fleetStrategy string
 }
 
@@ -63,7 +64,7 @@ type released struct {
 func newWorld(t *testing.T, seed uint64, now time.Time, seen map[string]int) *world {
 	return &world{
 		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string][]byte{},
-		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2}, byName: map[string]*shop{},
+		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2, posAtOnce: 3}, byName: map[string]*shop{},
 		checker: checker{
 			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
 			born: map[string]int{}, overridden: map[string]bool{}, zones: map[string]*time.Location{}, inForce: &decisions{},
@@ -110,7 +111,7 @@ func (w *world) load(c commit) *repo.Fleet {
 	for name, text := range map[string]string{
 		"fleet.yaml": fmt.Sprintf("fleet: 1\n%sgroups: {south: {sites: region=south, variables: {pos.lanes: %d}}}\n", c.fleetStrategy, c.southValue),
 		"pos/app.yaml": fmt.Sprintf("variables: {lanes: {type: int, default: 0}}\nstrategy:\n  halt: {failures: 1}\n"+
-			"  waves: [{count: %d, approval: true}, {percent: 50, atOnce: 3, bake: 5m}]\n", c.canaries),
+			"  waves: [{count: %d, approval: true}, {percent: 50, atOnce: %d, bake: 5m}]\n", c.canaries, c.posAtOnce),
 		"pos/a.yaml": object, "menu/app.yaml": "{}\n", "menu/a.yaml": object,
 	} {
 		files[name] = &fstest.MapFile{Data: []byte(text)}

@@ -133,13 +133,22 @@ func newWindowTimes(r *Rollout, now time.Time) *windowTimes {
 	return t
 }
 
-// missedWindow reports whether a site came back only after its first window in a wave had opened, and has to wait for
-// another. In a large fleet some site always does, so a wave that waited for them all would never end.
+// missedWindow reports whether a site came back, or ended its hold, only after its first window in a wave had opened,
+// and has to wait for another. In a large fleet some site always does, so a wave that waited for them all would
+// never end.
 func (t *windowTimes) missedWindow(s *Site, wave int) bool {
 	if wave < 0 || wave >= len(t.waves) || t.waves[wave].Now.IsZero() || t.now.OpensWithin(s.schedule, 0) {
 		return false
 	}
-	return s.since.After(t.waves[wave].Next(s.schedule))
+	return s.backAt().After(t.waves[wave].Next(s.schedule))
+}
+
+// backAt is when the site last reconnected or stopped waiting.
+func (s *Site) backAt() time.Time {
+	if s.beganAt.After(s.since) {
+		return s.beganAt
+	}
+	return s.since
 }
 
 // addStaging completes the planner's view of a site, and returns when the site's window opens if it waits for that.
@@ -163,7 +172,7 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	case st.wrongClock:
 		in.Postponed = p.givenAt
 	case times.missedWindow(s, in.Wave):
-		in.Postponed = s.since
+		in.Postponed = s.backAt()
 	}
 	if closed && !in.Told {
 		return openings.Next(s.schedule)
