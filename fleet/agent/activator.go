@@ -17,8 +17,8 @@ import (
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
-// activator stands between the hub's assignment and the worker, while this server leads. It hands each changed app to the
-// worker when package activation says so. Until then the worker maintains the release that runs.
+// activator stands between the hub's assignment and the worker, while this server leads. It hands each changed app to
+// the worker when package activation says so. Until then the worker maintains the release that runs.
 type activator struct {
 	cfg    Config
 	depot  *depot

@@ -5,8 +5,9 @@
 // on after a power cut, with the line to the hub cut too.
 //
 // A release is accepted when its document is signed by a key of the hub and all of its bundles are here and have their digests: then it is
-// written to the site's datastore and from there to each server's disk. A release that arrived in part changes nothing. Each changed app is
-// then staged while its previous release runs, and activated when its images are on the nodes and the site's windows allow it.
+// written to the site's datastore and from there to each server's disk. A release that arrived in part changes nothing.
+// Each changed app is then staged while its previous release runs, and activated when its images are on the nodes and
+// the site's windows allow it.
 //
 // Each app is applied by itself (server-side apply: definitions first, then the rest; a dry run of all before the first change), so that
 // one that fails says why in a line while the others go on. What an app has put into the cluster is in its inventory; it is written before

@@ -8,8 +8,8 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/activation"
 )
 
-// contact is what this server has heard from the hub in its term. A channel may look open long after the uplink was cut,
-// so only an answer counts as contact. Its times are monotonic.
+// contact is what this server has heard from the hub in its term. A channel may look open long after the uplink was
+// cut, so only an answer counts as contact. Its times are monotonic.
 type contact struct {
 	patience time.Duration // how long an answer counts, and how long the site waits for one
 	hello    func()        // asks the hub again
@@ -36,8 +36,8 @@ func (c *contact) fetched(generation int64) {
 	c.generation = generation
 }
 
-// update writes the last answer into a record. The hub's time is carried forward by the monotonic clock, so the skew also
-// shows a jump of the site's clock since then.
+// update writes the last answer into a record. The hub's time is carried forward by the monotonic clock, so the skew
+// also shows a jump of the site's clock since then.
 func (c *contact) update(r *activationRecord, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// While apps wait, the record names two documents. Assigned is the hub's. Document is the site's own, unsigned copy of it
-// in which every waiting app is still at the release that runs. The worker applies Document and never sees a release
+// While apps wait, the record names two documents. Assigned is the hub's. Document is the site's own, unsigned copy of
+// it in which every waiting app is still at the release that runs. The worker applies Document and never sees a release
 // before its activation, and neither does an older binary, which knows no other field.
 
 // assigned returns the hub's newest document on this disk, or nil. It is current when no app waits.

@@ -14,8 +14,8 @@ import (
 
 const keyHold = "hold"
 
-// ReadHold returns the site's hold, which may have run out, or nil. A record that cannot be read is a hold until somebody
-// resumes, because it once was one.
+// ReadHold returns the site's hold, which may have run out, or nil. A record that cannot be read is a hold until
+// somebody resumes, because it once was one.
 func ReadHold(ctx context.Context, kv KV) (*wire.Hold, error) {
 	data, _, err := kv.Get(ctx, keyHold)
 	if err != nil || data == nil {

@@ -25,7 +25,8 @@ type releaseImages struct {
 	uses     []imageUse
 	secrets  map[types.NamespacedName]*corev1.Secret
 	accounts map[types.NamespacedName][]string // their imagePullSecrets
-	// changesRegistries is set for a release with SiteSettings, whose mirrors and credentials apply only once it is active.
+	// changesRegistries is set for a release with SiteSettings, whose mirrors and credentials apply only once it is
+	// active.
 	changesRegistries bool
 	// incomplete is set when secrets or a chart's output were not available, so that the release is listed again.
 	incomplete bool

@@ -12,7 +12,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// An upgrade that waits for the next window is not late, and its rollback does not wait. The test plays the upgrade's controller.
+// An upgrade that waits for the next window is not late, and its rollback does not wait. The test plays the upgrade's
+// controller.
 func TestPostponedUpgradeIsNotRolledBack(t *testing.T) {
 	s := openShop(t, 1)
 	const deadline = 3 * time.Second

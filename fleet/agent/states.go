@@ -29,8 +29,8 @@ type review struct {
 	hold       wire.Hold // zero without one
 }
 
-// setReview replaces generation and waits together. Otherwise the hub would take the health of the release that runs for that of the
-// assigned one.
+// setReview replaces generation and waits together. Otherwise the hub would take the health of the release that runs
+// for that of the assigned one.
 func (s *states) setReview(r review) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

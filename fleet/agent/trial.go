@@ -20,7 +20,8 @@ type trial struct {
 	Since  time.Time `json:"since,omitzero"`   // when that began
 	Bad    string    `json:"bad,omitempty"`    // wantKey of what failed; it is not tried again until something else is wanted
 	Reason string    `json:"reason,omitempty"` // why
-	// Previous is the good release before Good, without its secrets. Its bundle and images stay, so that an undo downloads nothing.
+	// Previous is the good release before Good, without its secrets. Its bundle and images stay, so that an undo
+	// downloads nothing.
 	Previous *wire.App `json:"previous,omitempty"`
 
 	revision int64

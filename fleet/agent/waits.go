@@ -11,8 +11,8 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// stall is a staging problem without progress while the hub is connected. One that outlasts the app's deadline counts as
-// a failure of the release, or a misspelt registry would stop a rollout without halting it. The stager keeps trying.
+// stall is a staging problem without progress while the hub is connected. One that outlasts the app's deadline counts
+// as a failure of the release, or a misspelt registry would stop a rollout without halting it. The stager keeps trying.
 type stall struct {
 	since     time.Time
 	doneBytes int64

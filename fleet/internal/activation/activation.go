@@ -10,8 +10,8 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/window"
 )
 
-// ClockTolerance is how far the site's clock may differ from the hub's and still count as right. It exceeds the time that
-// an answer may take over a slow uplink.
+// ClockTolerance is how far the site's clock may differ from the hub's and still count as right. It exceeds the time
+// that an answer may take over a slow uplink.
 const ClockTolerance = time.Minute
 
 // Contact is what the site knows of its connection to the hub.

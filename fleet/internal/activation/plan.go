@@ -16,8 +16,8 @@ type App struct {
 	DependsOn, RunningDependsOn []string
 }
 
-// Plan decides on all changes of a site, and returns those that wait. healthy reports whether an app that does not change
-// works; it is true for an app that the site does not have.
+// Plan decides on all changes of a site, and returns those that wait. healthy reports whether an app that does not
+// change works; it is true for an app that the site does not have.
 func Plan(s Site, apps []App, healthy func(app string) bool) map[string]Decision {
 	// Asking the hub is the last step, so that an app which waits for another one keeps that reason.
 	asked := s

@@ -1,8 +1,8 @@
 // Package window evaluates maintenance windows and freezes. Sites and the hub share it, so both reach the same answer.
 //
-// A rule covers an instant when the site's wall clock then shows a time inside the rule. On a night when daylight saving
-// skips an hour, a window loses that hour; when an hour repeats, the window covers it twice. A site may change when no
-// freeze covers the instant and either a window does or the site has no windows.
+// A rule covers an instant when the site's wall clock then shows a time inside the rule. On a night when daylight
+// saving skips an hour, a window loses that hour; when an hour repeats, the window covers it twice. A site may change
+// when no freeze covers the instant and either a window does or the site has no windows.
 package window
 
 import (
