@@ -31,5 +31,6 @@ func (w *work) warnOfPulls(o *object, filled map[string]any, g guesses) {
 
 func pullWarning(o *object, image []string) string {
 	name := textAt(dryrun.At(o.data, image[:len(image)-1]), "name")
-	return o.finding(image, "the container "+name+" does not start while the line is down, even after a power cut: use a fixed tag and imagePullPolicy IfNotPresent", "").String()
+	return o.finding(image, "the container "+name+" asks its registry at each start, and on a site below capability level 3 "+
+		"does not start while the uplink is down: use a fixed tag and imagePullPolicy IfNotPresent", "").String()
 }
