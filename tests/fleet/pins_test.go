@@ -114,7 +114,11 @@ func TestPushPinsImages(t *testing.T) {
 	}
 
 	second := w.pushImage("till:1", "till", randomBytes(2, 300_000))
+	backup := filepath.Join(t.TempDir(), "hub.backup")
+	h.atoll("hub", "backup", "--data-dir", h.dir, "--to", backup)
 	h.stop(syscall.SIGTERM)
+	h.dir = filepath.Join(t.TempDir(), "restored")
+	h.atoll("hub", "restore", "--from", backup, "--data-dir", h.dir)
 	h.start()
 	push("another note", map[string]string{"README": "2"}, "0 of 2 sites get", "the tag has moved to "+short(second))
 	followed := push("follow the tag", map[string]string{"till/app.yaml": "repin: 1\n"}, "2 of 2 sites get", "was "+short(first))
