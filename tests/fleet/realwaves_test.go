@@ -94,14 +94,14 @@ func (s realSite) runs(version string) {
 	})
 }
 
-// tries waits until each program of a site has a pod of a version, and the registry, which is beyond the WAN, has given or refused its image.
-func (s realSite) tries(version string) {
+// tries waits until so many programs of a site have a pod of a version, with its image from the registry beyond the WAN.
+func (s realSite) tries(version string, count int) {
 	s.t.Helper()
-	answered := regexp.MustCompile(`(?m)^` + version + ` .*(sha256:|ImagePull)`)
+	answered := regexp.MustCompile(`(?m)^` + version + ` .*sha256:`)
 	eventually(s.t, time.Minute, fmt.Sprintf("%s tries version %s", s.name, version), func() error {
 		out, err := onNode(s.t, s.boxes[0], "atoll", "kubectl", "get", "pods", "-o",
-			`jsonpath={range .items[*]}{.spec.containers[0].env[0].value} {.status.containerStatuses[*].imageID} {.status.containerStatuses[*].state.waiting.reason}{"\n"}{end}`)
-		if len(answered.FindAllString(out, -1)) != len(programs) {
+			`jsonpath={range .items[*]}{.spec.containers[0].env[0].value} {.status.containerStatuses[*].imageID}{"\n"}{end}`)
+		if len(answered.FindAllString(out, -1)) != count {
 			return fmt.Errorf("its pods:\n%s\n%w", out, err)
 		}
 		return nil
@@ -216,21 +216,22 @@ func TestRealWaves(t *testing.T) {
 		w.commit("bad in three ways", files)
 		pushed := time.Now()
 		bad := w.push()
-		one.tries("3")
+		const activated = 2 // the till is never staged
+		one.tries("3", activated)
 		if err := one.site.CutWAN(); err != nil {
 			t.Fatal(err)
 		}
 		cut := time.Since(pushed)
 		one.runs("2")
 		t.Logf("its WAN cut %.1f s after the push, the site runs the good release again %.1f s after the push (deadlines of 15 to 17 s)", cut.Seconds(), time.Since(pushed).Seconds())
-		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack == len(programs) {
+		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack == activated {
 			t.Errorf("the site was back before its line was cut: %+v, %v", st, err)
 		}
 		if err := one.site.HealWAN(); err != nil {
 			t.Fatal(err)
 		}
 		for app, want := range map[string]string{
-			"till":  "till: rolled back: Deployment/default/till: image registry.atoll.test/nothing:1 cannot be pulled: ",
+			"till":  "cannot be staged: ",
 			"oven":  "oven: rolled back: Deployment/default/oven: container oven ends again and again: Error, exit code 1",
 			"scale": "scale: rolled back: rule answers: http to default/scale: answers 503",
 		} {
@@ -238,7 +239,7 @@ func TestRealWaves(t *testing.T) {
 			eventually(t, time.Minute, app+" is back at the first site", func() error {
 				r, err := h.rollout(bad + "-" + app)
 				why, asked := h.ask("fleet", "why", one.name, "--app", app)
-				if r.Status.Totals.RolledBack != 1 || r.Status.Failures != 1 || !strings.HasPrefix(why, want) {
+				if (r.Status.Totals.RolledBack == 1) == (app == "till") || r.Status.Failures != 1 || !strings.Contains(why, want) {
 					return fmt.Errorf("%+v; %s\n%w, %w", r.Status.Totals, why, err, asked)
 				}
 				t.Log(why)
@@ -250,10 +251,10 @@ func TestRealWaves(t *testing.T) {
 		}
 		one.runs("2")
 		untouched(t)
-		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack != len(programs) {
+		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack != activated {
 			t.Errorf("what the hub knows of the site: %+v, %v", st, err)
 		}
-		if out, _ := onNode(t, one.boxes[0], "atoll", "status"); !strings.Contains(out, "image registry.atoll.test/nothing:1 cannot be pulled") {
+		if out, _ := onNode(t, one.boxes[0], "atoll", "status"); !strings.Contains(out, "registry.atoll.test/nothing:1") {
 			t.Errorf("the box does not say what is wrong:\n%s", out)
 		}
 	})
