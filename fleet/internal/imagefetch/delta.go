@@ -107,19 +107,21 @@ func (c *Client) offer(ctx context.Context, path string) (offer *wire.DeltaOffer
 	return offer, nil
 }
 
-// rebuild writes the layer's plain tar, and gives the file its final name once it matches the diffID.
+// rebuild writes the layer's plain tar, and gives the file its final name once it matches the diffID. Both plain
+// tars are synced as they grow: one sync of a whole layer stalls the datastore on the same disk, and the node then
+// gives up its leadership.
 func rebuild(ctx context.Context, req imagesource.Request, base imagesource.Base, deltaFile string, offer *wire.DeltaOffer) error {
 	held, err := base.Open()
 	if err != nil {
 		return fmt.Errorf("open the base: %w", err)
 	}
 	defer func() { _ = held.Close() }()
-	scratch, err := os.Create(fileName(req, "base"))
+	scratch, err := openPartial(fileName(req, "base"), 0)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = scratch.Close() }()
-	if err := os.Remove(scratch.Name()); err != nil { // so that a crash leaves nothing behind
+	defer func() { _ = scratch.file.Close() }()
+	if err := os.Remove(scratch.file.Name()); err != nil { // so that a crash leaves nothing behind
 		return err
 	}
 	plain, err := layerdelta.UnpackBase(ctx, held, offer.BaseSize, offer.BaseSize, scratch)
@@ -136,7 +138,7 @@ func rebuild(ctx context.Context, req imagesource.Request, base imagesource.Base
 		return err
 	}
 	hash := sha256.New()
-	err = layerdelta.Apply(ctx, io.MultiWriter(out.file, hash), plain, bufio.NewReader(delta), offer.TargetSize)
+	err = layerdelta.Apply(ctx, io.MultiWriter(out, hash), plain, bufio.NewReader(delta), offer.TargetSize)
 	if err == nil && hex.EncodeToString(hash.Sum(nil)) != wire.Digest(req.DiffID).Hex() {
 		err = errors.New("the result does not match the layer's diffID")
 	}

@@ -69,6 +69,8 @@ func (p *partial) Write(data []byte) (written int, err error) {
 	return written, err
 }
 
+func (p *partial) ReadAt(data []byte, offset int64) (int, error) { return p.file.ReadAt(data, offset) }
+
 func (p *partial) pause() error { return p.finish(p.name + pausedSuffix) }
 
 // finish makes the content durable, and then gives it a new name.
