@@ -18,7 +18,7 @@ import (
 
 // measureAtoll releases each image to three servers, as a user would, and then takes a node and the uplink away.
 func (b *bench) measureAtoll(ctx context.Context) error {
-	b.results.Atoll, b.results.HubMiB, b.results.Failover = traffic{}, map[string]float64{}, 0
+	b.results.Atoll, b.results.HubMiB = traffic{}, map[string]float64{}
 	return b.inLab(ctx, "atoll", b.siteOptions(3), func(l *lab.Lab) error {
 		h, err := b.startHub(ctx, l)
 		if err != nil {
@@ -63,7 +63,7 @@ func (s *site) awaitActive(ctx context.Context, i *image) error {
 	for _, n := range s.Nodes() {
 		err := await(ctx, i.String()+" on "+n.Name(), time.Second, func(ctx context.Context) error {
 			out, err := n.Exec(ctx, "atoll", "ctr", "images", "list", "-q")
-			if err == nil && !strings.Contains(out, digest.FromBytes(i.manifest).String()) {
+			if err == nil && !strings.Contains(out, digest.FromBytes(i.Manifest).String()) {
 				err = fmt.Errorf("containerd has only %q", out)
 			}
 			return err

@@ -25,7 +25,7 @@ type round struct {
 
 // measureFleet has simulated sites stage a small image and then one of four times the size.
 func (b *bench) measureFleet(ctx context.Context) error {
-	b.results.Sites, b.results.Rounds = b.sites, nil
+	b.results.Sites = b.sites
 	return b.inLab(ctx, "fleet", lab.Options{}, func(l *lab.Lab) error {
 		h, err := b.startHub(ctx, l)
 		if err != nil {
@@ -76,7 +76,7 @@ func (b *bench) stageRounds(ctx context.Context, h *hub, sites *sim.Sim) error {
 		}
 		began := time.Now()
 		peak, err := h.peakMiB(func() error {
-			return sites.StageImage(ctx, digest.FromBytes(i.manifest).String(), filepath.Join(b.work, "sites"))
+			return sites.StageImage(ctx, digest.FromBytes(i.Manifest).String(), filepath.Join(b.work, "sites"))
 		})
 		if err != nil {
 			return err

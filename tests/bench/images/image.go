@@ -20,6 +20,8 @@ import (
 	"github.com/opencontainers/image-spec/specs-go"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"oras.land/oras-go/v2/registry/remote"
+
+	"github.com/atollhq/atoll/tests/bench/gauge"
 )
 
 const (
@@ -32,8 +34,8 @@ const (
 type image struct {
 	name, tag        string
 	layerFile        string
-	layer            ocispec.Descriptor
-	config, manifest []byte
+	Layer            ocispec.Descriptor
+	Config, Manifest []byte
 }
 
 func (i *image) String() string { return i.name + ":" + i.tag }
@@ -54,7 +56,6 @@ func (b *bench) buildImages() (err error) {
 	}
 	build := func(name, tag string, level int, content func(*tar.Writer) error) (i *image) {
 		if err == nil {
-			step("build %s:%s", name, tag)
 			i, err = b.buildImage(name, tag, level, server, content)
 		}
 		return i
@@ -82,8 +83,17 @@ func (b *bench) buildImages() (err error) {
 	return errors.Join(err, globErr)
 }
 
+// buildImage reuses the image of an earlier run with the same sizes.
 func (b *bench) buildImage(name, tag string, level int, contents ...func(*tar.Writer) error) (*image, error) {
-	i := &image{name: name, tag: tag, layerFile: filepath.Join(b.work, name+"-"+tag+".tar.gz")}
+	stem := filepath.Join(b.out, "bench", fmt.Sprintf("images-%d-%d", b.sizeMB, b.fleetMB), name+"-"+tag)
+	i := &image{name: name, tag: tag, layerFile: stem + ".tar.gz"}
+	if err := gauge.Load(stem+".json", i); err != nil || i.Manifest != nil {
+		return i, err
+	}
+	if err := os.MkdirAll(filepath.Dir(stem), 0o755); err != nil {
+		return nil, err
+	}
+	step("build %s", i)
 	file, err := os.Create(i.layerFile)
 	if err != nil {
 		return nil, err
@@ -100,19 +110,22 @@ func (b *bench) buildImage(name, tag string, level int, contents ...func(*tar.Wr
 	if err := errors.Join(err, seekErr, file.Close()); err != nil {
 		return nil, err
 	}
-	i.layer = ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerGzip, Digest: blob.Digest(), Size: size}
-	i.config, err = json.Marshal(ocispec.Image{
+	i.Layer = ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerGzip, Digest: blob.Digest(), Size: size}
+	i.Config, err = json.Marshal(ocispec.Image{
 		Platform: ocispec.Platform{OS: "linux", Architecture: runtime.GOARCH}, Config: ocispec.ImageConfig{Entrypoint: []string{"/hello"}},
 		RootFS: ocispec.RootFS{Type: "layers", DiffIDs: []digest.Digest{plain.Digest()}},
 	})
 	if err != nil {
 		return nil, err
 	}
-	i.manifest, err = json.Marshal(ocispec.Manifest{
+	i.Manifest, err = json.Marshal(ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest,
-		Config: describe(ocispec.MediaTypeImageConfig, i.config), Layers: []ocispec.Descriptor{i.layer},
+		Config: describe(ocispec.MediaTypeImageConfig, i.Config), Layers: []ocispec.Descriptor{i.Layer},
 	})
-	return i, err
+	if err != nil {
+		return nil, err
+	}
+	return i, gauge.Save(stem+".json", i)
 }
 
 func describe(mediaType string, data []byte) ocispec.Descriptor {
@@ -194,8 +207,8 @@ func (r registry) push(ctx context.Context, i *image) error {
 	}
 	defer func() { _ = layer.Close() }()
 	return errors.Join(
-		repository.Push(ctx, describe(ocispec.MediaTypeImageConfig, i.config), bytes.NewReader(i.config)),
-		repository.Push(ctx, i.layer, layer),
-		repository.PushReference(ctx, describe(ocispec.MediaTypeImageManifest, i.manifest), bytes.NewReader(i.manifest), i.tag),
+		repository.Push(ctx, describe(ocispec.MediaTypeImageConfig, i.Config), bytes.NewReader(i.Config)),
+		repository.Push(ctx, i.Layer, layer),
+		repository.PushReference(ctx, describe(ocispec.MediaTypeImageManifest, i.Manifest), bytes.NewReader(i.Manifest), i.tag),
 	)
 }

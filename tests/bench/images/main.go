@@ -8,9 +8,11 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
@@ -37,13 +39,15 @@ func main() {
 	flag.StringVar(&o.atoll, "atoll", "bin/atoll", "the atoll to measure")
 	flag.StringVar(&o.registry, "registry", "docker-registry", "the registry for plain pulls")
 	flag.StringVar(&o.pairs, "pairs", "", "directory with real version pairs, NAME.old.tar and NAME.new.tar")
-	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet", "what to measure")
+	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet", "what to measure; empty to print the last figures")
 	flag.StringVar(&o.doc, "doc", "", "the page that the table is written into")
 	flag.IntVar(&o.sizeMB, "size", 500, "of the large image, in MB")
 	flag.IntVar(&o.sites, "sites", 1000, "simulated sites")
-	flag.IntVar(&o.fleetMB, "fleet-size", 8, "of the larger image that simulated sites stage, in MB; the smaller has a quarter")
+	flag.IntVar(&o.fleetMB, "fleet-size", 4, "of the larger image that simulated sites stage, in MB; the smaller has a quarter")
 	flag.Parse()
-	if err := run(context.Background(), o); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, o)
+	if stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
 		os.Exit(1)
 	}
@@ -56,7 +60,7 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	b := &bench{options: o, out: filepath.Join(root, "out")}
 	parts := map[string]func(context.Context) error{"atoll": b.measureAtoll, "plain": b.measurePlain, "fleet": b.measureFleet}
-	chosen := strings.Split(o.parts, ",")
+	chosen := strings.FieldsFunc(o.parts, func(r rune) bool { return r == ',' })
 	if o.sizeMB < 1 || o.sites < 1 || o.fleetMB < 1 || slices.ContainsFunc(chosen, func(p string) bool { return parts[p] == nil }) {
 		return errors.New("sizes and -sites must be 1 or more, and -parts a list of atoll, plain and fleet")
 	}
@@ -72,18 +76,22 @@ func run(ctx context.Context, o options) (err error) {
 			return fmt.Errorf("build the images: %w", err)
 		}
 	}
-	saved := filepath.Join(b.out, "bench", fmt.Sprintf("images-%dMB.json", o.sizeMB))
-	b.results.Conditions = map[string]string{}
-	if err := gauge.Load(saved, &b.results); err != nil {
-		return err
+	saved := func(part string) string {
+		return filepath.Join(b.out, "bench", fmt.Sprintf("images-%dMB-%s.json", o.sizeMB, part))
 	}
 	for _, part := range chosen { // a failed part leaves its cells empty, and the others are still worth having
+		b.results = results{}
 		if failed := parts[part](ctx); failed != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", part, failed))
 		}
 		now := gauge.Now()
-		b.results.Conditions[part] = fmt.Sprintf("%s, %s, commit %s, load %s.", time.Now().Format(time.DateOnly), gauge.Machine(), now.Commit, now)
-		err = errors.Join(err, gauge.Save(saved, b.results))
+		b.results.Conditions = map[string]string{
+			part: fmt.Sprintf("%s, %s, commit %s, load %s.", time.Now().Format(time.DateOnly), gauge.Machine(), now.Commit, now),
+		}
+		err = errors.Join(err, gauge.Save(saved(part), b.results))
+	}
+	for part := range parts {
+		err = errors.Join(err, gauge.Load(saved(part), &b.results))
 	}
 	table := b.results.String()
 	fmt.Print(table)
@@ -95,14 +103,14 @@ func run(ctx context.Context, o options) (err error) {
 
 // inLab runs measure in a lab of its own, with all nodes off.
 func (b *bench) inLab(ctx context.Context, name string, o lab.Options, measure func(*lab.Lab) error) (err error) {
-	o.Dir, o.ID, o.Binary, o.Command = filepath.Join(b.out, "bench", "images-lab"), lab.AnyID, b.atoll, filepath.Join(b.out, "bin", "lab")
+	o.Dir, o.ID, o.Binary, o.Command = filepath.Join(b.out, "bench", "images-lab-"+name), lab.AnyID, b.atoll, filepath.Join(b.out, "bin", "lab")
 	o.Bound, o.RestartAfter = true, time.Second
 	l, err := lab.Create(ctx, o)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		err = errors.Join(err, l.CopyLogs(filepath.Join(b.out, "lab-logs", "bench-images-"+name)), l.Down(ctx))
+		err = errors.Join(err, l.CopyLogs(filepath.Join(b.out, "lab-logs", "bench-images-"+name)), l.Down(context.WithoutCancel(ctx)))
 	}()
 	return measure(l)
 }

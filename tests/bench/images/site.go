@@ -70,7 +70,7 @@ func (s *site) count(ctx context.Context, i *image, deliver deliverFunc, fault f
 	if fault != nil {
 		g.Go(func() error {
 			err := await(running, "half of the layer", 2*time.Millisecond, func(context.Context) error {
-				if now, err := s.uplinkBytes(); err != nil || now-before < i.layer.Size/2 {
+				if now, err := s.uplinkBytes(); err != nil || now-before < i.Layer.Size/2 {
 					return errors.Join(err, errors.New("less has arrived"))
 				}
 				return nil
@@ -78,7 +78,7 @@ func (s *site) count(ctx context.Context, i *image, deliver deliverFunc, fault f
 			if err := errors.Join(err, s.CutWAN()); err != nil {
 				return err
 			}
-			if now, err := s.uplinkBytes(); err != nil || now-before >= i.layer.Size {
+			if now, err := s.uplinkBytes(); err != nil || now-before >= i.Layer.Size {
 				return errors.Join(err, errors.New("the cut came too late for so small a layer"))
 			}
 			return fault(running)
@@ -88,7 +88,7 @@ func (s *site) count(ctx context.Context, i *image, deliver deliverFunc, fault f
 		return 0, fmt.Errorf("deliver %s: %w", i, err)
 	}
 	after, err := s.uplinkBytes()
-	step("%s: %d uplink bytes for a layer of %d", i, after-before, i.layer.Size)
+	step("%s: %d uplink bytes for a layer of %d", i, after-before, i.Layer.Size)
 	return after - before, err
 }
 
@@ -111,7 +111,7 @@ func (b *bench) deliverAll(ctx context.Context, s *site, deliver deliverFunc, by
 	count := func(i *image, fault func(context.Context) error) error {
 		n, err := s.count(ctx, i, deliver, fault)
 		if err == nil {
-			bytes[i.String()] = delivery{UplinkBytes: float64(n), LayerBytes: float64(i.layer.Size)}
+			bytes[i.String()] = delivery{UplinkBytes: float64(n), LayerBytes: float64(i.Layer.Size)}
 		}
 		return err
 	}

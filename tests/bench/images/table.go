@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// results are kept between runs, so that one part can be measured again. They are zero for what was not measured.
+// results are kept between runs, so that one part can be measured again. Each part saves only its own fields.
 type results struct {
-	Conditions   map[string]string // by part
-	Atoll, Plain traffic
-	Failover     time.Duration
-	HubIdleMiB   float64
-	HubMiB       map[string]float64 // by image: the peak from its push until the site runs it
-	Sites        int
-	ConnectedMiB float64
-	Rounds       []round
+	Conditions   map[string]string  `json:",omitzero"` // by part
+	Atoll, Plain traffic            `json:",omitzero"`
+	Failover     time.Duration      `json:",omitzero"`
+	HubIdleMiB   float64            `json:",omitzero"`
+	HubMiB       map[string]float64 `json:",omitzero"` // by image: the peak from its push until the site runs it
+	Sites        int                `json:",omitzero"`
+	ConnectedMiB float64            `json:",omitzero"`
+	Rounds       []round            `json:",omitzero"`
 }
 
 // traffic is by image.
