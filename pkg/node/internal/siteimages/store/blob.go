@@ -22,6 +22,10 @@ var ErrCorrupt = errors.New("the content does not match its digest")
 // chunkBytes is large because every read from containerd opens a gRPC stream.
 const chunkBytes = 1 << 20
 
+// syncBytes bounds what a layer leaves unwritten. Flushing a large layer at once stalls the datastore's log on the same
+// disk for long enough to cost the node its leadership.
+const syncBytes = 16 << 20
+
 // Blob is a blob that the node has.
 type Blob struct {
 	Digest digest.Digest `json:"digest"`
@@ -155,9 +159,14 @@ func (s *Store) WriteLayer(ctx context.Context, l Layer, b Blob, open func(offse
 		defer r.Close()
 		// Each write is a round trip to containerd, and the network delivers a few kilobytes at a time.
 		buffered := bufio.NewWriterSize(w, int(min(chunkBytes, rest)))
-		_, err = io.CopyN(buffered, r, rest)
-		if err = errors.Join(err, buffered.Flush()); err != nil {
-			return err
+		for ; rest > 0; rest -= syncBytes {
+			_, err = io.CopyN(buffered, r, min(rest, syncBytes))
+			if err = errors.Join(err, buffered.Flush()); err != nil {
+				return err
+			}
+			if rest > syncBytes { // the commit syncs the end
+				s.syncDisk()
+			}
 		}
 	}
 	var opts []content.Opt

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -20,6 +21,10 @@ import (
 var ErrRefused = errors.New("the registry refuses it")
 
 const watchEvery = 200 * time.Millisecond
+
+// noise is what containerd puts around the cause of a failed pull. It repeats the image's name, which pushes the cause
+// out of a one-line report, and has source ports, which make each retry look like a new problem.
+var noise = regexp.MustCompile(`failed to (pull and unpack image|resolve reference) "[^"]*": |failed to do request: \w+ "[^"]*": |\S+:\d+->`)
 
 // Pulling is the state of a pull.
 type Pulling struct {
@@ -88,11 +93,11 @@ func Explain(err error) error {
 	if !ok || err == nil {
 		return err
 	}
-	text := s.Message()
+	text := noise.ReplaceAllString(s.Message(), "")
 	switch {
 	case strings.Contains(text, "no match for platform"):
 		return noPlatform(Arch, "")
-	case s.Code() == codes.NotFound && strings.Contains(text, "failed to resolve reference"):
+	case s.Code() == codes.NotFound && strings.Contains(s.Message(), "failed to resolve reference"):
 		return remedy.Wrap(fmt.Errorf("%w: %s", ErrRefused, text), "push the image, or correct its name in the app")
 	case strings.Contains(text, "pull access denied"), strings.Contains(text, "401 Unauthorized"), strings.Contains(text, "403 Forbidden"):
 		return remedy.Wrap(fmt.Errorf("%w: %s", ErrRefused, text),

@@ -38,6 +38,13 @@ func statDisk(dir string) (disk, error) {
 	return disk{int64(fs.Blocks) * fs.Frsize, int64(fs.Bavail) * fs.Frsize, int64(fs.Files), int64(fs.Ffree)}, nil
 }
 
+// syncDisk only paces writes, so a failure loses nothing.
+func (s *Store) syncDisk() {
+	if fd, err := unix.Open(s.cfg.Root, unix.O_RDONLY|unix.O_CLOEXEC, 0); err == nil {
+		_, _ = unix.Syncfs(fd), unix.Close(fd)
+	}
+}
+
 // spare returns how many bytes staging may write.
 func (d disk) spare() int64 {
 	if d.freeInodes < d.totalInodes/100*(evictionPercent+marginPercent) {
