@@ -262,6 +262,11 @@ func TestUsers(t *testing.T) {
 	if status, body := call(t, shared.nobody, made.Token, http.MethodGet, "/v1/whoami", nil); status != 200 || !strings.Contains(body, `"alice"`) || !strings.Contains(body, `"ops"`) {
 		t.Errorf("whoami: %d %s", status, body)
 	}
+	for _, path := range []string{"/api", "/apis", "/openapi/v3", "/version"} { // what kubectl asks first
+		if status, body := call(t, shared.nobody, made.Token, http.MethodGet, path, nil); status != http.StatusOK {
+			t.Errorf("%s: %d %s", path, status, body)
+		}
+	}
 	const sitesPath = "/apis/inventory.atoll.dev/v1alpha1/sites"
 	for _, path := range []string{"/v1/status", sitesPath} {
 		if status, body := call(t, shared.nobody, made.Token, http.MethodGet, path, nil); status != http.StatusForbidden {

@@ -9,6 +9,7 @@ import (
 	apiextensions "k8s.io/apiextensions-apiserver/pkg/apiserver"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/authentication/group"
 	"k8s.io/apiserver/pkg/authentication/request/bearertoken"
 	"k8s.io/apiserver/pkg/authentication/request/union"
 	authorizers "k8s.io/apiserver/pkg/authorization/union"
@@ -53,7 +54,9 @@ func newChain(opts options.CompletedOptions, cfg Config) (*chain, error) {
 		return nil, err
 	}
 	if cfg.Tokens != nil {
-		generic.Authentication.Authenticator = union.New(bearertoken.New(cfg.Tokens), generic.Authentication.Authenticator)
+		// Discovery, without which kubectl does nothing, is granted to the group system:authenticated.
+		tokens := group.NewAuthenticatedGroupAdder(bearertoken.New(cfg.Tokens))
+		generic.Authentication.Authenticator = union.New(tokens, generic.Authentication.Authenticator)
 	}
 	if cfg.Authorizer != nil {
 		generic.Authorization.Authorizer = authorizers.New(cfg.Authorizer, generic.Authorization.Authorizer)
