@@ -106,10 +106,14 @@ func New(cfg Config) (*Hub, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	h := &Hub{cfg: cfg, log: cfg.Log, paths: newPaths(cfg.DataDir), group: &run.Group{Log: cfg.Log}}
 	if cfg.DataDir == "" {
 		return nil, remedy.Wrap(errors.New("the hub has no data folder"), "name one: --data-dir /var/lib/atoll-hub")
 	}
+	var err error
+	if cfg.DataDir, err = filepath.Abs(cfg.DataDir); err != nil { // SQLite's file: URIs take no relative path
+		return nil, fmt.Errorf("find the data directory: %w", err)
+	}
+	h := &Hub{cfg: cfg, log: cfg.Log, paths: newPaths(cfg.DataDir), group: &run.Group{Log: cfg.Log}}
 	name, err := os.Hostname()
 	if err != nil {
 		name = "hub"
