@@ -77,7 +77,9 @@ func (w *world) fail(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	subject, _, _ := strings.Cut(text, " ") // often a site, whose whole story is worth having
 	cut := max(0, len(w.log)-40)
-	earlier := slices.DeleteFunc(slices.Clone(w.log[:cut]), func(line string) bool { return !strings.Contains(line, " "+subject) && !strings.Contains(line, " steers ") })
+	earlier := slices.DeleteFunc(slices.Clone(w.log[:cut]), func(line string) bool {
+		return !strings.Contains(line, " "+subject) && !strings.Contains(line, " steers ")
+	})
 	w.t.Fatalf("%s\n%s", text, strings.Join(append(earlier, w.log[cut:]...), "\n"))
 }
 
