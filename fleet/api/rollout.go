@@ -275,6 +275,9 @@ const (
 // +kubebuilder:printcolumn:name="Days",type=string,JSONPath=`.spec.days`
 // +kubebuilder:printcolumn:name="From",type=string,JSONPath=`.spec.from`
 // +kubebuilder:printcolumn:name="To",type=string,JSONPath=`.spec.to`
+// +kubebuilder:printcolumn:name="First day",type=string,JSONPath=`.spec.firstDay`
+// +kubebuilder:printcolumn:name="Last day",type=string,JSONPath=`.spec.lastDay`
+// +kubebuilder:printcolumn:name="Sites",type=string,JSONPath=`.spec.selector`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type Window struct {
 	metav1.TypeMeta   `json:",inline"`

@@ -29,6 +29,15 @@ spec:
     - jsonPath: .spec.to
       name: To
       type: string
+    - jsonPath: .spec.firstDay
+      name: First day
+      type: string
+    - jsonPath: .spec.lastDay
+      name: Last day
+      type: string
+    - jsonPath: .spec.selector
+      name: Sites
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date

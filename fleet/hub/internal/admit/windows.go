@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -13,10 +14,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/authentication/user"
+	"k8s.io/apiserver/pkg/warning"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -48,6 +51,14 @@ func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes) err
 	}
 	if len(errs) > 0 {
 		return apierrors.NewInvalid(a.GetKind().GroupKind(), w.Name, errs)
+	}
+	known, _ := p.Sites.AllRemembered()
+	places := make([]schedule.Place, len(known))
+	for i, s := range known {
+		places[i] = schedule.Place{Labels: s.Labels, TimeZone: s.Spec.TimeZone}
+	}
+	for _, text := range schedule.Warnings(&w, places, time.Now()) {
+		warning.AddWarning(ctx, "", text)
 	}
 	if a.GetOperation() != admission.Create {
 		return nil

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
+	"sync"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -46,6 +45,7 @@ func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.
 		return remedy.Wrap(fmt.Errorf("the fleet would have %d windows and freezes, more than %d", total, wire.MaxWindows),
 			"remove those that have ended: atoll fleet window list")
 	}
+	places := sync.OnceValue(func() []schedule.Place { return p.places(fleet) })
 	for i := range fleet.Windows {
 		w := &fleet.Windows[i]
 		switch old := findWindow(stored, w.Name); {
@@ -54,21 +54,27 @@ func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.
 		case !objects.SameJSON(old.Spec, w.Spec):
 			fmt.Fprintf(out, "%s %s is changed, at once\n", w.Spec.Kind, w.Name)
 		}
-		if !p.selectsSite(w, fleet) {
-			fmt.Fprintf(out, "warning: %s %s selects no site\n", w.Spec.Kind, w.Name)
+		for _, text := range schedule.Warnings(w, places(), time.Now()) {
+			fmt.Fprintf(out, "warning: %s\n", text)
 		}
 	}
 	return nil
 }
 
-func (p *Publisher) selectsSite(w *api.Window, fleet *repo.Fleet) bool {
-	selector, err := metav1.LabelSelectorAsSelector(w.Spec.Selector)
-	if w.Spec.Selector == nil || err != nil {
-		return err == nil
+// places returns the sites as they are once a commit is released.
+func (p *Publisher) places(fleet *repo.Fleet) (places []schedule.Place) {
+	declared := map[string]bool{}
+	for _, s := range fleet.Sites {
+		declared[s.Name] = true
+		places = append(places, schedule.Place{Labels: s.Labels, TimeZone: s.TimeZone})
 	}
 	all, _ := p.cfg.Sites.AllRemembered()
-	return slices.ContainsFunc(fleet.Sites, func(s *repo.Site) bool { return selector.Matches(labels.Set(s.Labels)) }) ||
-		slices.ContainsFunc(all, func(s *api.Site) bool { return selector.Matches(labels.Set(s.Labels)) && fleet.Site(s.Name) == nil })
+	for _, s := range all {
+		if !declared[s.Name] {
+			places = append(places, schedule.Place{Labels: s.Labels, TimeZone: s.Spec.TimeZone})
+		}
+	}
+	return places
 }
 
 func isDeclared(w *api.Window) bool { return w.Labels[api.LabelDeclared] != "" }

@@ -1,0 +1,65 @@
+package schedule
+
+import (
+	"fmt"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+)
+
+const (
+	// shortestWindow leaves a site time to ask the hub, which takes up to a minute, and allows for clock skew.
+	shortestWindow = 5 * time.Minute
+	// lastDayOver is how long after 00:00 UTC of its last day a rule has ended everywhere: that day, a period that
+	// passes midnight, and the westernmost time zone.
+	lastDayOver = (24 + 24 + 12) * time.Hour
+)
+
+// Place is what decides whether and when a rule applies to a site.
+type Place struct {
+	Labels   labels.Set
+	TimeZone string
+}
+
+// Warnings lists the ways in which a valid rule is unlikely to do what its author meant.
+func Warnings(w *api.Window, sites []Place, now time.Time) (warnings []string) {
+	warn := func(format string, args ...any) {
+		warnings = append(warnings, fmt.Sprintf("%s %s ", w.Spec.Kind, w.Name)+fmt.Sprintf(format, args...))
+	}
+	selector := labels.Everything()
+	if w.Spec.Selector != nil {
+		var err error
+		if selector, err = metav1.LabelSelectorAsSelector(w.Spec.Selector); err != nil {
+			selector = labels.Nothing()
+		}
+	}
+	var selected, noZone int
+	for _, site := range sites {
+		if selector.Matches(site.Labels) {
+			selected++
+			if site.TimeZone == "" {
+				noZone++
+			}
+		}
+	}
+	if selected == 0 && w.Spec.Selector != nil {
+		warn("selects no site")
+	}
+	if noZone > 0 && (w.Spec.From != "" || w.Spec.FirstDay != "" || w.Spec.LastDay != "" || len(w.Spec.Days) > 0) {
+		warn("applies in UTC at %s without a time zone; set timeZone", prose.Count(noZone, "site"))
+	}
+	if last, err := time.Parse(time.DateOnly, w.Spec.LastDay); err == nil && now.Sub(last) > lastDayOver {
+		warn("ended on %s; correct its dates or remove it", w.Spec.LastDay)
+	}
+	from, errFrom := time.Parse("15:04", w.Spec.From)
+	to, errTo := time.Parse("15:04", w.Spec.To)
+	if length := (to.Sub(from) + 24*time.Hour) % (24 * time.Hour); errFrom == nil && errTo == nil &&
+		w.Spec.Kind == api.KindWindow && length > 0 && length < shortestWindow {
+		warn("is shorter than five minutes, so sites may miss it")
+	}
+	return warnings
+}

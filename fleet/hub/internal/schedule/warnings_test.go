@@ -1,0 +1,36 @@
+package schedule
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+)
+
+func TestWarnings(t *testing.T) {
+	sites := []Place{{Labels: map[string]string{"region": "north"}, TimeZone: "Europe/Oslo"}, {}}
+	region := func(name string) *metav1.LabelSelector {
+		return &metav1.LabelSelector{MatchLabels: map[string]string{"region": name}}
+	}
+	for _, row := range []struct {
+		spec api.WindowSpec
+		want string
+	}{
+		{api.WindowSpec{Kind: "Freeze"}, ""},
+		{api.WindowSpec{Kind: "Freeze", Selector: region("nroth")}, "Freeze w selects no site"},
+		{api.WindowSpec{Kind: "Freeze", Selector: region("north"), LastDay: "2026-12-25"}, ""},
+		{api.WindowSpec{Kind: "Freeze", Selector: region("north"), LastDay: "2025-12-27"}, "Freeze w ended on 2025-12-27"},
+		{api.WindowSpec{Kind: "Window", Selector: region("north"), From: "00:00", To: "00:00"}, ""},
+		{api.WindowSpec{Kind: "Window", Selector: region("north"), From: "23:59", To: "00:01"}, "Window w is shorter"},
+		{api.WindowSpec{Kind: "Window", From: "02:00", To: "05:00"}, "Window w applies in UTC at 1 site"},
+	} {
+		w := &api.Window{ObjectMeta: metav1.ObjectMeta{Name: "w"}, Spec: row.spec}
+		got := strings.Join(Warnings(w, sites, time.Date(2026, 12, 26, 12, 0, 0, 0, time.UTC)), "\n")
+		if !strings.HasPrefix(got, row.want) || (got == "") != (row.want == "") {
+			t.Errorf("%+v: got %q, want %q", row.spec, got, row.want)
+		}
+	}
+}
