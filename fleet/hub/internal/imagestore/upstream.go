@@ -2,6 +2,7 @@ package imagestore
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -104,6 +105,9 @@ func (r Repository) unreachable(what string, cause error) error {
 	err := fmt.Errorf("fetch %s: %s is %w: %w", what, r.host, ErrUnreachable, cause)
 	if remedy.Of(cause) != "" {
 		return err
+	}
+	if _, untrusted := errors.AsType[x509.UnknownAuthorityError](cause); untrusted {
+		return remedy.Wrap(err, "add the registry's CA as ca.crt to the hub's Secret for host %s", r.host)
 	}
 	return remedy.Wrap(err, "check that %s works and that the hub can reach it, then try again", r.host)
 }

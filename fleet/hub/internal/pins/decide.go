@@ -3,6 +3,7 @@ package pins
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -184,7 +185,8 @@ func (d *decider) resolve(ctx context.Context, q pinning.Request, out *decision)
 	if err == nil && d.policy.Requires(q.Reference) {
 		if signedBy, err = d.policy.Verify(ctx, d.Store, q.Reference, found.Digest); errors.Is(err, signature.ErrUnsigned) {
 			name, _, _ := strings.Cut(q.Reference, "@")
-			err = remedy.Wrap(err, "cosign sign --key KEY %s@%s", name, found.Digest)
+			err = remedy.Wrap(err, "cosign sign --key KEY --use-signing-config=false --tlog-upload=false %s@%s",
+				name, found.Digest)
 		}
 	}
 	if err != nil {
@@ -209,6 +211,7 @@ func (d *decision) fail(err error, hosted bool) {
 		d.Remedy = "correct the reference; for an image that is preloaded on the nodes, set imagePullPolicy: Never"
 	case errors.Is(err, context.DeadlineExceeded):
 		d.Problem, d.Remedy = "its registry did not answer in time", pushAgain
+	case errors.As(err, new(x509.UnknownAuthorityError)): // waiting does not help
 	case errors.Is(err, imagestore.ErrUnreachable), errors.Is(err, imagestore.ErrRateLimited):
 		d.Remedy = pushAgain
 	}

@@ -77,8 +77,8 @@ func (q *request) fail(kind string, err error) {
 	case http.StatusTooManyRequests:
 		q.w.Header().Set("Retry-After", "30")
 	}
-	if (answer.status == http.StatusInternalServerError || errors.Is(err, imagestore.ErrNoSpace)) && q.Context().Err() == nil {
-		q.cfg.Log.Error("a registry request failed", "method", q.Method, "repository", q.name, "err", err)
+	if (answer.status >= http.StatusInternalServerError || errors.Is(err, imagestore.ErrNoSpace)) && q.Context().Err() == nil {
+		q.cfg.Log.Error("a registry request failed", "method", q.Method, "repository", q.name, "err", withRemedy(err))
 	}
 	q.writeJSON(answer.status, "application/json", struct {
 		Errors []protocolError `json:"errors"`

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // RenderedHandler serves GET /v1/releases/{release}/rendered. Only the leader can answer.
@@ -42,6 +43,10 @@ func (p *Publisher) RenderedHandler(gate *auth.Gate) http.Handler {
 func (p *Publisher) preview(ctx context.Context, name, site, app string) (*hubapi.Rendered, error) {
 	if name == hubapi.Newest {
 		name = p.Newest()
+	}
+	if name == "" {
+		return nil, remedy.Wrap(fmt.Errorf("the hub has no release yet: %w", sites.ErrNotFound),
+			"push the repository first; `atoll fleet plan` checks it without a release")
 	}
 	entry := p.cfg.Catalog.Get(name)
 	if entry.Name == "" {
