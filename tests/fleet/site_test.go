@@ -266,7 +266,7 @@ func TestRealSite(t *testing.T) {
 		})
 		available(t, n, "shop", "pos")
 	})
-	t.Run("an image that cannot be pulled is taken back by the site itself", func(t *testing.T) {
+	t.Run("a release whose image cannot be pulled is never activated", func(t *testing.T) {
 		path := filepath.Join(w.dir, "apps", "pos")
 		deployment, err := os.ReadFile(filepath.Join(path, "base", "deployment.yaml"))
 		if err != nil {
@@ -282,15 +282,18 @@ func TestRealSite(t *testing.T) {
 		})
 		pushed := time.Now()
 		bad := w.push()
-		eventually(t, 3*time.Minute, "rolled back", func() error {
+		eventually(t, 3*time.Minute, "the failure is reported", func() error {
 			out, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "get", "deployment", "pos", "-o", "jsonpath={.spec.template.spec.containers[0].image}")
+			if strings.Contains(out, "nothing") {
+				t.Fatalf("the site has activated %s", out)
+			}
 			why, asked := h.ask("fleet", "why", name, "--app", "pos")
-			if err := errors.Join(err, asked); err != nil || !strings.Contains(why, "rolled back: Deployment/shop/pos") || out != "registry.atoll.test/hello:1" {
+			if err := errors.Join(err, asked); err != nil || !strings.Contains(why, "cannot be staged") || out != "registry.atoll.test/hello:1" {
 				return fmt.Errorf("%q, %w; %s", out, err, why)
 			}
 			return nil
 		})
-		t.Logf("from push to what was good, with a deadline of 15 s: %s", time.Since(pushed).Round(100*time.Millisecond))
+		t.Logf("from push to the reported failure, with a deadline of 15 s: %s", time.Since(pushed).Round(100*time.Millisecond))
 		h.awaitRollout(bad+"-pos", "Halted")
 		available(t, n, "shop", "pos")
 		h.atoll("fleet", "rollout", "undo", bad+"-pos", "--reason", "no such image")
