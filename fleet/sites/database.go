@@ -49,7 +49,7 @@ func openDatabase(ctx context.Context, cfg Config) (*database, error) {
 		// What is sorted and taken back stays in memory: the hub's image has no folder for temporary files. Caches are small: each of five
 		// connections has one, which takes twice what it holds, and those of readers are emptied by every commit.
 		query := url.Values{"_pragma": {"journal_mode(WAL)", "synchronous(FULL)", "busy_timeout(10000)", "foreign_keys(ON)", "cache_size(-2000)", "temp_store(MEMORY)"}, "_txlock": {"immediate"}}
-		dsn := (&url.URL{Scheme: "file", Path: cfg.Path, RawQuery: query.Encode()}).String()
+		dsn := (&url.URL{Scheme: "file", OmitHost: true, Path: cfg.Path, RawQuery: query.Encode()}).String()
 		if d.write, err = sql.Open("sqlite", dsn); err != nil {
 			return nil, fmt.Errorf("open %s: %w", cfg.Path, err)
 		}

@@ -171,3 +171,8 @@ func TestWatchFromFarBehind(t *testing.T) {
 		t.Errorf("%d events, relabelled %v, last states %v", events, relabelled, last)
 	}
 }
+
+func TestRelativePath(t *testing.T) {
+	t.Chdir(t.TempDir())
+	create(t, open(t, sites.Config{Path: "sites.db"}), site("a"))
+}
