@@ -27,10 +27,12 @@ func (w *work) checkSites(ctx context.Context) {
 	for _, v := range w.variants {
 		builtins[v], names[v] = w.builtins(v), slices.Sorted(maps.Keys(v.app.Variables))
 	}
+	scratch := map[string]repo.Given{}
 	combinations := map[string][]clash{}
 	for _, s := range w.sites {
 		for _, a := range s.apps {
-			w.resolve(s, a, builtins[a.v], names[a.v])
+			clear(scratch)
+			w.resolve(s, a, w.fleet.AddValuesFor(scratch, a.v.app, s.labels, s.own), builtins[a.v], names[a.v])
 			if used[a.v] == nil {
 				used[a.v] = map[string]bool{}
 			}
@@ -74,10 +76,9 @@ func combination(s *place) string {
 	return b.String()
 }
 
-// resolve collects and checks the values of one app on one site. names are its declared variables, sorted.
-func (w *work) resolve(s *place, a *onSite, builtins map[string]bool, names []string) {
+// resolve completes and checks the values of one app on one site. names are its declared variables, sorted.
+func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtins map[string]bool, names []string) {
 	app := a.v.app
-	given := w.fleet.ValuesFor(app, s.labels, s.own)
 	if builtins[repo.VariableSite] {
 		given[repo.VariableSite] = repo.Given{Value: s.name}
 	}

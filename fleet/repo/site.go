@@ -112,7 +112,12 @@ func (v value) duration(lowest, highest time.Duration) time.Duration {
 // ValuesFor returns what a site says to an app: values of the groups that it is in, in order of their names, then its own; those for one app
 // alone (app.name) win over general ones.
 func (f *Fleet) ValuesFor(app *App, siteLabels map[string]string, own map[string]Given) map[string]Given {
-	out := map[string]Given{}
+	return f.AddValuesFor(map[string]Given{}, app, siteLabels, own)
+}
+
+// AddValuesFor is ValuesFor into a map of the caller's, which it returns. A caller that asks for every site and app saves
+// hundreds of megabytes of garbage by using one map for all.
+func (f *Fleet) AddValuesFor(out map[string]Given, app *App, siteLabels map[string]string, own map[string]Given) map[string]Given {
 	take := func(from map[string]Given) {
 		for name := range app.Variables {
 			if g, ok := from[name]; ok {
