@@ -14,12 +14,14 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // checkedCommit keeps the rendering from a push's check until the commit is published.
 type checkedCommit struct {
 	commit   string
+	fleet    *repo.Fleet // without its files, which are the push's
 	rendered *render.Result
 	cohorts  cohort.Set
 	images   *pins.Draft
@@ -80,7 +82,8 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 	}
 	p.checkedMu.Lock()
 	defer p.checkedMu.Unlock()
-	p.checked = checkedCommit{commit, rendered, cohorts, images, targets}
+	fleet.Files = nil
+	p.checked = checkedCommit{commit, fleet, rendered, cohorts, images, targets}
 	return nil
 }
 

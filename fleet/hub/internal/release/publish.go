@@ -57,18 +57,17 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit, user string
 // later step that fails.
 func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit, user string) error {
 	short := prose.ShortCommit(commit)
-	tree, err := p.cfg.Repositories.Tree(ctx, src, commit)
-	if err != nil {
-		return fmt.Errorf("open commit %s: %w", short, err)
-	}
-	fleet, findings := repo.Load(tree)
-	if err := findings.Err(); err != nil {
-		return fmt.Errorf("read commit %s: %w", short, err)
+	checked := p.takeChecked(commit)
+	var err error
+	fleet := checked.fleet
+	if fleet == nil {
+		if fleet, err = p.loadCommit(ctx, src, commit); err != nil {
+			return err
+		}
 	}
 	if err := p.declareSites(ctx, fleet); err != nil {
 		return err
 	}
-	checked := p.takeChecked(commit)
 	rendered, cohorts, images := checked.rendered, checked.cohorts, checked.images
 	if rendered == nil {
 		images = p.cfg.Pins.Draft(p.newest)
@@ -99,6 +98,18 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 		p.cfg.Log.Warn("objects of apps are behind", "release", rel.Name, "err", err)
 	}
 	return p.createRollouts(ctx, tx, fleet, rendered)
+}
+
+func (p *Publisher) loadCommit(ctx context.Context, src *api.Source, commit string) (*repo.Fleet, error) {
+	tree, err := p.cfg.Repositories.Tree(ctx, src, commit)
+	if err != nil {
+		return nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(commit), err)
+	}
+	fleet, findings := repo.Load(tree)
+	if err := findings.Err(); err != nil {
+		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
+	}
+	return fleet, nil
 }
 
 // renderCommit renders a commit for all sites and stores its bundles.

@@ -19,10 +19,23 @@ const maxDeclaring = 200
 
 // declareSites creates or updates the sites that the repository declares. A site that is no longer declared stays.
 func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
+	stored, err := p.cfg.Sites.Current(ctx, nil)
+	if err != nil {
+		return err
+	}
+	unchanged := map[*repo.Site]bool{} // nearly all, and those need no transaction
+	for _, s := range stored {
+		if d := fleet.Site(s.Name); d != nil {
+			unchanged[d] = !declare(s.DeepCopy(), d)
+		}
+	}
 	// Concurrent changes share a transaction.
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxDeclaring)
 	for _, d := range fleet.Sites {
+		if unchanged[d] {
+			continue
+		}
 		g.Go(func() error {
 			err := p.cfg.Sites.Modify(ctx, d.Name, func(s *api.Site) (bool, error) { return declare(s, d), nil })
 			if errors.Is(err, sites.ErrNotFound) {
