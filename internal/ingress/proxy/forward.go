@@ -108,7 +108,7 @@ func isForwardingHeader(name string) bool {
 
 // RoundTrip implements http.RoundTripper for the ReverseProxy: it tries endpoints until one answers.
 func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
-	transport, scheme := x.proxy.upstream.transport(x.backend.Protocol, out.Header["Upgrade"] != nil)
+	transport, scheme := x.proxy.upstream.transport(x.backend.Protocol, out.Header["Upgrade"] != nil, x.repeatable())
 	out.URL.Scheme, out.URL.Host = scheme, x.endpoint.address
 	var tried []*endpoint
 	for {
@@ -133,9 +133,12 @@ func (x *exchange) retryable(err error) bool {
 	if x.body != nil && x.body.started.Load() {
 		return false
 	}
-	if _, ok := errors.AsType[connectError](err); ok {
-		return true
-	}
+	_, unsent := errors.AsType[connectError](err)
+	return unsent || x.repeatable()
+}
+
+// repeatable reports whether the request has no body and no effect.
+func (x *exchange) repeatable() bool {
 	method := x.request.Method
 	return x.body == nil && (method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions)
 }

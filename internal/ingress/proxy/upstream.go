@@ -29,6 +29,9 @@ const (
 	// close cannot be retried.
 	http1IdleTimeout = 4 * time.Second
 	http2IdleTimeout = 30 * time.Second
+
+	maxIdleConns           = 2048 // of each pool
+	maxResponseHeaderBytes = 256 << 10
 )
 
 // upstream holds what outlives a table on the backends' side: connection pools and the health of endpoints.
@@ -36,6 +39,7 @@ type upstream struct {
 	log               *slog.Logger
 	errorLog          *log.Logger
 	http1, h2c, https *http.Transport
+	direct            directTransport
 	buffers           bufferPool
 	endpoints         atomic.Pointer[map[netip.AddrPort]*endpoint]
 }
@@ -46,11 +50,19 @@ type connectTimeoutKey struct{}
 func newUpstream(logger *slog.Logger) *upstream {
 	u := &upstream{log: logger, errorLog: log.New(libraryLog{logger}, "", 0)}
 	u.setEndpoints(nil)
+	u.direct.dial = u.dial
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		conn, err := u.dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return conn, nil
+	}
 	transport := func(idle time.Duration) *http.Transport {
 		return &http.Transport{
-			DialContext: u.dial, Protocols: new(http.Protocols), DisableCompression: true,
-			MaxIdleConns: 2048, MaxIdleConnsPerHost: 1024, IdleConnTimeout: idle,
-			MaxResponseHeaderBytes: 256 << 10, TLSHandshakeTimeout: 10 * time.Second,
+			DialContext: dial, Protocols: new(http.Protocols), DisableCompression: true,
+			MaxIdleConns: maxIdleConns, MaxIdleConnsPerHost: 1024, IdleConnTimeout: idle,
+			MaxResponseHeaderBytes: maxResponseHeaderBytes, TLSHandshakeTimeout: 10 * time.Second,
 			HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 256 << 10},
 		}
 	}
@@ -64,12 +76,14 @@ func newUpstream(logger *slog.Logger) *upstream {
 	return u
 }
 
-func (u *upstream) transport(protocol route.Protocol, upgrade bool) (t *http.Transport, scheme string) {
+func (u *upstream) transport(protocol route.Protocol, upgrade, repeatable bool) (t http.RoundTripper, scheme string) {
 	switch {
 	case protocol == route.HTTPS:
 		return u.https, "https"
 	case protocol == route.H2C && !upgrade:
 		return u.h2c, "http"
+	case repeatable && !upgrade:
+		return &u.direct, "http"
 	}
 	return u.http1, "http"
 }
@@ -83,7 +97,7 @@ func (u *upstream) endpoint(address netip.AddrPort) *endpoint {
 	}
 	e := newEndpoint(address)
 	e.probe = func() {
-		if conn, err := u.dial(context.Background(), "tcp", e.address); err == nil {
+		if conn, err := u.dial(context.Background(), e.address); err == nil {
 			_ = conn.Close()
 		}
 	}
@@ -103,6 +117,7 @@ func (u *upstream) observed(address netip.AddrPort, err error) {
 }
 
 func (u *upstream) close() {
+	u.direct.closeIdle(0)
 	for _, t := range []*http.Transport{u.http1, u.h2c, u.https} {
 		t.CloseIdleConnections()
 	}
@@ -113,7 +128,7 @@ type connectError struct{ error }
 
 func (e connectError) Unwrap() error { return e.error }
 
-func (u *upstream) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (u *upstream) dial(ctx context.Context, address string) (*backendConn, error) {
 	remote, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil, err
@@ -123,7 +138,7 @@ func (u *upstream) dial(ctx context.Context, network, address string) (net.Conn,
 		Timeout:         timeout(own, defaultConnectTimeout),
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3},
 	}
-	conn, err := dialer.DialTCP(ctx, network, netip.AddrPort{}, remote)
+	conn, err := dialer.DialTCP(ctx, "tcp", netip.AddrPort{}, remote)
 	if ctx.Err() == nil {
 		u.observed(remote, err)
 	}
