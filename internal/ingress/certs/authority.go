@@ -59,7 +59,7 @@ func newAuthority(now time.Time) (map[string][]byte, error) {
 }
 
 func parseAuthority(data map[string][]byte, now time.Time) (*authority, error) {
-	pair, err := tls.X509KeyPair(data[corev1.TLSCertKey], data[corev1.TLSPrivateKeyKey])
+	pair, err := tls.X509KeyPair(keyPair(data))
 	switch {
 	case err != nil:
 		return nil, err

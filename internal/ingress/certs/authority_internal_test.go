@@ -66,3 +66,14 @@ func TestOwnersCA(t *testing.T) {
 		t.Errorf("an expired CA: %v", err)
 	}
 }
+
+func TestByteOrderMarksAreIgnored(t *testing.T) {
+	now := time.Now()
+	data := must(newAuthority(now))
+	for name, value := range data {
+		data[name] = append([]byte("\uFEFF"), value...)
+	}
+	if _, err := parseAuthority(data, now); err != nil {
+		t.Error(err)
+	}
+}

@@ -146,7 +146,8 @@ func (v *View) SiteCA() string {
 }
 
 func certificate(name string, secret *corev1.Secret) route.Certificate {
-	return route.Certificate{Name: name, CertPEM: string(secret.Data[corev1.TLSCertKey]), KeyPEM: string(secret.Data[corev1.TLSPrivateKeyKey])}
+	certPEM, keyPEM := keyPair(secret.Data)
+	return route.Certificate{Name: name, CertPEM: string(certPEM), KeyPEM: string(keyPEM)}
 }
 
 // Names are hashed because hosts and Secret names may be as long as the limit for a name, and hosts may contain "*".

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -41,11 +42,18 @@ func (s *Store) original(name types.NamespacedName) (*corev1.Secret, error) {
 	}
 	if w.checked != secret {
 		w.checked, w.invalid = secret, nil
-		if _, err := tls.X509KeyPair(secret.Data[corev1.TLSCertKey], secret.Data[corev1.TLSPrivateKeyKey]); err != nil {
+		if _, err := tls.X509KeyPair(keyPair(secret.Data)); err != nil {
 			w.invalid = fmt.Errorf("%w (%w)", source.ErrInvalidSecret, err)
 		}
 	}
 	return secret, w.invalid
+}
+
+// keyPair returns a TLS Secret's certificates and key without byte order marks. Windows tools begin files with one, and
+// the PEM decoder then skips the block that follows.
+func keyPair(data map[string][]byte) (certPEM, keyPEM []byte) {
+	mark := []byte("\uFEFF")
+	return bytes.ReplaceAll(data[corev1.TLSCertKey], mark, nil), bytes.ReplaceAll(data[corev1.TLSPrivateKeyKey], mark, nil)
 }
 
 // follow watches exactly the named Secrets.
