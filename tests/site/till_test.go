@@ -98,6 +98,7 @@ type till struct {
 	vip       netip.Addr // zero: the site has none
 	noAPI     bool       // no server can be reached, so the Service kubernetes is not tried
 	noIngress bool       // the nodes run the first release
+	onNode    bool       // requests come from a node, which no NetworkPolicy keeps from its own pods
 }
 
 // openTill deploys the apps and waits until the nodes serve them. Until the test ends, the till keeps requesting pages
@@ -153,7 +154,7 @@ func dialFrom(pid int) dialFunc {
 
 // beside returns a till that is cut off together with n.
 func (c till) beside(n *lab.Node) till {
-	c.dial = n.Dial
+	c.dial, c.onNode = n.Dial, true
 	return c
 }
 
@@ -308,7 +309,7 @@ func (c till) policy(ctx context.Context, at netip.Addr) error {
 		if err := connect(menuEchoPort, patient(time.Second)); err != nil {
 			return fmt.Errorf("the echo port of menu: %w", err)
 		}
-		if connect(ordersEchoPort, 100*time.Millisecond) == nil {
+		if !c.onNode && connect(ordersEchoPort, 100*time.Millisecond) == nil {
 			return errors.New("the echo port of orders is open despite its NetworkPolicy")
 		}
 	}
