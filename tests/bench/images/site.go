@@ -14,7 +14,7 @@ import (
 	"github.com/atollhq/atoll/tests/lab"
 )
 
-// outage outlasts the channel's write timeout, so the download has to continue on a new connection.
+// outage is how long the uplink drops packets. TCP connections survive it; the power cut is what ends them.
 const outage = 40 * time.Second
 
 // site is a lab's three nodes and their uplink. What the benchmark asks of a node does not cross the uplink.
