@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +17,7 @@ import (
 // Seat is a site as rollouts see it: what it was told, and what it said of that.
 type Seat struct {
 	Site       string
-	Labels     map[string]string // shared: nobody changes it
+	Labels     map[string]string
 	Phase      api.Phase
 	Since      time.Time // of the phase
 	Pin        string
@@ -109,7 +110,7 @@ func seatOf(r *record, apps []ToldApp) (*Seat, error) {
 		return nil, err
 	}
 	seat := &Seat{
-		Site: site.Name, Labels: site.Labels, Phase: site.Status.Phase, Pin: site.Spec.Pin, Suspend: site.Spec.Suspend,
+		Site: site.Name, Labels: maps.Clone(site.Labels), Phase: site.Status.Phase, Pin: site.Spec.Pin, Suspend: site.Spec.Suspend,
 		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
 		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,
