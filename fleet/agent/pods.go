@@ -57,7 +57,7 @@ func (c *cluster) podTrouble(ctx context.Context, workload *unstructured.Unstruc
 	case text != "":
 		return text, image != ""
 	case image != "":
-		return fmt.Sprintf("image %s is being pulled", image), true
+		return fmt.Sprintf("a container is starting, or image %s is being pulled", image), true
 	}
 	for i := range pods.Items {
 		if cause := c.unreadyCause(ctx, &pods.Items[i]); cause != "" {
