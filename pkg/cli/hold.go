@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -31,13 +34,17 @@ func holdCommand(s Streams) *cli.Command {
 			"Examples:\n\n   sudo atoll hold --reason stocktaking --for 4h\n   sudo atoll hold --reason 'card terminal under repair'",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "reason", Usage: "why, for the people who run the fleet"},
-			&cli.DurationFlag{Name: "for", Usage: "end the hold after this time, such as 90m or 48h", DefaultText: "until atoll resume"},
+			&cli.StringFlag{Name: "for", Usage: "end the hold after this time, such as 90m, 4h or 2d", DefaultText: "until atoll resume"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("unexpected argument %q", c.Args().First()), "give the reason with --reason, in quotes"))
 			}
-			hold, err := newHold(c.String("reason"), c.Duration("for"), c.IsSet("for"), time.Now())
+			duration, err := holdDuration(c.String("for"))
+			if err != nil {
+				return argument.Wrong(err)
+			}
+			hold, err := newHold(c.String("reason"), duration, c.IsSet("for"), time.Now())
 			if err != nil {
 				return argument.Wrong(err)
 			}
@@ -46,12 +53,26 @@ func holdCommand(s Streams) *cli.Command {
 			}
 			until := "`sudo atoll resume`"
 			if !hold.Until.IsZero() {
-				until = hold.Until.Local().Format("2006-01-02 15:04 MST")
+				until = fmt.Sprintf("%s, which is in %s", hold.Until.Local().Format("2006-01-02 15:04 MST"), c.String("for"))
 			}
 			fmt.Fprintf(s.Out, "Changes are on hold until %s.\n", until)
 			return nil
 		},
 	}
+}
+
+// holdDuration reads Go's durations and whole days. The empty text is zero.
+func holdDuration(text string) (time.Duration, error) {
+	if count, ok := strings.CutSuffix(text, "d"); ok {
+		if days, err := strconv.ParseUint(count, 10, 16); err == nil {
+			return time.Duration(days) * 24 * time.Hour, nil
+		}
+	}
+	duration, err := time.ParseDuration(cmp.Or(text, "0"))
+	if err != nil {
+		return 0, remedy.Wrap(fmt.Errorf("--for %q is not a duration", text), "write it as 90m, 4h or 2d")
+	}
+	return duration, nil
 }
 
 func newHold(reason string, duration time.Duration, limited bool, now time.Time) (*wire.Hold, error) {

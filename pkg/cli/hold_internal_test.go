@@ -22,6 +22,11 @@ func TestHoldChecksItsArguments(t *testing.T) {
 			t.Errorf("%s: exit code %d:\n%s", args, code, &out)
 		}
 	}
+	for text, want := range map[string]time.Duration{"2d": 48 * time.Hour, "90m": 90 * time.Minute, "1.5d": 0, "-1d": 0} {
+		if got, err := holdDuration(text); got != want || (err == nil) != (want > 0) {
+			t.Errorf("--for %s: %s, %v", text, got, err)
+		}
+	}
 	now := time.Now()
 	if hold, err := newHold("stock\ntaking", time.Hour, true, now); err != nil || hold.Reason != "stock taking" || !hold.Active(now) || hold.Active(now.Add(time.Hour)) {
 		t.Errorf("%+v, %v", hold, err)
