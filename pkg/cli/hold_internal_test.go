@@ -12,7 +12,7 @@ func TestHoldChecksItsArguments(t *testing.T) {
 		"hold stocktaking":          "give the reason with --reason",
 		"hold --reason x --for 0":   "cannot last 0s",
 		"hold --reason x --for -1h": "cannot last -1h",
-		"hold --reason x --for 2d":  "for",
+		"hold --reason x --for 2w":  "90m, 4h or 2d",
 		"hold --reason " + strings.Repeat("x", maxHoldReason+1): "too long",
 		"resume r-000001": "atoll fleet rollout",
 	} {
