@@ -67,7 +67,11 @@ func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
 	case to == "":
 		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("no release was approved before %s", r.Name), "name one with --to")
 	}
-	return hubapi.Steering{Undo: new(to)}, "all sites roll back to " + to, nil
+	said := "all sites roll back to " + to
+	if t := r.Status.Totals; r.Spec.Override || t.Staging+t.Staged+t.Postponed > 0 {
+		said += "; a site that never ran it returns to what it ran before, until its window opens and its hold ends"
+	}
+	return hubapi.Steering{Undo: new(to)}, said, nil
 }
 
 func rolloutList(s Streams) *cli.Command {

@@ -95,7 +95,7 @@ func rolloutOverride(s Streams) *cli.Command {
 		switch {
 		case c.Bool("end"):
 			return hubapi.Steering{Override: new(false)}, "windows, freezes and holds apply again", nil
-		case r.Spec.Hold && r.Spec.Undo == "":
+		case r.Spec.Hold || r.Spec.Undo != "":
 			return hubapi.Steering{Override: new(true)}, "overrides windows, freezes and holds once it is resumed", nil
 		}
 		return hubapi.Steering{Override: new(true)}, "overrides windows, freezes and holds; its waves still apply", nil

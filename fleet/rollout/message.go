@@ -62,6 +62,9 @@ func (l *look) message() string {
 	case Superseded:
 		return "a newer release has taken over"
 	case Undone:
+		if waiting := stagingText(t); waiting != "" { // such sites are behind the target, so "not back" would be untrue
+			return fmt.Sprintf("undone: %d of %s %s the undo's target", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "runs", "run")) + waiting
+		}
 		return fmt.Sprintf("undone: %d of %s %s back", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "is", "are"))
 	}
 	return ""

@@ -16,23 +16,34 @@ import (
 type Terms struct {
 	Schedule *wire.Schedule  `json:"schedule,omitempty"`
 	Gates    map[string]Gate `json:"gates,omitempty"` // by app, until the site has activated it
+	// Jumps say, by app and oldest first, which releases the site has skipped. An undo to one of those has to wait.
+	// Those of the app "" apply to apps without an entry.
+	Jumps map[string][]Jump `json:"jumps,omitempty"`
+}
+
+// Jump is a site's move from a release that it ran to a later one, without running those in between.
+type Jump struct {
+	From string `json:"from"` // "" if the site ran nothing before, or the hub does not know what
+	To   string `json:"to"`
+	// Staged is a release in between that the site may have activated while cut off. StagedBundle in a report proves it.
+	Staged       string      `json:"staged,omitempty"`
+	StagedBundle wire.Digest `json:"stagedBundle,omitempty"`
 }
 
 // Gate is what the hub has decided about an app that a site has not activated.
 type Gate struct {
 	Activation wire.Activation `json:"activation,omitempty"`
-	// Running is the bundle that the site ran when the gate was set. Another one shows that the site has moved on.
-	Running wire.Digest `json:"running,omitempty"`
 	// Back means that the assignment comes from an undo or from the revert of a halt.
 	Back bool `json:"back,omitempty"`
 }
 
 // IsZero reports whether the terms restrict nothing.
-func (t Terms) IsZero() bool { return t.Schedule == nil && len(t.Gates) == 0 }
+func (t Terms) IsZero() bool { return t.Schedule == nil && len(t.Gates) == 0 && len(t.Jumps) == 0 }
 
 // Equal reports whether two terms are the same.
 func (t Terms) Equal(o Terms) bool {
-	return maps.Equal(t.Gates, o.Gates) && (t.Schedule == o.Schedule || reflect.DeepEqual(t.Schedule, o.Schedule))
+	return maps.Equal(t.Gates, o.Gates) && maps.EqualFunc(t.Jumps, o.Jumps, slices.Equal) &&
+		(t.Schedule == o.Schedule || reflect.DeepEqual(t.Schedule, o.Schedule))
 }
 
 // addTo puts the terms into a desired state that already has its apps.

@@ -80,8 +80,12 @@ func (s *shop) selectedBy(rules []hours) bool {
 }
 
 // noteAssignment records what an older site is assigned while no rule selects it. A rule that is made before the site
-// has fetched that assignment cannot take it back.
+// has fetched that assignment cannot take it back. The hub also knows which releases a site has skipped only from its
+// first assignment under a rule.
 func (w *world) noteAssignment(s *shop, before map[string]string) {
+	if !s.selectedBy(w.rules) {
+		s.agent.recordedFrom = len(w.releases) + 1
+	}
 	for app, content := range s.values {
 		if content != before[app] && !history.Stages(&s.Seat) {
 			s.agent.unscheduled[content] = !s.selectedBy(w.rules)
@@ -97,7 +101,7 @@ func (w *world) checkActivation(s *shop, app *shopApp) {
 	case app.active == "":
 		w.seen["first install"]++
 		return
-	case w.born[app.wanted] < w.born[app.active]:
+	case w.born[app.wanted] < w.born[app.active] && (a.hasRun(app.wanted) || w.born[app.wanted] < a.recordedFrom):
 		if !inside {
 			w.seen["rollback outside a window"]++
 		}

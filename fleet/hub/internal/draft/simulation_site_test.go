@@ -27,19 +27,21 @@ type agent struct {
 	offset   time.Duration // of its clock
 	hold     *wire.Hold
 
-	generation  int64
-	terms       sites.Terms
-	calendar    *window.Calendar
-	confirmedAt time.Time
-	apps        []*shopApp
-	heard       *decisions      // what users had decided at its last contact with the hub
-	unscheduled map[string]bool // see noteAssignment
+	generation   int64
+	terms        sites.Terms
+	calendar     *window.Calendar
+	confirmedAt  time.Time
+	apps         []*shopApp
+	heard        *decisions      // what users had decided at its last contact with the hub
+	unscheduled  map[string]bool // see noteAssignment
+	recordedFrom int             // likewise
 }
 
 type shopApp struct {
 	sites.AppState
 	wanted, active string // content
 	left           time.Duration
+	ran            []string // all content that it has activated
 }
 
 // contact is an exchange with the hub, in which the site fetches its assignment and has it confirmed.
@@ -111,7 +113,7 @@ func (w *world) tryToActivate(s *shop, app *shopApp, first bool) {
 	}
 	if app.State, app.Wait = wire.StatePending, wait; wait == "" {
 		w.checkActivation(s, app)
-		app.State, app.active = wire.StateProgressing, app.wanted
+		app.State, app.active, app.ran = wire.StateProgressing, app.wanted, append(app.ran, app.wanted)
 	}
 }
 
@@ -147,6 +149,10 @@ func (w *world) report(s *shop) {
 	}
 }
 
+func (a *agent) hasRun(content string) bool {
+	return slices.ContainsFunc(a.apps, func(app *shopApp) bool { return slices.Contains(app.ran, content) })
+}
+
 func (a *agent) settled() bool {
 	return !slices.ContainsFunc(a.apps, func(app *shopApp) bool { return app.State != wire.StateHealthy })
 }
@@ -157,7 +163,7 @@ func (w *world) setTerms(s *shop, terms sites.Terms) bool {
 		return false
 	}
 	w.logf("  %s: gates %v", s.Site, terms.Gates)
-	s.Terms, s.ToldAt, s.dirty = sites.Terms{Schedule: terms.Schedule, Gates: maps.Clone(terms.Gates)}, w.now, true
+	s.Terms, s.ToldAt, s.dirty = sites.Terms{Schedule: terms.Schedule, Gates: maps.Clone(terms.Gates), Jumps: terms.Jumps}, w.now, true
 	s.Generation++
 	for _, gate := range terms.Gates {
 		w.seen[string(gate.Activation)]++

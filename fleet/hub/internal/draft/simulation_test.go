@@ -85,7 +85,7 @@ func (w *world) checkAssignment(s *shop, before map[string]string) {
 	}
 	for app, content := range s.values {
 		// Nothing came before the first release, so an undo returns to it even if it is stopped.
-		if content != before[app] && w.stoppedContent[content] && (w.born[content] > 1 || before[app] == "") {
+		if content != before[app] && w.stoppedContent[content] && !w.stepsBack(s, content) && (w.born[content] > 1 || before[app] == "") {
 			w.fail("%s gets %s, which is stopped", s.Site, content)
 		}
 	}
@@ -102,6 +102,12 @@ func (w *world) checkAssignment(s *shop, before map[string]string) {
 			}
 		}
 	}
+}
+
+// stepsBack reports whether an undo may return a site with a schedule or a hold to content that it has run.
+func (w *world) stepsBack(s *shop, content string) bool {
+	return (s.selectedBy(w.rules) || s.Hold != nil) && s.agent.hasRun(content) &&
+		slices.ContainsFunc(w.history().Active, func(r *history.Rollout) bool { return r.Policy.Undo })
 }
 
 // takenBack reports whether a site has only staged pos, for a rollout that a newer one has replaced.
@@ -260,7 +266,7 @@ func (w *world) converge() {
 //   - content that waits for approval stays within its canaries, whatever else is pushed;
 //   - a suspended site gets nothing, and no site loses an app;
 //   - each app has one rollout, and the same state gives the same decision;
-//   - no site activates anything outside its windows or during its hold, except a rollback or an override;
+//   - no site activates anything outside its windows or during its hold, except an override or content that it has run;
 //   - a site that stages or waits never fails by a deadline;
 //   - a good release reaches every site in the end.
 func TestSimulation(t *testing.T) {

@@ -71,7 +71,10 @@ func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, now ti
 	a.Given = h.given(s, now)
 	a.Given[r.Name] = now.Unix()
 	a = r.ApplyTo(a)
-	a.Terms = h.termsFor(s, r, queue)
+	if r.Policy.Undo {
+		h.stepBack(s, r, a, h.outsideWindow(s, now))
+	}
+	a.Terms = h.termsFor(s, r, a, queue)
 	return a, true
 }
 
@@ -80,7 +83,7 @@ func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, now ti
 func (h *History) Reassign(s *sites.Seat, pinExists bool, approved Assignment, now time.Time) (a Assignment, ok bool) {
 	terms := h.Terms(s)
 	if !Stages(s) && len(terms.Gates) == 0 {
-		terms = sites.Terms{} // the new generation makes a downgraded site activate what it had staged
+		terms = sites.Terms{Jumps: terms.Jumps} // the new generation makes a downgraded site activate what it had staged
 	}
 	switch current := AssignmentOf(s); {
 	case s.Suspend, h.Loading, h.outsideWindow(s, now):
@@ -91,7 +94,7 @@ func (h *History) Reassign(s *sites.Seat, pinExists bool, approved Assignment, n
 		current.Terms = &terms
 		return current, true
 	}
-	approved.Given, approved.Terms = h.given(s, now), &sites.Terms{Schedule: terms.Schedule}
+	approved.Given, approved.Terms = h.given(s, now), &sites.Terms{Schedule: terms.Schedule, Jumps: h.jumpsAfter(s, approved)}
 	return approved, approved.Release != ""
 }
 
@@ -132,13 +135,16 @@ func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf func(release strin
 			a.Overrides[app] = release // unlike a user's undo, never content that is stopped
 		}
 	}
+	if !Stages(s) { // any other site waits for its window if it has skipped the approved release
+		h.stepBack(s, &undone, a, false)
+	}
 	for _, st := range s.States { // do not take away a running app that no approved release has yet
 		bundles, err := contentOf(a.ReleaseOf(st.App))
 		if err != nil || len(bundles[st.App]) == 0 {
 			return Assignment{}, false, err
 		}
 	}
-	a.Terms = h.termsFor(s, &undone, false)
+	a.Terms = h.termsFor(s, &undone, a, false)
 	return a, true, nil
 }
 

@@ -32,7 +32,9 @@ func (h *History) stagingOf(s *sites.Seat, r *Rollout, assigned bool) staging {
 		return r.whileQueued(s, gated)
 	case assigned:
 		return r.whileTold(s)
-	case r.Policy.Undo || r.Spec.Override || len(s.States) == 0:
+	case r.Policy.Undo:
+		return staging{notReady: r.steppingBack(s)}
+	case r.Spec.Override || len(s.States) == 0:
 		return staging{}
 	default:
 		// A site that has the content from a predecessor gets only the release's name, like a site that is no member.
@@ -64,7 +66,7 @@ func keptBack(s *sites.Seat, app string) bool {
 // arrives keeps no other app waiting. An app whose staging has failed takes its turn too, and fails in it: counted
 // earlier, all such failures would come before the first success, and a single one would halt a large wave.
 func (r *Rollout) whileQueued(s *sites.Seat, gated []string) staging {
-	out := staging{stage: rollout.Staged, untold: true, needsWindow: !r.Spec.Override, notReady: !r.Spec.Override}
+	out := staging{stage: rollout.Staged, untold: true, needsWindow: !r.overrides(), notReady: !r.overrides()}
 	for _, app := range gated {
 		switch st := stateOf(s, app); {
 		case !Accepted(s), st.Wait == "", st.Wait == wire.WaitStaging && st.State != wire.StateFailed:
@@ -112,7 +114,7 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 	case downloads:
 		return staging{stage: rollout.Staging, queue: queue, stuck: true}
 	case waits:
-		return staging{stage: rollout.Staged, queue: queue, untold: r.Spec.Override && !s.Edited, wrongClock: wrongClock}
+		return staging{stage: rollout.Staged, queue: queue, untold: r.overrides() && !s.Edited, wrongClock: wrongClock}
 	case depends:
 		return staging{stage: rollout.Staged, stuck: true}
 	}
@@ -164,7 +166,7 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	switch {
 	case st.stuck && !p.givenAt.IsZero() && now.Sub(p.givenAt) > rollout.LongestWait:
 		in.Postponed = p.givenAt
-	case r.Spec.Override:
+	case r.overrides():
 	case !openings.OpensWithin(s.schedule, rollout.LongestWait):
 		in.Postponed = now // however long a freeze lasts, no wave passes untried because of it
 	case s.hold != nil && s.hold.Since != nil:

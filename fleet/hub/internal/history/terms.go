@@ -38,9 +38,15 @@ func (h *History) Terms(s *sites.Seat) sites.Terms {
 }
 
 func (h *History) currentTerms(s *sites.Seat) sites.Terms {
-	var t sites.Terms
+	t := sites.Terms{Jumps: s.Terms.Jumps}
 	if site := h.ScheduleOf(s); site != nil {
 		t.Schedule = site.Wire
+	}
+	for app := range s.Terms.Jumps {
+		if jumps := jumpsOf(s, app); !slices.Equal(jumps, t.Jumps[app]) {
+			t.Jumps = maps.Clone(t.Jumps)
+			t.Jumps[app] = jumps
+		}
 	}
 	for app, gate := range s.Terms.Gates {
 		if gate, keep := h.review(s, app, gate); keep {
@@ -49,7 +55,7 @@ func (h *History) currentTerms(s *sites.Seat) sites.Terms {
 	}
 	for _, app := range h.stoppedBeforeActivation(s) {
 		if _, ok := t.Gates[app]; !ok {
-			setGate(&t, app, sites.Gate{Activation: wire.ActivateWithheld, Running: stateOf(s, app).Bundle})
+			setGate(&t, app, sites.Gate{Activation: wire.ActivateWithheld})
 		}
 	}
 	return t
@@ -70,10 +76,6 @@ func (h *History) review(s *sites.Seat, app string, gate sites.Gate) (_ sites.Ga
 		return gate, false
 	}
 	if gate.Back {
-		// A site that never activated the stopped release and runs an even older one moves forward, so it waits.
-		if st.Bundle != gate.Running || !older(s.Current, s.ReleaseOf(app)) {
-			gate.Activation = wire.ActivateNow
-		}
 		return gate, true
 	}
 	r := rolloutFor(h.Active, h.Newest(), app)
@@ -163,34 +165,46 @@ func activated(s *sites.Seat, app string) bool {
 	return s.Unfit[app] != "" || st.Wait == "" && (i < 0 || st.Wanted == s.Apps[i].Bundle)
 }
 
-// termsFor returns the terms with which r assigns its apps to a site. With queue, the site only stages them.
-func (h *History) termsFor(s *sites.Seat, r *Rollout, queue bool) *sites.Terms {
+// termsFor returns the terms with which r gives a site the assignment a. With queue, the site only stages r's apps.
+func (h *History) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) *sites.Terms {
 	if !Stages(s) {
-		return &sites.Terms{}
+		return &sites.Terms{Jumps: h.jumpsAfter(s, a)}
 	}
 	t := h.currentTerms(s)
+	t.Jumps = h.jumpsAfter(s, a)
 	maps.DeleteFunc(t.Gates, func(app string, _ sites.Gate) bool { return r.Covers(app) })
 	if !queue && (!r.Policy.Undo && !r.Spec.Override || t.Schedule == nil && s.Hold == nil) {
 		return &t
 	}
-	for _, app := range r.appsAt(s) {
-		gate := sites.Gate{Activation: wire.ActivateNow, Running: stateOf(s, app).Bundle}
-		earlier, gated := s.Terms.Gates[app]
-		switch {
-		case queue:
-			gate.Activation = wire.ActivateQueued
-		case r.Spec.Override:
-			gate.Back = r.Policy.Undo
-		case !older(r.TargetOf(app), s.ReleaseOf(app)) && !earlier.Back:
-			continue // the undo takes this site forward
-		case (gated || stateOf(s, app).Wait != "") && older(s.Current, r.TargetOf(app)):
-			gate.Back, gate.Activation = true, wire.ActivateInWindow // until review sees that the site has moved
-		default:
-			gate.Back = true
+	if r.Policy.Undo {
+		for _, app := range append(h.knownApps(s), r.appsAt(s)...) {
+			if r.Covers(app) && returnsTo(s, app, a.ReleaseOf(app)) {
+				setGate(&t, app, sites.Gate{Activation: wire.ActivateNow, Back: true})
+			}
 		}
+		return &t
+	}
+	gate := sites.Gate{Activation: wire.ActivateNow}
+	if queue {
+		gate.Activation = wire.ActivateQueued
+	}
+	for _, app := range r.appsAt(s) {
 		setGate(&t, app, gate)
+		// What a connected site activates from here on is the override's doing, and its undo has to take that back.
+		if jumps := t.Jumps[app]; !queue && len(jumps) > 0 && s.Phase == api.PhaseConnected {
+			jumps[len(jumps)-1].Staged, jumps[len(jumps)-1].StagedBundle = "", ""
+		}
 	}
 	return &t
+}
+
+// returnsTo reports whether a release takes an app back to what the site has run. Only that may skip the window.
+func returnsTo(s *sites.Seat, app, release string) bool {
+	if release == s.ReleaseOf(app) {
+		return s.Terms.Gates[app].Back
+	}
+	_, skipped := jumpOver(s, app, release)
+	return older(release, s.ReleaseOf(app)) && !skipped
 }
 
 // appsAt lists the apps that the rollout may change at a site. It may hold duplicates.
@@ -222,7 +236,7 @@ func (h *History) outsideWindow(s *sites.Seat, now time.Time) bool {
 
 // skipsWindows reports whether r goes ahead at an older site whatever its schedule says.
 func (r *Rollout) skipsWindows(s *sites.Seat) bool {
-	return r.Spec.Override || r.Policy.Undo && slices.ContainsFunc(append(r.appsAt(s), ""), func(app string) bool {
-		return r.Covers(app) && older(r.TargetOf(app), s.ReleaseOf(app))
+	return r.overrides() || r.Policy.Undo && slices.ContainsFunc(append(r.appsAt(s), ""), func(app string) bool {
+		return r.Covers(app) && r.takesBack(s, app)
 	})
 }

@@ -29,7 +29,7 @@ func stagedSite(release int64, mark wire.Activation) *sites.Seat {
 		States: []sites.AppState{{App: "pos", Bundle: "old", Wanted: "new", State: wire.StatePending, Wait: wire.WaitWindow}},
 	}
 	if mark != "" {
-		s.Terms.Gates = map[string]sites.Gate{"pos": {Activation: mark, Running: "old"}}
+		s.Terms.Gates = map[string]sites.Gate{"pos": {Activation: mark}}
 	}
 	return s
 }
@@ -66,19 +66,22 @@ func TestGates(t *testing.T) {
 	}
 }
 
-// An undo to release 2 must not make a site that still runs release 1 activate anything at noon.
-func TestUndoOfASiteThatIsBehind(t *testing.T) {
-	h := nightly(stored(3, rollout.Undone, api.RolloutSpec{Undo: ReleaseName(2)}), stored(2, rollout.Done, api.RolloutSpec{}))
-	s := stagedSite(3, wire.ActivateQueued)
-	a, ok := h.Advance(s, h.Active[0], h.Approved(), time.Now())
-	if !ok || a.Release != ReleaseName(2) || a.Terms.Gates["pos"].Activation != wire.ActivateInWindow {
-		t.Fatalf("%+v, %+v", a, a.Terms)
-	}
-	// It turns out to have activated release 3 while it was cut off.
-	s.Release, s.Terms, s.Apps[0].Bundle = a.Release, *a.Terms, "second"
-	s.States[0].Bundle, s.States[0].Wanted = "new", "second"
-	if got := h.Terms(s).Gates["pos"].Activation; got != wire.ActivateNow {
-		t.Errorf("the rollback is marked %q", got)
+// A site staged release 2, was cut off, and was assigned release 3 before it could report on the night.
+func TestUndoAfterActivationWhileCutOff(t *testing.T) {
+	for running, want := range map[wire.Digest]string{"old": ReleaseName(1), "new": ReleaseName(2)} {
+		done := func(n int64) *Rollout { return stored(n, rollout.Done, api.RolloutSpec{}) }
+		h, s := nightly(done(3), done(2), done(1)), stagedSite(2, wire.ActivateQueued)
+		a, _ := h.Queue(s, h.Active[0], h.Approved(), time.Now())
+		s.Release, s.Terms, s.Apps[0].Bundle = a.Release, *a.Terms, "third"
+		s.States[0].Bundle, s.States[0].Wanted = running, "third"
+		s.Terms = h.Terms(s)
+		s.States[0] = sites.AppState{App: "pos", Bundle: "third", Wanted: "third", State: wire.StateHealthy}
+
+		h = nightly(stored(3, rollout.Undone, api.RolloutSpec{Undo: ReleaseName(2)}), done(2), done(1))
+		a, ok := h.Advance(s, h.Active[0], h.Approved(), time.Now())
+		if !ok || a.ReleaseOf("pos") != want || a.Terms.Gates["pos"].Activation != wire.ActivateNow {
+			t.Errorf("a site that ran %q gets %+v, %+v", running, a, a.Terms)
+		}
 	}
 }
 

@@ -40,7 +40,7 @@ func (a *answer) stopped() string {
 
 // closedWindow explains a site that the hub does not assign now because of its schedule, or returns "".
 func (a *answer) closedWindow() string {
-	if schedule := a.history.ScheduleOf(a.site); !history.Stages(a.site) && !a.r.Spec.Override && !schedule.Open(a.now) {
+	if schedule := a.history.ScheduleOf(a.site); !history.Stages(a.site) && (!a.r.Spec.Override || a.r.Policy.Undo) && !schedule.Open(a.now) {
 		return "the site " + schedule.Describe(a.now) + "; its atoll is too old to stage a release before then"
 	}
 	return ""
