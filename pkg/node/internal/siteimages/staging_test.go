@@ -333,9 +333,13 @@ func diskSpace(t *testing.T, s *site) {
 	zeros.Pod = &corev1.PodSpec{NodeName: n.name}
 	s.stager.Want([]staging.Set{setOf("v", staging.Current, use), setOf("zeros", staging.Staging, zeros)})
 	s.await(t, "zeros", func(p staging.Progress) bool { return errors.Is(p.Problem, store.ErrNoSpace) })
-	if files := n.unpacked(t, "zeros"); len(files) > 0 || n.store.Spare() == 0 {
-		t.Errorf("the disk stays full: %v", files)
-	}
+	// containerd may still have the cancelled layer's file open, and the space is free only once it is closed.
+	eventually(t, "the space is free again", func() error {
+		if files := n.unpacked(t, "zeros"); len(files) > 0 || n.store.Spare() == 0 {
+			return fmt.Errorf("the disk stays full: %v", files)
+		}
+		return nil
+	})
 	wantPinned(t, use.Reference, n)
 }
 
