@@ -278,6 +278,9 @@ func TestSimulation(t *testing.T) {
 	for seed := range fleets {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, seen) })
 	}
+	for _, seed := range []uint64{186, 202, 722} { // in these, a site is still staging when its content is stopped
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, seen) })
+	}
 	for _, what := range []string{
 		"inheritance 0", "inheritance 1", "inheritance 2", "inheritance 3", "undo", "resume", "queued", "withheld", "activation in a window",
 		"activation while cut off", "activation of an older site", "rollback outside a window", "override outside a window",

@@ -94,11 +94,14 @@ func (h *History) review(s *sites.Seat, app string, gate sites.Gate) (_ sites.Ga
 	return gate, true
 }
 
-// stoppedBeforeActivation lists the apps that a site has from a held or halted rollout and has not activated. The edit of
-// a site is a user's own decision, and goes ahead.
+// stoppedBeforeActivation lists the apps that a site has from a stopped rollout and has not activated. The edit of a site
+// is a user's own decision, and goes ahead.
 func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
+	if s.Edited || s.Pin != "" {
+		return nil
+	}
 	for _, r := range h.Active {
-		if !r.Policy.Hold || r.Policy.Undo || s.Edited || s.Pin != "" {
+		if !r.Policy.Hold || r.Policy.Undo {
 			continue
 		}
 		for app := range r.Changed {
@@ -106,6 +109,17 @@ func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
 			if from := rolloutFor(h.Rollouts, s.ReleaseOf(app), app); from != nil && !from.approves() && !activated(s, app) {
 				apps = append(apps, app)
 			}
+		}
+	}
+	// Staging can outlast the rollout that was stopped, and an undo does not reassign a suspended site.
+	stopped := func(r *Rollout) bool { return r != nil && r.Policy.Stopped() }
+	for _, st := range s.States {
+		if st.Wait == "" ||
+			!stopped(rolloutFor(h.Rollouts, s.ReleaseOf(st.App), st.App)) && !stopped(rolloutFor(h.Active, h.Newest(), st.App)) {
+			continue
+		}
+		if gate, keep := h.review(s, st.App, sites.Gate{}); keep && gate.Activation == wire.ActivateWithheld {
+			apps = append(apps, st.App)
 		}
 	}
 	return apps
