@@ -74,8 +74,8 @@ func (t *timing) print(out io.Writer) {
 		}
 	}
 	line(t.waiting, "waiting for a window; the last one opens %s", t.lastOpens.UTC().Format("Mon 2 Jan 15:04 UTC"))
-	line(t.postponed, "no window within a week, so waves do not wait")
-	line(t.held, "on hold at the site, so waves do not wait")
+	line(t.postponed, "no window within a week; waves pass on the results of other sites")
+	line(t.held, "on hold at the site; waves pass on the results of other sites")
 	if t.waiting+t.postponed > 0 {
 		line(t.older, "too old to stage, and assigned only inside a window; upgrade atoll there")
 	}
