@@ -107,10 +107,13 @@ func newRegistryUser(h *hubProcess, name, role string) *registryUser {
 	return u
 }
 
-// in returns the user for a subtest, which is skipped if a tool is missing.
+// in returns the user for a subtest, which is a soak test if it names tools.
 func (u *registryUser) in(t *testing.T, tools ...string) *registryUser {
 	t.Helper()
 	for _, tool := range tools {
+		if os.Getenv("ATOLL_SOAK") == "" {
+			t.Skipf("uses %s, which `scripts/soak registry` installs; set ATOLL_SOAK to run it", tool)
+		}
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("needs %s in PATH; `scripts/soak registry` installs it", tool)
 		}
