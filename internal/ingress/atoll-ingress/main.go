@@ -27,7 +27,7 @@ const (
 	timerSlack = 50 * time.Microsecond // the kernel's default
 	// gcPercent trades a few MiB for fewer collections: the live heap is so small that the default collects many times a
 	// second under load.
-	gcPercent = 200
+	gcPercent = 450
 	// softMemoryLimitBytes makes the collector work harder when thousands of connections are open.
 	softMemoryLimitBytes = 256 << 20
 )
