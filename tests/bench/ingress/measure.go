@@ -34,6 +34,9 @@ func (b *bench) measure(ctx context.Context, subjects []*subject) error {
 		return err
 	}
 	time.Sleep(routePause)
+	if err := shareCPUGroup(subjects); err != nil {
+		return err
+	}
 	// Round zero warms up. The subjects alternate, so that a change of the machine's speed affects all of them.
 	for round := range b.rounds + 1 {
 		duration := b.duration
