@@ -24,6 +24,7 @@ var leaves = []string{
 	"internal/staging",
 	"internal/term",
 	"internal/versioned",
+	"internal/volume/api",
 	"manifests",
 	"pkg/argument",
 	"pkg/atomicfile",
@@ -61,7 +62,7 @@ var neighbours = exceptions{
 }
 
 // families are features in several folders that are written for one another.
-var families = []string{"internal/ingress", "pkg/datastore", "pkg/formation", "pkg/node", "pkg/upgrade"}
+var families = []string{"internal/ingress", "internal/volume", "pkg/datastore", "pkg/formation", "pkg/node", "pkg/upgrade"}
 
 // fleetMayUse is what of pkg the fleet service builds on, besides the leaves.
 var fleetMayUse = []string{"internal/ingress/gateway/crd", "internal/settings", "pkg/datastore", "pkg/kube/controlplane", "pkg/kube/dryrun", "pkg/pki"}
