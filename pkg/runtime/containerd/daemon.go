@@ -66,6 +66,7 @@ func Main(ctx context.Context, args []string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var background sync.WaitGroup
 	background.Go(func() { _ = lean.New(slog.New(slog.DiscardHandler)).Run(ctx, func() {}) })
+	background.Go(func() { _ = lean.NewIdle(slog.New(slog.DiscardHandler)).Run(ctx, func() {}) })
 	defer background.Wait()
 	defer cancel()
 	return command.App().RunContext(ctx, args)
