@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/egress"
 	"github.com/atollhq/atoll/internal/staging"
+	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -37,7 +38,12 @@ type Host struct {
 	OfferUpgradeGate func(rolling.Gate)
 	// Images puts images on the site's nodes.
 	Images staging.Stager
-	Log    *slog.Logger
+	// Volumes are the site's replicated volumes; nil with an external datastore, as are the next two.
+	Volumes api.Site
+	Backups api.Backups
+	// OfferBackupAttachment takes what is stored with each backup of the site.
+	OfferBackupAttachment func(api.Attacher)
+	Log                   *slog.Logger
 }
 
 // Guest makes parts of a server that this package does not know, such as the agent of the fleet service, and says what troubles them.
@@ -47,7 +53,7 @@ type Guest func(Host) (parts []run.Component, troubles func() []error, err error
 func (n *Node) Invite(g ...Guest) { n.guests = append(n.guests, g...) }
 
 // addGuests adds the parts of guests. They start when the API answers, and again when they fail: no guest ends the server.
-func (n *Node) addGuests(g *run.Group, site *siteServer, api *run.Handle) error {
+func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) error {
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
@@ -69,7 +75,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, api *run.Handle) error 
 			return fmt.Errorf("prepare a guest of this server: %w", err)
 		}
 		for _, p := range parts {
-			g.Add(p, run.Needs(api), run.Restartable())
+			g.Add(p, run.Needs(apiReady), run.Restartable())
 		}
 		n.trouble(troubles)
 	}

@@ -22,6 +22,9 @@ var (
 	// ErrConflict means that a volume with this ID exists and has another size, kind or source.
 	ErrConflict = errors.New("a different volume has this name")
 	ErrNoSpace  = errors.New("not enough disk space")
+	// ErrInvalid means that a request can never succeed, and ErrSize that the reason is its size.
+	ErrInvalid = errors.New("invalid request")
+	ErrSize    = errors.New("size out of range")
 	// ErrInUse means that the volume is mounted, or that another volume is still being filled from it.
 	ErrInUse = errors.New("the volume is in use")
 )
@@ -96,6 +99,8 @@ type Spec struct {
 	SizeBytes int64  // rounded up to whole MiB; 0 takes the size of Source.Volume
 	Snapshot  bool
 	Source    *Source // nil gives an empty file system
+	// AllowOneCopy lets writes go on with the owner's copy alone, as the class parameter minimumCopies: "1" does.
+	AllowOneCopy bool
 }
 
 // Source is where a volume's first content comes from. It is stored in the datastore, so it holds no secret.
@@ -123,6 +128,9 @@ type Site interface {
 	// Fill moves a Filling volume to this node, empties it and calls write. When write returns nil, the content is
 	// flushed and the volume may be mounted. After an error or a crash the volume is still Filling.
 	Fill(ctx context.Context, id string, write func(ctx context.Context, to io.WriterAt) error) error
+	// Reset gives a volume whose data is lost new copies, which are empty or come from source, under the same ID and
+	// claim. Old copies that turn up later stay on their disks. Errors: ErrNotFound, ErrNoSpace.
+	Reset(ctx context.Context, id string, source *Source) error
 }
 
 // Claim is a PersistentVolumeClaim that is about to be provisioned.
