@@ -1,5 +1,5 @@
 // Package api describes a site's replicated volumes to the features that build on them: snapshots, backups, the fleet
-// agent and the command line. It imports the standard library only.
+// agent and the command line. It has no heavy imports.
 package api
 
 import (
@@ -72,6 +72,10 @@ type Volume struct {
 	Owner   string `json:"owner"`   // the node that serves the volume
 	Mounted bool   `json:"mounted"` // on the owner
 
+	// Lost means that no server of the site has a current copy: their nodes were removed, or have a blank disk. The
+	// volume is never mounted until such a copy returns or Site.Reset is called.
+	Lost bool `json:"lost,omitempty"`
+
 	State   State    `json:"state"`
 	Copies  []Copy   `json:"copies"`
 	Problem *Problem `json:"problem,omitempty"`
@@ -129,7 +133,8 @@ type Site interface {
 	// flushed and the volume may be mounted. After an error or a crash the volume is still Filling.
 	Fill(ctx context.Context, id string, write func(ctx context.Context, to io.WriterAt) error) error
 	// Reset gives a volume whose data is lost new copies, which are empty or come from source, under the same ID and
-	// claim. Old copies that turn up later stay on their disks. Errors: ErrNotFound, ErrNoSpace.
+	// claim. Old copies that turn up later stay on their disks. Errors: ErrNotFound, ErrNoSpace, and ErrInUse while a
+	// volume that is not Lost is mounted on a live node.
 	Reset(ctx context.Context, id string, source *Source) error
 }
 

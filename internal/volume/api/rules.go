@@ -1,0 +1,92 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// ServerLabel, with the value "true", is on the nodes that can mount replicated volumes. It is the CSI topology key.
+const ServerLabel = "topology.replicated.atoll.dev/server"
+
+// Limits of a volume.
+const (
+	MinSizeBytes = 16 << 20 // a smaller request is rounded up, to leave room beside ext4's journal
+	MaxSizeBytes = 1 << 40
+	MaxIDLength  = 128
+)
+
+// Usage describes a mounted file system.
+type Usage struct {
+	TotalBytes, UsedBytes, AvailableBytes int64
+	TotalInodes, FreeInodes               int64
+}
+
+type kindError struct {
+	kind error
+	text string
+}
+
+func (e kindError) Error() string { return e.text }
+func (e kindError) Unwrap() error { return e.kind }
+
+// Errorf returns an error that matches kind, one of this package's errors, without repeating the text of kind.
+func Errorf(kind error, format string, args ...any) error {
+	return kindError{kind: kind, text: fmt.Sprintf(format, args...)}
+}
+
+// Sentence puts an error and its remedy on one line, for an event.
+func Sentence(err error) string {
+	if try := remedy.Of(err); try != "" {
+		return err.Error() + "; try: " + try
+	}
+	return err.Error()
+}
+
+// CheckID returns ErrInvalid for an ID that could not be a file name and a key of the datastore.
+func CheckID(id string) error {
+	const first = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+	if id == "" || len(id) > MaxIDLength || !strings.Contains(first, id[:1]) || strings.Trim(id, first+"._-") != "" {
+		return Errorf(ErrInvalid, "%.140q is no volume ID: it must begin with a letter or digit, and have at most %d letters, digits, dots, dashes and underscores", id, MaxIDLength)
+	}
+	return nil
+}
+
+// RoundSize returns the size of the volume that a request gets. Errors: ErrSize.
+func RoundSize(requestBytes int64) (int64, error) {
+	if requestBytes < 0 || requestBytes > MaxSizeBytes {
+		return 0, remedy.Wrap(Errorf(ErrSize, "a replicated volume cannot have %d bytes", requestBytes), "request at most %s", Size(MaxSizeBytes))
+	}
+	const mib = 1 << 20
+	return max(MinSizeBytes, (requestBytes+mib-1)/mib*mib), nil
+}
+
+// ParseParameters reads the parameters of a StorageClass. Errors: ErrInvalid.
+func ParseParameters(parameters map[string]string) (allowOneCopy bool, err error) {
+	for _, name := range slices.Sorted(maps.Keys(parameters)) {
+		switch value := parameters[name]; {
+		case name == "minimumCopies" && (value == "1" || value == "2"):
+			allowOneCopy = value == "1"
+		case name == "csi.storage.k8s.io/fstype" && value == "ext4":
+		default:
+			return false, remedy.Wrap(Errorf(ErrInvalid, "the class has the unsupported parameter %.100s: %.100q", name, value),
+				`create the class again; its parameters can be minimumCopies ("1" or "2") and csi.storage.k8s.io/fstype (ext4)`)
+		}
+	}
+	return allowOneCopy, nil
+}
+
+// Size prints bytes for people, in the units of Kubernetes: 512Mi, 1.5Gi.
+func Size(bytes int64) string {
+	value, unit := float64(bytes), ""
+	for _, next := range []string{"Ki", "Mi", "Gi", "Ti"} {
+		if value < 1024 {
+			break
+		}
+		value, unit = value/1024, next
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
+}
