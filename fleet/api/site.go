@@ -106,6 +106,10 @@ type SiteStatus struct {
 	Hold *SiteHold `json:"hold,omitempty"`
 	// ActivatedAt is when an app last stopped waiting or a hold ended, by the hub's clock. Progress deadlines count from then.
 	ActivatedAt *metav1.Time `json:"activatedAt,omitempty"`
+	// Storage is the site's replicated volumes and their backups; absent for a site without any.
+	Storage *SiteStorage `json:"storage,omitempty"`
+	// Recovery is set while the site takes part in a restore, a failover or a failback.
+	Recovery *SiteRecovery `json:"recovery,omitempty"`
 }
 
 // SiteHold is a site's own request to postpone changes.

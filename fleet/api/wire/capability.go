@@ -15,9 +15,11 @@ const (
 	CapabilityTraffic = 2
 	// CapabilityStaging adds staging before activation, images from the hub, Desired.Schedule and App.Activation.
 	CapabilityStaging = 3
+	// CapabilityVolumes adds the StorageClass replicated, Report.Storage, backups to the hub and Orders.
+	CapabilityVolumes = 4
 
 	// Capability is the level of this binary.
-	Capability = CapabilityStaging
+	Capability = CapabilityVolumes
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

@@ -58,6 +58,8 @@ type Report struct {
 	Time   time.Time `json:"time"`
 	// Hold is in every report while the site postpones changes; a report without it ends the hold.
 	Hold *Hold `json:"hold,omitempty"`
+	// Storage is nil when nothing has changed that is worth telling. With All, nil means that the site has no volumes.
+	Storage *Storage `json:"storage,omitempty"`
 }
 
 // Node is one box of a site as its neighbours see it.
@@ -87,7 +89,7 @@ func (r *Report) Check() error {
 	if len(r.Apps) > MaxApps || len(r.Gone) > MaxApps || r.Generation < 0 {
 		return errors.New("report makes no sense")
 	}
-	if err := checkNodes(r.Nodes); err != nil {
+	if err := errors.Join(checkNodes(r.Nodes), r.Storage.check()); err != nil {
 		return err
 	}
 	for i := range r.Apps {

@@ -147,6 +147,8 @@ type Welcome struct {
 	Time   time.Time `json:"time"`
 	// Patch, if there is one, may spare the site to fetch anything.
 	Patch *Patch `json:"patch,omitempty"`
+	// Orders tells the site to ask for its Orders before it fetches anything else.
+	Orders bool `json:"orders,omitempty"`
 }
 
 // Patch is a Desired and its bundles as their difference from those that a site has: its length follows what changes and the secrets, not the number of apps.

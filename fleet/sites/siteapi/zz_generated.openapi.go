@@ -23,8 +23,12 @@ func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenA
 		api.SiteHold{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteHold(ref),
 		api.SiteList{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteList(ref),
 		api.SiteNode{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteNode(ref),
+		api.SiteRecovery{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
 		api.SiteSpec{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteSpec(ref),
 		api.SiteStatus{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteStatus(ref),
+		api.SiteStorage{}.OpenAPIModelName():    schema_atollhq_atoll_fleet_api_SiteStorage(ref),
+		api.SiteVolume{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteVolume(ref),
+		api.SiteVolumeCopy{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
 		api.Value{}.OpenAPIModelName():          schema_atollhq_atoll_fleet_api_Value(ref),
 	}
 }
@@ -518,6 +522,63 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 	}
 }
 
+func schema_atollhq_atoll_fleet_api_SiteRecovery(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteRecovery is a site's part in restores, failovers and failbacks that are under way or in force.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"summary": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Summary says that part in words.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"stopped": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Stopped is set while the site's own apps are not to run there. Rollouts pass over the site.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
+					"guests": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Guests are the sites whose apps this site runs or is about to run.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: "",
+										Type:    []string{"string"},
+										Format:  "",
+									},
+								},
+							},
+						},
+					},
+					"sources": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Sources are the sites whose backups this site may read.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: "",
+										Type:    []string{"string"},
+										Format:  "",
+									},
+								},
+							},
+						},
+					},
+				},
+			},
+		},
+	}
+}
+
 func schema_atollhq_atoll_fleet_api_SiteSpec(ref common.ReferenceCallback) common.OpenAPIDefinition {
 	return common.OpenAPIDefinition{
 		Schema: spec.Schema{
@@ -738,11 +799,170 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
 						},
 					},
+					"storage": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Storage is the site's replicated volumes and their backups; absent for a site without any.",
+							Ref:         ref(api.SiteStorage{}.OpenAPIModelName()),
+						},
+					},
+					"recovery": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Recovery is set while the site takes part in a restore, a failover or a failback.",
+							Ref:         ref(api.SiteRecovery{}.OpenAPIModelName()),
+						},
+					},
 				},
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteStorage(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteStorage is a site's replicated volumes and their backups, as last reported.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"volumes": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Volumes are the volumes that claims are bound to, at most 64.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: map[string]interface{}{},
+										Ref:     ref(api.SiteVolume{}.OpenAPIModelName()),
+									},
+								},
+							},
+						},
+					},
+					"omitted": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Omitted counts the volumes that are not listed.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"problem": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Problem is the most pressing one, of a volume or of the backups.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"backupSeconds": {
+						SchemaProps: spec.SchemaProps{
+							Description: "BackupSeconds is the time between scheduled backups; 0 when the site makes none.",
+							Type:        []string{"integer"},
+							Format:      "int64",
+						},
+					},
+				},
+			},
+		},
+		Dependencies: []string{
+			api.SiteVolume{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteVolume(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteVolume is one replicated volume.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"claim": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Claim is NAMESPACE/NAME.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"state": {
+						SchemaProps: spec.SchemaProps{
+							Description: "State is healthy, degraded, filling or unavailable.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"sizeBytes": {
+						SchemaProps: spec.SchemaProps{
+							Description: "SizeBytes is the volume's capacity.",
+							Default:     0,
+							Type:        []string{"integer"},
+							Format:      "int64",
+						},
+					},
+					"usedBytes": {
+						SchemaProps: spec.SchemaProps{
+							Description: "UsedBytes is rounded to a twentieth of the capacity.",
+							Type:        []string{"integer"},
+							Format:      "int64",
+						},
+					},
+					"copies": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Copies are the volume's copies, one per node.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: map[string]interface{}{},
+										Ref:     ref(api.SiteVolumeCopy{}.OpenAPIModelName()),
+									},
+								},
+							},
+						},
+					},
+					"lastBackup": {
+						SchemaProps: spec.SchemaProps{
+							Description: "LastBackup is when the newest complete off-site backup was taken.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+				Required: []string{"claim", "state", "sizeBytes"},
+			},
+		},
+		Dependencies: []string{
+			api.SiteVolumeCopy{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteVolumeCopy is one node's copy of a volume.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"node": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Node holds the copy.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"state": {
+						SchemaProps: spec.SchemaProps{
+							Description: "State is current, syncing, stale or unreachable.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+				},
+				Required: []string{"node", "state"},
+			},
+		},
 	}
 }
 
