@@ -70,7 +70,7 @@ build_hosttools() {
 	ln -s hosttools "$STAGE/bin/nft"
 	# A folder of their own, for the end of PATH: a host's own mount is better when there is one.
 	local tool
-	for tool in mount umount modprobe; do ln -s ../hosttools "$STAGE/bin/aux/$tool"; done
+	for tool in mount umount modprobe mke2fs e2fsck resize2fs fstrim; do ln -s ../hosttools "$STAGE/bin/aux/$tool"; done
 }
 
 build_pause() {
@@ -79,17 +79,21 @@ build_pause() {
 	host_go run ./cmd/ociimage -arch "$GOARCH" -name "$PAUSE_IMAGE" -user 65535:65535 -out "$STAGE/images/pause.tar" "$WORK/pause"
 }
 
-# nft is Debian's program with its libraries and loader; hosttools starts it.
-collect_nft() {
-	"$ROOT/scripts/bundle/debs.sh" "$WORK/nft" nftables
-	host_go run ./cmd/elfclosure -root "$WORK/nft/root" -out "$STAGE/lib/nft" usr/sbin/nft
-	cp "$WORK/nft/VERSIONS" "$STAGE/lib/nft/VERSIONS"
+# Debian's binaries with the libraries and the loader that they share; hosttools starts them.
+collect_debian() {
+	"$ROOT/scripts/bundle/debs.sh" "$WORK/debian" nftables e2fsprogs
+	# Releases differ in whether a binary is in /sbin or in /usr/sbin.
+	local binaries
+	mapfile -t binaries < <(cd "$WORK/debian/root" && find . -type f -regex '.*/sbin/\(nft\|mke2fs\|e2fsck\|resize2fs\)')
+	[ "${#binaries[@]}" = 4 ] || die "the packages hold ${binaries[*]} instead of nft, mke2fs, e2fsck and resize2fs" "build on Debian 12 or later"
+	host_go run ./cmd/elfclosure -root "$WORK/debian/root" -out "$STAGE/lib/debian" "${binaries[@]}"
+	cp "$WORK/debian/VERSIONS" "$STAGE/lib/debian/VERSIONS"
 	# The licences of what is passed on go with it.
 	local file package
-	mkdir -p "$STAGE/lib/nft/licenses"
-	for file in "$WORK"/nft/root/usr/share/doc/*/copyright; do
+	mkdir -p "$STAGE/lib/debian/licenses"
+	for file in "$WORK"/debian/root/usr/share/doc/*/copyright; do
 		package=$(basename "$(dirname "$file")")
-		cp -L "$file" "$STAGE/lib/nft/licenses/$package"
+		cp -L "$file" "$STAGE/lib/debian/licenses/$package"
 	done
 }
 
@@ -118,7 +122,7 @@ keep_out
 		return
 	fi
 	rm -rf "$STAGE" "$PAYLOAD/.inputs"
-	mkdir -p "$STAGE"/{bin/aux,cni,images,lib/nft} "$WORK/tools"
+	mkdir -p "$STAGE"/{bin/aux,cni,images,lib/debian} "$WORK/tools"
 	step "bundle $GOARCH: runc $(module_version go.mod github.com/opencontainers/runc), static, with seccomp"
 	build_runc
 	step "bundle $GOARCH: containerd shim $(module_version go.mod github.com/containerd/containerd/v2)"
@@ -128,10 +132,10 @@ keep_out
 	build_policy
 	step "bundle $GOARCH: ingress proxy"
 	build_ingress
-	step "bundle $GOARCH: nft, mount, umount, modprobe, pause"
+	step "bundle $GOARCH: nft, e2fsprogs, mount, umount, modprobe, pause"
 	build_hosttools
 	build_pause
-	collect_nft
+	collect_debian
 	step "bundle $GOARCH: pack"
 	pack
 	echo "$hash" >"$PAYLOAD/.inputs"

@@ -4,9 +4,9 @@
 // The build leaves two files in payload/<arch>: bundle.tar.zst and MANIFEST, which lists every file with its size and SHA-256.
 // Both are embedded. The folder on disk is named after the SHA-256 of the manifest, which therefore pins every byte in it:
 //
-//	<data-dir>/data/<sha256>/bin/      containerd-shim-runc-v2, runc, nft, atoll-ingress: put it in PATH before the host's folders
-//	<data-dir>/data/<sha256>/bin/aux/  mount, umount, modprobe: put it in PATH after them, for hosts that have none
-//	<data-dir>/data/<sha256>/cni/      CNI plugins        images/  pause.tar        lib/nft/  what nft loads
+//	<data-dir>/data/<sha256>/bin/      containerd-shim-runc-v2, runc, nft, atoll-ingress, atoll-replicator: before the host in PATH
+//	<data-dir>/data/<sha256>/bin/aux/  mount, umount, modprobe, fstrim and the ext4 tools: after the host in PATH
+//	<data-dir>/data/<sha256>/cni/      CNI plugins        images/  pause.tar        lib/debian/  nft, e2fsprogs and their libraries
 //	<data-dir>/data/<sha256>/.verified what the files looked like when their content was last known to be good and on the disk
 //
 // Unpack is on the way to a running node, so it does the least that is safe: it writes beside the folder, renames, and does not

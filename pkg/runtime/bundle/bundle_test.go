@@ -480,7 +480,7 @@ func TestCarried(t *testing.T) {
 	began = time.Now()
 	unpack(t, b)
 	t.Logf("looked at in %v", time.Since(began))
-	for _, command := range [][]string{{"runc", "--version"}, {"containerd-shim-runc-v2", "-v"}, {"nft", "--version"}} {
+	for _, command := range [][]string{{"runc", "--version"}, {"containerd-shim-runc-v2", "-v"}, {"nft", "--version"}, {"aux/mke2fs", "-V"}, {"aux/e2fsck", "-V"}} {
 		cmd := exec.Command(filepath.Join(paths.Bin, command[0]), command[1:]...)
 		cmd.Env = []string{}
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -3,6 +3,8 @@
 // It acts by the name it is started with:
 //
 //	nft       starts the carried nft with the carried libraries and loader, whatever C library the host has
+//	mke2fs    likewise, as are e2fsck and resize2fs
+//	fstrim    discards the free blocks of one mounted file system
 //	mount     the calls that the kubelet and an administrator make; see mount.go
 //	umount    likewise
 //	modprobe  loads a module and what it depends on; see modprobe.go
@@ -15,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 )
 
 // Exit codes of mount(8) and umount(8).
@@ -27,9 +30,12 @@ func main() {
 	// Every tool here is gone after a few system calls; collecting garbage would only cost time.
 	debug.SetGCPercent(-1)
 	name := filepath.Base(os.Args[0])
-	run, known := map[string]func([]string) int{"nft": nft, "mount": mount, "umount": umount, "modprobe": modprobe}[name]
+	if slices.Contains([]string{"nft", "mke2fs", "e2fsck", "resize2fs"}, name) {
+		os.Exit(debian(name, os.Args[1:]))
+	}
+	run, known := map[string]func([]string) int{"fstrim": fstrim, "mount": mount, "umount": umount, "modprobe": modprobe}[name]
 	if !known {
-		fmt.Fprintf(os.Stderr, "%s: start this program as nft, mount, umount or modprobe\n", name)
+		fmt.Fprintf(os.Stderr, "%s: start this program as nft, mke2fs, e2fsck, resize2fs, fstrim, mount, umount or modprobe\n", name)
 		os.Exit(exitUsage)
 	}
 	os.Exit(run(os.Args[1:]))

@@ -1,8 +1,8 @@
-// Command elfclosure copies a dynamically linked program, its loader and every library it needs into one folder.
+// Command elfclosure copies dynamically linked programs, their loader and every library they need into one folder.
 //
 // It reads the headers of the files itself and never runs them, so it works for any architecture.
 //
-//	elfclosure -root UNPACKED-PACKAGES -out DIR path/of/program/below/root
+//	elfclosure -root UNPACKED-PACKAGES -out DIR path/of/program/below/root...
 package main
 
 import (
@@ -20,17 +20,17 @@ func main() {
 	root := flag.String("root", "", "folder into which the packages were unpacked")
 	out := flag.String("out", "", "folder to fill")
 	flag.Parse()
-	if *root == "" || *out == "" || flag.NArg() != 1 {
+	if *root == "" || *out == "" || flag.NArg() == 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
-	if err := collect(*root, *out, flag.Arg(0)); err != nil {
+	if err := collect(*root, *out, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "elfclosure:", err)
 		os.Exit(1)
 	}
 }
 
-func collect(root, out, program string) error {
+func collect(root, out string, programs []string) error {
 	libraries, err := librariesIn(root)
 	if err != nil {
 		return err
@@ -39,7 +39,10 @@ func collect(root, out, program string) error {
 		return err
 	}
 	done := map[string]bool{}
-	todo := []string{filepath.Join(root, program)}
+	var todo []string
+	for _, program := range programs {
+		todo = append(todo, filepath.Join(root, program))
+	}
 	for len(todo) > 0 {
 		file := todo[0]
 		todo = todo[1:]
