@@ -58,6 +58,7 @@ type Client struct {
 	budget    Budget
 	coding    atomic.Bool // the hub reads compressed requests
 	transport *http.Transport
+	uploads   *http.Transport // its frames yield to all others
 
 	mu     sync.Mutex
 	mux    *yamux.Session
@@ -87,6 +88,13 @@ func NewClient(cfg ClientConfig) *Client {
 	}
 	c := &Client{cfg: cfg, keepalive: NewKeepalive(), status: Status{Since: time.Now()}, again: make(chan struct{})}
 	c.transport = transport(func(string) (*stream, error) { return c.open() })
+	c.uploads = transport(func(string) (*stream, error) {
+		st, err := c.open()
+		if err == nil {
+			st.bulk.Store(true)
+		}
+		return st, err
+	})
 	return c
 }
 
@@ -327,6 +335,9 @@ func explain(cause, accept error) error {
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	if limit, ok := coded[r.URL.Path]; ok {
 		return c.exchange(r, limit)
+	}
+	if strings.HasPrefix(r.URL.Path, wire.PathBackups) {
+		return c.uploads.RoundTrip(r)
 	}
 	answer, err := c.transport.RoundTrip(r)
 	if err == nil && strings.HasPrefix(r.URL.Path, wire.PathBlobs) {

@@ -226,8 +226,8 @@ func (s *stream) send(p []byte) (int, error) {
 	if s.bulk.Load() {
 		s.conn.order.yield()
 		if len(p) > pieceBytes {
-			// Pieces would add over 1 % to an image. Only the hub sends blobs, and its yamux session, with the longer
-			// buffer, ends soon after them.
+			// Pieces would add over 1 % to an image. The hub's yamux session, with the longer buffer, ends soon after
+			// a blob, and a site has only one.
 			return s.Stream.Write(p)
 		}
 		return s.inPieces(p)

@@ -100,7 +100,7 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 	st := r.Context().Value(streamKey{}).(*servedStream)
 	p := st.peer
 	w.Header()["Date"] = nil // nobody reads it, and it is paid for on many lines
-	if strings.HasPrefix(r.URL.Path, wire.PathBlobs) {
+	if strings.HasPrefix(r.URL.Path, wire.PathBlobs) || strings.HasPrefix(r.URL.Path, wire.PathBackups) {
 		st.bulk.Store(true)
 		select {
 		case p.bulk <- struct{}{}:
