@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -36,6 +37,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 			st.Uplink = uplink(st)
 		}
 		noteHold(&d.site.Status, r.Hold, s.now())
+		d.site.Status.TakeStorage(r)
 		apps = d.apps.statuses()
 		return t.summarize(ctx, d, apps, r.Generation)
 	})
@@ -141,6 +143,7 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 			st.Message = a.Name + ": " + a.Text
 		}
 	}
+	st.Message = cmp.Or(st.Message, st.StorageProblem())
 	noteWaits(st, before, apps, t.now)
 	if release != "" && st.Generation == generation && settled {
 		st.Current = release

@@ -110,7 +110,9 @@ func seatOf(r *record, apps []ToldApp) (*Seat, error) {
 		return nil, err
 	}
 	seat := &Seat{
-		Site: site.Name, Labels: maps.Clone(site.Labels), Phase: site.Status.Phase, Pin: site.Spec.Pin, Suspend: site.Spec.Suspend,
+		Site: site.Name, Labels: maps.Clone(site.Labels), Phase: site.Status.Phase, Pin: site.Spec.Pin,
+		// A site whose apps run elsewhere takes no part in rollouts, but a blank one still gets its first assignment.
+		Suspend:  site.Spec.Suspend || site.Status.Recovery.AppsStopped() && row.assigned(),
 		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
 		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,

@@ -52,6 +52,8 @@ type Config struct {
 	Blobs         *content.Store
 	Binary        func(sha256 string) (path string, ok bool)
 	Images        func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathBlobs+"images/"
+	Backups       func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathBackups
+	Recovery      func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathRecovery
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring
 	SiteCADir     string

@@ -46,6 +46,10 @@ func (g *Gateway) sessionHandler(site string, _ wire.Hello) http.Handler {
 			g.batches.ServeHTTP(w, r)
 		case g.cfg.Images != nil && strings.HasPrefix(r.URL.Path, wire.PathBlobs+"images/"):
 			g.cfg.Images(w, r, site)
+		case g.cfg.Backups != nil && strings.HasPrefix(r.URL.Path, wire.PathBackups):
+			g.cfg.Backups(w, r, site)
+		case g.cfg.Recovery != nil && strings.HasPrefix(r.URL.Path, wire.PathRecovery):
+			g.cfg.Recovery(w, r, site)
 		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):
 			g.serveBlob(w, r)
 		default:
@@ -89,6 +93,7 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 		Report: hello.States != wire.StatesHash(apps), Time: time.Now().UTC().Truncate(time.Second),
 		// Count all sites, or the first to reconnect after a restart would be told that the fleet is small.
 		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
+		Orders:        row.Status.HasOrders(hello.Generation),
 	}
 	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(apps) > 0 {
 		if welcome.Patch, err = g.patch(r.Context(), state, apps, hello.Versions.Capability); err != nil {
