@@ -144,7 +144,7 @@ func (s *Service) enrol(r *http.Request) (wire.Enrolled, error) {
 		site, err = t.admit(secret, key, q.Site, s.cfg.Now())
 		p, booked = pass{by: id, labels: t.Labels}, len(t.Uses) > before
 		if t.Site != "" {
-			p.named = t.Created
+			p.named, p.replaces = t.Created, t.Replaces
 		}
 		return err
 	})
@@ -175,13 +175,15 @@ type pass struct {
 	by     string // a token, or a person
 	labels map[string]string
 	named  time.Time // when a person said that this very site may come; zero: a token of a group lets it in
+
+	replaces bool // see Token.Replaces
 }
 
 // certify makes a key that of a site. A site that has a key keeps it until that is revoked.
 func (s *Service) certify(ctx context.Context, site string, csr *x509.CertificateRequest, p pass) (wire.Enrolled, error) {
 	key := KeyHash(csr.RawSubjectPublicKeyInfo)
 	if known, err := s.cfg.Store.Site(ctx, site); err == nil {
-		if err := replaceable(known, key, p.named); err != nil {
+		if err := replaceable(known, key, p); err != nil {
 			return wire.Enrolled{}, err
 		}
 	} else if !errors.Is(err, ErrNotFound) {
@@ -196,7 +198,7 @@ func (s *Service) certify(ctx context.Context, site string, csr *x509.Certificat
 	}
 	now := s.cfg.Now().UTC()
 	err = s.cfg.Store.ChangeSite(ctx, site, func(known *Site) error {
-		if err := replaceable(*known, key, p.named); err != nil {
+		if err := replaceable(*known, key, p); err != nil {
 			return err
 		}
 		*known = Site{Name: site, Key: key, Seal: csr.Subject.CommonName, Token: p.by, Enrolled: now, Renewed: now, NotAfter: notAfter}
@@ -211,7 +213,7 @@ func (s *Service) certify(ctx context.Context, site string, csr *x509.Certificat
 
 // replaceable says whether a key may become that of a site. A revoked one comes back only when a person has named it since: whoever stole a
 // box has the token that its installer saved, and would be the site again, with its secrets.
-func replaceable(known Site, key string, named time.Time) error {
+func replaceable(known Site, key string, p pass) error {
 	if known.Key == key {
 		if !known.Revoked.IsZero() {
 			return ErrRevoked // the site makes another one
@@ -219,13 +221,15 @@ func replaceable(known Site, key string, named time.Time) error {
 		return nil
 	}
 	switch {
-	case known.Key == "", !known.Revoked.IsZero() && named.After(known.Revoked):
+	case known.Key == "", !known.Revoked.IsZero() && p.named.After(known.Revoked):
+		return nil
+	case known.Revoked.IsZero() && p.replaces && p.named.After(known.Enrolled):
 		return nil
 	case !known.Revoked.IsZero():
 		return OwnToken(known.Name, "was revoked on "+known.Revoked.UTC().Format(time.DateTime)+" and needs one of its own, made since")
 	}
 	return remedy.Wrap(fmt.Errorf("%w: site %s has enrolled before with another key", ErrToken, known.Name),
-		"if the shop was rebuilt, revoke its former key first: `atoll fleet site revoke --keep-token %s`", known.Name)
+		"if the shop was rebuilt, run `atoll fleet site restore %[1]s`, or revoke its former key first: `atoll fleet site revoke --keep-token %[1]s`", known.Name)
 }
 
 // OwnToken refuses a token that does not name a site which needs one that does. why goes on after "which".

@@ -29,6 +29,9 @@ type Token struct {
 	// Ended is when a site that had come with the token was revoked, EndedBy its name: a token of a group is on all boxes that came with it.
 	Ended   time.Time `json:"ended,omitzero"`
 	EndedBy string    `json:"endedBy,omitempty"`
+	// Replaces lets new nodes take the place of the key that the site had when the token was made. A restore uses this
+	// instead of revoking that key beforehand, so a site that was taken for dead by mistake is not locked out.
+	Replaces bool `json:"replaces,omitempty"`
 }
 
 // Nameless is what a site calls itself when nobody has named it: its boxes were given the same line as those of hundreds of others.
@@ -57,6 +60,8 @@ type TokenSpec struct {
 	Text string
 	// Roots are the authorities of the hub, PEM; their hash goes into the token, so that a site knows the hub without having its file.
 	Roots []byte
+	// Replaces is Token.Replaces.
+	Replaces bool
 }
 
 const (
@@ -96,7 +101,7 @@ func NewToken(spec TokenSpec, now time.Time) (Token, string, error) {
 	}
 	return Token{
 		ID: id, Hash: hashSecret(secret), Site: spec.Site, Labels: spec.Labels, MaxUses: spec.Uses, Expires: spec.Expires, Created: now.UTC(),
-		By: spec.By, Note: spec.Note,
+		By: spec.By, Note: spec.Note, Replaces: spec.Replaces,
 	}, text, nil
 }
 
