@@ -1,0 +1,137 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+)
+
+// ServeSite answers an authenticated site's requests below wire.PathRecovery.
+func (s *Service) ServeSite(w http.ResponseWriter, r *http.Request, name string) {
+	var envelope wire.Envelope
+	var err error
+	switch guest, isGuest := strings.CutPrefix(r.URL.Path, wire.PathGuest); {
+	case isGuest && r.Method == http.MethodGet:
+		envelope, err = s.guestDesired(r.Context(), name, guest)
+	case r.URL.Path == wire.PathRecovery && r.Method == http.MethodPost:
+		var report wire.RecoveryReport
+		if err = wire.Decode(r.Body, wire.MaxRecovery, &report); err == nil {
+			err = report.Check()
+		}
+		if err != nil {
+			httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read the recovery report: %w", err))
+			return
+		}
+		envelope, err = s.exchange(r.Context(), name, &report)
+	default:
+		http.NotFound(w, r)
+		return
+	}
+	s.answer(w, envelope, err)
+}
+
+// exchange takes a site's ticket and progress, and returns its orders.
+func (s *Service) exchange(ctx context.Context, name string, report *wire.RecoveryReport) (none wire.Envelope, err error) {
+	key, err := s.key(ctx, name)
+	if err == nil && len(report.Ticket) > 0 {
+		err = s.store.addTicket(ctx, name, ticket{Sealed: report.Ticket, SiteKey: key, Since: time.Now().UTC()})
+	}
+	if err == nil && report.Blank {
+		err = s.holdBlankSite(ctx, name, key)
+	}
+	if err != nil {
+		return none, err
+	}
+	records, err := s.store.active(ctx)
+	if err != nil {
+		return none, err
+	}
+	for _, r := range records {
+		if slices.Contains(r.sites(), name) {
+			if err := s.takeProgress(ctx, r, name, report.Progress); err != nil {
+				return none, err
+			}
+		}
+	}
+	// Before the orders: the status is what lets the site read the backup that they name.
+	if err := s.writeStatus(ctx, records, name); err != nil {
+		return none, err
+	}
+	orders := ordersOf(records, name, key)
+	s.noteTold(name, orders)
+	return s.cfg.Gateway.SealOrders(&wire.Orders{Site: name, Nonce: report.Nonce, Orders: orders})
+}
+
+func (s *Service) takeProgress(ctx context.Context, r *record, name string, progress []wire.OrderProgress) error {
+	i := slices.IndexFunc(progress, func(p wire.OrderProgress) bool { return p.ID == r.ID && p.Site == r.Site })
+	if i < 0 {
+		return nil
+	}
+	source, err := s.site(ctx, r.From)
+	if err != nil {
+		return err
+	}
+	before := r.Phase
+	if err := s.store.update(ctx, r, func(r *record) { r.take(name, progress[i], source) }); err != nil {
+		return err
+	}
+	if r.Phase != before {
+		s.cfg.Audit("site."+string(r.Kind)+".progress", "system:site:"+name, "site", r.Site, "id", r.ID, "phase", r.Phase)
+	}
+	return nil
+}
+
+// holdBlankSite begins a restore for new nodes that have enrolled under the name of a site with backups, although nobody
+// has asked for one. They would otherwise start the apps on empty volumes.
+func (s *Service) holdBlankSite(ctx context.Context, name, key string) error {
+	known, err := read[tickets](ctx, s.store, kindTickets, name)
+	newest := known.at(time.Time{})
+	if err != nil || newest.Sealed == nil || newest.SiteKey == key {
+		return err
+	}
+	if last, err := read[record](ctx, s.store, kindEnded, name); err != nil || last != nil && last.TargetKey == key {
+		return err
+	}
+	return change(ctx, s.store, kindActive, name, func(active *record) (*record, error) {
+		if active != nil && (active.To != name || !active.arrived() || active.TargetKey == key) {
+			return nil, nil
+		}
+		r := newRecord(hubapi.Restore, name, "system:hub")
+		r.Ticket, r.TargetKey = newest.Sealed, key
+		return r, nil
+	})
+}
+
+// guestDesired returns the apps that a host is to run for a guest.
+func (s *Service) guestDesired(ctx context.Context, host, guest string) (none wire.Envelope, err error) {
+	r, err := read[record](ctx, s.store, kindActive, guest)
+	if err != nil {
+		return none, err
+	}
+	if r != nil && r.Previous != nil && r.To != host {
+		r = r.Previous
+	}
+	// Only the owner's key, or the owner's word that there is no backup, releases a site's secrets to another.
+	if r == nil || r.To != host || host == guest || r.Phase != hubapi.Restoring && !r.arrived() {
+		return none, refusal{http.StatusForbidden, errors.New("this site is not to run the apps of that site")}
+	}
+	d, err := s.cfg.Sites.Desired(ctx, guest)
+	if err != nil {
+		return none, err
+	}
+	d.Apps = slices.DeleteFunc(slices.Clone(d.Apps), func(a wire.App) bool { return slices.Contains(r.Skip, a.Name) })
+	d.Schedule, d.Removals = nil, nil
+	keys, err := s.cfg.Gateway.Enrolled(ctx, host)
+	if err != nil {
+		return none, err
+	}
+	return s.cfg.Gateway.SealGuest(d, keys.Seal)
+}

@@ -1,0 +1,84 @@
+package hubapi
+
+import (
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// RecoveryKind is the command that began a recovery.
+type RecoveryKind string
+
+// The kinds of recovery.
+const (
+	Restore  RecoveryKind = "restore"
+	Failover RecoveryKind = "failover"
+	Failback RecoveryKind = "failback"
+)
+
+// RecoveryPhase is how far a recovery is.
+type RecoveryPhase string
+
+// The phases, in order. A recovery passes over those that it does not need.
+const (
+	WaitingForNodes RecoveryPhase = "WaitingForNodes" // blank nodes have yet to enrol
+	WaitingForKey   RecoveryPhase = "WaitingForKey"   // the command has yet to hand the backup's key to the target
+	Stopping        RecoveryPhase = "Stopping"        // the source stops the apps and makes a last backup
+	Restoring       RecoveryPhase = "Restoring"
+	Starting        RecoveryPhase = "Starting" // the data is back, and the apps are not healthy yet
+	Done            RecoveryPhase = "Done"
+	Cancelled       RecoveryPhase = "Cancelled"
+)
+
+// NewRecovery is the body of POST /v1/sites/{site}/recovery.
+type NewRecovery struct {
+	Kind RecoveryKind `json:"kind"`
+	To   string       `json:"to,omitempty"` // the host of a failover
+	// DryRun checks the request and returns the recovery, with its Ticket, without beginning it.
+	DryRun bool `json:"dryRun,omitempty"`
+	// NewNodes says that the site has blank nodes, as it always has for a restore. Token, if set, becomes their
+	// enrolment token.
+	NewNodes bool   `json:"newNodes,omitempty"`
+	Token    string `json:"token,omitempty"`
+
+	Before time.Time         `json:"before,omitzero"`
+	Hosts  map[string]string `json:"hosts,omitempty"` // see wire.Order
+	Skip   []string          `json:"skip,omitempty"`
+	// Empty accepts that there is no backup. LastBackup accepts the loss of what a host has written since its last one.
+	Empty      bool `json:"empty,omitempty"`
+	LastBackup bool `json:"lastBackup,omitempty"`
+}
+
+// Recovery moves the apps and data of one site, from the place where they ran to the place where they are to run.
+type Recovery struct {
+	ID      string        `json:"id"`
+	Site    string        `json:"site"`
+	Kind    RecoveryKind  `json:"kind"`
+	From    string        `json:"from"`
+	To      string        `json:"to"`
+	Phase   RecoveryPhase `json:"phase"`
+	By      string        `json:"by"`
+	Started time.Time     `json:"started"`
+	// Text says what the recovery is doing or waiting for. Failing is set while the site retries after an error.
+	Text    string `json:"text,omitempty"`
+	Failing bool   `json:"failing,omitempty"`
+
+	Before time.Time         `json:"before,omitzero"`
+	Hosts  map[string]string `json:"hosts,omitempty"`
+	Skip   []string          `json:"skip,omitempty"`
+	// Complete is set if the source has stopped and made a last backup, so that nothing was lost.
+	Complete bool           `json:"complete,omitempty"`
+	Restored *wire.Restored `json:"restored,omitempty"`
+
+	// Ticket opens the source's backups and is encrypted to the owner's key. Recipient is the target's public key, while
+	// the phase is WaitingForKey.
+	Ticket    []byte `json:"ticket,omitempty"`
+	Recipient string `json:"recipient,omitempty"`
+}
+
+// RecoveryKey is the body of PUT /v1/sites/{site}/recovery/key.
+type RecoveryKey struct {
+	ID        string `json:"id"`
+	Recipient string `json:"recipient"`
+	Ticket    []byte `json:"ticket"` // encrypted to Recipient
+}
