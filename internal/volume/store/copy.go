@@ -124,15 +124,11 @@ func (m *Meta) promise(epoch uint64) error {
 	return nil
 }
 
-// Grow durably extends the volume with zeros. Growing to the present size does nothing.
-// Errors: ErrRange, also for a smaller size.
+// Grow durably extends the volume with zeros. A size up to the present one changes nothing. Errors: ErrRange.
 func (c *Copy) Grow(size int64) error {
 	return c.update(func(m *Meta) error {
-		if size == m.Size {
+		if size <= m.Size {
 			return nil
-		}
-		if size < m.Size {
-			return fmt.Errorf("shrink from %d to %d bytes: %w", m.Size, size, ErrRange)
 		}
 		m.Size = size
 		if err := m.validate(); err != nil {

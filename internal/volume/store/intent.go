@@ -193,6 +193,8 @@ func (c *Copy) recompute(b *buffer, off, length int64) error {
 		for i := range actual.len() {
 			if unreadable&(1<<i) != 0 {
 				actual.set(i, stored.at(i))
+			} else if sum, lost := lostChecksum(data[i*BlockSize:][:BlockSize], off+int64(i)*BlockSize); lost {
+				actual.set(i, sum)
 			}
 		}
 		if !bytes.Equal(actual, stored) {

@@ -66,6 +66,9 @@ func (c *Copy) read(s source, p []byte, off int64) (int, error) {
 		if err == nil {
 			err = s.readData(b, data, at)
 		}
+		if errors.Is(err, syscall.EIO) {
+			return 0, fmt.Errorf("%w: %w", &ChecksumError{Offsets: blockOffsets(off, int64(len(p)))}, err)
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -75,6 +78,13 @@ func (c *Copy) read(s source, p []byte, off int64) (int, error) {
 		return 0, &ChecksumError{Offsets: bad}
 	}
 	return len(p), nil
+}
+
+func blockOffsets(off, length int64) (offsets []int64) {
+	for end := off + length; off < end; off += BlockSize {
+		offsets = append(offsets, off)
+	}
+	return offsets
 }
 
 // checkRegions returns the size of the source if it has count regions from first on.

@@ -3,7 +3,7 @@
 // A copy is three files: "data" is the volume as a sparse file, "sums" has a 64-bit checksum for each block, and
 // "header" has the copy's identity, its promised epoch and the write-intent map. Flush makes only the data durable, so
 // it costs one fdatasync. The checksums follow later: a region enters the write-intent map, durably, before its first
-// write, and Open computes the checksums of those regions again.
+// write, and Open computes the checksums of those regions again. DESIGN.md has the crash analysis.
 //
 // Offsets and lengths are in bytes and must be multiples of BlockSize. All methods may be called concurrently.
 package store
@@ -53,7 +53,7 @@ var (
 )
 
 // ChecksumError lists the blocks of a read that do not match their checksums. The other blocks of the read are valid.
-// Writing or discarding a block repairs it.
+// Writing or discarding a block repairs it. If the disk cannot read the range, every block of the read is listed.
 type ChecksumError struct {
 	Offsets []int64 // of each bad block, in bytes from the start of the volume, ascending
 }
