@@ -20,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
+	"github.com/atollhq/atoll/scripts/selfextract/internal/branch"
 )
 
 // maxWindowBytes is what `zstd --long=27` needs.
@@ -98,7 +99,7 @@ func (d *download) copyTo(w io.Writer) error {
 	}
 	defer decoder.Close()
 	sink := newSink(w)
-	_, err = io.CopyBuffer(sink, struct{ io.Reader }{decoder}, make([]byte, 1<<20))
+	err = branch.Decode(sink, decoder)
 	sum, writeErr := sink.finish()
 	switch {
 	case writeErr != nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
+	"github.com/atollhq/atoll/scripts/selfextract/internal/branch"
 )
 
 // full stands in for the full atoll: it says that it runs, with which arguments.
@@ -42,8 +43,11 @@ func download(t *testing.T, stub []byte, content, announced string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var b bytes.Buffer
-	compressed := compressor.EncodeAll([]byte(content), nil)
+	var encoded, b bytes.Buffer
+	if err := branch.Encode(&encoded, []byte(content), branch.Code{Filter: branch.AMD64, To: len(content)}); err != nil {
+		t.Fatal(err)
+	}
+	compressed := compressor.EncodeAll(encoded.Bytes(), nil)
 	err = frame.Write(&b, bytes.NewReader(stub), bytes.NewReader(compressed), int64(len(announced)), sha256.Sum256([]byte(announced)))
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 
 func main() {
 	stub := flag.String("stub", "", "the program that unpacks")
-	compressed := flag.String("compressed", "", "atoll, compressed by zstd")
+	compressed := flag.String("compressed", "", "atoll, rewritten by encode and compressed by zstd")
 	full := flag.String("full", "", "atoll, as it must be after unpacking")
 	out := flag.String("out", "", "file to write")
 	flag.Parse()
