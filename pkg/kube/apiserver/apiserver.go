@@ -6,6 +6,7 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -86,6 +87,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	}
 	boot.Replace(config.KubeAPIs.ControlPlane.Generic)
 	own := config.KubeAPIs.ControlPlane.Generic
+	deferOpenAPI(own)
 	secrets, err := corev1client.NewForConfig(own.LoopbackClientConfig)
 	if err != nil {
 		return err
@@ -109,10 +111,16 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if err := server.GenericAPIServer.AddPostStartHook(boot.HookName, boot.Hook); err != nil {
 		return err
 	}
+	builtIn, ok := server.GenericAPIServer.NextDelegate().(*genericapiserver.GenericAPIServer)
+	if !ok {
+		return errors.New("the aggregator does not delegate to the server of the built-in kinds")
+	}
+	serveOpenAPIOnDemand(builtIn.Handler, own)
 	prepared, err := server.PrepareRun()
 	if err != nil {
 		return err
 	}
+	own.OpenAPIV3Config.Definitions = nil // a cache of 5 MiB; without it each build generates its own
 	go boot.Await(ctx, server.GenericAPIServer.LoopbackClientConfig, s.log, ready)
 	return prepared.Run(ctx)
 }
