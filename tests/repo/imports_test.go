@@ -18,6 +18,7 @@ const (
 
 // leaves know nothing of Kubernetes sites; anything may use them.
 var leaves = []string{
+	"internal/backup",
 	"internal/corefile",
 	"internal/imagesource",
 	"internal/ingress/annotation",
