@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"net/http"
 	"time"
 )
 
@@ -50,4 +51,16 @@ type VolumeBackup struct {
 	Taken            time.Time
 	// Annotations make a new claim of any name and namespace start from this backup, while the repository is open.
 	Annotations map[string]string
+}
+
+// BackupHub is the hub as a destination of backups.
+type BackupHub struct {
+	// Transport works on the server that leads, and fails at once while the site is not connected.
+	Transport http.RoundTripper
+	// URL is followed by a site's name.
+	URL string
+	// Site returns this site's name at the hub, or "" before it has enrolled.
+	Site func() string
+	// BytesPerSecond returns the site's uplink budget as last heard from the hub; 0 is no limit.
+	BytesPerSecond func() int64
 }
