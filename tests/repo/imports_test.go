@@ -22,6 +22,7 @@ var leaves = []string{
 	"internal/corefile",
 	"internal/imagesource",
 	"internal/ingress/annotation",
+	"internal/s3",
 	"internal/staging",
 	"internal/term",
 	"internal/versioned",
