@@ -2,31 +2,34 @@ package snapshot
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
-	"path"
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// Bucket is a Store in storage that speaks S3: a folder in a bucket. Requests name the bucket in the path, which all such storage knows. An object
-// is there whole or not at all, because its length and its SHA-256 are sent, and signed, before it.
+// Bucket is a Store under a prefix of an S3 bucket. An object is there whole or not at all, and an interrupted upload
+// of a large snapshot resumes.
 type Bucket struct {
 	URL    *url.URL // https://ENDPOINT/BUCKET/FOLDER
 	Region string
 	// Keys are asked for at each request: they may be changed while atoll runs.
 	Keys   func() (Keys, error)
 	Client *http.Client
-	Now    func() time.Time
+	// Now decides when an unfinished upload counts as abandoned. Requests are signed with the system's time.
+	Now func() time.Time
+	// KeysFile, if set, is read at each request instead of calling Keys. It may also have an aws_session_token.
+	KeysFile string
+	// VirtualHost sends requests to BUCKET.ENDPOINT instead of ENDPOINT/BUCKET.
+	VirtualHost bool
 }
 
 // Keys are what a bucket knows us by. They are never part of an error.
@@ -41,28 +44,8 @@ func (Keys) GoString() string { return "[redacted]" }
 // ReadKeys reads a file in the form that Amazon's tools have: lines aws_access_key_id = ... and aws_secret_access_key = ..., of which the first
 // counts.
 func ReadKeys(file string) (k Keys, err error) {
-	const try = "write aws_access_key_id = ... and aws_secret_access_key = ... into %s, readable for root alone"
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return k, remedy.Wrap(fmt.Errorf("read the keys of the bucket: %w", err), try, file)
-	}
-	for line := range strings.Lines(string(data)) {
-		name, value, _ := strings.Cut(line, "=")
-		switch value = strings.TrimSpace(value); strings.TrimSpace(name) {
-		case "aws_access_key_id":
-			if k.ID == "" {
-				k.ID = value
-			}
-		case "aws_secret_access_key":
-			if k.Secret == "" {
-				k.Secret = value
-			}
-		}
-	}
-	if k.ID == "" || k.Secret == "" {
-		return Keys{}, remedy.Wrap(fmt.Errorf("%s has not both keys of the bucket", file), try, file)
-	}
-	return k, nil
+	keys, err := s3.ReadKeys(file)
+	return Keys{ID: keys.ID, Secret: keys.Secret}, err
 }
 
 // answerWithin bounds the wait for the head of an answer.
@@ -84,66 +67,88 @@ func NewBucket(address, region string, keys func() (Keys, error), transport *htt
 // Name is how people know it.
 func (b *Bucket) Name() string { return b.URL.String() }
 
-// split returns bucket and folder; the folder ends with a slash unless there is none.
-func (b *Bucket) split() (bucket, folder string) {
-	bucket, folder, _ = strings.Cut(strings.TrimPrefix(b.URL.Path, "/"), "/")
-	if folder != "" {
-		folder += "/"
-	}
-	return bucket, folder
+// open makes a client for each call, because the exported fields may have been changed since the last one.
+func (b *Bucket) open() (*s3.Bucket, error) {
+	return s3.New(s3.Config{
+		URL: b.URL.String(), Region: b.Region, VirtualHost: b.VirtualHost,
+		Keys: b.keys, Transport: throughClient{b.Client}, Setting: "snapshot-s3",
+	})
 }
 
-func (b *Bucket) object(name string) (string, error) {
-	if _, _, ok := parseName(name); !ok {
-		return "", fmt.Errorf("%w: %q", ErrNone, name)
+func (b *Bucket) keys() (s3.Keys, error) {
+	if b.KeysFile != "" {
+		return s3.ReadKeys(b.KeysFile)
 	}
-	bucket, folder := b.split()
-	return "/" + bucket + "/" + folder + name + Extension, nil
+	keys, err := b.Keys()
+	return s3.Keys{ID: keys.ID, Secret: keys.Secret}, err
+}
+
+// throughClient keeps all settings of Bucket.Client in force, and not only its transport.
+type throughClient struct{ client *http.Client }
+
+func (t throughClient) RoundTrip(r *http.Request) (*http.Response, error) {
+	answer, err := t.client.Do(r)
+	if wrapped, ok := errors.AsType[*url.Error](err); ok {
+		return nil, wrapped.Err // the calling client names the URL again
+	}
+	return answer, err
+}
+
+// object returns a client and the name of a snapshot's object.
+func (b *Bucket) object(name string) (*s3.Bucket, string, error) {
+	if _, _, ok := parseName(name); !ok {
+		return nil, "", fmt.Errorf("%w: %q", ErrNone, name)
+	}
+	bucket, err := b.open()
+	return bucket, name + Extension, err
+}
+
+// objectInfo reports whether an object is a snapshot, and which one.
+func objectInfo(object s3.Object) (Info, bool) {
+	name, ok := strings.CutSuffix(object.Name, Extension)
+	series, at, known := parseName(name)
+	return Info{Name: name, Series: series, Created: at, Bytes: object.Size}, ok && known && !strings.Contains(name, "/")
+}
+
+func noneIfMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %w", ErrNone, err)
+	}
+	return err
 }
 
 // List implements Store.
 func (b *Bucket) List(ctx context.Context) (infos []Info, err error) {
-	bucket, folder := b.split()
-	query := url.Values{"list-type": {"2"}, "prefix": {folder}}
-	for {
-		var page struct {
-			IsTruncated           bool
-			NextContinuationToken string
-			Contents              []struct {
-				Key  string
-				Size int64
-			}
-		}
-		answer, err := b.call(ctx, http.MethodGet, "/"+bucket, query, nil)
-		if err != nil {
-			return nil, fmt.Errorf("list snapshots: %w", err)
-		}
-		err = xml.NewDecoder(io.LimitReader(answer.Body, 16<<20)).Decode(&page)
-		answer.Body.Close()
-		if err != nil {
-			return nil, fmt.Errorf("list snapshots: %w", err)
-		}
-		for _, o := range page.Contents {
-			name, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, folder), Extension)
-			if series, at, known := parseName(name); ok && known && path.Base(name) == name {
-				infos = append(infos, Info{Name: name, Series: series, Created: at, Bytes: o.Size})
-			}
-		}
-		if !page.IsTruncated || page.NextContinuationToken == "" {
-			sortInfos(infos)
-			return infos, nil
-		}
-		query.Set("continuation-token", page.NextContinuationToken)
+	bucket, err := b.open()
+	if err != nil {
+		return nil, err
 	}
+	objects, err := bucket.ListDirectory(ctx, "")
+	if err != nil {
+		return nil, fmt.Errorf("list snapshots: %w", err)
+	}
+	for _, object := range objects {
+		if info, ok := objectInfo(object); ok {
+			infos = append(infos, info)
+		}
+	}
+	sortInfos(infos)
+	return infos, nil
 }
+
+// abandonAfter is how long the parts of an unfinished upload are kept for it to resume.
+const abandonAfter = 7 * 24 * time.Hour
 
 // Put implements Store.
 func (b *Bucket) Put(ctx context.Context, name string, from io.Reader) error {
-	object, err := b.object(name)
+	bucket, object, err := b.object(name)
 	if err != nil {
 		return err
 	}
-	file, ok := from.(io.ReadSeeker)
+	file, ok := from.(interface {
+		io.ReaderAt
+		io.Seeker
+	})
 	if !ok { // its length must be known
 		temp, err := os.CreateTemp("", "snapshot-*")
 		if err != nil {
@@ -156,72 +161,43 @@ func (b *Bucket) Put(ctx context.Context, name string, from io.Reader) error {
 		}
 		file = temp
 	}
-	p := &payload{file: file}
-	if err := p.measure(); err != nil {
+	size, err := file.Seek(0, io.SeekEnd)
+	if err != nil {
 		return fmt.Errorf("read snapshot %s: %w", name, err)
 	}
-	answer, err := b.call(ctx, http.MethodPut, object, nil, p)
-	if err != nil {
+	if err := bucket.Put(ctx, object, file, size); err != nil || size <= s3.MaxSingleUpload {
 		return err
 	}
-	return answer.Body.Close()
-}
-
-// payload is what is sent, with its length and sum.
-type payload struct {
-	file io.ReadSeeker
-	size int64
-	sum  string
-}
-
-func (p *payload) measure() error {
-	if _, err := p.file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	h := sha256.New()
-	size, err := io.Copy(h, p.file)
-	if err != nil {
-		return err
-	}
-	p.size, p.sum = size, hex.EncodeToString(h.Sum(nil))
-	_, err = p.file.Seek(0, io.SeekStart)
-	return err
+	// A snapshot that was pruned before its upload ended leaves parts behind. The keys need not allow removing them.
+	_ = bucket.AbortUploads(ctx, func(name string, started time.Time) bool {
+		_, ours := objectInfo(s3.Object{Name: name})
+		return ours && !started.IsZero() && b.Now().Sub(started) > abandonAfter
+	})
+	return nil
 }
 
 // Get implements Store.
 func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	object, err := b.object(name)
+	bucket, object, err := b.object(name)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := b.call(ctx, http.MethodGet, object, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	return answer.Body, nil
+	body, err := bucket.Get(ctx, object)
+	return body, noneIfMissing(err)
 }
 
 // SignerOf tells who says to have signed a snapshot. It fetches no more than the end of it.
 func (b *Bucket) SignerOf(ctx context.Context, name string) (Signer, error) {
-	object, err := b.object(name)
+	bucket, object, err := b.object(name)
 	if err != nil {
 		return "", err
 	}
-	r, err := b.request(ctx, http.MethodGet, object, nil, nil)
+	body, err := bucket.GetTail(ctx, object, sealSize)
 	if err != nil {
-		return "", err
+		return "", noneIfMissing(err)
 	}
-	r.Header.Set("Range", fmt.Sprintf("bytes=-%d", sealSize))
-	answer, err := b.send(r)
-	if err != nil {
-		return "", err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusPartialContent {
-		return "", errors.New("the bucket does not give a part of an object")
-	}
-	end, err := io.ReadAll(io.LimitReader(answer.Body, sealSize))
-	if err != nil {
+	end, err := io.ReadAll(io.LimitReader(body, sealSize))
+	if err := errors.Join(err, body.Close()); err != nil {
 		return "", err
 	}
 	return claimed(end)
@@ -229,76 +205,12 @@ func (b *Bucket) SignerOf(ctx context.Context, name string) (Signer, error) {
 
 // Delete implements Store.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	object, err := b.object(name)
+	bucket, object, err := b.object(name)
 	if err != nil {
 		return err
 	}
-	answer, err := b.call(ctx, http.MethodDelete, object, nil, nil)
-	if errors.Is(err, ErrNone) {
-		return nil
-	}
-	if err != nil {
+	if err := bucket.Delete(ctx, object); err != nil {
 		return fmt.Errorf("delete snapshot %s: %w", name, err)
 	}
-	return answer.Body.Close()
-}
-
-// call sends one signed request. The caller closes the body of an answer that is no error.
-func (b *Bucket) call(ctx context.Context, method, object string, query url.Values, p *payload) (*http.Response, error) {
-	r, err := b.request(ctx, method, object, query, p)
-	if err != nil {
-		return nil, err
-	}
-	return b.send(r)
-}
-
-// request makes a signed request. Headers that are added to it are not signed.
-func (b *Bucket) request(ctx context.Context, method, object string, query url.Values, p *payload) (*http.Request, error) {
-	keys, err := b.Keys()
-	if err != nil {
-		return nil, err
-	}
-	u := &url.URL{Scheme: b.URL.Scheme, Host: b.URL.Host, Path: object, RawPath: escaped(object), RawQuery: canonicalQuery(query)}
-	r, err := http.NewRequestWithContext(ctx, method, u.String(), nil)
-	if err != nil {
-		return nil, err
-	}
-	sum := emptySum
-	if p != nil {
-		r.Body, r.ContentLength, sum = io.NopCloser(p.file), p.size, p.sum
-	}
-	sign(r, keys, b.Region, sum, b.Now())
-	return r, nil
-}
-
-func (b *Bucket) send(r *http.Request) (*http.Response, error) {
-	answer, err := b.Client.Do(r)
-	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("reach the bucket: %w", err), "check snapshot-s3, and that this machine reaches it; copies are made as soon as it does")
-	}
-	if answer.StatusCode/100 == 2 {
-		return answer, nil
-	}
-	defer answer.Body.Close()
-	return nil, refusal(answer, r.Method)
-}
-
-// refusal says what the storage said, and what to do about it.
-func refusal(answer *http.Response, method string) error {
-	var said struct{ Code, Message string }
-	_ = xml.NewDecoder(io.LimitReader(answer.Body, 64<<10)).Decode(&said) // some answers are empty
-	err := fmt.Errorf("the bucket says %s: %s %s", answer.Status, said.Code, said.Message)
-	switch {
-	case said.Code == "NoSuchBucket":
-		return remedy.Wrap(err, "make the bucket, or name another one in snapshot-s3")
-	case answer.StatusCode == http.StatusNotFound && method != http.MethodPut:
-		return fmt.Errorf("%w: %w", ErrNone, err)
-	case said.Code == "RequestTimeTooSkewed":
-		return remedy.Wrap(err, "set the clock of this machine: `date`")
-	case said.Code == "AuthorizationHeaderMalformed", answer.StatusCode/100 == 3:
-		return remedy.Wrap(err, "set snapshot-s3-region to the region of the bucket, and snapshot-s3 to its endpoint")
-	case answer.StatusCode == http.StatusForbidden:
-		return remedy.Wrap(err, "check the keys in the file that snapshot-s3-credentials names, and that they may list, read, write and delete in this directory")
-	}
-	return err
+	return nil
 }

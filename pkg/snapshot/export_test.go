@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
-	"net/http"
 	"os"
-	"time"
 
 	"filippo.io/age"
 )
@@ -46,11 +44,6 @@ func Resign(old []byte, change func(*Header), signer ed25519.PrivateKey) ([]byte
 // ReadArchive reads what is inside.
 func ReadArchive(data []byte, h Header, dir string) error {
 	return readArchive(bytes.NewReader(data), h, dir)
-}
-
-// Sign is sign.
-func Sign(r *http.Request, keys Keys, region, sum string, now time.Time) {
-	sign(r, keys, region, sum, now)
 }
 
 // Unmounted is unmounted.
