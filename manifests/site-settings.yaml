@@ -181,6 +181,40 @@ spec:
                         x-kubernetes-validations:
                           - rule: self.matches(r'^[-.:\[\]A-Za-z0-9_]+$')
                             message: must be a name or an IP address with an optional port, without options
+                backups:
+                  description: Turns on scheduled backups of replicated volumes, together with the site's snapshot.
+                  type: object
+                  required: [recipients]
+                  properties:
+                    recipients:
+                      description: The owner's age public keys. Each of them opens the backups.
+                      type: array
+                      minItems: 1
+                      maxItems: 8
+                      items:
+                        type: string
+                        maxLength: 2048
+                    destination:
+                      description: The hub (the default), the bucket of --snapshot-s3, or the first directory of --snapshot-copy.
+                      type: string
+                      enum: [hub, s3, directory]
+                    schedule:
+                      description: Five fields as in cron, or an interval. The default is "@every 1h".
+                      type: string
+                      maxLength: 128
+                    keep:
+                      description: Which backups stay. Without this section, last is 24, daily is 7 and weekly is 4.
+                      type: object
+                      required: [last]
+                      properties:
+                        last: {description: The number of newest backups., type: integer, minimum: 1, maximum: 500}
+                        daily: {description: The number of days whose last backup stays., type: integer, minimum: 0, maximum: 400}
+                        weekly: {description: The number of weeks whose last backup stays., type: integer, minimum: 0, maximum: 400}
+                    bytesPerSecond:
+                      description: Limits the rate of backups and restores. The site's uplink budget applies as well.
+                      type: integer
+                      format: int64
+                      minimum: 1000
             status:
               type: object
               default: {observedGeneration: 0} # so that kstatus calls a new object in progress until it has been validated

@@ -32,6 +32,7 @@ type Spec struct {
 	DNS                    DNS        `json:"dns,omitzero"`
 	Proxy                  *Proxy     `json:"proxy,omitempty"`
 	NTP                    NTP        `json:"ntp,omitzero"`
+	Backups                *Backups   `json:"backups,omitempty"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

@@ -60,6 +60,9 @@ func (s Spec) Validate() []Problem {
 				"ntp", "servers", i)
 		}
 	}
+	if s.Backups != nil {
+		s.Backups.validate(&ps)
+	}
 	return ps
 }
 
