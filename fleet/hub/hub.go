@@ -68,6 +68,10 @@ type Config struct {
 	// ImageBucket is https://ENDPOINT/BUCKET/PREFIX of S3 storage for images, which replicas need. Empty: the data
 	// directory. ImageBucketCredentials is a file in the format of ~/.aws/credentials; empty: the AWS_ variables.
 	ImageBucket, ImageBucketRegion, ImageBucketCredentials string
+	// BackupDir holds the directory backups, with the sites' volume backups. Empty: ImageBucket, or else the data directory.
+	BackupDir string
+	// BackupQuotaBytes limits the backups of each site. 0: 50 GiB.
+	BackupQuotaBytes int64
 	// APIArgs are flags for the API server, name=value, such as those for OIDC.
 	APIArgs []string
 	// Render is the command of a process that calls render.Serve: what is pushed is rendered there, with a limit of memory and time. Empty: in this one.
@@ -131,6 +135,9 @@ func New(cfg Config) (*Hub, error) {
 		h.url = u
 	}
 	if h.imageBackend, err = imageBackend(cfg); err != nil {
+		return nil, err
+	}
+	if err := checkBackupDir(cfg.BackupDir); err != nil {
 		return nil, err
 	}
 	return h, nil

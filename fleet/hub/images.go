@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore/bucket"
+	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -51,7 +52,7 @@ func (h *Hub) wireImages(p *parts) {
 	})
 	p.imageServer = imageserve.New(imageserve.Config{
 		Desired: func(ctx context.Context, site string) (*wire.Desired, error) {
-			d, err := h.sites.Desired(ctx, site)
+			d, err := recovery.DesiredWithGuests(ctx, h.sites, site)
 			if errors.Is(err, sites.ErrNotFound) {
 				return nil, nil
 			}

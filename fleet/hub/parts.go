@@ -19,9 +19,11 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
+	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/hub/internal/status"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
@@ -48,6 +50,7 @@ type parts struct {
 	binaries    *download.Binaries
 	images      *imagestore.Store
 	imageServer *imageserve.Server
+	siteBackups *sitebackups.Store
 
 	elector     *ha.Elector // nil for a single hub
 	sharedBlobs *ha.Blobs   // nil for a single hub
@@ -61,6 +64,7 @@ type parts struct {
 	why       *why.Service
 	counts    *status.Counter
 	gateway   *gateway.Gateway
+	recovery  *recovery.Service
 	dashboard *ui.Backend
 }
 
@@ -82,9 +86,11 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	}
 	h.wireImages(p)
 	h.wireReleases(p)
+	p.siteBackups = h.newSiteBackups()
 	if p.gateway, err = h.newGateway(p); err != nil {
 		return nil, err
 	}
+	p.recovery = h.newRecovery(p)
 	p.dashboard, err = ui.New(ui.Config{
 		Sites: h.sites, Objects: p.objects, Gate: p.gate, Tree: p.sources.Tree, Explain: p.why.Explainer,
 		Log: h.log.With("component", "dashboard"),
@@ -188,6 +194,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 	}
 	return gateway.New(gateway.Config{
 		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,
+		Backups: p.siteBackups.ServeSite, Recovery: func(w http.ResponseWriter, r *http.Request, site string) { p.recovery.ServeSite(w, r, site) },
 		SigningKeys: p.signingKeys, SecretKeys: p.secretKeys, SiteCADir: h.paths.siteCA, Roots: roots,
 		Gate: p.gate, StillValid: p.users.StillValid, Audit: p.audit.Record, Log: h.log,
 		Events: gateway.Events{
@@ -211,6 +218,8 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	p := h.parts
 	p.gateway.Routes(mux)
 	h.registryRoutes(mux)
+	h.siteBackupRoutes(mux)
+	p.recovery.Routes(mux, p.gate, p.forward.ToLeader)
 	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
 	mux.Handle("GET /v1/releases/{release}/rendered", p.forward.ToLeader(p.releases.RenderedHandler(p.gate)))
@@ -250,6 +259,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{Name: "dashboard", Run: p.dashboard.Run},
 		{Name: "image-uploads", Run: p.images.RunCleaner},
 		{Name: "image-deltas", Run: p.imageServer.Run},
+		{Name: "recovery", Run: p.recovery.Run},
 	}
 	if t := p.elector; t != nil {
 		all = append(all, ha.Task{Name: "leader", Run: func(ctx context.Context, ready func()) error { ready(); return t.Lead(ctx, leaders) }},

@@ -14,6 +14,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/backup"
@@ -45,6 +46,8 @@ func hubCommand(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "image-bucket", Usage: "S3 bucket for images (https://ENDPOINT/BUCKET/PREFIX), required for images on replicas; the default is the data directory", EnvVars: []string{"ATOLL_HUB_IMAGE_BUCKET"}},
 			&cli.StringFlag{Name: "image-bucket-region", Usage: "region of --image-bucket; the default is to ask the storage", EnvVars: []string{"ATOLL_HUB_IMAGE_BUCKET_REGION"}},
 			&cli.StringFlag{Name: "image-bucket-credentials", Usage: "file with the keys for --image-bucket, in the format of ~/.aws/credentials; the default is AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", EnvVars: []string{"ATOLL_HUB_IMAGE_BUCKET_CREDENTIALS"}},
+			&cli.StringFlag{Name: "backup-dir", Usage: "directory for the sites' volume backups; the default is --image-bucket, or else the data directory", EnvVars: []string{"ATOLL_HUB_BACKUP_DIR"}},
+			&cli.StringFlag{Name: "backup-quota", Usage: "space that the volume backups of one site may take", Value: "50Gi", EnvVars: []string{"ATOLL_HUB_BACKUP_QUOTA"}},
 			&cli.StringSliceFlag{Name: "api-arg", Usage: "flag for the API server, name=value, such as oidc-issuer-url=https://id.example"},
 			&cli.BoolFlag{Name: "debug", Usage: "log debug messages"},
 		},
@@ -73,7 +76,12 @@ func hubCommand(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
+			quota, err := resource.ParseQuantity(c.String("backup-quota"))
+			if err != nil || quota.CmpInt64(1<<20) < 0 || quota.CmpInt64(1<<50) > 0 {
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("--backup-quota %q is not a size from 1Mi to 1Pi", c.String("backup-quota")), "write it like 50Gi"))
+			}
 			h, err := hub.New(hub.Config{
+				BackupDir: c.String("backup-dir"), BackupQuotaBytes: quota.Value(),
 				URLRoots: roots, Secret: secret, PeerURL: c.String("peer-url"),
 				DataDir: c.String("data-dir"), Listen: c.String("listen"), URL: c.String("url"), Names: c.StringSlice("tls-san"),
 				Postgres: c.String("datastore"), Binaries: c.String("binaries"), APIArgs: c.StringSlice("api-arg"), Built: version.BuiltAt(),
@@ -147,6 +155,7 @@ func hubBackup(s Streams) *cli.Command {
 		Usage: "back up the hub to one file, whether or not it is running",
 		Description: "The command reads the data directory, so run it on the hub's machine.\n" +
 			"The backup contains all of the hub's keys: encrypt it with --recipient, or protect it as you protect the hub.\n" +
+			"The sites' volume backups are not included: copy the directory backups with a file-level tool.\n" +
 			"If the hub uses --datastore, API objects and sites are in the database: back that up first with its own tools, then run this command.\n\n" +
 			"Examples:\n\n   atoll hub backup --data-dir /var/lib/atoll-hub --to hub.backup --recipient age1...\n   atoll hub backup --to - | ssh vault 'cat > hub.backup'",
 		Flags: []cli.Flag{
