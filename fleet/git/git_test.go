@@ -244,10 +244,10 @@ func TestShallow(t *testing.T) {
 }
 
 func TestHooks(t *testing.T) {
-	var pushes []git.Push
+	var first atomic.Pointer[git.Push]
 	h := newHub(t, git.Config{Hooks: git.Hooks{
 		PreReceive: func(_ context.Context, p git.Push, tree func(string) (fs.FS, error), out io.Writer) error {
-			pushes = append(pushes, p)
+			first.CompareAndSwap(nil, &p)
 			files, err := tree(p.Updates[0].New)
 			if err != nil {
 				return err
@@ -278,7 +278,7 @@ func TestHooks(t *testing.T) {
 	if _, err := h.server.Head("fleet", git.DefaultBranch); !errors.Is(err, git.ErrNoRef) {
 		t.Errorf("a plan moved the branch: %v", err)
 	}
-	if p := pushes[0]; !p.Has("plan") || p.Option("note") != "why not" || p.Updates[0].Old != "" || p.Updates[0].Ref != git.DefaultBranch {
+	if p := first.Load(); !p.Has("plan") || p.Option("note") != "why not" || p.Updates[0].Old != "" || p.Updates[0].Ref != git.DefaultBranch {
 		t.Errorf("push: %+v", p)
 	}
 	out = h.git(work, "push", "origin", "main")

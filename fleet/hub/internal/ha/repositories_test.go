@@ -25,7 +25,7 @@ type replica struct {
 	*Elector
 	server *git.Server
 	url    string
-	during func() // runs once, in the middle of a push
+	during chan func() // runs once, in the middle of a push
 }
 
 func newReplica(t *testing.T, database string) *replica {
@@ -37,11 +37,13 @@ func newReplica(t *testing.T, database string) *replica {
 	t.Cleanup(func() { _ = store.Close() })
 	dir := t.TempDir()
 	h := &replica{Elector: NewElector(Config{Sites: store, DataDir: dir, GitDir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})}
+	h.during = make(chan func(), 1)
 	h.server, err = git.New(git.Config{Dir: h.cfg.GitDir, Keep: h.StoreRepository, Hooks: git.Hooks{
 		PreReceive: func(context.Context, git.Push, func(string) (fs.FS, error), io.Writer) error {
-			if do := h.during; do != nil {
-				h.during = nil
+			select {
+			case do := <-h.during:
 				do()
+			default:
 			}
 			return nil
 		},
@@ -107,7 +109,7 @@ func TestPushWhileTheLeadChanges(t *testing.T) {
 			defer func() { _ = os.RemoveAll(ben) }()
 			must(ben, "commit", "-q", "--allow-empty", "-m", "ben's, "+row.name)
 			must(ann, "commit", "-q", "--allow-empty", "-m", "ann's, "+row.name)
-			a.during = func() {
+			a.during <- func() {
 				b.lead(t)
 				must(ben, "push", "-q", b.url, "main")
 				if row.again {
