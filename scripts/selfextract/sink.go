@@ -4,7 +4,12 @@ import (
 	"crypto/sha256"
 	"hash"
 	"io"
+	"slices"
 )
+
+// writeBytes bounds one write. The kernel caches a file in folios as large as the writes that made it, and maps and
+// evicts a folio as a whole. With writes of 1 MiB, an idle node holds about 55 MiB more of its binary until a reboot.
+const writeBytes = 32 << 10
 
 // sink writes and hashes beside the decoder: on two cores unpacking takes as long as the slower of the two.
 type sink struct {
@@ -29,10 +34,12 @@ func newSink(w io.Writer) *sink {
 func (s *sink) work() {
 	defer close(s.done)
 	for block := range s.blocks {
-		if s.err == nil {
-			_, s.err = s.w.Write(block)
-			s.hash.Write(block)
+		for piece := range slices.Chunk(block, writeBytes) {
+			if s.err == nil {
+				_, s.err = s.w.Write(piece)
+			}
 		}
+		s.hash.Write(block)
 		s.free <- block
 	}
 }
