@@ -87,7 +87,7 @@ func (p Programs) arguments(b Batch, o Options) []string {
 	for i, t := range b.Tests {
 		names[i] = regexp.QuoteMeta(string(t))
 	}
-	return []string{
+	return append([]string{
 		"--procs=" + strconv.Itoa(procs), "--no-color", "-v", "--silence-skips",
 		"--timeout=" + o.Limit.String(), "--grace-period=1m",
 		// Ginkgo puts the suite's own name before a test's: there is no ^.
@@ -96,7 +96,7 @@ func (p Programs) arguments(b Batch, o Options) []string {
 		p.E2E, "--",
 		"-kubeconfig=" + o.Kubeconfig, "-kubectl-path=" + o.Kubectl, "-provider=skeleton", "-num-nodes=" + strconv.Itoa(o.Nodes),
 		"-report-dir=" + o.Out, "-disable-log-dump=true",
-	}
+	}, p.storageArguments()...)
 }
 
 // report is the part of Ginkgo's JSON report that is used here.

@@ -23,6 +23,9 @@ var buildFlags = []string{"-p", "2", "-tags", "providerless,osusergo,netgo", "-t
 // Programs are the built parts.
 type Programs struct {
 	E2E, Ginkgo string // paths
+	// StorageDriver is the path of a driver's description. If it is set, the tests are those of the external storage
+	// suite for that driver instead of the conformance tests.
+	StorageDriver string
 }
 
 // Build compiles the suite and its runner into the folder bin. module is the folder of this Go module.
@@ -84,12 +87,15 @@ func (t Test) Group() string {
 		group, _, _ := strings.Cut(rest, "]")
 		return group
 	}
+	if t.Storage() {
+		return "storage"
+	}
 	return "other"
 }
 
 // List returns the conformance tests of the suite, sorted.
 func (p Programs) List(ctx context.Context) ([]Test, error) {
-	cmd := exec.CommandContext(ctx, p.E2E, "-list-tests")
+	cmd := exec.CommandContext(ctx, p.E2E, append(p.storageArguments(), "-list-tests")...)
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the tests of the suite: %w", err)
@@ -97,7 +103,7 @@ func (p Programs) List(ctx context.Context) ([]Test, error) {
 	var tests []Test
 	lines := bufio.NewScanner(bytes.NewReader(out))
 	for lines.Scan() {
-		if t := testName(lines.Text()); t.Conformance() {
+		if t := testName(lines.Text()); p.includes(t) {
 			tests = append(tests, t)
 		}
 	}

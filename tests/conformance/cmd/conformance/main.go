@@ -32,6 +32,7 @@ type options struct {
 	kubeconfig     string
 	out            string
 	limit          time.Duration
+	storage        bool
 	buildOnly      bool
 	list           bool
 	resume, down   bool
@@ -75,6 +76,7 @@ func parse(args []string, home string) (options, error) {
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "run on the cluster of this `file` instead of a lab; its nodes must have the images")
 	f.StringVar(&o.out, "out", filepath.Join(home, "out/conformance"), "`folder` for results")
 	f.DurationVar(&o.limit, "limit", 40*time.Minute, "end a batch after so long; its other tests count as not run")
+	f.BoolVar(&o.storage, "storage", false, "run the external storage suite on the class replicated instead of the conformance tests")
 	f.BoolVar(&o.buildOnly, "build-only", false, "build the suite and the images, run nothing")
 	f.BoolVar(&o.list, "list", false, "print the tests that would run")
 	f.BoolVar(&o.resume, "resume", false, "keep the results of the last run, and run what has not passed yet")
@@ -174,6 +176,9 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	if o.storage {
+		programs.StorageDriver = filepath.Join(home, "tests/conformance/storage-driver.yaml")
+	}
 	all, err := programs.List(ctx)
 	if err != nil {
 		return err
@@ -208,7 +213,7 @@ func testCluster(ctx context.Context, programs suite.Programs, all, tests []suit
 	if err := c.check(ctx); err != nil {
 		return err
 	}
-	if o.kubeconfig == "" {
+	if o.kubeconfig == "" && !o.storage { // no storage test pulls an image
 		stop, err := c.offerPulls(ctx, home, o, archive)
 		if err != nil {
 			return err
@@ -247,6 +252,7 @@ func runBatches(ctx context.Context, programs suite.Programs, all, tests []suite
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
 	}
+	tests = results.SkipExcluded(tests)
 	step("%d of %d conformance tests on %s, %d node(s)", len(tests), len(all), c.version, len(c.names))
 	for _, b := range suite.Plan(tests) {
 		step("batch %s: %d tests; see %s", b.Name, len(b.Tests), filepath.Join(o.out, b.Name, "output.log"))
