@@ -122,7 +122,7 @@ type Operation string
 // Operations that open a connection. All but OpSession get a Reply.
 const (
 	OpSession Operation = "session" // Updates and Reports follow; a new session ends the one before
-	OpStop    Operation = "stop"    // exit, unless a volume is attached
+	OpStop    Operation = "stop"    // exit, unless a volume is in use and Force is not set
 	OpAttach  Operation = "attach"  // serve Volume on the FUSE connection that comes with the message
 	OpScrub   Operation = "scrub"   // verify and repair all copies of Volume now
 	OpFreeze  Operation = "freeze"  // freeze a view of Volume; OpRead and OpChecksums follow
@@ -144,6 +144,7 @@ type Request struct {
 	Attachment string    `json:"attachment,omitempty"`
 	Offset     int64     `json:"offset,omitempty"`
 	Length     int64     `json:"length,omitempty"`
+	Force      bool      `json:"force,omitempty"`
 }
 
 // Reply answers a Request.

@@ -26,7 +26,8 @@ const (
 	maxRestartPause = 10 * time.Second
 )
 
-// Run implements run.Component. It is ready at once, and it leaves the replicator running when ctx ends.
+// Run implements run.Component. It is ready at once. When ctx ends it leaves the replicator running, unless the machine
+// is shutting down.
 func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 	ready()
 	for pause := minRestartPause; ctx.Err() == nil; {
@@ -41,6 +42,7 @@ func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 			pause = min(2*pause, maxRestartPause)
 		}
 	}
+	s.stopIfShuttingDown(ctx)
 	return nil
 }
 
