@@ -18,8 +18,15 @@ export GOARCH CC
 
 # Every file of this folder, the sources of our own binaries, the compilers and the architecture.
 inputs() {
-	find . ../../pkg/network/policy/cniplugin ../../internal/ingress/{atoll-ingress,control,proxy,route} \
-		-type f ! -name '*_test.go' ! -path '*/testdata/*' | LC_ALL=C sort | xargs sha256sum
+	find . ../../pkg/network/policy/cniplugin -type f ! -name '*_test.go' ! -path '*/testdata/*' | LC_ALL=C sort | xargs sha256sum
+	# The files of this module that atoll-ingress is built from, and the versions of the other modules.
+	# shellcheck disable=SC2016 # a Go template
+	local sources='{{if .Module}}{{if .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}{{end}}'
+	(
+		cd "$ROOT"
+		CGO_ENABLED=0 go list "${GO_FLAGS[@]}" -deps -f "$sources" ./internal/ingress/atoll-ingress | xargs -d '\n' cat | sha256sum
+		CGO_ENABLED=0 go list "${GO_FLAGS[@]}" -deps -f '{{.Module}}' ./internal/ingress/atoll-ingress | LC_ALL=C sort -u
+	)
 	go version
 	"$CC" --version | head -n 1
 	echo "$GOARCH"
@@ -61,8 +68,10 @@ build_policy() {
 }
 
 # The ingress proxy is a binary of its own because it outlives atoll, and a second atoll process would cost far more memory.
+# The same goes for the replicator of volumes, which is the same file.
 build_ingress() {
 	(cd "$ROOT" && CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -ldflags '-s -w' -o "$STAGE/bin/atoll-ingress" ./internal/ingress/atoll-ingress)
+	ln -s atoll-ingress "$STAGE/bin/atoll-replicator"
 }
 
 build_hosttools() {
@@ -130,7 +139,7 @@ keep_out
 	step "bundle $GOARCH: CNI plugins $(module_version go.mod github.com/containernetworking/plugins), as one program"
 	build_cni
 	build_policy
-	step "bundle $GOARCH: ingress proxy"
+	step "bundle $GOARCH: ingress proxy and volume replicator"
 	build_ingress
 	step "bundle $GOARCH: nft, e2fsprogs, mount, umount, modprobe, pause"
 	build_hosttools

@@ -5,6 +5,9 @@
 //
 // The process creates the control socket and then gives up root. It opens no file and binds no port: the table and the
 // listening sockets arrive over the control socket.
+//
+// Started as atoll-replicator, the same binary is the replicator of replicated volumes; see package replicator. The two
+// share Go's runtime and TLS, which saves 2 MiB of download.
 package main
 
 import (
@@ -15,11 +18,13 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime/debug"
 	"syscall"
 	"time"
 
 	"github.com/atollhq/atoll/internal/ingress/proxy"
+	"github.com/atollhq/atoll/internal/volume/replicator"
 )
 
 const (
@@ -34,6 +39,13 @@ const (
 
 func main() {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).With("pid", os.Getpid())
+	if filepath.Base(os.Args[0]) == "atoll-replicator" {
+		if err := replicator.Main(os.Args[0], log); err != nil {
+			log.Error("replicator failed", "err", err)
+			os.Exit(1)
+		}
+		return
+	}
 	if err := run(log); err != nil {
 		log.Error("proxy failed", "err", err)
 		os.Exit(1)

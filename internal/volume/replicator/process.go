@@ -1,0 +1,95 @@
+package replicator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	ossignal "os/signal"
+	"runtime"
+	"runtime/debug"
+	"syscall"
+	"time"
+
+	"github.com/atollhq/atoll/internal/volume/control"
+)
+
+const (
+	// lockWait is how long the replicator before this one may take to exit.
+	lockWait = 10 * time.Second
+	// exitTimeout bounds closing the copies. It is only an optimisation: a copy recovers from any way of ending.
+	exitTimeout = 5 * time.Second
+)
+
+// Main is the replicator's process. Its working directory is supervisor.Config.Dir, and binary is the path that it was
+// started from.
+func Main(binary string, log *slog.Logger) error {
+	if err := isolateMounts(); err != nil {
+		return err
+	}
+	syscall.Umask(0o077)
+	lock, err := lockDirectory()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	// A goroutine that waits in the kernel keeps its processor until the runtime notices, and each FUSE reader does. With
+	// few processors, a request that arrives meanwhile would wait for that.
+	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), 8))
+	debug.SetGCPercent(50)
+	protect(log)
+
+	ctx, stop := ossignal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	if err := os.Remove(control.SocketName); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: control.SocketName})
+	if err != nil {
+		return fmt.Errorf("create the control socket: %w", err)
+	}
+	dir, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	log.Info("replicator started", "binary", binary)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		run(ctx, cancel, socket, dir, binary, log)
+	}()
+	// Without its socket, as after atoll was uninstalled, nothing could ever stop this process or change a record for it.
+	for ; ctx.Err() == nil; sleep(ctx, control.ReportInterval) {
+		if _, err := os.Lstat(control.SocketName); errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil {
+			log.Error("stopping because the control socket has been removed")
+			cancel()
+		}
+	}
+	select {
+	case <-closed:
+		log.Info("replicator stopped")
+		return nil
+	case <-time.After(exitTimeout):
+		return fmt.Errorf("the copies were not closed within %v", exitTimeout)
+	}
+}
+
+// lockDirectory makes this the directory's only replicator.
+func lockDirectory() (*os.File, error) {
+	lock, err := os.Open(".")
+	if err != nil {
+		return nil, err
+	}
+	for deadline := time.Now().Add(lockWait); syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil; {
+		if time.Now().After(deadline) {
+			return nil, errors.Join(errors.New("another replicator is using this directory"), lock.Close())
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return lock, nil
+}
