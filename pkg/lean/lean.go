@@ -94,22 +94,35 @@ func unmapBinary() error {
 type addresses struct{ from, to uintptr }
 
 // program finds where the program's code and constants are. Only mappings that cannot be written: giving back others would lose data.
+// So would a read-only mapping with private pages, such as the one a dynamic linker relocated and then protected.
 func program() ([]addresses, error) {
 	exe, err := os.Readlink("/proc/self/exe")
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open("/proc/self/maps")
+	f, err := os.Open("/proc/self/smaps")
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	var out []addresses
+	listed := false // whether the mapping that the lines describe is the last one in out
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {
 		// 00400000-02a3d000 r-xp 00000000 fe:00 262149     /usr/local/bin/atoll
+		// Anonymous:             0 kB
 		fields := strings.Fields(lines.Text())
-		if len(fields) < 6 || !strings.HasSuffix(lines.Text(), exe) || fields[1] != "r-xp" && fields[1] != "r--p" {
+		if len(fields) < 2 {
+			continue
+		}
+		if strings.HasSuffix(fields[0], ":") {
+			if listed && (fields[0] == "Anonymous:" || fields[0] == "Swap:") && fields[1] != "0" {
+				out, listed = out[:len(out)-1], false
+			}
+			continue
+		}
+		listed = len(fields) >= 6 && strings.HasSuffix(lines.Text(), exe) && (fields[1] == "r-xp" || fields[1] == "r--p")
+		if !listed {
 			continue
 		}
 		from, to, _ := strings.Cut(fields[0], "-")
