@@ -95,7 +95,8 @@ func (e *Engine) nextCurrent() []*link {
 		return nil
 	}
 	next := chooseCurrent(e.record, e.synced)
-	same := e.settled && e.record.Stamp == e.epoch && len(next) == len(e.waited) && len(next) == len(e.record.Current)
+	same := e.settled && e.record.Epoch == e.epoch && e.record.Stamp == e.epoch &&
+		len(next) == len(e.waited) && len(next) == len(e.record.Current)
 	for _, l := range next {
 		same = same && slices.Contains(e.waited, l)
 	}

@@ -304,6 +304,29 @@ func TestTheLastSurvivor(t *testing.T) {
 	}
 }
 
+func TestTheSurvivorsWritesOutliveTheReturnOfTheOthers(t *testing.T) {
+	s, a := threeCopies(t)
+	survivorsRecord := s.stored()
+	s.nodes["c"].cut.Store(true)
+	for _, name := range []string{"b", "a", "b", "a"} {
+		a.close()
+		a = s.start(name)
+		must(t, commit(a, blocks(1, 1), 0))
+	}
+	a.close()
+	s.nodes["c"].cut.Store(false)
+	s.change(func(record.Record) (record.Record, error) {
+		r, _ := survivorsRecord.Recover("c", peer.MarksOf(s.nodes["c"].disk.Meta()))
+		return r, nil
+	})
+	c := s.start("c")
+	must(t, commit(c, blocks(1, 2), 0))
+	s.change(func(r record.Record) (record.Record, error) { return r.Place("a") })
+	s.untilCurrent(c, 2)
+	expect(t, c, blocks(1, 2), 0)
+	s.sameData()
+}
+
 func TestLosingEveryCopyFailsOnlyUnflushedWrites(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, size, false, "b", "c")

@@ -64,7 +64,7 @@ type State struct {
 	LastScrub time.Time `json:"lastScrub,omitzero"`
 	// RepairedBlocks counts the blocks rewritten from another copy since the engine started.
 	RepairedBlocks int64 `json:"repairedBlocks,omitempty"`
-	// LostBlocks counts the blocks that no copy in reach could read, since the last scrub began.
+	// LostBlocks counts the blocks that no copy in reach could read: in the last scrub, or in one read since.
 	LostBlocks int64 `json:"lostBlocks,omitempty"`
 }
 

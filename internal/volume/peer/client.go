@@ -155,14 +155,16 @@ func (c *client) send(h header, payload, out []byte) *call {
 		pending.out = out
 		c.enqueue(pending)
 	}
+	// A discard leaves at once, because no flush may follow that would make the other nodes free their space.
+	now := !h.silent || h.op == opDiscard
 	var err error
-	if !h.silent || headerSize+len(payload) > c.w.Available() {
+	if now || headerSize+len(payload) > c.w.Available() {
 		err = c.conn.SetWriteDeadline(time.Now().Add(patience * c.timeout))
 	}
 	if err == nil {
 		err = c.out.write(c.w, h, payload)
 	}
-	if err == nil && !h.silent {
+	if err == nil && now {
 		err = c.w.Flush()
 	}
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// restoreMargin is how far a claim raises the epoch of an unverified record. Before the restore, an engine may have
-// obtained epochs that no copy has heard of yet.
+// restoreMargin is how far the epoch rises after a restore or a recovery of the datastore. Engines may have obtained
+// epochs of which neither this record nor any copy in reach knows.
 const restoreMargin = 1 << 16
 
 // Marks are what a copy stores durably beside its data. All are zero on a blank disk.
@@ -18,7 +18,7 @@ type Marks struct {
 	Promised uint64 `json:"promised"`
 	// Stamp is the last epoch in which an owner found the copy to have every acknowledged write.
 	Stamp uint64 `json:"stamp"`
-	// Partial is set while a resync overwrites the copy. Only Recover reads it.
+	// Partial is set while a resync overwrites the copy, and in a blank copy until its first resync has ended.
 	Partial bool `json:"partial,omitempty"`
 }
 
@@ -58,7 +58,8 @@ func (r Record) Sources(found map[string]Marks) ([]string, error) {
 			}
 		case unverified:
 			// A copy without a stamp may be blank. One that has admitted an owner and is not half filled is not.
-			if marks.Stamp == newest && (newest > 0 || r.Stamp == 0 || marks.Promised > 0 && !marks.Partial && len(r.Nodes) == 1) {
+			filled := marks.Promised > 0 && !marks.Partial
+			if marks.Stamp == newest && (newest > 0 || r.Stamp == 0 || filled) {
 				sources = append(sources, node)
 			}
 		case r.Stamp == 0 || r.vouchesFor(node, marks):

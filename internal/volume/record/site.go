@@ -96,7 +96,7 @@ func (r Record) Recover(survivor string, marks Marks) (Record, Survival) {
 	switch {
 	case unused || !r.Unverified && r.vouchesFor(survivor, marks):
 		survival = Complete
-	case !r.Placed(survivor) || marks.Stamp == 0 && !marks.Partial && marks.Promised == 0:
+	case !r.Placed(survivor) || marks.Promised == 0:
 		return r, Lost
 	case marks.Partial:
 		return r, Damaged
@@ -104,6 +104,10 @@ func (r Record) Recover(survivor string, marks Marks) (Record, Survival) {
 	n := r.WithOwner(survivor)
 	n.Generation = r.Generation
 	n.Nodes, n.Single = []string{survivor}, true
+	if len(r.Nodes) > 1 || !r.Placed(survivor) {
+		// Should a lost node be placed again, its copy must pass for older, whatever it did after the survivor left.
+		n.Epoch = max(r.Epoch, marks.Promised) + restoreMargin
+	}
 	switch {
 	case unused:
 	case survival == Complete:
