@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/internal/egress"
+	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/snapshot"
@@ -37,6 +38,18 @@ func NewPlan(cfg config.Config, policy func() egress.Policy) (p Plan, err error)
 	}
 	p.Bucket, err = newBucket(cfg, policy)
 	return p, err
+}
+
+// S3 returns how to reach the bucket, or nil if none is configured.
+func (p Plan) S3() *s3.Config {
+	b := p.Bucket
+	if b == nil {
+		return nil
+	}
+	return &s3.Config{
+		URL: b.URL.String(), Region: b.Region, VirtualHost: b.VirtualHost, Transport: b.Client.Transport, Setting: "snapshot-s3",
+		Keys: func() (s3.Keys, error) { return s3.ReadKeys(b.KeysFile) },
+	}
 }
 
 // newBucket returns the S3 bucket for off-site copies.

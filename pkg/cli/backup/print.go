@@ -1,0 +1,56 @@
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/atollhq/atoll/internal/backup/command"
+)
+
+func outputFlag() cli.Flag {
+	return &cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: table or json", Value: "table"}
+}
+
+func checkArguments(c *cli.Context, most int) error {
+	if c.NArg() > most {
+		return wrong(fmt.Sprintf("unexpected argument %q", c.Args().Get(most)), "see `"+c.Command.HelpName+" --help`")
+	}
+	if format := c.String("output"); format != "" && format != "table" && format != "json" {
+		return wrong(fmt.Sprintf("there is no output format %q", format), "choose table or json")
+	}
+	return nil
+}
+
+func (e Env) print(c *cli.Context, backups []command.Backup) error {
+	if c.String("output") == "json" {
+		out := json.NewEncoder(e.Out)
+		out.SetIndent("", "  ")
+		return out.Encode(append([]command.Backup{}, backups...))
+	}
+	table := tabwriter.NewWriter(e.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "BACKUP\tPART\tTAKEN\tDATA\tUPLOADED")
+	for _, b := range backups {
+		if b.Problem != "" {
+			fmt.Fprintf(table, "%s\t(unreadable)\t\t\t\n", b.Name)
+			fmt.Fprintln(e.Err, b.Problem)
+		}
+		for _, p := range b.Parts {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, p.Name, p.Taken.Format(time.RFC3339), size(p.DataBytes), size(p.AddedBytes))
+		}
+	}
+	return table.Flush()
+}
+
+func size(bytes int64) string {
+	value, unit := float64(bytes)/1024, "KiB"
+	for _, larger := range []string{"MiB", "GiB"} {
+		if value >= 1024 {
+			value, unit = value/1024, larger
+		}
+	}
+	return fmt.Sprintf("%.1f %s", value, unit)
+}
