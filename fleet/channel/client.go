@@ -245,7 +245,8 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	if err != nil {
 		return false, err
 	}
-	conn := server.newConn(ws)
+	c.coding.Store(ws.Subprotocol() == callsProtocol) // the replies to calls have no header that could announce it
+	conn := server.newConn(ws, c.cfg.Handler, streamsOfHub)
 	mux, err := yamux.Client(conn, muxConfig(c.cfg.Log))
 	if err != nil {
 		_ = conn.Close()
@@ -265,7 +266,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	if c.cfg.Online != nil {
 		wg.Go(func() { c.cfg.Online(here) })
 	}
-	acceptErr := server.accept(mux, newPeer(conn, c.cfg.Handler, streamsOfHub))
+	acceptErr := server.accept(mux, conn.peer)
 	cancel()
 	stop()
 	_ = mux.Close()
@@ -333,6 +334,11 @@ func explain(cause, accept error) error {
 
 // RoundTrip sends a request to the hub. What it reads of blobs counts against the site's budget.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
+	if calls := c.calls(); calls != nil {
+		if body, ok := callBody(r); ok {
+			return calls.roundTrip(r, body)
+		}
+	}
 	if limit, ok := coded[r.URL.Path]; ok {
 		return c.exchange(r, limit)
 	}
@@ -344,6 +350,16 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 		answer.Body = c.budget.Reader(r.Context(), answer.Body)
 	}
 	return answer, err
+}
+
+// calls is nil without a session, and with a hub that does not know calls.
+func (c *Client) calls() *calls {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn == nil {
+		return nil
+	}
+	return c.conn.calls
 }
 
 // exchange sends a control document and receives one, both compressed if the hub can.

@@ -21,7 +21,9 @@ import (
 // wsConn is a WebSocket as yamux uses it. It counts, remembers when something was heard, and keeps why reading ended.
 type wsConn struct {
 	ws      *websocket.Conn
-	buffers *sync.Pool
+	server  *Server
+	peer    *peer
+	calls   *calls // nil if the other side does not know them
 	in, out atomic.Int64
 	heard   atomic.Int64 // UnixNano
 	failed  atomic.Pointer[error]
@@ -38,43 +40,90 @@ type wsConn struct {
 	timer   *time.Timer   // sends held if no later write does; nil when it is not running
 }
 
-func (s *Server) newConn(ws *websocket.Conn) *wsConn {
-	c := &wsConn{ws: ws, buffers: &s.buffers}
+// newConn returns a connection whose requests go to handler, at most limit at once.
+func (s *Server) newConn(ws *websocket.Conn, handler http.Handler, limit int) *wsConn {
+	c := &wsConn{ws: ws, server: s}
+	c.peer = newPeer(c, handler, limit)
+	if ws.Subprotocol() == callsProtocol {
+		c.calls = &calls{conn: c, peer: c.peer}
+	}
 	ws.SetReadLimit(-1) // messages are streamed, and yamux bounds what it holds
 	c.heard.Store(time.Now().UnixNano())
 	return c
 }
 
-func (c *wsConn) Read(p []byte) (int, error) {
-	n, err := c.read(p)
-	if n > 0 {
-		c.in.Add(int64(n))
-		c.heard.Store(time.Now().UnixNano())
-	}
-	if err != nil && c.failed.Load() == nil {
-		c.failed.Store(&err)
+// Read does not use websocket.NetConn, whose contexts and timers take over a kilobyte for each connection.
+func (c *wsConn) Read(p []byte) (n int, err error) {
+	for n == 0 && err == nil && len(p) > 0 {
+		n, err = c.readOnce(p)
 	}
 	return n, err
 }
 
-// read does not use websocket.NetConn, whose contexts and timers take over a kilobyte for each connection.
-func (c *wsConn) read(p []byte) (n int, err error) {
-	for n == 0 && err == nil && len(p) > 0 {
-		if c.message == nil {
-			var kind websocket.MessageType
-			kind, c.message, err = c.ws.Reader(context.Background())
-			if err == nil && kind != websocket.MessageBinary {
-				c.message, err = nil, errors.New("the peer has sent a text message")
-			}
-			if err != nil {
-				return 0, err
-			}
-		}
-		if n, err = c.message.Read(p); err == io.EOF {
-			c.message, err = nil, nil
+// readOnce reads from one message. It returns no bytes for the end of a message and for calls, which it dispatches.
+func (c *wsConn) readOnce(p []byte) (int, error) {
+	n, err := c.readMessage(p)
+	if n > 0 {
+		c.received(n)
+	}
+	if err != nil && c.failed.Load() == nil {
+		c.failed.Store(new(err))
+		if c.calls != nil {
+			c.calls.end()
 		}
 	}
 	return n, err
+}
+
+func (c *wsConn) readMessage(p []byte) (n int, err error) {
+	if c.message == nil {
+		kind, message, err := c.ws.Reader(context.Background())
+		if err != nil {
+			return 0, err
+		}
+		if kind != websocket.MessageBinary {
+			return 0, c.readText(message)
+		}
+		c.message = message
+	}
+	if n, err = c.message.Read(p); err == io.EOF {
+		c.message, err = nil, nil
+	}
+	return n, err
+}
+
+func (c *wsConn) readText(from io.Reader) error {
+	if c.calls == nil {
+		return errors.New("the peer has sent a text message")
+	}
+	message, err := io.ReadAll(io.LimitReader(from, maxMessageBytes+1))
+	if err != nil {
+		return err
+	}
+	if len(message) > maxMessageBytes {
+		return errBadCall
+	}
+	c.received(len(message))
+	return c.calls.receive(message)
+}
+
+func (c *wsConn) received(n int) {
+	c.in.Add(int64(n))
+	c.heard.Store(time.Now().UnixNano())
+}
+
+// writeText sends calls, ahead of the frames of blobs.
+func (c *wsConn) writeText(message []byte) error {
+	c.order.waiting.Add(1)
+	defer c.order.waiting.Add(-1)
+	return c.writeMessage(websocket.MessageText, message)
+}
+
+func (c *wsConn) writeMessage(kind websocket.MessageType, message []byte) error {
+	timeout := time.AfterFunc(writeTimeout, func() { _ = c.Close() })
+	defer timeout.Stop()
+	c.out.Add(int64(len(message)))
+	return c.ws.Write(context.Background(), kind, message)
 }
 
 // How long a frame is held back to share a packet with the next.
@@ -94,7 +143,7 @@ func (c *wsConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.held == nil {
-		c.held = c.buffers.Get().(*bytes.Buffer)
+		c.held = c.server.buffers.Get().(*bytes.Buffer)
 	}
 	c.held.Write(p)
 	var hold time.Duration
@@ -150,18 +199,20 @@ func (c *wsConn) flush() error {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
-	timeout := time.AfterFunc(writeTimeout, func() { _ = c.Close() })
-	err := c.ws.Write(context.Background(), websocket.MessageBinary, c.held.Bytes())
-	timeout.Stop()
-	c.out.Add(int64(c.held.Len()))
+	err := c.writeMessage(websocket.MessageBinary, c.held.Bytes())
 	c.held.Reset()
-	c.buffers.Put(c.held)
+	c.server.buffers.Put(c.held)
 	c.held, c.hasData, c.timer = nil, false, nil
 	return err
 }
 
 // Close ends the connection at once; whoever wants to say why has done so through ws.
-func (c *wsConn) Close() error { return c.ws.CloseNow() }
+func (c *wsConn) Close() error {
+	if c.calls != nil {
+		c.calls.end()
+	}
+	return c.ws.CloseNow()
+}
 
 func (c *wsConn) cause() error {
 	if err := c.failed.Load(); err != nil {
@@ -282,7 +333,8 @@ func (s *stream) Close() error {
 // smallHijack gives the WebSocket small buffers: most connections are idle, and there are thousands.
 type smallHijack struct {
 	http.ResponseWriter
-	conn net.Conn // set by Hijack
+	conn   net.Conn // set by Hijack
+	reader *bufio.Reader
 }
 
 const idleBufferBytes = 256
@@ -302,6 +354,7 @@ func (w *smallHijack) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if len(early) > 0 { // whoever takes over looks at what is buffered
 		_, _ = reader.Peek(min(len(early), idleBufferBytes))
 	}
+	w.reader = reader
 	return hijacked{conn, from}, bufio.NewReadWriter(reader, bufio.NewWriterSize(conn, idleBufferBytes)), nil
 }
 

@@ -84,7 +84,7 @@ func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (
 		},
 	}
 	ws, answer, err := websocket.Dial(ctx, c.cfg.URL+wire.PathChannel, &websocket.DialOptions{
-		HTTPHeader: header,
+		HTTPHeader: header, Subprotocols: []string{callsProtocol},
 		HTTPClient: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 	})
 	if err != nil {

@@ -120,25 +120,16 @@ func (m *lazyMux) close() {
 	}
 }
 
-// receive passes the site's frames to yamux until the connection ends, and then calls ended.
-func (m *lazyMux) receive(ended func()) {
-	for {
-		_, err := io.ReadFull(m.conn, m.header[:])
-		if err == nil {
-			err = m.forward(m.header[:])
-		}
-		if err != nil {
-			m.close()
-			ended()
-			return
-		}
-		// An exchange ends with a frame without a body. Decrypting has doubled this goroutine's stack, and Go never shrinks
-		// one that is more than a quarter full, so a new goroutine waits for the next frame.
-		if frameHeader(m.header[:]).bodyBytes() == 0 {
-			go m.receive(ended)
-			return
-		}
+// receive passes the site's next frame to yamux. It also returns after a message without one.
+func (m *lazyMux) receive() error {
+	n, err := m.conn.readOnce(m.header[:])
+	if n == 0 || err != nil {
+		return err
 	}
+	if _, err := io.ReadFull(m.conn, m.header[n:]); err != nil {
+		return err
+	}
+	return m.forward(m.header[:])
 }
 
 // forward passes one whole frame to the running session.

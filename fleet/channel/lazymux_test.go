@@ -72,7 +72,7 @@ func echo(client *http.Client, text string) error {
 }
 
 func TestRequestsRaceWithTheEndOfIdleSessions(t *testing.T) {
-	h := startHub(t, nil)
+	h := startHub(t, withoutCalls)
 	h.handle(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
 	var wg sync.WaitGroup
 	for i := range 40 {

@@ -23,6 +23,11 @@ import (
 // rawSite opens a channel and gives what is below HTTP, for sites that do not keep to anything.
 func (h *hub) rawSite(t *testing.T, name string) net.Conn {
 	t.Helper()
+	return websocket.NetConn(context.Background(), h.rawSocket(t, name), websocket.MessageBinary)
+}
+
+func (h *hub) rawSocket(t *testing.T, name string, protocols ...string) *websocket.Conn {
+	t.Helper()
 	trust, err := proof.Trust(h.url, h.serving.pem())
 	if err != nil {
 		t.Fatal(err)
@@ -31,13 +36,13 @@ func (h *hub) rawSite(t *testing.T, name string) net.Conn {
 	transport := &http.Transport{TLSClientConfig: trust}
 	ws, _, err := websocket.Dial(t.Context(), h.url+wire.PathChannel, &websocket.DialOptions{
 		HTTPHeader: http.Header{wire.HeaderHello: {base64.StdEncoding.EncodeToString([]byte(`{"site":"x","node":"raw"}`))}},
-		HTTPClient: &http.Client{Transport: transport},
+		HTTPClient: &http.Client{Transport: transport}, Subprotocols: protocols,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ws.CloseNow() })
-	return websocket.NetConn(context.Background(), ws, websocket.MessageBinary)
+	return ws
 }
 
 func TestGarbageEndsTheSessionOnly(t *testing.T) {

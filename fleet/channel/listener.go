@@ -62,7 +62,7 @@ type session struct {
 	hello wire.Hello
 	conn  *wsConn
 	mux   lazyMux
-	peer  *peer
+	idle  *idleWaiter // may be nil
 	since time.Time
 	gone  chan struct{} // closed when the end of the session has been told
 	once  sync.Once
@@ -141,7 +141,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	small := &smallHijack{ResponseWriter: w}
-	ws, err := websocket.Accept(small, r, nil)
+	ws, err := websocket.Accept(small, r, &websocket.AcceptOptions{Subprotocols: []string{callsProtocol}})
 	if err != nil {
 		l.cfg.Log.Debug("upgrade of a site failed", "site", site, "err", err)
 		return
@@ -152,8 +152,12 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = ws.CloseNow()
 		return
 	}
-	// Return at once, so that the HTTP server releases its buffers.
-	go l.start(&session{site: site, hello: hello, conn: l.server.newConn(ws), since: time.Now(), gone: make(chan struct{})})
+	if r.TLS != nil {
+		// The connection shares this slice, and would keep 3 KiB of parsed certificates that nothing reads after an upgrade.
+		clear(r.TLS.PeerCertificates)
+	}
+	s := &session{site: site, hello: hello, idle: newIdleWaiter(small.conn, small.reader), since: time.Now(), gone: make(chan struct{})}
+	go l.start(s, ws) // return at once, so that the HTTP server releases its buffers
 }
 
 // begin counts a session that Stop waits for; false when there are to be no more.
@@ -214,8 +218,8 @@ func helloOf(r *http.Request) (h wire.Hello, raw []byte, err error) {
 }
 
 // start registers a session that begin has counted, and starts receiving.
-func (l *Listener) start(s *session) {
-	s.peer = newPeer(s.conn, l.cfg.Handler(s.site, s.hello), streamsOfSite)
+func (l *Listener) start(s *session, ws *websocket.Conn) {
+	s.conn = l.server.newConn(ws, l.cfg.Handler(s.site, s.hello), streamsOfSite)
 	s.mux = lazyMux{conn: s.conn, config: l.muxConfig, buffers: &l.frames, started: func(mux *yamux.Session) {
 		l.running.Go(func() { l.serve(s, mux) })
 	}}
@@ -225,17 +229,40 @@ func (l *Listener) start(s *session) {
 		return
 	}
 	l.cfg.Changed(s.site, true, s.hello)
-	go s.mux.receive(func() { // on a new, small stack
-		l.leave(s)
-		l.running.Done()
-	})
+	l.receive(s, false)
+}
+
+// receive reads from a site until the connection ends or has nothing more to read. Reading enlarges a goroutine's stack,
+// so a new goroutine then waits for the site. readable is true after such a wait.
+func (l *Listener) receive(s *session, readable bool) {
+	var err error
+	for ; err == nil; readable = false {
+		if !readable && s.idle != nil && s.conn.message == nil && s.idle.drained() {
+			go func() {
+				s.idle.wait()
+				l.receive(s, true)
+			}()
+			return
+		}
+		err = s.mux.receive()
+	}
+	if errors.Is(err, errTooMany) {
+		l.cutOff(s)
+	}
+	s.mux.close()
+	l.leave(s)
+	l.running.Done()
+}
+
+func (l *Listener) cutOff(s *session) {
+	l.cfg.Log.Warn("a site opens too many streams and was cut off", "site", s.site, "node", s.hello.Node)
+	s.close(closeTooMuch, "too many streams")
 }
 
 // serve answers a site's requests until the yamux session ends.
 func (l *Listener) serve(s *session, mux *yamux.Session) {
-	if err := l.server.accept(mux, s.peer); errors.Is(err, errTooMany) {
-		l.cfg.Log.Warn("a site opens too many streams and was cut off", "site", s.site, "node", s.hello.Node)
-		s.close(closeTooMuch, "too many streams")
+	if err := l.server.accept(mux, s.conn.peer); errors.Is(err, errTooMany) {
+		l.cutOff(s)
 	}
 	_ = mux.Close() // and the connection, unless the session has ended for being idle
 }
@@ -256,7 +283,7 @@ func (l *Listener) enter(s *session) bool {
 		}
 		l.mu.Unlock()
 		go old.close(closeSuperseded, "server "+s.hello.Node+" of the site has connected")
-		old.peer.refuse()
+		old.conn.peer.refuse()
 		select {
 		case <-old.gone:
 		case <-time.After(2 * time.Second): // the other end does not answer: no more courtesy
@@ -277,6 +304,9 @@ func (l *Listener) leave(s *session) {
 // close tells the site why its session ends, and ends it.
 func (s *session) close(code websocket.StatusCode, reason string) {
 	s.once.Do(func() {
+		if s.idle != nil {
+			s.idle.stop()
+		}
 		_ = s.conn.ws.Close(code, reason[:min(len(reason), 120)])
 		s.mux.close()
 	})

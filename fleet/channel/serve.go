@@ -19,6 +19,7 @@ import (
 // Server answers the requests that come over streams, of one session or of thousands: an idle session costs it nothing.
 type Server struct {
 	http    *http.Server
+	log     *slog.Logger
 	buffers sync.Pool // of *bytes.Buffer, for the few sessions that are writing
 	streams chan net.Conn
 	closed  chan struct{}
@@ -52,7 +53,7 @@ func newPeer(conn *wsConn, handler http.Handler, limit int) *peer {
 
 // NewServer returns a server that runs until Close.
 func NewServer(log *slog.Logger) *Server {
-	s := &Server{streams: make(chan net.Conn), closed: make(chan struct{}), done: make(chan struct{})}
+	s := &Server{log: log, streams: make(chan net.Conn), closed: make(chan struct{}), done: make(chan struct{})}
 	s.buffers.New = func() any { return new(bytes.Buffer) }
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(serveStream),

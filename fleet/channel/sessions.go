@@ -84,6 +84,10 @@ func (l *Listener) Check(site string, within time.Duration) {
 // Poke tells a site that there is a new generation. A site that does not hear it asks with its next hello.
 func (l *Listener) Poke(ctx context.Context, site string, generation int64) error {
 	body := `{"generation":` + strconv.FormatInt(generation, 10) + `}`
+	if s := l.session(site); s != nil && s.conn.calls != nil {
+		_, err := s.conn.calls.call(ctx, wire.PathPoke, []byte(body))
+		return err
+	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+site+wire.PathPoke, strings.NewReader(body))
 	if err != nil {
 		return err
