@@ -122,7 +122,7 @@ func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []
 		return wire.Envelope{}, nil, err
 	}
 	env := wire.Envelope{Signature: welcome.Patch.Signature, KeyID: welcome.Patch.KeyID}
-	if env.Payload, err = json.Marshal(want); err == nil {
+	if env.Payload, err = wire.AppendDesired(nil, want); err == nil {
 		err = wire.VerifyDesired(env, keys)
 	}
 	if err == nil {
