@@ -38,12 +38,18 @@ func (all reportedApps) find(name string) (int, bool) {
 	})
 }
 
-func (all reportedApps) statuses() []wire.AppStatus {
-	out := slices.Grow([]wire.AppStatus(nil), len(all))
+func (all reportedApps) appendTo(out []wire.AppStatus) []wire.AppStatus {
+	out = slices.Grow(out, len(all))
 	for _, r := range all {
 		out = append(out, r.status())
 	}
 	return out
+}
+
+// statusesOf expands a draft's apps. The result is valid until the next call.
+func (t *tx) statusesOf(d *draft) []wire.AppStatus {
+	t.statuses = d.apps.appendTo(t.statuses[:0])
+	return t.statuses
 }
 
 // after returns the apps with a report applied.

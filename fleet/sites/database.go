@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -10,12 +11,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // driver "pgx"
 	"k8s.io/utils/lru"
 	_ "modernc.org/sqlite" // driver "sqlite"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -28,6 +31,9 @@ type database struct {
 	rowStmts sync.Map   // *sql.Stmt on read, by query
 	vectors  *lru.Cache // []vectorApp by digest: they never change
 	records  recordCache
+	// written is the version counter, or higher while a commit is under way or has failed. Only with SQLite, which has no
+	// other writer, does it show whether the feed is current.
+	written atomic.Int64
 
 	// Of the goroutine that writes, alone:
 	conn  *sql.Conn            // to SQLite
@@ -113,10 +119,10 @@ func (d *database) row(ctx context.Context, query string, args ...any) scanner {
 		return d.read.QueryRowContext(ctx, d.q(query), args...)
 	}
 	s, err := d.prepared(ctx, query)
-	if err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return failedRow{err}
 	}
-	return s.QueryRowContext(ctx, args...)
+	return s.QueryRowContext(brief(ctx), args...)
 }
 
 // rows is row for a few hundred rows at most.
@@ -152,12 +158,14 @@ func brief(ctx context.Context) context.Context { return context.WithoutCancel(c
 type tx struct {
 	conn    *sql.Conn
 	db      *database
+	feed    *feed
 	now     time.Time
 	touched bool // sites changed: watchers have something to read
 
 	lastVersion int64
 	queued      []statement            // run before the commit
 	vectors     map[string][]vectorApp // that are queued, by digest
+	statuses    []wire.AppStatus       // see statusesOf
 }
 
 // prepared returns a statement that SQLite has parsed already, which takes longer than to run it. pgx does this by itself.
@@ -275,7 +283,7 @@ const (
 	transactionWithin  = 30 * time.Second
 	// gatherFor separates transactions while changes arrive concurrently. A commit costs as much as several changes, and
 	// on a busy hub the writer would otherwise wake for every one or two.
-	gatherFor = 8 * time.Millisecond
+	gatherFor = 25 * time.Millisecond
 )
 
 // writeLoop gathers the changes that wait and writes them in one transaction, again and again.
@@ -320,11 +328,11 @@ func (s *Store) refuse() {
 
 func (s *Store) write(ctx context.Context, batch []*job) {
 	results := make([]error, len(batch))
-	touched, err := s.transaction(ctx, batch, results)
+	unpublished, err := s.transaction(ctx, batch, results)
 	for i, j := range batch {
 		j.done <- errors.Join(results[i], err)
 	}
-	if touched && err == nil {
+	if unpublished {
 		s.feed.kick()
 	}
 }
@@ -369,7 +377,8 @@ func (d *database) forget(conn *sql.Conn) {
 	clear(d.stmts)
 }
 
-func (s *Store) transaction(ctx context.Context, batch []*job, results []error) (touched bool, err error) {
+// transaction writes a batch. unpublished reports that the feed has yet to read its changes.
+func (s *Store) transaction(ctx context.Context, batch []*job, results []error) (unpublished bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transactionWithin) // a stop finishes what it began
 	defer cancel()
 	raw, release, err := s.db.writer(ctx)
@@ -377,10 +386,11 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 		return false, fmt.Errorf("begin: %w", err)
 	}
 	defer func() { release(err) }()
-	t := &tx{conn: raw, db: s.db, now: s.now(), vectors: map[string][]vectorApp{}}
+	t := &tx{conn: raw, db: s.db, feed: s.feed, now: s.now(), vectors: map[string][]vectorApp{}}
 	if err := t.lock(ctx); err != nil {
 		return false, err
 	}
+	firstVersion := t.lastVersion
 	for i, j := range batch {
 		if results[i] = j.ctx.Err(); results[i] != nil || j.do == nil {
 			continue
@@ -412,11 +422,12 @@ func (s *Store) transaction(ctx context.Context, batch []*job, results []error) 
 	if err := t.flush(ctx); err != nil {
 		return false, err
 	}
+	s.db.written.Store(t.lastVersion)
 	if _, err := raw.ExecContext(ctx, "COMMIT"); err != nil {
 		return false, fmt.Errorf("commit: %w", err)
 	}
 	for _, r := range records {
 		s.db.records.put(r)
 	}
-	return t.touched, nil
+	return t.touched && !s.feed.publish(firstVersion, t.lastVersion, records), nil
 }

@@ -84,21 +84,17 @@ type encodedVector struct {
 // newDesiredRow encodes an assignment, all but its terms, generation and time. The vector of the site before, which may be nil,
 // is returned again if it fits, as it mostly does.
 func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector *encodedVector, err error) {
-	shared, mine := make([]vectorApp, 0, len(a.Apps)), variables{}
-	for _, app := range a.Apps {
-		shared = append(shared, vectorApp{app.Name, app.Bundle, app.Size})
-		if len(app.Variables) > 0 {
-			mine[app.Name] = app.Variables
-		}
-		if app.Unfit != "" {
-			if mine[unfit] == nil {
-				mine[unfit] = map[string]any{}
-			}
-			mine[unfit][app.Name] = app.Unfit
-		}
+	byName := func(a, b wire.App) int { return strings.Compare(a.Name, b.Name) }
+	apps := a.Apps
+	if !slices.IsSortedFunc(apps, byName) {
+		apps = slices.SortedFunc(slices.Values(apps), byName)
 	}
-	slices.SortFunc(shared, func(a, b vectorApp) int { return strings.Compare(a.Name, b.Name) })
-	if vector = before; vector == nil || !slices.Equal(vector.apps, shared) {
+	same := func(v vectorApp, a wire.App) bool { return v == vectorApp{a.Name, a.Bundle, a.Size} }
+	if vector = before; vector == nil || !slices.EqualFunc(vector.apps, apps, same) {
+		shared := make([]vectorApp, 0, len(apps))
+		for _, app := range apps {
+			shared = append(shared, vectorApp{app.Name, app.Bundle, app.Size})
+		}
 		text, err := json.Marshal(shared)
 		if err != nil {
 			return row, nil, err
@@ -106,7 +102,7 @@ func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector 
 		digest := sha256.Sum256(text)
 		vector = &encodedVector{shared, string(text), string(digest[:])}
 	}
-	own, err := mine.encode()
+	own, err := encodeVariables(apps)
 	if err != nil {
 		return row, nil, err
 	}
@@ -169,7 +165,7 @@ func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encod
 		}
 		d.desired.release, d.desired.commit, d.desired.apart = row.release, row.commit, row.apart
 		d.desired.issued = max(old.issued, now.Unix())
-		return false, t.summarize(ctx, d, d.apps.statuses(), 0)
+		return false, t.summarize(ctx, d, t.statusesOf(d), 0)
 	}
 	if newTerms {
 		terms.Terms = *next

@@ -101,9 +101,13 @@ func (t *tx) runEdits(ctx context.Context, batch []*job, results []error) ([]*re
 }
 
 func (t *tx) read(ctx context.Context, withDetails map[string]bool) ([]*record, error) {
-	records, err := t.db.current(ctx, t, slices.Collect(maps.Keys(withDetails)))
-	if err != nil {
-		return nil, err
+	names := slices.Collect(maps.Keys(withDetails))
+	records, ok := t.feed.recordsAt(t.lastVersion, names)
+	if !ok {
+		var err error
+		if records, err = t.db.current(ctx, t, names); err != nil {
+			return nil, err
+		}
 	}
 	var plain, detailed []*record
 	for _, r := range records {
@@ -113,7 +117,7 @@ func (t *tx) read(ctx context.Context, withDetails map[string]bool) ([]*record, 
 			plain = append(plain, r)
 		}
 	}
-	err = t.db.addDetails(ctx, t, detailed)
+	err := t.db.addDetails(ctx, t, detailed)
 	return append(detailed, plain...), err
 }
 

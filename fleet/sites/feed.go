@@ -203,6 +203,12 @@ func (f *feed) read(ctx context.Context, from reader) (int, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.apply(events)
+	return len(events), nil
+}
+
+// apply takes changes in the order of their versions. The caller holds mu and the reading lock.
+func (f *feed) apply(events []Event) {
 	for _, e := range events {
 		before, there := f.known[e.Site.Name]
 		e.Created = !there
@@ -234,7 +240,6 @@ func (f *feed) read(ctx context.Context, from reader) (int, error) {
 		f.oldest = f.ring[drop-1].Version
 		f.ring = append([]Event(nil), f.ring[drop:]...)
 	}
-	return len(events), nil
 }
 
 // compact drops the older events that only changed a status which has changed again. Each holds a copy of its site, and a

@@ -120,7 +120,9 @@ func TestSealedSecretsGoWithTheirSite(t *testing.T) {
 	both(t, func(t *testing.T, open func() *sites.Store) {
 		s, ctx := open(), t.Context()
 		create(t, s, site("a"), site("b"))
-		sealed := func(name string) map[sites.SealedKey][]byte { return must(must(s.State(ctx, name))(t).Sealed(ctx))(t) }
+		sealed := func(name string) map[sites.SealedKey][]byte {
+			return must(must(s.State(ctx, name))(t).Sealed(ctx, new([]byte)))(t)
+		}
 		err := errors.Join(
 			s.ChangeSealed(ctx, "a", map[sites.SealedKey][]byte{{1}: []byte("old"), {2}: []byte("stays")}),
 			s.ChangeSealed(ctx, "a", map[sites.SealedKey][]byte{{1}: nil, {3}: []byte("new")}))

@@ -26,7 +26,7 @@ func stateOf(n int) wire.State {
 // Report stores what a site said of its apps and returns the hash of all that is known of them now.
 // The report has passed its Check. Errors: ErrNotFound.
 func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash wire.Digest, err error) {
-	var apps []wire.AppStatus
+	var stored wire.Digest
 	err = s.editOne(ctx, site, true, func(ctx context.Context, t *tx, d *draft) error {
 		// A new version is how watchers learn of changed apps, whatever the site's own row says.
 		if r.All || len(r.Apps)+len(r.Gone) > 0 {
@@ -38,13 +38,14 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 		}
 		noteHold(&d.site.Status, r.Hold, s.now())
 		d.site.Status.TakeStorage(r)
-		apps = d.apps.statuses()
+		apps := t.statusesOf(d)
+		stored = wire.StatesHash(apps)
 		return t.summarize(ctx, d, apps, r.Generation)
 	})
 	if err != nil {
 		return "", fmt.Errorf("report of site %s: %w", site, err)
 	}
-	return wire.StatesHash(apps), nil
+	return stored, nil
 }
 
 func digestBytes(d wire.Digest) []byte {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 )
 
 // Sealing costs two elliptic-curve multiplications for each app, and its result differs every time. The store keeps the
@@ -12,15 +13,19 @@ import (
 // SealedKey identifies what was sealed, and to which key.
 type SealedKey [16]byte
 
-// Sealed returns the sealed secrets that are stored for the site.
-func (st State) Sealed(ctx context.Context) (map[SealedKey][]byte, error) {
+// Sealed returns the sealed secrets that are stored for the site. They are valid until the buffer is used again.
+func (st State) Sealed(ctx context.Context, buffer *[]byte) (map[SealedKey][]byte, error) {
 	all := make(map[SealedKey][]byte, len(st.record.details.apps))
-	var key sql.RawBytes
-	var sealed []byte
+	var key, sealed sql.RawBytes
+	*buffer = (*buffer)[:0]
 	err := eachRow(ctx, st.db, `SELECT k, sealed FROM site_secrets WHERE site = ?`, st.record.id, func(rows *sql.Rows) error {
 		err := rows.Scan(&key, &sealed)
 		if err == nil && len(key) == len(SealedKey{}) {
-			all[SealedKey(key)] = sealed
+			if len(*buffer) == 0 { // most are about as long as the first
+				*buffer = slices.Grow(*buffer, min(len(sealed), 1<<10)*(len(st.record.details.apps)+1))
+			}
+			*buffer = append(*buffer, sealed...)
+			all[SealedKey(key)] = slices.Clip((*buffer)[len(*buffer)-len(sealed):])
 		}
 		return err
 	})

@@ -80,6 +80,18 @@ func apartText(apart map[string]string) (string, error) {
 
 // EachSeat calls do with the sites that only names, or all (nil), in the order of their names. One that is not there is passed over.
 func (s *Store) EachSeat(ctx context.Context, only map[string]bool, do func(*Seat)) error {
+	return s.VisitSeats(ctx, only, func(shared *Seat) {
+		seat := *shared
+		seat.Labels, seat.States = maps.Clone(seat.Labels), append([]AppState(nil), seat.States...)
+		do(&seat)
+	})
+}
+
+// VisitSeats is EachSeat without its kilobytes of garbage per site. The Seat and its States are valid only during the
+// call of do, and the map of Labels is shared.
+func (s *Store) VisitSeats(ctx context.Context, only map[string]bool, do func(*Seat)) error {
+	var seat Seat
+	var states []AppState
 	told := map[string][]ToldApp{"": nil} // by vector
 	return s.eachRecord(ctx, only, true, func(r *record) error {
 		vector := r.details.desired.vector
@@ -94,29 +106,30 @@ func (s *Store) EachSeat(ctx context.Context, only map[string]bool, do func(*Sea
 			}
 			told[vector] = apps
 		}
-		seat, err := seatOf(r, told[vector])
-		if err != nil {
+		states = slices.Grow(states[:0], len(r.details.apps))
+		if err := fillSeat(&seat, r, told[vector], states); err != nil {
 			return fmt.Errorf("what site %s is to run: its row is damaged: %w", r.site.Name, err)
 		}
-		do(seat)
+		do(&seat)
 		return nil
 	})
 }
 
-func seatOf(r *record, apps []ToldApp) (*Seat, error) {
+// fillSeat overwrites a seat. states is an empty buffer.
+func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 	site, row := r.site, &r.details.desired
 	terms, err := row.storedTerms()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	seat := &Seat{
-		Site: site.Name, Labels: maps.Clone(site.Labels), Phase: site.Status.Phase, Pin: site.Spec.Pin,
+	*seat = Seat{
+		Site: site.Name, Labels: site.Labels, Phase: site.Status.Phase, Pin: site.Spec.Pin,
 		// A site whose apps run elsewhere takes no part in rollouts, but a blank one still gets its first assignment.
 		Suspend:  site.Spec.Suspend || site.Status.Recovery.AppsStopped() && row.assigned(),
 		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
 		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,
-		States: slices.Grow([]AppState(nil), len(r.details.apps)),
+		States: states,
 	}
 	if since := site.Status.Since; since != nil {
 		seat.Since = since.UTC()
@@ -134,14 +147,14 @@ func seatOf(r *record, apps []ToldApp) (*Seat, error) {
 	if strings.HasPrefix(row.own, `{"":`) { // few have any
 		all, err := decodeVariables(row.own)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		seat.Unfit = map[string]string{}
 		for app, why := range all[unfit] {
 			seat.Unfit[app] = fmt.Sprint(why)
 		}
 	}
-	return seat, errors.Join(decodeOptional(row.apart, &seat.Apart), decodeOptional(row.given, &seat.Given))
+	return errors.Join(decodeOptional(row.apart, &seat.Apart), decodeOptional(row.given, &seat.Given))
 }
 
 // decodeOptional decodes a JSON column in which the empty text stands for nothing.

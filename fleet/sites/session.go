@@ -37,7 +37,7 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 		if accepted == 0 {
 			return nil
 		}
-		apps := d.apps.statuses()
+		apps := t.statusesOf(d)
 		if news && wire.StatesHash(apps) != hello.States { // what is known of its apps may be of before; then both come with its report
 			accepted = 0
 		}

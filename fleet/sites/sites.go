@@ -59,6 +59,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		cancel()
 		return nil, errors.Join(fmt.Errorf("read the sites: %w", err), db.close())
 	}
+	db.written.Store(s.feed.seen)
 	if s.Shared() {
 		if err := s.prepareFiles(ctx); err != nil {
 			cancel()

@@ -2,7 +2,6 @@ package sites
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// State is everything that the hub needs to answer a site, read with one query.
+// State is everything that the hub needs to answer a site, read with at most one query.
 type State struct {
 	Site   *api.Site // shared: callers must not change it
 	db     *database
@@ -19,7 +18,7 @@ type State struct {
 
 // State returns a site's current state. Errors: ErrNotFound.
 func (s *Store) State(ctx context.Context, site string) (State, error) {
-	found, err := s.db.current(ctx, s.db, []string{site})
+	found, err := s.current(ctx, site)
 	if err == nil {
 		err = s.db.loadDetails(ctx, found)
 	}
@@ -32,8 +31,23 @@ func (s *Store) State(ctx context.Context, site string) (State, error) {
 	return State{Site: found[0].site, db: s.db, record: found[0]}, nil
 }
 
+func (s *Store) current(ctx context.Context, site string) ([]*record, error) {
+	names := []string{site}
+	if s.db.postgres == "" {
+		if found, ok := s.feed.recordsAt(s.db.written.Load(), names); ok {
+			return found, nil
+		}
+	}
+	return s.db.current(ctx, s.db, names)
+}
+
+// AppendApps is Apps into the caller's slice.
+func (st State) AppendApps(out []wire.AppStatus) []wire.AppStatus {
+	return st.record.details.apps.appendTo(out)
+}
+
 // Apps returns what the site last reported of its apps, by name.
-func (st State) Apps() []wire.AppStatus { return st.record.details.apps.statuses() }
+func (st State) Apps() []wire.AppStatus { return st.record.details.apps.appendTo(nil) }
 
 // Desired returns what the site is to run. Apps with equal variables share the map. Errors: ErrNotFound.
 func (st State) Desired(ctx context.Context) (*wire.Desired, error) {
@@ -45,18 +59,22 @@ func (st State) Desired(ctx context.Context) (*wire.Desired, error) {
 	if err != nil {
 		return nil, fmt.Errorf("what site %s is to run: %w", st.Site.Name, err)
 	}
-	terms, termsErr := row.storedTerms()
-	mine, err := decodeVariables(row.own)
-	if err = errors.Join(err, termsErr); err != nil {
+	terms, err := row.storedTerms()
+	if err != nil {
 		return nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", st.Site.Name, err)
 	}
 	d := &wire.Desired{
 		Site: st.Site.Name, Generation: row.generation, Release: row.release, Commit: row.commit,
 		IssuedAt: time.Unix(row.issued, 0).UTC(), Apps: make([]wire.App, 0, len(shared)),
 	}
+	mine := valuesReader{text: row.own}
+	reasons := mine.values(unfit)
 	for _, a := range shared {
-		why, _ := mine[unfit][a.Name].(string)
-		d.Apps = append(d.Apps, wire.App{Name: a.Name, Bundle: a.Bundle, Size: a.Size, Variables: mine[a.Name], Unfit: why})
+		why, _ := reasons[a.Name].(string)
+		d.Apps = append(d.Apps, wire.App{Name: a.Name, Bundle: a.Bundle, Size: a.Size, Variables: mine.values(a.Name), Unfit: why})
+	}
+	if mine.err != nil {
+		return nil, fmt.Errorf("what site %s is to run: its row is damaged: %w", st.Site.Name, mine.err)
 	}
 	terms.addTo(d)
 	return d, nil

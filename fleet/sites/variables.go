@@ -1,10 +1,10 @@
 package sites
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -48,46 +48,110 @@ func sameScalar(a, b any) bool {
 	return false // it may not be comparable
 }
 
-// encode returns what json.Marshal would.
-func (v variables) encode() (string, error) {
+// encodeVariables returns what json.Marshal would for the variables of apps, which are in the order of their names.
+func encodeVariables(apps []wire.App) (string, error) {
 	var sets valueSets
-	var out strings.Builder
-	out.WriteByte('{')
-	for i, app := range slices.Sorted(maps.Keys(v)) {
-		name, err := json.Marshal(app)
-		values, valuesErr := sets.encode(v[app])
-		if err = errors.Join(err, valuesErr); err != nil {
+	var stack [2 << 10]byte
+	out, reasons := append(stack[:0], '{'), map[string]string(nil)
+	add := func(app, values string) {
+		if len(out) > 1 {
+			out = append(out, ',')
+		}
+		out = append(append(append(append(out, '"'), app...), `":`...), values...) // the names of apps need no escapes
+	}
+	for _, app := range apps {
+		if app.Unfit != "" {
+			if reasons == nil {
+				reasons = map[string]string{}
+			}
+			reasons[app.Name] = app.Unfit
+		}
+	}
+	if reasons != nil {
+		text, _ := json.Marshal(reasons) // strings always encode
+		add(unfit, string(text))
+	}
+	for _, app := range apps {
+		if len(app.Variables) == 0 {
+			continue
+		}
+		values, err := sets.encode(app.Variables)
+		if err != nil {
 			return "", err
 		}
-		if i == 0 {
-			out.Grow(len(v) * (len(name) + len(values) + 2))
-		} else {
-			out.WriteByte(',')
-		}
-		out.Write(name)
-		out.WriteByte(':')
-		out.WriteString(values)
+		add(app.Name, values)
 	}
-	out.WriteByte('}')
-	return strings.Clone(out.String()), nil // it stays in memory, and the builder has spare room
+	return string(append(out, '}')), nil
 }
 
-// decodeVariables is the reverse of encode. Apps with equal values share one map.
-func decodeVariables(text string) (variables, error) {
-	all, distinct := make(variables, strings.Count(text, `":{`)), map[string]map[string]any{}
+var errNoVariables = errors.New("the variables are not an object of objects")
+
+// valuesReader looks up apps in a site's variables. It needs no index, because callers ask in the order of names.
+type valuesReader struct {
+	text    string
+	at      int    // in text, of the brace or comma before the next app
+	last    string // the app that was asked for
+	decoded valueSets
+	err     error
+}
+
+// encoded returns an app's values as JSON, or "".
+func (r *valuesReader) encoded(app string) string {
+	if app <= r.last {
+		r.at = 0
+	}
+	for r.last = app; len(r.text)-r.at > len("{}"); {
+		name, encoded, rest := nextValues(r.text[r.at+1:])
+		if encoded == "" {
+			r.err = errNoVariables
+		}
+		if encoded == "" || name > app {
+			break
+		}
+		if r.at = len(r.text) - len(rest); name == app {
+			return encoded
+		}
+	}
+	return ""
+}
+
+// values returns an app's values, or nil. Apps with equal values share one map.
+func (r *valuesReader) values(app string) map[string]any {
+	text := r.encoded(app)
+	if text == "" {
+		return nil
+	}
+	values, err := r.decoded.decode(text)
+	r.err = cmp.Or(r.err, err)
+	return values
+}
+
+func (sets *valueSets) decode(text string) (map[string]any, error) {
+	for _, known := range *sets {
+		if known.text == text {
+			return known.values, nil
+		}
+	}
+	var values map[string]any
+	if err := wire.Unmarshal([]byte(text), &values); err != nil {
+		return nil, err
+	}
+	*sets = append(*sets, valueSet{values, text})
+	return values, nil
+}
+
+// decodeVariables is the reverse of encodeVariables. Apps with equal values share one map.
+func decodeVariables(text string) (all variables, err error) {
+	all = make(variables, strings.Count(text, `":{`))
+	var sets valueSets
 	for rest := text; rest != "" && rest != "{}" && rest != "}"; {
 		var app, encoded string
 		if app, encoded, rest = nextValues(rest[1:]); encoded == "" { // skips the brace or the comma
-			return nil, errors.New("the variables are not an object of objects")
+			return nil, errNoVariables
 		}
-		if distinct[encoded] == nil {
-			var values map[string]any
-			if err := wire.Unmarshal([]byte(encoded), &values); err != nil {
-				return nil, err
-			}
-			distinct[encoded] = values
+		if all[app], err = sets.decode(encoded); err != nil {
+			return nil, err
 		}
-		all[app] = distinct[encoded]
 	}
 	return all, nil
 }
@@ -114,19 +178,13 @@ func nextValues(text string) (app, encoded, rest string) {
 
 // ValuesMatcher returns a function that reports whether an app of the site was assigned exactly these values.
 func (s *Seat) ValuesMatcher() func(app string, values map[string]any) bool {
-	assigned := make(map[string]string, strings.Count(s.Own, `":{`))
-	for rest := s.Own; rest != ""; {
-		var app, encoded string
-		if app, encoded, rest = nextValues(rest[1:]); encoded != "" {
-			assigned[app] = encoded
-		}
-	}
+	assigned := valuesReader{text: s.Own}
 	var sets valueSets
 	return func(app string, values map[string]any) bool {
 		if len(values) == 0 {
-			return assigned[app] == ""
+			return assigned.encoded(app) == ""
 		}
 		text, err := sets.encode(values)
-		return err == nil && text == assigned[app]
+		return err == nil && text == assigned.encoded(app)
 	}
 }

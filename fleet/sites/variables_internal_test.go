@@ -15,13 +15,18 @@ func FuzzVariables(f *testing.F) {
 	f.Add("}", "<\xff\u2028", int64(0))
 	f.Fuzz(func(t *testing.T, name, text string, number int64) {
 		for _, v := range []variables{{}, {
-			unfit: {"web": text}, "pos": {name: text, "n": number}, "tax": {name: text, "n": number}, "web": {name: true},
+			unfit: {"web": "!" + text}, "pos": {name: text, "n": number}, "tax": {name: text, "n": number}, "web": {name: true},
 		}} {
 			reference, err := json.Marshal(v)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, err := v.encode(); err != nil || got != string(reference) {
+			apps := []wire.App{{Name: "none"}, {Name: "pos"}, {Name: "tax"}, {Name: "web"}}
+			for i, a := range apps {
+				apps[i].Variables = v[a.Name]
+				apps[i].Unfit, _ = v[unfit][a.Name].(string)
+			}
+			if got, err := encodeVariables(apps); err != nil || got != string(reference) {
 				t.Fatalf("got %s, want %s: %v", got, reference, err)
 			}
 			var want variables
@@ -31,11 +36,18 @@ func FuzzVariables(f *testing.F) {
 			if got, err := decodeVariables(string(reference)); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("got %v, want %v: %v", got, want, err)
 			}
+			reader := valuesReader{text: string(reference)}
+			for _, app := range []string{unfit, "pos", "pos", "q", "web", "x", "tax", "a", unfit} {
+				if got := reader.values(app); reader.err != nil || !reflect.DeepEqual(got, want[app]) {
+					t.Errorf("app %q: got %v, want %v: %v", app, got, want[app], reader.err)
+				}
+			}
 			matches := (&Seat{Own: string(reference)}).ValuesMatcher()
 			if !matches("pos", v["pos"]) || !matches("other", nil) || matches("web", map[string]any{name: false}) {
 				t.Errorf("wrong matches in %s", reference)
 			}
 		}
 		_, _ = decodeVariables(text) // must not panic
+		(&valuesReader{text: text}).values(name)
 	})
 }

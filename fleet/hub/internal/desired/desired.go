@@ -75,7 +75,7 @@ func (tx *Tx) SetRolledOut(release string) { tx.rolledOut = release }
 // Cache takes over a release's rendering for all sites, so that Assign need not repeat it.
 func (tx *Tx) Cache(release string, result *render.Result) {
 	tx.cache[release] = make(renderedSites, len(result.Sites))
-	tx.cache[release].add(result, maps.Keys(result.Sites))
+	tx.cache[release].add(result, maps.Keys(result.Sites), tx.cache[tx.rolledOut])
 }
 
 // Reassign renders again for sites that are new or were edited (nil: all). See history.History.Reassign.
@@ -89,7 +89,7 @@ func (tx *Tx) Reassign(ctx context.Context, changed map[string]bool, h *history.
 		}
 	}
 	assignments, approved, now := map[string]history.Assignment{}, h.Approved(), time.Now()
-	err := tx.sites.EachSeat(ctx, changed, func(s *sites.Seat) {
+	err := tx.sites.VisitSeats(ctx, changed, func(s *sites.Seat) {
 		if a, ok := h.Reassign(s, tx.catalog.Has(s.Pin), approved, now); ok {
 			assignments[s.Site] = a
 		}
@@ -181,7 +181,7 @@ func (tx *Tx) render(ctx context.Context, release string, names map[string]bool)
 	if err = catalog.MissingApps(result); err != nil { // keep it out of the cache, so that it is tried again
 		bySite, err = maps.Clone(bySite), fmt.Errorf("render %s: %w", release, err)
 	}
-	bySite.add(result, maps.Keys(uncached))
+	bySite.add(result, maps.Keys(uncached), nil)
 	return bySite, err
 }
 
@@ -189,8 +189,8 @@ func (tx *Tx) render(ctx context.Context, release string, names map[string]bool)
 // is of the same release. Otherwise complete is false: the site would seem to have a release that it lacks.
 func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, rendered map[string]renderedSites) (apps []wire.App, complete bool, err error) {
 	for release, bySite := range rendered {
-		apps = slices.Grow(apps, len(bySite[site]))
-		for _, app := range bySite[site] {
+		apps = slices.Grow(apps, len(bySite[site].apps))
+		for i, app := range bySite[site].apps {
 			switch {
 			case a.ReleaseOf(app.App) != release:
 			case app.Digest == "":
@@ -200,7 +200,9 @@ func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, re
 				}
 				apps = append(apps, current...)
 			default:
-				apps = append(apps, wire.App{Name: app.App, Bundle: app.Digest, Size: app.Size, Variables: app.variables, Unfit: wire.OneLine(app.Unfit)})
+				apps = append(apps, wire.App{
+					Name: app.App, Bundle: app.Digest, Size: app.Size, Variables: bySite[site].variables[i], Unfit: wire.OneLine(app.Unfit),
+				})
 			}
 		}
 	}
@@ -219,7 +221,7 @@ func (tx *Tx) currentApp(ctx context.Context, site, app, release string) (apps [
 	apps = slices.DeleteFunc(d.Apps, func(a wire.App) bool { return a.Name != app })
 	same = len(apps) == 0
 	if !same {
-		err = tx.sites.EachSeat(ctx, map[string]bool{site: true}, func(s *sites.Seat) { same = s.ReleaseOf(app) == release })
+		err = tx.sites.VisitSeats(ctx, map[string]bool{site: true}, func(s *sites.Seat) { same = s.ReleaseOf(app) == release })
 	}
 	return apps, same, err
 }

@@ -76,6 +76,7 @@ type Gateway struct {
 	patcher  *content.Patcher
 	blobs    http.Handler
 	batches  http.Handler
+	scratch  scratchPool
 	reports  atomic.Int64
 }
 

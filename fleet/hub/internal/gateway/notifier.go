@@ -17,7 +17,7 @@ import (
 
 const (
 	maxPokes       = 512             // concurrent; nearly all of them wait for uplinks, not for the hub
-	maxAnswering   = 64              // sites; enough to fill the database's transactions
+	maxAnswering   = 128             // sites; enough to fill the database's transactions
 	minPokeTimeout = 5 * time.Second // doubles with each retry, for uplinks that are slow but alive
 	maxPokeTimeout = 40 * time.Second
 	maxBackoff     = 5 * time.Minute

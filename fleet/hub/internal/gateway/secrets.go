@@ -84,7 +84,7 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 // sealSecrets adds each app's secrets to the desired state, encrypted for that site. An app whose secrets cannot be
 // decrypted goes without them and reports that; the site's other apps are unaffected. Sealed secrets are stored and
 // used again for as long as the bundle and the site's key stay the same.
-func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.Desired) error {
+func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.Desired, s *scratch) error {
 	recipient := ""
 	var unused map[sites.SealedKey][]byte
 	changes := map[sites.SealedKey][]byte{}
@@ -107,11 +107,11 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 				return err
 			}
 			recipient = site.Seal
-			if unused, err = state.Sealed(ctx); err != nil {
+			if unused, err = state.Sealed(ctx, &s.sealed); err != nil {
 				return err
 			}
 		}
-		sum := sha256.Sum256([]byte(recipient + "\n" + string(a.Bundle)))
+		sum := sha256.Sum256(append(append(append(make([]byte, 0, 160), recipient...), '\n'), a.Bundle...))
 		key := sites.SealedKey(sum[:])
 		if a.Secrets = unused[key]; a.Secrets != nil {
 			delete(unused, key)

@@ -29,7 +29,7 @@ func TestNoSecretsWhileTheDiskFails(t *testing.T) {
 		{"the bundle is gone", fmt.Errorf("read blob: %w", content.ErrNotFound), true},
 	} {
 		g := &Gateway{cfg: Config{Log: slog.New(slog.DiscardHandler)}, vault: newVault(nil, func(wire.Digest) ([]byte, error) { return nil, row.fails })}
-		err := g.sealSecrets(t.Context(), sites.State{}, &wire.Desired{Site: "a", Apps: []wire.App{{Name: "pos", Bundle: wire.DigestOf(nil)}}})
+		err := g.sealSecrets(t.Context(), sites.State{}, &wire.Desired{Site: "a", Apps: []wire.App{{Name: "pos", Bundle: wire.DigestOf(nil)}}}, &scratch{})
 		if (err == nil) != row.served {
 			t.Errorf("%s: %v", row.name, err)
 		}
@@ -66,12 +66,12 @@ func TestSecretsAreSealedAgainOnlyForANewBundleOrKey(t *testing.T) {
 		}
 		state, err := store.State(ctx, "a")
 		check(err)
-		check(g.sealSecrets(ctx, state, d))
+		check(g.sealSecrets(ctx, state, d, &scratch{}))
 		for _, a := range d.Apps {
 			_, err := secrets.Unseal(a.Secrets, key.String(), "a", a.Bundle)
 			check(err)
 		}
-		if stored, err := state.Sealed(ctx); err != nil || len(stored) != len(bundles) {
+		if stored, err := state.Sealed(ctx, new([]byte)); err != nil || len(stored) != len(bundles) {
 			t.Errorf("%d are stored for %d apps: %v", len(stored), len(bundles), err)
 		}
 		return d.Apps

@@ -70,7 +70,7 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 		g.writeSiteError(w, site, err)
 		return
 	}
-	row, apps := state.Site, state.Apps()
+	row := state.Site
 	// The row says away if other replicas took this one for dead, or if the database failed when the site connected.
 	away := row.Status.Phase != api.PhaseConnected || row.Status.Hub != g.cfg.HubID
 	upgraded := hello.Versions.Atoll != row.Status.Agent || hello.Versions.Capability != row.Status.Capability
@@ -84,19 +84,22 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 			g.writeSiteError(w, site, err)
 			return
 		}
-		row, apps = state.Site, state.Apps()
+		row = state.Site
 	}
+	s := g.scratch.get()
+	defer g.scratch.put(s)
+	s.reported = state.AppendApps(s.reported[:0])
 	// After the hub is restored from a backup, a site may have a newer generation. It accepts nothing older, so it has
 	// nothing to fetch until the next release.
 	welcome := wire.Welcome{
 		Generation: max(row.Status.DesiredGeneration, hello.Generation), BytesPerSecond: row.Spec.Network.BytesPerSecond,
-		Report: hello.States != wire.StatesHash(apps), Time: time.Now().UTC().Truncate(time.Second),
+		Report: hello.States != wire.StatesHash(s.reported), Time: time.Now().UTC().Truncate(time.Second),
 		// Count all sites, or the first to reconnect after a restart would be told that the fleet is small.
 		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
 		Orders:        row.Status.HasOrders(hello.Generation),
 	}
-	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(apps) > 0 {
-		if welcome.Patch, err = g.patch(r.Context(), state, apps, hello.Versions.Capability); err != nil {
+	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(s.reported) > 0 {
+		if welcome.Patch, err = g.patch(r.Context(), state, s, hello.Versions.Capability); err != nil {
 			g.cfg.Log.Debug("a site gets no patch, and fetches its release", "site", site, "err", err)
 		}
 	}
@@ -104,24 +107,24 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 }
 
 // patch returns the difference between a site's reported apps and its desired state, or nil.
-func (g *Gateway) patch(ctx context.Context, state sites.State, reported []wire.AppStatus, capability int) (*wire.Patch, error) {
+func (g *Gateway) patch(ctx context.Context, state sites.State, s *scratch, capability int) (*wire.Patch, error) {
 	d, err := state.Desired(ctx)
 	if err != nil {
 		return nil, err
 	}
-	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d) }
+	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d, s) }
 	if capability >= wire.CapabilityStaging {
-		return g.patcher.MakeKeepingSecrets(reported, d, seal)
+		return g.patcher.MakeKeepingSecrets(s.reported, d, seal)
 	}
-	return g.patcher.Make(reported, d, seal)
+	return g.patcher.Make(s.reported, d, seal)
 }
 
 // seal adds a site's secrets to its desired state and signs the result.
-func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired) (wire.Envelope, error) {
-	if err := g.sealSecrets(ctx, state, d); err != nil {
+func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, s *scratch) (wire.Envelope, error) {
+	if err := g.sealSecrets(ctx, state, d, s); err != nil {
 		return wire.Envelope{}, err
 	}
-	return wire.SealDesired(d, g.cfg.SigningKeys.Current())
+	return wire.SealDesiredWith(&s.signed, d, g.cfg.SigningKeys.Current())
 }
 
 func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
@@ -135,7 +138,9 @@ func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
 		g.writeSiteError(w, site, err)
 		return
 	}
-	envelope, err := g.seal(r.Context(), state, d)
+	s := g.scratch.get()
+	defer g.scratch.put(s)
+	envelope, err := g.seal(r.Context(), state, d, s)
 	if err != nil {
 		g.writeSiteError(w, site, err)
 		return

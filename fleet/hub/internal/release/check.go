@@ -113,7 +113,7 @@ func (p *Publisher) capabilityChanged(rendered []render.Site) bool {
 func (p *Publisher) running(ctx context.Context) (func(site, app string) render.Running, error) {
 	newest := p.Newest()
 	bySite := map[string]*sites.Seat{}
-	err := p.cfg.Sites.EachSeat(ctx, nil, func(s *sites.Seat) {
+	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
 		if !history.Eligible(s) {
 			return // a push does not reach the site
 		}

@@ -98,7 +98,7 @@ type storedState struct {
 }
 
 func (s storedState) EachSite(do func(*sites.Seat)) error {
-	return s.cfg.Sites.EachSeat(s.ctx, nil, do)
+	return s.cfg.Sites.VisitSeats(s.ctx, nil, do)
 }
 
 func (s storedState) LoadMembers(r *history.Rollout) error {

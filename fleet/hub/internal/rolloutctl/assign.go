@@ -70,7 +70,7 @@ func (c *Controller) write(ctx context.Context, r *history.Rollout, names []stri
 	}
 	assignments := make(map[string]history.Assignment, len(names))
 	var errs []error
-	err = c.cfg.Sites.EachSeat(ctx, only, func(s *sites.Seat) {
+	err = c.cfg.Sites.VisitSeats(ctx, only, func(s *sites.Seat) {
 		switch a, ok, err := decide(s); {
 		case err != nil:
 			errs = append(errs, err)

@@ -100,7 +100,7 @@ func (c *Controller) load(ctx context.Context) error {
 // observe reads the named sites again (nil: all).
 func (c *Controller) observe(ctx context.Context, names map[string]bool) error {
 	observed := history.Sites{}
-	if err := c.cfg.Sites.EachSeat(ctx, names, func(s *sites.Seat) { observed[s.Site] = c.history.Observe(s) }); err != nil {
+	if err := c.cfg.Sites.VisitSeats(ctx, names, func(s *sites.Seat) { observed[s.Site] = c.history.Observe(s) }); err != nil {
 		return fmt.Errorf("read the sites: %w", err)
 	}
 	if names == nil {

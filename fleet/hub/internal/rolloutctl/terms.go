@@ -29,7 +29,7 @@ func (c *Controller) writeTerms(ctx context.Context) error {
 		only[name] = true
 	}
 	changed := map[string]sites.Terms{}
-	err := c.cfg.Sites.EachSeat(ctx, only, func(s *sites.Seat) {
+	err := c.cfg.Sites.VisitSeats(ctx, only, func(s *sites.Seat) {
 		if terms := c.history.Terms(s); !terms.Equal(s.Terms) {
 			changed[s.Site] = terms
 		}
