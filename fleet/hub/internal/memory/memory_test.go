@@ -1,0 +1,40 @@
+package memory
+
+import (
+	"context"
+	"math"
+	"runtime/debug"
+	"testing"
+)
+
+func TestLimitFollowsTheFleetAndGivesWayToWhatIsInUse(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		fleet   Fleet
+		usage   usage
+		wantMiB int64
+	}{
+		"no sites":             {Fleet{}, usage{live: 50 * mib, overhead: 40 * mib}, baseBytes / mib},
+		"a replica of three":   {Fleet{3072, 1024}, usage{}, (baseBytes + 3072*perSiteBytes + 1024*perConnectionBytes) / mib},
+		"more than the budget": {Fleet{10, 10}, usage{live: 1000 * mib, overhead: 100 * mib}, 1300},
+	} {
+		if got := limitFor(c.fleet, c.usage) / mib; got != c.wantMiB {
+			t.Errorf("%s: %d MiB, want %d", name, got, c.wantMiB)
+		}
+	}
+}
+
+func TestGovernSetsTheLimitUntilItEnds(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	ctx, cancel := context.WithCancel(t.Context())
+	var seen []int64
+	Govern(ctx, func() Fleet {
+		if seen = append(seen, debug.SetMemoryLimit(-1)); len(seen) == 2 {
+			cancel()
+		}
+		return Fleet{Sites: 1000}
+	})
+	if after := debug.SetMemoryLimit(-1); seen[1] != baseBytes+1000*perSiteBytes || after != math.MaxInt64 {
+		t.Errorf("limits %v, and %d afterwards", seen, after)
+	}
+}
