@@ -36,7 +36,13 @@ func (c *cluster) yield(ctx context.Context, wanted, live *unstructured.Unstruct
 	case "apiregistration.k8s.io/APIService":
 		dropIfOwned(wanted, live, "spec", "caBundle")
 	case "/PersistentVolumeClaim":
-		return keepClaimSize(wanted, live), nil
+		remark, err := c.keepClaimClass(ctx, wanted, live)
+		return joinTexts(remark, keepClaimSize(wanted, live)), err
+	case "apps/StatefulSet":
+		if remark, err = c.keepTemplateClasses(ctx, wanted, live); err != nil {
+			return "", err
+		}
+		return remark, c.yieldReplicas(ctx, wanted, live, p)
 	default:
 		return "", c.yieldReplicas(ctx, wanted, live, p)
 	}
