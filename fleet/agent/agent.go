@@ -39,6 +39,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/imagefetch"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/internal/staging"
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
 )
 
 // KV is the site's datastore, as far as the agent needs it. Keys are its own; values may have 512 KiB.
@@ -79,6 +80,9 @@ type Config struct {
 	Log   *slog.Logger
 	// Stager puts the images of a release on the nodes before its activation. Without one, pods pull their images.
 	Stager staging.Stager
+	// Volumes and Backups are nil on a site that cannot have replicated volumes.
+	Volumes Volumes
+	Backups volumeapi.Backups
 	// Now is the site's clock, by which windows and holds are judged; nil is time.Now.
 	Now func() time.Time
 
@@ -235,6 +239,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	work := newWorker(a.cfg, a.depot, states, epoch)
 	boxes := newBoxes(a.cfg, func() { poke(states.changed) })
 	talk := newTalk(a, states, boxes, epoch)
+	recovery := newRecovery(a.cfg, work, talk)
 	a.mu.Lock()
 	a.channel, a.worker, a.talk = talk.client, work, talk
 	a.mu.Unlock()
@@ -244,7 +249,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		a.mu.Unlock()
 	}()
 	wake := make(chan struct{}, 1)
-	images := &imageSets{worker: work, changed: func() { poke(wake) }}
+	images := &imageSets{worker: work, changed: func() { poke(wake) }, guests: recovery.guestImages}
 	talk.activator = &activator{
 		cfg: a.cfg, depot: a.depot, states: states, progress: images.progress, activated: work.accepted, wake: wake,
 		active: a.depot.current(),
@@ -260,6 +265,8 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { talk.run(ctx) })
 	wg.Go(func() { work.run(ctx) })
 	wg.Go(func() { boxes.run(ctx) })
+	wg.Go(func() { talk.orders.storage.run(ctx) })
+	wg.Go(func() { recovery.run(ctx) })
 	wg.Go(func() {
 		if err := reach.Keep(ctx, a.cfg.Kube, a.cfg.Reach, a.cfg.Pace.Verify, a.log); err != nil {
 			a.log.Error("people of the hub have no roles on this site", "err", err)
@@ -316,6 +323,16 @@ func (a *Agent) RoundTrip(r *http.Request) (*http.Response, error) {
 	return line.RoundTrip(r)
 }
 
+// BytesPerSecond is the site's budget for bulk transfers, as the hub last gave it; 0 is no limit.
+func (a *Agent) BytesPerSecond() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.talk == nil {
+		return 0
+	}
+	return a.talk.budget.Load()
+}
+
 // Online tells whether this server is connected to the hub and the two have understood each other.
 func (a *Agent) Online() bool {
 	a.mu.Lock()
@@ -348,6 +365,7 @@ func (a *Agent) Troubles() []error {
 	if work == nil {
 		return out
 	}
+	out = append(out, work.orders.problems()...)
 	for _, app := range work.states.running() {
 		if app.State == wire.StateFailed || app.State == wire.StateDegraded || app.State == wire.StateHeld || app.State == wire.StateRolledBack {
 			out = append(out, fmt.Errorf("app %s is %s: %s", app.Name, app.State, app.Text))

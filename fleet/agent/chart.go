@@ -175,6 +175,7 @@ func (in *releaseInput) secretsFor(rendered *wire.Bundle) (values []secrets.Valu
 
 // lookup is Helm's template function: one object, or without a name a list. What does not exist is empty.
 func (c *cluster) lookup(ctx context.Context, gvk schema.GroupVersionKind, namespace, name string) (wire.Manifest, error) {
+	namespace = c.guest.Namespace(namespace)
 	if name != "" {
 		o := ref{gvk.Group, gvk.Version, gvk.Kind, namespace, name}.object()
 		c.place([]*unstructured.Unstructured{o})

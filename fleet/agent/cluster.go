@@ -23,6 +23,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -44,6 +45,7 @@ type cluster struct {
 	manager  *ssa.ResourceManager
 	metadata metadata.Interface
 	http     *http.Client
+	guest    *guest.Map // nil for the site's own apps
 }
 
 const (
@@ -135,7 +137,7 @@ func (c *cluster) place(objects []*unstructured.Unstructured) {
 		}
 		namespaced := mapping.Scope.Name() == meta.RESTScopeNameNamespace
 		if namespaced && o.GetNamespace() == "" {
-			o.SetNamespace(metav1.NamespaceDefault)
+			o.SetNamespace(c.guest.Namespace(metav1.NamespaceDefault))
 		}
 		if !namespaced && o.GetNamespace() != "" {
 			o.SetNamespace("")
@@ -169,6 +171,9 @@ func plainNumbers(node any) any {
 func (c *cluster) apply(ctx context.Context, objects []*unstructured.Unstructured, p policy) (did applied, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
+	if objects, err = c.withoutShared(ctx, objects); err != nil {
+		return did, err
+	}
 	if err := c.installGatewayCRDs(ctx, objects); err != nil {
 		return did, err
 	}

@@ -8,5 +8,6 @@ const (
 	inventoryFormat  versioned.Format = 1 // in the head, for the pieces too
 	trialFormat      versioned.Format = 1
 	activationFormat versioned.Format = 1
+	recoveryFormat   versioned.Format = 1
 	holdFormat       versioned.Format = 1
 )

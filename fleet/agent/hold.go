@@ -53,7 +53,7 @@ func SetHold(ctx context.Context, kv KV, hold *wire.Hold) error {
 func (a *Agent) Notes() []error {
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
-	var notes []error
+	notes := recoveryNotes(ctx, a.cfg.KV)
 	if hold, _ := ReadHold(ctx, a.cfg.KV); hold.Active(a.cfg.Now()) {
 		until := "until somebody resumes"
 		if !hold.Until.IsZero() {

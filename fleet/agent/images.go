@@ -19,6 +19,7 @@ import (
 type imageSets struct {
 	worker  *worker
 	changed func() // the result of progress may differ
+	guests  func(context.Context) ([]staging.Set, error)
 
 	listed map[string]*releaseImages // by wantKey; used by run alone
 
@@ -56,6 +57,11 @@ func (s *imageSets) run(ctx context.Context, source imagesource.Source) {
 	}
 	for ctx.Err() == nil {
 		sets, err := s.wanted(ctx)
+		if err == nil && s.guests != nil {
+			var more []staging.Set
+			more, err = s.guests(ctx)
+			sets = append(sets, more...)
+		}
 		pause := w.cfg.Pace.Verify
 		switch {
 		case err != nil:

@@ -8,13 +8,17 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/guest"
 )
 
 // applyNamespace creates an app's namespace and sets its labels. labelled names the namespace that had the app's labels before.
 // The namespace is in no inventory, so nothing deletes it. Each app has its own field manager, because apps share namespaces.
 func (c *cluster) applyNamespace(ctx context.Context, app string, wanted *wire.Namespace, labelled string) error {
 	apply := func(name string, labels map[string]string) error {
-		namespace := corev1apply.Namespace(name).WithLabels(labels)
+		if c.guest != nil && guest.System(name) {
+			return nil
+		}
+		namespace := corev1apply.Namespace(c.guest.Namespace(name)).WithLabels(labels)
 		if err := c.client.Apply(ctx, namespace, client.ForceOwnership, client.FieldOwner(fieldManager+"/"+app)); err != nil {
 			return fmt.Errorf("create namespace %s: %w", name, err)
 		}

@@ -53,7 +53,7 @@ func (r *release) withoutHooks(c *cluster, inventory, now []ref) []ref {
 // rules drops the health rules that name a hook's Job: the hook's own result counts, and its Job may be deleted.
 func (r *release) rules(c *cluster, all []wire.HealthRule) []wire.HealthRule {
 	hooks := r.hookRefs(c)
-	return slices.DeleteFunc(slices.Clone(all), func(rule wire.HealthRule) bool {
+	return slices.DeleteFunc(c.guestRules(slices.Clone(all)), func(rule wire.HealthRule) bool {
 		return rule.Job != nil && slices.ContainsFunc(hooks, ref{Group: "batch", Kind: "Job", Namespace: rule.Job.Namespace, Name: rule.Job.Name}.is)
 	})
 }
@@ -79,6 +79,7 @@ func (c *cluster) releaseOf(in *releaseInput, objects []wire.Manifest, hooks []w
 			rel.Objects = append(rel.Objects, o.Object)
 		}
 	}
+	c.adaptToHost(rel)
 	return rel, nil
 }
 

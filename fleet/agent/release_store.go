@@ -20,11 +20,10 @@ import (
 // Releases and generated values are kept in Secrets, as Helm keeps its releases: they are encrypted at rest with the other
 // Secrets, are part of every snapshot, and an administrator can see and delete them. The type holds the format's version.
 const (
-	releaseNamespace = metav1.NamespaceSystem
-	releaseType      = "fleet.atoll.dev/release.v1"   // a release as zstd-compressed JSON
-	generatedType    = "fleet.atoll.dev/generated.v1" // a helmchart.Record as JSON
-	storedKey        = "content"
-	labelReleaseOf   = "fleet.atoll.dev/release-of"
+	releaseType    = "fleet.atoll.dev/release.v1"   // a release as zstd-compressed JSON
+	generatedType  = "fleet.atoll.dev/generated.v1" // a helmchart.Record as JSON
+	storedKey      = "content"
+	labelReleaseOf = "fleet.atoll.dev/release-of"
 )
 
 func releaseName(app, key string) string {
@@ -37,14 +36,14 @@ func recordName(c *wire.Chart) string { return "atoll.generated." + c.Namespace 
 // readSecret returns a Secret of the store; one that does not exist yet has no resource version.
 func (c *cluster) readSecret(ctx context.Context, name string, kind corev1.SecretType) (*corev1.Secret, error) {
 	s := &corev1.Secret{}
-	err := c.client.Get(ctx, client.ObjectKey{Namespace: releaseNamespace, Name: name}, s)
+	err := c.client.Get(ctx, client.ObjectKey{Namespace: c.storeNamespace(), Name: name}, s)
 	switch {
 	case apierrors.IsNotFound(err):
-		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: releaseNamespace, Name: name}, Type: kind}, nil
+		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.storeNamespace(), Name: name}, Type: kind}, nil
 	case err != nil:
-		return nil, fmt.Errorf("read Secret %s/%s: %w", releaseNamespace, name, err)
+		return nil, fmt.Errorf("read Secret %s/%s: %w", c.storeNamespace(), name, err)
 	case s.Type != kind:
-		return nil, fmt.Errorf("the Secret %s/%s has the type %s, not %s: upgrade atoll on this node", releaseNamespace, name, s.Type, kind)
+		return nil, fmt.Errorf("the Secret %s/%s has the type %s, not %s: upgrade atoll on this node", c.storeNamespace(), name, s.Type, kind)
 	}
 	return s, nil
 }
@@ -108,7 +107,7 @@ func (c *cluster) storedRelease(ctx context.Context, app, key string) (*release,
 // dropReleases deletes the stored releases of an app but those with the given keys.
 func (c *cluster) dropReleases(ctx context.Context, app string, keep []string) error {
 	stored := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
-	err := c.client.List(ctx, &stored, client.InNamespace(releaseNamespace), client.MatchingLabels{labelReleaseOf: app})
+	err := c.client.List(ctx, &stored, client.InNamespace(c.storeNamespace()), client.MatchingLabels{labelReleaseOf: app})
 	for _, s := range stored.Items {
 		if !slices.ContainsFunc(keep, func(key string) bool { return releaseName(app, key) == s.Name }) {
 			err = errors.Join(err, client.IgnoreNotFound(c.client.Delete(ctx, &corev1.Secret{ObjectMeta: s.ObjectMeta})))

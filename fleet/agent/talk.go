@@ -32,11 +32,13 @@ type talk struct {
 	http      *http.Client
 	poked     chan struct{}
 	activator *activator
+	orders    *orders
 
-	greeted  atomic.Bool // the hub has answered a hello
-	all      bool        // the hub wants the states of all apps
-	reported int64       // generation that the hub knows to be accepted
-	hold     wire.Hold   // that the hub knows of
+	budget   atomic.Int64 // Welcome.BytesPerSecond
+	greeted  atomic.Bool  // the hub has answered a hello
+	all      bool         // the hub wants the states of all apps
+	reported int64        // generation that the hub knows to be accepted
+	hold     wire.Hold    // that the hub knows of
 }
 
 const requestTimeout = 30 * time.Second
@@ -148,7 +150,12 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 		}
 		t.greeted.Store(true)
 		t.client.Obey(welcome)
+		t.budget.Store(welcome.BytesPerSecond)
 		t.all = t.all || welcome.Report
+		// Before any release: a blank site must not start its apps on empty volumes.
+		if err := t.orders.exchange(ctx, t, &welcome); err != nil && welcome.Orders {
+			return err
+		}
 		t.activator.contact.heard(welcome.Generation, cmp.Or(welcome.Time, t.cfg.Now()))
 		now := t.depot.assigned()
 		if welcome.Generation > 0 && (now == nil || now.Generation != welcome.Generation || unreadable(t.cfg.Identity, now, t.store.Read) || t.depot.lostAssignment()) {
@@ -159,7 +166,7 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 			return errors.Join(err, t.report(ctx))
 		}
 	}
-	return t.report(ctx)
+	return errors.Join(t.report(ctx), t.orders.exchange(ctx, t, nil))
 }
 
 func (t *talk) sayHello(ctx context.Context) (wire.Welcome, error) {
@@ -306,7 +313,8 @@ func (t *talk) report(ctx context.Context) error {
 			r.Hold = &review.hold
 		}
 		r.Nodes = t.boxes.unsent(t.all, time.Now())
-		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Generation == t.reported && review.hold == t.hold {
+		r.Storage = t.orders.storage.unsent(ctx, t.all)
+		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Storage == nil && r.Generation == t.reported && review.hold == t.hold {
 			return nil
 		}
 		var received wire.Received
@@ -315,6 +323,7 @@ func (t *talk) report(ctx context.Context) error {
 		}
 		t.states.confirm(apps, gone)
 		t.boxes.confirm(r.Nodes, time.Now())
+		t.orders.storage.confirm(r.Storage)
 		t.reported, t.hold = r.Generation, review.hold
 		t.all = received.All && !r.All
 		if !t.all {
@@ -348,7 +357,13 @@ func (t *talk) call(ctx context.Context, method, path string, body any, limit in
 		if wire.Decode(response.Body, wire.MaxHello, &p) != nil || p.Detail == "" {
 			p.Detail = response.Status
 		}
-		return fmt.Errorf("the hub answers %s: %s", path, wire.OneLine(p.Detail))
+		return hubRefusal{response.StatusCode, fmt.Errorf("the hub answers %s: %s", path, wire.OneLine(p.Detail))}
 	}
 	return wire.Decode(response.Body, limit, answer)
+}
+
+// hubRefusal is an answer of the hub that is an error.
+type hubRefusal struct {
+	status int
+	error
 }

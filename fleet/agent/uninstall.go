@@ -44,7 +44,7 @@ func (w *worker) beginUninstall(ctx context.Context, inv inventory, s *appState)
 	}
 	err = w.runPhase(ctx, r, s)
 	if hook, ok := errors.AsType[*hookError](err); ok && hook.failed {
-		hook.text += fmt.Sprintf("; to remove the app without its hooks: kubectl delete secret -n %s %s", releaseNamespace, releaseName(inv.App, l.Key))
+		hook.text += fmt.Sprintf("; to remove the app without its hooks: kubectl delete secret -n %s %s", w.c.storeNamespace(), releaseName(inv.App, l.Key))
 	}
 	return r, err
 }

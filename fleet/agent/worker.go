@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -31,6 +32,8 @@ type worker struct {
 	watch  *watcher
 	c      *cluster
 	begun  chan struct{} // closed once c is set
+	orders *orders       // may stop the site's own apps; nil for a guest's worker
+	guest  *guest.Map    // nil for the site's own apps
 	// releasesChanged is poked when other releases may be assigned, running or good than before.
 	releasesChanged chan struct{}
 
@@ -67,6 +70,8 @@ type appState struct {
 	repairs  repairs
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
+
+	wasStopped bool // by an order, at the last look
 
 	run       *hookRun // the applied release's action, until its post hooks have run
 	hookClock hookClock
@@ -190,10 +195,16 @@ func (w *worker) prepare(ctx context.Context) error {
 	if err := w.depot.settle(ctx); err != nil {
 		return fmt.Errorf("find the accepted release: %w", err)
 	}
+	if w.orders != nil {
+		if err := w.orders.load(ctx); err != nil {
+			return fmt.Errorf("read the site's orders: %w", err)
+		}
+	}
 	c, err := connect(w.cfg.Kube)
 	if err != nil {
 		return err
 	}
+	c.guest = w.guest
 	known, err := inventories(ctx, w.cfg.KV)
 	if err != nil {
 		return fmt.Errorf("read the inventories: %w", err)
@@ -237,7 +248,7 @@ func (w *worker) look(ctx context.Context, name string) {
 		w.apps[name] = s
 	}
 	w.mu.Unlock()
-	if s == nil {
+	if s == nil || w.stopped(want, name, s) {
 		return
 	}
 	if i < 0 {

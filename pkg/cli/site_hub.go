@@ -99,6 +99,7 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		a, err = agent.New(agent.Config{
 			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Reach: most, Log: log,
 			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
+			Volumes: host.Volumes, Backups: host.Backups,
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
 		if err != nil {
@@ -107,8 +108,9 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		failover.Link = a
 		host.OfferNotes(a.Notes)
 		host.OfferUpgradeGate(a.UpgradeGate)
-		host.OfferNotes(a.Notes)
-		host.OfferUpgradeGate(a.UpgradeGate)
+		if host.OfferBackupAttachment != nil {
+			host.OfferBackupAttachment(a.Attachment)
+		}
 		host.OfferTime(func(ctx context.Context) (time.Time, error) {
 			client := hubClient
 			id, _ := keeper.Identity()

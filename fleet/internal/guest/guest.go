@@ -7,6 +7,7 @@ package guest
 
 import (
 	"encoding/base64"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,13 +62,30 @@ func (m *Map) Learn(o wire.Manifest) {
 	if System(namespace) {
 		return
 	}
-	if m.Names == nil {
-		m.Names = map[string]bool{}
-	}
-	m.Names[namespace] = true
+	m.Add([]string{namespace})
 	if u.GetAPIVersion() == "v1" && u.GetKind() == "Service" {
 		m.Names[u.GetName()+"."+namespace] = true
 	}
+}
+
+// Add adds to Names.
+func (m *Map) Add(names []string) {
+	if m == nil {
+		return
+	}
+	if m.Names == nil {
+		m.Names = map[string]bool{}
+	}
+	for _, name := range names {
+		m.Names[name] = true
+	}
+}
+
+// Mark gives an object the guest's Label.
+func (m *Map) Mark(o *unstructured.Unstructured) {
+	labels := map[string]string{Label: m.Site}
+	maps.Copy(labels, o.GetLabels())
+	o.SetLabels(labels)
 }
 
 // Namespace returns a namespace's name on the host. Renaming twice changes nothing more.

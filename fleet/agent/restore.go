@@ -1,0 +1,173 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"filippo.io/age"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/guest"
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+)
+
+// repositoryName is per site, so that a new attempt replaces the key of the one before.
+func repositoryName(order wire.Order) string { return "recovery-" + order.Site }
+
+// restore brings back a site's objects and volumes while no pod of its apps can run.
+func (r *recovery) restore(ctx context.Context, site string, order wire.Order) error {
+	c, scope := r.worker.c.client, r.orders.current().scope(site)
+	r.orders.say(site, order, wire.OrderProgress{Text: "opening the backup"})
+	contents, err := r.open(ctx, order)
+	if err != nil {
+		return err
+	}
+	archive, err := transfer.DecodeArchive(contents.Attachment)
+	if err != nil {
+		return err
+	}
+	var from *guest.Map
+	if order.From != order.Site {
+		from = &guest.Map{Site: order.Site, Hosts: order.FromHosts}
+	}
+	plan := transfer.NewPlan(archive, contents.Volumes, from, scope.Guest)
+	result := &wire.Restored{Objects: len(plan.Late), ObjectsTaken: contents.Attached}
+	if site != own {
+		if result.Notes, err = r.prepareGuest(ctx, order, plan); err != nil {
+			return err
+		}
+	}
+	result.Notes = append(result.Notes, r.put(ctx, scope, plan.Early)...)
+	for _, namespace := range plan.Namespaces {
+		if err := transfer.EnsureNamespace(ctx, c, namespace); err != nil {
+			return err
+		}
+	}
+	if err := r.stop(ctx, site); err != nil {
+		return err
+	}
+	if err := r.restoreClaims(ctx, site, order, plan.Claims, result); err != nil {
+		return err
+	}
+	for _, claim := range plan.Unsaved {
+		result.Notes = append(result.Notes, fmt.Sprintf("claim %s has no backup, so its data is not restored", claim))
+	}
+	refused := r.put(ctx, scope, plan.Late)
+	if result.Objects, result.Notes = result.Objects-len(refused), append(result.Notes, refused...); ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if more := len(result.Notes) - wire.MaxNotes; more > 0 {
+		r.cfg.Log.Warn("restore", "site", order.Site, "notes", result.Notes)
+		result.Notes = append(result.Notes[:wire.MaxNotes-1], fmt.Sprintf("and %d more, which the log of %s has", more+1, r.cfg.Node))
+	}
+	return r.finish(ctx, site, order, result)
+}
+
+// open returns the contents of the backup that an order names; nothing if it names none.
+func (r *recovery) open(ctx context.Context, order wire.Order) (none volumeapi.BackupContents, err error) {
+	if len(order.Ticket) == 0 {
+		return none, nil
+	}
+	if r.cfg.Backups == nil {
+		return none, errors.New("this site has no replicated volumes, so it cannot restore any")
+	}
+	id, _ := r.cfg.Identity.Identity()
+	key, err := age.ParseX25519Identity(id.Seal)
+	if err != nil {
+		return none, errors.New("the site's key for secrets is damaged")
+	}
+	plain, err := age.Decrypt(bytes.NewReader(order.Ticket), key)
+	if err != nil {
+		return none, fmt.Errorf("decrypt the key of the backup: %w", err)
+	}
+	ticket, err := io.ReadAll(io.LimitReader(plain, wire.MaxTicket))
+	if err != nil {
+		return none, fmt.Errorf("decrypt the key of the backup: %w", err)
+	}
+	contents, err := r.cfg.Backups.Open(ctx, repositoryName(order), ticket, order.Before)
+	if err == nil && len(contents.Volumes) == 0 && contents.Attachment == nil {
+		err = errors.New("it holds no backup from that time or before; choose a later --before")
+	}
+	if err != nil {
+		return none, fmt.Errorf("open the backups of %s: %w", order.From, err)
+	}
+	return contents, nil
+}
+
+// put creates objects, and returns why some were refused. Those are tried again, because they may need one that follows.
+func (r *recovery) put(ctx context.Context, scope transfer.Scope, objects []*unstructured.Unstructured) (reasons []string) {
+	for _, o := range objects {
+		plainNumbers(o.Object)
+	}
+	for attempt := 1; ; attempt++ {
+		objects, reasons = transfer.Put(ctx, r.worker.c.client, scope, objects)
+		if len(objects) == 0 || attempt == 4 || !sleep(ctx, r.cfg.Pace.Health) {
+			return reasons
+		}
+	}
+}
+
+// restoreClaims returns when every claim is filled from its backup.
+func (r *recovery) restoreClaims(ctx context.Context, site string, order wire.Order, claims []transfer.Claim, result *wire.Restored) error {
+	for {
+		var filled []wire.RestoredVolume
+		var notes []string
+		problem := ""
+		for _, claim := range claims {
+			state, err := transfer.RestoreClaim(ctx, r.worker.c.client, claim, order.ID, r.cfg.Node)
+			if err != nil {
+				return err
+			}
+			name := claim.Namespace + "/" + claim.Name
+			if state.Filled {
+				filled = append(filled, wire.RestoredVolume{Claim: name, Taken: state.Taken})
+			} else if problem == "" {
+				problem = r.claimProblem(ctx, claim)
+			}
+			if state.Aside != "" {
+				notes = append(notes, fmt.Sprintf("the volume that claim %s had before is kept as claim %s", name, state.Aside))
+			}
+		}
+		if len(filled) == len(claims) {
+			result.Volumes, result.Notes = filled, append(result.Notes, notes...)
+			return nil
+		}
+		text := fmt.Sprintf("%d of %d volumes restored", len(filled), len(claims))
+		r.orders.say(site, order, wire.OrderProgress{Text: joinTexts(text, r.filling(ctx), problem)})
+		if !sleep(ctx, r.cfg.Pace.Health/2) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (r *recovery) claimProblem(ctx context.Context, claim transfer.Claim) string {
+	live, _ := r.worker.c.get(ctx, ref{Version: "v1", Kind: "PersistentVolumeClaim"}.gvk(), claim.Namespace, claim.Name)
+	if live == nil || time.Since(live.GetCreationTimestamp().Time) < r.cfg.Pace.Steady {
+		return ""
+	}
+	return r.worker.c.lastEvent(ctx, live, "ProvisioningFailed")
+}
+
+// filling says how far the volumes are that are being filled.
+func (r *recovery) filling(ctx context.Context) string {
+	if r.cfg.Volumes == nil {
+		return ""
+	}
+	volumes, _ := r.cfg.Volumes.List(ctx) // progress is optional
+	var written int64
+	for _, v := range volumes {
+		if v.State == volumeapi.Filling {
+			written += v.UsedBytes
+		}
+	}
+	if written < 1<<20 {
+		return ""
+	}
+	return fmt.Sprintf("%d MiB written to the others", written>>20)
+}

@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+)
+
+type fixedStorage struct {
+	volumeapi.Backups
+	volumes []volumeapi.Volume
+	backups volumeapi.BackupStatus
+}
+
+func (f *fixedStorage) List(context.Context) ([]volumeapi.Volume, error) { return f.volumes, nil }
+
+func (f *fixedStorage) Status(context.Context) (volumeapi.BackupStatus, error) { return f.backups, nil }
+
+func TestStorageIsReportedRarely(t *testing.T) {
+	site := &fixedStorage{}
+	s := &storage{cfg: Config{Volumes: site, Backups: site, Pace: Pace{Usage: time.Hour}}}
+	if s.unsent(t.Context(), true) != nil {
+		t.Error("a site without volumes reports storage")
+	}
+	backedUp := func() { site.backups.Last = map[string]time.Time{"v": site.backups.Last["v"].Add(time.Hour)} }
+	for _, step := range []struct {
+		name     string
+		change   func()
+		reported bool
+		problem  string
+	}{
+		{"a snapshot", func() { site.volumes = []volumeapi.Volume{{ID: "v", SizeBytes: 1000, State: volumeapi.Healthy}} }, false, ""},
+		{"a claim", func() { site.volumes[0].Namespace, site.volumes[0].Claim = "shop", "data" }, true, ""},
+		{"usage", func() { site.volumes[0].UsedBytes = 300 }, false, ""},
+		{"the first backup", backedUp, true, ""},
+		{"the next", backedUp, false, ""},
+		{"some time later", func() { s.sentAt = time.Time{} }, true, ""},
+		{"a little more usage", func() { s.sentAt, site.volumes[0].UsedBytes = time.Time{}, 310 }, false, ""},
+		{"overdue", func() { site.backups.Problem = &volumeapi.Problem{Cause: "overdue"} }, true, "backups: overdue"},
+		{"a lost copy", func() { site.volumes[0].State = volumeapi.Degraded }, true, "volume shop/data is degraded"},
+		{"no volume left", func() { site.volumes = nil }, true, ""},
+	} {
+		step.change()
+		s.poll(t.Context())
+		report := s.unsent(t.Context(), false)
+		if (report != nil) != step.reported || report != nil && !strings.HasPrefix(report.Problem, step.problem) {
+			t.Errorf("%s: the report is %+v", step.name, report)
+		}
+		s.confirm(report)
+	}
+}
