@@ -72,6 +72,8 @@ func TestBoxes(t *testing.T) {
 		{"cut off: not known any more", func() { s.Phase = "Away" }, dashboard.Away, ""},
 		{"a neighbour vouches", func() { s.Uplink = "the uplink of n1 is gone" }, dashboard.Away, ""},
 		{"all are back", func() { s.Phase, s.BoxesDown = "Connected", 0 }, dashboard.Healthy, ""},
+		{"a backup is overdue", func() { s.StorageProblem = "backups: overdue" }, dashboard.Short, "backups: overdue"},
+		{"a volume takes no writes", func() { s.VolumeDown = true }, dashboard.Failing, "backups: overdue"},
 	} {
 		seen := f.Columns(all)
 		step.change()
@@ -133,7 +135,7 @@ func TestSentence(t *testing.T) {
 		{"all kinds: what is wrong, the worst first", totals(9942, 10, 7, 38, 3, 2, 1), "7 of 10,003 sites are failing, 3 lost, 38 away."},
 		{"one of them", totals(1, 0, 1), "1 of 2 sites is failing."},
 		{"the only one", totals(0, 0, 1), "The one site is failing."},
-		{"a dead box is something wrong", totals(5, 1, 0, 0, 0, 0, 0, 0, 1), "1 of 7 sites is missing a node."},
+		{"a dead box is something wrong", totals(5, 1, 0, 0, 0, 0, 0, 0, 1), "1 of 7 sites is at risk."},
 		{"the line is down", totals(5, 1, 0, 2), "2 of 8 sites are away."},
 		{"nothing wrong", totals(1990, 10, 0, 0, 0, 2, 1), "1,990 of 2,003 sites are healthy, 10 changing, 2 not enrolled, 1 revoked."},
 		{"some went back", totals(1990, 0, 0, 0, 0, 0, 0, 10), "1,990 of 2,000 sites are healthy, 10 back at the last good release."},

@@ -40,6 +40,11 @@ type SiteDetail struct {
 	// Hold describes the site's own hold, and Windows its windows and freezes.
 	Hold    string   `json:"hold,omitempty"`
 	Windows []string `json:"windows,omitempty"`
+
+	Storage *Storage `json:"storage,omitempty"`
+	// Recovery describes the site's part in a restore or failover. Stopped is set while its apps are not to run there.
+	Recovery string `json:"recovery,omitempty"`
+	Stopped  bool   `json:"stopped,omitempty"`
 }
 
 // Node is a box of a site.
@@ -98,6 +103,9 @@ func CanTrade(s *SiteDetail, now time.Time) Trade {
 	default:
 		return Trade{"no", "The site has never enrolled."}
 	}
+	if s.Stopped {
+		return Trade{"no", "Not on its own nodes: " + s.Recovery + "."}
+	}
 	trade := judge(s)
 	if s.Phase == phaseConnected {
 		return trade
@@ -147,6 +155,8 @@ func judge(s *SiteDetail) Trade {
 		return say("no", "no app has run here yet, %s on the way: %s.", plural(len(first), "app"), list(first))
 	case len(bad)+len(first) == len(s.Apps):
 		return say("no", "no app is healthy.")
+	case len(s.Storage.unavailable()) > 0:
+		return say("partly", "but these volumes take no writes: %s.", list(s.Storage.unavailable()))
 	case len(bad) > 0:
 		return say("partly", "%s unhealthy: %s.", plural(len(bad), "app"), list(bad))
 	case len(first) > 0 && s.Current == "":

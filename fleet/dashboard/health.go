@@ -15,7 +15,7 @@ const (
 	Never                    // has never been there
 	Revoked                  // shut out
 	RolledBack               // reached, well with the last good release after a newer one has failed there
-	Short                    // reached, no app fails, but a box is down: the next one may close the shop
+	Short                    // reached, no app fails, but a node is down, a volume lacks a copy or a backup is overdue
 	healths
 )
 
@@ -59,6 +59,9 @@ type Site struct {
 	Uplink           string
 	// Hold is the reason for which the site postpones changes, if it does.
 	Hold string
+	// StorageProblem is what is wrong with the site's volumes or backups. VolumeDown is set if a volume takes no writes.
+	StorageProblem string
+	VolumeDown     bool
 }
 
 // Health returns how a site is at a time.
@@ -77,9 +80,9 @@ func (s *Site) Health(now time.Time) Health {
 		return Away
 	case phaseConnected:
 		switch {
-		case s.AppsFailed > 0, s.Boxes > 0 && s.BoxesDown == s.Boxes:
+		case s.AppsFailed > 0, s.VolumeDown, s.Boxes > 0 && s.BoxesDown == s.Boxes:
 			return Failing
-		case s.BoxesDown > 0:
+		case s.BoxesDown > 0, s.StorageProblem != "":
 			return Short
 		case s.RolledBack && s.Generation == s.DesiredGeneration:
 			return RolledBack
@@ -105,6 +108,8 @@ func (s *Site) Cause(h Health) string {
 // trouble is the cause at a site that is reached. A box comes first: it may be why an app fails.
 func (s *Site) trouble() string {
 	switch {
+	case s.BoxesDown == 0 && s.AppsFailed == 0 && s.StorageProblem != "":
+		return Cause(s.StorageProblem, s.Name)
 	case s.BoxesDown == 0:
 		return Cause(s.Message, s.Name)
 	case s.BoxesDown == s.Boxes:

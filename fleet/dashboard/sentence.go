@@ -30,7 +30,7 @@ var clauses = []struct {
 	health     Health
 	text, tone string
 }{
-	{Failing, "failing", toneBad}, {Lost, "lost", toneLost}, {Short, "missing a node", toneShort}, {Away, "away", toneAway},
+	{Failing, "failing", toneBad}, {Lost, "lost", toneLost}, {Short, "at risk", toneShort}, {Away, "away", toneAway},
 	{RolledBack, "back at the last good release", toneBack}, {Changing, "changing", toneBusy}, {Never, "not enrolled", ""}, {Revoked, "revoked", ""},
 }
 

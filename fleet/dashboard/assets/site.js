@@ -5,6 +5,7 @@ import { h, morph, icon } from "./dom.js";
 import { ago, healthWords, human, lasting, plural, short, when } from "./format.js";
 import { appLink, appStatus, empty, errorBox, loading, rolloutLink, status } from "./parts.js";
 import { inside } from "./reach.js";
+import { volumes } from "./volumes.js";
 
 const answers = { yes: "Yes", partly: "Partly", no: "No", unknown: "Unknown" };
 const answerHealth = { yes: "healthy", partly: "away", no: "failing", unknown: "lost" };
@@ -45,7 +46,7 @@ export function site(root, app, { name }) {
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/" }, "Fleet"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, s.name)),
       h("div", { class: "page-head" }, h("div", null, h("h1", { class: "title" }, s.name), h("p", { class: "head-line" }, status(s.health, healthWords[s.health]), word(s), Object.entries(s.labels ?? {}).map(([k, v]) => h("a", { class: "chip", href: `/ui/?q=${encodeURIComponent(`${k}=${/\s/.test(v) ? `"${v}"` : v}`)}` }, `${k}=${v}`))))),
       h("div", { class: "board" },
-        h("div", { class: "stack" }, trade(s), apps(s), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
+        h("div", { class: "stack" }, trade(s), apps(s), volumes(s.storage, s.phase === "Connected"), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
         h("div", { class: "side" }, boxes(s), facts(s))));
     if (s.reach && !reach) reach = inside(content.querySelector("[data-key=inside]"), s);
     reach?.update(s);
@@ -101,7 +102,7 @@ function facts(s) {
   return h("section", { class: "panel", "aria-label": "Facts" }, h("header", null, h("h2", null, "Facts")), h("div", { class: "inside" }, h("dl", { class: "facts" },
     row("Last seen", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Local time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.agent), row("Connected through", s.node),
     row("Enrolled", when(s.enrolledAt)), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: it stays at what it has" : ""),
-    row("On hold", s.hold ? human(s.hold) : ""), row("Schedule", s.windows?.map((/** @type {string} */ text) => h("div", null, text))),
+    row("Recovery", s.recovery), row("On hold", s.hold ? human(s.hold) : ""), row("Schedule", s.windows?.map((/** @type {string} */ text) => h("div", null, text))),
     row("Assigned", (s.generation ?? 0) < (s.desiredGeneration ?? 0) ? "a change that it has not accepted yet" : ""), variables.map(([k, v]) => row(k, h("code", null, String(v)))))));
 }
 export { icon };

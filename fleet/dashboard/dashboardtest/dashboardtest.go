@@ -319,6 +319,7 @@ func (h *Hub) Site(_ context.Context, name string) (*dashboard.SiteDetail, error
 		d.Apps = append(d.Apps, a)
 	}
 	h.showHold(d)
+	showVolumes(d, s)
 	return d, nil
 }
 

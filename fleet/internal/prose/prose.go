@@ -30,3 +30,14 @@ func Truncate(s string, maxBytes int) string {
 	}
 	return s
 }
+
+// Bytes writes a size in binary units, as "512Mi" or "1.5Gi".
+func Bytes(n int64) string {
+	size, unit := float64(n), ""
+	for _, next := range []string{"Ki", "Mi", "Gi", "Ti"} {
+		if size >= 1024 {
+			size, unit = size/1024, next
+		}
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", size), ".0") + unit
+}

@@ -101,11 +101,11 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	return st, nil
 }
 
-// problems lists the first visible sites, by name, on which an app has failed.
+// problems lists the first visible sites, by name, on which an app has failed, or a volume or its backup has a problem.
 func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
 	all, _ := s.Sites.AllRemembered()
 	for _, site := range all {
-		if site.Status.Apps.Failed > 0 && site.Status.Message != "" && visible(site) {
+		if (site.Status.Apps.Failed > 0 || site.Status.StorageProblem() != "") && site.Status.Message != "" && visible(site) {
 			out = append(out, hubapi.Trouble{Site: site.Name, Message: site.Status.Message})
 		}
 	}
@@ -119,7 +119,7 @@ func targeted(all []*api.Site, newest string) (n int) {
 		return 0
 	}
 	for _, site := range all {
-		if site.Status.Desired == newest || history.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend, Phase: site.Status.Phase}) {
+		if site.Status.Desired == newest || history.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase}) {
 			n++
 		}
 	}

@@ -173,6 +173,8 @@ func (a *answer) text() string {
 	switch {
 	case a.untargeted != "":
 		return a.untargeted
+	case a.object.Status.Recovery.AppsStopped():
+		return "the site's apps are stopped: " + a.object.Status.Recovery.Summary
 	case s.Suspend:
 		return "the site is suspended: it keeps what it has"
 	case s.Pin != "":
