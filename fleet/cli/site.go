@@ -27,9 +27,10 @@ import (
 func fleetSite(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "site",
-		Usage: "add, list, approve and revoke sites",
+		Usage: "add, list, approve, revoke, restore and fail over sites",
 		Subcommands: []*cli.Command{
 			siteAdd(s), siteList(s), siteShow(s), siteWaiting(s), siteApprove(s), siteRevoke(s), siteDelete(s),
+			siteRestore(s), siteFailover(s), siteFailback(s),
 		},
 	}
 }
@@ -212,10 +213,11 @@ func siteList(s Streams) *cli.Command {
 			}
 			return printAs(s, c.String("output"), list, func(w io.Writer) error {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(tw, "SITE\tPHASE\tRELEASE\tAPPS\tLABELS\tMESSAGE")
+				fmt.Fprintln(tw, "SITE\tPHASE\tRELEASE\tAPPS\tBACKUP\tLABELS\tMESSAGE")
 				for i := range list {
 					st := list[i].Status
-					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\n", list[i].Name, st.Phase, onTheWay(st), ofAll(st.Apps), joinPairs(list[i].Labels), st.Message)
+					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", list[i].Name, st.Phase, onTheWay(st), ofAll(st.Apps), backupColumn(st.Storage),
+						joinPairs(list[i].Labels), siteMessage(&st))
 				}
 				return tw.Flush()
 			})
@@ -255,7 +257,7 @@ type siteDetails struct {
 func siteShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
-		Usage:       "show the status of a site and its apps",
+		Usage:       "show the status of a site, its apps and its volumes",
 		ArgsUsage:   "NAME",
 		Description: "Example:\n\n   atoll fleet site show store-0421",
 		Flags:       hubFlags(outputFlag(allFormats)),
@@ -285,7 +287,10 @@ func siteShow(s Streams) *cli.Command {
 				for _, a := range d.Apps {
 					fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", a.Name, a.State, a.Bundle.Short(), a.Objects, a.Since.Format(time.RFC3339), a.Text)
 				}
-				return tw.Flush()
+				if err := tw.Flush(); err != nil {
+					return err
+				}
+				return printStorage(w, &st)
 			})
 		},
 	}

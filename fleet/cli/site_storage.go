@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/prose"
+)
+
+func ago(t time.Time) string {
+	if t.IsZero() {
+		return "never"
+	}
+	return duration.HumanDuration(max(time.Since(t), 0)) + " ago"
+}
+
+func backupTime(t *metav1.Time) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.Time
+}
+
+// backupColumn is the age of the oldest of a site's last backups, which is what the site would lose.
+func backupColumn(s *api.SiteStorage) string {
+	if s == nil || len(s.Volumes) == 0 {
+		return ""
+	}
+	oldest := slices.MinFunc(s.Volumes, func(a, b api.SiteVolume) int { return backupTime(a.LastBackup).Compare(backupTime(b.LastBackup)) })
+	if s.BackupSeconds == 0 && oldest.LastBackup == nil {
+		return "off"
+	}
+	return ago(backupTime(oldest.LastBackup))
+}
+
+// siteMessage puts a recovery first, because it explains whatever else the site reports.
+func siteMessage(st *api.SiteStatus) string {
+	if st.Recovery != nil && (st.Recovery.Stopped || st.Message == "") {
+		return st.Recovery.Summary
+	}
+	return st.Message
+}
+
+func printStorage(w io.Writer, st *api.SiteStatus) error {
+	if st.Recovery != nil {
+		fmt.Fprintf(w, "\nRecovery: %s\n", st.Recovery.Summary)
+	}
+	s := st.Storage
+	if s == nil {
+		return nil
+	}
+	fmt.Fprintln(w)
+	if st.Phase != api.PhaseConnected {
+		fmt.Fprintln(w, "Volumes as last reported:")
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "CLAIM\tSTATE\tSIZE\tUSED\tCOPIES\tLAST BACKUP")
+	for _, v := range s.Volumes {
+		var copies []string
+		for _, c := range v.Copies {
+			copies = append(copies, c.Node+" "+c.State)
+		}
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%d%%\t%s\t%s\n", v.Claim, v.State, prose.Bytes(v.SizeBytes), 100*v.UsedBytes/max(v.SizeBytes, 1),
+			strings.Join(copies, ", "), ago(backupTime(v.LastBackup)))
+	}
+	if err := tw.Flush(); err != nil {
+		return err
+	}
+	if s.Omitted > 0 {
+		fmt.Fprintf(w, "and %s\n", prose.Count(s.Omitted, "more volume"))
+	}
+	if s.BackupSeconds == 0 {
+		fmt.Fprintln(w, "Backups are off: turn on spec.backups in the site's SiteSettings.")
+	}
+	if s.Problem != "" {
+		fmt.Fprintf(w, "Problem: %s\n", s.Problem)
+	}
+	return nil
+}
