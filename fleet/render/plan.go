@@ -3,10 +3,12 @@ package render
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 
@@ -112,9 +114,11 @@ func (c *comparison) site(name string) (bytes int64, changed bool) {
 			bytes += c.cost(from, to)
 		}
 	}
-	has := map[string]bool{}
-	for _, a := range c.r.Sites[name] {
-		has[a.App] = true
+	apps, values, stay := c.r.Sites[name], c.previous.Values[name], 0
+	for _, a := range apps {
+		if _, had := before[a.App]; had {
+			stay++
+		}
 		if a.Unfit != "" { // it keeps what it has
 			if digest := before[a.App]; digest != "" {
 				count(a.App, digest, digest)
@@ -122,14 +126,17 @@ func (c *comparison) site(name string) (bytes int64, changed bool) {
 			continue
 		}
 		count(a.App, before[a.App], a.Digest)
-		if old, known := c.previous.Values[name][a.App]; before[a.App] == a.Digest && c.previous.Values != nil && (known || len(a.Variables) > 0) && !sameValues(old, a.Variables) {
+		if old, known := values[a.App]; before[a.App] == a.Digest && c.previous.Values != nil && (known || len(a.Variables) > 0) && !sameValues(old, a.Variables) {
 			c.values[a.App]++
 			c.noteNewValues(a)
 			changed = true
 		}
 	}
+	if stay == len(before) {
+		return bytes, changed
+	}
 	for app, digest := range before {
-		if !has[app] {
+		if !slices.ContainsFunc(apps, func(a AppAt) bool { return a.App == app }) {
 			count(app, digest, "")
 		}
 	}
@@ -138,7 +145,14 @@ func (c *comparison) site(name string) (bytes int64, changed bool) {
 
 // sameValues compares values that may have been through JSON.
 func sameValues(a, b map[string]any) bool {
-	return maps.EqualFunc(a, b, func(x, y any) bool { return x == y || fmt.Sprint(x) == fmt.Sprint(y) })
+	return maps.EqualFunc(a, b, func(x, y any) bool {
+		if text, ok := x.(json.Number); ok { // the usual difference, and Sprint for every site and app is slow
+			if n, ok := y.(int64); ok {
+				return string(text) == strconv.FormatInt(n, 10)
+			}
+		}
+		return x == y || fmt.Sprint(x) == fmt.Sprint(y)
+	})
 }
 
 // cost is how many bytes a site fetches to get from one bundle to another.

@@ -267,7 +267,10 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 	byKey := map[string]*variant{}
 	used := map[int]bool{}
 	variantOf := func(overlays []int) *variant {
-		key := fmt.Sprint(overlays)
+		key := "[]" // this runs for every site and app, and most have no overlay
+		if len(overlays) > 0 {
+			key = fmt.Sprint(overlays)
+		}
 		v := byKey[key]
 		if v == nil {
 			v = &variant{app: app, overlays: overlays}

@@ -2,6 +2,8 @@ package wire
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -174,24 +176,27 @@ func OneLine(text string) string {
 
 // StatesHash is the same on both sides when they know the same of all apps. The order of apps and Since do not count.
 func StatesHash(apps []AppStatus) Digest {
-	// The lines share one buffer, because a hub computes this for every hello and report.
-	size := 0
+	// A hub computes this for every hello and report, and their apps are nearly always in the order of names already.
+	ordered := true
+	for i := 1; i < len(apps) && ordered; i++ {
+		ordered = apps[i-1].Name < apps[i].Name
+	}
+	if !ordered {
+		apps = slices.SortedFunc(slices.Values(apps), func(a, b AppStatus) int {
+			return bytes.Compare(a.appendLine(nil), b.appendLine(nil))
+		})
+	}
+	hash, line := sha256.New(), make([]byte, 0, 256)
 	for i := range apps {
-		a := &apps[i]
-		size += len(a.Name) + len(a.Bundle) + len(a.Wanted) + len(a.State) + len(a.Text) + 5
+		hash.Write(apps[i].appendLine(line))
+		line = append(line[:0], '\n')
 	}
-	text, lines := make([]byte, 0, size), make([][]byte, 0, len(apps))
-	for i := range apps {
-		a, start := &apps[i], len(text)
-		for _, field := range [...]string{a.Name, string(a.Bundle), string(a.Wanted), string(a.State)} {
-			text = append(append(text, field...), 0)
-		}
-		text = append(append(text, OneLine(a.Text)...), '\n')
-		lines = append(lines, text[start:len(text)-1])
+	return Digest(digestPrefix + hex.EncodeToString(hash.Sum(line[:0])))
+}
+
+func (a *AppStatus) appendLine(line []byte) []byte {
+	for _, field := range [...]string{a.Name, string(a.Bundle), string(a.Wanted), string(a.State)} {
+		line = append(append(line, field...), 0)
 	}
-	if !slices.IsSortedFunc(lines, bytes.Compare) {
-		slices.SortFunc(lines, bytes.Compare)
-		return DigestOf(bytes.Join(lines, []byte("\n")))
-	}
-	return DigestOf(text[:max(0, len(text)-1)])
+	return append(line, OneLine(a.Text)...)
 }

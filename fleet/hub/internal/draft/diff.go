@@ -53,6 +53,19 @@ func (b *builder) diffSites() error {
 // all of them.
 func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
 	hasValues, ahead := s.ValuesMatcher(), history.Ahead(s)
+	differs := func(a render.AppAt, had wire.Digest) bool {
+		keeps := a.Unfit != "" || a.Digest == "" // the site keeps what it has
+		return !keeps && (ahead || had != a.Digest || !hasValues(a.App, a.Variables))
+	}
+	var changed []string
+	if !ahead && slices.EqualFunc(s.Apps, rendered, func(had sites.ToldApp, a render.AppAt) bool { return had.App == a.App }) {
+		for i, a := range rendered { // as at nearly every site, which then needs no map
+			if differs(a, s.Apps[i].Bundle) {
+				changed = append(changed, a.App)
+			}
+		}
+		return changed
+	}
 	assigned := make(map[string]wire.Digest, len(s.Apps))
 	if ahead {
 		for _, st := range s.States {
@@ -62,16 +75,11 @@ func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
 	for _, a := range s.Apps {
 		assigned[a.App] = a.Bundle
 	}
-	var changed []string
 	for _, a := range rendered {
-		had := assigned[a.App]
-		delete(assigned, a.App)
-		if a.Unfit != "" || a.Digest == "" {
-			continue // the site keeps what it has
-		}
-		if ahead || had != a.Digest || !hasValues(a.App, a.Variables) {
+		if differs(a, assigned[a.App]) {
 			changed = append(changed, a.App)
 		}
+		delete(assigned, a.App)
 	}
 	return slices.AppendSeq(changed, maps.Keys(assigned))
 }
