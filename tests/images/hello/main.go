@@ -11,6 +11,7 @@
 //	/connect?to=HOST:PORT  200 if a TCP connection from here succeeds
 //	/read?path=P           a file
 //	/write?path=P&data=D   writes a file and syncs it
+//	/sales?add=ITEM        records a sale in /data, or at $LEDGER; without an item lists them
 //	/burn?cpu=N&for=D      keeps N processors busy
 //	/alloc?mb=N&for=D      holds N MiB of memory, touched
 //	/sick, /well           what /healthz says
@@ -99,6 +100,7 @@ func (s *server) handler() http.Handler {
 	mux.HandleFunc("/connect", connect)
 	mux.HandleFunc("/read", read)
 	mux.HandleFunc("/write", write)
+	mux.HandleFunc("/sales", sales)
 	mux.HandleFunc("/burn", burn)
 	mux.HandleFunc("/alloc", alloc)
 	mux.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { s.sick.Store(true) })
