@@ -85,7 +85,7 @@ func (b *Box) Met(box string) bool { return slices.Contains(b.met(), box) }
 func (b *Box) ClaimRemoved(ctx context.Context, box string) error {
 	v := b.view()
 	v.Removed = true
-	return b.http.call(ctx, box, "POST", "/v1/box", v, &v)
+	return b.http.call(ctx, box, "POST", "/v1/box", v, new(boxView))
 }
 
 // AnswerWithin has a box wait so long for the answers of others.

@@ -302,7 +302,11 @@ func (f *fakeState) ConfState() raftpb.ConfState {
 	return f.c.Conf
 }
 
-func (f *fakeState) Identity() state.Identity { return f.c.Identity }
+func (f *fakeState) Identity() state.Identity {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.c.Identity
+}
 
 func (f *fakeState) Members() []*pb.Member {
 	f.mu.Lock()
