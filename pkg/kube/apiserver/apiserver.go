@@ -87,7 +87,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	}
 	boot.Replace(config.KubeAPIs.ControlPlane.Generic)
 	own := config.KubeAPIs.ControlPlane.Generic
-	deferOpenAPI(own)
+	boot.DeferOpenAPI(own)
 	secrets, err := corev1client.NewForConfig(own.LoopbackClientConfig)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if !ok {
 		return errors.New("the aggregator does not delegate to the server of the built-in kinds")
 	}
-	serveOpenAPIOnDemand(builtIn.Handler, own)
+	boot.ServeOpenAPIOnDemand(builtIn.Handler, own)
 	prepared, err := server.PrepareRun()
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package apiserver
+package boot
 
 import (
 	"fmt"
@@ -20,8 +20,8 @@ import (
 // node returns free memory to the kernel.
 const keepOpenAPI = 30 * time.Second
 
-// deferOpenAPI prepares config for serveOpenAPIOnDemand.
-func deferOpenAPI(config *genericapiserver.Config) {
+// DeferOpenAPI prepares config for ServeOpenAPIOnDemand.
+func DeferOpenAPI(config *genericapiserver.Config) {
 	config.SkipOpenAPIInstallation = true
 	// Where this hook is unset, the first builder stores a closure over itself in it, and so keeps all its definitions.
 	operation := func(route common.Route) (string, []string, error) {
@@ -35,11 +35,11 @@ func deferOpenAPI(config *genericapiserver.Config) {
 	config.OpenAPIV3Config.GetOperationIDAndTagsFromRoute = operation
 }
 
-// serveOpenAPIOnDemand serves the OpenAPI documents of the built-in kinds with upstream's own handlers, but builds them
+// ServeOpenAPIOnDemand serves the OpenAPI documents of the built-in kinds with upstream's own handlers, but builds them
 // only when a client asks. Upstream builds them at startup and keeps them, which takes about 40 MiB of heap.
 //
 // handler and config belong to the same server. Only the aggregator calls that server.
-func serveOpenAPIOnDemand(handler *genericapiserver.APIServerHandler, config *genericapiserver.Config) {
+func ServeOpenAPIOnDemand(handler *genericapiserver.APIServerHandler, config *genericapiserver.Config) {
 	v2 := lean.OnDemand(keepOpenAPI, func() http.Handler {
 		m := mux.NewPathRecorderMux("openapi-v2")
 		routes.OpenAPI{Config: config.OpenAPIConfig}.InstallV2(handler.GoRestfulContainer, m)
