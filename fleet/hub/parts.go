@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/fleet/hub/internal/memory"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
@@ -254,6 +255,13 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 	}
 	all := []ha.Task{
 		{Name: "tell-sites", Run: p.gateway.Notify},
+		{Name: "memory", Run: func(ctx context.Context, ready func()) error {
+			ready()
+			memory.Govern(ctx, func() memory.Fleet {
+				return memory.Fleet{Sites: h.sites.CountRemembered(), Connections: p.gateway.Channel().Connected()}
+			})
+			return nil
+		}},
 		{Name: "last-seen", Run: p.gateway.RecordLastSeen},
 		{Name: "reach", Run: p.gateway.Reach().Run},
 		{Name: "dashboard", Run: p.dashboard.Run},
