@@ -190,7 +190,7 @@ func (r *recovery) runGuest(ctx context.Context, order wire.Order) error {
 	if err := transfer.Isolate(ctx, r.worker.c.client, scope); err != nil {
 		return err
 	}
-	if err := r.resume(ctx, site, order); err != nil {
+	if err := r.resume(ctx, site); err != nil {
 		return err
 	}
 	cfg := r.cfg

@@ -119,6 +119,8 @@ func (r *recovery) carryOut(ctx context.Context, site string, order wire.Order) 
 		err = r.restore(ctx, site, order)
 	case order.Action == wire.ActionRemove && site != own:
 		err = r.remove(ctx, order)
+	case order.ID == "":
+		err = r.closeRepository(ctx, site)
 	}
 	if err != nil {
 		return err
@@ -188,7 +190,7 @@ func (r *recovery) backUp(ctx context.Context, site string, order wire.Order) er
 
 // runOwn lets the site's own apps run again, and reports on them while the hub waits for that.
 func (r *recovery) runOwn(ctx context.Context, order wire.Order) error {
-	err := r.resume(ctx, own, order)
+	err := r.resume(ctx, own)
 	if err == nil {
 		err = r.orders.update(ctx, func(record recoveryRecord) recoveryRecord {
 			// An order to stop may have arrived since this task began.
@@ -203,14 +205,9 @@ func (r *recovery) runOwn(ctx context.Context, order wire.Order) error {
 	return nil
 }
 
-func (r *recovery) resume(ctx context.Context, site string, order wire.Order) error {
+func (r *recovery) resume(ctx context.Context, site string) error {
 	c, scope := r.worker.c.client, r.orders.current().scope(site)
-	if r.cfg.Backups != nil && order.ID != "" {
-		if err := r.cfg.Backups.Close(ctx, repositoryName(order)); err != nil {
-			return err
-		}
-	}
-	if err := transfer.Resume(ctx, c, scope); err != nil {
+	if err := errors.Join(r.closeRepository(ctx, site), transfer.Resume(ctx, c, scope)); err != nil {
 		return err
 	}
 	sleep(ctx, r.cfg.Pace.Health/2) // admission reads quotas from a cache

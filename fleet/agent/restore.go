@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"filippo.io/age"
@@ -18,13 +19,21 @@ import (
 )
 
 // repositoryName is per site, so that a new attempt replaces the key of the one before.
-func repositoryName(order wire.Order) string { return "recovery-" + order.Site }
+func repositoryName(site string) string { return strings.TrimSuffix("recovery-"+site, "-") }
+
+// closeRepository forgets the key of a restore that is done or cancelled.
+func (r *recovery) closeRepository(ctx context.Context, site string) error {
+	if r.cfg.Backups == nil {
+		return nil
+	}
+	return r.cfg.Backups.Close(ctx, repositoryName(site))
+}
 
 // restore brings back a site's objects and volumes while no pod of its apps can run.
 func (r *recovery) restore(ctx context.Context, site string, order wire.Order) error {
 	c, scope := r.worker.c.client, r.orders.current().scope(site)
 	r.orders.say(site, order, wire.OrderProgress{Text: "opening the backup"})
-	contents, err := r.open(ctx, order)
+	contents, err := r.open(ctx, site, order)
 	if err != nil {
 		return err
 	}
@@ -70,7 +79,7 @@ func (r *recovery) restore(ctx context.Context, site string, order wire.Order) e
 }
 
 // open returns the contents of the backup that an order names; nothing if it names none.
-func (r *recovery) open(ctx context.Context, order wire.Order) (none volumeapi.BackupContents, err error) {
+func (r *recovery) open(ctx context.Context, site string, order wire.Order) (none volumeapi.BackupContents, err error) {
 	if len(order.Ticket) == 0 {
 		return none, nil
 	}
@@ -90,7 +99,7 @@ func (r *recovery) open(ctx context.Context, order wire.Order) (none volumeapi.B
 	if err != nil {
 		return none, fmt.Errorf("decrypt the key of the backup: %w", err)
 	}
-	contents, err := r.cfg.Backups.Open(ctx, repositoryName(order), ticket, order.Before)
+	contents, err := r.cfg.Backups.Open(ctx, repositoryName(site), ticket, order.Before)
 	if err == nil && len(contents.Volumes) == 0 && contents.Attachment == nil {
 		err = errors.New("it holds no backup from that time or before; choose a later --before")
 	}

@@ -51,7 +51,7 @@ func (f *follower) ticket(r hubapi.Recovery) (*backup.Ticket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the backups of %s: %w", r.From, err)
 	}
-	if ticket.Site != r.From || r.Kind == hubapi.Restore && r.From != r.Site {
+	if ticket.Site != r.From {
 		return nil, fmt.Errorf("the hub offers the backups of %q in place of those of %s", wire.OneLine(ticket.Site), r.From)
 	}
 	return &ticket, nil

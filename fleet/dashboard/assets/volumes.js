@@ -23,7 +23,7 @@ export function volumes(storage, connected) {
   const headings = ["Claim", "State", "Used", "Copies", "Last backup"].map((text) => h("th", { scope: "col" }, text));
   return h("section", { class: "panel", "aria-label": "Volumes" },
     h("header", null, h("h2", null, "Volumes"), h("span", { class: "small quiet" }, connected ? schedule : `last known; ${schedule}`)),
-    storage.problem ? h("div", { class: "inside" }, h("p", { role: "status" }, status("short", "At risk"), ` ${human(storage.problem)}`)) : null,
+    storage.problem ? h("div", { class: "inside" }, h("p", { role: "status" }, `At risk: ${human(storage.problem)}`)) : null,
     h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, headings)), h("tbody", null, storage.volumes.map(row)))),
     storage.omitted ? h("div", { class: "inside quiet" }, `${plural(storage.omitted, "more volume")}, none worse than these.`) : null);
 }
