@@ -12,6 +12,9 @@ import (
 // ServerLabel, with the value "true", is on the nodes that can mount replicated volumes. It is the CSI topology key.
 const ServerLabel = "topology.replicated.atoll.dev/server"
 
+// PeerPort is the TCP port on which the servers' replicators reach each other.
+const PeerPort = 10269
+
 // Limits of a volume.
 const (
 	MinSizeBytes = 16 << 20 // a smaller request is rounded up, to leave room beside ext4's journal

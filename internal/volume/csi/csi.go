@@ -60,6 +60,11 @@ func Socket(kubeletDir string) string {
 	return filepath.Join(kubeletDir, "plugins", api.DriverName, "csi.sock")
 }
 
+// RegistrationSocket is where the kubelet discovers the driver.
+func RegistrationSocket(kubeletDir string) string {
+	return filepath.Join(kubeletDir, "plugins_registry", api.DriverName+".sock")
+}
+
 // Serve runs the driver and announces it to the kubelet until ctx ends.
 func Serve(ctx context.Context, cfg Config) error {
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
@@ -71,7 +76,7 @@ func Serve(ctx context.Context, cfg Config) error {
 
 	ended := make(chan error, 2)
 	// The driver's socket comes first: the kubelet dials it as soon as the second one appears.
-	for _, path := range []string{Socket(cfg.KubeletDir), filepath.Join(cfg.KubeletDir, "plugins_registry", api.DriverName+".sock")} {
+	for _, path := range []string{Socket(cfg.KubeletDir), RegistrationSocket(cfg.KubeletDir)} {
 		l, err := listen(path)
 		if err != nil {
 			return fmt.Errorf("listen on the CSI socket %s: %w", path, err)
