@@ -1,0 +1,82 @@
+package claims
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+const controlPlaneLabel = "node-role.kubernetes.io/control-plane"
+
+// ClaimsOf names the claims that a pod uses.
+func ClaimsOf(pod *corev1.Pod) (names []string) {
+	for _, v := range pod.Spec.Volumes {
+		if v.PersistentVolumeClaim != nil {
+			names = append(names, v.PersistentVolumeClaim.ClaimName)
+		} else if v.Ephemeral != nil {
+			names = append(names, pod.Name+"-"+v.Name)
+		}
+	}
+	return names
+}
+
+// VolumesOf returns the replicated PersistentVolumes of a pod.
+func (o Objects) VolumesOf(pod *corev1.Pod) (volumes []*corev1.PersistentVolume) {
+	for _, name := range ClaimsOf(pod) {
+		if claim, err := o.Claims.PersistentVolumeClaims(pod.Namespace).Get(name); err == nil {
+			if pv := o.replicated(claim); pv != nil {
+				volumes = append(volumes, pv)
+			}
+		}
+	}
+	return volumes
+}
+
+// checkNode explains why a pod that may only run on agents does not start. The scheduler's and the kubelet's own
+// messages speak of node affinity, and name neither the class nor a remedy.
+func (p *pass) checkNode(ctx context.Context, pod *corev1.Pod) error {
+	if pod.Status.Phase != corev1.PodPending || pod.DeletionTimestamp != nil || !p.agentsOnly(pod) {
+		return nil
+	}
+	for _, name := range ClaimsOf(pod) {
+		claim, err := p.Claims.PersistentVolumeClaims(pod.Namespace).Get(name)
+		if err != nil {
+			continue
+		}
+		ours := p.replicated(claim) != nil
+		if claim.Spec.VolumeName == "" {
+			class, err := p.classes.ours(ctx, claim)
+			ours = err == nil && class != nil
+		}
+		if ours {
+			return remedy.Wrap(fmt.Errorf("claim %s is a replicated volume, which only servers can mount, and this pod is restricted to agents", name),
+				"let the pod run on a server, or use the class local-path")
+		}
+	}
+	return nil
+}
+
+func (p *pass) agentsOnly(pod *corev1.Pod) bool {
+	nodes, _ := p.Nodes.List(labels.Everything())
+	required := nodeaffinity.GetRequiredNodeAffinity(pod)
+	nodes = slices.DeleteFunc(nodes, func(node *corev1.Node) bool {
+		if pod.Spec.NodeName != "" {
+			return node.Name != pod.Spec.NodeName
+		}
+		fits, err := required.Match(node)
+		return err != nil || !fits
+	})
+	return len(nodes) > 0 && !slices.ContainsFunc(nodes, IsServer)
+}
+
+// IsServer reports whether a node is one of the site's servers.
+func IsServer(node *corev1.Node) bool {
+	_, ok := node.Labels[controlPlaneLabel]
+	return ok
+}
