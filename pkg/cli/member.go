@@ -13,7 +13,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/cli/volume"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/identity"
 	"github.com/atollhq/atoll/pkg/node"
@@ -91,7 +93,10 @@ func memberRemove(s Streams) *cli.Command {
 		Usage:       "remove a server from this site; its Node object is deleted and its pods move to other nodes",
 		ArgsUsage:   "NAME",
 		Description: "A dead server is removed automatically when a blank replacement joins, or after a day. This command removes it now.\nA removed server joins again as a new node when it is started.\n\nExample:\n\n   sudo atoll member remove n3 --yes",
-		Flags:       []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm the change"}},
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
+			&cli.BoolFlag{Name: "abandon-volumes", Usage: "proceed although no other server has a current copy of a replicated volume"},
+		},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
 				return argument.Wrong(remedy.Wrap(errors.New("name one server"), "`atoll member list` shows them"))
@@ -102,12 +107,18 @@ func memberRemove(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return removeMember(ctx, s, views, c.Args().First(), c.Bool("yes"))
+			var volumes []api.Volume
+			if !c.Bool("abandon-volumes") {
+				if volumes, err = replicatedVolumes(s).Known(ctx); err != nil {
+					return err
+				}
+			}
+			return removeMember(ctx, s, views, volumes, c.Args().First(), c.Bool("yes"))
 		},
 	}
 }
 
-func removeMember(ctx context.Context, s Streams, views []status.Server, name string, yes bool) error {
+func removeMember(ctx context.Context, s Streams, views []status.Server, volumes []api.Volume, name string, yes bool) error {
 	var found *status.Server
 	voters, alive := 0, 0
 	for i, v := range views {
@@ -135,6 +146,9 @@ func removeMember(ctx context.Context, s Streams, views []status.Server, name st
 			return remedy.Wrap(fmt.Errorf("without %s the site would have no quorum", found.Name), "switch the other servers on first; if they are lost for good, see `atoll member recover --help`")
 		}
 	}
+	if err := volume.CheckRemoval(volumes, found.Name); err != nil {
+		return err
+	}
 	if !yes {
 		return argument.Wrong(remedy.Wrap(fmt.Errorf("%s would be removed: its copy of the site's data becomes unusable, and its pods stop", found.Name), "add --yes to do it"))
 	}
@@ -161,7 +175,8 @@ func memberRecover(s Streams) *cli.Command {
 		Description: "Run this on exactly one surviving server, with `atoll server` stopped. That server keeps all its data; changes that only\n" +
 			"the lost servers had are gone. The command first searches for the other servers. It changes nothing if enough for a quorum\nanswer (check the network instead), " +
 			"or if one with newer data answers (run it on that server).\n" +
-			"Servers that return later join as new nodes. One that holds data which the survivor lacks reports that and waits for you.\n\n" +
+			"Servers that return later join as new nodes. One that holds data which the survivor lacks reports that and waits for you.\n" +
+			"Replicated volumes go on with this server's copy if it is current; `atoll status` names those for which it is not.\n\n" +
 			"Example:\n\n   " + config.InstalledService(config.ServiceFile).WhileStopped("atoll member recover --last-survivor --yes"),
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "last-survivor", Usage: "confirm that this server is the only one left"},

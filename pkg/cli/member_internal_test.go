@@ -32,7 +32,7 @@ func TestMemberRemoveRefuses(t *testing.T) {
 		{"a learner has no vote", append(well[:3:3], server("n4", "learner", "silent")), "n4", false, "n4 would be removed", ""},
 	} {
 		var said strings.Builder
-		err := removeMember(t.Context(), Streams{Out: &said, Err: &said}, row.servers, row.who, row.yes)
+		err := removeMember(t.Context(), Streams{Out: &said, Err: &said}, row.servers, nil, row.who, row.yes)
 		if err == nil || !strings.Contains(err.Error(), row.error) || strings.TrimSpace(said.String()) != row.says {
 			t.Errorf("%s: %v, said %q", row.name, err, said.String())
 		}

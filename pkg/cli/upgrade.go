@@ -15,6 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node"
@@ -74,6 +75,7 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 	u.Sums = map[string]string{runtime.GOARCH: staged.Sum}
 	if report.Role == string(config.Server) {
 		u.Save = saveSite
+		u.WaitWhile(admin.Client{Socket: node.StatusSocket}.UpgradeGate)
 		if u.API, _, err = siteAPI(c); err != nil {
 			return err
 		}

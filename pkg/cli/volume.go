@@ -4,14 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/volume/admin"
+	"github.com/atollhq/atoll/internal/volume/report"
 	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/cli/volume"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/storage"
 )
@@ -22,9 +27,16 @@ const resetWithin = 3 * time.Minute
 func volumeCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "volume",
-		Usage:       "manage the local volumes of this site",
-		Subcommands: []*cli.Command{volumeReset(s)},
+		Usage:       "manage the volumes of this site",
+		Subcommands: append(replicatedVolumes(s).All(), volumeReset(s)),
 	}
+}
+
+func replicatedVolumes(s Streams) volume.Commands {
+	return volume.Commands{Out: s.Out, Err: s.Err, Server: admin.Client{Socket: node.StatusSocket}, API: func(c *cli.Context) (kubernetes.Interface, error) {
+		client, _, err := siteAPI(c)
+		return client, err
+	}}
 }
 
 func volumeReset(s Streams) *cli.Command {
@@ -32,7 +44,8 @@ func volumeReset(s Streams) *cli.Command {
 		Name:      "reset",
 		Usage:     "replace lost volumes with empty ones so that their pods can start",
 		ArgsUsage: "[NAMESPACE/CLAIM ...]",
-		Description: "Without arguments, resets the volumes of all nodes that no longer belong to the site, for example after a replacement.\n" +
+		Description: "Without arguments, resets the volumes of all nodes that no longer belong to the site, for example after a replacement,\n" +
+			"and the replicated volumes of which no server has a copy.\n" +
 			"Pods that use them are restarted. No data is deleted: if the old disk turns up, the volume's directory is still on it.\nSafe to interrupt and to repeat.\n\n" +
 			"Examples:\n\n   sudo atoll volume reset\n   sudo atoll volume reset --yes\n   sudo atoll volume reset --yes shop/data-till-0",
 		Flags: append([]cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "confirm the change"}}, config.FlagsNamed("data-dir")...),
@@ -41,21 +54,39 @@ func volumeReset(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			volumes, err := volumesToReset(c.Context, client, c.Args().Slice())
+			commands := replicatedVolumes(s)
+			known, err := commands.Known(c.Context)
 			if err != nil {
 				return err
 			}
-			if len(volumes) == 0 {
+			replicated, names, err := volume.ToReset(known, c.Args().Slice())
+			if err != nil {
+				return err
+			}
+			var volumes []corev1.PersistentVolume
+			if len(names) > 0 || !c.Args().Present() {
+				if volumes, err = volumesToReset(c.Context, client, names); err != nil {
+					return err
+				}
+			}
+			if len(volumes)+len(replicated) == 0 {
 				fmt.Fprintln(s.Err, "No pod waits for a volume of a node that is gone.")
 				return nil
 			}
 			for _, pv := range volumes {
 				fmt.Fprintf(s.Out, "%s\t%s\n", storage.ClaimOf(&pv), storage.NodeOf(&pv))
 			}
+			for _, v := range replicated {
+				var nodes []string
+				for _, c := range v.Copies {
+					nodes = append(nodes, c.Node)
+				}
+				fmt.Fprintf(s.Out, "%s\t%s\n", report.NameOf(v), strings.Join(nodes, ","))
+			}
 			if !c.Bool("yes") {
 				return argument.Wrong(remedy.Wrap(errors.New("these claims would begin again with empty volumes; their old contents stay on the disk of the node listed with each"), "add --yes to do it"))
 			}
-			return resetVolumes(c.Context, s, client, volumes)
+			return errors.Join(resetVolumes(c.Context, s, client, volumes), commands.Reset(c.Context, replicated))
 		},
 	}
 }

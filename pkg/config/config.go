@@ -106,7 +106,7 @@ type Config struct {
 	KubeconfigMode  FileMode `name:"write-kubeconfig-mode" env:"ATOLL_KUBECONFIG_MODE" group:"client" value:"MODE" for:"server" help:"permissions of the kubeconfig, octal"`
 	KubeconfigGroup string   `name:"write-kubeconfig-group" env:"ATOLL_KUBECONFIG_GROUP" group:"client" value:"GROUP" for:"server" help:"group that owns the kubeconfig, name or number"`
 
-	Disable               []string `name:"disable" group:"components" value:"NAME" split:"," for:"server" help:"component to disable: coredns, servicelb, local-storage, metrics-server, network-policy or ingress (also called traefik)"`
+	Disable               []string `name:"disable" group:"components" value:"NAME" split:"," for:"server" help:"component to disable: coredns, servicelb, local-storage, replicated-storage, metrics-server, network-policy or ingress (also called traefik)"`
 	DisableNetworkPolicy  bool     `name:"disable-network-policy" group:"components" for:"server" help:"do not enforce NetworkPolicy objects; same as --disable network-policy"`
 	LocalStoragePath      string   `name:"default-local-storage-path" group:"storage" value:"DIR" for:"server" default:"storage in the data directory" help:"directory for local volumes"`
 	APIServerArgs         []string `name:"kube-apiserver-arg" group:"arguments" value:"NAME=VALUE" for:"server" help:"extra flag for kube-apiserver"`
@@ -118,16 +118,17 @@ type Config struct {
 	DatastoreCertFile string `name:"datastore-certfile" env:"ATOLL_DATASTORE_CERTFILE" group:"datastore" value:"FILE" for:"server" help:"client certificate for the external database"`
 	DatastoreKeyFile  string `name:"datastore-keyfile" env:"ATOLL_DATASTORE_KEYFILE" group:"datastore" value:"FILE" for:"server" help:"key of that client certificate"`
 
-	SnapshotSchedule   string   `name:"snapshot-schedule,etcd-snapshot-schedule-cron" group:"snapshots" value:"CRON" for:"server" help:"snapshot schedule, as five cron fields or @every 6h"`
-	SnapshotRetention  int      `name:"snapshot-retention,etcd-snapshot-retention" group:"snapshots" value:"NUMBER" for:"server" help:"number of scheduled snapshots that each server keeps"`
-	SnapshotDir        string   `name:"snapshot-dir,etcd-snapshot-dir" group:"snapshots" value:"DIR" for:"server" default:"server/snapshots in the data directory" help:"where this server keeps snapshots"`
-	SnapshotRecipients []string `name:"snapshot-recipient" group:"snapshots" value:"KEY" split:"," for:"server" default:"the site's own key, which atoll snapshot key prints" help:"public key (age1...) for which snapshots are encrypted"`
-	SnapshotCopies     []string `name:"snapshot-copy" group:"snapshots" value:"DIR" split:"," for:"server" help:"extra directory that gets a copy of each scheduled snapshot, such as a mounted share"`
-	SnapshotS3         string   `name:"snapshot-s3" group:"snapshots" value:"URL" for:"server" help:"S3-compatible bucket that gets a copy of each scheduled snapshot, as https://ENDPOINT/BUCKET/PREFIX"`
-	SnapshotS3Region   string   `name:"snapshot-s3-region,etcd-s3-region" group:"snapshots" value:"NAME" for:"server" help:"region of the bucket"`
-	SnapshotS3Keys     string   `name:"snapshot-s3-credentials" group:"snapshots" value:"FILE" for:"server" help:"AWS credentials file for the bucket, with aws_access_key_id and aws_secret_access_key"`
-	SnapshotS3CAFile   string   `name:"snapshot-s3-ca-file,etcd-s3-endpoint-ca" group:"snapshots" value:"FILE" for:"server" default:"the system's trusted CAs" help:"CA certificate of the S3 endpoint"`
-	DisableSnapshots   bool     `name:"disable-snapshots,etcd-disable-snapshots" group:"snapshots" for:"server" help:"disable scheduled snapshots"`
+	SnapshotSchedule      string   `name:"snapshot-schedule,etcd-snapshot-schedule-cron" group:"snapshots" value:"CRON" for:"server" help:"snapshot schedule, as five cron fields or @every 6h"`
+	SnapshotRetention     int      `name:"snapshot-retention,etcd-snapshot-retention" group:"snapshots" value:"NUMBER" for:"server" help:"number of scheduled snapshots that each server keeps"`
+	SnapshotDir           string   `name:"snapshot-dir,etcd-snapshot-dir" group:"snapshots" value:"DIR" for:"server" default:"server/snapshots in the data directory" help:"where this server keeps snapshots"`
+	SnapshotRecipients    []string `name:"snapshot-recipient" group:"snapshots" value:"KEY" split:"," for:"server" default:"the site's own key, which atoll snapshot key prints" help:"public key (age1...) for which snapshots are encrypted"`
+	SnapshotCopies        []string `name:"snapshot-copy" group:"snapshots" value:"DIR" split:"," for:"server" help:"extra directory that gets a copy of each scheduled snapshot, such as a mounted share"`
+	SnapshotS3            string   `name:"snapshot-s3" group:"snapshots" value:"URL" for:"server" help:"S3-compatible bucket that gets a copy of each scheduled snapshot, as https://ENDPOINT/BUCKET/PREFIX"`
+	SnapshotS3Region      string   `name:"snapshot-s3-region,etcd-s3-region" group:"snapshots" value:"NAME" for:"server" help:"region of the bucket"`
+	SnapshotS3Keys        string   `name:"snapshot-s3-credentials" group:"snapshots" value:"FILE" for:"server" help:"AWS credentials file for the bucket, with aws_access_key_id and aws_secret_access_key"`
+	SnapshotS3CAFile      string   `name:"snapshot-s3-ca-file,etcd-s3-endpoint-ca" group:"snapshots" value:"FILE" for:"server" default:"the system's trusted CAs" help:"CA certificate of the S3 endpoint"`
+	SnapshotS3VirtualHost bool     `name:"snapshot-s3-virtual-host" group:"snapshots" for:"server" help:"send requests to BUCKET.ENDPOINT instead of ENDPOINT/BUCKET"`
+	DisableSnapshots      bool     `name:"disable-snapshots,etcd-disable-snapshots" group:"snapshots" for:"server" help:"disable scheduled snapshots"`
 
 	SecretsEncryption bool   `name:"secrets-encryption" group:"security" for:"server" help:"encrypt Secret objects in the datastore"`
 	PodSecurity       string `name:"pod-security" group:"security" value:"LEVEL" for:"server" oneof:"privileged,baseline,restricted" help:"Pod Security level of namespaces that set none: privileged, baseline or restricted"`

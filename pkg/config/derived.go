@@ -28,13 +28,15 @@ const (
 	MetricsServer Part = "metrics-server"
 	NetworkPolicy Part = "network-policy"
 	Ingress       Part = "ingress"
+	// ReplicatedStorage is the StorageClass alone: volumes that exist keep their driver.
+	ReplicatedStorage Part = "replicated-storage"
 )
 
 // traefik is K3s's name for Ingress. Whoever disables it runs another controller or wants none.
 const traefik = "traefik"
 
 func parts() []string {
-	return []string{string(CoreDNS), string(ServiceLB), string(LocalStorage), string(MetricsServer), string(NetworkPolicy), string(Ingress)}
+	return []string{string(CoreDNS), string(ServiceLB), string(LocalStorage), string(MetricsServer), string(NetworkPolicy), string(Ingress), string(ReplicatedStorage)}
 }
 
 // Disabled tells whether the owner left the part out.

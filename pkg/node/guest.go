@@ -54,12 +54,16 @@ func (n *Node) Invite(g ...Guest) { n.guests = append(n.guests, g...) }
 
 // addGuests adds the parts of guests. They start when the API answers, and again when they fail: no guest ends the server.
 func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) error {
+	var volumes api.Site
+	if n.volumes != nil {
+		volumes = n.volumes
+	}
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
-			Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
+			Volumes: volumes, Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

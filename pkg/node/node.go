@@ -26,6 +26,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/endpoints"
 	"github.com/atollhq/atoll/internal/settings/store"
+	"github.com/atollhq/atoll/internal/volume/controller"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/kube/process"
@@ -95,6 +96,7 @@ type Node struct {
 
 	servers func(context.Context) []status.Server // of the site; nil on an agent
 	guests  []Guest
+	volumes *controller.Controller
 	// hubPrograms is where the hub has programs of other versions; nil without a hub.
 	hubPrograms func(sum string) rolling.Source
 	hubOnline   func() bool       // nil as well

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/run"
@@ -24,7 +25,14 @@ func Stopped(ctx context.Context, sockets ...string) error { return recovery.Sto
 
 // forgetFormerBoxes deletes the Node objects of the servers in a restored snapshot.
 func (n *Node) forgetFormerBoxes(site *siteServer) run.Component {
+	// The cleanup removes the marker, from which a restarted server learns that the records of volumes are outdated.
+	confirm := func(ctx context.Context) error {
+		if volumes := n.replicatedVolumes(); volumes != nil && !volumes.Marked() {
+			return errors.New("the records of replicated volumes are not marked as restored yet")
+		}
+		return site.store.Confirm(ctx)
+	}
 	return recovery.Cleanup{
-		Marker: n.paths.Restored, NodeName: n.cfg.NodeName, Client: n.asController, Confirm: site.store.Confirm, Members: site.members.Boxes, Log: n.log,
+		Marker: n.paths.Restored, NodeName: n.cfg.NodeName, Client: n.asController, Confirm: confirm, Members: site.members.Boxes, Log: n.log,
 	}.Component()
 }

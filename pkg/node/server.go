@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -72,6 +73,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 	for pattern, handler := range backup.Routes(snapshot.Folder{Dir: n.cfg.SnapshotPath()}) {
 		site.box.Handle(pattern, true, handler)
 	}
+	site.box.Handle("GET "+volumeReportPath, true, http.HandlerFunc(n.serveVolumeReport))
 	n.group.Add(mux)
 	for _, part := range site.box.Parts() {
 		n.group.Add(part)
@@ -200,6 +202,9 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(registration.RevokeDeleted(n.informers, n.asController, n.log), run.Needs(own))
 	if !n.externalDatastore() { // without a group of our own nobody knows who is cut off
 		n.addFailover(parts, site, own)
+		if err := n.addVolumes(parts, site, unpacked, store, own); err != nil {
+			return err
+		}
 		n.addSnapshots(parts, site, plan, store)
 		if err := n.addClusterVersion(parts, site, plan, own); err != nil {
 			return err

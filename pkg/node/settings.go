@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -28,6 +29,7 @@ type Settings struct {
 func (n *Node) onSocket() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", n.upgrades)
+	mux.HandleFunc(admin.Path, n.serveVolumeCommands)
 	mux.HandleFunc("GET "+settingsPath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(Settings{DataDir: n.cfg.DataDir, SnapshotDir: n.cfg.SnapshotPath(), SnapshotRecipients: n.cfg.SnapshotRecipients})

@@ -49,10 +49,12 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 			n.mu.Lock()
 			gate := n.upgradeGate
 			n.mu.Unlock()
-			if gate == nil {
-				return ""
+			if gate != nil {
+				if reason := gate(ctx, labels); reason != "" {
+					return reason
+				}
 			}
-			return gate(ctx, labels)
+			return n.volumes.UpgradeGate(ctx)
 		},
 		Online: func() bool {
 			n.mu.Lock()

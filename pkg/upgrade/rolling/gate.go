@@ -18,7 +18,7 @@ const gateInterval = 5 * time.Second
 // errGateClosed ends a wait with a deadline, because the wait for the gate has none.
 var errGateClosed = errors.New("the upgrade is postponed")
 
-// gate is a Gate for one ClusterVersion. A nil gate is open: `atoll upgrade` is a person's decision to upgrade now.
+// gate is a Gate for one ClusterVersion. A nil gate is open.
 type gate struct {
 	reason func(context.Context) string
 	report func(reason string) // "" when the gate has opened again
@@ -39,6 +39,17 @@ func (c *Controller) gateFor(ctx context.Context, v *ClusterVersion) *gate {
 			}
 		},
 	}
+}
+
+// WaitWhile makes an upgrade that a person has asked for wait before each node, for as long as reason returns one.
+func (u *Upgrade) WaitWhile(reason func(context.Context) string) {
+	last := ""
+	u.gate = &gate{reason: reason, report: func(now string) {
+		if now != "" && now != last {
+			u.Say("waiting: " + now)
+		}
+		last = now
+	}}
 }
 
 // check returns errGateClosed while the gate is closed.

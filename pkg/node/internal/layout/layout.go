@@ -48,6 +48,7 @@ type Paths struct {
 	Manifests                  string
 	AuditLog, AuditPolicy      string
 	Admission                  string
+	Volumes                    string // the copies of replicated volumes; outside server/, which a restore replaces
 
 	// Every node.
 	Containerd, ContainerdConfig string
@@ -92,6 +93,7 @@ func New(data string) Paths {
 		AuditLog:        server("logs", "audit.log"),
 		AuditPolicy:     server("etc", "audit-policy.yaml"),
 		Admission:       server("etc", "admission.yaml"),
+		Volumes:         filepath.Join(data, "volumes"),
 
 		Containerd:        agent("containerd"),
 		ContainerdConfig:  agent("etc", "containerd", "config.toml"),

@@ -1,0 +1,28 @@
+# The driver of replicated volumes. It is apart from its class, so that existing volumes survive --disable replicated-storage.
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata:
+  name: replicated.atoll.dev
+spec:
+  # A volume's own record says where it is mounted, and its epoch fences a former writer.
+  attachRequired: false
+  fsGroupPolicy: File
+  volumeLifecycleModes: [Persistent]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: atoll:volumes
+rules:
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get]}
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, create, update, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, create, update, delete]} # changed by a migration
+  - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: atoll:volumes
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "atoll:volumes"}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: User, name: "system:atoll-controller"}
