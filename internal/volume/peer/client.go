@@ -265,10 +265,7 @@ func (c *client) nextReply() (header, error) {
 		} else if now.Sub(idleAt) > patience*c.timeout {
 			return header{}, fmt.Errorf("a request has taken more than %v", patience*c.timeout)
 		}
-		if err := c.conn.SetReadDeadline(now.Add(c.timeout)); err != nil {
-			return header{}, err
-		}
-		h, err := c.in.read(c.r)
+		h, err := c.nextHeader()
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return h, fmt.Errorf("no answer for %v", c.timeout)
@@ -280,6 +277,26 @@ func (c *client) nextReply() (header, error) {
 			return h, fmt.Errorf("%w: reply %d", errMalformed, h.op)
 		}
 	}
+}
+
+// nextHeader waits in two parts. If this process did not run for a while, the first deadline has passed although the
+// node's frames are in the socket.
+func (c *client) nextHeader() (h header, err error) {
+	for _, part := range [...]time.Duration{c.timeout - c.timeout/8, c.timeout / 8} {
+		if err = c.conn.SetReadDeadline(time.Now().Add(part)); err == nil {
+			_, err = c.r.Peek(1)
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			break
+		}
+	}
+	if err == nil {
+		err = c.conn.SetReadDeadline(time.Now().Add(c.timeout))
+	}
+	if err != nil {
+		return h, err
+	}
+	return c.in.read(c.r)
 }
 
 func (c *client) expectsReply() bool {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -122,6 +123,31 @@ func TestASlowDiskIsWaitedForButNotForEver(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "a request has taken more than 4s") {
 		t.Error(err)
 	}
+}
+
+// oversleeper misses every other deadline, as the reads of a process that is being paused do.
+type oversleeper struct {
+	net.Conn
+	late bool
+}
+
+func (c *oversleeper) Read(p []byte) (int, error) {
+	if c.late {
+		c.late = false
+		return 0, os.ErrDeadlineExceeded
+	}
+	c.late = true
+	return c.Conn.Read(p)
+}
+
+func TestAPauseOfTheOwnerIsNotTakenForSilence(t *testing.T) {
+	_, r := serving(t, newCopy(t, t.TempDir()))
+	dial := r.Dial
+	r.Dial = func(ctx context.Context, node string) (net.Conn, error) {
+		conn, err := dial(ctx, node)
+		return &oversleeper{Conn: conn}, err
+	}
+	must(t, attach(t, r, 1).BeginFlush().Wait())
 }
 
 // script is a connection on which the other end has already said everything.
