@@ -800,6 +800,16 @@ runtime_pids() {
     done
 }
 
+# replicator_pids prints the replicator of this node's volumes, which has a mount namespace of its own. One in another PID
+# namespace belongs to a node in a container.
+replicator_pids() {
+    for re_dir in /proc/[0-9]*; do
+        case $(tr '\0' ' ' 2>/dev/null <"$re_dir/cmdline") in
+        "$data"/data/*"/bin/atoll-replicator ") [ "$(readlink "$re_dir/ns/pid")" != "$(readlink /proc/self/ns/pid)" ] || echo "${re_dir#/proc/}" ;;
+        esac
+    done
+}
+
 # signal NAME PIDS
 signal() {
     for si_pid in $2; do kill "-$1" "$si_pid" 2>/dev/null; done
@@ -830,6 +840,22 @@ unmount_all() {
         umount "$um_path" 2>/dev/null || umount -l "$um_path" 2>/dev/null || [ ! -d "$um_path" ] || say "could not unmount $um_path"
     done
     for um_path in $netns; do rm -f "$um_path"; done
+}
+
+# unmount_and_stop_replicator leaves the replicator running for the unmounts, so that volumes are written out. Those writes
+# block while a volume has too few copies, and only the end of the replicator releases them.
+unmount_and_stop_replicator() {
+    ur_pids=$(replicator_pids)
+    [ -n "$ur_pids" ] || { unmount_all; return; }
+    (
+        sleep "${ATOLL_KILLALL_GRACE:-10}"
+        signal KILL "$(replicator_pids)"
+    ) >/dev/null 2>&1 &
+    ur_watchdog=$!
+    unmount_all
+    signal TERM "$ur_pids"
+    while [ -n "$(replicator_pids)" ] && kill -0 "$ur_watchdog" 2>/dev/null; do sleep 1; done
+    signal KILL "$ur_watchdog"
 }
 
 # clean_network removes tables, links and routes of this node. A pod's own link went with its network namespace.
@@ -878,7 +904,7 @@ main() {
     netns=$(bundles | while read -r dir; do grep -o '"/\(var/\)*run/netns/cni-[0-9A-Za-z-]*"' "$dir/config.json" 2>/dev/null; done | tr -d '"' | sort -u)
     stop_service
     stop_processes
-    unmount_all
+    unmount_and_stop_replicator
     clean_network
     [ "$init" != systemd ] || clean_groups
     if [ -n "$(mounts_below /run/atoll)" ]; then

@@ -89,13 +89,16 @@ func TestKillall(t *testing.T) {
 			b, s := newBox(t, kind), newServer(t)
 			s.publish("", standins.v1)
 			b.ok(b.install([]string{s.url()}))
-			for _, tool := range []string{"ip", "nft", "mount", "umount", "sleep"} {
+			for _, tool := range []string{"ip", "nft", "mount", "umount", "sleep", "unshare"} {
 				_ = os.Remove(b.path("bin/" + tool))
 				if err := copyProgram(b.root, tool); err != nil {
 					t.Fatal(err)
 				}
 			}
-			for _, to := range []string{"var/lib/atoll/data/0123/bin/containerd-shim-runc-v2", "bin/pod-process", "var/lib/other/containerd-shim-runc-v2"} {
+			for _, to := range []string{
+				"var/lib/atoll/data/0123/bin/containerd-shim-runc-v2", "var/lib/atoll/data/0123/bin/atoll-replicator",
+				"bin/pod-process", "var/lib/other/containerd-shim-runc-v2",
+			} {
 				if err := os.MkdirAll(filepath.Dir(b.path(to)), 0o755); err != nil {
 					t.Fatal(err)
 				}

@@ -41,6 +41,7 @@ RULES
 
 /var/lib/atoll/data/0123/bin/containerd-shim-runc-v2 -namespace &
 /var/lib/other/containerd-shim-runc-v2 sleep &
+unshare -m --propagation unchanged /var/lib/atoll/data/0123/bin/atoll-replicator &
 /usr/local/bin/atoll containerd &
 /usr/local/bin/atoll sleep &
 sh -c "echo \$\$ >/cgroups/atoll-install-test/$pod/cgroup.procs; exec /bin/pod-process sleep" &
@@ -51,7 +52,7 @@ while ! grep -q . /cgroups/atoll-install-test/$pod/cgroup.procs; do :; done
 echo "=== after"
 for p in /proc/[0-9]*; do
     case $(readlink "$p/exe") in
-    */atoll | */pod-process | */containerd-shim-runc-v2) [ ! -r "$p/cmdline" ] || echo "process $(tr '\0' ' ' <"$p/cmdline")" ;;
+    */atoll | */atoll-replicator | */pod-process | */containerd-shim-runc-v2) [ ! -r "$p/cmdline" ] || echo "process $(tr '\0' ' ' <"$p/cmdline")" ;;
     esac
 done
 sed 's/^/x /' /proc/self/mounts | cut -d' ' -f3 | grep -E '^/(run/|var/lib/)' | sed 's/^/mount /'

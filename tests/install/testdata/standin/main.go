@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -29,7 +30,7 @@ func main() {
 		check(fmt.Errorf("illegal instruction"))
 	case arg == "version":
 		fmt.Printf("atoll %s (stand-in)\n  and what it carries\n", version)
-	case arg == "containerd", arg == "sleep", arg == "-namespace":
+	case arg == "containerd", arg == "sleep", arg == "-namespace", strings.HasSuffix(os.Args[0], "/atoll-replicator"):
 		time.Sleep(time.Hour)
 	default:
 		fmt.Fprintln(os.Stderr, "unknown argument", arg)
