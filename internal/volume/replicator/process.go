@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	ossignal "os/signal"
-	"runtime"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -36,9 +35,7 @@ func Main(binary string, log *slog.Logger) error {
 		return err
 	}
 	defer lock.Close()
-	// A goroutine that waits in the kernel keeps its processor until the runtime notices, and each FUSE reader does. With
-	// few processors, a request that arrives meanwhile would wait for that.
-	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), 8))
+	scheduler := newScheduler()
 	debug.SetGCPercent(50)
 	protect(log)
 
@@ -63,8 +60,9 @@ func Main(binary string, log *slog.Logger) error {
 		defer close(closed)
 		run(ctx, cancel, socket, dir, binary, log)
 	}()
-	// Without its socket, as after atoll was uninstalled, nothing could ever stop this process or change a record for it.
 	for ; ctx.Err() == nil; sleep(ctx, control.ReportInterval) {
+		scheduler.tuneThreads()
+		// Without its socket, as after atoll was uninstalled, nothing could stop this process or change a record for it.
 		if _, err := os.Lstat(control.SocketName); errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil {
 			log.Error("stopping because the control socket has been removed")
 			cancel()

@@ -9,16 +9,12 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/volume/control"
 )
-
-// timerSlack is the kernel's default. An idle atoll has coarse timers, and its children inherit them.
-const timerSlack = 50 * time.Microsecond
 
 // protect guards against a deadlock under memory pressure: to free memory, the kernel writes dirty pages to a volume,
 // and the replicator needs memory to take them. Some guards need capabilities that a container may lack.
@@ -33,7 +29,6 @@ func protect(log *slog.Logger) {
 		// Huge pages would be locked whole, and would double the memory in use.
 		{"PR_SET_THP_DISABLE", unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)},
 		{"mlockall", unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)},
-		{"PR_SET_TIMERSLACK", prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack))},
 	} {
 		if guard.err != nil {
 			log.Info("going on without a process setting", "setting", guard.name, "err", guard.err)
