@@ -42,6 +42,8 @@ var leaves = []string{
 
 // neighbours may import one another although both are features. The key is "importer -> imported".
 var neighbours = exceptions{
+	"internal/ingress/atoll-ingress -> internal/volume/replicator": "one binary serves both, to keep the download small",
+
 	"internal/settings -> pkg/runtime/registries": "a site's registries follow the rules of registries.yaml",
 	"pkg/formation -> pkg/pki":                    "joining a site is being given certificates by its authorities",
 	"pkg/network/apiproxy -> pkg/pki":             "its test wants the certificates that nodes have",
