@@ -170,6 +170,12 @@ func (r *restorer) fill(ctx context.Context, v api.Volume, ref reference) error 
 	}}
 	began := time.Now()
 	err = r.cfg.Volumes.Fill(ctx, v.ID, func(ctx context.Context, to io.WriterAt) error {
+		// Finding the backup takes time, in which somebody may have chosen another one.
+		if volumes, err := r.cfg.Volumes.List(ctx); err != nil {
+			return err
+		} else if !slices.ContainsFunc(volumes, func(now api.Volume) bool { return now.ID == v.ID && now.Source != nil && *now.Source == *v.Source }) {
+			return errors.New("the volume's source has changed")
+		}
 		return repo.Restore(backup.WithPatience(ctx, patience), content, to)
 	})
 	if err == nil {
