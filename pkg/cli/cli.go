@@ -17,6 +17,7 @@ import (
 	fleetcli "github.com/atollhq/atoll/fleet/cli"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/cli/backup"
 	"github.com/atollhq/atoll/pkg/cli/datastore"
 	"github.com/atollhq/atoll/pkg/cli/snapshot"
 	"github.com/atollhq/atoll/pkg/config"
@@ -85,6 +86,7 @@ func newApp(s Streams) *cli.App {
 		statusCommand(s), holdCommand(s), resumeCommand(s), kubectlCommand(s), ctrCommand(),
 		tokenCommand(s), memberCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),
+		backup.Command(backup.Env{Out: s.Out, Err: s.Err, StatusSocket: node.StatusSocket, Bucket: node.BackupBucket}),
 		volumeCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
 		hubCommand(s), fleetcli.Command(s, hubBackup(s)),
 		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), renderCommand(s),

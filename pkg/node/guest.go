@@ -38,12 +38,14 @@ type Host struct {
 	OfferUpgradeGate func(rolling.Gate)
 	// Images puts images on the site's nodes.
 	Images staging.Stager
-	// Volumes are the site's replicated volumes; nil with an external datastore, as are the next two.
+	// Volumes are the site's replicated volumes; nil with an external datastore, as are the next three.
 	Volumes api.Site
 	Backups api.Backups
 	// OfferBackupAttachment takes what is stored with each backup of the site.
 	OfferBackupAttachment func(api.Attacher)
-	Log                   *slog.Logger
+	// OfferBackupHub takes the hub as a destination of backups.
+	OfferBackupHub func(api.BackupHub)
+	Log            *slog.Logger
 }
 
 // Guest makes parts of a server that this package does not know, such as the agent of the fleet service, and says what troubles them.
@@ -58,11 +60,16 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 	if n.volumes != nil {
 		volumes = n.volumes
 	}
+	var offers Host
+	if backups := n.backups.Load(); backups != nil {
+		offers = Host{Backups: backups, OfferBackupAttachment: backups.UseAttacher, OfferBackupHub: backups.UseHub}
+	}
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
+			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Volumes: volumes, Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()

@@ -37,6 +37,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -73,7 +74,8 @@ type Node struct {
 	pulls    *imagepull.Manager
 	stager   *stager.Stager
 	upstream *timesync.Upstream
-	subnet   func() netip.Prefix // of addr, once that is known
+	backups  atomic.Pointer[sitebackup.Service] // of a server, once it belongs to a site
+	subnet   func() netip.Prefix                // of addr, once that is known
 
 	bundle *bundle.Bundle
 	// Our own parts reach the API with the identity that their work needs, and no more.

@@ -74,6 +74,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 		site.box.Handle(pattern, true, handler)
 	}
 	site.box.Handle("GET "+volumeReportPath, true, http.HandlerFunc(n.serveVolumeReport))
+	n.serveBackupPeers(site.box)
 	n.group.Add(mux)
 	for _, part := range site.box.Parts() {
 		n.group.Add(part)
@@ -206,6 +207,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 			return err
 		}
 		n.addSnapshots(parts, site, plan, store)
+		n.addBackups(parts, site, plan, own)
 		if err := n.addClusterVersion(parts, site, plan, own); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/backup/command"
 	"github.com/atollhq/atoll/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -29,6 +30,7 @@ type Settings struct {
 func (n *Node) onSocket() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", n.upgrades)
+	mux.Handle("POST "+command.Path, command.Handler(n.backupCommand))
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)
 	mux.HandleFunc("GET "+settingsPath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

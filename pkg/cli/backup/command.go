@@ -12,6 +12,7 @@ import (
 
 	repository "github.com/atollhq/atoll/internal/backup"
 	"github.com/atollhq/atoll/internal/backup/command"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -24,8 +25,6 @@ type Env struct {
 	StatusSocket string
 	// Bucket returns the backups in the bucket of a server's settings, or nil if they name none.
 	Bucket func(config.Config) (repository.Destination, error)
-	// ErrProblems is returned when a verification has found damage and printed it.
-	ErrProblems error
 }
 
 // Command returns the command with its subcommands.
@@ -106,7 +105,7 @@ func (e Env) verify() *cli.Command {
 				if len(problems) > 0 {
 					remedy.Fprint(e.Err, remedy.Wrap(errors.New(strings.Join(problems, "; ")),
 						"run `atoll backup now`, which uploads the damaged blocks again, and check the storage at the destination"))
-					return e.ErrProblems
+					return term.ErrProblems
 				}
 				fmt.Fprintf(e.Out, "Backup %s is intact.\n", b.Name)
 			}

@@ -278,7 +278,10 @@ func restoreCommand(s Streams, at Sockets) *cli.Command {
 			res, err := snapshot.Restorer{
 				DataDir: dir, Identities: ids, Signers: signers, Replace: c.Bool("replace"), Check: datastore.CheckSnapshot, Progress: steps(s.Err),
 				// The first server of a site that may be enlarged: the others join it with the site's token.
-				Marks: []snapshot.File{{Path: "server/began-alone", Mode: 0o600, Data: []byte("this server was restored from a snapshot\n")}},
+				Marks: []snapshot.File{
+					{Path: "server/began-alone", Mode: 0o600, Data: []byte("this server was restored from a snapshot\n")},
+					{Path: node.RestoreVolumesMark, Mode: 0o600},
+				},
 			}.Restore(c.Context, path)
 			if err != nil {
 				return err
@@ -302,7 +305,8 @@ func printRestored(s Streams, dir string, res snapshot.Result, known bool) {
 		fmt.Fprintln(s.Err, "Start the other nodes, blank, with the token of the site:")
 		fmt.Fprintln(s.Out, token)
 	}
-	fmt.Fprintln(s.Err, "Volumes are not in a snapshot. Once all nodes are Ready, let pods go on with empty ones: atoll volume reset --yes")
+	fmt.Fprintln(s.Err, "Volumes are not in a snapshot. The site restores those that have backups, and `atoll status` reports their age.")
+	fmt.Fprintln(s.Err, "After that, and once all nodes are Ready, let the other pods go on with empty volumes: atoll volume reset --yes")
 }
 
 // restoreKeys returns what opens a snapshot here, and who must have made it.

@@ -70,7 +70,7 @@ func newBucket(cfg config.Config, policy func() egress.Policy) (*snapshot.Bucket
 	if err != nil {
 		return nil, err
 	}
-	bucket.KeysFile = cfg.SnapshotS3Keys
+	bucket.KeysFile, bucket.VirtualHost = cfg.SnapshotS3Keys, cfg.SnapshotS3VirtualHost
 	bucket.Client.Transport = &egress.Transport{Policy: policy, Base: transport}
 	return bucket, nil
 }

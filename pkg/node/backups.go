@@ -1,0 +1,114 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"filippo.io/age"
+
+	repository "github.com/atollhq/atoll/internal/backup"
+	"github.com/atollhq/atoll/internal/backup/command"
+	"github.com/atollhq/atoll/internal/egress"
+	"github.com/atollhq/atoll/internal/s3"
+	"github.com/atollhq/atoll/internal/settings"
+	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/node/internal/backup"
+	"github.com/atollhq/atoll/pkg/node/internal/sitebackup"
+	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/snapshot"
+)
+
+// RestoreVolumesMark is the file, below the data directory, by which `atoll snapshot restore` asks the site to restore
+// its lost volumes from their backups.
+const RestoreVolumesMark = "server/restore-volumes"
+
+// addBackups adds the backups of replicated volumes. It must follow addVolumes.
+func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own *run.Handle) {
+	dir := filepath.Join(n.cfg.DataDir, "server", "backups")
+	maker := n.snapshotMaker(site, plan)
+	maker.Folder = snapshot.Folder{Dir: filepath.Join(dir, "snapshot")}
+	service := sitebackup.New(sitebackup.Config{
+		Node: n.cfg.NodeName, Site: site.token.Site(), Log: n.log,
+		CacheDir: filepath.Join(dir, "cache"), RestoredMark: filepath.Join(n.cfg.DataDir, RestoreVolumesMark),
+		Settings: func() *settings.Backups { return n.settings.Current().Accepted.Spec.Backups },
+		Leads:    site.leads.Settled,
+		SiteKey: func(ctx context.Context) (*age.X25519Identity, error) {
+			return backup.SiteKey(ctx, site.client, n.cfg.DataDir)
+		},
+		Snapshot: func(ctx context.Context, recipients []age.Recipient) (*os.File, error) {
+			return backup.SnapshotFile(ctx, maker, recipients)
+		},
+		Freeze: func(ctx context.Context, volume string) (sitebackup.View, error) {
+			return n.volumes.Replicator().Freeze(ctx, volume)
+		},
+		Volumes: n.volumes, Claims: backup.Claims{Client: n.asController}, KV: backup.KV{Client: site.client},
+		Servers: otherServers{site, site.box.Transfers()},
+		Bucket:  plan.S3(), Directories: n.cfg.SnapshotCopies,
+		CheckDirectory: func(ctx context.Context, dir string) error {
+			_, err := snapshot.Folder{Dir: dir, Share: true}.List(ctx)
+			return err
+		},
+	})
+	n.volumes.AddResolver(service.Resolve)
+	n.trouble(service.Problems)
+	n.advise(service.Notes)
+	n.backups.Store(service)
+	g.Add(service, run.Needs(own), run.Restartable())
+}
+
+// otherServers implements sitebackup.Servers.
+type otherServers struct {
+	site   *siteServer
+	client *http.Client
+}
+
+func (s otherServers) Client() *http.Client { return s.client }
+
+func (s otherServers) URL(_ context.Context, node string) (string, error) {
+	leader := s.site.store.Status().Group.Leader
+	for _, m := range s.site.store.Members() {
+		if m.ID == leader && node == "" || m.Name == node && node != "" {
+			return formation.PathOn(formation.BoxOf(m.PeerURLs), ""), nil
+		}
+	}
+	return "", fmt.Errorf("%s is not a server of the site", node)
+}
+
+// serveBackupPeers must be called before the server's listener runs, which is long before the service exists.
+func (n *Node) serveBackupPeers(box *formation.Box) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if service := n.backups.Load(); service != nil {
+			service.PeerHandler().ServeHTTP(w, r)
+		} else {
+			http.Error(w, "the server is still starting", http.StatusServiceUnavailable)
+		}
+	})
+	box.Handle(command.Path, true, handler)
+	box.Handle(command.Path+"/", true, handler)
+}
+
+// backupCommand runs what `atoll backup` sends to the status socket.
+func (n *Node) backupCommand(ctx context.Context, r command.Request) (command.Response, error) {
+	service := n.backups.Load()
+	if service == nil {
+		return command.Response{}, remedy.Wrap(errors.New("this node does not run backups"),
+			"run the command on a server that has started; a site with an external datastore has no backups")
+	}
+	return service.Do(ctx, r)
+}
+
+// BackupBucket returns the backups in the bucket of a server's settings, or nil if the settings name no bucket.
+func BackupBucket(cfg config.Config) (repository.Destination, error) {
+	plan, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{Environ: os.Environ()} })
+	if err != nil || plan.Bucket == nil {
+		return nil, err
+	}
+	bucket, err := s3.New(*plan.S3())
+	return repository.Bucket{S3: bucket}, err
+}
