@@ -54,6 +54,7 @@ func keepCSI(ctx context.Context, node, kubeconfig string) error {
 			}
 			if now := csiOwner(); now != last {
 				last = claimCSI(host)
+				go initCSINode(ctx, csiNodeManager) // it waits for the API, and the next claim must not
 			}
 			if !began.IsZero() && time.Since(began) > csiSoon {
 				began = time.Time{}
