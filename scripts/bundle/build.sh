@@ -79,7 +79,7 @@ build_hosttools() {
 	ln -s hosttools "$STAGE/bin/nft"
 	# A folder of their own, for the end of PATH: a host's own mount is better when there is one.
 	local tool
-	for tool in mount umount modprobe mke2fs e2fsck resize2fs fstrim; do ln -s ../hosttools "$STAGE/bin/aux/$tool"; done
+	for tool in mount umount modprobe mke2fs e2fsck resize2fs fstrim rmdir; do ln -s ../hosttools "$STAGE/bin/aux/$tool"; done
 }
 
 build_pause() {

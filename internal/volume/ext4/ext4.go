@@ -8,6 +8,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"os/exec"
 	"strings"
 
@@ -32,7 +34,7 @@ const (
 // ErrDamaged means that the file system has damage which only Repair may touch, because mending it can lose files.
 var ErrDamaged = errors.New("the file system is damaged")
 
-// Tools runs mke2fs, e2fsck, resize2fs, mount, umount and fstrim.
+// Tools runs mke2fs, e2fsck, resize2fs, mount, umount, rmdir and fstrim.
 type Tools struct {
 	Dir string // holds all of them: bin/aux of the runtime bundle
 }
@@ -86,6 +88,22 @@ func (t Tools) Mount(ctx context.Context, device, dir string, options []string) 
 // Unmount removes a mount, also one with open files. If it was the last, Unmount waits until everything is written.
 func (t Tools) Unmount(ctx context.Context, dir string) error {
 	return t.run(ctx, "umount", "-l", "--", dir)
+}
+
+// Evict removes the copies that other mount namespaces still have of a mount that was on dir, as does a container that
+// mounts a parent directory without propagation. The kernel drops them when the directory is removed.
+func (t Tools) Evict(ctx context.Context, dir string) error {
+	info, err := os.Lstat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = t.run(ctx, "rmdir", dir)
+	}
+	if err != nil {
+		return err
+	}
+	return os.Mkdir(dir, info.Mode().Perm())
 }
 
 // Trim discards the free blocks of a mounted file system, which gives their disk space back to the nodes.

@@ -39,7 +39,6 @@ func (t Tools) GrowUnmounted(ctx context.Context, device string) error {
 	if err := t.fsck(ctx, "-fp", device); err != nil {
 		return err
 	}
-	// An interrupted resize2fs leaves damage, so the end of ctx only ends the waiting. -f skips a test of whether the
-	// check is newer than the last mount, which depends on the nodes' clocks.
-	return t.start(ctx, context.WithoutCancel(ctx), "resize2fs", "-f", device)
+	// -f skips a test of whether the check is newer than the last mount, which depends on the nodes' clocks.
+	return t.run(ctx, "resize2fs", "-f", device)
 }

@@ -33,7 +33,7 @@ func (r *replicator) serve(ctx context.Context, conn *control.Conn) {
 	defer conn.Release()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	var request control.Request
-	if conn.Send(control.Hello{Version: control.Version, Binary: r.binary}, nil) != nil {
+	if ctx.Err() != nil || conn.Send(control.Hello{Version: control.Version, Binary: r.binary}, nil) != nil {
 		return
 	}
 	if _, err := conn.Receive(&request); err != nil {

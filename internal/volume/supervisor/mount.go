@@ -7,12 +7,16 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/atollhq/atoll/internal/volume/control"
 	"github.com/atollhq/atoll/internal/volume/device/loop"
 	"github.com/atollhq/atoll/internal/volume/engine"
 	"github.com/atollhq/atoll/internal/volume/ext4"
 )
+
+// evictAfter is how long an unmounted volume may stay attached before other mount namespaces are suspected.
+const evictAfter = time.Second
 
 // ErrNotMounted is returned by Expand.
 var ErrNotMounted = errors.New("the volume is not mounted on this node")
@@ -30,7 +34,8 @@ type MountRequest struct {
 }
 
 // Mount waits until this node serves the volume, and then attaches, formats or checks, mounts and grows it. It replaces a
-// broken mount on the directory and leaves a sound one. After an error nothing stays attached.
+// broken mount on the directory and leaves a sound one. After an error the volume is detached, once a tool that is
+// still running has ended.
 // Errors: ext4.ErrDamaged, control.ErrInUse.
 func (s *Supervisor) Mount(ctx context.Context, request MountRequest) error {
 	return s.exclusively("mount", request.Volume, func() error {
@@ -48,7 +53,8 @@ func (s *Supervisor) Mount(ctx context.Context, request MountRequest) error {
 		defer device.Close()
 		// A busy device is still mounted elsewhere, and can be shared, or belongs to a tool from an earlier attempt, in
 		// which case mounting fails.
-		if !device.Busy() {
+		busy := device.Busy()
+		if !busy {
 			if err := s.prepare(ctx, device, request); err != nil {
 				return err
 			}
@@ -58,7 +64,9 @@ func (s *Supervisor) Mount(ctx context.Context, request MountRequest) error {
 		if err := os.MkdirAll(request.Dir, 0o750); err != nil {
 			return err
 		}
-		if err := s.cfg.Tools.Mount(ctx, device.Path, request.Dir, request.Options); err != nil {
+		if err := s.cfg.Tools.Mount(ctx, device.Path, request.Dir, request.Options); err != nil && busy {
+			return fmt.Errorf("%w: an earlier check of its file system may still be running: %w", control.ErrInUse, err)
+		} else if err != nil {
 			return err
 		}
 		// Too small is better than not mounted, and Expand reports the error.
@@ -105,7 +113,16 @@ func (s *Supervisor) Unmount(ctx context.Context, volume, dir string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := s.Await(ctx, func(state State) bool { return state.Known && state.Volumes[volume].Attachment == "" }); err != nil {
+		detached := func(state State) bool { return state.Known && state.Volumes[volume].Attachment == "" }
+		soon, cancel := context.WithTimeout(ctx, evictAfter)
+		defer cancel()
+		if _, err := s.Await(soon, detached); err == nil {
+			return nil
+		}
+		if err := s.cfg.Tools.Evict(ctx, dir); err != nil && ctx.Err() == nil {
+			s.log.Warn("other mount namespaces may keep the volume in use", "volume", volume, "err", err)
+		}
+		if _, err := s.Await(ctx, detached); err != nil {
 			return fmt.Errorf("%w: its writes are blocked, or a process still has it open", control.ErrInUse)
 		}
 		return nil

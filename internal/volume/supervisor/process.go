@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -67,9 +68,10 @@ func (s *Supervisor) supervise(ctx context.Context) error {
 	return s.session(ctx, conn, hello)
 }
 
-// absent reports whether an error of dial shows that no replicator runs.
+// absent reports whether an error of dial shows that no replicator runs, or that it is on its way out.
 func absent(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
 }
 
 // needed is also true for a copy that no record names, which the replicator then reports.

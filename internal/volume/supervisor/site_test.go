@@ -57,7 +57,7 @@ func runInNamespace() error {
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the replicator: %w: %s", err, out)
 	}
-	for _, tool := range []string{"mke2fs", "e2fsck", "resize2fs", "mount", "umount", "fstrim"} {
+	for _, tool := range []string{"mke2fs", "e2fsck", "resize2fs", "mount", "umount", "rmdir", "fstrim"} {
 		path, err := exec.LookPath(tool)
 		if err != nil {
 			path = "/sbin/" + tool

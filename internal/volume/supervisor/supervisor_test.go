@@ -142,6 +142,19 @@ func TestBlockedUnmountReturnsAndFinishesLater(t *testing.T) {
 	n.expect("unsynced", "1")
 }
 
+func TestUnmountEvictsOtherNamespaces(t *testing.T) {
+	s := newSite(t, 1)
+	n, id := s.nodes[0], rand.Text()
+	s.create(id, 32<<20)
+	n.mount(id)
+	container := exec.Command("sleep", "600")
+	container.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	check(t, container.Start())
+	t.Cleanup(func() { _, _ = container.Process.Kill(), container.Wait() })
+	check(t, n.Unmount(s.ctx, id, n.mountDir()))
+	s.eventually("the loop device is gone", func() bool { return attached(t, id) == 0 })
+}
+
 func TestForeignCertificatesAreRefused(t *testing.T) {
 	s := newSite(t, 3)
 	id := rand.Text()

@@ -5,7 +5,7 @@
 // Both are embedded. The folder on disk is named after the SHA-256 of the manifest, which therefore pins every byte in it:
 //
 //	<data-dir>/data/<sha256>/bin/      containerd-shim-runc-v2, runc, nft, atoll-ingress, atoll-replicator: before the host in PATH
-//	<data-dir>/data/<sha256>/bin/aux/  mount, umount, modprobe, fstrim and the ext4 tools: after the host in PATH
+//	<data-dir>/data/<sha256>/bin/aux/  mount, umount, modprobe and the tools for volumes: after the host in PATH
 //	<data-dir>/data/<sha256>/cni/      CNI plugins        images/  pause.tar        lib/debian/  nft, e2fsprogs and their libraries
 //	<data-dir>/data/<sha256>/.verified what the files looked like when their content was last known to be good and on the disk
 //

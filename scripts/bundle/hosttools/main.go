@@ -5,6 +5,7 @@
 //	nft       starts the carried nft with the carried libraries and loader, whatever C library the host has
 //	mke2fs    likewise, as are e2fsck and resize2fs
 //	fstrim    discards the free blocks of one mounted file system
+//	rmdir     removes one empty directory
 //	mount     the calls that the kubelet and an administrator make; see mount.go
 //	umount    likewise
 //	modprobe  loads a module and what it depends on; see modprobe.go
@@ -33,9 +34,11 @@ func main() {
 	if slices.Contains([]string{"nft", "mke2fs", "e2fsck", "resize2fs"}, name) {
 		os.Exit(debian(name, os.Args[1:]))
 	}
-	run, known := map[string]func([]string) int{"fstrim": fstrim, "mount": mount, "umount": umount, "modprobe": modprobe}[name]
+	run, known := map[string]func([]string) int{
+		"fstrim": fstrim, "rmdir": rmdir, "mount": mount, "umount": umount, "modprobe": modprobe,
+	}[name]
 	if !known {
-		fmt.Fprintf(os.Stderr, "%s: start this program as nft, mke2fs, e2fsck, resize2fs, fstrim, mount, umount or modprobe\n", name)
+		fmt.Fprintf(os.Stderr, "%s: start this program as nft, mke2fs, e2fsck, resize2fs, fstrim, rmdir, mount, umount or modprobe\n", name)
 		os.Exit(exitUsage)
 	}
 	os.Exit(run(os.Args[1:]))
