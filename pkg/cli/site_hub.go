@@ -22,8 +22,10 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/agent"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/internal/egress"
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -110,6 +112,10 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		host.OfferUpgradeGate(a.UpgradeGate)
 		if host.OfferBackupAttachment != nil {
 			host.OfferBackupAttachment(a.Attachment)
+			host.OfferBackupHub(volumeapi.BackupHub{
+				Transport: a, URL: channel.BaseURL + wire.PathBackups, BytesPerSecond: a.BytesPerSecond,
+				Site: func() string { id, _ := keeper.Identity(); return id.Site },
+			})
 		}
 		host.OfferTime(func(ctx context.Context) (time.Time, error) {
 			client := hubClient
