@@ -407,6 +407,33 @@ func TestBadBlocksAreRepaired(t *testing.T) {
 	}
 }
 
+func TestAScrubOutvotesACopyThatAgreesWithItself(t *testing.T) {
+	s, a := threeCopies(t)
+	must(t, commit(a, blocks(3, 1), 0))
+	_, err := s.nodes["a"].disk.WriteAt(blocks(1, 9), block)
+	must(t, err)
+	must(t, a.Scrub(t.Context()))
+	expect(t, a, blocks(3, 1), 0)
+	s.untilCurrent(a, 3)
+	s.sameData()
+}
+
+func TestAHalfResyncedCopyIsNoSurvivor(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, size, false, "a", "b", "c")
+	s.refill = engine.NewLimiter(1)
+	a := s.start("a")
+	s.untilCurrent(a, 3)
+	s.powerOff("c")
+	must(t, commit(a, blocks(500, 1), 0))
+	s.until(a, "missed c", func(state engine.State) bool { return state.Copies[2].Health == engine.Unreachable })
+	s.powerOn("c")
+	s.until(a, "began a resync", func(state engine.State) bool { return state.Copies[2].Health == engine.Syncing })
+	if _, got := s.stored().Recover("c", peer.MarksOf(s.nodes["c"].disk.Meta())); got != record.Damaged {
+		t.Errorf("the copy is called %s", got)
+	}
+}
+
 func TestALostBlockIsNeverRead(t *testing.T) {
 	s, a := threeCopies(t)
 	must(t, commit(a, blocks(3, 1), 0))

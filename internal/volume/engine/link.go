@@ -18,11 +18,20 @@ type link struct {
 	welcome peer.Welcome
 	// expected is set if the copy was current when the volume was opened. Opening waits for its resync.
 	expected bool
+	partial  bool // the copy is marked as partial; for the goroutine that admits and resyncs the link
 
 	durable uint64 // the value of Engine.written that the copy has flushed; guarded by Engine.mu
 }
 
 func (l *link) ended() bool { return l.Err() != nil }
+
+func (l *link) markPartial() error {
+	if l.partial {
+		return nil
+	}
+	l.partial = true
+	return l.BeginResync()
+}
 
 func (e *Engine) isLocal(l *link) bool { return l.node == e.cfg.Node }
 
@@ -51,6 +60,7 @@ func (e *Engine) attach(ctx context.Context, node string) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
+	l.partial = l.welcome.Marks.Partial
 	return l, nil
 }
 
@@ -113,6 +123,12 @@ func (e *Engine) admit(l *link) error {
 	// A copy is larger than the record says if the datastore was restored, and all copies must be of one size.
 	if l.welcome.Size > record.MaxSize || l.welcome.Size%store.BlockSize != 0 {
 		return store.ErrRange
+	}
+	// New writes among old blocks are no state that the volume was ever in. A current copy gets none before its resync.
+	if !l.expected {
+		if err := l.markPartial(); err != nil {
+			return err
+		}
 	}
 	e.grow(l.welcome.Size)
 	e.order.Lock()

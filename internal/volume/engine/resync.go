@@ -26,7 +26,6 @@ const (
 type resyncer struct {
 	*Engine
 	target    *link
-	partial   bool // the target is marked as partial
 	buf       []byte
 	sent      int64
 	unflushed int64
@@ -34,7 +33,7 @@ type resyncer struct {
 }
 
 func (e *Engine) resync(ctx context.Context, target *link) error {
-	r := &resyncer{Engine: e, target: target, partial: target.welcome.Marks.Partial}
+	r := &resyncer{Engine: e, target: target}
 	began := time.Now()
 	// Whatever the volume grows by from now on is zeros on every copy.
 	size := e.Size()
@@ -55,7 +54,7 @@ func (e *Engine) resync(ctx context.Context, target *link) error {
 			}
 		}
 	}
-	if !r.partial {
+	if !target.partial {
 		return nil
 	}
 	if err := target.EndResync(); err != nil {
@@ -111,11 +110,8 @@ func (r *resyncer) region(ctx context.Context, region, size int64) error {
 }
 
 func (r *resyncer) run(ctx context.Context, off int64, length int) error {
-	if !r.partial {
-		if err := r.target.BeginResync(); err != nil {
-			return err
-		}
-		r.partial = true
+	if err := r.target.markPartial(); err != nil {
+		return err
 	}
 	if r.buf == nil {
 		r.buf = make([]byte, chunkSize)

@@ -30,7 +30,8 @@ func (e *Engine) scrubRegularly(ctx context.Context) {
 }
 
 // Scrub reads all data of every synced copy from its disk, at the refill rate, and repairs bad blocks from another
-// copy. Errors: store.ErrChecksum if blocks remain that no copy in reach can read.
+// copy. A copy that differs from the others is resynced.
+// Errors: store.ErrChecksum if blocks remain that no copy in reach can read.
 func (e *Engine) Scrub(ctx context.Context) error {
 	select {
 	case e.scrubs <- struct{}{}:
@@ -98,7 +99,37 @@ func (e *Engine) scrubRegion(region int64) (lost int64, read int, err error) {
 		}
 	}
 	e.flushRepairs(repaired)
+	e.dropDivergent(region)
 	return lost, read, nil
+}
+
+// dropDivergent has those copies resynced whose checksums differ from the majority's, or from the first copy's if there
+// is no majority. Such a copy agrees with itself, as when a bit has flipped in memory before the checksum was computed.
+func (e *Engine) dropDivergent(region int64) {
+	e.order.Lock()
+	defer e.order.Unlock()
+	var links []*link
+	var digests []uint64
+	votes := map[uint64]int{}
+	for _, l := range e.syncedLinks() {
+		digest, err := l.Digests(region, 1)
+		if err != nil {
+			e.drop(l, err)
+			continue
+		}
+		links, digests = append(links, l), append(digests, digest[0])
+		votes[digest[0]]++
+	}
+	// A write that waits for space may have reached the copies in different parts.
+	if len(votes) < 2 || e.State().Reason == DiskFull {
+		return
+	}
+	best := slices.MaxFunc(digests, func(a, b uint64) int { return votes[a] - votes[b] })
+	for i, l := range links {
+		if digests[i] != best {
+			e.drop(l, fmt.Errorf("the copy differs from the others in the 4 MiB at offset %d", region*store.RegionSize))
+		}
+	}
 }
 
 // salvage reads a range block by block from whichever copy has each, and repairs the copies tried before. It returns
