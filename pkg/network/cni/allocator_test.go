@@ -39,10 +39,11 @@ func (n *node) file() string { return filepath.Join(n.dir, "pod-addresses.json")
 // boot starts a new allocator without sandboxes. The API holds objects, and does not answer if there are none.
 func (n *node) boot(objects ...runtime.Object) {
 	factory := informers.NewSharedInformerFactory(fake.NewClientset(objects...), 0)
-	n.inUse = map[netip.Addr]bool{}
+	inUse := map[netip.Addr]bool{} // the allocator of an earlier boot may still read its own
+	n.inUse = inUse
 	n.allocator = cni.NewAllocator(cni.AllocatorConfig{
 		NodeName: "n1", Factory: factory, File: n.file(), AddressDir: n.dir,
-		InUse: func() (map[netip.Addr]bool, error) { return maps.Clone(n.inUse), nil },
+		InUse: func() (map[netip.Addr]bool, error) { return maps.Clone(inUse), nil },
 	}, slog.New(slog.DiscardHandler))
 	if len(objects) > 0 {
 		factory.Start(n.Context().Done())
@@ -108,7 +109,8 @@ func TestAllocator(t *testing.T) {
 		},
 		"pods of an older version are adopted before any pod starts": func(n *node) {
 			n.boot(pod("a", 5))
-			go func() { _ = n.allocator.Run(n.Context(), func() {}) }()
+			first := n.allocator
+			go func() { _ = first.Run(n.Context(), func() {}) }()
 			time.Sleep(time.Second)
 			n.boot(pod("a", 0))
 			n.want("a", 5)
