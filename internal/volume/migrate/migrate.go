@@ -80,6 +80,8 @@ type Migrator struct {
 	// Copy is copytree.Copy in a child process: a write to a volume can block until atoll changes its record.
 	Copy func(ctx context.Context, from, to string) error
 	Log  *slog.Logger
+
+	delays map[string]string // the last error of each volume, which is not reported twice
 }
 
 // NodeOf names the node that holds a local-path volume; empty for other volumes.
@@ -97,11 +99,23 @@ func (m *Migrator) Reconcile(ctx context.Context) {
 		if NodeOf(pv) != m.Node || pv.Annotations[claims.MigrationPlan] == "" && !m.requested(pv) {
 			continue
 		}
-		if err := m.migrate(ctx, pv.Name); err != nil && ctx.Err() == nil {
-			m.Log.Warn("migration interrupted, trying again", "volume", pv.Name, "err", err)
-			if pv.Spec.ClaimRef != nil && !apierrors.IsConflict(err) {
-				m.Events.Event(pv.Spec.ClaimRef, corev1.EventTypeWarning, "MigrationDelayed", api.Sentence(err))
-			}
+		err := m.migrate(ctx, pv.Name)
+		if errors.Is(err, errNamespaceGone) { // both volumes stay, for a person to delete
+			_, err = m.editVolume(ctx, pv.Name, func(pv *corev1.PersistentVolume) {
+				delete(pv.Annotations, claims.MigrationPlan)
+				pv.Annotations[Failed] = errNamespaceGone.Error()
+			})
+		}
+		if err == nil || ctx.Err() != nil || m.delays[pv.Name] == err.Error() {
+			continue
+		}
+		if m.delays == nil {
+			m.delays = map[string]string{}
+		}
+		m.delays[pv.Name] = err.Error()
+		m.Log.Warn("migration delayed, trying again", "volume", pv.Name, "err", err)
+		if pv.Spec.ClaimRef != nil {
+			m.Events.Event(pv.Spec.ClaimRef, corev1.EventTypeWarning, "MigrationDelayed", api.Sentence(err))
 		}
 	}
 }

@@ -23,6 +23,8 @@ const (
 	waitTimeout = 2 * time.Minute
 )
 
+var errNamespaceGone = errors.New("the claim's namespace was deleted")
+
 // fill stops the app, copies its directory and commits by creating the new PersistentVolume.
 func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p plan) error {
 	volume, err := m.Site.Create(ctx, p.Spec)
@@ -134,11 +136,7 @@ func (m *Migrator) rollBack(ctx context.Context, old *corev1.PersistentVolume, p
 		return err
 	}
 	if claim == nil || claim.DeletionTimestamp != nil {
-		// The old claim must be gone first, or Kubernetes would bind the reservation to it again. Another controller's
-		// claim that comes in between is replaced, before it has a volume if the class waits for a pod.
-		if err := m.releaseClaim(ctx, p); err != nil {
-			return err
-		}
+		// The reservation comes before the old claim goes, or another controller's claim would get an empty volume.
 		_, err := m.editVolume(ctx, old.Name, func(pv *corev1.PersistentVolume) {
 			if ref := pv.Spec.ClaimRef; ref != nil && ref.UID == p.Claim.UID {
 				ref.UID, ref.ResourceVersion = "", ""
@@ -161,17 +159,13 @@ func (m *Migrator) rollBack(ctx context.Context, old *corev1.PersistentVolume, p
 	return err
 }
 
-// releaseClaim returns when the old claim is gone.
-func (m *Migrator) releaseClaim(ctx context.Context, p plan) error {
-	return poll(ctx, "the old claim to go", func() (bool, error) {
-		claim, err := m.editClaim(ctx, p, func(claim *corev1.PersistentVolumeClaim) { claim.Finalizers = withoutHold(claim.Finalizers) })
-		return claim == nil, err
-	})
-}
-
 // replaceClaim returns when a claim of the old name is bound to volume, which is reserved for that name.
 func (m *Migrator) replaceClaim(ctx context.Context, p plan, fresh *corev1.PersistentVolumeClaim, volume string) (claim *corev1.PersistentVolumeClaim, err error) {
-	if err := m.releaseClaim(ctx, p); err != nil {
+	err = poll(ctx, "the old claim to go", func() (bool, error) {
+		old, err := m.editClaim(ctx, p, func(claim *corev1.PersistentVolumeClaim) { claim.Finalizers = withoutHold(claim.Finalizers) })
+		return old == nil, err
+	})
+	if err != nil {
 		return nil, err
 	}
 	client := m.Client.CoreV1().PersistentVolumeClaims(fresh.Namespace)
@@ -179,6 +173,8 @@ func (m *Migrator) replaceClaim(ctx context.Context, p plan, fresh *corev1.Persi
 		if claim, err = client.Get(ctx, fresh.Name, metav1.GetOptions{}); apierrors.IsNotFound(err) {
 			if _, err = client.Create(ctx, fresh, metav1.CreateOptions{}); apierrors.IsAlreadyExists(err) {
 				err = nil
+			} else if apierrors.IsNotFound(err) || apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+				err = errNamespaceGone
 			}
 			return false, err
 		} else if err != nil {
