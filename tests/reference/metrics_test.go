@@ -8,11 +8,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/volume/metrics"
 )
 
 const metricsIntro = `# Metrics
 
-<!-- Generated from fleet/hub and pkg/datastore by scripts/reference. Do not edit. -->
+<!-- Generated from fleet/hub, internal/volume/metrics and pkg/datastore by scripts/reference. Do not edit. -->
 
 This page lists atoll's own metric families, in the Prometheus text format. The Kubernetes components in a node or a
 hub export their upstream metrics as well.
@@ -31,6 +33,14 @@ const datastoreIntro = `
 A standalone member serves these at ` + "`/metrics`" + ` when started with ` + "`atoll datastore --listen-metrics ADDRESS`" + `.
 A member in front of an external database has none. ` + "`atoll server`" + ` does not export them: on a node, use
 ` + "`atoll status -o json`" + `.
+
+`
+
+const volumesIntro = `
+## Volumes
+
+The server that owns a [replicated volume](../site/replicated-volumes.md) adds these to its kubelet's ` + "`/metrics`" + `,
+beside upstream's ` + "`kubelet_volume_stats_*`" + `. Its API server exports the same series, so scrape them from one of the two.
 
 `
 
@@ -66,7 +76,12 @@ func metricsPage(t *testing.T) string {
 		t.Fatalf("found %d metrics of the hub and %d of the datastore: their declarations have moved", len(hub), len(datastore))
 	}
 	slices.Sort(hub)
+	var volumes []string
+	for _, f := range metrics.Families() {
+		volumes = append(volumes, row(codes(f.Name), "gauge", codes(f.Labels...), f.Help))
+	}
 	return metricsIntro + "| Name | Type | Labels | Description |\n|---|---|---|---|\n" + strings.Join(hub, "") +
+		volumesIntro + "| Name | Type | Labels | Description |\n|---|---|---|---|\n" + strings.Join(volumes, "") +
 		datastoreIntro + "| Name | Type | Description |\n|---|---|---|\n" + strings.Join(datastore, "")
 }
 

@@ -22,6 +22,14 @@ const (
 	MaxIDLength  = 128
 )
 
+// Publication says how a pod gets a volume that is staged on its node.
+type Publication struct {
+	StagingPath, Target string
+	Options             []string // of the staging mount
+	ReadOnly            bool
+	Exclusive           bool // no other pod may have the volume
+}
+
 // Usage describes a mounted file system.
 type Usage struct {
 	TotalBytes, UsedBytes, AvailableBytes int64

@@ -224,34 +224,48 @@ func (c *Controller) clearMounted(ctx context.Context, id string) error {
 }
 
 // Publish implements csi.Mounter.
-func (c *Controller) Publish(ctx context.Context, id, stagingPath, target string, options []string, readOnly bool) error {
+func (c *Controller) Publish(ctx context.Context, id string, p api.Publication) error {
 	unlock, err := c.locks.lock(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	m, published, err := c.mountAt(ctx, id, target)
-	if err != nil {
+	switch m, published, failed := c.mountAt(ctx, id, p.Target); {
+	case failed != nil:
+		err = failed
+	case !published:
+		err = c.bind(ctx, id, p)
+	case m.Broken: // a fresh mount here would hide that the pod's containers still have the broken one
+		err = fmt.Errorf("volume %s has failed under this pod, which is being replaced", id)
+	}
+	if err == nil && p.ReadOnly {
+		return makeReadOnly(p.Target)
+	}
+	return err
+}
+
+func (c *Controller) bind(ctx context.Context, id string, p api.Publication) error {
+	// The kubelet does not stage a volume again for a pod that replaces another on the same node.
+	if err := c.stage(ctx, id, p.StagingPath, p.Options); err != nil {
 		return err
 	}
-	// A fresh mount here would hide that the pod's containers still have the broken one.
-	if published && m.Broken {
-		return fmt.Errorf("volume %s has failed under this pod, which is being replaced", id)
-	}
-	if !published {
-		// The kubelet does not stage a volume again for a pod that replaces another on the same node.
-		if err := c.stage(ctx, id, stagingPath, options); err != nil {
+	if p.Exclusive {
+		staged, err := c.soundMount(ctx, id, p.StagingPath)
+		mounts, listErr := c.replicator.Mounts()
+		if err := errors.Join(err, listErr); err != nil {
 			return err
 		}
-		if err := os.MkdirAll(target, 0o750); err != nil {
-			return err
-		}
-		if err := unix.Mount(stagingPath, target, "", unix.MS_BIND, ""); err != nil {
-			return fmt.Errorf("bind volume %s to %s: %w", id, target, err)
+		for _, m := range mounts {
+			if m.Volume == staged.Volume && m.Dir != staged.Dir && !m.Broken {
+				return api.Errorf(api.ErrInUse, "volume %s is for one pod at a time, and is mounted at %s", id, m.Dir)
+			}
 		}
 	}
-	if readOnly {
-		return makeReadOnly(target)
+	if err := os.MkdirAll(p.Target, 0o750); err != nil {
+		return err
+	}
+	if err := unix.Mount(p.StagingPath, p.Target, "", unix.MS_BIND, ""); err != nil {
+		return fmt.Errorf("bind volume %s to %s: %w", id, p.Target, err)
 	}
 	return nil
 }

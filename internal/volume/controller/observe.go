@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/internal/volume/ext4"
 	"github.com/atollhq/atoll/internal/volume/placement"
 	"github.com/atollhq/atoll/internal/volume/report"
+	"github.com/atollhq/atoll/internal/volume/supervisor"
 )
 
 const (
@@ -60,8 +61,16 @@ func (c *Controller) local() (report.Node, error) {
 	return out, err
 }
 
+// awaitLocal bridges the moment in which the replicator starts or stops, and this node has no report.
+func (c *Controller) awaitLocal(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	_, _ = c.replicator.Await(ctx, func(s supervisor.State) bool { return s.Known }) // local reports the rest
+}
+
 // ServeReport answers another server's request for this one's report.
-func (c *Controller) ServeReport(w http.ResponseWriter, _ *http.Request) {
+func (c *Controller) ServeReport(w http.ResponseWriter, r *http.Request) {
+	c.awaitLocal(r.Context(), reportTimeout/2)
 	own, err := c.local()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -95,6 +104,7 @@ func (c *Controller) refresh(ctx context.Context) {
 		})
 	}
 	asking.Wait()
+	c.awaitLocal(ctx, reportTimeout)
 }
 
 func (c *Controller) ask(ctx context.Context, url string) (node report.Node, err error) {

@@ -38,7 +38,7 @@ type Volumes interface {
 type Mounter interface {
 	Stage(ctx context.Context, id, path string, options []string) error
 	Unstage(ctx context.Context, id, path string) error
-	Publish(ctx context.Context, id, stagingPath, target string, options []string, readOnly bool) error
+	Publish(ctx context.Context, id string, p api.Publication) error
 	Unpublish(ctx context.Context, id, target string) error
 	// Expand grows the mounted file system to the size of its volume, and returns that size.
 	Expand(ctx context.Context, id, path string) (int64, error)

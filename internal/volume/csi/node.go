@@ -4,6 +4,8 @@ import (
 	"context"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
+
+	"github.com/atollhq/atoll/internal/volume/api"
 )
 
 type node struct {
@@ -56,8 +58,12 @@ func (n node) NodePublishVolume(ctx context.Context, r *spec.NodePublishVolumeRe
 	if err := checkCapabilities(capability); err != nil {
 		return nil, toStatus(err)
 	}
-	readOnly := r.GetReadonly() || capability.GetAccessMode().GetMode() == spec.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY
-	err = n.mounter.Publish(ctx, r.GetVolumeId(), r.GetStagingTargetPath(), r.GetTargetPath(), capability.GetMount().GetMountFlags(), readOnly)
+	mode := capability.GetAccessMode().GetMode()
+	err = n.mounter.Publish(ctx, r.GetVolumeId(), api.Publication{
+		StagingPath: r.GetStagingTargetPath(), Target: r.GetTargetPath(), Options: capability.GetMount().GetMountFlags(),
+		ReadOnly:  r.GetReadonly() || mode == spec.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY,
+		Exclusive: mode == spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER,
+	})
 	return &spec.NodePublishVolumeResponse{}, toStatus(err)
 }
 
