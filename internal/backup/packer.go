@@ -20,7 +20,9 @@ const (
 
 func adaptPackSize(size int64, took time.Duration, failed bool) int64 {
 	switch {
-	case failed || took > packUploadTime:
+	case failed:
+		return minPackBytes
+	case took > packUploadTime:
 		return max(size/2, minPackBytes)
 	case took < packUploadTime/4:
 		return min(size*2, maxPackBytes)

@@ -2,7 +2,9 @@ package sitebackup
 
 import (
 	"context"
+	"errors"
 	"hash/fnv"
+	"sync"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -93,6 +95,20 @@ func (s *Service) runSchedule(ctx context.Context) {
 	}
 }
 
+// whileWanted ends when backups are turned off or sent elsewhere, which must stop an upload that would take days.
+func (s *Service) whileWanted(ctx context.Context, spec *settings.Backups) (wanted context.Context, stop func()) {
+	wanted, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for sleep(wanted, pollEvery) {
+			if now := s.cfg.Settings(); now == nil || now.Destination != spec.Destination {
+				cancel(errors.New("the backup was stopped by a change of spec.backups"))
+			}
+		}
+	})
+	return wanted, func() { cancel(nil); watching.Wait() }
+}
+
 // step makes an attempt if one is due.
 func (s *Service) step(ctx context.Context, spec *settings.Backups, record *scheduleRecord, retry *backoff, requested bool) roundResult {
 	plan, err := newSchedule(spec, s.cfg.Site)
@@ -110,9 +126,14 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 		return roundResult{}
 	}
 	a := attempt{service: s, spec: spec, record: record, requested: requested, nextRound: plan.next(record.Began)}
-	made, err := a.run(ctx)
+	wanted, stop := s.whileWanted(ctx, spec)
+	defer stop()
+	made, err := a.run(wanted)
 	if ctx.Err() != nil {
 		return roundResult{err: errNoLeader()}
+	} else if wanted.Err() != nil {
+		record.Waiting = nil
+		return roundResult{err: context.Cause(wanted)}
 	}
 	retry.note(err)
 	if problem := command.ProblemOf(err); problem != nil && (record.Problem == nil || *record.Problem != *problem) {

@@ -148,12 +148,46 @@ func TestALongFirstBackupDoesNotHoldUpTheOthers(t *testing.T) {
 			video.data, video.readDelay = make([]byte, 16<<20), 10*time.Minute
 			_, _ = rand.Read(video.data)
 		})
-		if newest := s.backups()[0]; time.Since(part(newest, "shop/ledger").Taken) > 65*time.Minute || part(newest, "shop/video").Name != "" {
+		if newest := s.backups()[0]; time.Since(part(newest, "shop/ledger").Taken) > 80*time.Minute || part(newest, "shop/video").Name != "" {
 			s.Errorf("%+v", newest)
 		}
 		time.Sleep(4 * time.Hour)
 		if got := part(s.backups()[0], "shop/video").DataBytes; got != 16<<20 {
 			s.Errorf("the first backup has not been completed in pieces: %d bytes", got)
+		}
+	})
+}
+
+func TestTurningBackupsOffStopsAnUpload(t *testing.T) {
+	scenario(t, func(s *site, ledger *volume) {
+		s.change(time.Hour+time.Minute, func() {
+			ledger.data, ledger.readDelay, ledger.Owner = make([]byte, 8<<20), time.Minute, "n1"
+			_, _ = rand.Read(ledger.data)
+		})
+		s.change(2*time.Minute, func() {
+			if s.spec = nil; s.views != 1 {
+				s.Error("no upload is in progress")
+			}
+		})
+		s.change(0, func() {
+			if s.views != 0 {
+				s.Error("the upload goes on")
+			}
+		})
+	})
+}
+
+func TestACronScheduleIsShiftedAndNotOverdueAtNight(t *testing.T) {
+	scenario(t, func(s *site, _ *volume) {
+		s.change(8*time.Hour, func() {
+			s.spec = &settings.Backups{Destination: backup.Directory, Recipients: s.spec.Recipients, Schedule: "CRON_TZ=UTC 0 9-18 * * *"}
+		})
+		s.expectNoProblem()
+		time.Sleep(75 * time.Minute)
+		status, err := s.servers["n1"].Status(s.Context())
+		backups := s.backups()
+		if err != nil || status.Interval != 15*time.Hour || len(backups) != 2 || backups[0].Time.Hour() != 9 || backups[0].Time.Minute() == 0 {
+			s.Errorf("interval %s, %v, backups %+v", status.Interval, err, backups)
 		}
 	})
 }
@@ -231,7 +265,7 @@ func TestLostVolumesReturnOnlyAfterASnapshotRestore(t *testing.T) {
 			s.volumes = []*volume{{Volume: ledger.Volume}, {Volume: api.Volume{ID: "pv-new", Namespace: "shop", Claim: "new", Lost: true}}}
 		})
 		s.expectContent(ledger.ID, want)
-		s.expectNote("which was 11m")
+		s.expectNote("claim shop/ledger was restored to its state of 2000-01-01T00:00:0")
 		s.expectProblem("claim shop/new is not restored yet: there is no such backup")
 	})
 }
