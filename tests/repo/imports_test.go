@@ -59,6 +59,7 @@ var neighbours = exceptions{
 	"pkg/kube/apiserver -> pkg/kube/boot":         "the API servers of a site and of a hub begin in the same way",
 	"pkg/kube/controlplane -> pkg/kube/boot":      "as above",
 	"pkg/kube/apiserver -> pkg/pki":               "certificates say of which node an agent is",
+	"internal/volume/catalog -> pkg/datastore":    "its test runs on a real one",
 	"pkg/kube/apiserver -> pkg/datastore":         "its test runs on a real one",
 	"fleet/cli -> pkg/formation/sitetoken":        "the client generates the site token, so that the hub never sees it",
 	"fleet/agent -> pkg/kube/apiserver":           "its test wants the API of a site, with Deployments and Jobs",
