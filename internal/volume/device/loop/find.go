@@ -11,7 +11,7 @@ import (
 
 // Bound is a loop device that has a backing file.
 type Bound struct {
-	Name   string // the kernel's, such as loop3
+	Name   string // the kernel's, such as loop1003
 	Number uint64 // as stat(2) reports it for the files on the device
 	File   string // the last element of the backing file's path: the name given to Attach
 }

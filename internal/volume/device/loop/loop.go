@@ -26,12 +26,17 @@ const (
 	maxDirtyBytes   = 64 << 20
 	maxDirtyPercent = 10
 
+	// firstNumber keeps these devices apart, because the limits on dirty pages outlast a binding. Other users of loop
+	// devices take the lowest free number.
+	firstNumber = 1000
+	maxDevices  = 1024
+
 	loopMajor = 7
 )
 
 // Device is an open loop device.
 type Device struct {
-	Path string // such as /dev/loop3
+	Path string // such as /dev/loop1003
 	fd   int
 }
 
@@ -93,7 +98,7 @@ func mountFUSE(serve func(connection int) error) (root int, err error) {
 	return root, nil
 }
 
-// configure binds a free loop device to file. Other processes may take the free device first.
+// configure binds a free loop device to file.
 func configure(file int) (*Device, error) {
 	control, err := openControl()
 	if err != nil {
@@ -104,25 +109,30 @@ func configure(file int) (*Device, error) {
 		Fd: uint32(file), Size: BlockBytes,
 		Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO},
 	}
-	for attempt := 0; ; attempt++ {
-		number, err := unix.IoctlRetInt(control, unix.LOOP_CTL_GET_FREE)
-		if err != nil {
-			return nil, fmt.Errorf("find a free loop device: %w", err)
+	for number := firstNumber; number < firstNumber+maxDevices; number++ {
+		name := "loop" + strconv.Itoa(number)
+		if _, err := os.Stat("/sys/block/" + name + "/loop"); err == nil {
+			continue // bound
 		}
-		device, err := Open("loop" + strconv.Itoa(number))
+		if err := unix.IoctlSetInt(control, unix.LOOP_CTL_ADD, number); err != nil && !errors.Is(err, unix.EEXIST) {
+			return nil, fmt.Errorf("create %s: %w", name, err)
+		}
+		device, err := Open(name)
 		if err == nil {
 			if err = unix.IoctlLoopConfigure(device.fd, &config); err == nil {
 				return device, nil
 			}
 			device.Close()
 		}
-		if taken := errors.Is(err, unix.EBUSY) || errors.Is(err, unix.ENXIO); !taken || attempt == 100 {
-			return nil, fmt.Errorf("set up loop device %d: %w", number, err)
+		// Another process may be creating, binding or clearing the device at this moment.
+		if !errors.Is(err, unix.EBUSY) && !errors.Is(err, unix.ENXIO) && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("set up %s: %w", name, err)
 		}
 	}
+	return nil, fmt.Errorf("none of the %d loop devices from loop%d on is free", maxDevices, firstNumber)
 }
 
-// Open opens a loop device by the kernel's name for it, such as loop3.
+// Open opens a loop device by the kernel's name for it, such as loop1003.
 func Open(name string) (*Device, error) {
 	path := "/dev/" + name
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
