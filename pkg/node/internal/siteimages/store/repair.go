@@ -80,10 +80,19 @@ func (s *Store) RepairSnapshot(ctx context.Context, l Layer, pace io.Writer) ([]
 		_, err := archive.Apply(ctx, dir, layer, archive.WithFilter(func(h *tar.Header) (bool, error) {
 			return damaged[cleanName(h.Name)], nil
 		}))
-		unix.Sync()
-		return err
+		return errors.Join(err, syncFileSystem(dir))
 	})
 	return slices.Sorted(maps.Keys(damaged)), err
+}
+
+// syncFileSystem leaves other file systems alone: sync(2) would wait for a replicated volume whose writes are blocked.
+func syncFileSystem(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return unix.Syncfs(int(f.Fd()))
 }
 
 func cleanName(name string) string { return strings.TrimPrefix(path.Clean("/"+name), "/") }
