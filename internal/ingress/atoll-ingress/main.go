@@ -7,7 +7,7 @@
 // listening sockets arrive over the control socket.
 //
 // Started as atoll-replicator, the same binary is the replicator of replicated volumes; see package replicator. The two
-// share Go's runtime and TLS, which saves 2 MiB of download.
+// share Go's runtime and TLS, which keeps the download small.
 package main
 
 import (
