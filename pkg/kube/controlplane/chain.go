@@ -29,6 +29,8 @@ import (
 	upstream "k8s.io/kubernetes/pkg/controlplane/apiserver"
 	"k8s.io/kubernetes/pkg/controlplane/apiserver/options"
 	kubeopenapi "k8s.io/kubernetes/pkg/generated/openapi"
+
+	"github.com/atollhq/atoll/pkg/kube/boot"
 )
 
 // chain is the configuration of the three servers that hand requests on: aggregator, own kinds, custom resources.
@@ -89,6 +91,7 @@ func newChain(opts options.CompletedOptions, cfg Config) (*chain, error) {
 			return cfg.Front(api(handler, c))
 		}
 	}
+	boot.DeferOpenAPI(own.Generic) // after the other two servers have copied the configuration
 	return &chain{cfg: cfg, generic: own.Generic, own: own, custom: custom, aggregator: front}, nil
 }
 
@@ -138,6 +141,7 @@ func (c *chain) build() (*aggregator.APIAggregator, error) {
 			priorities[v] = upstream.APIServicePriority{Group: 2000, Version: 15}
 		}
 	}
+	boot.ServeOpenAPIOnDemand(own.GenericAPIServer.Handler, c.generic)
 	crds := custom.Informers.Apiextensions().V1().CustomResourceDefinitions()
 	return upstream.CreateAggregatorServer(c.aggregator.Complete(), own.GenericAPIServer, crds, enabled, priorities)
 }

@@ -142,6 +142,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
+	chain.generic.OpenAPIV3Config.Definitions = nil // a cache of 5 MiB; without it each build generates its own
 	go boot.Await(ctx, loopback, s.log, func() {
 		s.mu.Lock()
 		s.started = true
