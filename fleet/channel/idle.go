@@ -41,7 +41,8 @@ func newIdleWaiter(conn net.Conn, reader *bufio.Reader) *idleWaiter {
 	return &idleWaiter{socket: socket, conn: conn, reader: reader}
 }
 
-// drained reports whether the readers above the socket hold nothing that could be read now. It does not block.
+// drained reports whether the readers above the socket hold nothing that could be read now, and if so frees their
+// buffers. It does not block.
 func (w *idleWaiter) drained() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -54,7 +55,13 @@ func (w *idleWaiter) drained() bool {
 		return false
 	}
 	_, err := w.reader.Peek(1)
-	return w.conn.SetReadDeadline(time.Time{}) == nil && errors.Is(err, os.ErrDeadlineExceeded)
+	if w.conn.SetReadDeadline(time.Time{}) != nil || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	if t, ok := w.conn.(*tls.Conn); ok {
+		trimTLS(t)
+	}
+	return true
 }
 
 // wait returns when the socket is readable or closed. It may return early.
