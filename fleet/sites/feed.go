@@ -37,6 +37,8 @@ const (
 	channelOfChanges = "atoll_sites"
 	pollEvery        = 2 * time.Second // for others' changes, should a notification get lost
 	readAtOnce       = 1000
+	// keepEventsFor is as in the API server's watch cache. Each event holds a copy of its site.
+	keepEventsFor = 75 * time.Second
 )
 
 // feed tells watchers about changes, its own process's and others'.
@@ -51,8 +53,15 @@ type feed struct {
 	oldest    int64 // changes up to this one are not in ring
 	ring      []Event
 	compactAt int                  // the length of ring
+	marks     []mark               // one for each compaction, oldest first
 	known     map[string]*api.Site // the sites that are there; nobody changes them
 	watchers  map[*Watcher]struct{}
+}
+
+// mark says that the events up to a version had happened by a time.
+type mark struct {
+	version int64
+	at      time.Time
 }
 
 func newFeed(db *database, log *slog.Logger) *feed {
@@ -245,6 +254,7 @@ func (f *feed) apply(events []Event) {
 // compact drops the older events that only changed a status which has changed again. Each holds a copy of its site, and a
 // watcher may skip states in the middle. The caller holds mu.
 func (f *feed) compact() {
+	f.expire(time.Now())
 	older := max(0, len(f.ring)-keepRecent)
 	kept := slices.DeleteFunc(f.ring[:older], func(e Event) bool {
 		onlyStatus := !e.Created && !e.Deleted && !e.SpecChanged && !e.CapabilityChanged && maps.Equal(e.Before, e.Site.Labels)
@@ -252,6 +262,20 @@ func (f *feed) compact() {
 	})
 	f.ring = slices.Delete(f.ring, len(kept), older)
 	f.compactAt = len(f.ring) + keepRecent
+}
+
+// expire drops the events that are older than keepEventsFor, but not the most recent. The caller holds mu.
+func (f *feed) expire(now time.Time) {
+	expired, drop := int64(0), 0
+	for len(f.marks) > 0 && now.Sub(f.marks[0].at) > keepEventsFor {
+		expired, f.marks = f.marks[0].version, f.marks[1:]
+	}
+	f.marks = append(f.marks, mark{f.seen, now})
+	for drop < len(f.ring)-keepRecent && f.ring[drop].Version <= expired {
+		f.oldest = f.ring[drop].Version
+		drop++
+	}
+	f.ring = slices.Delete(f.ring, 0, drop)
 }
 
 // changed reads rows with a higher version. Deleted and living sites come from two tables; both are cut at the same version, so that
