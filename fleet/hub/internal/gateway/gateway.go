@@ -67,17 +67,17 @@ type Config struct {
 
 // Gateway serves sites.
 type Gateway struct {
-	cfg      Config
-	enrol    *enrol.Service
-	channel  *channel.Listener
-	reach    *reach.Hub
-	notifier *notifier
-	vault    *vault
-	patcher  *content.Patcher
-	blobs    http.Handler
-	batches  http.Handler
-	scratch  scratchPool
-	reports  atomic.Int64
+	cfg        Config
+	enrol      *enrol.Service
+	channel    *channel.Listener
+	reach      *reach.Hub
+	notifier   *notifier
+	vault      *vault
+	patcher    *content.Patcher
+	blobs      http.Handler
+	batches    http.Handler
+	workspaces chan *workspace
+	reports    atomic.Int64
 }
 
 // New opens or creates the site CA.
@@ -91,7 +91,7 @@ func New(cfg Config) (*Gateway, error) {
 	seed := sha256.Sum256(append([]byte("atoll nonces 1\n"), cfg.SigningKeys.Current().Seed()...))
 	nonces := proof.NewNonces(seed[:])
 	g := &Gateway{
-		cfg: cfg, vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
+		cfg: cfg, workspaces: newWorkspaces(), vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
 		patcher: content.NewPatcher(cfg.Blobs), blobs: content.Handler(cfg.Blobs),
 	}
 	g.batches = parcel.Handler(g.blobs)

@@ -84,7 +84,7 @@ func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
 // sealSecrets adds each app's secrets to the desired state, encrypted for that site. An app whose secrets cannot be
 // decrypted goes without them and reports that; the site's other apps are unaffected. Sealed secrets are stored and
 // used again for as long as the bundle and the site's key stay the same.
-func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.Desired, s *scratch) error {
+func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.Desired, w *workspace) error {
 	recipient := ""
 	var unused map[sites.SealedKey][]byte
 	changes := map[sites.SealedKey][]byte{}
@@ -107,7 +107,7 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 				return err
 			}
 			recipient = site.Seal
-			if unused, err = state.Sealed(ctx, &s.sealed); err != nil {
+			if unused, err = state.Sealed(ctx, &w.sealed); err != nil {
 				return err
 			}
 		}
@@ -126,11 +126,6 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 	for key := range unused {
 		changes[key] = nil
 	}
-	if len(changes) == 0 {
-		return nil
-	}
-	if err := g.cfg.Sites.ChangeSealed(ctx, d.Site, changes); err != nil && ctx.Err() == nil {
-		g.cfg.Log.Warn("sealed secrets are not stored, and will be sealed again", "site", d.Site, "err", err)
-	}
+	w.changes = changes
 	return nil
 }

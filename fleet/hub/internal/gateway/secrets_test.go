@@ -29,7 +29,7 @@ func TestNoSecretsWhileTheDiskFails(t *testing.T) {
 		{"the bundle is gone", fmt.Errorf("read blob: %w", content.ErrNotFound), true},
 	} {
 		g := &Gateway{cfg: Config{Log: slog.New(slog.DiscardHandler)}, vault: newVault(nil, func(wire.Digest) ([]byte, error) { return nil, row.fails })}
-		err := g.sealSecrets(t.Context(), sites.State{}, &wire.Desired{Site: "a", Apps: []wire.App{{Name: "pos", Bundle: wire.DigestOf(nil)}}}, &scratch{})
+		err := g.sealSecrets(t.Context(), sites.State{}, &wire.Desired{Site: "a", Apps: []wire.App{{Name: "pos", Bundle: wire.DigestOf(nil)}}}, &workspace{})
 		if (err == nil) != row.served {
 			t.Errorf("%s: %v", row.name, err)
 		}
@@ -51,7 +51,7 @@ func TestSecretsAreSealedAgainOnlyForANewBundleOrKey(t *testing.T) {
 	site.Name = "a"
 	_, err = store.Create(ctx, site)
 	check(err)
-	g := &Gateway{cfg: Config{Sites: store, Log: slog.New(slog.DiscardHandler)}, vault: newVault(nil, nil)}
+	g := &Gateway{cfg: Config{Sites: store, Log: slog.New(slog.DiscardHandler)}, vault: newVault(nil, nil), workspaces: newWorkspaces()}
 	var key *age.X25519Identity
 	enrolAgain := func() {
 		key, err = age.GenerateX25519Identity()
@@ -66,7 +66,11 @@ func TestSecretsAreSealedAgainOnlyForANewBundleOrKey(t *testing.T) {
 		}
 		state, err := store.State(ctx, "a")
 		check(err)
-		check(g.sealSecrets(ctx, state, d, &scratch{}))
+		_, err = g.compose(ctx, "a", func(state sites.State, in *workspace) (any, error) { return nil, g.sealSecrets(ctx, state, d, in) })
+		check(err)
+		for i := range d.Apps {
+			d.Apps[i].Secrets = bytes.Clone(d.Apps[i].Secrets) // out of the workspace
+		}
 		for _, a := range d.Apps {
 			_, err := secrets.Unseal(a.Secrets, key.String(), "a", a.Bundle)
 			check(err)

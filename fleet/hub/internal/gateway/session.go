@@ -65,87 +65,94 @@ func (g *Gateway) hello(w http.ResponseWriter, r *http.Request, site string) {
 		return
 	}
 	defer g.notifier.track(site)()
-	state, err := g.cfg.Sites.State(r.Context(), site)
-	if err != nil {
-		g.writeSiteError(w, site, err)
-		return
+	ctx := r.Context()
+	document, err := g.compose(ctx, site, func(state sites.State, in *workspace) (any, error) {
+		if !g.isRecorded(&state.Site.Status, hello) {
+			return nil, errNotRecorded
+		}
+		return g.welcome(ctx, state, hello, in), nil
+	})
+	if errors.Is(err, errNotRecorded) {
+		// The state is read again, because this may take the assignment of a rebuilt site back.
+		if err = g.cfg.Sites.Connected(ctx, site, g.cfg.HubID, hello); err == nil {
+			document, err = g.compose(ctx, site, func(state sites.State, in *workspace) (any, error) {
+				return g.welcome(ctx, state, hello, in), nil
+			})
+		}
 	}
+	g.writeDocument(w, site, document, err)
+}
+
+var errNotRecorded = errors.New("the site's row lacks what its hello says")
+
+// isRecorded reports whether a site's status agrees with its hello. The status says away if other replicas took this one
+// for dead, or if the database failed when the site connected.
+func (g *Gateway) isRecorded(st *api.SiteStatus, hello wire.Hello) bool {
+	return st.Phase == api.PhaseConnected && st.Hub == g.cfg.HubID && st.Node == hello.Node && st.Generation == hello.Generation &&
+		st.Agent == hello.Versions.Atoll && st.Capability == hello.Versions.Capability
+}
+
+func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hello, in *workspace) wire.Welcome {
 	row := state.Site
-	// The row says away if other replicas took this one for dead, or if the database failed when the site connected.
-	away := row.Status.Phase != api.PhaseConnected || row.Status.Hub != g.cfg.HubID
-	upgraded := hello.Versions.Atoll != row.Status.Agent || hello.Versions.Capability != row.Status.Capability
-	if away || upgraded || hello.Generation != row.Status.Generation || hello.Node != row.Status.Node {
-		if err := g.cfg.Sites.Connected(r.Context(), site, g.cfg.HubID, hello); err != nil {
-			g.writeSiteError(w, site, err)
-			return
-		}
-		// That may have taken the assignment of a rebuilt site back, which must then not go out in a patch.
-		if state, err = g.cfg.Sites.State(r.Context(), site); err != nil {
-			g.writeSiteError(w, site, err)
-			return
-		}
-		row = state.Site
-	}
-	s := g.scratch.get()
-	defer g.scratch.put(s)
-	s.reported = state.AppendApps(s.reported[:0])
+	in.reported = state.AppendApps(in.reported[:0])
 	// After the hub is restored from a backup, a site may have a newer generation. It accepts nothing older, so it has
 	// nothing to fetch until the next release.
 	welcome := wire.Welcome{
 		Generation: max(row.Status.DesiredGeneration, hello.Generation), BytesPerSecond: row.Spec.Network.BytesPerSecond,
-		Report: hello.States != wire.StatesHash(s.reported), Time: time.Now().UTC().Truncate(time.Second),
+		Report: hello.States != wire.StatesHash(in.reported), Time: time.Now().UTC().Truncate(time.Second),
 		// Count all sites, or the first to reconnect after a restart would be told that the fleet is small.
 		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
 		Orders:        row.Status.HasOrders(hello.Generation),
 	}
-	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(s.reported) > 0 {
-		if welcome.Patch, err = g.patch(r.Context(), state, s, hello.Versions.Capability); err != nil {
-			g.cfg.Log.Debug("a site gets no patch, and fetches its release", "site", site, "err", err)
+	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(in.reported) > 0 {
+		var err error
+		if welcome.Patch, err = g.patch(ctx, state, hello.Versions.Capability, in); err != nil {
+			g.cfg.Log.Debug("a site gets no patch, and fetches its release", "site", row.Name, "err", err)
 		}
 	}
-	httpjson.Write(w, http.StatusOK, welcome)
+	return welcome
 }
 
 // patch returns the difference between a site's reported apps and its desired state, or nil.
-func (g *Gateway) patch(ctx context.Context, state sites.State, s *scratch, capability int) (*wire.Patch, error) {
+func (g *Gateway) patch(ctx context.Context, state sites.State, capability int, in *workspace) (*wire.Patch, error) {
 	d, err := state.Desired(ctx)
 	if err != nil {
 		return nil, err
 	}
-	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d, s) }
+	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d, in) }
 	if capability >= wire.CapabilityStaging {
-		return g.patcher.MakeKeepingSecrets(s.reported, d, seal)
+		return g.patcher.MakeKeepingSecrets(in.reported, d, seal)
 	}
-	return g.patcher.Make(s.reported, d, seal)
+	return g.patcher.Make(in.reported, d, seal)
 }
 
 // seal adds a site's secrets to its desired state and signs the result.
-func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, s *scratch) (wire.Envelope, error) {
-	if err := g.sealSecrets(ctx, state, d, s); err != nil {
+func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, in *workspace) (wire.Envelope, error) {
+	if err := g.sealSecrets(ctx, state, d, in); err != nil {
 		return wire.Envelope{}, err
 	}
-	return wire.SealDesiredWith(&s.signed, d, g.cfg.SigningKeys.Current())
+	return wire.SealDesiredWith(&in.signed, d, g.cfg.SigningKeys.Current())
 }
 
 func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
 	defer g.notifier.track(site)()
-	var d *wire.Desired
-	state, err := g.cfg.Sites.State(r.Context(), site)
-	if err == nil {
-		d, err = state.Desired(r.Context())
-	}
+	document, err := g.compose(r.Context(), site, func(state sites.State, in *workspace) (any, error) {
+		d, err := state.Desired(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		return g.seal(r.Context(), state, d, in)
+	})
+	g.writeDocument(w, site, document, err)
+}
+
+func (g *Gateway) writeDocument(w http.ResponseWriter, site string, document []byte, err error) {
 	if err != nil {
 		g.writeSiteError(w, site, err)
 		return
 	}
-	s := g.scratch.get()
-	defer g.scratch.put(s)
-	envelope, err := g.seal(r.Context(), state, d, s)
-	if err != nil {
-		g.writeSiteError(w, site, err)
-		return
-	}
-	httpjson.Write(w, http.StatusOK, envelope)
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(document) // the site asks again
 }
 
 func (g *Gateway) report(w http.ResponseWriter, r *http.Request, site string) {
