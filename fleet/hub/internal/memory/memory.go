@@ -13,6 +13,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // The budget covers the Go runtime's memory, and not the mapped pages of the binary.
@@ -44,9 +46,9 @@ func limitFor(f Fleet, u usage) int64 {
 
 // Govern adjusts the process's collector until ctx ends. An operator's GOMEMLIMIT takes the place of the budget.
 func Govern(ctx context.Context, fleet func() Fleet) {
-	ownLimit := os.Getenv("GOMEMLIMIT") == ""
+	ownLimit, ceiling := os.Getenv("GOMEMLIMIT") == "", cgroupCeiling()
 	if ownLimit {
-		defer debug.SetMemoryLimit(math.MaxInt64)
+		defer debug.SetMemoryLimit(ceiling)
 	}
 	tick := time.NewTicker(adjustEvery)
 	defer tick.Stop()
@@ -55,7 +57,7 @@ func Govern(ctx context.Context, fleet func() Fleet) {
 			debug.SetGCPercent(maxGrowthPercent)
 		}
 		if ownLimit {
-			debug.SetMemoryLimit(limitFor(fleet(), readUsage()))
+			debug.SetMemoryLimit(min(ceiling, limitFor(fleet(), readUsage())))
 		}
 		select {
 		case <-ctx.Done():
@@ -63,6 +65,15 @@ func Govern(ctx context.Context, fleet func() Fleet) {
 		case <-tick.C:
 		}
 	}
+}
+
+// cgroupCeiling returns the limit that `atoll hub` starts with. The rest of the cgroup's is for SQLite and the kernel.
+func cgroupCeiling() int64 {
+	limit, err := memlimit.FromCgroup()
+	if err != nil || limit == 0 || limit > math.MaxInt64 { // there is none
+		return math.MaxInt64
+	}
+	return int64(limit / 100 * 85)
 }
 
 func readUsage() usage {

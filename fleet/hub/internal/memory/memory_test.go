@@ -2,7 +2,6 @@ package memory
 
 import (
 	"context"
-	"math"
 	"runtime/debug"
 	"testing"
 )
@@ -34,7 +33,7 @@ func TestGovernSetsTheLimitUntilItEnds(t *testing.T) {
 		}
 		return Fleet{Sites: 1000}
 	})
-	if after := debug.SetMemoryLimit(-1); seen[1] != baseBytes+1000*perSiteBytes || after != math.MaxInt64 {
+	if after := debug.SetMemoryLimit(-1); seen[1] != min(after, baseBytes+1000*perSiteBytes) || after != cgroupCeiling() {
 		t.Errorf("limits %v, and %d afterwards", seen, after)
 	}
 }
