@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
@@ -31,26 +33,32 @@ type checkedCommit struct {
 // Check renders a commit as if it were released now, and writes the plan to out or returns everything that is wrong.
 // With keep, it stores the bundles and keeps the rendering for Publish.
 func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
-	targets, err := p.cfg.Catalog.Targets(ctx, nil)
-	if err != nil {
+	var targets []render.Site
+	var previous render.Index
+	var reading errgroup.Group // beside the commit, which takes as long to load if it declares thousands of sites
+	reading.Go(func() (err error) {
+		targets, previous, err = p.currentSites(ctx)
+		return err
+	})
+	fleet, findings := repo.Load(tree)
+	if err := reading.Wait(); err != nil {
 		return err
 	}
-	assigned, values, err := p.cfg.Sites.DesiredApps(ctx)
-	if err != nil {
-		return err
+	if fleet == nil {
+		return findings.Err()
 	}
 	cohorts, err := cohort.Read(ctx, p.cfg.Objects)
 	if err != nil {
 		return err
 	}
-	running, err := p.running(ctx)
-	if err != nil {
-		return err
+	if len(findings) > 0 { // as in render.Renderer.Check: nobody will see the plan
+		previous = render.Index{}
 	}
-	renderer := p.cfg.Strict
+	assigned, renderer := previous.Sites, p.cfg.Strict
 	images := p.cfg.Pins.Draft(p.Newest())
 	renderer.Cohorts, renderer.Images = cohorts.Of, images
-	fleet, rendered, findings := renderer.Check(ctx, tree, targets, render.Index{Sites: assigned, Values: values, Bundle: p.cfg.Blobs.Read, Running: running})
+	rendered, more := renderer.Render(ctx, fleet, targets, previous)
+	findings = append(findings, more...).Sorted()
 	if err := findings.Err(); err != nil {
 		return err
 	}
@@ -85,6 +93,19 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 	fleet.Files = nil
 	p.checked = checkedCommit{commit, fleet, rendered, cohorts, images, targets}
 	return nil
+}
+
+// currentSites returns the sites, and what they are assigned and run.
+func (p *Publisher) currentSites(ctx context.Context) (targets []render.Site, index render.Index, err error) {
+	if targets, err = p.cfg.Catalog.Targets(ctx, nil); err != nil {
+		return nil, index, err
+	}
+	if index.Sites, index.Values, err = p.cfg.Sites.DesiredApps(ctx); err != nil {
+		return nil, index, err
+	}
+	index.Bundle = p.cfg.Blobs.Read
+	index.Running, err = p.running(ctx)
+	return targets, index, err
 }
 
 // takeChecked returns the result of a commit's check, which is empty if there is none. Sites that were edited since
