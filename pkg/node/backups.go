@@ -47,7 +47,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 		Freeze: func(ctx context.Context, volume string) (sitebackup.View, error) {
 			return n.volumes.Replicator().Freeze(ctx, volume)
 		},
-		Volumes: n.volumes, Claims: backup.Claims{Client: n.asController}, KV: backup.KV{Client: site.client},
+		Volumes: n.volumes, Claims: backup.Claims{Lister: n.asAgent, Creator: n.asController}, KV: backup.KV{Client: site.client},
 		Servers: otherServers{site, site.box.Transfers()},
 		Bucket:  plan.S3(), Directories: n.cfg.SnapshotCopies,
 		CheckDirectory: func(ctx context.Context, dir string) error {

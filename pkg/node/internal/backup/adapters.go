@@ -52,11 +52,14 @@ func (kv KV) Delete(ctx context.Context, key string) error {
 }
 
 // Claims implements sitebackup.Claims.
-type Claims struct{ Client kubernetes.Interface }
+type Claims struct {
+	Lister  kubernetes.Interface // may list PersistentVolumes
+	Creator kubernetes.Interface // may create claims
+}
 
 // Bound implements sitebackup.Claims.
 func (c Claims) Bound(ctx context.Context) (replicated, others []string, err error) {
-	volumes, err := c.Client.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+	volumes, err := c.Lister.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,7 +78,7 @@ func (c Claims) Bound(ctx context.Context) (replicated, others []string, err err
 
 // Create implements sitebackup.Claims.
 func (c Claims) Create(ctx context.Context, namespace, name string, sizeBytes int64, annotations map[string]string) error {
-	_, err := c.Client.CoreV1().PersistentVolumeClaims(namespace).Create(ctx, &corev1.PersistentVolumeClaim{
+	_, err := c.Creator.CoreV1().PersistentVolumeClaims(namespace).Create(ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			StorageClassName: new(api.ClassName), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
