@@ -51,6 +51,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsTrafficLevel) {
 			v.requires = max(v.requires, wire.CapabilityTraffic)
 		}
+		if slices.ContainsFunc(v.all(), needsVolumesLevel) {
+			v.requires = max(v.requires, wire.CapabilityVolumes)
+		}
 		for _, f := range v.warnings {
 			w.warn(f.String())
 		}

@@ -23,6 +23,9 @@ func (w *work) holdBack(s *place) {
 			if level == wire.CapabilityStaging {
 				reason = " to fetch images from the hub"
 			}
+			if level == wire.CapabilityVolumes {
+				reason = " for replicated volumes or backups"
+			}
 			a.refuse(fmt.Sprintf("the site needs an upgrade (the app needs capability level %d%s, the site has %d)",
 				level, reason, *s.level), upgradeRemedy)
 		}

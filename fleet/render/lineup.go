@@ -28,7 +28,7 @@ func (w *work) checkLineups() {
 	checked := map[string]bool{}
 	for _, s := range sites {
 		ports.check(s)
-		key := fmt.Sprint(s.lineup, s.lacksIngress())
+		key := fmt.Sprint(s.lineup, s.lacksIngress(), s.nodes == 1)
 		if checked[key] {
 			continue
 		}
@@ -42,6 +42,7 @@ func (w *work) checkLineups() {
 		pods.check(s, objects)
 		w.warnOfIngresses(s, objects)
 		w.warnOfReplicas(objects)
+		w.warnOfLocalData(s, objects)
 	}
 }
 

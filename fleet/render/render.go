@@ -38,6 +38,8 @@ type Site struct {
 	Capability *int
 	// Architectures are those of the site's nodes, as amd64, when they are known.
 	Architectures []string
+	// Nodes is how many the site has; 0 when that is not known.
+	Nodes int
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -195,6 +197,7 @@ type place struct {
 	apps     []*onSite
 
 	architectures []string
+	nodes         int
 }
 
 // onSite is an app on a site.
@@ -235,7 +238,7 @@ func (w *work) allSites(given []Site) []*place {
 	byName := map[string]*place{}
 	for _, s := range given {
 		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability, own: map[string]repo.Given{}}
-		p.architectures = s.Architectures
+		p.architectures, p.nodes = s.Architectures, s.Nodes
 		for name, v := range s.Variables {
 			p.own[name] = repo.Given{Value: v, File: p.file, Key: "variables." + name}
 		}

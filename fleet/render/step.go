@@ -69,7 +69,7 @@ func (s *step) compare(before, after *object, old, now map[string]any) objectSte
 	} else if encrypted {
 		return objectStep{}
 	}
-	if reflect.DeepEqual(from, to) {
+	if to = withClassesOf(from, to); reflect.DeepEqual(from, to) {
 		return objectStep{}
 	}
 	return objectStep{

@@ -47,3 +47,4 @@ spec:
         resources:
           requests:
             storage: ${ledgerSize}
+        storageClassName: replicated # a copy on each server; shops that have a local-path claim keep it until it is migrated

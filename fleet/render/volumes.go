@@ -1,0 +1,125 @@
+package render
+
+import (
+	"fmt"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/internal/settings"
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+const (
+	localClass = "local-path"
+	// localDataMarker with the value "accepted" says that a workload can do without its data, as a cache can.
+	localDataMarker = "fleet.atoll.dev/local-data"
+)
+
+// claimsIn returns a claim itself, or the claim templates of a workload.
+func claimsIn(data map[string]any) (claims []map[string]any) {
+	if data["kind"] == "PersistentVolumeClaim" {
+		return []map[string]any{data}
+	}
+	templates, _ := dryrun.At(data, []string{"spec", "volumeClaimTemplates"}).([]any)
+	for _, template := range templates {
+		if claim, ok := template.(map[string]any); ok {
+			claims = append(claims, claim)
+		}
+	}
+	return claims
+}
+
+func classOf(claim map[string]any) string { return textAt(claim, "spec", "storageClassName") }
+
+// needsVolumesLevel reports whether only a site of level wire.CapabilityVolumes acts on an object.
+func needsVolumesLevel(o *object) bool {
+	switch {
+	case o.is("storage.k8s.io", "StorageClass"):
+		return textAt(o.data, "provisioner") == volumeapi.DriverName
+	case o.is(settings.Group, settings.Kind):
+		return dryrun.At(o.data, []string{"spec", "backups"}) != nil
+	}
+	return namesReplicated(o.data)
+}
+
+// namesReplicated searches all depths, because operators' kinds and ephemeral volumes name a class too.
+func namesReplicated(node any) bool {
+	switch x := node.(type) {
+	case map[string]any:
+		for key, child := range x {
+			if (key == "storageClassName" || key == "storageClass" || key == "atoll.dev/migrate-to") && child == volumeapi.ClassName || namesReplicated(child) {
+				return true
+			}
+		}
+	case []any:
+		return slices.ContainsFunc(x, namesReplicated)
+	}
+	return false
+}
+
+// withClassesOf returns an object as a site applies it over another: a claim or template that moves to or from the class
+// replicated keeps the class that it has.
+func withClassesOf(before, after map[string]any) map[string]any {
+	if len(claimsIn(after)) == 0 {
+		return after
+	}
+	after, _ = deepCopy(after).(map[string]any)
+	for _, claim := range claimsIn(after) {
+		for _, old := range claimsIn(before) {
+			if textAt(old, "metadata", "name") != textAt(claim, "metadata", "name") || classOf(old) != volumeapi.ClassName && classOf(claim) != volumeapi.ClassName {
+				continue
+			}
+			unstructured.RemoveNestedField(claim, "spec", "storageClassName")
+			if spec, ok := claim["spec"].(map[string]any); ok && classOf(old) != "" {
+				spec["storageClassName"] = classOf(old)
+			}
+		}
+	}
+	return after
+}
+
+// warnOfLocalData finds workloads with one replica whose data is lost with one node. A site whose nodes are not known
+// yet counts as one of three.
+func (w *work) warnOfLocalData(s *place, objects []placed) {
+	if s.nodes == 1 {
+		return
+	}
+	ownDefault := slices.ContainsFunc(objects, func(o placed) bool {
+		return o.is("storage.k8s.io", "StorageClass") && o.annotation("storageclass.kubernetes.io/is-default-class") == "true"
+	})
+	isLocal := func(claim map[string]any) bool {
+		return textAt(claim, "metadata", "annotations", "atoll.dev/migrate-to") == "" &&
+			(classOf(claim) == localClass || dryrun.At(claim, []string{"spec", "storageClassName"}) == nil && !ownDefault)
+	}
+	for _, o := range objects {
+		if !o.is("apps", "Deployment") && !o.is("apps", "StatefulSet") || o.annotation(localDataMarker) == "accepted" {
+			continue
+		}
+		claims := slices.Concat(claimsIn(o.data), mountedClaims(o, objects))
+		i := slices.IndexFunc(claims, isLocal)
+		if i < 0 {
+			continue
+		}
+		if replicas := dryrun.At(withValues(o.data, w.valuesAt(o.at)), []string{"spec", "replicas"}); replicas == nil || fmt.Sprint(replicas) == "1" {
+			w.warnOf(namedFinding(o.object, nil,
+				fmt.Sprintf("has one replica and keeps claim %s on one node's disk: it stops with that node, and its data has no copy and no backup", textAt(claims[i], "metadata", "name")),
+				fmt.Sprintf("set storageClassName: %s, or annotate the %s with `%s: accepted`", volumeapi.ClassName, o.kind(), localDataMarker)))
+		}
+	}
+}
+
+// mountedClaims returns the claims among objects that a workload's pods mount.
+func mountedClaims(workload placed, objects []placed) (claims []map[string]any) {
+	volumes, _ := dryrun.At(workload.data, []string{"spec", "template", "spec", "volumes"}).([]any)
+	for _, volume := range volumes {
+		name := textAt(volume, "persistentVolumeClaim", "claimName")
+		for _, o := range objects {
+			if name != "" && o.is("", "PersistentVolumeClaim") && o.id().Name == name && o.id().Namespace == workload.id().Namespace {
+				claims = append(claims, o.data)
+			}
+		}
+	}
+	return claims
+}

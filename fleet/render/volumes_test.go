@@ -1,0 +1,66 @@
+package render_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render"
+)
+
+func databaseOf(metadata, spec, class string) string {
+	if class != "" {
+		class = "storageClassName: " + class + ", "
+	}
+	return workloadOf("StatefulSet", metadata, "db", "") + spec + "  volumeClaimTemplates:\n" +
+		"    - metadata: {name: data}\n      spec: {" + class + "accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n"
+}
+
+func TestVolumesInThePlan(t *testing.T) {
+	const warned, held = "keeps claim data on one node's disk", "the app needs capability level 4"
+	mounting := workloadOf("Deployment", "", "a", ", volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]") + "---\n"
+	driver := "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nprovisioner: replicated.atoll.dev\n" +
+		"metadata: {name: till, annotations: {storageclass.kubernetes.io/is-default-class: 'true'}}\n---\n"
+	for name, row := range map[string]struct {
+		manifest     string
+		nodes, level int
+		want         string
+	}{
+		"the default class":       {databaseOf("", "", ""), 3, wire.Capability, warned},
+		"local-path by name":      {databaseOf("", "  replicas: 1\n", "local-path"), 3, wire.Capability, warned},
+		"nodes not known yet":     {databaseOf("", "", ""), 0, wire.Capability, warned},
+		"a Deployment's claim":    {mounting + claimOf("", "1Gi"), 3, wire.Capability, warned},
+		"a claim that is to move": {mounting + claimOf(", annotations: {atoll.dev/migrate-to: replicated}", "1Gi"), 3, wire.Capability, "!warning"},
+		"a site of one node":      {databaseOf("", "", ""), 1, wire.Capability, "!warning"},
+		"the app replicates":      {databaseOf("", "  replicas: 3\n", ""), 3, wire.Capability, "!warning"},
+		"accepted":                {databaseOf(", annotations: {fleet.atoll.dev/local-data: accepted}", "", ""), 3, wire.Capability, "!warning"},
+		"replicated":              {databaseOf("", "", "replicated"), 3, wire.Capability, "!warning"},
+		"another default class":   {driver + databaseOf("", "", ""), 3, wire.Capability, "!warning"},
+		"replicated, an old site": {databaseOf("", "", "replicated"), 3, wire.CapabilityStaging, held},
+		"the driver, an old site": {driver, 3, wire.CapabilityStaging, held},
+		"local-path, an old site": {databaseOf("", "", ""), 1, wire.CapabilityStaging, "!warning"},
+	} {
+		sites := []render.Site{{Name: "s", Nodes: row.nodes, Capability: &row.level}}
+		expectText(t, name, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", row.manifest), sites, render.Index{}), row.want, "!refused")
+	}
+}
+
+func TestClassMayChangeToReplicated(t *testing.T) {
+	claim := func(class string) string {
+		return strings.Replace(claimOf("", "1Gi"), "spec: {", "spec: {storageClassName: "+class+", ", 1)
+	}
+	sites := []render.Site{{Name: "s", Nodes: 1}}
+	for name, row := range map[string]struct{ before, after, want string }{
+		"a template":           {databaseOf("", "", ""), databaseOf("", "", "replicated"), "!refused"},
+		"and its revert":       {databaseOf("", "", "replicated"), databaseOf("", "", ""), "!refused"},
+		"a claim":              {claim("local-path"), claim("replicated"), "!refused"},
+		"another class":        {databaseOf("", "", ""), databaseOf("", "", "nfs"), "refused"},
+		"the size changes too": {databaseOf("", "", ""), strings.Replace(databaseOf("", "", "replicated"), "1Gi", "2Gi", 1), "refused"},
+	} {
+		before, findings := load(repoOf("a/app.yaml", "", "a/m.yaml", row.before), sites, render.Index{})
+		if len(findings) > 0 {
+			t.Fatalf("%s: %v", name, findings)
+		}
+		expectText(t, name, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", row.after), sites, before.Index()), row.want)
+	}
+}
