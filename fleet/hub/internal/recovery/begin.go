@@ -128,7 +128,7 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 	return r, s.check(ctx, r, q, source)
 }
 
-// withOptionsOf fills in the options that a repeated request leaves out.
+// withOptionsOf fills in the options that a repeated request leaves out. Missing backups were accepted the first time.
 func withOptionsOf(last *record, q hubapi.NewRecovery) hubapi.NewRecovery {
 	if q.Before.IsZero() {
 		q.Before = last.Before
@@ -139,7 +139,7 @@ func withOptionsOf(last *record, q hubapi.NewRecovery) hubapi.NewRecovery {
 	if len(q.Skip) == 0 {
 		q.Skip = last.Skip
 	}
-	q.Empty, q.NewNodes = q.Empty || len(last.Ticket) == 0, q.NewNodes || last.OldKey != ""
+	q.Empty, q.NewNodes = true, q.NewNodes || last.OldKey != ""
 	return q
 }
 

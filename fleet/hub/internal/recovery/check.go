@@ -94,10 +94,26 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 	case r.From != r.Site && !source.connected && !r.Complete && !q.LastBackup && q.Before.IsZero():
 		return refuse(fmt.Errorf("%s, which runs the apps of %s, is not connected", r.From, r.Site),
 			"wait for it, or add --last-backup to give up what it has written since its last backup")
+	case r.unsaved(source) != "" && !r.Handover && !r.Complete && !q.Empty:
+		return refuse(fmt.Errorf("%s has reported no backup of claim %s", r.From, r.unsaved(source)), "add --empty to start that claim without its data")
 	case r.Phase == hubapi.WaitingForNodes:
 		return nil
 	}
 	return s.checkTarget(ctx, r, records)
+}
+
+// unsaved names a volume of the site's apps that is newer than the source's last backup, or returns "".
+func (r *record) unsaved(source site) string {
+	if source.storage == nil {
+		return ""
+	}
+	for _, v := range source.storage.Volumes {
+		namespace, _, _ := strings.Cut(v.Claim, "/")
+		if v.LastBackup == nil && (r.From == r.Site || (&guest.Map{Site: r.Site}).Has(namespace)) {
+			return v.Claim
+		}
+	}
+	return ""
 }
 
 func tooOld(name string, st site, consequence string) error {

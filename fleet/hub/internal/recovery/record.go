@@ -37,6 +37,7 @@ type site struct {
 	capability int
 	key, seal  string // empty before the site has enrolled
 	ticket     []byte // of its newest repository
+	storage    *api.SiteStorage
 }
 
 // arrived reports whether the apps' data is at the target.

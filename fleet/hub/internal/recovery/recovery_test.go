@@ -396,11 +396,15 @@ func TestRefusals(t *testing.T) {
 		"no admin grant for site c": {func(w *world) { w.denied = "c" }, hubapi.NewRecovery{Kind: hubapi.Failover, To: "c"}},
 		"both need port 9100/TCP":   {func(w *world) { w.assign("a", "LoadBalancer"); w.assign("b", "LoadBalancer") }, toB},
 		"add --empty":               {func(w *world) { w.must(w.rows.DeleteObject(w.t.Context(), "backup-tickets", "a")) }, toB},
-		"run on no other site":      {nil, failback},
-		"there is no site":          {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "d"}},
-		"another site as its host":  {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "a"}},
-		"to skip":                   {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "b", Skip: []string{"menu"}}},
-		"is not a host name":        {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "b", Hosts: map[string]string{"": "A B"}}},
+		"no backup of claim shop/data": {func(w *world) {
+			w.lose("a")
+			w.set("a", func(s *api.SiteStatus) { s.Storage = &api.SiteStorage{Volumes: []api.SiteVolume{{Claim: "shop/data"}}} })
+		}, restore},
+		"run on no other site":     {nil, failback},
+		"there is no site":         {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "d"}},
+		"another site as its host": {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "a"}},
+		"to skip":                  {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "b", Skip: []string{"menu"}}},
+		"is not a host name":       {nil, hubapi.NewRecovery{Kind: hubapi.Failover, To: "b", Hosts: map[string]string{"": "A B"}}},
 	} {
 		w := newWorld(t)
 		if row.prepare != nil {
