@@ -37,7 +37,9 @@ import (
 func TestLostLeadershipEndsNothing(t *testing.T) {
 	cfg := config.Default()
 	log := slog.New(slog.DiscardHandler)
-	if _, err := process.Init(process.Config{}, log); err != nil {
+	// The log is discarded, so an exit of an upstream component would otherwise fail the package without a word.
+	exited := func(code int, stack []byte) { fmt.Fprintf(os.Stderr, "a component exits with %d:\n%s", code, stack) }
+	if _, err := process.Init(process.Config{OnExit: exited}, log); err != nil {
 		t.Fatal(err)
 	}
 	cfg.DataDir, cfg.NodeName, cfg.Audit = t.TempDir(), "test", false
