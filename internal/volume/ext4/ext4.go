@@ -55,7 +55,16 @@ func (t Tools) FormatIfUnused(ctx context.Context, device string) error {
 }
 
 // Check replays the journal and, if the kernel has noted errors, mends what is safe to mend. Errors: ErrDamaged.
-func (t Tools) Check(ctx context.Context, device string) error { return t.fsck(ctx, "-p", device) }
+func (t Tools) Check(ctx context.Context, device string) error {
+	if err := t.fsck(ctx, "-p", device); err != nil {
+		return err
+	}
+	// Only a full check resets the count of errors, which would make HasErrors true for every later mount.
+	if block, err := readSuperblock(device); err != nil || !block.hasErrors {
+		return err
+	}
+	return t.fsck(ctx, "-fp", device)
+}
 
 // Repair checks everything and accepts every fix. Damaged files may end up in lost+found or be lost.
 func (t Tools) Repair(ctx context.Context, device string) error { return t.fsck(ctx, "-fy", device) }

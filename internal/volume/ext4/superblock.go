@@ -18,13 +18,14 @@ const (
 	mountCountAt   = 0x34
 	magicAt        = 0x38
 	blocksHighAt   = 0x150
+	errorCountAt   = 0x194
 
 	magic = 0xef53
 )
 
 type superblock struct {
-	valid, everMounted     bool
-	sizeBytes, deviceBytes int64
+	valid, everMounted, hasErrors bool
+	sizeBytes, deviceBytes        int64
 }
 
 func readSuperblock(device string) (superblock, error) {
@@ -48,6 +49,7 @@ func readSuperblock(device string) (superblock, error) {
 	blocks := int64(le.Uint32(raw[blocksHighAt:]))<<32 | int64(le.Uint32(raw[blocksLowAt:]))
 	block.valid, block.sizeBytes = true, blocks<<10<<le.Uint32(raw[logBlockSizeAt:])
 	block.everMounted = le.Uint32(raw[mountTimeAt:]) != 0 || le.Uint16(raw[mountCountAt:]) != 0
+	block.hasErrors = le.Uint32(raw[errorCountAt:]) != 0
 	return block, nil
 }
 

@@ -2,6 +2,8 @@ package ext4
 
 import (
 	"io/fs"
+	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -10,6 +12,13 @@ import (
 type Usage struct {
 	TotalBytes, UsedBytes, AvailableBytes int64
 	Inodes, UsedInodes, FreeInodes        int64
+}
+
+// HasErrors reports whether the file system that is mounted from a device has found damage, and so refuses writes until
+// it has been unmounted and checked. It does no I/O.
+func HasErrors(device string) bool {
+	count, err := os.ReadFile("/sys/fs/ext4/" + filepath.Base(device) + "/errors_count")
+	return err == nil && string(count) != "0\n"
 }
 
 // Stat returns the usage of the file system mounted on dir. It does no I/O, so blocked writes do not hold it up.

@@ -8,11 +8,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/atollhq/atoll/internal/volume/control"
+	"github.com/atollhq/atoll/internal/volume/device/loop"
 	"github.com/atollhq/atoll/internal/volume/ext4"
 	"github.com/atollhq/atoll/internal/volume/store"
 	"github.com/atollhq/atoll/internal/volume/supervisor"
@@ -95,6 +97,31 @@ func TestLostSuperblockIsNeverFormattedOver(t *testing.T) {
 	request.Repair = true
 	check(t, n.Mount(s.ctx, request))
 	n.expect("sale", "1")
+}
+
+func TestFileSystemWithErrorsIsCheckedAtTheNextMount(t *testing.T) {
+	s := newSite(t, 1)
+	n, id := s.nodes[0], rand.Text()
+	s.create(id, 32<<20)
+	n.mount(id)
+	check(t, n.write("sale", "1"))
+	held, err := os.Open(n.mountDir())
+	check(t, err)
+	devices, err := loop.List()
+	check(t, err)
+	mine := slices.IndexFunc(devices, func(d loop.Bound) bool { return strings.HasSuffix(d.File, id) })
+	check(t, os.WriteFile("/sys/fs/ext4/"+devices[mine].Name+"/trigger_fs_error", []byte("test"), 0))
+	s.eventually("the mount is reported as broken", func() bool { return n.mounts()[0].Broken })
+	if err := n.Mount(s.ctx, n.request(id)); !errors.Is(err, control.ErrInUse) {
+		t.Errorf("mounting while a pod has the damaged file system: %v", err)
+	}
+	check(t, held.Close())
+	n.mount(id)
+	n.expect("sale", "1")
+	check(t, n.write("sale", "2"))
+	if n.mounts()[0].Broken {
+		t.Error("the mount is still broken after a check")
+	}
 }
 
 func TestInterruptedFormatIsRepeated(t *testing.T) {

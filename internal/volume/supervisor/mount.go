@@ -58,6 +58,8 @@ func (s *Supervisor) Mount(ctx context.Context, request MountRequest) error {
 			if err := s.prepare(ctx, device, request); err != nil {
 				return err
 			}
+		} else if ext4.HasErrors(device.Path) {
+			return fmt.Errorf("%w: its file system has errors, and is checked once the last pod has let go of it", control.ErrInUse)
 		} else if request.Formatted != nil {
 			return fmt.Errorf("%w: it is still being formatted", control.ErrInUse)
 		}
@@ -106,7 +108,7 @@ func (s *Supervisor) Unmount(ctx context.Context, volume, dir string) error {
 		}
 		mounts, err := s.Mounts()
 		for _, m := range mounts {
-			if m.Volume == volume && !m.Broken {
+			if m.attachment == s.State().Volumes[volume].Attachment {
 				return nil
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/volume/device/loop"
+	"github.com/atollhq/atoll/internal/volume/ext4"
 )
 
 // An attachment is named "atoll-volume.<random>.<volume>". That is also the name of its loop device's backing file, so the
@@ -29,14 +30,14 @@ const trimInterval = 24 * time.Hour
 type Mount struct {
 	Volume string
 	Dir    string // without symbolic links
-	// Broken means that all I/O fails for good, because the replicator has died or the engine has stopped. The pods must
-	// be restarted on a new mount. It is false while State.Known is.
+	// Broken means that writes fail for good: the replicator has died, the engine has stopped, or ext4 has found damage.
+	// The pods must be restarted on a new mount. The first two causes show only while State.Known is set.
 	Broken bool
 
 	attachment string
 }
 
-// Mounts lists the mounts of replicated volumes. It never waits for a volume. Changed signals when one may have broken.
+// Mounts lists the mounts of replicated volumes. It never waits for a volume.
 func (s *Supervisor) Mounts() ([]Mount, error) {
 	table, err := mountinfo.GetMounts(mountinfo.FSTypeFilter("ext4"))
 	if err != nil {
@@ -54,7 +55,7 @@ func (s *Supervisor) Mounts() ([]Mount, error) {
 			rest, ours := strings.CutPrefix(device.File, attachmentPrefix)
 			if ours && device.Number == unix.Mkdev(uint32(entry.Major), uint32(entry.Minor)) {
 				_, volume, _ := strings.Cut(rest, ".")
-				broken := state.Known && state.Volumes[volume].Attachment != device.File
+				broken := state.Known && state.Volumes[volume].Attachment != device.File || ext4.HasErrors(device.Name)
 				mounts = append(mounts, Mount{Volume: volume, Dir: entry.Mountpoint, Broken: broken, attachment: device.File})
 			}
 		}
@@ -62,7 +63,7 @@ func (s *Supervisor) Mounts() ([]Mount, error) {
 	return mounts, nil
 }
 
-// clear unmounts the replicated volumes on dir from the top down, and stops at the attachment keep.
+// clear unmounts the replicated volumes on dir from the top down, and stops at a sound mount of the attachment keep.
 func (s *Supervisor) clear(ctx context.Context, dir, keep string) (kept bool, err error) {
 	// Only the parent is resolved, because a broken file system answers even stat with an error.
 	parent, err := filepath.EvalSymlinks(filepath.Dir(filepath.Clean(dir)))
@@ -77,7 +78,7 @@ func (s *Supervisor) clear(ctx context.Context, dir, keep string) (kept bool, er
 		if m.Dir != dir {
 			continue
 		}
-		if m.attachment == keep {
+		if m.attachment == keep && !m.Broken {
 			return true, nil
 		}
 		if err := s.cfg.Tools.Unmount(ctx, dir); err != nil {
