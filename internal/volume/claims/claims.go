@@ -54,6 +54,7 @@ type Reconciler struct {
 	Log     *slog.Logger
 
 	retries map[types.UID]retry
+	classes classes
 }
 
 // retry is the state of an object whose last reconciliation failed.
@@ -71,6 +72,8 @@ const (
 	// repeatEvent is below the hour for which the API keeps an event.
 	repeatEvent = 30 * time.Minute
 	stepTimeout = 20 * time.Second
+	// classLifetime keeps a burst of passes from using up the client's request rate, which failover shares.
+	classLifetime = time.Second
 )
 
 // Reconcile makes one pass over all claims and volumes.
@@ -79,10 +82,15 @@ func (r *Reconciler) Reconcile(ctx context.Context) {
 	claims, _ := r.Claims.List(labels.Everything())
 	volumes, _ := r.Volumes.List(labels.Everything())
 	pods, _ := r.Pods.List(labels.Everything())
-	p := pass{Reconciler: r, classes: classes{client: r.Client}, failed: map[types.UID]retry{}}
+	if time.Since(r.classes.since) > classLifetime {
+		r.classes = classes{client: r.Client, since: time.Now()}
+	}
+	p := pass{Reconciler: r, failed: map[types.UID]retry{}}
 	for _, claim := range claims {
 		if claim.Spec.VolumeName == "" {
 			p.try(ctx, claim, "ProvisioningFailed", func(ctx context.Context) error { return p.provision(ctx, claim) })
+		} else if claim.Annotations[MigrateTo] != "" && p.replicated(claim) == nil {
+			p.try(ctx, claim, "MigrationFailed", func(context.Context) error { return p.checkMigration(claim) })
 		} else {
 			p.try(ctx, claim, "VolumeResizeFailed", func(ctx context.Context) error { return p.resize(ctx, claim) })
 		}
@@ -103,8 +111,7 @@ func (r *Reconciler) Reconcile(ctx context.Context) {
 
 type pass struct {
 	*Reconciler
-	classes classes
-	failed  map[types.UID]retry
+	failed map[types.UID]retry
 }
 
 type object interface {
@@ -134,9 +141,10 @@ func (p *pass) try(ctx context.Context, o object, reason string, step func(conte
 	p.failed[o.GetUID()] = last
 }
 
-// classes reads each StorageClass once a pass. Only unbound claims need one, which does not justify an informer.
+// classes remembers StorageClasses for a moment. Only unbound claims need one, which does not justify an informer.
 type classes struct {
 	client kubernetes.Interface
+	since  time.Time
 	known  map[string]*storagev1.StorageClass
 }
 

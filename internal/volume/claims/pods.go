@@ -2,6 +2,7 @@ package claims
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -36,6 +37,26 @@ func (o Objects) VolumesOf(pod *corev1.Pod) (volumes []*corev1.PersistentVolume)
 		}
 	}
 	return volumes
+}
+
+// LocalNode names the node that holds a local-path volume; empty for other volumes.
+func LocalNode(pv *corev1.PersistentVolume) string {
+	if pv.Spec.Local == nil {
+		return ""
+	}
+	return pv.Annotations["atoll.dev/node"] // set by pkg/storage
+}
+
+// checkMigration explains a request for a migration that no server will take up.
+func (p *pass) checkMigration(claim *corev1.PersistentVolumeClaim) error {
+	pv, err := p.Volumes.Get(claim.Spec.VolumeName)
+	if err != nil || Handle(pv) != "" {
+		return err
+	}
+	if node, err := p.Nodes.Get(LocalNode(pv)); err == nil && IsServer(node) {
+		return nil
+	}
+	return remedy.Wrap(errors.New("only a local-path volume on a server can be migrated"), "create a replicated claim and copy the data with a pod")
 }
 
 // checkNode explains why a pod that may only run on agents does not start. The scheduler's and the kubelet's own

@@ -116,8 +116,8 @@ func (p *pass) source(ctx context.Context, claim *corev1.PersistentVolumeClaim, 
 		Namespace: claim.Namespace, Name: claim.Name, Labels: claim.Labels, Annotations: claim.Annotations, SizeBytes: sizeBytes, DataSource: from,
 	})
 	switch {
-	case err != nil:
-		return nil, err
+	case err != nil: // not wrapped: a source that the API does not find is no outdated cache, and needs its event
+		return nil, errors.New(api.Sentence(err))
 	case source == nil && from != nil:
 		return nil, remedy.Wrap(fmt.Errorf("a replicated volume cannot be filled from a %s", from.Kind),
 			"name a VolumeSnapshot or a replicated PersistentVolumeClaim as the data source")

@@ -241,7 +241,7 @@ func (c *Controller) awaitNeed(ctx context.Context) error {
 		}
 		var retry <-chan time.Time
 		if err != nil || c.objects.Unbound() { // its class may be created later
-			retry = time.After(interval)
+			retry = time.After(10 * interval)
 		}
 		select {
 		case <-ctx.Done():

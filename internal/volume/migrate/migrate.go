@@ -49,7 +49,6 @@ const (
 	Failed = "atoll.dev/migration-failed"
 
 	holdFinalizer = "atoll.dev/migration"
-	nodeOfLocal   = "atoll.dev/node" // set by pkg/storage
 
 	format versioned.Format = 1
 )
@@ -84,19 +83,11 @@ type Migrator struct {
 	delays map[string]string // the last error of each volume, which is not reported twice
 }
 
-// NodeOf names the node that holds a local-path volume; empty for other volumes.
-func NodeOf(pv *corev1.PersistentVolume) string {
-	if pv.Spec.Local == nil {
-		return ""
-	}
-	return pv.Annotations[nodeOfLocal]
-}
-
 // Reconcile carries out the migrations that are requested or unfinished, one after the other.
 func (m *Migrator) Reconcile(ctx context.Context) {
 	volumes, _ := m.Volumes.List(labels.Everything()) // a cache
 	for _, pv := range volumes {
-		if NodeOf(pv) != m.Node || pv.Annotations[claims.MigrationPlan] == "" && !m.requested(pv) {
+		if claims.LocalNode(pv) != m.Node || pv.Annotations[claims.MigrationPlan] == "" && !m.requested(pv) {
 			continue
 		}
 		err := m.migrate(ctx, pv.Name)

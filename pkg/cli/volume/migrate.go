@@ -76,7 +76,7 @@ func (m migration) oldVolume(ctx context.Context) (*corev1.PersistentVolume, err
 	claim, err := m.client.CoreV1().PersistentVolumeClaims(m.claim.Namespace).Get(ctx, m.claim.Name, metav1.GetOptions{})
 	for i, pv := range list.Items {
 		ref := pv.Spec.ClaimRef
-		if migrate.NodeOf(&pv) == "" || ref == nil || ref.Namespace != m.claim.Namespace || ref.Name != m.claim.Name {
+		if claims.LocalNode(&pv) == "" || ref == nil || ref.Namespace != m.claim.Namespace || ref.Name != m.claim.Name {
 			continue
 		}
 		bound := err == nil && claim.Spec.VolumeName != ""
@@ -95,7 +95,7 @@ func (m migration) request(c *cli.Context, old *corev1.PersistentVolume) error {
 	if found, err := m.client.StorageV1().StorageClasses().Get(ctx, class, metav1.GetOptions{}); err != nil || found.Provisioner != api.DriverName {
 		return remedy.Wrap(errors.Join(fmt.Errorf("%q is not a class of replicated volumes", class), err), "`atoll kubectl get storageclass` shows those of %s", api.DriverName)
 	}
-	node, err := m.client.CoreV1().Nodes().Get(ctx, migrate.NodeOf(old), metav1.GetOptions{})
+	node, err := m.client.CoreV1().Nodes().Get(ctx, claims.LocalNode(old), metav1.GetOptions{})
 	if err != nil {
 		return remedy.Wrap(fmt.Errorf("find the node with the claim's directory: %w", err), "bring that node back")
 	}
@@ -141,7 +141,7 @@ func (m migration) follow(ctx context.Context, name string) error {
 		case old.Annotations[migrate.MigratedTo] != "":
 			_, err := fmt.Fprintf(m.Err, "%s has a replicated volume. The old directory %s on %s is kept; when the app works, delete it with\n\n"+
 				"   sudo atoll kubectl patch pv %s -p '{\"spec\":{\"persistentVolumeReclaimPolicy\":\"Delete\"}}'\n",
-				m.claim, old.Spec.Local.Path, migrate.NodeOf(old), old.Name)
+				m.claim, old.Spec.Local.Path, claims.LocalNode(old), old.Name)
 			return err
 		}
 		select {
