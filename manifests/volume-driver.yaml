@@ -1,4 +1,4 @@
-# The driver of replicated volumes. It is apart from its class, so that existing volumes survive --disable replicated-storage.
+# The driver of replicated volumes. internal/volume/claims creates its StorageClass, and says why that is not here.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:
@@ -14,7 +14,7 @@ kind: ClusterRole
 metadata:
   name: atoll:volumes
 rules:
-  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get]}
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, create, delete]}
   - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, create, update, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, create, update, delete]} # changed by a migration
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}

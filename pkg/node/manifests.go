@@ -32,10 +32,6 @@ func (n *Node) manifestsPart() (*deploy.Manifests, error) {
 			"CLUSTER_DNS": n.cfg.DNSAddress().String(), "CLUSTER_DOMAIN": n.cfg.ClusterDomain,
 			"SERVER_CA": base64.StdEncoding.EncodeToString(authority),
 		},
-		Disabled: func(name string) bool {
-			// Replicated volumes keep their records in the built-in datastore. A missing class says so more clearly than a
-			// claim that waits for ever.
-			return n.cfg.Disabled(config.Part(name)) || config.Part(name) == config.ReplicatedStorage && n.externalDatastore()
-		},
+		Disabled: func(name string) bool { return n.cfg.Disabled(config.Part(name)) },
 	}, n.log), nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/internal/volume/migrate"
 	"github.com/atollhq/atoll/internal/volume/snapshots"
 	"github.com/atollhq/atoll/internal/volume/supervisor"
+	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
@@ -34,7 +35,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		Datastore: site.client, Confirm: site.store.Confirm, Leads: site.leads.Leads, Restored: exists(n.paths.Restored),
 		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
 		Members: site.volumeMembers, Peers: site.box.Client(),
-		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild,
+		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
 	}, n.log)
 	n.mu.Lock()
 	n.volumes = volumes

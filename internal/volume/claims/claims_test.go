@@ -185,3 +185,26 @@ func TestAPodForAgentsGetsAnEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestEnsureClassLeavesASitesOwnClassAlone(t *testing.T) {
+	own := newClass()
+	own.Provisioner = "driver.longhorn.io"
+	blank, longhorn := fake.NewSimpleClientset(), fake.NewSimpleClientset(own)
+	for _, row := range []struct {
+		client      *fake.Clientset
+		wanted      bool
+		provisioner string
+	}{
+		{blank, true, api.DriverName}, {blank, true, api.DriverName}, {blank, false, ""}, {blank, false, ""},
+		{longhorn, true, own.Provisioner}, {longhorn, false, own.Provisioner},
+	} {
+		err := claims.EnsureClass(t.Context(), row.client, row.wanted)
+		got := ""
+		if class, err := row.client.StorageV1().StorageClasses().Get(t.Context(), api.ClassName, metav1.GetOptions{}); err == nil {
+			got = class.Provisioner
+		}
+		if err != nil || got != row.provisioner {
+			t.Errorf("wanted %v: the provisioner is %q, want %q (%v)", row.wanted, got, row.provisioner, err)
+		}
+	}
+}

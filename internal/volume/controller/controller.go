@@ -78,6 +78,8 @@ type Config struct {
 
 	Client    kubernetes.Interface
 	Informers informers.SharedInformerFactory // started by the caller, after New
+	// WithoutClass leaves out the StorageClass. The site's own classes and existing volumes work all the same.
+	WithoutClass bool
 	// CopyTree is described at migrate.Migrator.
 	CopyTree func(ctx context.Context, from, to string) error
 }
@@ -187,6 +189,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 		}
 		defer func() { _ = informer.RemoveEventHandler(handler) }() // fails only for a handler of another informer
 	}
+	workers.Go(func() { c.ensureClass(ctx) })
 	if err := c.awaitNeed(ctx); err != nil {
 		return unlessEnded(ctx, err)
 	}
@@ -205,6 +208,18 @@ func pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
+	}
+}
+
+// ensureClass tries until it succeeds: the API may be without quorum.
+func (c *Controller) ensureClass(ctx context.Context) {
+	for ; ctx.Err() == nil; pause(ctx, interval) {
+		within, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err := claims.EnsureClass(within, c.cfg.Client, !c.cfg.WithoutClass)
+		if cancel(); err == nil {
+			return
+		}
+		c.log.Debug("the class of replicated volumes is not settled yet", "err", err)
 	}
 }
 
