@@ -147,6 +147,14 @@ func (s settings) scenario() (text string) {
 	return text
 }
 
+// mark returns a target for time or memory. Those are set for one hub with 10,000 sites.
+func (s settings) mark(target string) string {
+	if s.replicas > 0 || s.sites != 10_000 {
+		return ""
+	}
+	return target
+}
+
 // say adds a row to the table, and tells it at once.
 func (b *bench) say(what, mark, format string, args ...any) {
 	got := fmt.Sprintf(format, args...)

@@ -107,7 +107,27 @@ func (p *postgres) cpuSeconds() float64 {
 
 // sizeBytes is the size of the tables and indexes of the database.
 func (p *postgres) sizeBytes(ctx context.Context) (int64, error) {
-	out, err := exec.CommandContext(ctx, filepath.Join(p.bin, "psql"), "-At", "-c", "SELECT pg_database_size('postgres')", databaseURL).Output()
+	return p.number(ctx, "SELECT pg_database_size('postgres')")
+}
+
+// writes counts what a server has written since its start.
+type writes struct{ logBytes, transactions int64 }
+
+// writes is zero without a server.
+func (p *postgres) writes(ctx context.Context) (w writes, err error) {
+	if p == nil {
+		return w, nil
+	}
+	if w.logBytes, err = p.number(ctx, "SELECT pg_current_wal_lsn() - '0/0'"); err != nil {
+		return w, err
+	}
+	// Only transactions that write get an ID.
+	w.transactions, err = p.number(ctx, "SELECT pg_snapshot_xmax(pg_current_snapshot())")
+	return w, err
+}
+
+func (p *postgres) number(ctx context.Context, query string) (int64, error) {
+	out, err := exec.CommandContext(ctx, filepath.Join(p.bin, "psql"), "-At", "-c", query, databaseURL).Output()
 	if err != nil {
 		return 0, fmt.Errorf("psql: %w", err)
 	}

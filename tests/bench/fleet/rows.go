@@ -43,6 +43,7 @@ func (b *bench) enrol(ctx context.Context) error {
 type cost struct {
 	push, active, cpu, simCPU float64
 	firstCPU, postgresCPU     float64 // with replicas; cpu is that of all
+	logMB, transactions       float64 // of PostgreSQL
 	traffic
 }
 
@@ -59,6 +60,10 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	name := fmt.Sprintf("r-%06d", b.releases)
 	_, err = takeTraffic(ctx, b.sites)
 	if err = errors.Join(err, b.repo.commit(ctx)); err != nil {
+		return c, err
+	}
+	before, err := b.postgres.writes(ctx)
+	if err != nil {
 		return c, err
 	}
 	stop := profiler{b.profiles, b.hub.address, b.repo.token}.during(ctx, name)
@@ -80,6 +85,11 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	}
 	c.cpu, c.simCPU = b.cpuSeconds()-cpu, b.sim.cpuSeconds()-simCPU
 	c.firstCPU, c.postgresCPU = b.hub.cpuSeconds()-firstCPU, b.postgres.cpuSeconds()-postgresCPU
+	after, err := b.postgres.writes(ctx)
+	if err != nil {
+		return c, err
+	}
+	c.logMB, c.transactions = float64(after.logBytes-before.logBytes)/1e6, float64(after.transactions-before.transactions)
 	c.traffic, err = takeTraffic(ctx, b.sites)
 	return c, err
 }
@@ -89,14 +99,16 @@ func (b *bench) firstPush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.say("push of all apps to 99 % activated, s", "60", "%.1f", c.active)
+	b.say("push of all apps to 99 % activated, s", b.mark("60"), "%.1f", c.active)
 	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%.1f; %.1f; %.1f", c.push, c.cpu, c.simCPU)
+	b.sayShares(c)
 	b.say("bytes to a site; from it; both ways with TCP and IP", "", "%.0f; %.0f; %.0f", c.down, c.up, c.packets)
 	return nil
 }
 
 func (b *bench) bumps(ctx context.Context) error {
-	var active, push, cpu, simCPU, firstCPU, postgresCPU, down, up, packets series
+	var active, push, cpu, simCPU, down, up, packets series
+	var costs []cost
 	for round := range b.rounds {
 		if err := b.repo.write(round%b.apps, fmt.Sprintf("1.%d.0", round+1)); err != nil {
 			return err
@@ -106,17 +118,29 @@ func (b *bench) bumps(ctx context.Context) error {
 			return err
 		}
 		active, push, cpu = append(active, c.active), append(push, c.push), append(cpu, c.cpu)
-		simCPU, firstCPU, postgresCPU = append(simCPU, c.simCPU), append(firstCPU, c.firstCPU), append(postgresCPU, c.postgresCPU)
+		simCPU, costs = append(simCPU, c.simCPU), append(costs, c)
 		down, up, packets = append(down, c.down), append(up, c.up), append(packets, c.packets)
 	}
-	b.say("one image changed: push to 99 % activated, s", "15", "%s", active.text(1))
+	b.say("one image changed: push to 99 % activated, s", b.mark("15"), "%s", active.text(1))
 	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%s; %s; %s", push.text(1), cpu.text(1), simCPU.text(1))
-	if b.postgres != nil {
-		b.say("the leader's share of the hub's CPU; PostgreSQL's CPU, s", "", "%s; %s", firstCPU.text(1), postgresCPU.text(1))
-	}
+	b.sayShares(costs...)
 	b.say("bytes to a site for it, with TLS and the answer to its report", "400", "%s", down.text(0))
 	b.say("from it; both ways with TCP and IP", "", "%s; %s", up.text(0), packets.text(0))
 	return nil
+}
+
+// sayShares adds the rows that only replicas have.
+func (b *bench) sayShares(costs ...cost) {
+	if b.postgres == nil {
+		return
+	}
+	var firstCPU, postgresCPU, logMB, transactions series
+	for _, c := range costs {
+		firstCPU, postgresCPU = append(firstCPU, c.firstCPU), append(postgresCPU, c.postgresCPU)
+		logMB, transactions = append(logMB, c.logMB), append(transactions, c.transactions)
+	}
+	b.say("the leader's share of the hub's CPU; PostgreSQL's CPU, s", "", "%s; %s", firstCPU.text(1), postgresCPU.text(1))
+	b.say("PostgreSQL's write-ahead log, MB; its writing transactions", "", "%s; %s", logMB.text(0), transactions.text(0))
 }
 
 func (b *bench) list(ctx context.Context) error {
@@ -133,7 +157,7 @@ func (b *bench) list(ctx context.Context) error {
 		}
 		took = append(took, time.Since(began).Seconds())
 	}
-	b.say("`"+command+"`, s", "1", "%s", took.text(2))
+	b.say("`"+command+"`, s", b.mark("1"), "%s", took.text(2))
 	return nil
 }
 
@@ -212,7 +236,7 @@ func (b *bench) sizes(ctx context.Context) error {
 		if b.postgres != nil {
 			whose = fmt.Sprintf("replica %d:", i+1)
 		}
-		b.say(whose+" memory at the end (Pss); the most ever (resident), MiB", "600", "%.0f; %.0f", now, most)
+		b.say(whose+" memory at the end (Pss); the most ever (resident), MiB", b.mark("600"), "%.0f; %.0f", now, most)
 	}
 	return nil
 }
