@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"k8s.io/client-go/discovery"
+	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -274,7 +275,9 @@ func (a *Agent) Attachment(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := connect(a.cfg.Kube)
+	config := rest.CopyConfig(a.cfg.Kube)
+	config.WarningHandlerWithContext = rest.NoWarnings{} // deprecated kinds are listed too
+	c, err := connect(config)
 	if err != nil {
 		return nil, err
 	}

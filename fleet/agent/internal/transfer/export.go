@@ -99,20 +99,17 @@ func Export(ctx context.Context, c client.Client, d discovery.ServerResourcesInt
 	return archiveFormat.Marshal(archive)
 }
 
+// eachObject reads from the API server's cache. A consistent read waits for the datastore, once for each of many kinds.
 func eachObject(ctx context.Context, c client.Client, gvk schema.GroupVersionKind, do func(*unstructured.Unstructured)) error {
-	for next := ""; ; {
-		var page unstructured.UnstructuredList
-		page.SetGroupVersionKind(gvk.GroupVersion().WithKind(gvk.Kind + "List"))
-		if err := c.List(ctx, &page, client.Limit(200), client.Continue(next)); err != nil {
-			return client.IgnoreNotFound(err)
-		}
-		for i := range page.Items {
-			do(&page.Items[i])
-		}
-		if next = page.GetContinue(); next == "" {
-			return nil
-		}
+	var list unstructured.UnstructuredList
+	list.SetGroupVersionKind(gvk.GroupVersion().WithKind(gvk.Kind + "List"))
+	if err := c.List(ctx, &list, &client.ListOptions{Raw: &metav1.ListOptions{ResourceVersion: "0"}}); err != nil {
+		return client.IgnoreNotFound(err)
 	}
+	for i := range list.Items {
+		do(&list.Items[i])
+	}
+	return nil
 }
 
 func field(o *unstructured.Unstructured, path ...string) string {
