@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,12 +15,18 @@ import (
 
 // disk is a real disk whose free space and mounts a test may set.
 type disk struct {
+	mu     sync.Mutex
 	free   int64
 	mounts []storage.Mount
 }
 
-func (d *disk) Free(string) (int64, error)       { return d.free, nil }
-func (d *disk) Mounts() ([]storage.Mount, error) { return d.mounts, nil }
+func (d *disk) Free(string) (int64, error) { d.mu.Lock(); defer d.mu.Unlock(); return d.free, nil }
+func (d *disk) Mounts() ([]storage.Mount, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.mounts, nil
+}
+func (d *disk) change(f func()) { d.mu.Lock(); defer d.mu.Unlock(); f() }
 func rootDisk() *disk {
 	return &disk{free: 1 << 40, mounts: []storage.Mount{{Device: "8:1", Root: "/", Point: "/"}}}
 }

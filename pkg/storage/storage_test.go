@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -171,7 +172,9 @@ func TestVolumeFromClaimToDeletion(t *testing.T) {
 		}
 
 		// The claim is gone but its pod, deleted by force, still has the volume mounted.
-		s.disk.mounts = append(s.disk.mounts, storage.Mount{Device: "8:1", Root: path, Point: "/var/lib/kubelet/pods/x"})
+		s.disk.change(func() {
+			s.disk.mounts = append(s.disk.mounts, storage.Mount{Device: "8:1", Root: path, Point: "/var/lib/kubelet/pods/x"})
+		})
 		s.phase(pv, corev1.VolumeReleased)
 		if s.volume("data") == nil {
 			t.Fatal("a volume in use was deleted")
@@ -182,7 +185,7 @@ func TestVolumeFromClaimToDeletion(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(path, "till.db")); err != nil {
 			t.Fatal(err)
 		}
-		s.disk.mounts = s.disk.mounts[:1]
+		s.disk.change(func() { s.disk.mounts = s.disk.mounts[:1] })
 		time.Sleep(3 * time.Second) // in the bubble: the first retry
 		if s.volume("data") != nil {
 			t.Errorf("the volume stays; events:\n%s", s.events())
@@ -302,7 +305,7 @@ func TestDiskWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, folder, node("n1", "n1"), class())
 		defer func() { s.stop() }()
-		s.disk.free = 1 << 20
+		s.disk.change(func() { s.disk.free = 1 << 20 })
 		s.add(claim("data"))
 		synctest.Wait()
 		c, err := s.client.CoreV1().PersistentVolumeClaims("shop").Get(context.Background(), "data", metav1.GetOptions{})
@@ -325,7 +328,7 @@ func TestDiskWithoutRoom(t *testing.T) {
 		if c.Annotations["volume.kubernetes.io/selected-node"] != "n1" {
 			t.Error("sent back to the scheduler again")
 		}
-		s.disk.free = 1 << 40
+		s.disk.change(func() { s.disk.free = 1 << 40 })
 		time.Sleep(6 * time.Minute)
 		if s.volume("data") == nil {
 			t.Errorf("no volume although there is room; events:\n%s", s.events())
@@ -338,10 +341,11 @@ func TestDiskWithoutRoom(t *testing.T) {
 func TestVolumeIsSavedWhenTheAPIServerIsBack(t *testing.T) {
 	folder := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		away, first := true, true
+		var back atomic.Bool
+		first := true
 		s := &site{t: t, client: fake.NewClientset(node("n1", "n1"), class()), disk: rootDisk(), folder: folder}
 		s.client.PrependReactor("create", "persistentvolumes", func(a ktesting.Action) (bool, runtime.Object, error) {
-			if !away {
+			if back.Load() {
 				return false, nil, nil
 			}
 			if create, ok := a.(ktesting.CreateAction); ok && first {
@@ -359,7 +363,7 @@ func TestVolumeIsSavedWhenTheAPIServerIsBack(t *testing.T) {
 		file := filepath.Join(folder, "pvc-uid-data_shop_data", "till.db")
 		write(t, file)
 		time.Sleep(20 * time.Minute)
-		away = false
+		back.Store(true)
 		time.Sleep(6 * time.Minute)
 		synctest.Wait()
 		if _, err := os.Stat(file); err != nil {

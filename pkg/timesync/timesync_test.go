@@ -49,6 +49,8 @@ func (m *machine) slew(by time.Duration) error {
 	return nil
 }
 func (m *machine) change(f func()) { m.mu.Lock(); defer m.mu.Unlock(); f() }
+func (m *machine) setCount() int   { m.mu.Lock(); defer m.mu.Unlock(); return m.sets }
+func (m *machine) slewCount() int  { m.mu.Lock(); defer m.mu.Unlock(); return m.slews }
 
 // view is one machine as another asks it.
 type view struct{ of, by *machine }
@@ -92,17 +94,17 @@ func TestABoxThatBootsIn1970(t *testing.T) {
 		m := &machine{name: "a", off: -30 * year}
 		w := start(t, m, other)
 		time.Sleep(time.Minute)
-		if m.sets != 0 {
+		if m.setCount() != 0 {
 			t.Fatal("set by nobody's word")
 		}
 		other.change(func() { other.away = false }) // the LAN comes up
 		time.Sleep(10 * sec)
-		if off := time.Until(m.now()); m.sets != 1 || off.Abs() > sec {
-			t.Fatalf("set %d times, off by %v", m.sets, off)
+		if off := time.Until(m.now()); m.setCount() != 1 || off.Abs() > sec {
+			t.Fatalf("set %d times, off by %v", m.setCount(), off)
 		}
 		time.Sleep(hour)
-		if m.sets != 1 || len(w.Problems()) != 0 {
-			t.Errorf("set %d times, problems %v", m.sets, w.Problems())
+		if m.setCount() != 1 || len(w.Problems()) != 0 {
+			t.Errorf("set %d times, problems %v", m.setCount(), w.Problems())
 		}
 	})
 }
@@ -141,8 +143,8 @@ func TestASiteWithoutATimeServer(t *testing.T) {
 			watchers = append(watchers, start(t, m, boxes[(i+1)%3], boxes[(i+2)%3]))
 		}
 		time.Sleep(time.Minute)
-		if p := watchers[0].Problems(); boxes[0].sets != 0 || len(p) != 1 || !strings.Contains(p[0].Error(), "ahead by 1h59m57s") {
-			t.Errorf("a was set %d times before a time server had the time to answer, and its status says %v", boxes[0].sets, p)
+		if p := watchers[0].Problems(); boxes[0].setCount() != 0 || len(p) != 1 || !strings.Contains(p[0].Error(), "ahead by 1h59m57s") {
+			t.Errorf("a was set %d times before a time server had the time to answer, and its status says %v", boxes[0].setCount(), p)
 		}
 		time.Sleep(20 * time.Minute)
 		for i, m := range boxes {
@@ -150,8 +152,8 @@ func TestASiteWithoutATimeServer(t *testing.T) {
 				t.Errorf("%s is %v away from b, and its status says %v", m.name, off, watchers[i].Problems())
 			}
 		}
-		if boxes[0].sets != 1 || boxes[1].sets+boxes[2].sets != 0 {
-			t.Errorf("the clocks were set %d, %d and %d times", boxes[0].sets, boxes[1].sets, boxes[2].sets)
+		if boxes[0].setCount() != 1 || boxes[1].setCount()+boxes[2].setCount() != 0 {
+			t.Errorf("the clocks were set %d, %d and %d times", boxes[0].setCount(), boxes[1].setCount(), boxes[2].setCount())
 		}
 	})
 }
@@ -162,13 +164,13 @@ func TestATimeServiceTakesOver(t *testing.T) {
 		m := &machine{name: "a", off: 5 * sec}
 		start(t, m, &machine{name: "ntp", ntp: true})
 		time.Sleep(sec)
-		if m.slews != 1 || m.sets != 0 {
-			t.Fatalf("slewed %d times, set %d times", m.slews, m.sets)
+		if m.slewCount() != 1 || m.setCount() != 0 {
+			t.Fatalf("slewed %d times, set %d times", m.slewCount(), m.setCount())
 		}
 		m.change(func() { m.kept, m.off = true, 5*sec })
 		time.Sleep(3 * hour)
-		if off := time.Until(m.now()).Round(sec); off != 5*sec || m.slews != 2 || m.sets != 0 { // the second time to run no faster or slower any more
-			t.Errorf("off by %v, slewed %d times, set %d times", off, m.slews, m.sets)
+		if off := time.Until(m.now()).Round(sec); off != 5*sec || m.slewCount() != 2 || m.setCount() != 0 { // the second time to run no faster or slower any more
+			t.Errorf("off by %v, slewed %d times, set %d times", off, m.slewCount(), m.setCount())
 		}
 	})
 }
@@ -213,8 +215,8 @@ func TestSomethingElseSetsTheClock(t *testing.T) {
 			m.change(func() { m.off = 40 * year })
 		}
 		time.Sleep(hour)
-		if p := w.Problems(); m.sets != 3 || len(p) != 1 || !strings.Contains(p[0].Error(), "again") {
-			t.Errorf("set %d times, problems %v", m.sets, p)
+		if p := w.Problems(); m.setCount() != 3 || len(p) != 1 || !strings.Contains(p[0].Error(), "again") {
+			t.Errorf("set %d times, problems %v", m.setCount(), p)
 		}
 	})
 }

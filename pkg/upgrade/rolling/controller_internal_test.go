@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,7 +36,7 @@ type shop struct {
 	full   string // one without room for a program
 	bad    string // a program that does not work
 	deaf   string // one that does not reach the hub
-	online bool
+	online atomic.Bool
 	saves  int
 	stages []string // which box was given a program
 	begun  []string // which box has begun one
@@ -74,7 +75,7 @@ func (s *shop) RoundTrip(r *http.Request) (*http.Response, error) {
 			box.State, box.Why, box.Kept = upgrade.Failed, "it was not healthy", ""
 		} else {
 			box.Running = sum
-			s.online = s.online && sum != s.deaf
+			s.online.Store(s.online.Load() && sum != s.deaf)
 		}
 	}
 	_ = json.NewEncoder(w).Encode(answer)
@@ -87,7 +88,7 @@ func (s *shop) controller(t *testing.T, api *dynamicfake.FakeDynamicClient) *Con
 	return &Controller{
 		Shelf:    Shelf{Dir: t.TempDir()},
 		Versions: api, API: fake.NewClientset(), Client: &http.Client{Transport: s}, Log: slog.New(slog.DiscardHandler),
-		Online: func() bool { return s.online },
+		Online: s.online.Load,
 		Save: func(context.Context) error {
 			s.saves++
 			return nil
@@ -204,13 +205,13 @@ func TestSiteIsNotSavedAtEachTry(t *testing.T) {
 		s.full = "n2"
 		for day := 1; day <= 2; day++ {
 			for try := range 3 {
-				s.online = try == 1+day%2 // after the copy of that day
+				s.online.Store(try == 1+day%2) // after the copy of that day
 				if again := s.controller(t, api).carryOut(t.Context(), wanted("v2", 1, written(t, api))); again != tryAgain || !written(t, api).says(Reconciling, "there is no room") {
 					t.Errorf("it is looked at again in %s: %+v", again, written(t, api))
 				}
 				time.Sleep(tryAgain)
 			}
-			if hub := written(t, api).Saved.Hub; hub != s.online {
+			if hub := written(t, api).Saved.Hub; hub != s.online.Load() {
 				t.Errorf("on day %d it is noted that the hub answers: %v", day, hub)
 			}
 			if s.saves != day || s.begun != nil {
@@ -266,7 +267,8 @@ func TestRestoredFromBeforeAnUpgrade(t *testing.T) {
 func TestVersionLosesTheHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, api := newShop(), versionsAPI()
-		s.online, s.deaf = true, "v2"
+		s.online.Store(true)
+		s.deaf = "v2"
 		ctx, another := context.WithCancel(t.Context())
 		done := make(chan time.Duration)
 		go func() { done <- s.controller(t, api).carryOut(ctx, wanted("v2", 1, VersionStatus{})) }()
@@ -297,7 +299,8 @@ func TestVersionLosesTheHub(t *testing.T) {
 			t.Errorf("the status page says %+v", p)
 		}
 
-		s.online, s.deaf = true, "v3"
+		s.online.Store(true)
+		s.deaf = "v3"
 		ctx, another = context.WithCancel(t.Context())
 		go func() { done <- s.controller(t, api).carryOut(ctx, wanted("v3", 3, written(t, api))) }()
 		time.Sleep(2 * hubWithin)
@@ -310,7 +313,7 @@ func TestVersionLosesTheHub(t *testing.T) {
 			done <- s.controller(t, api).look(t.Context(), object(t, wanted("v3", 3, written(t, api))), nil)
 		}()
 		time.Sleep(time.Minute)
-		s.online = true // the line was cut
+		s.online.Store(true) // the line was cut
 		if again := <-done; again != joinedEvery || !written(t, api).says(Ready, "v3: 3") {
 			t.Errorf("when the hub answers again: %+v", written(t, api))
 		}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,24 +33,25 @@ func TestFetch(t *testing.T) {
 	if err := frame.Write(&download, strings.NewReader("stub"), bytes.NewReader(bytes.Repeat([]byte("packed"), 10_000)), int64(len(full)), sha256.Sum256(full)); err != nil {
 		t.Fatal(err)
 	}
-	cut, sent := 20_000, 0 // bytes of an answer before the line is cut
+	var sent atomic.Int64
+	cut := 20_000 // bytes of an answer before the line is cut
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.ServeContent(&cutWriter{ResponseWriter: w, left: cut, sent: &sent}, r, "", time.Time{}, bytes.NewReader(download.Bytes()))
 	}))
 	defer server.Close()
 	from := Source{Client: server.Client(), URL: server.URL, Name: "the hub"}
 	sum, runs := sumOf(download.Bytes()), sumOf(full)
-	if got, err := from.unpacksTo(t.Context(), sum); err != nil || got != runs || int64(sent) != upgrade.TailBytes {
-		t.Errorf("by its last %d bytes it unpacks to %s, %v", sent, got, err)
+	if got, err := from.unpacksTo(t.Context(), sum); err != nil || got != runs || sent.Load() != upgrade.TailBytes {
+		t.Errorf("by its last %d bytes it unpacks to %s, %v", sent.Load(), got, err)
 	}
 	dir := filepath.Join(t.TempDir(), "upgrade")
 	shelf := Shelf{Dir: filepath.Join(dir, "programs"), Room: func() error { // as the node looks for it
 		_, err := os.Stat(dir)
 		return err
 	}}
-	sent = 0
-	if err := shelf.fetch(t.Context(), from, sum, runs); err != nil || sent != download.Len() {
-		t.Errorf("fetched with %d bytes of %d: %v", sent, download.Len(), err)
+	sent.Store(0)
+	if err := shelf.fetch(t.Context(), from, sum, runs); err != nil || sent.Load() != int64(download.Len()) {
+		t.Errorf("fetched with %d bytes of %d: %v", sent.Load(), download.Len(), err)
 	}
 	file, err := shelf.Open(runs)
 	if err != nil {
@@ -125,13 +127,13 @@ func TestSilentSource(t *testing.T) {
 type cutWriter struct {
 	http.ResponseWriter
 	left int
-	sent *int
+	sent *atomic.Int64
 }
 
 func (c *cutWriter) Write(p []byte) (int, error) {
+	c.sent.Add(int64(min(len(p), c.left))) // before the client can have the bytes and look at the count
 	n, err := c.ResponseWriter.Write(p[:min(len(p), c.left)])
 	c.left -= n
-	*c.sent += n
 	if err == nil && n < len(p) {
 		err = io.ErrShortWrite
 	}
