@@ -44,7 +44,8 @@ type Desired struct {
 	// Volumes are the records that name this node as owner or place a copy on it; others are harmless. A record that is
 	// missing here neither ends a mounted volume nor removes a copy.
 	Volumes []record.Record `json:"volumes,omitempty"`
-	// Remove names the volumes whose copy is to be deleted. It is ignored while a record in Volumes places the copy here.
+	// Remove names the volumes whose copy is to be deleted. It is ignored while a record in Volumes places the copy
+	// here.
 	Remove []string `json:"remove,omitempty"`
 	// RefillBytesPerSecond limits all resyncs of this node together. Zero means engine.DefaultRefillRate.
 	RefillBytesPerSecond int64 `json:"refillBytesPerSecond,omitempty"`

@@ -1,9 +1,10 @@
 // Package device serves a volume as the one file of a FUSE file system. Package loop puts a block device on that file.
 //
 // The process that serves the file must never use it, nor the loop device, nor hold a mount of what is on it. When a
-// process dies, the kernel closes its files and releases its mounts before it notices that /dev/fuse is closed; a request
-// made on the way would wait for the dead process for ever. So another process mounts the file system and passes the
-// connection here. This package is kept out of atoll itself because go-fuse opens descriptors when it is initialised.
+// process dies, the kernel closes its files and releases its mounts before it notices that /dev/fuse is closed; a
+// request made on the way would wait for the dead process for ever. So another process mounts the file system and
+// passes the connection here. This package is kept out of atoll itself because go-fuse opens descriptors when it is
+// initialised.
 package device
 
 import (
@@ -16,8 +17,8 @@ import (
 	"github.com/atollhq/atoll/internal/volume/device/loop"
 )
 
-// Volume is the content of a device. Its methods are called concurrently, with offsets and lengths that are multiples of
-// 4 KiB, and must not keep the buffers.
+// Volume is the content of a device. Its methods are called concurrently, with offsets and lengths that are multiples
+// of 4 KiB, and must not keep the buffers.
 type Volume interface {
 	ReadAt(p []byte, offset int64) (int, error)
 	WriteAt(p []byte, offset int64) (int, error)
@@ -41,7 +42,8 @@ func Serve(connection int, volume Volume, log *slog.Logger) error {
 		DisableSplice:           true,
 		DisableXAttrs:           true,
 		Logger:                  slog.NewLogLogger(log.Handler(), slog.LevelWarn),
-		// The default answers EIO and goes on, with whatever locks and half-made changes the panic has left in the volume.
+		// The default answers EIO and goes on, with whatever locks and half-made changes the panic has left in the
+		// volume.
 		PanicHandler: func(reason any) fuse.Status { panic(reason) },
 	})
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package ext4 formats, checks, mounts and grows the file system of a replicated volume.
 //
-// Everything that writes to the device runs in a child process. A volume with too few copies blocks writes for as long as
-// that lasts, and a thread of atoll that waited in such a system call would keep atoll from exiting.
+// Everything that writes to the device runs in a child process. A volume with too few copies blocks writes for as long
+// as that lasts, and a thread of atoll that waited in such a system call would keep atoll from exiting.
 package ext4
 
 import (
@@ -24,10 +24,10 @@ const (
 	// supported kernel cannot mount, such as orphan_file: a volume moves between nodes with different kernels.
 	features = "none,has_journal,ext_attr,resize_inode,dir_index,filetype,extent,64bit,flex_bg,sparse_super,large_file," +
 		"huge_file,dir_nlink,extra_isize,metadata_csum"
-	// mountOptions keep data=ordered: journal_async_commit would save one of a commit's two flushes, but the kernel allows
-	// it only in modes that write data twice or show stale blocks after a crash. noatime and lazytime save journal commits
-	// for timestamps. Inode tables need no zeroing, since Format has discarded the device. There is no discard option,
-	// which would punch holes in three copies whenever SQLite deletes its journal; see Trim.
+	// mountOptions keep data=ordered: journal_async_commit would save one of a commit's two flushes, but the kernel
+	// allows it only in modes that write data twice or show stale blocks after a crash. noatime and lazytime save
+	// journal commits for timestamps. Inode tables need no zeroing, since Format has discarded the device. There is no
+	// discard option, which would punch holes in three copies whenever SQLite deletes its journal; see Trim.
 	mountOptions = "noatime,lazytime,noinit_itable,errors=remount-ro"
 )
 
@@ -39,8 +39,8 @@ type Tools struct {
 	Dir string // holds all of them: bin/aux of the runtime bundle
 }
 
-// FormatIfUnused makes a file system, unless the device has one that was ever mounted. The caller must know from its own
-// records that no earlier call has succeeded: on the device, an interrupted format looks like a lost superblock.
+// FormatIfUnused makes a file system, unless the device has one that was ever mounted. The caller must know from its
+// own records that no earlier call has succeeded: on the device, an interrupted format looks like a lost superblock.
 func (t Tools) FormatIfUnused(ctx context.Context, device string) error {
 	block, err := readSuperblock(device)
 	if err != nil || block.everMounted {

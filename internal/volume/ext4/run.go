@@ -16,8 +16,8 @@ import (
 // maxOutputBytes is how much of a tool's output goes into an error, and from there into an event.
 const maxOutputBytes = 600
 
-// run returns when the tool or ctx has ended. The tool is never killed and survives atoll: a check that takes longer than
-// the kubelet waits must still finish, and an interrupted resize2fs leaves damage. The device is busy meanwhile.
+// run returns when the tool or ctx has ended. The tool is never killed and survives atoll: a check that takes longer
+// than the kubelet waits must still finish, and an interrupted resize2fs leaves damage. The device is busy meanwhile.
 func (t Tools) run(ctx context.Context, tool string, args ...string) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("start %s: %w", tool, err)

@@ -62,7 +62,8 @@ func Main(binary string, log *slog.Logger) error {
 	}()
 	for ; ctx.Err() == nil; sleep(ctx, control.ReportInterval) {
 		scheduler.tuneThreads()
-		// Without its socket, as after atoll was uninstalled, nothing could stop this process or change a record for it.
+		// Without its socket, as after atoll was uninstalled, nothing could stop this process or change a record for
+		// it.
 		if _, err := os.Lstat(control.SocketName); errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil {
 			log.Error("stopping because the control socket has been removed")
 			cancel()

@@ -45,9 +45,9 @@ func prctl(option, value uintptr) error {
 
 // isolateMounts drops what the process does not need from its mount namespace, which the supervisor has made for it.
 //
-// The last process to leave a namespace unmounts its file systems. In the node's namespace that could be the replicator,
-// when a container that holds the node is killed, and it would wait for itself to serve the last writes. The copied
-// mounts must go because they would keep other people's disks and the pods' file systems in use.
+// The last process to leave a namespace unmounts its file systems. In the node's namespace that could be the
+// replicator, when a container that holds the node is killed, and it would wait for itself to serve the last writes.
+// The copied mounts must go because they would keep other people's disks and the pods' file systems in use.
 func isolateMounts() error {
 	own, err := os.Readlink("/proc/self/ns/mnt")
 	if err != nil {

@@ -1,5 +1,6 @@
 // Package replicator is the process that holds a node's copies of replicated volumes, runs the engines of the volumes
-// that the node owns, and serves their block devices. Package supervisor starts it and talks to it through package control.
+// that the node owns, and serves their block devices. Package supervisor starts it and talks to it through package
+// control.
 //
 // It stores nothing but the copies. What it should do comes from atoll, and it goes on doing that while atoll is down;
 // only changes of a record wait for atoll's return.

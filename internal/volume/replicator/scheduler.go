@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// minProcessors is more than a node has cores, because a goroutine that waits in the kernel keeps its processor until
-	// the runtime's monitor thread takes it away. FUSE readers and flushes all wait there.
+	// minProcessors is more than a node has cores, because a goroutine that waits in the kernel keeps its processor
+	// until the runtime's monitor thread takes it away. FUSE readers and flushes all wait there.
 	minProcessors = 12
 	// monitorSlack slows the monitor, which has little to do while processors are spare. It would otherwise wake every
 	// 20 µs during I/O, and cause half of the process's context switches and a third of its CPU time.
 	monitorSlack = 5 * time.Millisecond
-	// workerSlack is for the other threads, which sleep for 3 µs before they take work from each other. They would inherit
-	// coarse timers from the monitor, or from an idle atoll.
+	// workerSlack is for the other threads, which sleep for 3 µs before they take work from each other. They would
+	// inherit coarse timers from the monitor, or from an idle atoll.
 	workerSlack = time.Microsecond
 )
 
@@ -27,7 +27,8 @@ func newScheduler() *scheduler {
 	return &scheduler{}
 }
 
-// tuneThreads sets the timer slack of all threads if there are new ones. Only speed depends on it, so errors are ignored.
+// tuneThreads sets the timer slack of all threads if there are new ones. Only speed depends on it, so errors are
+// ignored.
 func (s *scheduler) tuneThreads() {
 	dir, err := os.Open("/proc/self/task")
 	if err != nil {

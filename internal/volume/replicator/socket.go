@@ -158,7 +158,8 @@ func (r *replicator) attach(conn *control.Conn, request control.Request) error {
 	}
 	e.attachment = request.Attachment
 	r.notify()
-	// Only the kernel can end a FUSE server, so nothing waits for this goroutine: it ends with the process at the latest.
+	// Only the kernel can end a FUSE server, so nothing waits for this goroutine: it ends with the process at the
+	// latest.
 	go r.volumes[request.Volume].serveDevice(connection, e)
 	return nil
 }

@@ -78,8 +78,8 @@ func (v *volume) run(ctx context.Context) {
 	}
 }
 
-// stopEngineIfUnwanted leaves an attached engine alone, since atoll's records may be incomplete or behind. Such an engine
-// stops by itself when the datastore or a copy shows that it is fenced.
+// stopEngineIfUnwanted leaves an attached engine alone, since atoll's records may be incomplete or behind. Such an
+// engine stops by itself when the datastore or a copy shows that it is fenced.
 func (v *volume) stopEngineIfUnwanted() {
 	v.mu.Lock()
 	e := v.engine

@@ -33,8 +33,8 @@ type MountRequest struct {
 	Repair bool
 }
 
-// Mount waits until this node serves the volume, and then attaches, formats or checks, mounts and grows it. It replaces a
-// broken mount on the directory and leaves a sound one. After an error the volume is detached, once a tool that is
+// Mount waits until this node serves the volume, and then attaches, formats or checks, mounts and grows it. It replaces
+// a broken mount on the directory and leaves a sound one. After an error the volume is detached, once a tool that is
 // still running has ended.
 // Errors: ext4.ErrDamaged, control.ErrInUse.
 func (s *Supervisor) Mount(ctx context.Context, request MountRequest) error {

@@ -17,8 +17,8 @@ import (
 	"github.com/atollhq/atoll/internal/volume/ext4"
 )
 
-// An attachment is named "atoll-volume.<random>.<volume>". That is also the name of its loop device's backing file, so the
-// kernel knows which volume is mounted where, and atoll keeps no record that could be wrong after a crash.
+// An attachment is named "atoll-volume.<random>.<volume>". That is also the name of its loop device's backing file, so
+// the kernel knows which volume is mounted where, and atoll keeps no record that could be wrong after a crash.
 const (
 	attachmentPrefix      = "atoll-volume."
 	attachmentRandomBytes = 12
@@ -30,8 +30,8 @@ const trimInterval = 24 * time.Hour
 type Mount struct {
 	Volume string
 	Dir    string // without symbolic links
-	// Broken means that writes fail for good: the replicator has died, the engine has stopped, or ext4 has found damage.
-	// The pods must be restarted on a new mount. The first two causes show only while State.Known is set.
+	// Broken means that writes fail for good: the replicator has died, the engine has stopped, or ext4 has found
+	// damage. The pods must be restarted on a new mount. The first two causes show only while State.Known is set.
 	Broken bool
 
 	attachment string

@@ -92,8 +92,8 @@ func (s *Supervisor) start(ctx context.Context) (*control.Conn, control.Hello, e
 	}
 	defer logFile.Close()
 	cmd := exec.Command(s.cfg.Binary)
-	// The environment is empty because atoll's own contains tokens. The session keeps a terminal's signals away. Package
-	// replicator says why it needs a mount namespace of its own, whose mounts Go makes private.
+	// The environment is empty because atoll's own contains tokens. The session keeps a terminal's signals away.
+	// Package replicator says why it needs a mount namespace of its own, whose mounts Go makes private.
 	cmd.Dir, cmd.Env, cmd.Stderr = s.cfg.Dir, []string{}, logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Unshareflags: syscall.CLONE_NEWNS}
 	if err := cmd.Start(); err != nil {

@@ -18,8 +18,8 @@ const (
 )
 
 // stopIfShuttingDown unmounts the volumes and ends the replicator if the machine is going down. systemd would unmount
-// them after it has stopped the network, and would wait minutes for writes that cannot reach a second copy. A volume that
-// is not unmounted in time recovers from its journal, as after a power cut.
+// them after it has stopped the network, and would wait minutes for writes that cannot reach a second copy. A volume
+// that is not unmounted in time recovers from its journal, as after a power cut.
 func (s *Supervisor) stopIfShuttingDown(ctx context.Context) {
 	// Run's context has ended, and each step has a deadline of its own.
 	ctx = context.WithoutCancel(ctx)

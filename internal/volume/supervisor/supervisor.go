@@ -1,9 +1,9 @@
 // Package supervisor runs a node's replicator as a process that outlives atoll, and is atoll's only way to it.
 //
 // The replicator runs while the node has a copy, or owns a volume. After atoll restarts, the supervisor finds it by its
-// control socket. A replicator of another release is replaced as soon as it has no attached volume. One that has died is
-// started again; the file systems that it served stay broken until they are mounted anew, and Mounts reports them. One
-// that does not respond is reported and never killed, since that would break every mounted volume.
+// control socket. A replicator of another release is replaced as soon as it has no attached volume. One that has died
+// is started again; the file systems that it served stay broken until they are mounted anew, and Mounts reports them.
+// One that does not respond is reported and never killed, since that would break every mounted volume.
 //
 // Files in Config.Dir:
 //

@@ -11,8 +11,8 @@ import (
 	"github.com/atollhq/atoll/internal/volume/record"
 )
 
-// View is a volume's content at one instant, as a power cut could have left it. Its methods are safe for concurrent use.
-// Offsets and lengths are multiples of 4096. Errors: store.ErrViewLost, store.ErrChecksum, store.ErrRange.
+// View is a volume's content at one instant, as a power cut could have left it. Its methods are safe for concurrent
+// use. Offsets and lengths are multiples of 4096. Errors: store.ErrViewLost, store.ErrChecksum, store.ErrRange.
 type View struct {
 	*stream
 	size int64
@@ -43,8 +43,8 @@ func (v *View) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// Checksums fills out with store.Checksum of each block from firstBlock on, without reading the blocks. A block of zeros
-// has the checksum 0.
+// Checksums fills out with store.Checksum of each block from firstBlock on, without reading the blocks. A block of
+// zeros has the checksum 0.
 func (v *View) Checksums(firstBlock int64, out []uint64) error {
 	for piece := range slices.Chunk(out, control.MaxDataBytes/8) {
 		data := make([]byte, 8*len(piece))

@@ -1,8 +1,8 @@
 // Package loop makes a block device from the FUSE file that package device serves in another process.
 //
-// Nothing needs cleaning up, whichever process dies. The FUSE file system is in no mount table, and only the loop device
-// refers to it. The loop device clears itself when its last user, an open Device or a mounted file system, is gone. That
-// ends the FUSE connection, which is how the server learns of it.
+// Nothing needs cleaning up, whichever process dies. The FUSE file system is in no mount table, and only the loop
+// device refers to it. The loop device clears itself when its last user, an open Device or a mounted file system, is
+// gone. That ends the FUSE connection, which is how the server learns of it.
 package loop
 
 import (
