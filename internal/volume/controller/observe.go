@@ -9,23 +9,18 @@ import (
 	"io/fs"
 	"maps"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/volume/catalog"
-	"github.com/atollhq/atoll/internal/volume/control"
 	"github.com/atollhq/atoll/internal/volume/ext4"
 	"github.com/atollhq/atoll/internal/volume/placement"
 	"github.com/atollhq/atoll/internal/volume/report"
 	"github.com/atollhq/atoll/internal/volume/supervisor"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const (
@@ -60,30 +55,10 @@ func (c *Controller) local() (report.Node, error) {
 		if v, ok := out.Volumes[m.Volume]; ok && !m.Broken && v.FileSystemBytes == 0 {
 			usage, _ := ext4.Stat(m.Dir) // zero if it has just been unmounted
 			v.FileSystemBytes = usage.UsedBytes
-			if hasErrors(m.Dir) {
-				v.Failure = control.NewError(remedy.Wrap(errors.New("the kernel has found damage in its file system and refuses writes"),
-					"stop its pods until it is unmounted: the file system is checked before the next mount"))
-			}
 			out.Volumes[m.Volume] = v
 		}
 	}
 	return out, err
-}
-
-// hasErrors reports whether the ext4 on dir has met an error since its last check. With errors=remount-ro it is then
-// read-only, which newer kernels no longer show in the mount's flags.
-func hasErrors(dir string) bool {
-	var stat unix.Stat_t
-	if unix.Stat(dir, &stat) != nil {
-		return false
-	}
-	device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev)))
-	// After an unmount, dir is on the node's own file system.
-	if err != nil || !strings.HasPrefix(filepath.Base(device), "loop") {
-		return false
-	}
-	count, err := os.ReadFile(filepath.Join("/sys/fs/ext4", filepath.Base(device), "errors_count"))
-	return err == nil && strings.TrimSpace(string(count)) != "0"
 }
 
 // awaitLocal bridges the moment in which the replicator starts or stops, and this node has no report.

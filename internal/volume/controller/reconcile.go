@@ -151,7 +151,7 @@ func (l *siteLoop) acknowledge(ctx context.Context, t catalog.Tombstone, site re
 	return nil
 }
 
-// restartBroken deletes the pods whose volume fails all I/O, so that their controllers start them on a fresh mount.
+// restartBroken deletes the pods whose mount is broken, so that their controllers start them on a fresh mount.
 // Restarting the containers would not do: the kubelet mounts a volume, and its subPaths, once for a pod.
 func (l *siteLoop) restartBroken(ctx context.Context, mounts []supervisor.Mount) (err error) {
 	mounts = slices.DeleteFunc(slices.Clone(mounts), func(m supervisor.Mount) bool { return !m.Broken })
@@ -174,7 +174,8 @@ func (l *siteLoop) restartBroken(ctx context.Context, mounts []supervisor.Mount)
 			volume := catalog.VolumeID(mounts[i].Volume)
 			l.log.Warn("pod deleted, because its volume fails", "namespace", pod.Namespace, "pod", pod.Name, "volume", volume)
 			l.events.Eventf(pod, corev1.EventTypeWarning, "VolumeFailed",
-				"volume %s fails all I/O on this node, because another node has taken it over or the replicator has ended; the pod is deleted, and its replacement mounts the volume afresh", volume)
+				"volume %s fails on this node: another node has taken it over, the replicator has ended, or its file system has errors; "+
+					"the pod is deleted, and its replacement mounts the volume afresh", volume)
 		} else if !apierrors.IsNotFound(failed) && !apierrors.IsConflict(failed) {
 			err = errors.Join(err, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, failed))
 		}
