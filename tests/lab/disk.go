@@ -262,3 +262,16 @@ func (n *Node) waitDiskFree(ctx context.Context, r nodeRecord) error {
 		return nil
 	})
 }
+
+// HostPath returns a path by which programs of the host reach a file of the node, for as long as the node has power.
+// No element of the path may be a symbolic link, which the host would resolve in its own root.
+func (n *Node) HostPath(path string) (string, error) {
+	r, err := n.record()
+	if err != nil {
+		return "", err
+	}
+	if !r.Init.alive() {
+		return "", fmt.Errorf("find %s on %s: %w", path, n.Name(), ErrOff)
+	}
+	return filepath.Join(fmt.Sprintf("/proc/%d/root", r.Init.PID), path), nil
+}

@@ -288,6 +288,14 @@ func (l *Lab) start(ctx context.Context, nodes []*Node) error {
 
 // Kill cuts the power of several nodes at the same instant.
 func (l *Lab) Kill(ctx context.Context, nodes ...*Node) error {
+	// Shutting a disk down takes time, in which the other nodes must not go on syncing theirs.
+	var held errgroup.Group
+	for _, n := range nodes {
+		held.Go(n.hold)
+	}
+	if err := held.Wait(); err != nil {
+		return fmt.Errorf("cut power: %w", err)
+	}
 	for _, n := range nodes {
 		if err := n.cutPower(); err != nil {
 			return err

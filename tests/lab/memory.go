@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/atollhq/atoll/tests/lab/internal/cgroup"
 )
@@ -53,3 +54,46 @@ func (m *MemoryLimit) Join(pid int) error { return m.tree.Join("", pid) }
 
 // Remove kills what is inside, and takes the group away.
 func (m *MemoryLimit) Remove(ctx context.Context) error { return m.tree.Empty(ctx, "") }
+
+// SqueezeMemory limits a node, with its pods and its page cache, to the anonymous memory that it has now plus so many
+// bytes. release lifts the limit and reports whether the node ran into it. A power cut lifts it too.
+func (n *Node) SqueezeMemory(spareBytes int64) (release func() (hit bool, err error), err error) {
+	r, err := n.site.lab.record()
+	if err != nil {
+		return nil, err
+	}
+	type version struct{ dir, limit, unlimited, anonymous, events, hits string }
+	versions := []version{{r.Tree.V2, "memory.max", "max", "anon ", "memory.events", "max "}}
+	for _, dir := range r.Tree.V1 {
+		versions = append(versions, version{dir, "memory.limit_in_bytes", "-1", "total_rss ", "memory.failcnt", ""})
+	}
+	for _, v := range versions {
+		file := func(name string) string { return filepath.Join(v.dir, n.group(), name) }
+		used, err := readCounter(file("memory.stat"), v.anonymous)
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		if err == nil {
+			err = os.WriteFile(file(v.limit), []byte(strconv.FormatInt(used+spareBytes, 10)), 0)
+		}
+		return func() (bool, error) {
+			hits, err := readCounter(file(v.events), v.hits)
+			return hits > 0, errors.Join(err, os.WriteFile(file(v.limit), []byte(v.unlimited), 0))
+		}, err
+	}
+	return nil, fmt.Errorf("%s is off, or its control group has no memory controller", n.Name())
+}
+
+// readCounter returns the number that follows prefix on a line of a file.
+func readCounter(file, prefix string) (int64, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(text)) {
+		if number, found := strings.CutPrefix(line, prefix); found {
+			return strconv.ParseInt(strings.TrimSpace(number), 10, 64)
+		}
+	}
+	return 0, fmt.Errorf("%s has no line %q", file, prefix)
+}

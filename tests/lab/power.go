@@ -246,9 +246,6 @@ func (n *Node) cutPower() error {
 		return nil
 	}
 	if r.Config.DiskMB > 0 {
-		if err := n.hold(); err != nil {
-			return fmt.Errorf("cut power of %s: %w", n.Name(), err)
-		}
 		if err := loseUnsynced(r.Init); err != nil {
 			return fmt.Errorf("cut power of %s: %w", n.Name(), err)
 		}
@@ -262,11 +259,11 @@ func (n *Node) cutPower() error {
 
 // hold stops everything on the node, so that nobody can tell of a sync that the shutdown of the disk interrupts.
 func (n *Node) hold() error {
-	lab, err := n.site.lab.record()
-	if err != nil {
+	r, err := n.record()
+	if err != nil || !r.Init.alive() || r.Config.DiskMB == 0 {
 		return err
 	}
-	pids, err := lab.Tree.Processes(n.group())
+	pids, err := n.Processes()
 	if err != nil {
 		return err
 	}
