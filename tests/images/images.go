@@ -145,6 +145,10 @@ func Pack(w io.Writer, image Image, program string) error {
 	if err != nil {
 		return err
 	}
+	return pack(w, image, "/bin/"+filepath.Base(program), layer)
+}
+
+func pack(w io.Writer, image Image, entrypoint string, layer []byte) error {
 	var blobs [][]byte
 	add := func(mediaType string, blob []byte) descriptor {
 		blobs = append(blobs, blob)
@@ -155,7 +159,7 @@ func Pack(w io.Writer, image Image, program string) error {
 	config := imageConfig{platform: platform{Architecture: runtime.GOARCH, OS: "linux"}, Created: epoch.Format(time.RFC3339)}
 	config.Config.User, config.Config.Labels = image.User, image.Labels
 	config.Config.Env = []string{"PATH=/bin"}
-	config.Config.Entrypoint = []string{"/bin/" + filepath.Base(program)}
+	config.Config.Entrypoint = []string{entrypoint}
 	config.Config.WorkingDir = "/"
 	config.RootFS.Type, config.RootFS.DiffIDs = "layers", []string{layerDesc.Digest}
 	configBlob, err := json.Marshal(config)
