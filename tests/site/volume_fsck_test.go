@@ -1,0 +1,72 @@
+package site_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/tests/database"
+	"github.com/atollhq/atoll/tests/lab"
+)
+
+// copyFile returns the host's path to the image of a volume on a node that has power.
+func copyFile(t *testing.T, n *lab.Node, v api.Volume) string {
+	t.Helper()
+	pattern, err := n.HostPath("/var/lib/atoll/volumes/copies/" + v.ID + ".*/data")
+	must(t, err)
+	paths, err := filepath.Glob(pattern)
+	if len(paths) != 1 {
+		t.Fatalf("%s has the copies %q of %s (%v)", n.Name(), paths, v.Claim, err)
+	}
+	return paths[0]
+}
+
+func onHost(t *testing.T, argv ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(within(t, time.Minute, argv[0]), argv[0], argv[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v:\n%s", argv, err, out)
+	}
+}
+
+// fsckAfterCut checks duplicates of a node's copies as a power cut has left them. After the journal's replay, a full
+// check must find nothing to repair. atoll must not have started since the cut.
+func fsckAfterCut(t *testing.T, n *lab.Node, volumes []api.Volume) {
+	t.Helper()
+	image := filepath.Join(t.TempDir(), "image")
+	for _, v := range volumes {
+		onHost(t, "cp", "--sparse=auto", copyFile(t, n, v), image)
+		onHost(t, "/sbin/e2fsck", "-p", "-E", "journal_only", image)
+		onHost(t, "/sbin/e2fsck", "-fn", image)
+		must(t, os.Remove(image))
+	}
+}
+
+// finish runs the databases' own checks and stops them. The copies on the nodes must then be equal, byte for byte, and
+// hold a clean file system.
+func (d *databases) finish(t *testing.T, nodes ...*lab.Node) {
+	t.Helper()
+	d.verify(t)
+	d.askEach(t, (*database.Client).CheckIntegrity)
+	on(t, nodes[0], "atoll", "kubectl", "scale", "statefulset", d.app.Name, "--replicas", "0")
+	volumes := d.awaitVolumes(t, nodes[0], "healthy and unmounted", func(v api.Volume) bool {
+		return !v.Mounted && v.State == api.Healthy && len(v.Copies) == len(nodes)
+	})
+	for _, v := range volumes {
+		first := copyFile(t, nodes[0], v)
+		for _, n := range nodes[1:] {
+			eventually(t, 20*time.Second, "equal copies of "+v.Claim, func(ctx context.Context) error {
+				if out, err := exec.CommandContext(ctx, "cmp", first, copyFile(t, n, v)).CombinedOutput(); err != nil {
+					return fmt.Errorf("%s and %s: %w: %s", nodes[0].Name(), n.Name(), err, out)
+				}
+				return nil
+			})
+		}
+		onHost(t, "/sbin/e2fsck", "-fn", first)
+	}
+	t.Logf("%s has all %d acknowledged commits; its %d copies are equal and clean", d.app.Name, d.acknowledged(), len(nodes))
+}
