@@ -99,6 +99,7 @@ type Controller struct {
 
 	active    atomic.Bool // the site has needed the driver since this process began
 	marked    atomic.Bool // the records of a restored datastore are marked as such
+	ungrown   sync.Map    // IDs of volumes whose file system could not grow while it was mounted
 	admitting sync.Mutex  // from checking the room for a volume until it is recorded
 
 	mu        sync.Mutex

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -70,6 +71,7 @@ func (c *Controller) stage(ctx context.Context, id, path string, options []strin
 		return err
 	}
 	c.setFailure(e.Record.ID, nil)
+	c.ungrown.Delete(id)
 	c.log.Info("volume mounted", "volume", id)
 	if err := openRoot(path); err != nil {
 		c.log.Warn("a new volume is writable by root only", "volume", id, "err", err)
@@ -245,21 +247,24 @@ func (c *Controller) Publish(ctx context.Context, id string, p api.Publication) 
 }
 
 func (c *Controller) bind(ctx context.Context, id string, p api.Publication) error {
-	// The kubelet does not stage a volume again for a pod that replaces another on the same node.
-	if err := c.stage(ctx, id, p.StagingPath, p.Options); err != nil {
+	staged, _, err := c.mountAt(ctx, id, p.StagingPath)
+	mounts, listErr := c.replicator.Mounts()
+	if err := errors.Join(err, listErr); err != nil {
 		return err
 	}
-	if p.Exclusive {
-		staged, err := c.soundMount(ctx, id, p.StagingPath)
-		mounts, listErr := c.replicator.Mounts()
-		if err := errors.Join(err, listErr); err != nil {
+	shared := slices.ContainsFunc(mounts, func(m supervisor.Mount) bool { return m.Volume == staged.Volume && m.Dir != staged.Dir && !m.Broken })
+	if shared && p.Exclusive {
+		return api.Errorf(api.ErrInUse, "volume %s is for one pod at a time, and another has it mounted", id)
+	}
+	// The kubelet does not stage a volume again for a pod that quickly replaces another on the same node. That is needed
+	// if the mount is broken, or if the file system waits to grow.
+	if _, ungrown := c.ungrown.Load(id); ungrown && !shared {
+		if err := c.unmount(ctx, id, p.StagingPath); err != nil {
 			return err
 		}
-		for _, m := range mounts {
-			if m.Volume == staged.Volume && m.Dir != staged.Dir && !m.Broken {
-				return api.Errorf(api.ErrInUse, "volume %s is for one pod at a time, and is mounted at %s", id, m.Dir)
-			}
-		}
+	}
+	if err := c.stage(ctx, id, p.StagingPath, p.Options); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(p.Target, 0o750); err != nil {
 		return err
@@ -328,6 +333,7 @@ func (c *Controller) Expand(ctx context.Context, id, path string) (int64, error)
 	}
 	size, err := c.replicator.Expand(ctx, m.Volume, e.Record.Size)
 	if errors.Is(err, ext4.ErrNotOnline) { // with this code the kubelet lets the pod run, and tries again at the next mount
+		c.ungrown.Store(id, true)
 		err = api.Errorf(api.ErrInUse, "%s", api.Sentence(err))
 	}
 	return size, err

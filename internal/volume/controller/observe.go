@@ -54,7 +54,7 @@ func (c *Controller) local() (report.Node, error) {
 	for _, m := range mounts {
 		if v, ok := out.Volumes[m.Volume]; ok && !m.Broken && v.FileSystemBytes == 0 {
 			usage, _ := ext4.Stat(m.Dir) // zero if it has just been unmounted
-			v.FileSystemBytes = usage.UsedBytes
+			v.FileSystemBytes, v.NearlyFull = usage.UsedBytes, usage.AvailableBytes < usage.TotalBytes/10
 			out.Volumes[m.Volume] = v
 		}
 	}

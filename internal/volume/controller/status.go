@@ -68,8 +68,10 @@ func (c *Controller) Notes() (out []error) {
 		return nil
 	}
 	view, state := c.catalog.Cached(), c.replicator.State()
-	for _, v := range c.describe(view, view.Entries...) {
-		if v.Mounted && v.UsedBytes > v.SizeBytes*85/100 { // ext4 keeps some of the rest for itself
+	site := c.observe(view)
+	for _, e := range view.Entries {
+		if site.Nodes[e.Record.Owner].Volumes[e.Record.ID].NearlyFull {
+			v := c.describe(view, e)[0]
 			out = append(out, remedy.Wrap(fmt.Errorf("volume %s is nearly full: %s of %s are used", report.NameOf(v), api.Size(v.UsedBytes), api.Size(v.SizeBytes)),
 				"raise spec.resources.requests.storage of its claim"))
 		}

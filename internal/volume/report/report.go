@@ -24,6 +24,8 @@ type Volume struct {
 	control.Volume
 	// FileSystemBytes is what the file system uses, while it is mounted.
 	FileSystemBytes int64 `json:"fileSystemBytes,omitempty"`
+	// NearlyFull is set while less than a tenth of the file system is free.
+	NearlyFull bool `json:"nearlyFull,omitempty"`
 	// Failure is why the volume cannot be filled, or why its file system cannot be mounted.
 	Failure *control.Error `json:"failure,omitempty"`
 }
