@@ -213,7 +213,11 @@ func testCluster(ctx context.Context, programs suite.Programs, all, tests []suit
 	if err := c.check(ctx); err != nil {
 		return err
 	}
-	if o.kubeconfig == "" && !o.storage { // no storage test pulls an image
+	if o.storage { // no storage test pulls an image
+		if err := c.startDriver(ctx); err != nil {
+			return err
+		}
+	} else if o.kubeconfig == "" {
 		stop, err := c.offerPulls(ctx, home, o, archive)
 		if err != nil {
 			return err
