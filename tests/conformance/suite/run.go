@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -133,7 +134,9 @@ func readReport(path string, b Batch) (map[Test]Result, error) {
 	}
 	for _, suite := range r {
 		for _, s := range suite.SpecReports {
-			name := Test(strings.TrimSpace(strings.Join(append(s.ContainerHierarchyTexts, s.LeafNodeText), " ")))
+			// Ginkgo leaves a container without a text out of a test's name.
+			texts := slices.DeleteFunc(append(s.ContainerHierarchyTexts, s.LeafNodeText), func(text string) bool { return text == "" })
+			name := Test(strings.TrimSpace(strings.Join(texts, " ")))
 			if _, ours := results[name]; !ours || s.LeafNodeType != "It" {
 				continue
 			}

@@ -3,6 +3,7 @@ package suite
 import (
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // Storage reports whether the test belongs to the external storage suite.
@@ -31,8 +32,18 @@ func (t Test) exclusion() string {
 		return "stops the kubelet's systemd unit over SSH, and an atoll node has no such unit"
 	case strings.Contains(string(t), "with any volume data source"):
 		return "needs the images of upstream's example volume populator, which the lab does not build"
+	case (strings.Contains(string(t), "edited while pod is using it") || strings.Contains(string(t), "created for ephemeral pvcs")) &&
+		!mayGrowOnline():
+		return "the kernel grows a mounted ext4 only with CAP_SYS_RESOURCE, which this machine does not grant"
 	}
 	return ""
+}
+
+// mayGrowOnline reports whether the lab's nodes, which descend from this process, can have CAP_SYS_RESOURCE.
+func mayGrowOnline() bool {
+	const capSysResource = 24
+	granted, _, _ := syscall.Syscall(syscall.SYS_PRCTL, syscall.PR_CAPBSET_READ, capSysResource, 0)
+	return granted == 1
 }
 
 // SkipExcluded records the tests that cannot run as skipped, with the reason, and returns the others.

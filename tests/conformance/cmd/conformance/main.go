@@ -214,7 +214,7 @@ func testCluster(ctx context.Context, programs suite.Programs, all, tests []suit
 		return err
 	}
 	if o.storage { // no storage test pulls an image
-		if err := c.startDriver(ctx); err != nil {
+		if err := errors.Join(c.startDriver(ctx), c.installShell(ctx, home, o)); err != nil {
 			return err
 		}
 	} else if o.kubeconfig == "" {

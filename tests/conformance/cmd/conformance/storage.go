@@ -32,3 +32,17 @@ func (c *cluster) startDriver(ctx context.Context) error {
 	}
 	return nil
 }
+
+// installShell gives the lab's nodes sh and find, with which some tests inspect a node's mounts from a pod.
+func (c *cluster) installShell(ctx context.Context, home string, o options) error {
+	if o.kubeconfig != "" {
+		return nil
+	}
+	for _, name := range c.names {
+		const install = "mkdir -p /usr/local/bin && ln -sf /lab/bin/sh /lab/bin/find /usr/local/bin/"
+		if err := lab(ctx, home, o, "exec", o.site+"/"+name, "--", "sh", "-c", install); err != nil {
+			return err
+		}
+	}
+	return nil
+}
