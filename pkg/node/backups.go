@@ -45,7 +45,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 			return backup.SnapshotFile(ctx, maker, recipients)
 		},
 		Freeze: func(ctx context.Context, volume string) (sitebackup.View, error) {
-			return n.volumes.Replicator().Freeze(ctx, volume)
+			return n.volumes.Freeze(ctx, volume)
 		},
 		Volumes: n.volumes, Claims: backup.Claims{Lister: n.asAgent, Creator: n.asController}, KV: backup.KV{Client: site.client},
 		Servers: otherServers{site, site.box.Transfers()},
