@@ -55,7 +55,7 @@ func RestoreClaim(ctx context.Context, c client.Client, claim Claim, id, node st
 		live.Annotations[annotationNode] = node
 		err = c.Update(ctx, live, client.FieldOwner(fieldManager))
 	}
-	if err != nil {
+	if err != nil && !apierrors.IsConflict(err) { // after a conflict with a controller, the next step reads again
 		return state, fmt.Errorf("restore claim %s/%s: %w", claim.Namespace, claim.Name, err)
 	}
 	return state, nil

@@ -128,7 +128,7 @@ func Put(ctx context.Context, c client.Client, s Scope, objects []*unstructured.
 	for _, original := range objects {
 		o := original.DeepCopy()
 		var err error
-		if s.Has(o.GetNamespace()) && !is(o, "PersistentVolumeClaim") || isGenerated(o) {
+		if s.Has(o.GetNamespace()) && !is(o, "PersistentVolumeClaim") || is(o, "Namespace") || isGenerated(o) {
 			err = c.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.ForceOwnership, client.FieldOwner(fieldManager))
 		} else {
 			if o.GetNamespace() == "" && s.Guest != nil {

@@ -29,7 +29,7 @@ type Scope struct {
 
 // Has reports whether a namespace is in the scope.
 func (s Scope) Has(namespace string) bool {
-	if guest.System(namespace) {
+	if namespace == "" || guest.System(namespace) {
 		return false
 	}
 	if s.Guest != nil {
