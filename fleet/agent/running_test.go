@@ -66,10 +66,10 @@ func TestGoesBackFromWhatEndsLater(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	// One that stays well until its time is over is the good one, and what happens then is no reason to go back.
-	third := s.hub.Push(t, s.name, nil, s.runs("3", 2*time.Second))
+	third := s.hub.Push(t, s.name, nil, s.runs("3", 5*time.Second))
 	s.pods("till:3", 1)
 	s.applied(third)
-	<-time.After(4 * time.Second)
+	<-time.After(7 * time.Second)
 	s.pods("till:3", 0)
 	s.await("pos", wire.StateDegraded)
 	<-time.After(time.Second)
