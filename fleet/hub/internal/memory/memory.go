@@ -23,8 +23,12 @@ const (
 	perSiteBytes       = 16 << 10 // every replica holds every site
 	perConnectionBytes = 16 << 10
 
-	// The heap may grow by this much between collections, whatever the budget says.
-	minGrowthPercent, maxGrowthPercent = 20, 100
+	// Between collections the heap may grow by these shares, whatever the budget says: little during a brief peak, and
+	// more if the hub keeps using that much.
+	peakGrowthPercent, lastingGrowthPercent = 10, 30
+	maxGrowthPercent                        = 100
+	// lastingRise is by which fraction usage.lasting may rise at each adjustment: it doubles in half a minute.
+	lastingRise = 200
 
 	adjustEvery = 200 * time.Millisecond // about as long as a large hub's collection
 )
@@ -35,13 +39,22 @@ type Fleet struct{ Sites, Connections int }
 // usage is the runtime's memory, in bytes.
 type usage struct {
 	live     int64 // in the heap at the last collection
+	lasting  int64 // follows live down at once, and up slowly
 	overhead int64 // stacks, the runtime's tables and fragmentation, which all count against the limit
 }
 
 // limitFor returns the soft memory limit.
 func limitFor(f Fleet, u usage) int64 {
 	budget := baseBytes + int64(f.Sites)*perSiteBytes + int64(f.Connections)*perConnectionBytes
-	return max(budget, u.overhead+u.live+u.live*minGrowthPercent/100)
+	return max(budget, u.overhead+u.live*(100+peakGrowthPercent)/100, u.overhead+u.lasting*(100+lastingGrowthPercent)/100)
+}
+
+// after returns u with lasting carried on from the usage before.
+func (u usage) after(before usage) usage {
+	if u.lasting = u.live; before.lasting > 0 {
+		u.lasting = min(u.live, before.lasting+before.lasting/lastingRise)
+	}
+	return u
 }
 
 // Govern adjusts the process's collector until ctx ends. An operator's GOMEMLIMIT takes the place of the budget.
@@ -52,12 +65,14 @@ func Govern(ctx context.Context, fleet func() Fleet) {
 	}
 	tick := time.NewTicker(adjustEvery)
 	defer tick.Stop()
+	var used usage
 	for {
 		if read("/gc/gogc:percent") != maxGrowthPercent { // package lean sets its own after the first collection
 			debug.SetGCPercent(maxGrowthPercent)
 		}
 		if ownLimit {
-			debug.SetMemoryLimit(min(ceiling, limitFor(fleet(), readUsage())))
+			used = readUsage().after(used)
+			debug.SetMemoryLimit(min(ceiling, limitFor(fleet(), used)))
 		}
 		select {
 		case <-ctx.Done():

@@ -13,9 +13,10 @@ func TestLimitFollowsTheFleetAndGivesWayToWhatIsInUse(t *testing.T) {
 		usage   usage
 		wantMiB int64
 	}{
-		"no sites":             {Fleet{}, usage{live: 50 * mib, overhead: 40 * mib}, baseBytes / mib},
-		"a replica of three":   {Fleet{3072, 1024}, usage{}, (baseBytes + 3072*perSiteBytes + 1024*perConnectionBytes) / mib},
-		"more than the budget": {Fleet{10, 10}, usage{live: 1000 * mib, overhead: 100 * mib}, 1300},
+		"no sites":           {Fleet{}, usage{live: 50 * mib, overhead: 40 * mib}, baseBytes / mib},
+		"a replica of three": {Fleet{3072, 1024}, usage{}, (baseBytes + 3072*perSiteBytes + 1024*perConnectionBytes) / mib},
+		"a brief peak":       {Fleet{10, 10}, usage{live: 1000 * mib, overhead: 100 * mib}.after(usage{lasting: 100 * mib}), 1200},
+		"lasting use":        {Fleet{10, 10}, usage{live: 1000 * mib, overhead: 100 * mib}.after(usage{lasting: 999 * mib}), 1400},
 	} {
 		if got := limitFor(c.fleet, c.usage) / mib; got != c.wantMiB {
 			t.Errorf("%s: %d MiB, want %d", name, got, c.wantMiB)
