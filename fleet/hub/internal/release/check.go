@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -134,6 +135,7 @@ func (p *Publisher) capabilityChanged(rendered []render.Site) bool {
 func (p *Publisher) running(ctx context.Context) (func(site, app string) render.Running, error) {
 	newest := p.Newest()
 	bySite := map[string]*sites.Seat{}
+	var last *sites.Seat
 	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
 		if !history.Eligible(s) {
 			return // a push does not reach the site
@@ -142,7 +144,11 @@ func (p *Publisher) running(ctx context.Context) (func(site, app string) render.
 		differing := slices.Clone(slices.DeleteFunc(s.States, func(st sites.AppState) bool {
 			return st.State == wire.StateHealthy && slices.Contains(s.Apps, sites.ToldApp{App: st.App, Bundle: st.Bundle})
 		}))
-		bySite[s.Site] = &sites.Seat{Release: s.Release, Apart: s.Apart, Apps: s.Apps, States: differing}
+		if last == nil || last.Release != s.Release || !maps.Equal(last.Apart, s.Apart) || !slices.Equal(last.Apps, s.Apps) ||
+			!slices.Equal(last.States, differing) {
+			last = &sites.Seat{Release: s.Release, Apart: s.Apart, Apps: s.Apps, States: differing}
+		}
+		bySite[s.Site] = last
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read what sites run: %w", err)

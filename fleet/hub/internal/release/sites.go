@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 
 	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,7 +27,7 @@ func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 	unchanged := map[*repo.Site]bool{} // nearly all, and those need no transaction
 	for _, s := range stored {
 		if d := fleet.Site(s.Name); d != nil {
-			unchanged[d] = !declare(s.DeepCopy(), d)
+			unchanged[d] = !declare(new(*s), d)
 		}
 	}
 	// Concurrent changes share a transaction.
@@ -53,9 +54,10 @@ func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 	return g.Wait()
 }
 
-// declare copies a site's declaration into its object and reports whether that changed anything.
+// declare copies a site's declaration into its object and reports whether that changed anything. It replaces
+// maps and never writes into them, so a shallow copy of a shared site will do.
 func declare(s *api.Site, d *repo.Site) bool {
-	before := s.DeepCopy()
+	before := *s
 	s.Labels = maps.Clone(d.Labels)
 	s.Spec.Variables = nil
 	if len(d.Variables) > 0 {
@@ -69,7 +71,7 @@ func declare(s *api.Site, d *repo.Site) bool {
 	if d.Network.MayBeAwayFor > 0 {
 		s.Spec.Network.MayBeAwayFor = &metav1.Duration{Duration: d.Network.MayBeAwayFor}
 	}
-	same := objects.SameJSON(before.Spec, s.Spec)
+	same := reflect.DeepEqual(&before.Spec, &s.Spec) || objects.SameJSON(before.Spec, s.Spec)
 	if !same {
 		s.Generation++
 	}
