@@ -133,6 +133,9 @@ func newBucket(t *testing.T, l *lab.Lab, weed string) bucket {
 	t.Cleanup(func() { _ = server.Wait() })
 	eventually(t, 60*time.Second, "the bucket", func(ctx context.Context) error {
 		_, err := b.curl(ctx, "", "--request", "PUT")
+		if err != nil && strings.Contains(err.Error(), "BucketAlready") { // a request that failed during the start has made it
+			return nil
+		}
 		return err
 	})
 	if _, err := b.curl(t.Context(), "", "--user", bucketID+":wrong"); err == nil {
