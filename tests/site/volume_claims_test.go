@@ -23,7 +23,7 @@ func TestReplicatedClaims(t *testing.T) {
 			"no replicated volumes", "\n2\n", "replicators: 0")
 	})
 	step("a pod that is not root writes, with fsGroup, subPath and a read-only mount", func(t *testing.T) {
-		apply(t, o.at, o.statefulSet("db", "replicated", "securityContext: {runAsUser: 999, fsGroup: 2000}"))
+		o.apply(t, o.statefulSet("db", "replicated", "securityContext: {runAsUser: 999, fsGroup: 2000}"))
 		o.write(t, minute, "db", "first")
 		o.awaitShell(t, minute, "db", "echo x > /sub/x; $b ls -A /readonly; $b stat -c %u:%g /data/first /data/sub/x; echo y > /readonly/y",
 			"first\nsub\n999:2000\n999:2000\nsh: can't create /readonly/y: Read-only file system")
@@ -48,14 +48,14 @@ func TestReplicatedClaims(t *testing.T) {
 		o.awaitShell(t, minute, "db", "$b dd if=/dev/zero of=/data/big bs=1M count=100 && $b rm /data/big && echo fits", "fits")
 	})
 	step("what cannot be had is refused with an event", func(t *testing.T) {
-		apply(t, o.at, o.class("odd", `parameters: {replicas: "2"}`), o.class("kept", "reclaimPolicy: Retain"),
+		o.apply(t, o.class("odd", `parameters: {replicas: "2"}`), o.class("kept", "reclaimPolicy: Retain"),
 			strings.Replace(o.claim("shared", "replicated", "1Gi", ""), "ReadWriteOnce", "ReadWriteMany", 1),
 			o.claim("odd", "odd", "1Gi", ""), o.claim("huge", "kept", "1Ti", ""))
 		o.await(t, minute, "atoll kubectl get events", "cannot be ReadWriteMany", "unsupported parameter replicas", "and 1Ti are needed")
 		o.kubectl(t, "delete", "pvc", "shared", "odd", "huge")
 	})
 	step("a clone has the data, and outlives its claim with Retain", func(t *testing.T) {
-		apply(t, o.at, o.claim("clone", "kept", "300Mi", "dataSource: {kind: PersistentVolumeClaim, name: data-db-0}"), o.deployment("web", "clone", ""))
+		o.apply(t, o.claim("clone", "kept", "300Mi", "dataSource: {kind: PersistentVolumeClaim, name: data-db-0}"), o.deployment("web", "clone", ""))
 		o.read(t, minute, "web", "first")
 	})
 	step("a retained volume is deleted by hand only", func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestReplicatedClaims(t *testing.T) {
 		o.awaitCopy(t, o.at, id, false)
 	})
 	step("a local-path claim is migrated, across a restart of atoll", func(t *testing.T) {
-		apply(t, o.at, o.statefulSet("old", "local-path", ""))
+		o.apply(t, o.statefulSet("old", "local-path", ""))
 		const look = "cd /data; $b stat -c '%n %u:%g %a %h %F' sale same link sub; $b readlink link; $b cat sale"
 		const want = "sale 7:8 4640 2 regular file\nsame 7:8 4640 2 regular file\nlink 0:0 777 1 symbolic link\nsub 0:0 777 2 directory\n/etc/passwd\n4711\n"
 		o.awaitShell(t, minute, "old",

@@ -216,3 +216,12 @@ func (*operator) awaitCopy(t *testing.T, n *lab.Node, id string, want bool) {
 		return nil
 	})
 }
+
+// apply skips validation, which spares the server building the OpenAPI documents on a busy machine.
+func (o *operator) apply(t *testing.T, objects ...string) {
+	t.Helper()
+	eventually(t, 30*time.Second, "objects being taken", func(ctx context.Context) error {
+		_, err := o.at.ExecInput(ctx, []byte(strings.Join(objects, "---\n")), "atoll", "kubectl", "apply", "--server-side", "--validate=false", "-f", "-")
+		return err
+	})
+}

@@ -19,7 +19,7 @@ func TestVolumesFollowTheSite(t *testing.T) {
 
 	step("one server has one copy, and two more get theirs", func(t *testing.T) {
 		o.startAlone(t)
-		apply(t, o.at, o.statefulSet("db", "replicated", ""), o.claim("web", "replicated", "32Mi", ""), o.deployment("web", "web", ""),
+		o.apply(t, o.statefulSet("db", "replicated", ""), o.claim("web", "replicated", "32Mi", ""), o.deployment("web", "web", ""),
 			o.class("now", ""), o.claim("spare", "now", "16Mi", ""))
 		o.write(t, minute, "db", "alone")
 		o.write(t, minute, "web", "alone")
@@ -111,11 +111,11 @@ func TestVolumesOfALastSurvivor(t *testing.T) {
 	const writes = "echo %s | timeout 8 dd conv=fsync of=$(dirname /var/lib/kubelet/pods/*/volumes/*csi/*/mount/%s)/%[1]s; echo exit $?"
 
 	step("with one node lost, a till's own copy is the one that counts", func(t *testing.T) {
-		apply(t, o.at, o.class("till", `parameters: {minimumCopies: "1"}`),
+		o.apply(t, o.class("till", `parameters: {minimumCopies: "1"}`),
 			o.claim("db", "replicated", "32Mi", ""), o.claim("till", "till", "32Mi", ""), o.claim("other", "till", "32Mi", ""))
 		o.await(t, minute, "atoll kubectl get nodes -o name -l "+api.ServerLabel, "n1", "n2", "n3")
 		for app, node := range map[string]string{"db": "n1", "till": "n1", "other": "n2"} {
-			apply(t, o.at, o.deployment(app, app, prefer(node)))
+			o.apply(t, o.deployment(app, app, prefer(node)))
 		}
 		for _, app := range []string{"db", "till", "other"} {
 			o.write(t, minute, app, app)
