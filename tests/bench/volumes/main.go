@@ -1,0 +1,101 @@
+// Command volumes measures the StorageClass replicated beside local-path on three lab nodes, and writes the tables into
+// docs/project/benchmarks-volumes.md, which describes the method. scripts/bench-volumes runs it.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"time"
+
+	"github.com/atollhq/atoll/tests/bench/gauge"
+)
+
+type options struct {
+	atoll, doc        string
+	rounds, failovers int
+	duration          time.Duration
+	busy              bool
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.atoll, "atoll", "bin/atoll", "the atoll binary to measure")
+	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks-volumes.md", "the page that the tables are written into; empty for none")
+	flag.IntVar(&o.rounds, "rounds", 3, "runs of each workload on each class, alternating")
+	flag.IntVar(&o.failovers, "failovers", 3, "power cuts of the writer to time")
+	flag.DurationVar(&o.duration, "duration", 4*time.Second, "length of a run of pgbench, in whole seconds")
+	flag.BoolVar(&o.busy, "busy", false, "do not wait for a quiet machine")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	err := run(ctx, o)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "Error:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, o options) (err error) {
+	if o.rounds < 1 || o.failovers < 0 || o.duration < time.Second {
+		return errors.New("-rounds must be at least 1, -failovers at least 0, and -duration at least 1s")
+	}
+	if !o.busy {
+		if err := gauge.AwaitQuiet(ctx); err != nil {
+			return err
+		}
+	}
+	s, err := newSite(ctx, o.atoll)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.close(context.WithoutCancel(ctx), err != nil)) }()
+	r, err := measure(ctx, s, o)
+	if err != nil {
+		return err
+	}
+	text := r.tables(o)
+	fmt.Println(text)
+	if o.doc == "" {
+		return nil
+	}
+	return gauge.ReplaceTable(o.doc, tablesBegin, tablesEnd, text)
+}
+
+// results are the figures of a run.
+type results struct {
+	speeds    []speed
+	memory    []memory
+	failovers []float64 // seconds
+}
+
+func measure(ctx context.Context, s *site, o options) (r results, err error) {
+	noteMemory := func(when string, volumes int) func() error {
+		return func() error {
+			m, err := s.measureMemory(ctx, when, volumes)
+			r.memory = append(r.memory, m)
+			return err
+		}
+	}
+	for _, step := range []func() error{
+		func() error { return s.lab.Up(ctx) },
+		func() error { return s.deploy(ctx, s.local) },
+		noteMemory("No replicated volume", 0),
+		func() error { return s.deploy(ctx, s.replicated) },
+		noteMemory("2 volumes, after initdb", 2),
+		func() (err error) { r.speeds, err = s.measureSpeeds(ctx, o); return err },
+		noteMemory("2 volumes, after the workloads", 2),
+		func() error { return s.addVolumes(ctx, 8) },
+		noteMemory("10 volumes, all written to", 10),
+		func() error { return s.removeVolumes(ctx) },
+		func() (err error) { r.failovers, err = s.measureFailovers(ctx, o.failovers); return err },
+	} {
+		if err := step(); err != nil {
+			return r, err
+		}
+	}
+	return r, nil
+}

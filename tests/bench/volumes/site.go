@@ -1,0 +1,133 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/tests/database"
+	"github.com/atollhq/atoll/tests/lab"
+)
+
+// site is three servers with disks of their own. Both apps start on the first.
+type site struct {
+	lab               *lab.Lab
+	nodes             []*lab.Node
+	local, replicated database.App
+	began             time.Time
+}
+
+func newSite(ctx context.Context, atoll string) (*site, error) {
+	image, err := database.BuildImage(ctx, "out/images")
+	if err != nil {
+		return nil, err
+	}
+	l, err := lab.Create(ctx, lab.Options{
+		Dir: "out/bench/volumes-lab", ID: lab.AnyID, Nodes: 3, Servers: 3, DiskMB: 12000, Images: []string{image},
+		Binary: atoll, Command: "out/bin/lab", RestartAfter: time.Second, Bound: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+	app := func(name, class string, port uint16) database.App {
+		return database.App{Name: name, Class: class, Port: port, PostgresSize: "1Gi", SQLiteSize: "1Gi"}
+	}
+	return &site{
+		lab: l, nodes: l.Site(1).Nodes(), began: time.Now(),
+		local: app("local", "local-path", 30430), replicated: app("replicated", api.ClassName, 30432),
+	}, nil
+}
+
+func (s *site) close(ctx context.Context, keepLogs bool) (err error) {
+	if keepLogs {
+		const dir = "out/lab-logs/bench-volumes"
+		s.progress("the nodes' logs are in %s", dir)
+		err = s.lab.CopyLogs(dir)
+	}
+	return errors.Join(err, s.lab.Down(ctx))
+}
+
+func (s *site) progress(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "[%4.0f s] %s\n", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// await calls check until it returns nil.
+func await(ctx context.Context, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, 6*time.Minute)
+	defer cancel()
+	for {
+		err := check(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return errors.Join(ctx.Err(), err)
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}
+
+func (s *site) apply(ctx context.Context, manifest string) error {
+	return await(ctx, func(ctx context.Context) error {
+		_, err := s.nodes[0].ExecInput(ctx, []byte(manifest), "atoll", "kubectl", "apply", "-f", "-")
+		return err
+	})
+}
+
+// shell runs a script in a container of an app, and stops at its first failing command.
+func (s *site) shell(ctx context.Context, app database.App, container, script string) (string, error) {
+	return s.nodes[0].Exec(ctx, "atoll", "kubectl", "exec", app.Pod(), "-c", container, "--", "sh", "-ec", script)
+}
+
+// client reaches an app from the host, through any node.
+func (s *site) client(app database.App, engine database.Engine) *database.Client {
+	var addresses []netip.Addr
+	for _, n := range s.nodes {
+		addresses = append(addresses, n.Address())
+	}
+	return database.NewClient(app, engine, new(net.Dialer).DialContext, addresses)
+}
+
+func (s *site) deploy(ctx context.Context, app database.App) error {
+	// The pod must start on the first node, and must be free to move later.
+	if _, err := s.nodes[0].Exec(ctx, "atoll", "kubectl", "cordon", "n2", "n3"); err != nil {
+		return err
+	}
+	if err := s.apply(ctx, app.Manifest()); err != nil {
+		return err
+	}
+	if err := await(ctx, s.client(app, database.Postgres).CreateTables); err != nil {
+		return err
+	}
+	_, err := s.nodes[0].Exec(ctx, "atoll", "kubectl", "uncordon", "n2", "n3")
+	s.progress("%s runs", app.Pod())
+	return err
+}
+
+// awaitVolumes waits until the site has so many volumes, all mounted and with three current copies.
+func (s *site) awaitVolumes(ctx context.Context, count int) (volumes []api.Volume, err error) {
+	err = await(ctx, func(ctx context.Context) error {
+		out, err := s.nodes[0].Exec(ctx, "atoll", "volume", "list", "-o", "json")
+		if err != nil {
+			return err
+		}
+		volumes = nil
+		if err := json.Unmarshal([]byte(out), &volumes); err != nil {
+			return err
+		}
+		unready := func(v api.Volume) bool { return v.State != api.Healthy || !v.Mounted || len(v.Copies) != 3 }
+		if len(volumes) != count || slices.ContainsFunc(volumes, unready) {
+			return fmt.Errorf("the volumes are %s", out)
+		}
+		return nil
+	})
+	return volumes, err
+}

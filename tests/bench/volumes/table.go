@@ -1,0 +1,88 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/atollhq/atoll/tests/bench/gauge"
+)
+
+const (
+	tablesBegin = "<!-- tables: scripts/bench-volumes -->"
+	tablesEnd   = "<!-- end of tables -->"
+
+	failoverMarkSeconds        = 40
+	nodeMarkMiB, volumeMarkMiB = 30, 5
+)
+
+func (r results) tables(o options) string {
+	now := gauge.Now()
+	lines := []string{
+		fmt.Sprintf("Commit %s on %s. Medians of %d runs, with the range in brackets.", now.Commit, gauge.Machine(), o.rounds),
+		"", "| Speed | `local-path` | `replicated` | Share | Mark |", "|---|---|---|---|---|",
+	}
+	row := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	for _, s := range r.speeds {
+		rate := func(one sample) float64 { return one.perSecond }
+		local, replicated := sorted(s.local, rate), sorted(s.replicated, rate)
+		share, mark := median(replicated)/median(local), ""
+		if s.mark > 0 {
+			mark = fmt.Sprintf("%.0f %%: %s", 100*s.mark, verdict(share >= s.mark))
+		}
+		row("| %s, %s/s | %s | %s | %.0f %% | %s |", s.name, s.unit, spread(local), spread(replicated), 100*share, mark)
+	}
+	if len(r.failovers) > 0 {
+		seconds := slices.Sorted(slices.Values(r.failovers))
+		row("| Node dead to the next commit, s (%d cuts) | Not before the node returns | %s | | %d s: %s |",
+			len(seconds), spread(seconds), failoverMarkSeconds, verdict(slices.Max(seconds) <= failoverMarkSeconds))
+	}
+
+	row("\n| Written to a node's disk | `local-path` | `replicated`, the pod's node | `replicated`, another node |\n|---|---|---|---|")
+	for _, s := range r.speeds {
+		unit, scale := "KiB per commit", float64(1<<10)
+		if s.unit == "MiB" {
+			unit, scale = "bytes per byte", 1<<20
+		}
+		written := func(samples []sample, node int) float64 {
+			return median(sorted(samples, func(one sample) float64 { return one.bytesPerUnit[node] / scale }))
+		}
+		if !s.reads {
+			row("| %s, %s | %.2f | %.2f | %.2f |", s.name, unit, written(s.local, 0), written(s.replicated, 0), written(s.replicated, 1))
+		}
+	}
+
+	row("\n| Memory, MiB | Replicator on the pods' node (peak) | On another node (peak) | Mark | atoll, anonymous |\n|---|---|---|---|---|")
+	for _, m := range r.memory {
+		mark := 0
+		if m.volumes > 0 {
+			mark = nodeMarkMiB + m.volumes*volumeMarkMiB
+		}
+		row("| %s | %.1f (%.1f) | %.1f (%.1f) | %d: %s | %.0f |", m.when, m.now[0], m.peak[0], m.now[1], m.peak[1],
+			mark, verdict(max(m.peak[0], m.peak[1]) <= float64(mark)), m.atoll)
+	}
+	return strings.Join(lines, "\n")
+}
+
+func verdict(met bool) string {
+	if met {
+		return "met"
+	}
+	return "**missed**"
+}
+
+func sorted(samples []sample, value func(sample) float64) (values []float64) {
+	for _, one := range samples {
+		values = append(values, value(one))
+	}
+	slices.Sort(values)
+	return values
+}
+
+func median(sorted []float64) float64 {
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+func spread(sorted []float64) string {
+	return fmt.Sprintf("%.0f (%.0f to %.0f)", median(sorted), sorted[0], sorted[len(sorted)-1])
+}
