@@ -10,6 +10,7 @@ import (
 )
 
 // ErrDamaged means that a database has answered, and the answer is wrong. Other errors may pass.
+// scripts/test looks for its text, and then does not retry the test.
 var ErrDamaged = errors.New("data is lost or damaged")
 
 // inventory lists the runs of consecutive intact sales, and then the total, in one statement and so from one snapshot.

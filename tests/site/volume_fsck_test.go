@@ -26,10 +26,14 @@ func copyFile(t *testing.T, n *lab.Node, v api.Volume) string {
 	return paths[0]
 }
 
-func onHost(t *testing.T, argv ...string) {
+// e2fsck fails the test unless the host's e2fsck finds an image clean.
+func e2fsck(t *testing.T, args ...string) {
 	t.Helper()
-	if out, err := exec.CommandContext(within(t, time.Minute, argv[0]), argv[0], argv[1:]...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v:\n%s", argv, err, out)
+	ctx := within(t, time.Minute, "e2fsck")
+	out, err := exec.CommandContext(ctx, "/sbin/e2fsck", args...).CombinedOutput()
+	must(t, context.Cause(ctx))
+	if err != nil {
+		t.Fatalf("%v: e2fsck %v: %v:\n%s", database.ErrDamaged, args, err, out)
 	}
 }
 
@@ -39,9 +43,11 @@ func fsckAfterCut(t *testing.T, n *lab.Node, volumes []api.Volume) {
 	t.Helper()
 	image := filepath.Join(t.TempDir(), "image")
 	for _, v := range volumes {
-		onHost(t, "cp", "--sparse=auto", copyFile(t, n, v), image)
-		onHost(t, "/sbin/e2fsck", "-p", "-E", "journal_only", image)
-		onHost(t, "/sbin/e2fsck", "-fn", image)
+		if out, err := exec.CommandContext(t.Context(), "cp", "--sparse=auto", copyFile(t, n, v), image).CombinedOutput(); err != nil {
+			t.Fatalf("duplicate the copy of %s: %v: %s", v.Claim, err, out)
+		}
+		e2fsck(t, "-p", "-E", "journal_only", image)
+		e2fsck(t, "-fn", image)
 		must(t, os.Remove(image))
 	}
 }
@@ -61,12 +67,12 @@ func (d *databases) finish(t *testing.T, nodes ...*lab.Node) {
 		for _, n := range nodes[1:] {
 			eventually(t, 20*time.Second, "equal copies of "+v.Claim, func(ctx context.Context) error {
 				if out, err := exec.CommandContext(ctx, "cmp", first, copyFile(t, n, v)).CombinedOutput(); err != nil {
-					return fmt.Errorf("%s and %s: %w: %s", nodes[0].Name(), n.Name(), err, out)
+					return fmt.Errorf("%w: %s and %s: %w: %s", database.ErrDamaged, nodes[0].Name(), n.Name(), err, out)
 				}
 				return nil
 			})
 		}
-		onHost(t, "/sbin/e2fsck", "-fn", first)
+		e2fsck(t, "-fn", first)
 	}
 	t.Logf("%s has all %d acknowledged commits; its %d copies are equal and clean", d.app.Name, d.acknowledged(), len(nodes))
 }
