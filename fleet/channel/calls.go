@@ -76,6 +76,7 @@ func parseLine(message []byte) (l line, rest []byte, err error) {
 type calls struct {
 	conn *wsConn
 	peer *peer
+	host string // of the requests that this side serves, as a stream would name it
 
 	mu      sync.Mutex
 	ended   bool

@@ -63,12 +63,14 @@ func (c *calls) handle(ctx context.Context, request line) (reply line) {
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			c.conn.server.log.Error("a request's handler has panicked", "path", request.path, "panic", p, "stack", string(debug.Stack()))
+			if err, _ := p.(error); !errors.Is(err, http.ErrAbortHandler) {
+				c.conn.server.log.Error("a request's handler has panicked", "path", request.path, "panic", p, "stack", string(debug.Stack()))
+			}
 			reply = line{status: http.StatusInternalServerError}
 		}
 	}()
 	r := http.Request{
-		Method: http.MethodPost, URL: &url.URL{Path: request.path}, RequestURI: request.path, Header: http.Header{},
+		Method: http.MethodPost, Host: c.host, URL: &url.URL{Path: request.path}, RequestURI: request.path, Header: http.Header{},
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Body: io.NopCloser(bytes.NewReader(request.body)), ContentLength: int64(len(request.body)),
 	}

@@ -76,6 +76,18 @@ func TestSmallRequestsAreCallsIfTheHubKnowsThem(t *testing.T) {
 	}
 }
 
+func TestAPokeThatTheSiteDropsIsAnError(t *testing.T) {
+	for _, hub := range []func(*channel.ListenerConfig){nil, withoutCalls} {
+		h, mux := startHub(t, hub), http.NewServeMux()
+		mux.HandleFunc("POST store-1"+wire.PathPoke, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+		h.site(t, "store-1", "n1", 1, func(c *channel.ClientConfig) { c.Handler = mux })
+		h.expect(t, "+store-1/n1")
+		if err := h.Poke(t.Context(), "store-1", 1); err == nil {
+			t.Error("the hub would not poke again")
+		}
+	}
+}
+
 func TestRepliesThatDoNotFitALine(t *testing.T) {
 	h := startHub(t, nil)
 	s := h.site(t, "store-1", "n1", 1, nil)

@@ -246,7 +246,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 		return false, err
 	}
 	c.coding.Store(ws.Subprotocol() == callsProtocol) // the replies to calls have no header that could announce it
-	conn := server.newConn(ws, c.cfg.Handler, streamsOfHub)
+	conn := server.newConn(ws, c.cfg.Hello().Site, c.cfg.Handler, streamsOfHub)
 	mux, err := yamux.Client(conn, muxConfig(c.cfg.Log))
 	if err != nil {
 		_ = conn.Close()
@@ -391,7 +391,9 @@ func (c *Client) send(r *http.Request) (*http.Response, error) {
 }
 
 // BaseURL begins the addresses of requests over the channel.
-const BaseURL = "http://hub"
+const BaseURL = "http://" + hubHost
+
+const hubHost = "hub"
 
 // signer returns the private key of an identity.
 func (i Identity) signer() (crypto.Signer, error) {

@@ -40,12 +40,12 @@ type wsConn struct {
 	timer   *time.Timer   // sends held if no later write does; nil when it is not running
 }
 
-// newConn returns a connection whose requests go to handler, at most limit at once.
-func (s *Server) newConn(ws *websocket.Conn, handler http.Handler, limit int) *wsConn {
+// newConn returns a connection whose requests for host go to handler, at most limit at once.
+func (s *Server) newConn(ws *websocket.Conn, host string, handler http.Handler, limit int) *wsConn {
 	c := &wsConn{ws: ws, server: s}
 	c.peer = newPeer(c, handler, limit)
 	if ws.Subprotocol() == callsProtocol {
-		c.calls = &calls{conn: c, peer: c.peer}
+		c.calls = &calls{conn: c, peer: c.peer, host: host}
 	}
 	ws.SetReadLimit(-1) // messages are streamed, and yamux bounds what it holds
 	c.heard.Store(time.Now().UnixNano())

@@ -219,7 +219,7 @@ func helloOf(r *http.Request) (h wire.Hello, raw []byte, err error) {
 
 // start registers a session that begin has counted, and starts receiving.
 func (l *Listener) start(s *session, ws *websocket.Conn) {
-	s.conn = l.server.newConn(ws, l.cfg.Handler(s.site, s.hello), streamsOfSite)
+	s.conn = l.server.newConn(ws, hubHost, l.cfg.Handler(s.site, s.hello), streamsOfSite)
 	s.mux = lazyMux{conn: s.conn, config: l.muxConfig, buffers: &l.frames, started: func(mux *yamux.Session) {
 		l.running.Go(func() { l.serve(s, mux) })
 	}}

@@ -2,6 +2,7 @@ package channel
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -85,7 +86,10 @@ func (l *Listener) Check(site string, within time.Duration) {
 func (l *Listener) Poke(ctx context.Context, site string, generation int64) error {
 	body := `{"generation":` + strconv.FormatInt(generation, 10) + `}`
 	if s := l.session(site); s != nil && s.conn.calls != nil {
-		_, err := s.conn.calls.call(ctx, wire.PathPoke, []byte(body))
+		reply, err := s.conn.calls.call(ctx, wire.PathPoke, []byte(body))
+		if err == nil && (reply.status == http.StatusTooManyRequests || reply.status >= http.StatusInternalServerError) {
+			return fmt.Errorf("site %s has not taken the poke: status %d", site, reply.status) // a stream would have been cut
+		}
 		return err
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+site+wire.PathPoke, strings.NewReader(body))
