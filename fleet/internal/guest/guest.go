@@ -37,8 +37,13 @@ func Suffix(site string) string {
 // DefaultHost is the host name for a guest's Ingress rules that have none, and would otherwise take the host's requests.
 func DefaultHost(site string) string { return site + ".internal" }
 
-// System reports whether a namespace belongs to Kubernetes itself.
-func System(namespace string) bool { return strings.HasPrefix(namespace, "kube-") }
+// IngressNamespace holds the CA of a site's ingress controller.
+const IngressNamespace = "atoll-ingress"
+
+// System reports whether a namespace belongs to Kubernetes or to atoll itself.
+func System(namespace string) bool {
+	return strings.HasPrefix(namespace, "kube-") || namespace == IngressNamespace
+}
 
 // Map renames the objects of one guest. A nil Map stands for the site's own apps and renames nothing.
 type Map struct {

@@ -141,6 +141,10 @@ func exported(o *unstructured.Unstructured) bool {
 		return false
 	case is(o, "ResourceQuota") && name == stopQuota, o.GetKind() == "NetworkPolicy" && name == isolationPolicy:
 		return false
+	case is(o, "Secret") && namespace == guest.IngressNamespace: // the tills trust that CA
+		return true
+	case o.GetKind() == "RoleBinding" && strings.HasPrefix(name, "atoll:reach:"): // each site decides whom the hub may let in
+		return false
 	case namespace == "", guest.System(namespace), is(o, "Endpoints"), o.GetKind() == "EndpointSlice":
 		return madeByHand(o)
 	case is(o, "Secret"): // an operator would generate another password than the one in the volume
