@@ -29,6 +29,7 @@ func DeferOpenAPI(config *genericapiserver.Config) {
 		if !ok {
 			return "", nil, fmt.Errorf("route %s has the unexpected type %T", route.Path(), route)
 		}
+		//lint:ignore SA1019 the API server sets only this hook
 		return config.OpenAPIConfig.GetOperationIDAndTags(adapter.Route)
 	}
 	config.OpenAPIConfig.GetOperationIDAndTagsFromRoute = operation
