@@ -13,8 +13,8 @@ func TestClaimsKeepTheirClass(t *testing.T) {
 		return `spec: {` + class + ` accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}`
 	}
 	claim := func(class string) wire.Manifest {
-		return s.manifest(`{apiVersion: v1, kind: PersistentVolumeClaim, ` + spec(class) +
-			`, metadata: {name: data-db-0, namespace: NS, annotations: {fleet.atoll.dev/health: "off", fleet.atoll.dev/force: enabled}}}`)
+		return s.manifest(`{apiVersion: v1, kind: PersistentVolumeClaim, %s,
+  metadata: {name: data-db-0, namespace: NS, annotations: {fleet.atoll.dev/health: "off", fleet.atoll.dev/force: enabled}}}`, spec(class))
 	}
 	database := func(class string) wire.Manifest {
 		return s.workload("StatefulSet", "db", `volumeClaimTemplates: [{metadata: {name: data}, `+spec(class)+`}],`, "")
