@@ -50,7 +50,6 @@ func TestVolumeBackups(t *testing.T) {
 	}
 	o.start(t, all...)
 	o.awaitReady(t, 2*minute, all...)
-	o.kubectl(t, "label", "namespace", "default", "pod-security.kubernetes.io/enforce=privileged", "--overwrite") // for the shell's hostPath
 	step := o.steps(t)
 	// sum returns the hash of the app's data after a script has changed it.
 	sum := func(t *testing.T, script string) string {
