@@ -23,8 +23,8 @@ func Rejoin(ctx context.Context, dataDir string) (string, error) {
 // Stopped returns nil when no node answers on any of the sockets.
 func Stopped(ctx context.Context, sockets ...string) error { return recovery.Stopped(ctx, sockets...) }
 
-// forgetFormerBoxes deletes the Node objects of former servers while marker exists: after a restore, or a recovery.
-func (n *Node) forgetFormerBoxes(site *siteServer, marker string) run.Component {
+// forgetFormerBoxes deletes the Node objects of the servers in a restored snapshot.
+func (n *Node) forgetFormerBoxes(site *siteServer) run.Component {
 	// The cleanup removes the marker, from which a restarted server learns that the records of volumes are outdated.
 	confirm := func(ctx context.Context) error {
 		if volumes := n.replicatedVolumes(); volumes != nil && !volumes.Marked() {
@@ -33,6 +33,6 @@ func (n *Node) forgetFormerBoxes(site *siteServer, marker string) run.Component 
 		return site.store.Confirm(ctx)
 	}
 	return recovery.Cleanup{
-		Marker: marker, NodeName: n.cfg.NodeName, Client: n.asController, Confirm: confirm, Members: site.members.Boxes, Log: n.log,
+		Marker: n.paths.Restored, NodeName: n.cfg.NodeName, Client: n.asController, Confirm: confirm, Members: site.members.Boxes, Log: n.log,
 	}.Component()
 }

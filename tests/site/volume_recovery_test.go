@@ -138,7 +138,6 @@ func TestVolumesOfALastSurvivor(t *testing.T) {
 		on(t, n1, "atoll", "member", "recover", "--last-survivor", "--yes")
 		o.start(t, n1)
 		o.awaitVolume(t, 2*minute, "db", api.Healthy, "n1 current")
-		o.await(t, 20*time.Second, `echo "nodes: $(atoll kubectl get nodes -o name)."`, "nodes: node/n1.")
 		o.write(t, minute, "db", "recovered")
 		o.read(t, minute, "db", "db", "two", "recovered")
 		o.read(t, minute, "till", "till", "two", "one")

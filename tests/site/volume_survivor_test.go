@@ -107,6 +107,10 @@ func recoverSurvivor(t *testing.T, s *databaseSite, n *lab.Node) {
 	must(t, n.Stop(within(t, time.Minute, "stopping atoll")))
 	on(t, n, "atoll", "member", "recover", "--last-survivor", "--yes")
 	s.start(t, n)
+	eventually(t, 2*time.Minute, "deleting the lost Nodes", func(ctx context.Context) error {
+		_, err := n.Exec(ctx, "atoll", "kubectl", "delete", "nodes", "--field-selector", "metadata.name!="+n.Hostname())
+		return err
+	})
 }
 
 // awaitPromiseWithdrawn waits until a node would no longer freeze its pods when it loses the majority.

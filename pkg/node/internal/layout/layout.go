@@ -45,7 +45,6 @@ type Paths struct {
 	VIP                        string // the virtual IP that the site chose
 	PendingRestore             string // datastore content that `atoll snapshot restore` left for the next start
 	Restored                   string // exists until the Node objects of the snapshot's servers are removed
-	Recovered                  string // the same, for the servers that `atoll member recover` gave up
 	Manifests                  string
 	AuditLog, AuditPolicy      string
 	Admission                  string
@@ -90,7 +89,6 @@ func New(data string) Paths {
 		VIP:             server("etc", "vip"),
 		PendingRestore:  filepath.Join(data, filepath.FromSlash(snapshot.Pending)),
 		Restored:        server("restored"),
-		Recovered:       server("recovered"),
 		Manifests:       server("manifests"),
 		AuditLog:        server("logs", "audit.log"),
 		AuditPolicy:     server("etc", "audit-policy.yaml"),

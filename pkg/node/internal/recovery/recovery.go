@@ -149,10 +149,6 @@ func recoverServer(ctx context.Context, p layout.Paths, self *formation.Box, beh
 	if err := self.Recovered(clusterID, last); err != nil {
 		return "", err
 	}
-	// Failover never gives up a majority of the nodes, so without a Cleanup their pods would wait for minutes.
-	if err := atomicfile.Write(p.Recovered, nil, 0o600); err != nil {
-		return "", err
-	}
 	if err := os.Remove(markerFile(p)); err != nil {
 		return "", err
 	}

@@ -65,10 +65,10 @@ func Restore(ctx context.Context, p layout.Paths, name string, self *formation.B
 	return m, nil
 }
 
-// Cleanup deletes, after a restore or a recovery, the Node objects and the pods of the servers that the site had before.
-// Those servers are not coming back. The Node objects of agents stay.
+// Cleanup deletes, after a restore, the Node objects of the servers that the site had when the snapshot was taken. Those
+// servers are not coming back. The Node objects of agents stay.
 type Cleanup struct {
-	Marker   string // the file that Restore or Survivor left; removed when the cleanup is done
+	Marker   string // the file that Restore left; removed when the cleanup is done
 	NodeName string
 	Client   kubernetes.Interface
 	Confirm  func(context.Context) error                      // succeeds while the datastore has quorum
@@ -78,7 +78,7 @@ type Cleanup struct {
 
 // Component returns the component that retries the cleanup until it succeeds.
 func (c Cleanup) Component() run.Component {
-	return run.Func(filepath.Base(c.Marker), func(ctx context.Context, ready func()) error {
+	return run.Func("restored", func(ctx context.Context, ready func()) error {
 		ready()
 		for exists(c.Marker) {
 			err := c.once(ctx)
@@ -126,31 +126,13 @@ func (c Cleanup) once(ctx context.Context) error {
 			errs = append(errs, errors.New("the node object of this node is still that of another one"))
 			continue
 		}
-		errs = append(errs, c.forget(ctx, kube, node.Name, fingerprint))
+		errs = append(errs, kube.Forget(ctx, node.Name, fingerprint))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
 	if err := os.Remove(c.Marker); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
-	}
-	return nil
-}
-
-// forget deletes a Node and then its pods, which upstream's collector would leave for another minute.
-func (c Cleanup) forget(ctx context.Context, kube members.KubeNodes, name, fingerprint string) error {
-	pods, err := c.Client.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + name})
-	if err != nil {
-		return err
-	}
-	if err := kube.Forget(ctx, name, fingerprint); err != nil {
-		return err
-	}
-	for _, pod := range pods.Items {
-		now := metav1.DeleteOptions{GracePeriodSeconds: new(int64(0)), Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
-		if err := c.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, now); err != nil {
-			c.Log.Debug("pod of a former server is left to the collector", "namespace", pod.Namespace, "pod", pod.Name, "err", err)
-		}
 	}
 	return nil
 }
