@@ -321,9 +321,11 @@ func TestRealSite(t *testing.T) {
 		powerOn(ctx, t, site.Nodes()...)
 		available(t, n, "shop", "pos")
 		// What somebody deletes comes back without the hub, too.
-		if _, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "delete", "deployment", "pos"); err != nil {
-			t.Fatal(err)
-		}
+		// Soon after a boot, the node's API proxy may still change servers, which ends the requests under way.
+		eventually(t, time.Minute, "deleting pos", func() error {
+			_, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "delete", "deployment", "pos", "--ignore-not-found", "--wait=false")
+			return err
+		})
 		available(t, n, "shop", "pos")
 		if err := site.HealWAN(); err != nil {
 			t.Fatal(err)
