@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// DefaultQuotaBytes is what one site may store unless the hub is told otherwise.
+	// DefaultQuotaBytes is what one site may store unless the hub sets another quota.
 	DefaultQuotaBytes = 50 << 30
 	// reserveBytes of the disk are left to the hub's databases.
 	reserveBytes = 1 << 30
