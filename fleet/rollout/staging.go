@@ -31,6 +31,12 @@ func (l *look) countPending(s *Site, c *Counts, wave int) bool {
 	if !waits || !s.Reachable || s.tried() && (s.Verdict == RolledBack || s.Verdict == Failed) {
 		return false
 	}
+	// A halt takes the site's turn away, and with it the deadline that made the failure count. The failure has to stay
+	// visible, or resuming would not forgive it and the same site would halt the rollout again.
+	if l.st.State == Halted && s.Stage == Staging && s.Verdict == Failing {
+		c.Failed++
+		return true
+	}
 	if !s.Told {
 		l.countOlder(s)
 	}

@@ -54,3 +54,33 @@ func TestStaging(t *testing.T) {
 		})
 	}
 }
+
+func TestResumeForgivesASiteThatCannotStage(t *testing.T) {
+	now := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+	hourAgo := now.Add(-time.Hour)
+	inTurn := rollout.Site{Reachable: true, Since: hourAgo, Told: true, ToldAt: hourAgo, Verdict: rollout.Failing}
+	withheld := rollout.Site{Reachable: true, Since: hourAgo, Stage: rollout.Staging, Verdict: rollout.Failing}
+	next := rollout.Site{Reachable: true, Since: hourAgo}
+	policy := rollout.Policy{Waves: []rollout.Wave{{AtOnce: 1}}, Halt: rollout.Halt{Failures: 1}, Deadline: 10 * time.Minute}
+
+	var status rollout.Status
+	for _, step := range []struct {
+		name     string
+		hold     bool
+		site     rollout.Site
+		state    rollout.State
+		failures int
+	}{
+		{"the site fails in its turn", false, inTurn, rollout.Halted, 1},
+		{"the halt withholds the release", true, withheld, rollout.Halted, 1},
+		{"a user resumes", false, withheld, rollout.Running, 1},
+		{"the site waits for another turn", false, withheld, rollout.Running, 0},
+		{"the site fails again", false, inTurn, rollout.Running, 1},
+	} {
+		policy.Hold = step.hold
+		status = rollout.Plan(policy, status, []rollout.Site{step.site, next}, now).Status
+		if status.State != step.state || status.Failures != step.failures {
+			t.Fatalf("%s: %s with %d failures: %s", step.name, status.State, status.Failures, status.Message)
+		}
+	}
+}

@@ -239,11 +239,7 @@ func TestRealWaves(t *testing.T) {
 			eventually(t, time.Minute, app+" is back at the first site", func() error {
 				r, err := h.rollout(bad + "-" + app)
 				why, asked := h.ask("fleet", "why", one.name, "--app", app)
-				stopped := r.Status.Failures
-				if app == "till" { // a halt withholds what a site has not activated, and the site then counts as staging again
-					stopped += r.Status.Totals.Staging
-				}
-				if (r.Status.Totals.RolledBack == 1) == (app == "till") || stopped != 1 || !strings.Contains(why, want) {
+				if (r.Status.Totals.RolledBack == 1) == (app == "till") || r.Status.Failures != 1 || !strings.Contains(why, want) {
 					return fmt.Errorf("%+v; %s\n%w, %w", r.Status.Totals, why, err, asked)
 				}
 				t.Log(why)
