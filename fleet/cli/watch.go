@@ -40,6 +40,7 @@ func watchStatus(ctx context.Context, s Streams, format string, ask func(context
 				return err
 			}
 			if p.over(st) {
+				noteAbsent(s.Err, st)
 				return p.end(st)
 			}
 		case ctx.Err() != nil:
@@ -118,6 +119,11 @@ func (p *progress) over(st hubapi.Status) bool {
 		return st.Total == 0 || time.Since(p.none) > startWithin
 	}
 	p.none = time.Time{}
+	// A site that enrolled after the push is in no rollout until the hub has assigned it the release.
+	unassigned := min(st.Targeted, st.Sites[api.PhaseConnected]) > st.Releases[st.Newest].Sites
+	if unassigned && len(unfinished(st)) == 0 && time.Since(p.began) < startWithin {
+		return false
+	}
 	return !slices.ContainsFunc(st.Rollouts, func(r hubapi.Rollout) bool {
 		switch r.State {
 		case api.RolloutHalted, api.RolloutHeld:
@@ -127,6 +133,15 @@ func (p *progress) over(st hubapi.Status) bool {
 		}
 		return true
 	})
+}
+
+// noteAbsent explains a watch that succeeds although some sites do not run the release.
+func noteAbsent(w io.Writer, st hubapi.Status) {
+	absent := st.Sites[api.PhaseAway] + st.Sites[api.PhasePending]
+	if n := newestProgress(st); absent > 0 && n.Active < n.Sites && len(unfinished(st)) == 0 {
+		fmt.Fprintf(w, "sites that are away (%d) or not enrolled (%d) are not waited for: they get %s when they connect\n",
+			st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Newest)
+	}
 }
 
 // end reports the rollouts that are not done.
