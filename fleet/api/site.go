@@ -96,6 +96,8 @@ type SiteStatus struct {
 	Agent string `json:"agent,omitempty"`
 	// Capability is the capability level that the site announced last. Apps that need a higher level are held back.
 	Capability int `json:"capability,omitempty"`
+	// Adopted is set for a cluster that atoll does not run: only the fleet agent runs there, as a pod.
+	Adopted bool `json:"adopted,omitempty"`
 	// Node is the node that holds the connection to the hub.
 	Node string `json:"node,omitempty"`
 	// Servers is how many servers the site has.

@@ -13,6 +13,7 @@
 //   - Pokes, hellos and small reports need no stream where both sides know calls (calls.go).
 //   - Sites that lose the hub together come back spread over the time that the hub has named.
 //   - Nothing that a site sends makes the hub hold more than a few MiB for it: streams, their windows, headers and documents are bounded.
+//     Only a handler that accepts upgraded streams (streams.go) adds to that, by a window for each.
 //   - Of two sessions of a site the one with the higher epoch stays; at the same epoch the newer.
 package channel
 

@@ -32,6 +32,8 @@ type Identity struct {
 // ClientConfig is what the site's end needs.
 type ClientConfig struct {
 	URL string // of the hub, "https://hub.example"
+	// Path is wire.PathChannel when empty.
+	Path string
 	// Identity is asked before each attempt, because certificates are renewed.
 	Identity func() (Identity, error)
 	// Hello is what the site says at that moment.
@@ -55,10 +57,12 @@ type ClientConfig struct {
 type Client struct {
 	cfg       ClientConfig
 	keepalive *Keepalive
-	budget    Budget
+	budgets   budgets
 	coding    atomic.Bool // the hub reads compressed requests
 	transport *http.Transport
 	uploads   *http.Transport // its frames yield to all others
+
+	handshakes chan struct{}
 
 	mu     sync.Mutex
 	mux    *yamux.Session
@@ -87,6 +91,7 @@ func NewClient(cfg ClientConfig) *Client {
 		cfg.Proxy = http.ProxyFromEnvironment
 	}
 	c := &Client{cfg: cfg, keepalive: NewKeepalive(), status: Status{Since: time.Now()}, again: make(chan struct{})}
+	c.handshakes = make(chan struct{}, handshakes)
 	c.transport = transport(func(string) (*stream, error) { return c.open() })
 	c.uploads = transport(func(string) (*stream, error) {
 		st, err := c.open()
@@ -197,7 +202,8 @@ func (c *Client) Hangup() {
 // Obey takes what the hub wishes of the connection.
 func (c *Client) Obey(w wire.Welcome) {
 	c.keepalive.Bound(time.Duration(w.KeepaliveMin)*time.Second, min(time.Duration(w.KeepaliveMax)*time.Second, KeepaliveMax))
-	c.budget.Set(w.BytesPerSecond)
+	c.budgets.in.Set(w.BytesPerSecond)
+	c.budgets.out.Set(w.BytesPerSecond)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.over = min(max(0, time.Duration(w.ReconnectOver)*time.Second), retryMost)
@@ -247,6 +253,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	}
 	c.coding.Store(ws.Subprotocol() == callsProtocol) // the replies to calls have no header that could announce it
 	conn := server.newConn(ws, c.cfg.Hello().Site, c.cfg.Handler, streamsOfHub)
+	conn.budgets = &c.budgets
 	mux, err := yamux.Client(conn, muxConfig(c.cfg.Log))
 	if err != nil {
 		_ = conn.Close()
@@ -339,6 +346,9 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 			return calls.roundTrip(r, body)
 		}
 	}
+	if isUpgraded(r.URL.Path) {
+		return c.roundTripUpgraded(r)
+	}
 	if limit, ok := coded[r.URL.Path]; ok {
 		return c.exchange(r, limit)
 	}
@@ -347,7 +357,7 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	answer, err := c.transport.RoundTrip(r)
 	if err == nil && strings.HasPrefix(r.URL.Path, wire.PathBlobs) {
-		answer.Body = c.budget.Reader(r.Context(), answer.Body)
+		answer.Body = c.budgets.in.Reader(r.Context(), answer.Body)
 	}
 	return answer, err
 }

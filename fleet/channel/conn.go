@@ -29,6 +29,9 @@ type wsConn struct {
 	failed  atomic.Pointer[error]
 	message io.Reader // that is being read; nil between two
 	order   order
+	budgets *budgets // nil on the hub
+
+	upgraded atomic.Int32 // streams, opened by either side
 
 	corked atomic.Int32 // streams that are writing what another frame follows at once
 
@@ -270,6 +273,8 @@ type stream struct {
 	bulk   atomic.Bool // a blob goes out
 	closed func()      // once
 	done   atomic.Bool
+
+	upgrade atomic.Pointer[upgrade] // nil for an ordinary request
 }
 
 // send writes one frame in its turn.
@@ -308,7 +313,7 @@ func (s *stream) inPieces(p []byte) (n int, err error) {
 func (s *stream) Write(p []byte) (n int, err error) {
 	for len(p) > 0 {
 		chunk := p[:min(len(p), frameBytes)]
-		m, err := s.send(chunk)
+		m, err := s.sendPaced(chunk)
 		n += m
 		if err != nil {
 			return n, err
@@ -324,6 +329,9 @@ func (s *stream) ReadFrom(r io.Reader) (int64, error) {
 }
 
 func (s *stream) Close() error {
+	if u := s.upgrade.Load(); u != nil {
+		s.endUpgrade(u)
+	}
 	if s.closed != nil && s.done.CompareAndSwap(false, true) {
 		s.closed()
 	}

@@ -1,6 +1,7 @@
 package channel
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
@@ -83,7 +84,7 @@ func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (
 			return conn, err
 		},
 	}
-	ws, answer, err := websocket.Dial(ctx, c.cfg.URL+wire.PathChannel, &websocket.DialOptions{
+	ws, answer, err := websocket.Dial(ctx, c.cfg.URL+cmp.Or(c.cfg.Path, wire.PathChannel), &websocket.DialOptions{
 		HTTPHeader: header, Subprotocols: []string{callsProtocol},
 		HTTPClient: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 	})

@@ -98,7 +98,7 @@ func (l *Listener) open(site string) (st *stream, err error) {
 		return nil, fmt.Errorf("site %s: %w", site, ErrOffline)
 	}
 	err = s.mux.use(func(mux *yamux.Session) (err error) {
-		if mux.NumStreams() >= streamsOfHub {
+		if mux.NumStreams()-int(s.conn.upgraded.Load()) >= streamsOfHub {
 			return fmt.Errorf("site %s: %w", site, errTooMany)
 		}
 		st, err = openStream(mux, s.conn)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/yamux"
@@ -41,6 +42,8 @@ type peer struct {
 	limit   int
 	conn    *wsConn
 	bulk    chan struct{}
+
+	appStreams atomic.Int32
 
 	mu       sync.Mutex
 	open     int
@@ -101,6 +104,10 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 	st := r.Context().Value(streamKey{}).(*servedStream)
 	p := st.peer
 	w.Header()["Date"] = nil // nobody reads it, and it is paid for on many lines
+	if isUpgraded(r.URL.Path) {
+		serveUpgraded(w, r, st)
+		return
+	}
 	if strings.HasPrefix(r.URL.Path, wire.PathBlobs) || strings.HasPrefix(r.URL.Path, wire.PathBackups) {
 		st.bulk.Store(true)
 		select {

@@ -17,6 +17,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+	kubetransport "k8s.io/client-go/transport"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -52,6 +53,11 @@ func NewSite(cfg SiteConfig) (http.Handler, error) {
 	transport, err := localTransport(cfg.Kube)
 	if err != nil {
 		return nil, err
+	}
+	if file := cfg.Kube.BearerTokenFile; file != "" { // a pod's service account token rotates
+		if transport, err = kubetransport.NewBearerAuthWithRefreshRoundTripper(cfg.Kube.BearerToken, file, transport); err != nil {
+			return nil, fmt.Errorf("read the token for the site's API: %w", err)
+		}
 	}
 	proxy := &httputil.ReverseProxy{
 		Transport: transport, FlushInterval: -1, BufferPool: newBuffers(), ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),

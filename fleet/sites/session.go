@@ -29,6 +29,7 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			s.setPhase(st, api.PhaseConnected)
 			st.Hub, st.Node = hub, hello.Node
 			st.Kubernetes, st.Agent, st.Capability = hello.Versions.Kubernetes, hello.Versions.Atoll, hello.Versions.Capability
+			st.Adopted = hello.Versions.Adopted
 			st.Uplink = uplink(st)
 		}
 		if rebuilt {

@@ -19,9 +19,11 @@ const (
 	CapabilityVolumes = 4
 	// CapabilityTelemetry adds spec.telemetry of SiteSettings.
 	CapabilityTelemetry = 5
+	// CapabilityRemote adds shells, tunnels and reboots, and Services between sites.
+	CapabilityRemote = 6
 
 	// Capability is the level of this binary.
-	Capability = CapabilityTelemetry
+	Capability = CapabilityRemote
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

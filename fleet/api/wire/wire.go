@@ -130,6 +130,8 @@ type Versions struct {
 	Wire       int    `json:"wire"`
 	// Capability is the level of the site's agent: see the constant Capability.
 	Capability int `json:"capability,omitempty"`
+	// Adopted is set by an agent that runs as a pod in a cluster which atoll does not run.
+	Adopted bool `json:"adopted,omitempty"`
 }
 
 // Welcome is the answer to a Hello.

@@ -773,6 +773,13 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Format:      "int32",
 						},
 					},
+					"adopted": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Adopted is set for a cluster that atoll does not run: only the fleet agent runs there, as a pod.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
 					"node": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Node is the node that holds the connection to the hub.",
