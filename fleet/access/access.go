@@ -75,6 +75,7 @@ type Rules struct {
 type binding struct {
 	role     Role
 	selector labels.Selector
+	sessions []string
 }
 
 // NewRules returns rules that know no grants yet. rbac tells whether RBAC gives a role at every site.
@@ -87,7 +88,7 @@ func (r *Rules) Set(grants []api.Grant) (damaged []string) {
 	users, groups := map[string][]binding{}, map[string][]binding{}
 	for _, g := range grants {
 		role, ok := ParseRole(g.Spec.Role)
-		b := binding{role: role, selector: labels.Everything()}
+		b := binding{role: role, selector: labels.Everything(), sessions: g.Spec.Sessions}
 		if g.Spec.Selector != nil {
 			var err error
 			if b.selector, err = metav1.LabelSelectorAsSelector(g.Spec.Selector); err != nil {

@@ -21,6 +21,8 @@ type Grant struct {
 }
 
 // GrantSpec says who may what where.
+// +kubebuilder:validation:XValidation:rule="!has(self.sessions) || self.role == 'admin' || !('shell' in self.sessions)",message="shell needs the role admin"
+// +kubebuilder:validation:XValidation:rule="!has(self.sessions) || self.role != 'viewer' || self.sessions.all(s, s == 'replay')",message="tunnel and reboot need the role operator or admin"
 type GrantSpec struct {
 	// Subjects are users and groups as the hub names them.
 	// +kubebuilder:validation:MinItems=1
@@ -31,6 +33,11 @@ type GrantSpec struct {
 	Role string `json:"role"`
 	// Selector chooses sites by their labels; every site when it is absent.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
+	// Sessions are further rights at those sites, which no role includes: shell, tunnel, reboot, and replay of other users' shells.
+	// +kubebuilder:validation:MaxItems=4
+	// +kubebuilder:validation:items:Enum=shell;tunnel;reboot;replay
+	// +listType=set
+	Sessions []string `json:"sessions,omitempty"`
 }
 
 // Subject is a user or a group.

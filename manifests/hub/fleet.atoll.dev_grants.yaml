@@ -111,6 +111,20 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-map-type: atomic
+              sessions:
+                description: 'Sessions are further rights at those sites, which no
+                  role includes: shell, tunnel, reboot, and replay of other users''
+                  shells.'
+                items:
+                  enum:
+                  - shell
+                  - tunnel
+                  - reboot
+                  - replay
+                  type: string
+                maxItems: 4
+                type: array
+                x-kubernetes-list-type: set
               subjects:
                 description: Subjects are users and groups as the hub names them.
                 items:
@@ -138,6 +152,13 @@ spec:
             - role
             - subjects
             type: object
+            x-kubernetes-validations:
+            - message: shell needs the role admin
+              rule: '!has(self.sessions) || self.role == ''admin'' || !(''shell''
+                in self.sessions)'
+            - message: tunnel and reboot need the role operator or admin
+              rule: '!has(self.sessions) || self.role != ''viewer'' || self.sessions.all(s,
+                s == ''replay'')'
         required:
         - spec
         type: object

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/sessions"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
@@ -55,6 +56,8 @@ type Config struct {
 	Backups       func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathBackups
 	Recovery      func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathRecovery
 	Telemetry     func(w http.ResponseWriter, r *http.Request, site string) // serves wire.PathTelemetry
+	Streams       func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathStreams
+	Replica       ReplicaFunc
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring
 	SiteCADir     string
@@ -72,6 +75,8 @@ type Gateway struct {
 	enrol      *enrol.Service
 	channel    *channel.Listener
 	reach      *reach.Hub
+	sessions   *sessions.Service
+	rescues    *rescues
 	notifier   *notifier
 	vault      *vault
 	patcher    *content.Patcher
@@ -105,6 +110,8 @@ func New(cfg Config) (*Gateway, error) {
 	})
 	g.notifier = newNotifier(cfg, g.channel)
 	g.reach = g.newReach()
+	g.rescues = newRescues(cfg, g.enrol, nonces)
+	g.sessions = g.newSessions()
 	return g, nil
 }
 
@@ -112,6 +119,9 @@ func New(cfg Config) (*Gateway, error) {
 func (g *Gateway) Routes(mux *http.ServeMux) {
 	mux.Handle(wire.PathChannel, g.channel)
 	mux.HandleFunc("POST "+wire.PathVouch, g.vouch)
+	mux.Handle(wire.PathRescue, g.rescues.listener)
+	mux.HandleFunc("GET "+pathReplica+"{channel}/{path...}", g.relayForReplica)
+	g.sessions.Routes(mux)
 	g.enrolRoutes(mux)
 	mux.HandleFunc("GET /v1/secrets/recipient", g.cfg.Gate.Require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
 		httpjson.Write(w, http.StatusOK, hubapi.Recipient{Recipient: g.cfg.SecretKeys.Recipient()})
@@ -158,11 +168,15 @@ func (g *Gateway) Drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, DrainTimeout)
 	defer cancel()
 	g.reach.Drain()
+	g.sessions.Stop()
+	g.rescues.listener.Drain(ctx, 2*time.Second)
 	g.channel.Drain(ctx, 2*time.Second+time.Duration(g.channel.Connected()/reconnectPerSecond)*time.Second)
 }
 
 // Close ends the remaining sessions at once.
 func (g *Gateway) Close() {
 	g.reach.Drain()
+	g.sessions.Stop()
+	g.rescues.listener.Stop()
 	g.channel.Stop()
 }

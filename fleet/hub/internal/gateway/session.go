@@ -52,6 +52,8 @@ func (g *Gateway) sessionHandler(site string, _ wire.Hello) http.Handler {
 			g.cfg.Recovery(w, r, site)
 		case g.cfg.Telemetry != nil && route == "POST "+wire.PathTelemetry:
 			g.cfg.Telemetry(w, r, site)
+		case g.cfg.Streams != nil && strings.HasPrefix(r.URL.Path, wire.PathStreams):
+			g.cfg.Streams(w, r, site)
 		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):
 			g.serveBlob(w, r)
 		default:
@@ -91,7 +93,7 @@ var errNotRecorded = errors.New("the site's row lacks what its hello says")
 // for dead, or if the database failed when the site connected.
 func (g *Gateway) isRecorded(st *api.SiteStatus, hello wire.Hello) bool {
 	return st.Phase == api.PhaseConnected && st.Hub == g.cfg.HubID && st.Node == hello.Node && st.Generation == hello.Generation &&
-		st.Agent == hello.Versions.Atoll && st.Capability == hello.Versions.Capability
+		st.Agent == hello.Versions.Atoll && st.Capability == hello.Versions.Capability && st.Adopted == hello.Versions.Adopted
 }
 
 func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hello, in *workspace) wire.Welcome {

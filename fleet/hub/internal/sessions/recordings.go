@@ -1,0 +1,146 @@
+package sessions
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"regexp"
+	"time"
+
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/session"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+const (
+	keepFor   = 90 * 24 * time.Hour
+	batch     = 500
+	afterAll  = "9" // sorts after every ID
+	maxListed = 200
+)
+
+var validID = regexp.MustCompile(`\A[0-9a-f-]{1,40}\z`)
+
+// mayReplay lets users read their own recordings for as long as they could open that shell again.
+func (s *Service) mayReplay(who user.Info, r session.Recording) bool {
+	var set labels.Set
+	site, exists := s.cfg.Site(r.Site)
+	if exists {
+		set = site.Labels
+	}
+	if !exists && !s.cfg.Rules.Of(who).Everywhere(access.View) { // a selector such as region!=north matches no labels at all
+		return false
+	}
+	return s.cfg.Rules.AllowsSession(who, access.Replay, set) ||
+		r.User == who.GetName() && s.cfg.Rules.AllowsSession(who, string(session.Shell), set)
+}
+
+func decode(name string, body []byte, into any) error {
+	if err := format.Check("recording "+name, body); err != nil {
+		return err
+	}
+	if err := json.Unmarshal(body, into); err != nil {
+		return fmt.Errorf("read recording %s: %w", name, err)
+	}
+	return nil
+}
+
+func (s *Service) serveRecordings(w http.ResponseWriter, r *http.Request, who user.Info) {
+	found, err := s.list(r.Context(), who, r.URL.Query().Get("site"), cmp.Or(r.URL.Query().Get("before"), afterAll))
+	httpjson.WriteList(w, found, err)
+}
+
+// list returns the newest recordings that a user may replay, of one site or of all.
+func (s *Service) list(ctx context.Context, who user.Info, site, before string) (found []session.Recording, err error) {
+	for {
+		entries, err := s.cfg.Store.ObjectsBefore(ctx, kindRecording, before, site, batch)
+		if err != nil {
+			return nil, err
+		}
+		for _, entry := range entries {
+			var info session.Recording
+			if err := decode(entry.Name, entry.Body, &info); err != nil {
+				return nil, err
+			}
+			if before = entry.Name; site != "" && info.Site != site || !s.mayReplay(who, info) {
+				continue
+			}
+			info.Command = "" // reading it is audited, like the rest of a transcript
+			if found = append(found, info); len(found) == maxListed {
+				return found, nil
+			}
+		}
+		if len(entries) < batch {
+			return found, nil
+		}
+	}
+}
+
+func (s *Service) serveTranscript(w http.ResponseWriter, r *http.Request, who user.Info) {
+	t, err := s.transcript(r.Context(), who, r.PathValue("id"))
+	switch {
+	case errors.Is(err, sites.ErrNotFound):
+		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("%s may replay no recording with this ID", who.GetName()),
+			"see `atoll fleet recording list`; other users' recordings need a grant with --sessions replay"))
+	case err != nil:
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+	default:
+		s.cfg.Audit("session.replay", who.GetName(), "site", t.Site, "session", t.ID)
+		httpjson.Write(w, http.StatusOK, t)
+	}
+}
+
+func (s *Service) transcript(ctx context.Context, who user.Info, id string) (t session.Transcript, err error) {
+	if !validID.MatchString(id) {
+		return t, sites.ErrNotFound
+	}
+	body, err := s.cfg.Store.Object(ctx, kindRecording, id)
+	if err != nil {
+		return t, err
+	}
+	if err := decode(id, body, &t.Recording); err != nil {
+		return t, err
+	}
+	if !s.mayReplay(who, t.Recording) {
+		return t, sites.ErrNotFound
+	}
+	for n := 0; ; n++ {
+		var c chunk
+		body, err := s.cfg.Store.Object(ctx, kindEvents, chunkName(id, n))
+		if errors.Is(err, sites.ErrNotFound) {
+			return t, nil
+		}
+		if err == nil {
+			err = decode(id, body, &c)
+		}
+		if err != nil {
+			return t, err
+		}
+		t.Events = append(t.Events, c.Events...)
+	}
+}
+
+// Prune deletes old recordings until ctx ends. Their number is not limited, or new shells could push out evidence.
+func (s *Service) Prune(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-time.After(time.Hour):
+			for _, kind := range []sites.Kind{kindRecording, kindEvents} {
+				if err := s.cfg.Store.TrimObjects(ctx, kind, idAt(now.Add(-keepFor)), math.MaxInt32); err != nil && ctx.Err() == nil {
+					s.cfg.Log.Warn("old recordings stay in the database for now", "err", err)
+				}
+			}
+		}
+	}
+}
