@@ -68,6 +68,7 @@ func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	p := Plan{Sites: len(w.sites)}
 	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]*contents{}, bytes: map[[2]wire.Digest]int64{}}
 	c.replaced, p.Warnings = checkUpdates(w, c)
+	checkStorage(w, c)
 	p.Warnings = append(p.Warnings, w.warnings...)
 	images := newImageCosts(ctx, w, c)
 	for _, s := range w.sites {

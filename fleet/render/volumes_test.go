@@ -64,3 +64,51 @@ func TestClassMayChangeToReplicated(t *testing.T) {
 		expectText(t, name, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", row.after), sites, before.Index()), row.want)
 	}
 }
+
+func TestStorageThatNoSiteCanProvide(t *testing.T) {
+	claim := func(class string, edits ...string) string {
+		text := strings.Replace(claimOf("", "1Gi"), "spec: {", "spec: {storageClassName: "+class+", ", 1)
+		return strings.NewReplacer(edits...).Replace(text)
+	}
+	class := func(name, provisioner, parameters string) string {
+		return "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {name: " + name + "}\n" +
+			"provisioner: " + provisioner + "\nparameters: {" + parameters + "}\n---\n"
+	}
+	const ours = "replicated.atoll.dev"
+	shared := func(class string) string { return claim(class, "ReadWriteOnce", "ReadWriteMany") }
+	ephemeral := ", volumes: [{name: v, ephemeral: {volumeClaimTemplate: {spec: " +
+		"{storageClassName: replicated, accessModes: [ReadOnlyMany], resources: {requests: {storage: 1Gi}}}}}}]"
+	passes := []string{"!refused", "!warning"}
+	sites := []render.Site{{Name: "s", Nodes: 1}}
+	for name, row := range map[string]struct {
+		before, after string
+		want          []string
+	}{
+		"ReadWriteMany":          {"", shared("replicated"), []string{"refused", "a/m.yaml:4: spec.accessModes", "cannot be ReadWriteMany"}},
+		"on a class of its own":  {"", class("till", ours, "") + shared("till"), []string{"refused", "cannot be ReadWriteMany"}},
+		"an ephemeral volume":    {"", workloadOf("Deployment", "", "a", ephemeral), []string{"refused", "cannot be ReadOnlyMany"}},
+		"another driver's class": {"", class("replicated", "nfs.example.com", "server: a") + shared("replicated"), passes},
+		"a block device":         {"", claim("replicated", "spec: {", "spec: {volumeMode: Block, "), []string{"refused", "volumeMode Block"}},
+		"too large":              {"", claim("replicated", "1Gi", "2Ti"), []string{"refused", "at most 1Ti"}},
+		"a misspelt class":       {"", databaseOf("", "", "replicatd"), []string{"refused", "volumeClaimTemplates[0]", `write "replicated"`}},
+		"an unknown class":       {"", claim("nfs"), []string{"!refused", `the StorageClass "nfs" is not built in`}},
+		"a class from elsewhere": {"", claim("local-data", "name: data", `name: data, annotations: {fleet.atoll.dev/schema: "off"}`), passes},
+		"a misspelt parameter":   {"", class("till", ours, "minimumCopys: '1'"), []string{"refused", "parameters.minimumCopys", "minimumCopies"}},
+		"a wrong value":          {"", class("till", ours, "minimumCopies: '3'"), []string{"refused", "parameters.minimumCopies"}},
+		"a right parameter":      {"", class("till", ours, "minimumCopies: '1'") + claim("till"), passes},
+		"released already": {
+			class("local-data", "nfs.example.com", "") + claim("local-data"), claim("local-data"),
+			[]string{"!refused", `the StorageClass "local-data" is not built in`},
+		},
+	} {
+		var previous render.Index
+		if row.before != "" {
+			before, findings := load(repoOf("a/app.yaml", "", "a/m.yaml", row.before), sites, previous)
+			if len(findings) > 0 {
+				t.Fatalf("%s: %v", name, findings)
+			}
+			previous = before.Index()
+		}
+		expectText(t, name, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", row.after), sites, previous), row.want...)
+	}
+}

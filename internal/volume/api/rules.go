@@ -84,7 +84,7 @@ func ParseParameters(parameters map[string]string) (allowOneCopy bool, err error
 		case name == "csi.storage.k8s.io/fstype" && value == "ext4":
 		default:
 			return false, remedy.Wrap(Errorf(ErrInvalid, "the class has the unsupported parameter %.100s: %.100q", name, value),
-				`create the class again; its parameters can be minimumCopies ("1" or "2") and csi.storage.k8s.io/fstype (ext4)`)
+				`create the class with no other parameters than minimumCopies ("1" or "2") and csi.storage.k8s.io/fstype (ext4)`)
 		}
 	}
 	return allowOneCopy, nil

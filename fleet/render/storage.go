@@ -1,0 +1,168 @@
+package render
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	corev1 "k8s.io/api/core/v1"
+
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// storageProblem is why a claim would stay Pending at a site.
+type storageProblem struct {
+	at        []string
+	text, try string
+	// doubtful is set if the problem rests on nothing but the repository's silence about a class.
+	doubtful bool
+}
+
+// storageClasses says, for each class that claims may name, whether atoll's driver serves all its volumes.
+type storageClasses map[string]bool
+
+// checkStorage finds claims and classes from which no site can make a volume. An object that the previous release has
+// already gets only a warning, because its sites may have a class of their own under that name.
+func checkStorage(w *work, c *comparison) {
+	if w.renderer.Accepted {
+		return
+	}
+	classes := storageClassesOf(w.variants)
+	for _, v := range w.variants {
+		for _, o := range v.objects {
+			if o.annotation(SchemaAnnotation) == "off" || allowed(v.app.Allow.Schema, o) {
+				continue
+			}
+			for _, p := range classes.problems(o) {
+				if f := namedFinding(o, p.at, p.text, p.try); p.doubtful || c.released(v.app.Name, o.id()) {
+					w.warnOf(f)
+				} else if !slices.Contains(w.findings, f) {
+					w.add(f)
+				}
+			}
+		}
+	}
+}
+
+// released reports whether the previous release gives an app's object to any site.
+func (c *comparison) released(app string, object id) bool {
+	for _, bundles := range c.previous.Sites {
+		if digest := bundles[app]; digest != "" && c.contents(digest).objects[object] != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// storageClassesOf takes all apps together, so that the labels of one site cannot block a push.
+func storageClassesOf(variants []*variant) storageClasses {
+	classes := storageClasses{localClass: false, volumeapi.ClassName: true}
+	note := func(name, driver string) {
+		ours, known := classes[name]
+		classes[name] = driver == volumeapi.DriverName && (ours || !known)
+	}
+	for _, v := range variants {
+		for _, o := range v.objects {
+			if o.is("storage.k8s.io", "StorageClass") {
+				note(o.id().Name, textAt(o.data, "provisioner"))
+			} else if o.is("", "PersistentVolume") && classOf(o.data) != "" { // binds by name, without a StorageClass
+				note(classOf(o.data), textAt(o.data, "spec", "csi", "driver"))
+			}
+		}
+	}
+	return classes
+}
+
+func (classes storageClasses) problems(o *object) (problems []storageProblem) {
+	if o.is("storage.k8s.io", "StorageClass") && textAt(o.data, "provisioner") == volumeapi.DriverName {
+		return parameterProblems(o)
+	}
+	for _, at := range claimPaths(o) {
+		at = append(at, "spec")
+		switch name := textAt(dryrun.At(o.data, at), "storageClassName"); {
+		case name == "" || hasHoles(name):
+		case classes[name]:
+			problems = append(problems, replicatedClaimProblems(o, at)...)
+		default:
+			problems = append(problems, classes.nameProblems(name, append(at, "storageClassName"))...)
+		}
+	}
+	return problems
+}
+
+// claimPaths returns where an object is a claim or has a template for one.
+func claimPaths(o *object) (paths [][]string) {
+	if o.is("", "PersistentVolumeClaim") {
+		return [][]string{nil}
+	}
+	each := func(list []string, within ...string) {
+		items, _ := dryrun.At(o.data, list).([]any)
+		for i := range items {
+			paths = append(paths, slices.Concat(list, []string{strconv.Itoa(i)}, within))
+		}
+	}
+	if o.is("apps", "StatefulSet") {
+		each([]string{"spec", "volumeClaimTemplates"})
+	}
+	each([]string{"spec", "template", "spec", "volumes"}, "ephemeral", "volumeClaimTemplate")
+	return paths
+}
+
+func (classes storageClasses) nameProblems(name string, at []string) []storageProblem {
+	names := slices.Sorted(maps.Keys(classes))
+	if slices.Contains(names, name) || hasHoles(fmt.Sprint(names)) {
+		return nil
+	}
+	p := storageProblem{at: at, text: fmt.Sprintf("the StorageClass %q is not built in, and no app brings it", name)}
+	use := fmt.Sprintf("use one of %q", names)
+	if near := config.Nearest(name, names); near != "" {
+		use = fmt.Sprintf("write %q", near)
+	} else {
+		p.doubtful = true
+	}
+	p.try = fmt.Sprintf("%s; if sites have that class from elsewhere, annotate the object with `%s: \"off\"`", use, SchemaAnnotation)
+	return []storageProblem{p}
+}
+
+// replicatedClaimProblems is what the site's provisioner would say in an event of the claim whose spec is at a path.
+func replicatedClaimProblems(o *object, at []string) (problems []storageProblem) {
+	var spec corev1.PersistentVolumeClaimSpec
+	data, _ := deepCopy(dryrun.At(o.data, at)).(map[string]any)
+	maps.DeleteFunc(data, func(_ string, value any) bool { return hasHoles(value) })
+	if !convert(data, &spec) {
+		return nil // the schema check reports that
+	}
+	add := func(text, try string, key ...string) {
+		problems = append(problems, storageProblem{at: slices.Concat(at, key), text: text, try: try})
+	}
+	for _, mode := range spec.AccessModes {
+		if mode != corev1.ReadWriteOnce && mode != corev1.ReadWriteOncePod {
+			add(fmt.Sprintf("a replicated volume is mounted on one node at a time and cannot be %s", mode),
+				"ask for ReadWriteOnce or ReadWriteOncePod", "accessModes")
+		}
+	}
+	if mode := spec.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
+		add(fmt.Sprintf("a replicated volume is a file system and cannot have volumeMode %s", *mode),
+			"ask for volumeMode Filesystem", "volumeMode")
+	}
+	if request := spec.Resources.Requests.Storage(); request.CmpInt64(volumeapi.MaxSizeBytes) > 0 {
+		add(fmt.Sprintf("a replicated volume cannot have %s", request),
+			"request at most "+volumeapi.Size(volumeapi.MaxSizeBytes), "resources", "requests", "storage")
+	}
+	return problems
+}
+
+func parameterProblems(class *object) (problems []storageProblem) {
+	parameters, _ := class.data["parameters"].(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(parameters)) {
+		value, _ := parameters[name].(string)
+		if _, err := volumeapi.ParseParameters(map[string]string{name: value}); err != nil && !hasHoles(value) {
+			problems = append(problems, storageProblem{at: []string{"parameters", name}, text: err.Error(), try: remedy.Of(err)})
+		}
+	}
+	return problems
+}
