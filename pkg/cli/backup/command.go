@@ -71,11 +71,13 @@ func (e Env) now() *cli.Command {
 
 func (e Env) list() *cli.Command {
 	return &cli.Command{
-		Name:        "list",
-		Aliases:     []string{"ls"},
-		Usage:       "list the backups at the destination, newest first",
-		Description: "Examples:\n\n   sudo atoll backup list\n   sudo atoll backup list -o json",
-		Flags:       []cli.Flag{outputFlag()},
+		Name:    "list",
+		Aliases: []string{"ls"},
+		Usage:   "list the backups at the destination, newest first",
+		Description: "A backup's parts are its claims, the datastore snapshot and, in a fleet, the app objects that\n" +
+			"`atoll fleet site restore` applies because Git does not have them, such as generated passwords.\n\n" +
+			"Examples:\n\n   sudo atoll backup list\n   sudo atoll backup list -o json",
+		Flags: []cli.Flag{outputFlag()},
 		Action: func(c *cli.Context) error {
 			if err := checkArguments(c, 0); err != nil {
 				return err
@@ -120,7 +122,7 @@ func problemsOf(b command.Backup) (problems []string) {
 	}
 	for _, p := range b.Parts {
 		if p.Problem != "" {
-			problems = append(problems, p.Name+": "+p.Problem)
+			problems = append(problems, partName(p)+": "+p.Problem)
 		}
 	}
 	return problems

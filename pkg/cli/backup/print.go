@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	repository "github.com/atollhq/atoll/internal/backup"
 	"github.com/atollhq/atoll/internal/backup/command"
 )
 
@@ -39,10 +40,21 @@ func (e Env) print(c *cli.Context, backups []command.Backup) error {
 			fmt.Fprintln(e.Err, b.Problem)
 		}
 		for _, p := range b.Parts {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, p.Name, p.Taken.Format(time.RFC3339), size(p.DataBytes), size(p.AddedBytes))
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), size(p.DataBytes), size(p.AddedBytes))
 		}
 	}
 	return table.Flush()
+}
+
+// partName says what a part is. A claim's name does that by itself, and JSON keeps the stored names.
+func partName(p command.Part) string {
+	switch p.Name {
+	case repository.SnapshotStream:
+		return "datastore snapshot"
+	case repository.AttachmentStream:
+		return "app objects"
+	}
+	return p.Name
 }
 
 func size(bytes int64) string {
