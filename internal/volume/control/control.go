@@ -70,6 +70,8 @@ type State struct {
 	Volumes map[string]Volume `json:"volumes,omitempty"`
 	// Problem keeps the other nodes from reaching this one: a port in use, or bad credentials.
 	Problem *Error `json:"problem,omitempty"`
+	// Unprotected is set if the kernel has refused a guard against memory pressure.
+	Unprotected *Error `json:"unprotected,omitempty"`
 }
 
 // Volume is one volume on this node.

@@ -82,6 +82,9 @@ func (c *Controller) Notes() (out []error) {
 				"if nobody needs its data, run `atoll volume delete %s`", id))
 		}
 	}
+	if err := state.Unprotected.Err(); err != nil {
+		out = append(out, err)
+	}
 	if state.Outdated {
 		out = append(out, remedy.Wrap(errors.New("the replicator of the previous release still serves the volumes that are mounted here"),
 			"nothing: it is replaced when none is mounted, at the latest by a reboot"))

@@ -37,7 +37,10 @@ func Main(binary string, log *slog.Logger) error {
 	defer lock.Close()
 	scheduler := newScheduler()
 	debug.SetGCPercent(50)
-	protect(log)
+	unprotected := protect()
+	if unprotected != nil {
+		log.Warn("going on without a guard against memory pressure", "err", unprotected)
+	}
 
 	ctx, stop := ossignal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -58,7 +61,7 @@ func Main(binary string, log *slog.Logger) error {
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
-		run(ctx, cancel, socket, dir, binary, log)
+		run(ctx, cancel, socket, process{dir: dir, binary: binary, unprotected: unprotected}, log)
 	}()
 	for ; ctx.Err() == nil; sleep(ctx, control.ReportInterval) {
 		scheduler.tuneThreads()

@@ -3,7 +3,6 @@ package replicator
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,26 +13,36 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/volume/control"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // protect guards against a deadlock under memory pressure: to free memory, the kernel writes dirty pages to a volume,
-// and the replicator needs memory to take them. Some guards need capabilities that a container may lack.
-func protect(log *slog.Logger) {
+// and the replicator needs memory to take them. It returns what the kernel has refused, for `atoll status`.
+func protect() error {
+	// Huge pages would be locked whole, and would double the memory in use. Nothing else depends on that.
+	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
+	var refused, needs []string
 	for _, guard := range []struct {
-		name string
-		err  error
+		name, capability string
+		err              error
 	}{
 		// The process's allocations start no I/O, and its writes are not throttled for other devices' dirty pages.
-		{"PR_SET_IO_FLUSHER", prctl(unix.PR_SET_IO_FLUSHER, 1)},
-		{"oom_score_adj", os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)},
-		// Huge pages would be locked whole, and would double the memory in use.
-		{"PR_SET_THP_DISABLE", unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)},
-		{"mlockall", unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)},
+		{"PR_SET_IO_FLUSHER", "CAP_SYS_RESOURCE", prctl(unix.PR_SET_IO_FLUSHER, 1)},
+		{"oom_score_adj", "CAP_SYS_RESOURCE", os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)},
+		{"mlockall", "CAP_IPC_LOCK", unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)},
 	} {
 		if guard.err != nil {
-			log.Info("going on without a process setting", "setting", guard.name, "err", guard.err)
+			refused, needs = append(refused, guard.name), append(needs, guard.capability)
 		}
 	}
+	if len(refused) == 0 {
+		return nil
+	}
+	return remedy.Wrap(
+		fmt.Errorf("replicated volumes can hang or be cut off if this node runs out of memory: the kernel refuses the replicator %s",
+			strings.Join(refused, " and ")),
+		"give atoll %s, in its container's settings or its unit's CapabilityBoundingSet, and reboot; until then, set memory limits on all pods",
+		strings.Join(slices.Compact(needs), " and "))
 }
 
 func prctl(option, value uintptr) error {

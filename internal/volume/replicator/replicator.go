@@ -26,14 +26,20 @@ import (
 // validID keeps a volume's ID from naming anything but its own directory.
 func validID(id string) bool { return filepath.IsLocal(id) && id == filepath.Base(id) && id[0] != '.' }
 
-type replicator struct {
+// process is what Main has found out.
+type process struct {
 	dir, binary string
-	log         *slog.Logger
-	stop        func()
-	workers     sync.WaitGroup
-	changed     chan struct{} // the session should report
-	swaps       swaps
-	network     *network
+	unprotected error // see protect
+}
+
+type replicator struct {
+	process
+	log     *slog.Logger
+	stop    func()
+	workers sync.WaitGroup
+	changed chan struct{} // the session should report
+	swaps   swaps
+	network *network
 
 	mu         sync.Mutex
 	node       string     // from the first Desired, like host
@@ -47,8 +53,8 @@ type replicator struct {
 }
 
 // run serves the control socket until ctx ends, and then closes all engines and copies. stop ends ctx.
-func run(ctx context.Context, stop func(), socket *net.UnixListener, dir, binary string, log *slog.Logger) {
-	r := &replicator{dir: dir, binary: binary, log: log, stop: stop, changed: make(chan struct{}, 1), volumes: map[string]*volume{}}
+func run(ctx context.Context, stop func(), socket *net.UnixListener, p process, log *slog.Logger) {
+	r := &replicator{process: p, log: log, stop: stop, changed: make(chan struct{}, 1), volumes: map[string]*volume{}}
 	r.swaps = swaps{changed: r.notify, waiting: map[uint64]*waitingSwap{}}
 	r.network = newNetwork(r.notify)
 	defer r.workers.Wait()
@@ -137,7 +143,9 @@ func (r *replicator) track(ctx context.Context, id string) *volume {
 }
 
 func (r *replicator) state() control.State {
-	state := control.State{Volumes: map[string]control.Volume{}, Problem: control.NewError(r.network.problem())}
+	state := control.State{
+		Volumes: map[string]control.Volume{}, Problem: control.NewError(r.network.problem()), Unprotected: control.NewError(r.unprotected),
+	}
 	engines := map[string]*running{}
 	r.mu.Lock()
 	if r.host == nil {

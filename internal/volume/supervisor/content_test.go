@@ -183,32 +183,3 @@ func TestSizeIsEnforcedAndGrows(t *testing.T) {
 		})
 	}
 }
-
-// The kernel frees memory by writing to the volume, and the replicator needs memory to take those writes.
-func TestWritesMoreThanFitsInMemory(t *testing.T) {
-	var machine syscall.Sysinfo_t
-	check(t, syscall.Sysinfo(&machine))
-	memoryBytes := int(machine.Totalram) * int(machine.Unit)
-	if memoryBytes > 512<<20 {
-		t.Skip("for a small machine: ATOLL_SOAK=1 go test ./tests/lab/vm -run TestVolumes")
-	}
-	s := newSite(t, 1)
-	n, id := s.nodes[0], rand.Text()
-	s.create(id, 1<<30)
-	n.mount(id)
-	if log, err := os.ReadFile(filepath.Join(n.dir, "volumes", "replicator.log")); err != nil || bytes.Contains(log, []byte("going on without")) {
-		t.Fatalf("the replicator lacks a guard: %v: %s", err, log)
-	}
-	taken, err := syscall.Mmap(-1, 0, memoryBytes/2, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|syscall.MAP_POPULATE)
-	check(t, err)
-	defer func() { check(t, syscall.Munmap(taken)) }()
-	f, err := os.Create(filepath.Join(n.mountDir(), "large"))
-	check(t, err)
-	defer f.Close()
-	piece := bytes.Repeat([]byte{1}, 1<<20)
-	for range memoryBytes / len(piece) {
-		_, err := f.Write(piece)
-		check(t, err)
-	}
-	check(t, f.Sync())
-}

@@ -56,7 +56,10 @@ func (s *Supervisor) session(ctx context.Context, conn *control.Conn, hello cont
 				s.publish(State{})
 				continue
 			}
-			s.publish(State{Known: true, Running: true, Outdated: c.outdated, Volumes: report.State.Volumes, Problem: report.State.Problem})
+			s.publish(State{
+				Known: true, Running: true, Outdated: c.outdated,
+				Volumes: report.State.Volumes, Problem: report.State.Problem, Unprotected: report.State.Unprotected,
+			})
 		}
 	}
 }

@@ -48,6 +48,8 @@ type State struct {
 	Volumes  map[string]control.Volume
 	// Problem is set if the replicator cannot start, does not respond, or cannot be reached by the other nodes.
 	Problem *control.Error
+	// Unprotected is set if the replicator runs without one of its guards against memory pressure.
+	Unprotected *control.Error
 }
 
 // Supervisor is a run.Component. Its methods are safe for concurrent use, also before Run.

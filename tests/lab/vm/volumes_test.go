@@ -18,7 +18,20 @@ const volumesScript = `set -e
 mkdir /bundle && tar -C /bundle -xf /bundle.tar
 ln -s ../atoll-ingress /bundle/bin/aux/atoll-replicator
 uname -r
-SUPERVISOR_TEST_BIN=/bundle/bin/aux TMPDIR=/root /supervisor.test -test.v -test.run "$TESTS"
+export SUPERVISOR_TEST_BIN=/bundle/bin/aux TMPDIR=/root
+run() { /supervisor.test -test.v -test.run "$1"; }
+run 'TestSizeIsEnforcedAndGrows|TestKilledContainerLeavesNothing|TestMissingGuardIsReported'
+
+echo "The machine runs out of memory."
+SUPERVISOR_TEST_MEMORY_MIB=$(awk '/^MemTotal/ { print int($2 / 1024) }' /proc/meminfo) run TestWritesMoreThanFitsInMemory
+grep -E '^pgscan_(kswapd|direct) [1-9]' /proc/vmstat
+
+echo "A cgroup with the writer and the replicators runs out of memory, as a node in a container does."
+echo +memory +io >/sys/fs/cgroup/cgroup.subtree_control
+mkdir /sys/fs/cgroup/node
+echo 96M >/sys/fs/cgroup/node/memory.max
+(echo 0 >/sys/fs/cgroup/node/cgroup.procs; SUPERVISOR_TEST_MEMORY_MIB=96 run TestWritesMoreThanFitsInMemory)
+grep -E '^max [1-9]' /sys/fs/cgroup/node/memory.events
 ! dmesg | grep -i -e "blocked for more" -e "out of memory"
 `
 
@@ -46,11 +59,9 @@ func TestVolumes(t *testing.T) {
 			t.Fatalf("%v: %v: %s", command, err, out)
 		}
 	}
-	tests := []string{"TestSizeIsEnforcedAndGrows", "TestKilledContainerLeavesNothing", "TestWritesMoreThanFitsInMemory"}
-	script := "TESTS='" + strings.Join(tests, "|") + "'\n" + volumesScript
-	out, code := run(t, h, vm.Machine{Script: script, Files: files, MemoryMB: 256, CPUs: 1})
+	out, code := run(t, h, vm.Machine{Script: volumesScript, Files: files, MemoryMB: 256, CPUs: 1})
 	t.Log(out)
-	if code != 0 || strings.Count(out, "--- PASS") != len(tests) || strings.Contains(out, "growing at the next mount") {
+	if code != 0 || strings.Count(out, "--- PASS") != 5 || strings.Contains(out, "growing at the next mount") {
 		t.Errorf("exit code %d; every test must pass, and the file system must grow while it is mounted", code)
 	}
 }
