@@ -208,7 +208,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 		return nil, err
 	}
 	return gateway.New(gateway.Config{
-		Telemetry: relay.ServeSite,
+		Telemetry: relay.ServeSite, Replica: p.forward.Replica,
 
 		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,
 		Backups: p.siteBackups.ServeSite, Recovery: func(w http.ResponseWriter, r *http.Request, site string) { p.recovery.ServeSite(w, r, site) },
@@ -286,6 +286,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		}},
 		{Name: "last-seen", Run: p.gateway.RecordLastSeen},
 		{Name: "reach", Run: p.gateway.Reach().Run},
+		{Name: "sessions", Run: p.gateway.RunSessions},
 		{Name: "dashboard", Run: p.dashboard.Run},
 		{Name: "receivers", Run: p.alerts.Run},
 		{Name: "image-uploads", Run: p.images.RunCleaner},
