@@ -28,7 +28,7 @@ func (w *work) checkLineups() {
 	checked := map[string]bool{}
 	for _, s := range sites {
 		ports.check(s)
-		key := fmt.Sprint(s.lineup, s.lacksIngress(), s.nodes == 1)
+		key := fmt.Sprint(s.lineup, s.lacksIngress(), s.nodes == 1, s.adopted)
 		if checked[key] {
 			continue
 		}
@@ -39,9 +39,12 @@ func (w *work) checkLineups() {
 				objects = append(objects, placed{o, a})
 			}
 		}
+		w.warnOfReplicas(objects)
+		if s.adopted { // the other warnings are about atoll's own defaults and components
+			continue
+		}
 		pods.check(s, objects)
 		w.warnOfIngresses(s, objects)
-		w.warnOfReplicas(objects)
 		w.warnOfLocalData(s, objects)
 	}
 }

@@ -40,6 +40,8 @@ type Site struct {
 	Architectures []string
 	// Nodes is how many the site has; 0 when that is not known.
 	Nodes int
+	// Adopted marks a cluster that atoll does not run.
+	Adopted bool
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -200,6 +202,7 @@ type place struct {
 
 	architectures []string
 	nodes         int
+	adopted       bool
 }
 
 // onSite is an app on a site. It is small, because there is one for every site and app.
@@ -241,7 +244,7 @@ func (w *work) allSites(given []Site) []*place {
 	byName := map[string]*place{}
 	for _, s := range given {
 		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability}
-		p.architectures, p.nodes = s.Architectures, s.Nodes
+		p.architectures, p.nodes, p.adopted = s.Architectures, s.Nodes, s.Adopted
 		if w.fleet.Site(s.Name) == nil { // a declaration replaces them
 			p.own = make(map[string]repo.Given, len(s.Variables))
 			for name, v := range s.Variables {

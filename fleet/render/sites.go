@@ -20,6 +20,7 @@ const valueSetsChecked = 200
 // What is wrong at a site that the repository declares is for the author of the commit. Other sites came by themselves, perhaps since the commit was
 // accepted: one of them must not keep the fleet from a release, nor the others from what they are to run. It alone is told why an app is not for it.
 func (w *work) checkSites(ctx context.Context) {
+	w.fitAdopted()
 	used := map[*variant]map[string]bool{}
 	needsOf := w.needsOfVariants()
 	scratch := map[string]repo.Given{}
