@@ -1,0 +1,88 @@
+package inventory
+
+import (
+	"fmt"
+	"slices"
+	"time"
+	_ "time/tzdata" // Windows has no zone database
+
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+// Site is what the rows of one site say about it.
+type Site struct {
+	Name      string
+	Line      int // of its first row
+	TimeZone  string
+	Labels    map[string]string
+	Variables map[string]Cell
+}
+
+// Cell is a value and its place. Only the repository knows the type of a variable.
+type Cell struct {
+	Text   string
+	Line   int
+	Column string
+}
+
+// Sites returns the sites in the order of their first rows. A site may have several rows, one per machine: a value
+// needs to stand in only one of them, and they must not contradict each other.
+func (f *File) Sites() ([]Site, []Problem) {
+	problems := slices.Clone(f.problems)
+	columns := slices.DeleteFunc(slices.Clone(f.columns), func(c column) bool {
+		if c.kind == colLabel && len(validation.IsQualifiedName(c.key)) > 0 {
+			problems = append(problems, Problem{f.table.HeaderLine, c.title, "does not name a valid label", "write it like label:region"})
+			return true
+		}
+		return c.kind != colLabel && c.kind != colVariable && c.kind != colTimeZone
+	})
+	type place struct{ site, column int }
+	var sites []Site
+	index, first := map[string]int{}, map[place]Cell{}
+	for _, r := range f.table.Rows {
+		name, ok := row{r, f, &problems}.site()
+		if !ok {
+			continue
+		}
+		if _, seen := index[name]; !seen {
+			index[name] = len(sites)
+			sites = append(sites, Site{Name: name, Line: r.Line, Labels: map[string]string{}, Variables: map[string]Cell{}})
+		}
+		for _, c := range columns {
+			cell, at := Cell{r.Cells[c.index], r.Line, c.title}, place{index[name], c.index}
+			earlier, seen := first[at]
+			text, try := "", ""
+			switch {
+			case cell.Text == "":
+			case !seen:
+				first[at] = cell
+				text, try = sites[at.site].set(c, cell)
+			case earlier.Text != cell.Text:
+				text, try = fmt.Sprintf("differs from line %d, which is the same site", earlier.Line), "make them equal, or leave one empty"
+			}
+			if text != "" {
+				problems = append(problems, Problem{r.Line, c.title, text, try})
+			}
+		}
+	}
+	return sites, byLine(problems)
+}
+
+// set stores a value, or returns its problem and the remedy.
+func (s *Site) set(c column, cell Cell) (text, try string) {
+	switch c.kind {
+	case colTimeZone:
+		if _, err := time.LoadLocation(cell.Text); err != nil || cell.Text == "Local" {
+			return "is not an IANA time zone", "write it like Europe/Berlin or America/Chicago"
+		}
+		s.TimeZone = cell.Text
+	case colLabel:
+		if len(validation.IsValidLabelValue(cell.Text)) > 0 {
+			return "is not a valid label value", "use up to 63 ASCII letters, digits, dashes, dots and underscores; put other text in a variable"
+		}
+		s.Labels[c.key] = cell.Text
+	default:
+		s.Variables[c.key] = cell
+	}
+	return "", ""
+}
