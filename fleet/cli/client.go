@@ -17,9 +17,12 @@ import (
 // 1 failed, 2 usage error, 3 a check found problems.
 func Main(ctx context.Context, s Streams, args []string) int {
 	err := clientApp(s).RunContext(ctx, args)
+	var passedOn term.ExitCode
 	switch {
 	case err == nil:
 		return 0
+	case errors.As(err, &passedOn):
+		return int(passedOn)
 	case errors.Is(err, term.ErrProblems):
 		return 3
 	}

@@ -20,6 +20,7 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 	return append(more,
 		&cli.StringFlag{Name: "role", Usage: "role to grant: viewer, operator or admin"},
 		&cli.StringFlag{Name: "sites", Usage: "label selector for the sites of the grant, such as region=south; all sites if omitted"},
+		sessionsFlag(),
 	)
 }
 
@@ -29,7 +30,7 @@ func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
 	if c.IsSet("sites") && sites == "" { // as by a variable of a script that is not set
 		return nil, argument.Wrong(remedy.Wrap(errors.New("--sites is empty"), "name labels, such as region=south, or leave it out for all sites"))
 	}
-	if role == "" && sites == "" {
+	if role == "" && sites == "" && !c.IsSet("sessions") {
 		return nil, nil
 	}
 	if _, ok := access.ParseRole(role); !ok {
@@ -47,7 +48,7 @@ func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
 		}
 		g.Spec.Selector = selector
 	}
-	return g, nil
+	return g, addSessions(c, g)
 }
 
 var notInNames = regexp.MustCompile(`[^a-z0-9.-]+`)
