@@ -80,6 +80,8 @@ type Config struct {
 	Log   *slog.Logger
 	// Diagnose writes the site's support archive. It may be nil.
 	Diagnose http.Handler
+	// Sessions serves shells, tunnels and reboots. It is nil in an adopted cluster, which refuses them.
+	Sessions http.Handler
 	// Stager puts the images of a release on the nodes before its activation. Without one, pods pull their images.
 	Stager staging.Stager
 	// Volumes and Backups are nil on a site that cannot have replicated volumes.
@@ -172,7 +174,9 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	diskCtx, stopDisk := context.WithCancel(ctx)
 	defer stopDisk()
-	wg.Go(func() { a.publishDisk(diskCtx) })
+	if !a.cfg.Versions.Adopted { // a pod's directory says nothing about the node's data disk
+		wg.Go(func() { a.publishDisk(diskCtx) })
+	}
 	for ctx.Err() == nil {
 		if term, ok := a.cfg.Leading(); ok {
 			if epoch, err := a.nextEpoch(ctx); err == nil {

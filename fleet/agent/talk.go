@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/parcel"
+	"github.com/atollhq/atoll/fleet/reach"
 )
 
 // talk is the conversation with the hub, while this server leads.
@@ -104,6 +105,7 @@ func (t *talk) handler() http.Handler {
 		poke(t.poked)
 	})
 	mux.Handle(wire.PathReach+"/", t.reach)
+	mux.Handle(wire.PathSessions, reach.Sessions(t.cfg.Sessions))
 	return mux
 }
 
