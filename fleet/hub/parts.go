@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/hub/internal/services"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/hub/internal/sso"
@@ -32,6 +33,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/trail"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/hub/internal/why"
+	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/apart"
@@ -70,6 +72,7 @@ type parts struct {
 	why       *why.Service
 	counts    *status.Counter
 	gateway   *gateway.Gateway
+	services  *services.Relay
 	recovery  *recovery.Service
 	alerts    *alerting.Service
 	dashboard *ui.Backend
@@ -100,6 +103,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	if p.gateway, err = h.newGateway(p); err != nil {
 		return nil, err
 	}
+	p.services = h.newServices(p)
 	p.recovery = h.newRecovery(p)
 	p.alerts = h.newAlerts(p)
 	p.dashboard, err = ui.New(ui.Config{
@@ -209,6 +213,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 	}
 	return gateway.New(gateway.Config{
 		Telemetry: relay.ServeSite, Replica: p.forward.Replica,
+		Streams: func(w http.ResponseWriter, r *http.Request, site string) { p.services.ServeSite(w, r, site) },
 
 		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,
 		Backups: p.siteBackups.ServeSite, Recovery: func(w http.ResponseWriter, r *http.Request, site string) { p.recovery.ServeSite(w, r, site) },
@@ -251,6 +256,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	mux.Handle("GET /v1/fleet/why", p.forward.ToLeader(p.why.Handler(p.gate)))
 	p.binaries.Routes(mux, download.Hub{URL: h.URL(), CAFile: h.paths.ServerCA.Cert, Roots: h.roots})
 	mux.Handle(reach.Prefix, p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online))
+	mux.Handle("GET "+flow.Prefix, p.services)
 	p.alerts.Routes(mux, p.gate, p.audit.Record, p.forward.ToLeader)
 	p.dashboard.Routes(mux, p.forward.ToLeader)
 }
@@ -287,6 +293,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		{Name: "last-seen", Run: p.gateway.RecordLastSeen},
 		{Name: "reach", Run: p.gateway.Reach().Run},
 		{Name: "sessions", Run: p.gateway.RunSessions},
+		{Name: "services", Run: p.services.Run},
 		{Name: "dashboard", Run: p.dashboard.Run},
 		{Name: "receivers", Run: p.alerts.Run},
 		{Name: "image-uploads", Run: p.images.RunCleaner},
