@@ -131,6 +131,7 @@ func (b base) mainBlock(cluster corefile.Directive, overrides []corefile.Directi
 			all = append(all, d)
 		}
 	}
+	all = append(all, b.clustersetRules(overrides)...)
 	defaults := []corefile.Directive{
 		{Name: "errors"},
 		{Name: "loadbalance"},
