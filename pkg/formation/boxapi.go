@@ -139,11 +139,19 @@ func (v boxView) check(box string) error {
 
 // serve is the component that answers other boxes.
 func (b *Box) serve(ctx context.Context, ready func()) error {
+	// Closing the server does not wait for its handlers, and they write to the data directory. The write lock is taken
+	// for good when the component ends.
+	var serving sync.RWMutex
+	defer func() { serving.Lock() }()
 	mux := http.NewServeMux()
 	for pattern, handler := range map[string]func(*http.Request) (any, error){
 		"POST /v1/box": b.handleBox, "GET /v1/shared": b.handleShared, "POST /v1/seat": b.handleSeat, "GET " + sitePath: b.handleSite,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			if !serving.TryRLock() {
+				panic(http.ErrAbortHandler)
+			}
+			defer serving.RUnlock()
 			ctx, cancel := context.WithTimeout(r.Context(), 15*time.Second)
 			defer cancel()
 			r.Body = http.MaxBytesReader(w, r.Body, maxRequestBytes)
