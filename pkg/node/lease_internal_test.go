@@ -71,7 +71,8 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 	if os.Getenv("ATOLL_SOAK") != "" {
 		l.rounds = 100
 	}
-	waitFor(t, time.Minute, "the API answers", func() bool {
+	// Stopping an API server that is still starting ends the process, so a busy machine gets time.
+	waitFor(t, 4*time.Minute, "the API answers", func() bool {
 		return l.admin.CoreV1().RESTClient().Get().AbsPath("/readyz").Do(t.Context()).Error() == nil
 	})
 	// Both here, because a process can have one API server.
