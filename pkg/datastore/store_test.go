@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -175,11 +176,13 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 	nodes := cluster(t, 3)
 	slow := leaderOf(t, nodes)
 	slow.stop()
+	// The rule compares disks, and on a busy machine the real one is slow too.
+	var realSync atomic.Int64
 	slow.adjust = func(c *datastore.Config) {
 		c.SlowDiskAfter = 500 * time.Millisecond
 		c.FailPoint = func(label string) {
 			if label == "group:log:save:before" {
-				time.Sleep(150 * time.Millisecond)
+				time.Sleep(min(max(150*time.Millisecond, 6*time.Duration(realSync.Load())), 2*time.Second))
 			}
 		}
 	}
@@ -195,6 +198,11 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 			_, _ = leader.client.MoveLeader(t.Context(), slow.store.Status().Group.ID)
 		}
 		led = led || leader == slow
+		for _, n := range nodes {
+			if n != slow {
+				realSync.Store(int64(n.store.Status().Group.SyncP99))
+			}
+		}
 		slow.put("/a", "1")
 	}
 }
