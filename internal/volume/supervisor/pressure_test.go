@@ -37,7 +37,7 @@ func TestMissingGuardIsReported(t *testing.T) {
 func TestWritesMoreThanFitsInMemory(t *testing.T) {
 	memoryMiB, err := strconv.Atoi(os.Getenv("SUPERVISOR_TEST_MEMORY_MIB"))
 	if err != nil {
-		t.Skip("for a small machine: ATOLL_SOAK=1 go test ./tests/lab/vm -run TestVolumes")
+		t.Skip("for a small machine: ATOLL_SOAK=1 go test ./tests/lab/vm -run MemoryPressure")
 	}
 	s := newSite(t, 2)
 	n, id := s.nodes[0], rand.Text()
@@ -45,7 +45,8 @@ func TestWritesMoreThanFitsInMemory(t *testing.T) {
 	n.mount(id)
 	check(t, n.State().Unprotected.Err())
 	owner, replica := n.pid(), s.nodes[1].pid()
-	taken, err := syscall.Mmap(-1, 0, memoryMiB<<20/3, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|syscall.MAP_POPULATE)
+	// Half of the memory is taken. The processes need much of the rest, so that a file of that half does not fit.
+	taken, err := syscall.Mmap(-1, 0, memoryMiB<<20/2, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|syscall.MAP_POPULATE)
 	check(t, err)
 	defer func() { check(t, syscall.Munmap(taken)) }()
 
@@ -59,12 +60,13 @@ func TestWritesMoreThanFitsInMemory(t *testing.T) {
 		}
 		return buffer
 	}
-	for i := range memoryMiB {
+	for i := range memoryMiB / 2 {
 		_, err := f.Write(piece(i))
 		check(t, err)
 	}
 	check(t, n.write("sale", "1")) // a commit gets through while memory is full of dirty pages
 	check(t, f.Close())
+	t.Logf("%d MiB are written", memoryMiB/2)
 
 	// The replica's copy has it all: the volume is read on that node.
 	check(t, n.Unmount(s.ctx, id, n.mountDir()))
@@ -76,7 +78,7 @@ func TestWritesMoreThanFitsInMemory(t *testing.T) {
 	check(t, err)
 	defer written.Close()
 	got := make([]byte, 1<<20)
-	for i := range memoryMiB {
+	for i := range memoryMiB / 2 {
 		if _, err := io.ReadFull(written, got); err != nil || !bytes.Equal(got, piece(i)) {
 			t.Fatalf("MiB %d differs from what was written: %v", i, err)
 		}

@@ -97,7 +97,7 @@ func newSite(t *testing.T, nodes int) *site {
 	if os.Getenv(binVariable) == "" {
 		t.Skipf("needs root, FUSE and loop devices: %v", loop.CheckHost())
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute) // an emulated processor needs minutes
 	t.Cleanup(cancel)
 	s := &site{T: t, ctx: ctx, peers: map[string]control.Peer{}, records: map[string]record.Record{}}
 	issue := newCA(t)

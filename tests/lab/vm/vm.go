@@ -158,8 +158,12 @@ func (h Host) Run(ctx context.Context, m Machine) (code int, err error) {
 			return 0, fmt.Errorf("make disk: %w", err)
 		}
 	}
+	cpu := "max"
+	if h.Accel == "tcg" {
+		cpu += ",-aes" // emulated, these instructions are slower than the ciphers that programs use without them
+	}
 	cmd := exec.CommandContext(ctx, h.QEMU,
-		"-accel", h.Accel, "-cpu", "max", "-smp", strconv.Itoa(m.CPUs), "-m", strconv.Itoa(m.MemoryMB),
+		"-accel", h.Accel, "-cpu", cpu, "-smp", strconv.Itoa(m.CPUs), "-m", strconv.Itoa(m.MemoryMB),
 		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-nic", "none",
 		"-kernel", h.Kernel, "-initrd", initrd, "-append", "console=ttyS0 panic=1 quiet",
 		"-drive", "format=raw,if=virtio,file="+m.Disk)

@@ -1,13 +1,17 @@
 package vm_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
 	"github.com/atollhq/atoll/tests/lab/vm"
@@ -20,23 +24,39 @@ ln -s ../atoll-ingress /bundle/bin/aux/atoll-replicator
 uname -r
 export SUPERVISOR_TEST_BIN=/bundle/bin/aux TMPDIR=/root
 run() { /supervisor.test -test.v -test.run "$1"; }
-run 'TestSizeIsEnforcedAndGrows|TestKilledContainerLeavesNothing|TestMissingGuardIsReported'
+`
 
-echo "The machine runs out of memory."
-SUPERVISOR_TEST_MEMORY_MIB=$(awk '/^MemTotal/ { print int($2 / 1024) }' /proc/meminfo) run TestWritesMoreThanFitsInMemory
-grep -E '^pgscan_(kswapd|direct) [1-9]' /proc/vmstat
-
+const pressureScript = `
 echo "A cgroup with the writer and the replicators runs out of memory, as a node in a container does."
 echo +memory +io >/sys/fs/cgroup/cgroup.subtree_control
 mkdir /sys/fs/cgroup/node
 echo 96M >/sys/fs/cgroup/node/memory.max
 (echo 0 >/sys/fs/cgroup/node/cgroup.procs; SUPERVISOR_TEST_MEMORY_MIB=96 run TestWritesMoreThanFitsInMemory)
-grep -E '^max [1-9]' /sys/fs/cgroup/node/memory.events
-! dmesg | grep -i -e "blocked for more" -e "out of memory"
+grep '^max [1-9]' /sys/fs/cgroup/node/memory.events
+
+echo "The machine runs out of memory."
+sync; echo 1 >/proc/sys/vm/drop_caches
+scanned() { awk '/^pgscan_kswapd/ { print $2 }' /proc/vmstat; }
+before=$(scanned)
+SUPERVISOR_TEST_MEMORY_MIB=$(awk '/^MemAvailable/ { print int($2 / 1024) }' /proc/meminfo) run TestWritesMoreThanFitsInMemory
+echo "kswapd has scanned $(($(scanned) - before)) pages"
+[ "$(scanned)" -gt "$before" ]
 `
 
-// TestVolumes runs the replicator where root has CAP_SYS_RESOURCE, which a container may lack, and memory is scarce.
+// TestVolumes runs the replicator where root has CAP_SYS_RESOURCE, which a container may lack.
 func TestVolumes(t *testing.T) {
+	out := runReplicator(t, 3, "run 'TestSizeIsEnforcedAndGrows|TestKilledContainerLeavesNothing|TestMissingGuardIsReported'\n")
+	if strings.Contains(out, "growing at the next mount") {
+		t.Error("the file system must grow while it is mounted")
+	}
+}
+
+// TestVolumesUnderMemoryPressure needs a kernel of its own, since a deadlock in reclaim would outlast the test.
+func TestVolumesUnderMemoryPressure(t *testing.T) { runReplicator(t, 2, pressureScript) }
+
+// runReplicator runs a script in a machine of 256 MB, and expects so many of the supervisor's tests to pass in it.
+func runReplicator(t *testing.T, tests int, script string) string {
+	t.Helper()
 	if os.Getenv("ATOLL_SOAK") == "" {
 		t.Skip("set ATOLL_SOAK=1: takes minutes without hardware virtualization")
 	}
@@ -59,9 +79,13 @@ func TestVolumes(t *testing.T) {
 			t.Fatalf("%v: %v: %s", command, err, out)
 		}
 	}
-	out, code := run(t, h, vm.Machine{Script: volumesScript, Files: files, MemoryMB: 256, CPUs: 1})
-	t.Log(out)
-	if code != 0 || strings.Count(out, "--- PASS") != 5 || strings.Contains(out, "growing at the next mount") {
-		t.Errorf("exit code %d; every test must pass, and the file system must grow while it is mounted", code)
+	script = volumesScript + script + `! dmesg | grep -i -e "blocked for more" -e "out of memory"`
+	var out bytes.Buffer
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+	defer cancel()
+	code, err := h.Run(ctx, vm.Machine{Script: script, Files: files, MemoryMB: 256, CPUs: 1, Output: io.MultiWriter(&out, t.Output())})
+	if passed := strings.Count(out.String(), "--- PASS"); err != nil || code != 0 || passed != tests {
+		t.Errorf("exit code %d, and %d of %d tests have passed: %v", code, passed, tests, err)
 	}
+	return out.String()
 }
