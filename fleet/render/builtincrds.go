@@ -21,6 +21,7 @@ type builtinCRDs struct {
 func (w *work) addBuiltinKinds() {
 	w.addOnDemandKinds(builtinCRDs{"the Gateway API CRDs of atoll", wire.CapabilityTraffic, gatewaycrd.Defines, gatewaycrd.Manifests})
 	w.addOnDemandKinds(builtinCRDs{"the VolumeSnapshot CRDs of atoll", wire.CapabilityVolumes, snapshotcrd.Defines, snapshotcrd.Manifests})
+	w.addServiceKinds()
 }
 
 // addOnDemandKinds does nothing for a repository that carries these CRDs, or vouches for all objects of these kinds, because

@@ -98,7 +98,7 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 		return problems
 	}
 	w.warnOfCoreDNS(o, filled, g)
-	return settingsProblems(o, filled, g)
+	return append(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g)...)
 }
 
 // refused is what an API server says of an object, without what is known of it already.
