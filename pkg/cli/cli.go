@@ -44,9 +44,12 @@ var errProblems = term.ErrProblems
 func Main(ctx context.Context, s Streams, args []string) int {
 	err := run(ctx, s, args)
 	var usage argument.UsageError
+	var passedOn term.ExitCode
 	switch {
 	case err == nil:
 		return exitDone
+	case errors.As(err, &passedOn):
+		return int(passedOn)
 	case errors.Is(err, errProblems), errors.Is(err, snapshot.ErrProblems):
 		return exitProblems
 	case errors.As(err, &usage), errors.Is(err, config.ErrInvalid):

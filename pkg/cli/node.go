@@ -88,11 +88,12 @@ func loadNode(c *cli.Context, role config.Role, s Streams) (*node.Node, error) {
 	log.Info("starting", "role", role, "version", version.Version, "node", loaded.Config.NodeName, "files", loaded.Files)
 	n := node.New(loaded.Config, version.BuiltAt(), log)
 	if role == config.Server && loaded.Config.Hub != "" {
-		guest, err := hubGuest(loaded.Config)
+		guest, rescue, err := hubGuest(loaded.Config)
 		if err != nil {
 			return nil, argument.Wrong(err)
 		}
 		n.Invite(guest)
+		n.InviteRescue(rescue)
 	}
 	return n, nil
 }

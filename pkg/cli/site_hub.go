@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -39,35 +39,37 @@ import (
 const siteKeys = "/atoll/fleet"
 
 // hubGuest joins a server to the hub: the parts of the fleet that run in it.
-func hubGuest(cfg config.Config) (node.Guest, error) {
+func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 	hub := strings.TrimSuffix(cfg.Hub, "/")
 	token, err := cfg.HubJoinToken()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if !token.IsEmpty() {
 		if _, _, _, err := enrol.ParseToken(token.Reveal()); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	roots, err := readRoots("hub-ca-file", cfg.HubCAFile)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var fixedProxy *url.URL
 	if !cfg.HubProxy.IsEmpty() {
 		if fixedProxy, err = url.Parse(cfg.HubProxy.Reveal()); err != nil {
-			return nil, errors.New("hub-proxy is not the address of a proxy")
+			return nil, nil, errors.New("hub-proxy is not the address of a proxy")
 		}
 	}
 	most, _ := access.ParseRole(cfg.HubReach) // off is none
+	var started atomic.Pointer[agent.Agent]
+	rescue := hubRescue(hub, roots, fixedProxy, func() bool { a := started.Load(); return a != nil && a.Status().Leads })
 	return func(host node.Host) ([]component.Component, func() []error, error) {
 		client, err := clientv3.New(clientv3.Config{Endpoints: []string{"unix://" + host.DatastoreSocket}, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 		if err != nil {
 			return nil, nil, fmt.Errorf("reach the datastore for the hub's agent: %w", err)
 		}
 		kv := agent.NewKV(client, siteKeys)
-		dir := filepath.Join(host.DataDir, "server", "hub")
+		dir := hubDir(host.DataDir)
 		text, made := token.Reveal(), false
 		if text == "" {
 			text, made = enrol.FromSiteToken(host.SiteToken), true
@@ -93,7 +95,7 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		var a *agent.Agent
 		keeper, err := enrol.NewKeeper(enrol.KeeperConfig{
 			Client: hubClient, Token: text, Made: made, Site: name, Node: host.NodeName,
-			File: filepath.Join(dir, "identity.json"), Shared: agent.Value{KV: kv, Key: "identity"}, Secret: []byte(host.SiteToken),
+			File: hubIdentityFile(host.DataDir), Shared: agent.Value{KV: kv, Key: "identity"}, Secret: []byte(host.SiteToken),
 			Leading: leading, Changed: func() { a.Retry() }, Log: log,
 		})
 		if err != nil {
@@ -102,12 +104,13 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 		a, err = agent.New(agent.Config{
 			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Reach: most, Log: log,
 			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
-			Volumes: host.Volumes, Backups: host.Backups, Diagnose: siteDiagnosis(),
+			Volumes: host.Volumes, Backups: host.Backups, Diagnose: siteDiagnosis(), Sessions: host.Sessions,
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
 		if err != nil {
 			return nil, nil, err
 		}
+		started.Store(a)
 		failover.Link = a
 		host.OfferNotes(a.Notes)
 		host.OfferUpgradeGate(a.UpgradeGate)
@@ -138,7 +141,7 @@ func hubGuest(cfg config.Config) (node.Guest, error) {
 			return out
 		}
 		return []component.Component{keeper, a, failover}, troubles, nil
-	}, nil
+	}, rescue, nil
 }
 
 // readRoots reads the authorities by which the hub is known from the file that a setting names; none when it names none.

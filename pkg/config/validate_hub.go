@@ -1,8 +1,15 @@
 package config
 
-import "net/url"
+import (
+	"net/url"
+
+	"github.com/atollhq/atoll/internal/session"
+)
 
 func (v *validator) hub() {
+	if _, err := session.ParseAllowList(v.HubAllow); err != nil {
+		v.fail("hub-allow", "list shell, reboot, and targets such as 192.168.1.50:80, 192.168.1.0/24:22, db.shop.svc:5432 or localhost:*", "hub-allow has the entry %v", err)
+	}
 	if v.Hub == "" {
 		for _, f := range []struct{ setting, value string }{
 			{"hub-token", v.HubToken.Reveal()}, {"hub-token-file", v.HubTokenFile}, {"hub-ca-file", v.HubCAFile}, {"hub-site", v.HubSite}, {"hub-proxy", v.HubProxy.Reveal()},

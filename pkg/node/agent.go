@@ -58,6 +58,9 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	n.group.Log = n.log
 	n.group.Add(n.statusPage(began))
 	n.addLANWatch()
+	if err := n.addSessions(nil); err != nil {
+		return err
+	}
 	n.group.Add(lean.New(n.log))
 	n.group.Add(lean.NewSlack(n.log))
 	n.group.Add(lean.NewIdle(n.log))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"github.com/atollhq/atoll/internal/egress"
@@ -39,6 +40,10 @@ type Host struct {
 	OfferUpgradeGate func(rolling.Gate)
 	// OfferTelemetryHub takes the hub as the destination of metrics and logs. Call it before the guest returns.
 	OfferTelemetryHub func(ship.Hub)
+	// Sessions serves shells, tunnels and reboots that come from the hub.
+	Sessions http.Handler
+	// Audit writes to the node's log of connections between sites. Sessions have their own, which these would flood.
+	Audit func(event string, facts ...any)
 	// Images puts images on the site's nodes.
 	Images staging.Stager
 	// Volumes are the site's replicated volumes; nil with an external datastore, as are the next three.
@@ -62,6 +67,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 	var volumes api.Site
 	if n.volumes != nil {
 		volumes = n.volumes
+		n.sessions.volumes.Store(&volumes)
 	}
 	var offers Host
 	if backups := n.backups.Load(); backups != nil {
@@ -74,7 +80,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Volumes: volumes, Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
-			OfferTelemetryHub: n.shipTelemetry,
+			OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -87,9 +87,10 @@ type Node struct {
 
 	endpoints *endpoints.View // set under mu by addNetwork
 
-	kubeLog process.Logging
-	health  health.Registry
-	support support
+	kubeLog  process.Logging
+	health   health.Registry
+	support  support
+	sessions sessions
 
 	machine func() error // waits for what prepareMachine returns
 

@@ -76,6 +76,9 @@ func (n *Node) RunServer(ctx context.Context) error {
 	site.box.Handle("GET "+volumeReportPath, true, http.HandlerFunc(n.serveVolumeReport))
 	n.serveBackupPeers(site.box)
 	n.addSupport(site, mux)
+	if err := n.addSessions(site.box); err != nil {
+		return err
+	}
 	n.group.Add(mux)
 	for _, part := range site.box.Parts() {
 		n.group.Add(part)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"syscall"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/remote"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/holder"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
@@ -78,6 +80,8 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	calls, shipTelemetry := n.addTelemetry(g, asServer, id.Nodes) // it shares the port
 	n.shipTelemetry = shipTelemetry
 	calls = append(calls, n.supportCalls(asServer)...)
+	calls = append(calls, peer.HandlerCall(remote.PeerPath, http.HandlerFunc(n.sessions.FromServer)))
+	n.sessions.nodes.Store(&nodes)
 
 	holding := g.Add(local, run.Needs(configured), run.Restartable())
 	g.Add(run.Func("image-peers", func(ctx context.Context, ready func()) error {

@@ -1,0 +1,76 @@
+package reach
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/channel"
+)
+
+const (
+	rescueCheckEvery = 2 * time.Second
+	// rescueAfter is longer than an election or an ordinary start takes.
+	rescueAfter = 10 * time.Second
+)
+
+// Rescue is a server's own channel to the hub, for sessions only. It is open while the site's channel cannot be, because
+// that one needs a datastore leader with a working API. It is a run.Component that needs no other.
+type Rescue struct {
+	// Client has the way to the hub, and the handler of sessions.
+	Client channel.ClientConfig
+	// Needed reports whether this server knows of no working agent.
+	Needed func() bool
+
+	sessions atomic.Int32
+}
+
+// Name implements run.Component.
+func (r *Rescue) Name() string { return "hub-rescue" }
+
+// Run implements run.Component.
+func (r *Rescue) Run(ctx context.Context, ready func()) error {
+	ready()
+	cfg := r.Client
+	cfg.Path, cfg.Handler = wire.PathRescue, http.HandlerFunc(r.serve)
+	for await(ctx, rescueAfter, r.Needed) {
+		cfg.Log.Warn("the site has no working leader; this server connects to the hub itself, for shells and tunnels")
+		open, stop := context.WithCancel(ctx)
+		var wg sync.WaitGroup
+		wg.Go(func() { _ = channel.NewClient(cfg).Run(open, func() {}) }) // it only returns nil
+		// The shell in which somebody has repaired the site stays open.
+		await(ctx, rescueAfter, func() bool { return !r.Needed() && r.sessions.Load() == 0 })
+		stop()
+		wg.Wait()
+	}
+	return nil
+}
+
+func (r *Rescue) serve(w http.ResponseWriter, request *http.Request) {
+	if !strings.HasPrefix(request.URL.Path, wire.PathSessions) {
+		http.NotFound(w, request)
+		return
+	}
+	r.sessions.Add(1)
+	defer r.sessions.Add(-1)
+	r.Client.Handler.ServeHTTP(w, request)
+}
+
+// await returns true when a condition has held for a time, and false when ctx ends.
+func await(ctx context.Context, lasting time.Duration, holds func() bool) bool {
+	for since := time.Now(); time.Since(since) < lasting; {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(rescueCheckEvery):
+		}
+		if !holds() {
+			since = time.Now()
+		}
+	}
+	return true
+}

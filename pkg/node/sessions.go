@@ -1,0 +1,157 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/atollhq/atoll/internal/egress"
+	"github.com/atollhq/atoll/internal/session"
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/node/internal/remote"
+	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+// RescueHost is what a server has before its datastore or its API runs.
+type RescueHost struct {
+	DataDir, NodeName string
+	Sessions          http.Handler
+	// Leader reports whether this server knows a leader of the datastore, and whether it is the leader.
+	Leader func() (known, here bool)
+	Egress func() egress.Policy
+	Log    *slog.Logger
+}
+
+// RescueGuest makes a component that keeps sessions possible while the site is down.
+type RescueGuest func(RescueHost) run.Component
+
+// InviteRescue adds such a guest to a server before it runs. It stays out unless hub-allow allows something.
+func (n *Node) InviteRescue(g RescueGuest) { n.sessions.rescue = g }
+
+// sessions are shells, tunnels and reboots through the hub. They start before all else, and use the rest once it is there.
+type sessions struct {
+	*remote.Service
+	rescue RescueGuest
+
+	store   atomic.Pointer[datastore.Store]
+	volumes atomic.Pointer[volumeapi.Site]
+	nodes   atomic.Pointer[func() []*corev1.Node] // from the node's cache, which outlasts the API
+}
+
+func (s *sessions) knownNode(name string) *corev1.Node {
+	if list := s.nodes.Load(); list != nil {
+		for _, node := range (*list)() {
+			if node.Name == name {
+				return node
+			}
+		}
+	}
+	return nil
+}
+
+func (n *Node) auditFile(name string) func(event string, facts ...any) {
+	return remote.NewAudit(filepath.Join(n.cfg.DataDir, "agent", "logs", name), n.log)
+}
+
+// addSessions adds the sessions of a server, or of an agent if box is nil.
+func (n *Node) addSessions(box *formation.Box) error {
+	allow, err := session.ParseAllowList(n.cfg.HubAllow)
+	if err != nil {
+		return fmt.Errorf("read hub-allow: %w", err)
+	}
+	s := &n.sessions
+	admission := remote.Admission{
+		API: func() (kubernetes.Interface, error) { return connect(n.paths.AdminKubeconfig) }, Servers: n.knownServers,
+		Volumes: func(ctx context.Context) ([]volumeapi.Volume, error) {
+			if volumes := s.volumes.Load(); volumes != nil {
+				return (*volumes).List(ctx)
+			}
+			return nil, errors.New("the server is starting")
+		},
+	}
+	s.Service = remote.New(remote.Config{
+		Node: n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
+		Admit: admission.Admit, Reboot: remote.RebootCommand,
+		Shell:   func() (string, string) { return remote.RootShell("/etc/passwd") },
+		Resolve: func(ctx context.Context, name string) ([]netip.Addr, error) { return n.resolveTarget(ctx, box, name) },
+		Route: func(ctx context.Context, name string) (http.RoundTripper, string, error) {
+			servers := n.knownServers(ctx)
+			client, url, err := n.routeTo(servers, name, remote.PeerPath)
+			if err != nil || client != n.support.overLAN.Load() && s.knownNode(name) == nil {
+				return nil, "", remedy.Wrap(fmt.Errorf("server %s knows no node %s", n.cfg.NodeName, name),
+					"check the name with `atoll fleet site show`")
+			}
+			return client.Transport, url, nil
+		},
+	})
+	n.group.Add(s.Service)
+	if box == nil {
+		return nil
+	}
+	box.Handle("POST "+remote.PeerPath, true, http.HandlerFunc(s.FromServer))
+	if s.rescue != nil && len(n.cfg.HubAllow) > 0 && (n.cfg.HubReach == "admin" || n.cfg.HubReach == "operator") {
+		n.group.Add(s.rescue(RescueHost{
+			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, Sessions: http.HandlerFunc(s.FromHub), Leader: s.leader,
+			Egress: n.egress, Log: n.log,
+		}), run.Restartable())
+	}
+	return nil
+}
+
+func (s *sessions) leader() (known, here bool) {
+	store := s.store.Load()
+	if store == nil {
+		return false, false
+	}
+	g := store.Status().Group
+	return g.Leader != 0, g.Leader != 0 && g.Leader == g.ID
+}
+
+// resolveTarget resolves a tunnel's host: a node, a Service by the cluster's DNS, or any other name as the host would.
+func (n *Node) resolveTarget(ctx context.Context, box *formation.Box, name string) (addrs []netip.Addr, err error) {
+	if name == n.cfg.NodeName {
+		return []netip.Addr{n.addr}, nil
+	}
+	if node := n.sessions.knownNode(name); node != nil {
+		for _, a := range node.Status.Addresses {
+			if addr, err := netip.ParseAddr(a.Address); err == nil && a.Type == corev1.NodeInternalIP {
+				return []netip.Addr{addr}, nil
+			}
+		}
+	}
+	if box != nil { // which remembers the servers on disk
+		for _, other := range box.Others() {
+			if other.Name == name && len(other.Places) > 0 {
+				return []netip.Addr{other.Places[0].Addr()}, nil
+			}
+		}
+	}
+	if strings.HasSuffix(name, ".svc") {
+		name += "." + n.cfg.ClusterDomain
+	}
+	if !strings.HasSuffix(name, "."+n.cfg.ClusterDomain) {
+		return net.DefaultResolver.LookupNetIP(ctx, "ip", name)
+	}
+	server := netip.AddrPortFrom(n.cfg.DNSAddress(), 53).String()
+	cluster := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, server)
+	}}
+	addrs, err = cluster.LookupNetIP(ctx, "ip4", name+".")
+	if failure := new(net.DNSError); errors.As(err, &failure) {
+		failure.Server = server // in place of the host's, which was not asked
+	}
+	return addrs, err
+}
