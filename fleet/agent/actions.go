@@ -76,6 +76,11 @@ func (w *worker) beginAction(ctx context.Context, in *releaseInput, l *lifecycle
 	if next == "" {
 		return w.loadRelease(ctx, in, l)
 	}
+	if next == actionInstall && l.stored == 0 {
+		if next, err = w.c.firstAction(ctx, in); err != nil {
+			return nil, err
+		}
+	}
 	if err := w.endRunningHook(ctx, l, s); err != nil {
 		return nil, err
 	}

@@ -78,6 +78,9 @@ func (w *worker) applyObjects(ctx context.Context, in *releaseInput, rel *releas
 	if err := w.c.stampWorkloads(ctx, objects, b.KeepPods); err != nil {
 		return err
 	}
+	if err := w.c.keepRunningImages(ctx, objects, b.Images); err != nil {
+		return err
+	}
 	for _, o := range objects {
 		sources[refOf(o).same()] = o.DeepCopy()
 	}

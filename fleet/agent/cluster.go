@@ -24,17 +24,18 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
+	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
 // Labels and names that the agent puts on what it applies.
 const (
-	LabelApp     = "fleet.atoll.dev/app"
-	LabelPrune   = "fleet.atoll.dev/prune" // annotation or label; "never" keeps an object
-	fieldManager = "atoll-fleet"
+	LabelApp     = takeover.LabelApp
+	LabelPrune   = takeover.LabelPrune // annotation or label; "never" keeps an object
+	fieldManager = takeover.FieldManager
 
 	// annotationForce with the value "enabled" lets an object be deleted and made anew when a release changes what cannot be changed in place. Jobs need none.
-	annotationForce = "fleet.atoll.dev/force"
+	annotationForce = takeover.AnnotationForce
 )
 
 // cluster is the site's API.
@@ -46,6 +47,7 @@ type cluster struct {
 	metadata metadata.Interface
 	http     *http.Client
 	guest    *guest.Map // nil for the site's own apps
+	adopted  bool       // see wire.Versions.Adopted
 }
 
 const (
@@ -174,10 +176,7 @@ func (c *cluster) apply(ctx context.Context, objects []*unstructured.Unstructure
 	if objects, err = c.withoutShared(ctx, objects); err != nil {
 		return did, err
 	}
-	if err := c.installGatewayCRDs(ctx, objects); err != nil {
-		return did, err
-	}
-	if err := c.installSnapshotCRDs(ctx, objects); err != nil {
+	if err := c.installBuiltinCRDs(ctx, objects); err != nil {
 		return did, err
 	}
 	var first, rest []*unstructured.Unstructured

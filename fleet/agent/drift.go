@@ -10,6 +10,8 @@ import (
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/fleet/internal/takeover"
 )
 
 // What people change by hand on objects of the fleet is taken back, also what they add: server-side apply alone would leave that, for it is somebody
@@ -18,16 +20,15 @@ import (
 
 // annotationDrift on an object, in the repository or at the site, says what becomes of changes: "merge" leaves what others add, "ignore" leaves the object as
 // it is, whatever is released.
-const annotationDrift = "fleet.atoll.dev/drift"
+const annotationDrift = takeover.AnnotationDrift
 
 var leftAlone = map[string]string{annotationDrift: "ignore"}
 
 // peoplesTools are the names under which tools change fields that people use by hand. kubectl has one for each of its commands.
 func peoplesTools() (all []ssa.FieldManager) {
-	for _, tool := range []ssa.FieldManager{{Name: "kubectl"}, {Name: "before-first-apply", ExactMatch: true}, {Name: "helm", ExactMatch: true}, {Name: "k9s", ExactMatch: true}} {
+	for _, tool := range takeover.Tools() {
 		for _, operation := range []metav1.ManagedFieldsOperationType{metav1.ManagedFieldsOperationUpdate, metav1.ManagedFieldsOperationApply} {
-			tool.OperationType = operation
-			all = append(all, tool)
+			all = append(all, ssa.FieldManager{Name: tool.Name, ExactMatch: tool.Exact, OperationType: operation})
 		}
 	}
 	return all
@@ -43,7 +44,7 @@ func applyOptions() ssa.ApplyOptions {
 var whatOthersAdd = map[string]string{annotationDrift: "merge", LabelPrune: "never"}
 
 // restartedAt is where `kubectl rollout restart` notes its time. To take it back would start all pods once more.
-var restartedAt = []string{"spec", "template", "metadata", "annotations", "kubectl.kubernetes.io/restartedAt"}
+var restartedAt = []string{"spec", "template", "metadata", "annotations", takeover.AnnotationRestarted}
 
 // takeOver makes what people have changed on objects the agent's, so that it goes when they are applied, and keeps what they have only done.
 func (c *cluster) takeOver(ctx context.Context, o, there *unstructured.Unstructured) error {

@@ -1,29 +1,18 @@
 package agent
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
-	"strings"
 
-	"github.com/fluxcd/pkg/ssa"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
-)
 
-// fieldsOf returns the fields of one entry of managedFields. The API server wrote the entry, so one that cannot be
-// parsed is treated as empty.
-func fieldsOf(e metav1.ManagedFieldsEntry) *fieldpath.Set {
-	set := &fieldpath.Set{}
-	if e.FieldsV1 == nil || set.FromJSON(bytes.NewReader(e.FieldsV1.GetRawBytes())) != nil {
-		return &fieldpath.Set{}
-	}
-	return set
-}
+	"github.com/atollhq/atoll/fleet/internal/takeover"
+)
 
 func isAgents(e metav1.ManagedFieldsEntry) bool {
 	return e.Manager == fieldManager && e.Operation == metav1.ManagedFieldsOperationApply
@@ -33,7 +22,7 @@ func isAgents(e metav1.ManagedFieldsEntry) bool {
 func appliedFields(live *unstructured.Unstructured) *fieldpath.Set {
 	entries := live.GetManagedFields()
 	if i := slices.IndexFunc(entries, isAgents); i >= 0 {
-		return fieldsOf(entries[i])
+		return takeover.FieldsOf(entries[i])
 	}
 	return &fieldpath.Set{}
 }
@@ -41,10 +30,7 @@ func appliedFields(live *unstructured.Unstructured) *fieldpath.Set {
 // controllerOwns reports whether a field is managed by something other than the agent or a tool that people use.
 func controllerOwns(live *unstructured.Unstructured, path fieldpath.Path) bool {
 	return slices.ContainsFunc(live.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool {
-		byHand := slices.ContainsFunc(peoplesTools(), func(tool ssa.FieldManager) bool {
-			return e.Manager == tool.Name || !tool.ExactMatch && strings.HasPrefix(e.Manager, tool.Name)
-		})
-		return e.Manager != fieldManager && !byHand && fieldsOf(e).Has(path)
+		return e.Manager != fieldManager && !takeover.IsTool(e.Manager) && takeover.FieldsOf(e).Has(path)
 	})
 }
 

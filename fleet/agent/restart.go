@@ -9,7 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/atollhq/atoll/fleet/internal/takeover"
 )
 
 // A release that changes a ConfigMap or Secret rolls the workloads that read it. The object gets the time of the change
@@ -17,9 +18,9 @@ import (
 // reveals nothing about a secret, is absent until the first change, and is new on a rollback too. See DESIGN.md.
 const (
 	annotationChangedAt = "fleet.atoll.dev/changed-at" // on a ConfigMap or Secret
-	annotationConfig    = "fleet.atoll.dev/config"     // on a pod template
+	annotationConfig    = takeover.AnnotationConfig    // on a pod template
 	// annotationRestart with the value "false" on a workload keeps its pods running when their configuration changes.
-	annotationRestart = "fleet.atoll.dev/restart-on-config-change"
+	annotationRestart = takeover.AnnotationRestart
 )
 
 var (
@@ -156,58 +157,8 @@ func stampEntry(config ref, at string) string { return config.Kind + "/" + confi
 
 // configsOf lists the ConfigMaps and Secrets that the containers of a workload read, each once.
 func configsOf(workload *unstructured.Unstructured) (configs []ref) {
-	field, _, _ := unstructured.NestedFieldNoCopy(workload.Object, "spec", "template", "spec")
-	content, _ := field.(map[string]any)
-	var pod corev1.PodSpec
-	if runtime.DefaultUnstructuredConverter.FromUnstructured(content, &pod) != nil {
-		return nil // the API server reports what is wrong
-	}
-	add := func(kind, name string) {
-		if r := (ref{Kind: kind, Namespace: workload.GetNamespace(), Name: name}); name != "" && !slices.Contains(configs, r) {
-			configs = append(configs, r)
-		}
-	}
-	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
-		visitEnvironment(c, add)
-	}
-	for _, v := range pod.Volumes {
-		visitVolume(v, add)
+	for _, c := range takeover.ConfigsOf(workload) {
+		configs = append(configs, ref{Kind: c.Kind, Namespace: workload.GetNamespace(), Name: c.Name})
 	}
 	return configs
-}
-
-func visitEnvironment(c corev1.Container, add func(kind, name string)) {
-	for _, from := range c.EnvFrom {
-		if from.ConfigMapRef != nil {
-			add("ConfigMap", from.ConfigMapRef.Name)
-		}
-		if from.SecretRef != nil {
-			add("Secret", from.SecretRef.Name)
-		}
-	}
-	for _, env := range c.Env {
-		if from := env.ValueFrom; from != nil && from.ConfigMapKeyRef != nil {
-			add("ConfigMap", from.ConfigMapKeyRef.Name)
-		} else if from != nil && from.SecretKeyRef != nil {
-			add("Secret", from.SecretKeyRef.Name)
-		}
-	}
-}
-
-func visitVolume(v corev1.Volume, add func(kind, name string)) {
-	switch {
-	case v.ConfigMap != nil:
-		add("ConfigMap", v.ConfigMap.Name)
-	case v.Secret != nil:
-		add("Secret", v.Secret.SecretName)
-	case v.Projected != nil:
-		for _, source := range v.Projected.Sources {
-			if source.ConfigMap != nil {
-				add("ConfigMap", source.ConfigMap.Name)
-			}
-			if source.Secret != nil {
-				add("Secret", source.Secret.Name)
-			}
-		}
-	}
 }

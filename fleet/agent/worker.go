@@ -204,7 +204,7 @@ func (w *worker) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.guest = w.guest
+	c.guest, c.adopted = w.guest, w.cfg.Versions.Adopted
 	known, err := inventories(ctx, w.cfg.KV)
 	if err != nil {
 		return fmt.Errorf("read the inventories: %w", err)
