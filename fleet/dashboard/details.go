@@ -26,6 +26,7 @@ type SiteDetail struct {
 	Message    string            `json:"message,omitempty"`
 	Kubernetes string            `json:"kubernetes,omitempty"`
 	Agent      string            `json:"agent,omitempty"`
+	Adopted    bool              `json:"adopted,omitempty"`
 	Node       string            `json:"node,omitempty"`
 	Servers    int               `json:"servers,omitempty"`
 	Pin        string            `json:"pin,omitempty"`

@@ -26,7 +26,7 @@ type Event struct {
 	Created bool
 	// SpecChanged tells that what people decide about the site is not what it was.
 	SpecChanged bool
-	// CapabilityChanged reports that the site was upgraded or downgraded to another capability level.
+	// CapabilityChanged reports that the site was upgraded or downgraded to another capability level, or adopted.
 	CapabilityChanged bool
 }
 
@@ -223,7 +223,8 @@ func (f *feed) apply(events []Event) {
 		e.Created = !there
 		if there {
 			e.Before, e.SpecChanged = before.Labels, before.Generation != e.Site.Generation
-			e.CapabilityChanged = before.Status.AssumedCapability() != e.Site.Status.AssumedCapability()
+			e.CapabilityChanged = before.Status.AssumedCapability() != e.Site.Status.AssumedCapability() ||
+				before.Status.Adopted != e.Site.Status.Adopted
 		}
 		if e.Deleted {
 			f.db.records.remove(e.Site.Name, e.Version)

@@ -29,6 +29,8 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			s.setPhase(st, api.PhaseConnected)
 			st.Hub, st.Node = hub, hello.Node
 			st.Kubernetes, st.Agent, st.Capability = hello.Versions.Kubernetes, hello.Versions.Atoll, hello.Versions.Capability
+			// Until this hello the site was assigned apps as if atoll ran it, and the agent must not fetch those.
+			rebuilt = rebuilt || hello.Versions.Adopted && !st.Adopted && hello.Generation == 0
 			st.Adopted = hello.Versions.Adopted
 			st.Uplink = uplink(st)
 		}

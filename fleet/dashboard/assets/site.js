@@ -100,7 +100,7 @@ function facts(s) {
   const row = (name, value) => (value === undefined || value === null || value === "" || value === false ? [] : [h("dt", null, name), h("dd", null, value)]);
   const variables = Object.entries(s.variables ?? {});
   return h("section", { class: "panel", "aria-label": "Facts" }, h("header", null, h("h2", null, "Facts")), h("div", { class: "inside" }, h("dl", { class: "facts" },
-    row("Last seen", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Local time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.agent), row("Connected through", s.node),
+    row("Last seen", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Local time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.adopted ? `${s.agent} (agent only: an adopted cluster)` : s.agent), row("Connected through", s.node),
     row("Enrolled", when(s.enrolledAt)), row("Audit trail", h("a", { href: `/ui/audit?site=${encodeURIComponent(s.name)}` }, "Who put this here")), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: it stays at what it has" : ""),
     row("Recovery", s.recovery), row("On hold", s.hold ? human(s.hold) : ""), row("Schedule", s.windows?.map((/** @type {string} */ text) => h("div", null, text))),
     row("Assigned", (s.generation ?? 0) < (s.desiredGeneration ?? 0) ? "a change that it has not accepted yet" : ""), variables.map(([k, v]) => row(k, h("code", null, String(v)))))));

@@ -23,7 +23,7 @@ func TargetOf(s *api.Site) render.Site {
 	t := render.Site{
 		Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone, Offline: s.Status.Phase != api.PhaseConnected,
 		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
-		Capability: new(s.Status.AssumedCapability()), Nodes: len(s.Status.Nodes),
+		Capability: new(s.Status.AssumedCapability()), Nodes: len(s.Status.Nodes), Adopted: s.Status.Adopted,
 	}
 	for _, node := range s.Status.Nodes {
 		if node.Arch != "" && !slices.Contains(t.Architectures, node.Arch) {

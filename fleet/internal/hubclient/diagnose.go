@@ -35,6 +35,8 @@ func (c *Client) Diagnose(ctx context.Context, site string, r diagnose.Request) 
 			err, try = errors.New("its version of atoll has no diagnosis"), "upgrade the site"
 		case refused.Status == http.StatusForbidden, refused.Status == http.StatusNotFound:
 			try = "check the name with `atoll fleet site list`; you need the role operator there, and the site's --hub-reach must allow it"
+		case refused.Status == http.StatusNotImplemented:
+			try = "run `kubectl cluster-info dump` through the hub"
 		case refused.Status == http.StatusBadGateway:
 			try = "have somebody at the site open its status page, or run `sudo atoll diagnose` on a node"
 		case refused.Status == http.StatusUnauthorized:

@@ -41,12 +41,22 @@ func (c *Catalog) Preview(ctx context.Context, e Entry, only map[string]bool) (*
 	return result, err
 }
 
+// PreviewFor is Preview for one site, which need not exist.
+func (c *Catalog) PreviewFor(ctx context.Context, e Entry, site render.Site) (*render.Result, error) {
+	_, result, err := c.renderFor(ctx, e, []render.Site{site}, map[string]bool{site.Name: true}, render.Index{})
+	return result, err
+}
+
 func (c *Catalog) render(ctx context.Context, e Entry, only map[string]bool, index render.Index) (*repo.Fleet, *render.Result, error) {
-	fleet, err := c.fleetAt(ctx, e)
+	targets, err := c.Targets(ctx, only)
 	if err != nil {
 		return nil, nil, err
 	}
-	targets, err := c.Targets(ctx, only)
+	return c.renderFor(ctx, e, targets, only, index)
+}
+
+func (c *Catalog) renderFor(ctx context.Context, e Entry, targets []render.Site, only map[string]bool, index render.Index) (*repo.Fleet, *render.Result, error) {
+	fleet, err := c.fleetAt(ctx, e)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -112,12 +122,12 @@ func (c *Catalog) recorded(ctx context.Context, release string) (recordedBundles
 
 // RecordBundles records which bundle each variant of a release is. Call it before any site is assigned the bundles.
 func (c *Catalog) RecordBundles(ctx context.Context, release string, result *render.Result) error {
-	kupdatedn, err := c.recorded(ctx, release)
+	known, err := c.recorded(ctx, release)
 	if err != nil {
 		return err
 	}
 	updated := recordedBundles{}
-	for app, variants := range kupdatedn {
+	for app, variants := range known {
 		updated[app] = maps.Clone(variants)
 	}
 	for _, v := range result.Variants {
@@ -126,7 +136,7 @@ func (c *Catalog) RecordBundles(ctx context.Context, release string, result *ren
 		}
 		updated[v.App][v.Key] = v.Digest // differs from the recorded one only if that bundle was lost
 	}
-	if objects.SameJSON(kupdatedn, updated) {
+	if objects.SameJSON(known, updated) {
 		return nil
 	}
 	body, err := json.Marshal(updated)

@@ -1,6 +1,7 @@
 // Package download serves the installer and the atoll binaries, so that a node needs no server besides the hub.
 //
 // New nodes fetch a binary by architecture. Sites that upgrade fetch it by the digest in their ClusterVersion.
+// Adopted clusters pull an image that the hub builds from the agent's binary.
 package download
 
 import (

@@ -25,8 +25,9 @@ type Hub struct {
 	Roots  func() ([]byte, error) // every CA that sites trust for the hub, in PEM
 }
 
-// Routes registers /install.sh, /ca.crt and /bin/. They need no credentials.
+// Routes registers /install.sh, /ca.crt, /bin/ and the agent's image below /v2/. They need no credentials.
 func (b *Binaries) Routes(mux *http.ServeMux, hub Hub) {
+	(&agentServer{binaries: b, hubURL: hub.URL}).routes(mux)
 	mux.HandleFunc("GET /install.sh", func(w http.ResponseWriter, r *http.Request) {
 		roots, err := hub.Roots()
 		if err != nil {

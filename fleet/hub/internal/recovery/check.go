@@ -86,6 +86,8 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 	case r.Kind == hubapi.Failover && r.From == r.To:
 		return refuse(fmt.Errorf("the apps of %s already run on %s, with other options", r.Site, r.To),
 			"fail back first, or give up what was written there: atoll fleet site failover %s --cancel", r.Site)
+	case source.adopted:
+		return notRunByAtoll(r.From)
 	case source.capability < wire.CapabilityVolumes && r.From == r.Site:
 		return tooOld(r.From, source, "it has no backups and would not stop its apps")
 	case len(r.Ticket) == 0 && !q.Empty:
@@ -116,6 +118,11 @@ func (r *record) unsaved(source site) string {
 	return ""
 }
 
+func notRunByAtoll(name string) error {
+	return refuse(fmt.Errorf("%s is an adopted cluster, which has no replicated volumes and no backups at the hub", name),
+		"use that cluster's own backup tools; restore and failover need sites that atoll runs")
+}
+
 func tooOld(name string, st site, consequence string) error {
 	return refuse(fmt.Errorf("%s has capability level %d, and disaster recovery needs level %d: %s", name, st.capability, wire.CapabilityVolumes, consequence),
 		"upgrade atoll on %s; a site that is lost already can only be restored from its snapshot, with `atoll snapshot restore`", name)
@@ -133,6 +140,8 @@ func (s *Service) checkTarget(ctx context.Context, r *record, records []*record)
 		return refuse(fmt.Errorf("%s is not connected", r.To), "switch on its nodes, or add --new-nodes if they are lost")
 	case !target.connected:
 		return refuse(fmt.Errorf("%s is not connected", r.To), "choose another site: atoll fleet site list --phase Connected")
+	case target.adopted:
+		return notRunByAtoll(r.To)
 	case target.capability < wire.CapabilityVolumes:
 		return tooOld(r.To, target, "it cannot restore volumes")
 	case r.To == r.Site:

@@ -35,6 +35,7 @@ type record struct {
 type site struct {
 	connected  bool
 	capability int
+	adopted    bool
 	key, seal  string // empty before the site has enrolled
 	ticket     []byte // of its newest repository
 	storage    *api.SiteStorage

@@ -148,7 +148,7 @@ func (s *Service) site(ctx context.Context, name string) (site, error) {
 	known, err := read[tickets](ctx, s.store, kindTickets, name)
 	return site{
 		connected: row.Status.Phase == api.PhaseConnected, capability: row.Status.AssumedCapability(),
-		key: keys.Key, seal: keys.Seal, ticket: known.at(time.Time{}).Sealed, storage: row.Status.Storage,
+		key: keys.Key, seal: keys.Seal, ticket: known.at(time.Time{}).Sealed, storage: row.Status.Storage, adopted: row.Status.Adopted,
 	}, err
 }
 

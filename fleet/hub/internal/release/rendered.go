@@ -27,6 +27,10 @@ func (p *Publisher) RenderedHandler(gate *auth.Gate) http.Handler {
 				return
 			}
 		}
+		if r.URL.Query().Has(hubapi.QueryAdopt) {
+			p.serveAdoption(w, r, site)
+			return
+		}
 		out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"))
 		switch {
 		case errors.Is(err, sites.ErrNotFound):

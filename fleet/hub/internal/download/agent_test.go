@@ -1,0 +1,96 @@
+package download
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"oras.land/oras-go/v2"
+	"oras.land/oras-go/v2/content"
+	"oras.land/oras-go/v2/content/oci"
+	"oras.land/oras-go/v2/registry/remote"
+
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func get(t *testing.T, url string) []byte {
+	t.Helper()
+	response := must(http.Get(url))
+	data, err := io.ReadAll(response.Body)
+	if err = errors.Join(err, response.Body.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// binaryIn returns the file in the arm64 image of a reference.
+func binaryIn(t *testing.T, source oras.ReadOnlyTarget, reference string) string {
+	t.Helper()
+	options := oras.FetchBytesOptions{}
+	options.TargetPlatform = &ocispec.Platform{OS: "linux", Architecture: "arm64"}
+	_, data, err := oras.FetchBytes(t.Context(), source, reference, options)
+	var manifest ocispec.Manifest
+	if err = errors.Join(err, json.Unmarshal(data, &manifest)); err != nil {
+		t.Fatal(err)
+	}
+	layer := must(content.FetchAll(t.Context(), source, manifest.Layers[0])) // verifies the digest
+	files := tar.NewReader(must(gzip.NewReader(strings.NewReader(string(layer)))))
+	must(files.Next())
+	return string(must(io.ReadAll(files)))
+}
+
+func TestAgentImage(t *testing.T) {
+	dir, mux := t.TempDir(), http.NewServeMux()
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	NewBinaries(dir).Routes(mux, Hub{URL: server.URL})
+	describe := func() (image hubapi.AgentImage) {
+		if err := json.Unmarshal(get(t, server.URL+hubapi.PathAgentImage), &image); err != nil {
+			t.Fatal(err)
+		}
+		return image
+	}
+	put := func(name string, data []byte) string {
+		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	if image := describe(); image.Reference != "" || !strings.Contains(image.Remedy, dir) || image.Hub != server.URL {
+		t.Errorf("without an agent: %+v", image)
+	}
+
+	put("atoll-agent-linux-amd64", []byte("for amd64"))
+	put("atoll-agent-linux-arm64", []byte("for arm64"))
+	first := describe()
+	repository := must(remote.NewRepository(first.Reference))
+	repository.PlainHTTP = true
+	if got := binaryIn(t, repository, first.Reference); got != "for arm64" {
+		t.Errorf("the registry has %q", got)
+	}
+	archive := must(oci.NewFromTar(t.Context(), put("agent.tar", get(t, server.URL+hubapi.PathAgentArchive))))
+	if got := binaryIn(t, archive, first.Reference); got != "for arm64" {
+		t.Errorf("the archive has %q", got)
+	}
+
+	put("atoll-agent-linux-arm64", []byte("the next version"))
+	if got := binaryIn(t, repository, first.Reference); got != "the next version" || describe().Reference == first.Reference {
+		t.Errorf("after an upgrade the old tag has %q, and the reference is %s", got, describe().Reference)
+	}
+}

@@ -1,0 +1,72 @@
+package release
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// serveAdoption answers hubapi.QueryAdopt. The caller has checked that the user may view the site of that name.
+func (p *Publisher) serveAdoption(w http.ResponseWriter, r *http.Request, name string) {
+	var site api.Site
+	if json.Unmarshal([]byte(r.URL.Query().Get(hubapi.QueryAdopt)), &site) != nil || site.Name != name || name == "" {
+		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("the parameter %s is not the Site that the parameter site names", hubapi.QueryAdopt))
+		return
+	}
+	out, err := p.adoption(r.Context(), &site)
+	if err != nil {
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		return
+	}
+	httpjson.Write(w, http.StatusOK, out)
+}
+
+// adoption renders what a site would be assigned now. During a rollout that is not the newest release.
+func (p *Publisher) adoption(ctx context.Context, site *api.Site) (out hubapi.Adoption, err error) {
+	h := p.cfg.Controller.History()
+	assignment := h.Approved()
+	err = p.cfg.Sites.VisitSeats(ctx, map[string]bool{site.Name: true}, func(s *sites.Seat) {
+		if s.Pin == "" && s.Phase != api.PhaseConnected && s.Phase != api.PhaseAway {
+			return // a new agent's first hello takes the site's assignment back
+		}
+		if a, ok := h.Reassign(s, p.cfg.Catalog.Has(s.Pin), assignment, time.Now()); ok {
+			assignment = a
+		}
+	})
+	if err != nil {
+		return out, err
+	}
+	if assignment.Release == "" { // the first rollout has not ended
+		assignment = history.Assignment{Release: p.Newest()}
+	}
+	for _, release := range assignment.Releases() {
+		if !p.cfg.Catalog.Has(release) {
+			continue
+		}
+		rendered, err := p.cfg.Catalog.PreviewFor(ctx, p.cfg.Catalog.Get(release), hubapi.TargetOf(site))
+		if err == nil {
+			err = catalog.MissingApps(rendered)
+		}
+		if err != nil {
+			return out, err
+		}
+		apps, err := hubapi.AdoptedApps(rendered, site.Name)
+		if err != nil {
+			return out, err
+		}
+		out.Apps = append(out.Apps, slices.DeleteFunc(apps, func(a hubapi.AdoptedApp) bool { return assignment.ReleaseOf(a.Name) != release })...)
+	}
+	slices.SortFunc(out.Apps, func(a, b hubapi.AdoptedApp) int { return strings.Compare(a.Name, b.Name) })
+	return out, nil
+}
