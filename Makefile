@@ -1,13 +1,15 @@
 # Each target is one script in scripts/; read those for what happens.
 .PHONY: build dist release up down check test soak lint vet conformance clean
 
-build:            ## bin/atoll with all that it carries; GOARCH=arm64 builds bin/atoll-arm64
+build:            ## bin/atoll with all that it carries, and the agent for adopted clusters; GOARCH=arm64 builds bin/atoll-arm64
 	scripts/deps build $(GOARCH)
 	scripts/build
+	scripts/build --agent
 
 dist:             ## dist/atoll-linux-<arch>, the file that users download, and its checksum
 	scripts/deps build $(GOARCH)
 	scripts/build --dist
+	scripts/build --agent dist
 
 release:          ## dist/release: downloads, packages, hub images, clients, SBOMs, checksums; TARGETS=amd64 builds less
 	scripts/release $(TARGETS)
