@@ -19,6 +19,9 @@ func (c *cluster) installBuiltinCRDs(ctx context.Context, objects []*unstructure
 	if err := c.installGatewayCRDs(ctx, objects); err != nil {
 		return err
 	}
+	if err := c.installServiceCRDs(ctx, objects); err != nil {
+		return err
+	}
 	return c.installSnapshotCRDs(ctx, objects)
 }
 

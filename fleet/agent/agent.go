@@ -82,6 +82,8 @@ type Config struct {
 	Diagnose http.Handler
 	// Sessions serves shells, tunnels and reboots. It is nil in an adopted cluster, which refuses them.
 	Sessions http.Handler
+	// Services is nil on a site that can neither export nor import Services.
+	Services *Services
 	// Stager puts the images of a release on the nodes before its activation. Without one, pods pull their images.
 	Stager staging.Stager
 	// Volumes and Backups are nil on a site that cannot have replicated volumes.
@@ -278,6 +280,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { boxes.run(ctx) })
 	wg.Go(func() { talk.orders.storage.run(ctx) })
 	wg.Go(func() { recovery.run(ctx) })
+	wg.Go(func() { talk.services.run(ctx) })
 	wg.Go(func() {
 		if err := reach.Keep(ctx, a.cfg.Kube, a.cfg.Reach, a.cfg.Pace.Verify, a.log); err != nil {
 			a.log.Error("people of the hub have no roles on this site", "err", err)

@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/mcs"
 	"github.com/atollhq/atoll/internal/ingress/annotation"
 )
 
@@ -49,6 +50,8 @@ func (c *cluster) judgeKind(ctx context.Context, r ref, o *unstructured.Unstruct
 		problem = c.gatewayAPIProblem(ctx, o)
 	case "snapshot.storage.k8s.io/VolumeSnapshot":
 		problem = volumeSnapshotProblem(o)
+	case mcs.Group + "/ServiceExport", mcs.Group + "/ServiceImport":
+		problem = mcs.Problem(o)
 	case "apiregistration.k8s.io/APIService":
 		if available := conditionOf(o, "Available"); available.Status != corev1.ConditionTrue {
 			problem = "not available: " + cmp.Or(available.Message, "the API server has not checked it yet")

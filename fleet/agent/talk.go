@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/reach"
 )
@@ -34,6 +35,7 @@ type talk struct {
 	poked     chan struct{}
 	activator *activator
 	orders    *orders
+	services  services
 
 	budget   atomic.Int64 // Welcome.BytesPerSecond
 	greeted  atomic.Bool  // the hub has answered a hello
@@ -46,6 +48,7 @@ const requestTimeout = 30 * time.Second
 
 func newTalk(a *Agent, s *states, b *boxes, epoch uint64) *talk {
 	t := &talk{cfg: a.cfg, depot: a.depot, store: a.store, states: s, boxes: b, reach: a.reach, epoch: epoch, poked: make(chan struct{}, 1)}
+	t.services = newServices(t)
 	t.client = channel.NewClient(channel.ClientConfig{
 		URL: a.cfg.Hub, Identity: t.identity, Hello: t.hello, Proxy: a.cfg.Proxy, Handler: t.handler(), Online: t.online, Log: a.log,
 	})
@@ -106,6 +109,7 @@ func (t *talk) handler() http.Handler {
 	})
 	mux.Handle(wire.PathReach+"/", t.reach)
 	mux.Handle(wire.PathSessions, reach.Sessions(t.cfg.Sessions))
+	mux.Handle(flow.Prefix, t.services)
 	return mux
 }
 
