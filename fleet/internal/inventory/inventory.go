@@ -98,7 +98,7 @@ func (f *File) readHeader() {
 		if m := keyedColumn.FindStringSubmatch(title); m != nil {
 			c.kind, c.key = colVariable, m[2]
 			if strings.EqualFold(m[1], colLabel) {
-				c.kind = colLabel
+				c.kind, c.key = colLabel, f.labelKey(c.key)
 			}
 		} else if !slices.Contains(plainColumns, c.kind) {
 			// Short names are near too many words: "note" is no misspelling of "node".
@@ -120,6 +120,15 @@ func (f *File) readHeader() {
 	if len(ignored) > 0 {
 		f.Notes = append(f.Notes, "unknown columns are ignored: "+strings.Join(ignored, ", ")+" (labels are named label:KEY, and variables variable:NAME)")
 	}
+}
+
+// labelKey undoes the capitals of a header: "Region" would be a valid label that no selector for "region" matches.
+func (f *File) labelKey(key string) string {
+	if key == "" || key[0] < 'A' || key[0] > 'Z' {
+		return key
+	}
+	f.Notes = append(f.Notes, fmt.Sprintf("the label %q is read as %q", key, strings.ToLower(key)))
+	return strings.ToLower(key)
 }
 
 // column returns the column of a kind; its index is -1 if the file has none.

@@ -12,7 +12,7 @@ import (
 
 const (
 	fingerprint = "SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU"
-	goodFile    = "Site;IP Address;Port;User Name;Password;Host-Key;Node;Role;Via;Args;Notes;Label: region;Time Zone;variable:shopName\n" +
+	goodFile    = "Site;IP Address;Port;User Name;Password;Host-Key;Node;Role;Via;Args;Notes;Label: Region;Time Zone;variable:shopName\n" +
 		"s1;10.0.0.1;;;;;;;;;back office;south;Europe/Rome;0421\n" +
 		"s1;[FD00::2]:2222;;admin;own;256 " + fingerprint + " root@n2 (ED25519);Till-1;Agent;s1/n1;--node-label a=b;;south\n" +
 		"s2;10.0.0.1;22.0;;;;;;s2/n1\n"
@@ -54,7 +54,7 @@ func TestOneFileListsMachinesAndSites(t *testing.T) {
 	if got, want := fmt.Sprint(sites), "[{s1 2 Europe/Rome map[region:south] map[shopName:{0421 2 variable:shopName}]} {s2 4  map[] map[]}]"; got != want || len(problems) > 0 {
 		t.Errorf("got %s and %v", got, problems)
 	}
-	if len(f.Notes) != 1 || !strings.Contains(f.Notes[0], "ignored: Notes ") {
+	if len(f.Notes) != 2 || !strings.Contains(f.Notes[1], "ignored: Notes ") {
 		t.Errorf("notes: %q", f.Notes)
 	}
 }

@@ -63,6 +63,7 @@ func Build(files fs.FS, target string, sites []inventory.Site) (Result, []invent
 	var result Result
 	var problems []inventory.Problem
 	out := bytes.NewBufferString(marker + "\n")
+	known := variableNames(fleet)
 	reported := map[string]bool{} // unknown variables: one problem per column, not per row
 	for _, s := range slices.SortedFunc(slices.Values(sites), func(a, b inventory.Site) int { return strings.Compare(a.Name, b.Name) }) {
 		if other := fleet.Site(s.Name); other != nil && other.File != target {
@@ -71,14 +72,17 @@ func Build(files fs.FS, target string, sites []inventory.Site) (Result, []invent
 			})
 		}
 		doc := document{Site: s.Name, Labels: s.Labels, TimeZone: s.TimeZone, Variables: variables{}}
-		for name, cell := range s.Variables {
+		for _, written := range slices.Sorted(maps.Keys(s.Variables)) {
+			name, cell := spelling(known, written), s.Variables[written]
 			declared := declarations(fleet, name)
 			text, try := "", ""
-			if len(declared) > 0 {
+			if _, twice := doc.Variables[name]; twice {
+				text, try = "another column sets the same variable", "keep one of them"
+			} else if len(declared) > 0 {
 				doc.Variables[name], text, try = convert(cell.Text, declared)
 			} else if !reported[name] {
 				reported[name] = true
-				text, try = "no app declares this variable", suggest(fleet, name)
+				text, try = "no app declares this variable", suggest(known, name)
 			}
 			if text != "" {
 				problems = append(problems, inventory.Problem{Line: cell.Line, Column: cell.Column, Text: text, Try: try})
@@ -155,14 +159,28 @@ func declarations(fleet *repo.Fleet, name string) []repo.Variable {
 	return found
 }
 
-func suggest(fleet *repo.Fleet, name string) string {
-	var known []string
+// variableNames returns every name by which a site can set a variable, sorted.
+func variableNames(fleet *repo.Fleet) []string {
+	var names []string
 	for _, app := range fleet.Apps {
-		known = append(known, slices.Sorted(maps.Keys(app.Variables))...)
+		for name := range app.Variables {
+			names = append(names, name, app.Name+"."+name)
+		}
 	}
-	if i := slices.IndexFunc(known, func(k string) bool { return strings.EqualFold(k, name) }); i >= 0 {
-		return "did you mean " + known[i] + "?"
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// spelling returns the known name that differs from name only in case, if there is exactly one.
+func spelling(known []string, name string) string {
+	matches := slices.DeleteFunc(slices.Clone(known), func(k string) bool { return !strings.EqualFold(k, name) })
+	if len(matches) == 1 {
+		return matches[0]
 	}
+	return name
+}
+
+func suggest(known []string, name string) string {
 	if near := config.Nearest(name, known); near != "" {
 		return "did you mean " + near + "?"
 	}
@@ -174,7 +192,7 @@ func suggest(fleet *repo.Fleet, name string) string {
 func convert(cell string, declared []repo.Variable) (value any, text, try string) {
 	switch declared[0].Type {
 	case wire.TypeInt:
-		n, err := strconv.ParseInt(cell, 10, 64)
+		n, err := strconv.ParseInt(strings.TrimSuffix(cell, ".0"), 10, 64) // as pandas writes a column with gaps
 		if err != nil {
 			return nil, "is not a whole number", "write digits only, without separators or decimals"
 		}

@@ -36,7 +36,7 @@ func build(t *testing.T, files fstest.MapFS, csv string) (siteimport.Result, []i
 func TestTheHubReadsWhatTheCellsSay(t *testing.T) {
 	for _, text := range []string{"0421", "0489", "1.30", "true", "null", "2026-01-02", "a: b # c", "x\n---\nsite: other", "Köln"} {
 		files := repository()
-		csv := "site,label:store,variable:code,variable:pos.tills,variable:kiosk\n0421,0421,\"" + text + "\",4,TRUE\n"
+		csv := "site,label:store,variable:code,VARIABLE:POS.TILLS,variable:kiosk\n0421,0421,\"" + text + "\",4.0,TRUE\n"
 		result, problems := build(t, files, csv)
 		files[siteimport.DefaultFile] = &fstest.MapFile{Data: result.YAML}
 		fleet, findings := repo.Load(files)
@@ -64,7 +64,7 @@ func TestChangesSinceTheLastImport(t *testing.T) {
 }
 
 func TestProblems(t *testing.T) {
-	_, problems := build(t, repository(), "site;variable:tills;variable:Code\nlab;1.234;x\ns2;21;y\n")
+	_, problems := build(t, repository(), "site;variable:tills;variable:cod\nlab;1.234;x\ns2;21;y\n")
 	got := fmt.Sprint(problems)
 	for _, want := range []string{"already declared in sites/by-hand.yaml:1", "{2 variable:tills is not a whole number", "did you mean code?", "{3 variable:tills"} {
 		if !strings.Contains(got, want) || len(problems) != 4 {
