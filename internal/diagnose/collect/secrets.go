@@ -46,11 +46,21 @@ func learnSecrets(ctx context.Context, n Node, c cluster) (*redact.Redactor, err
 			}
 		}
 	}
+	// Only the Secrets of pods are taken apart. Those in which controllers keep their state are full of harmless names.
+	ofPods := map[string]bool{}
+	for _, pod := range c.pods {
+		for _, name := range secretNames(pod.Spec) {
+			ofPods[pod.Namespace+"/"+name] = true
+		}
+	}
 	secrets, err := readSecrets(ctx, n, c.pods)
 	for _, s := range secrets {
 		for key, value := range s.Data {
 			if s.Type != corev1.SecretTypeServiceAccountToken || key != corev1.ServiceAccountNamespaceKey {
 				r.Add(string(value))
+			}
+			if ofPods[s.Namespace+"/"+s.Name] {
+				r.AddFields(string(value))
 			}
 		}
 	}

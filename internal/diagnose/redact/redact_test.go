@@ -71,6 +71,22 @@ func TestValues(t *testing.T) {
 	}
 }
 
+func TestFieldsOfAFile(t *testing.T) {
+	const secret = "Zx81=k:Qp"
+	for name, file := range map[string]string{
+		"environment": "MODE=disabled\r\nexport TERMINAL=" + secret + "\r\n",
+		"YAML":        "psp:\n  mode: disabled\n  hmac: " + secret + " # rotated\n",
+		"TOML":        "mode = 'disabled'\nhmac = \"" + secret + "\"\n",
+		"JSON":        `{"mode":"disabled","keys":[{"hmac":"` + secret + `"}]}`,
+	} {
+		var r redact.Redactor
+		r.AddFields(file)
+		if got := r.Text("key " + secret + " is disabled"); got != "key "+redact.Marker+" is disabled" {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
 func TestJSON(t *testing.T) {
 	var r redact.Redactor
 	got, err := r.JSON(json.RawMessage(`{"big":9007199254740993,"list":["a token=x\"y"],"password":"p"}`))
@@ -89,6 +105,7 @@ func FuzzText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, before, secret, after string) {
 		var r redact.Redactor
 		r.Add(secret)
+		r.AddFields(secret)
 		got := r.Text(before + secret + after + secret)
 		if len(secret) < redact.MinBytes || len(secret) > 16<<10 {
 			return
