@@ -70,6 +70,7 @@ func TestAssess(t *testing.T) {
 		{"cluster DNS", func(f *d.Facts) { f.DNS.Cluster.Error = "no answer" }, "BROKEN: DNS", "cluster DNS at 10.43.0.10"},
 		{"one of two servers", func(f *d.Facts) { f.DNS.Upstreams = append(f.DNS.Upstreams, d.Lookup{Error: "x"}) }, warned, "slow"},
 		{"firewall", func(f *d.Facts) { f.Peers.Peers[0].Pods = d.Silent }, "BROKEN: pod network", "n2 (10.0.0.12) answers on the LAN"},
+		{"firewall that forwards nothing", func(f *d.Facts) { f.Peers.Peers[0].Forwarded = d.Silent }, "BROKEN: pod network", "its pods do not"},
 		{"the cluster DNS needs the pod network", func(f *d.Facts) {
 			f.Peers.Peers[0].Pods, f.DNS.Cluster.Error = d.Silent, "no answer"
 		}, "BROKEN: pod network, DNS", ""},

@@ -111,6 +111,8 @@ type Peer struct {
 	LAN     Reach  `json:"lan,omitempty"`
 	Pods    Reach  `json:"pods,omitempty"`
 	Ready   bool   `json:"ready"` // according to the API
+	// Forwarded is the outcome for pods on the node. Only their packets pass the node's rules for forwarding.
+	Forwarded Reach `json:"forwarded,omitempty"`
 }
 
 // PeerFacts list the other nodes.

@@ -91,6 +91,7 @@ func (d DNSFacts) assess(uplink UplinkFacts) Check {
 func (p PodNetworkFacts) assess(peers PeerFacts) Check {
 	// Only a node whose kubelet answers on the LAN proves anything: any other is down, which is a finding of its own.
 	blocked := peers.names(func(p Peer) bool { return p.LAN == Answers && p.Pods == Silent })
+	unforwarded := peers.names(func(p Peer) bool { return p.LAN == Answers && p.Forwarded == Silent })
 	reached := peers.names(func(p Peer) bool { return p.Pods == Answers || p.Pods == Refused })
 	switch {
 	case p.AtollStopped && (p.NoForwarding || p.AddressAbsent): // as after every boot
@@ -106,6 +107,9 @@ func (p PodNetworkFacts) assess(peers PeerFacts) Check {
 	case blocked != "":
 		return finding(Broken, "%s answers on the LAN, but not over the pod network", blocked).
 			try("allow the pod range and UDP 8472 in the firewalls of both nodes, and compare their routes in network.txt")
+	case unforwarded != "":
+		return finding(Broken, "%s answers over the pod network, but its pods do not", unforwarded).
+			try("let that node's firewall forward the pod range; ufw, Docker and an nftables chain with `policy drop` stop it")
 	case len(peers.Peers) == 0:
 		return finding(OK, "this node forwards and has its address %s", p.Address)
 	case reached == "":

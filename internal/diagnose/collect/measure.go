@@ -101,7 +101,8 @@ func testWrite(dir string) error {
 	return errors.Join(removeErr, err, f.Sync(), f.Close())
 }
 
-// measurePeers reaches each other node twice, over the LAN and over the pod network. The difference isolates the fault.
+// measurePeers reaches each other node over the LAN and over the pod network, and then its pods. The differences isolate
+// the fault.
 func measurePeers(ctx context.Context, n Node, c cluster) (diagnose.PodNetworkFacts, diagnose.PeerFacts) {
 	forwarding, _ := os.ReadFile("/proc/sys/net/ipv4/ip_forward") // unreadable is not off
 	network := diagnose.PodNetworkFacts{NoForwarding: strings.TrimSpace(string(forwarding)) == "0"}
@@ -124,6 +125,7 @@ func measurePeers(ctx context.Context, n Node, c cluster) (diagnose.PodNetworkFa
 		}
 		network.Address, network.AddressAbsent = own.String(), errors.Is(err, syscall.EADDRNOTAVAIL)
 	}
+	targets := probeTargets(ctx, n, c.pods)
 	peers := make([]diagnose.Peer, len(others))
 	var wg sync.WaitGroup
 	for i := range others {
@@ -134,6 +136,7 @@ func measurePeers(ctx context.Context, n Node, c cluster) (diagnose.PodNetworkFa
 			// Host firewalls are set up to trust the pod range, so the source address is taken from it.
 			from := net.TCPAddrFromAddrPort(netip.AddrPortFrom(own, 0))
 			wg.Go(func() { peers[i].Pods = reach(ctx, from, netip.AddrPortFrom(to, podPort).String()) })
+			wg.Go(func() { peers[i].Forwarded = reachAny(ctx, from, targets[node.Name]) })
 		}
 	}
 	wg.Wait()
