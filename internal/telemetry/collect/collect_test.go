@@ -81,6 +81,7 @@ func TestScrapeOfAPod(t *testing.T) {
 		"a path without /":    {"", collect.AnnotationPath, "metrics", failed + "telemetry.atoll.dev/path does not begin"},
 		"a port's name":       {"", collect.AnnotationPort, "http", failed + "telemetry.atoll.dev/port is not a port number"},
 		"a bad expression":    {"", collect.AnnotationKeep, "(", failed + "telemetry.atoll.dev/keep is not a regular"},
+		"a mistyped name":     {"", "telemetry.atoll.dev/log", "true", up[:len(up)-1] + "telemetry: pod shop/pos has the unknown annotation"},
 		"logs: yes, not true": {"", collect.AnnotationLogs, "yes", up[:len(up)-1] + "telemetry: pod shop/pos has telemetry.atoll.dev/logs"},
 	} {
 		if got := scrape(t, row.answer, map[string]string{row.annotation: row.value}); !strings.HasPrefix(got, row.want) {

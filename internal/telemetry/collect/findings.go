@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/internal/telemetry"
@@ -69,7 +70,7 @@ func diskProblem(err error) error {
 		cmp.Or(remedy.Of(err), "check that the file system of the data directory is writable and not full"))
 }
 
-// logsProblem also finds a value of the annotation that would otherwise mean "false" without a word.
+// logsProblem also finds mistyped annotations, which would otherwise leave a pod out without a word.
 func logsProblem(err error, pods []Pod) error {
 	if err != nil && !errors.Is(err, errOff) {
 		return remedy.Wrap(fmt.Errorf("telemetry: follow the logs of pods: %w", err), "check the node's disk")
@@ -78,6 +79,13 @@ func logsProblem(err error, pods []Pod) error {
 		if v, ok := p.Annotations[AnnotationLogs]; ok && v != "true" && v != "false" {
 			return remedy.Wrap(fmt.Errorf("telemetry: pod %s/%s has %s: %.40q", p.Namespace, p.Name, AnnotationLogs, v),
 				`write "true" or "false"`)
+		}
+		known := []string{AnnotationPort, AnnotationPath, AnnotationKeep, AnnotationLogs}
+		for name := range p.Annotations {
+			if strings.HasPrefix(name, "telemetry.atoll.dev/") && !slices.Contains(known, name) {
+				return remedy.Wrap(fmt.Errorf("telemetry: pod %s/%s has the unknown annotation %s", p.Namespace, p.Name, name),
+					"write one of %s", strings.Join(known, ", "))
+			}
 		}
 	}
 	return nil
