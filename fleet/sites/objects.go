@@ -17,6 +17,9 @@ const (
 	KindWaiting Kind = "waiting" // who waits to be let in
 	KindNote    Kind = "note"    // of the hub to itself
 	KindWaves   Kind = "waves"   // which sites a rollout is for, by wave
+
+	// KindTelemetryMarks is the last batches of logs that were forwarded for a site. It is deleted with the site.
+	KindTelemetryMarks Kind = "telemetry-marks"
 )
 
 // Object returns an object. Errors: ErrNotFound.
