@@ -26,7 +26,7 @@ func post(ctx context.Context, hub Hub, batches []telemetry.Batch) ([]telemetry.
 	defer cancel()
 	data := telemetry.EncodeRequest(batches)
 	var body io.Reader = bytes.NewReader(data)
-	if rate := hub.BytesPerSecond() / 2; rate > 0 && len(data) > pieceBytes { // the other half is for backups
+	if rate := hub.BytesPerSecond() / 2; rate > 0 && len(data) > pieceBytes { // leaves room for what begins meanwhile
 		body = &paced{from: body, perSecond: rate, done: ctx.Done()}
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, hub.URL, body)
