@@ -45,8 +45,9 @@ func TestWritesMoreThanFitsInMemory(t *testing.T) {
 	n.mount(id)
 	check(t, n.State().Unprotected.Err())
 	owner, replica := n.pid(), s.nodes[1].pid()
-	// Half of the memory is taken. The processes need much of the rest, so that a file of that half does not fit.
-	taken, err := syscall.Mmap(-1, 0, memoryMiB<<20/2, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|syscall.MAP_POPULATE)
+	// The processes need half of what is spare, and the file passes through the page cache three times.
+	const spareMiB, fileMiB = 48, 32
+	taken, err := syscall.Mmap(-1, 0, (memoryMiB-spareMiB)<<20, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|syscall.MAP_POPULATE)
 	check(t, err)
 	defer func() { check(t, syscall.Munmap(taken)) }()
 
@@ -60,13 +61,13 @@ func TestWritesMoreThanFitsInMemory(t *testing.T) {
 		}
 		return buffer
 	}
-	for i := range memoryMiB / 2 {
+	for i := range fileMiB {
 		_, err := f.Write(piece(i))
 		check(t, err)
 	}
 	check(t, n.write("sale", "1")) // a commit gets through while memory is full of dirty pages
 	check(t, f.Close())
-	t.Logf("%d MiB are written", memoryMiB/2)
+	t.Logf("%d MiB are written", fileMiB)
 
 	// The replica's copy has it all: the volume is read on that node.
 	check(t, n.Unmount(s.ctx, id, n.mountDir()))
@@ -78,7 +79,7 @@ func TestWritesMoreThanFitsInMemory(t *testing.T) {
 	check(t, err)
 	defer written.Close()
 	got := make([]byte, 1<<20)
-	for i := range memoryMiB / 2 {
+	for i := range fileMiB {
 		if _, err := io.ReadFull(written, got); err != nil || !bytes.Equal(got, piece(i)) {
 			t.Fatalf("MiB %d differs from what was written: %v", i, err)
 		}
