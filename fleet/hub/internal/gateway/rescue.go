@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -53,11 +54,16 @@ type rescues struct {
 	changed  chan struct{}
 
 	mu     sync.Mutex
-	leaves map[string]*x509.Certificate // by the channel's name
+	leaves map[string]provenLeaf // by the channel's name
+}
+
+type provenLeaf struct {
+	certificate *x509.Certificate
+	at          time.Time
 }
 
 func newRescues(cfg Config, service *enrol.Service, nonces *proof.Nonces) *rescues {
-	r := &rescues{cfg: cfg, enrol: service, changed: make(chan struct{}, 1), leaves: map[string]*x509.Certificate{}}
+	r := &rescues{cfg: cfg, enrol: service, changed: make(chan struct{}, 1), leaves: map[string]provenLeaf{}}
 	r.listener = channel.NewListener(channel.ListenerConfig{
 		Authenticate: r.authenticate, Nonces: nonces, Log: cfg.Log,
 		Handler: func(string, wire.Hello) http.Handler { return http.NotFoundHandler() },
@@ -84,22 +90,33 @@ func (r *rescues) authenticate(request *http.Request, leaf *x509.Certificate, he
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for other := range r.leaves {
-		if other != name && strings.HasPrefix(other, site+rescueSeparator) && r.listener.Online(other) {
+		if other != name && strings.HasPrefix(other, site+rescueSeparator) {
 			others++
 		}
 	}
 	if others >= rescuesPerSite {
 		return "", fmt.Errorf("site %s has %d rescue channels already", site, others)
 	}
-	r.leaves[name] = leaf
+	r.leaves[name] = provenLeaf{leaf, time.Now()}
 	return name, nil
+}
+
+// forgetClosed drops the certificates of closed channels, and reports whether any remain. A new one is kept for a while,
+// because its channel opens only after the authentication.
+func (r *rescues) forgetClosed() (remain bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.leaves, func(name string, leaf provenLeaf) bool {
+		return !r.listener.Online(name) && time.Since(leaf.at) > time.Minute
+	})
+	return len(r.leaves) > 0
 }
 
 // verify closes a channel whose key is no longer the site's. Otherwise a stolen server would get the sessions that are
 // meant for its replacement.
 func (r *rescues) verify(ctx context.Context, name string) {
 	r.mu.Lock()
-	leaf := r.leaves[name]
+	leaf := r.leaves[name].certificate
 	r.mu.Unlock()
 	err := enrol.ErrUnknown
 	if leaf != nil {
@@ -114,7 +131,8 @@ func (r *rescues) verify(ctx context.Context, name string) {
 func (r *rescues) run(ctx context.Context) {
 	for {
 		var again <-chan time.Time
-		if err := r.reconcile(ctx); err != nil || r.listener.Connected() > 0 {
+		busy := r.forgetClosed() // before the rows are read, or a channel that closes meanwhile would keep its row
+		if err := r.reconcile(ctx); err != nil || busy {
 			if err != nil && ctx.Err() == nil {
 				r.cfg.Log.Debug("rescue channels are not recorded yet", "err", err)
 			}
@@ -124,7 +142,6 @@ func (r *rescues) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-r.changed:
-			time.Sleep(50 * time.Millisecond) // the listener reports an end before it forgets the channel
 		case <-again:
 		}
 	}
