@@ -58,6 +58,7 @@ type Client struct {
 	cfg       ClientConfig
 	keepalive *Keepalive
 	budgets   budgets
+	transfers transfers
 	coding    atomic.Bool // the hub reads compressed requests
 	transport *http.Transport
 	uploads   *http.Transport // its frames yield to all others
@@ -352,12 +353,15 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	if limit, ok := coded[r.URL.Path]; ok {
 		return c.exchange(r, limit)
 	}
-	if strings.HasPrefix(r.URL.Path, wire.PathBackups) || r.URL.Path == wire.PathTelemetry {
-		return c.uploads.RoundTrip(r)
+	if strings.HasPrefix(r.URL.Path, wire.PathBackups) {
+		return c.transfers.run(c.uploads, r)
+	}
+	if r.URL.Path == wire.PathTelemetry {
+		return c.transfers.runBehind(c.uploads, r)
 	}
 	answer, err := c.transport.RoundTrip(r)
 	if err == nil && strings.HasPrefix(r.URL.Path, wire.PathBlobs) {
-		answer.Body = c.budgets.in.Reader(r.Context(), answer.Body)
+		answer.Body = c.transfers.watch(c.budgets.in.Reader(r.Context(), answer.Body))
 	}
 	return answer, err
 }
