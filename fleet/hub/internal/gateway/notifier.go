@@ -37,6 +37,7 @@ type notifier struct {
 	mu       sync.Mutex
 	notified map[string]int64 // the generation that each site was last poked about
 	requests map[string]int   // fully received and not yet answered, by site
+	edited   sync.Map         // sites whose spec has changed since their last poke: a budget arrives only with a hello
 }
 
 func newNotifier(cfg Config, sessions *channel.Listener) *notifier {
@@ -86,6 +87,10 @@ func (n *notifier) watch(ctx context.Context, changes *sites.Watcher) {
 		}
 		if e.Deleted {
 			n.events.Deleted()
+		}
+		if e.SpecChanged && !e.Created && !e.Deleted && n.channel.Online(name) {
+			n.edited.Store(name, true)
+			n.queue.Add(name)
 		}
 		if (e.Deleted || st.Phase != api.PhaseConnected || st.DesiredGeneration != st.Generation) && n.channel.Online(name) {
 			n.queue.Add(name)
@@ -171,6 +176,7 @@ func (n *notifier) throttle(ctx context.Context, name string) {
 
 // reconcile compares a site's row with its session on this replica and corrects any difference.
 func (n *notifier) reconcile(ctx context.Context, name string) error {
+	_, edited := n.edited.LoadAndDelete(name)
 	row, exists := n.sites.Remembered(name)
 	if !n.channel.Online(name) {
 		if exists && row.Status.Hub == n.hubID { // the disconnect was not recorded
@@ -195,12 +201,14 @@ func (n *notifier) reconcile(ctx context.Context, name string) error {
 	// If the row does not show this session, a poke makes the site say hello, which corrects the row.
 	st := row.Status
 	recorded := st.Phase == api.PhaseConnected && st.Hub == n.hubID
-	if recorded && (st.DesiredGeneration == st.Generation || n.wasNotified(name, st.DesiredGeneration)) {
+	if recorded && !edited && (st.DesiredGeneration == st.Generation || n.wasNotified(name, st.DesiredGeneration)) {
 		return nil
 	}
 	err := n.poke(ctx, name, st.DesiredGeneration)
 	if err == nil {
 		n.setNotified(name, st.DesiredGeneration)
+	} else if edited {
+		n.edited.Store(name, true)
 	}
 	return err
 }
