@@ -94,6 +94,8 @@ func TestOneBadAppDoesNotStopTheOthers(t *testing.T) {
 	missing := bundle("missing", agenttest.ConfigMap(ns, "x", map[string]any{"a": "${who}"}))
 	s.hub.Push(t, s.name, nil, bundle("invalid", first, wrong), bundle("unknown", unknown), needs, missing, bundle("good", agenttest.Namespace(ns), agenttest.ConfigMap(ns, "ok", nil)))
 	s.await("good", wire.StateHealthy)
+	// The first attempt may have come before the other app made the namespace.
+	s.eventually("the invalid object is named", func() bool { st, _ := s.hub.State(s.name, "invalid"); return strings.Contains(st.Text, "/bad") })
 	for app, want := range map[string]string{"invalid": "ConfigMap/" + ns + "/bad", "unknown": "Thing", "missing": "who"} {
 		if st := s.await(app, wire.StateFailed); !strings.Contains(st.Text, want) || strings.Contains(st.Text, "\n") {
 			t.Errorf("%s says %q", app, st.Text)

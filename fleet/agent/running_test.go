@@ -102,11 +102,11 @@ func TestTimeOfAPullDoesNotCount(t *testing.T) {
 		}
 	}
 	say("ContainerCreating")
-	s.hub.Push(t, s.name, nil, s.runs("2", time.Second))
+	s.hub.Push(t, s.name, nil, s.runs("2", 4*time.Second)) // the time before the pull is first seen does count
 	s.pods("till:2", 0)
-	<-time.After(4 * time.Second)
+	<-time.After(8 * time.Second)
 	if st, _ := s.hub.State(s.name, "pos"); s.image() != "till:2" || st.State != wire.StateProgressing || !strings.Contains(st.Text, "image till:2 is being pulled") {
-		t.Errorf("after four times its deadline %s runs, and the site says %+v", s.image(), st)
+		t.Errorf("after twice its deadline %s runs, and the site says %+v", s.image(), st)
 	}
 	say("ErrImagePull")
 	s.pods("till:1", 1)
