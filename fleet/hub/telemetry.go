@@ -39,14 +39,11 @@ func (h *Hub) newRelay(t Telemetry) (*relay.Relay, error) {
 	return r, legacyregistry.CustomRegister(&relayCollector{relay: r})
 }
 
-// kindTelemetryMarks is the last batches of logs that were forwarded for a site.
-const kindTelemetryMarks sites.Kind = "telemetry-marks"
-
 // telemetryMarks implements relay.MarkStore.
 type telemetryMarks struct{ sites *sites.Store }
 
 func (m telemetryMarks) Load(ctx context.Context, site string) ([]byte, error) {
-	data, err := m.sites.Object(ctx, kindTelemetryMarks, site)
+	data, err := m.sites.Object(ctx, sites.KindTelemetryMarks, site)
 	if errors.Is(err, sites.ErrNotFound) {
 		return nil, nil
 	}
@@ -54,7 +51,7 @@ func (m telemetryMarks) Load(ctx context.Context, site string) ([]byte, error) {
 }
 
 func (m telemetryMarks) Save(ctx context.Context, site string, data []byte) error {
-	return m.sites.ChangeObject(ctx, kindTelemetryMarks, site, func([]byte) ([]byte, error) { return data, nil })
+	return m.sites.ChangeObject(ctx, sites.KindTelemetryMarks, site, func([]byte) ([]byte, error) { return data, nil })
 }
 
 var descTelemetry = describe("telemetry_total",
