@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/prose"
@@ -198,7 +199,7 @@ func (a *adoption) run(ctx context.Context) error {
 	if err := a.register(ctx, &settings); err != nil {
 		return err
 	}
-	objects, err := adopt.Manifests(settings, image.Reference)
+	objects, err := agentpod.Manifests(settings, image.Reference)
 	if err != nil {
 		return err
 	}
@@ -212,8 +213,8 @@ func (a *adoption) run(ctx context.Context) error {
 }
 
 // settings lays the flags over the settings that the cluster has.
-func (a *adoption) settings(image hubapi.AgentImage) (adopt.Settings, error) {
-	s := adopt.Settings{Hub: image.Hub, Site: a.site.Name, Reach: "admin", Replicas: int32(min(max(a.facts.Nodes, 1), 2))}
+func (a *adoption) settings(image hubapi.AgentImage) (agentpod.Settings, error) {
+	s := agentpod.Settings{Hub: image.Hub, Site: a.site.Name, Reach: "admin", Replicas: int32(min(max(a.facts.Nodes, 1), 2))}
 	if a.facts.Installed != nil {
 		s = *a.facts.Installed
 	}
@@ -266,13 +267,13 @@ func (a *adoption) settings(image hubapi.AgentImage) (adopt.Settings, error) {
 }
 
 // check comes before the first change, at the hub too.
-func (a *adoption) check(ctx context.Context, settings adopt.Settings, image hubapi.AgentImage) error {
+func (a *adoption) check(ctx context.Context, settings agentpod.Settings, image hubapi.AgentImage) error {
 	if a.facts.Installed == nil || !a.enrolled() {
 		if err := a.requireNoRestarts(ctx); err != nil {
 			return err
 		}
 	}
-	objects, err := adopt.Manifests(settings, image.Reference)
+	objects, err := agentpod.Manifests(settings, image.Reference)
 	if err != nil || a.c.Bool("print") {
 		return err
 	}
@@ -280,7 +281,7 @@ func (a *adoption) check(ctx context.Context, settings adopt.Settings, image hub
 }
 
 // register creates the site, and a token unless the agent is enrolled.
-func (a *adoption) register(ctx context.Context, settings *adopt.Settings) error {
+func (a *adoption) register(ctx context.Context, settings *agentpod.Settings) error {
 	if a.isNew {
 		if err := a.hub.CreateSite(ctx, a.site); err != nil {
 			return fmt.Errorf("add site %s: %w", a.site.Name, err)

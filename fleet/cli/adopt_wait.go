@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -23,7 +24,7 @@ diagnosis or local hold. Apps that only configure atoll are left out; apps that 
 
 // await waits until the agent runs and the site is connected.
 func (a *adoption) await(ctx context.Context, image hubapi.AgentImage) error {
-	fmt.Fprintf(a.s.Err, "The agent is installed in %s. Waiting for it to connect; Ctrl-C ends only the wait.\n", adopt.Namespace)
+	fmt.Fprintf(a.s.Err, "The agent is installed in %s. Waiting for it to connect; Ctrl-C ends only the wait.\n", agentpod.Namespace)
 	began, shown := time.Now(), ""
 	for {
 		problem := a.cluster.Progress(ctx)
@@ -42,7 +43,7 @@ func (a *adoption) await(ctx context.Context, image hubapi.AgentImage) error {
 			return remedy.Wrap(problem, "%s. The agent stays installed and starts once the node has the image", pullRemedy(problem, image))
 		case waited > a.c.Duration("timeout"):
 			return remedy.Wrap(fmt.Errorf("site %s has not connected: %w", a.site.Name, problem),
-				"read `kubectl -n %s logs deployment/%s`; the agent keeps trying, and pods must be able to reach %s", adopt.Namespace, adopt.Name, image.Hub)
+				"read `kubectl -n %s logs deployment/%s`; the agent keeps trying, and pods must be able to reach %s", agentpod.Namespace, agentpod.Name, image.Hub)
 		case problem.Error() != shown && !errors.Is(problem, adopt.ErrImagePull):
 			shown = problem.Error()
 			fmt.Fprintf(a.s.Err, "%4.0f s  %s\n", waited.Seconds(), shown)

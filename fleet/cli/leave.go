@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -79,7 +80,7 @@ func checkLeave(facts adopt.Facts, name string) error {
 	return nil
 }
 
-func revokeLeftSite(c *cli.Context, s Streams, left *adopt.Settings) error {
+func revokeLeftSite(c *cli.Context, s Streams, left *agentpod.Settings) error {
 	hub, err := connectHub(c)
 	if err != nil {
 		return err

@@ -1,3 +1,8 @@
+// Package adopt installs the fleet agent into a cluster that atoll does not run, predicts what the agent will do to
+// the objects there, and removes it again.
+//
+// Install and Remove can be interrupted and repeated. Both order their steps so that the Secret with the agent's
+// settings exists whenever anything else does.
 package adopt
 
 import (
@@ -22,6 +27,7 @@ import (
 	"k8s.io/client-go/restmapper"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -59,8 +65,8 @@ type Facts struct {
 	Host          string
 	Version       string // of Kubernetes
 	Nodes         int
-	Architectures []string  // of its Linux nodes
-	Installed     *Settings // nil if the cluster has no agent
+	Architectures []string           // of its Linux nodes
+	Installed     *agentpod.Settings // nil if the cluster has no agent
 	// EnrolledAtoll is set for a site that atoll runs and whose built-in agent already works for a hub.
 	EnrolledAtoll bool
 	ThroughHub    bool // the connection depends on the agent
@@ -92,15 +98,15 @@ func (c *Cluster) Inspect(ctx context.Context) (Facts, error) {
 }
 
 // Installed returns the settings of the cluster's agent, or nil.
-func (c *Cluster) Installed(ctx context.Context) (*Settings, error) {
-	secret, err := c.typed.CoreV1().Secrets(Namespace).Get(ctx, Name, metav1.GetOptions{})
+func (c *Cluster) Installed(ctx context.Context) (*agentpod.Settings, error) {
+	secret, err := c.typed.CoreV1().Secrets(agentpod.Namespace).Get(ctx, agentpod.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, c.explain(err)
 	}
-	s, err := ParseSettings(secret.Data[settingsKey])
+	s, err := agentpod.ParseSettings(secret.Data[agentpod.SettingsKey])
 	if err != nil && remedy.Of(err) == "" {
 		err = remedy.Wrap(err, "delete that Secret, run `atoll fleet leave`, and adopt the cluster again")
 	}
@@ -130,7 +136,7 @@ func (c *Cluster) resource(o *unstructured.Unstructured) (dynamic.ResourceInterf
 	return c.dynamic.Resource(mapping.Resource).Namespace(namespace), nil
 }
 
-// Install applies Manifests. With dryRun it only checks that the cluster would accept them.
+// Install applies agentpod.Manifests. With dryRun it only checks that the cluster would accept them.
 func (c *Cluster) Install(ctx context.Context, objects []*unstructured.Unstructured, dryRun bool) error {
 	options := metav1.ApplyOptions{FieldManager: installManager, Force: true}
 	if dryRun {
@@ -153,7 +159,7 @@ var ErrImagePull = errors.New("cannot pull the agent's image")
 
 // Progress returns nil when every pod of the agent runs the installed version, and otherwise what they wait for.
 func (c *Cluster) Progress(ctx context.Context) error {
-	d, err := c.typed.AppsV1().Deployments(Namespace).Get(ctx, Name, metav1.GetOptions{})
+	d, err := c.typed.AppsV1().Deployments(agentpod.Namespace).Get(ctx, agentpod.Name, metav1.GetOptions{})
 	if err != nil {
 		return err
 	}
@@ -181,7 +187,7 @@ func (c *Cluster) Progress(ctx context.Context) error {
 }
 
 func (c *Cluster) pods(ctx context.Context) ([]corev1.Pod, error) {
-	list, err := c.typed.CoreV1().Pods(Namespace).List(ctx, metav1.ListOptions{LabelSelector: labelName + "=" + Name})
+	list, err := c.typed.CoreV1().Pods(agentpod.Namespace).List(ctx, metav1.ListOptions{LabelSelector: agentpod.LabelName + "=" + agentpod.Name})
 	if err != nil {
 		return nil, err
 	}

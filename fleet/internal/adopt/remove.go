@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/util/retry"
 
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -50,14 +51,14 @@ func (c *Cluster) Remove(ctx context.Context) (Removed, error) {
 	if err != nil {
 		return removed, err
 	}
-	secrets, none := c.typed.CoreV1().Secrets(Namespace), metav1.DeleteOptions{}
+	secrets, none := c.typed.CoreV1().Secrets(agentpod.Namespace), metav1.DeleteOptions{}
 	err = errors.Join(
-		secrets.DeleteCollection(ctx, none, metav1.ListOptions{LabelSelector: LabelState}),
+		secrets.DeleteCollection(ctx, none, metav1.ListOptions{LabelSelector: agentpod.LabelState}),
 		secrets.DeleteCollection(ctx, none, metav1.ListOptions{LabelSelector: labelReleaseOf}),
-		ignoreNotFound(c.typed.CoordinationV1().Leases(Namespace).Delete(ctx, Name, none)),
+		ignoreNotFound(c.typed.CoordinationV1().Leases(agentpod.Namespace).Delete(ctx, agentpod.Name, none)),
 	)
 	if err == nil {
-		err = ignoreNotFound(secrets.Delete(ctx, Name, none))
+		err = ignoreNotFound(secrets.Delete(ctx, agentpod.Name, none))
 	}
 	if err != nil {
 		return removed, fmt.Errorf("delete the agent's state: %w", err)
@@ -70,9 +71,9 @@ func (c *Cluster) Remove(ctx context.Context) (Removed, error) {
 func (c *Cluster) stopAgent(ctx context.Context) error {
 	none := metav1.DeleteOptions{}
 	err := errors.Join(
-		ignoreNotFound(c.typed.RbacV1().ClusterRoleBindings().Delete(ctx, Name, none)),
-		ignoreNotFound(c.typed.AppsV1().Deployments(Namespace).Delete(ctx, Name, none)),
-		ignoreNotFound(c.typed.CoreV1().ServiceAccounts(Namespace).Delete(ctx, Name, none)),
+		ignoreNotFound(c.typed.RbacV1().ClusterRoleBindings().Delete(ctx, agentpod.Name, none)),
+		ignoreNotFound(c.typed.AppsV1().Deployments(agentpod.Namespace).Delete(ctx, agentpod.Name, none)),
+		ignoreNotFound(c.typed.CoreV1().ServiceAccounts(agentpod.Namespace).Delete(ctx, agentpod.Name, none)),
 	)
 	if err != nil {
 		return c.explain(fmt.Errorf("delete the agent: %w", err))
@@ -85,7 +86,7 @@ func (c *Cluster) stopAgent(ctx context.Context) error {
 	})
 	if err != nil {
 		return remedy.Wrap(fmt.Errorf("wait for the agent's pods to end: %w", err),
-			"see `kubectl -n %s get pods -l %s=%s`, then run this command again", Namespace, labelName, Name)
+			"see `kubectl -n %s get pods -l %s=%s`, then run this command again", agentpod.Namespace, agentpod.LabelName, agentpod.Name)
 	}
 	return nil
 }

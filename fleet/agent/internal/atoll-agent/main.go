@@ -16,7 +16,7 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/incluster"
-	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/version"
@@ -43,11 +43,11 @@ func run(ctx context.Context) error {
 		return remedy.Wrap(fmt.Errorf("this binary runs only as a pod: %w", err), "install it with `atoll fleet adopt`")
 	}
 	kube.BearerToken = "" // the token rotates, and is read from BearerTokenFile
-	data, err := os.ReadFile(adopt.SettingsFile)
+	data, err := os.ReadFile(agentpod.SettingsFile)
 	if err != nil {
 		return err
 	}
-	settings, err := adopt.ParseSettings(data)
+	settings, err := agentpod.ParseSettings(data)
 	if err != nil {
 		return err
 	}
@@ -56,6 +56,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	return incluster.Run(ctx, incluster.Config{
-		Settings: settings, Kube: kube, Pod: pod, Node: os.Getenv(adopt.EnvNodeName), Dir: adopt.CacheDir, Log: log,
+		Settings: settings, Kube: kube, Pod: pod, Node: os.Getenv(agentpod.EnvNodeName), Dir: agentpod.CacheDir, Log: log,
 	})
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/version"
@@ -30,7 +30,7 @@ import (
 
 // Config describes the pod.
 type Config struct {
-	Settings  adopt.Settings
+	Settings  agentpod.Settings
 	Kube      *rest.Config
 	Pod, Node string
 	Dir       string
@@ -87,7 +87,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 func components(cfg Config, kubernetes string) (*run.Group, error) {
 	s := cfg.Settings
-	store, err := NewStore(withTimeout(cfg.Kube, 30*time.Second), adopt.Namespace)
+	store, err := NewStore(withTimeout(cfg.Kube, 30*time.Second), agentpod.Namespace)
 	if err != nil {
 		return nil, err
 	}
@@ -127,13 +127,13 @@ func components(cfg Config, kubernetes string) (*run.Group, error) {
 	return g, nil
 }
 
-func proxyOf(s adopt.Settings) (func(*http.Request) (*url.URL, error), error) {
+func proxyOf(s agentpod.Settings) (func(*http.Request) (*url.URL, error), error) {
 	if s.Proxy == "" {
 		return http.ProxyFromEnvironment, nil
 	}
 	address, err := url.Parse(s.Proxy)
 	if err != nil { // the error would quote the password
-		return nil, fmt.Errorf("the proxy in the Secret %s/%s is not a URL", adopt.Namespace, adopt.Name)
+		return nil, fmt.Errorf("the proxy in the Secret %s/%s is not a URL", agentpod.Namespace, agentpod.Name)
 	}
 	return http.ProxyURL(address), nil
 }

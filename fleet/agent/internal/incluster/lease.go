@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
-	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 )
 
 // Longer than Kubernetes' own 15 s, 10 s and 2 s: every renewal is a write to the disk of a small cluster, and a
@@ -45,7 +45,7 @@ func (e *election) Run(ctx context.Context, ready func()) error {
 	for number := uint64(1); ctx.Err() == nil; number++ {
 		elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 			Lock: &resourcelock.LeaseLock{
-				LeaseMeta: metav1.ObjectMeta{Namespace: adopt.Namespace, Name: adopt.Name}, Client: e.leases,
+				LeaseMeta: metav1.ObjectMeta{Namespace: agentpod.Namespace, Name: agentpod.Name}, Client: e.leases,
 				LockConfig: resourcelock.ResourceLockConfig{Identity: e.pod},
 			},
 			LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod, ReleaseOnCancel: true,

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -29,7 +29,7 @@ const (
 	// annotationRest names the Secrets with the rest of a value that is too long for one.
 	annotationRest = "fleet.atoll.dev/rest"
 
-	// Values of adopt.LabelState.
+	// Values of agentpod.LabelState.
 	roleValue = "value"
 	roleRest  = "rest"
 
@@ -165,7 +165,7 @@ func (s *Store) put(ctx context.Context, key string, value []byte, revision int6
 
 func newSecret(name, role string, data []byte) *corev1.Secret {
 	return &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{adopt.LabelState: role}},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{agentpod.LabelState: role}},
 		Type:       stateType, Data: map[string][]byte{valueKey: data},
 	}
 }
@@ -195,7 +195,7 @@ func (s *Store) delete(ctx context.Context, names []string) (errs error) {
 
 // List implements agent.KV.
 func (s *Store) List(ctx context.Context, prefix string) (keys []string, err error) {
-	list, err := s.metadata.List(ctx, metav1.ListOptions{LabelSelector: adopt.LabelState + "=" + roleValue})
+	list, err := s.metadata.List(ctx, metav1.ListOptions{LabelSelector: agentpod.LabelState + "=" + roleValue})
 	if err != nil {
 		return nil, fmt.Errorf("list %s in the agent's state: %w", prefix, err)
 	}

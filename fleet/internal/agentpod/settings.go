@@ -1,15 +1,11 @@
-// Package adopt installs the fleet agent into a cluster that atoll does not run, predicts what the agent will do to
-// the objects there, and removes it again.
+// Package agentpod describes the fleet agent as a pod of an adopted cluster: its settings, manifests and names.
 //
 // Everything is in kube-system, because users with the role operator may edit the other namespaces, and could read the
 // agent's credentials there:
 //
 //	atoll-fleet-agent    Deployment, ServiceAccount, ClusterRoleBinding, Lease, and the Secret with the Settings
 //	atoll-fleet-state-*  Secrets that the agent writes, one for each key of its store
-//
-// Install and Remove can be interrupted and repeated. Both order their steps so that the Secret with the Settings
-// exists whenever anything else does.
-package adopt
+package agentpod
 
 import (
 	"encoding/json"
@@ -24,16 +20,18 @@ import (
 const (
 	Namespace = metav1.NamespaceSystem
 	Name      = "atoll-fleet-agent"
+	// LabelName has the value Name on the agent's objects and pods.
+	LabelName = "app.kubernetes.io/name"
 	// LabelState marks the Secrets of the agent's store.
 	LabelState = "fleet.atoll.dev/agent-state"
 
-	SettingsFile = settingsDir + "/" + settingsKey
+	SettingsFile = settingsDir + "/" + SettingsKey
 	// CacheDir is an emptyDir. A new pod fills it from the store.
 	CacheDir    = "/var/lib/atoll-agent"
 	EnvNodeName = "ATOLL_NODE_NAME"
 
 	settingsDir = "/etc/atoll-agent"
-	settingsKey = "settings.json"
+	SettingsKey = "settings.json"
 )
 
 const settingsFormat versioned.Format = 1
@@ -58,7 +56,7 @@ func ParseSettings(data []byte) (s Settings, err error) {
 	}
 	// The parser's message could quote the token.
 	if json.Unmarshal(data, &s) != nil || s.Hub == "" || s.Site == "" {
-		return Settings{}, fmt.Errorf("the Secret %s/%s is damaged: %s does not name a hub and a site", Namespace, Name, settingsKey)
+		return Settings{}, fmt.Errorf("the Secret %s/%s is damaged: %s does not name a hub and a site", Namespace, Name, SettingsKey)
 	}
 	return s, nil
 }

@@ -1,4 +1,4 @@
-package adopt_test
+package agentpod_test
 
 import (
 	"encoding/base64"
@@ -8,13 +8,13 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
 func TestTheTokenIsInTheSecretOnly(t *testing.T) {
-	want := adopt.Settings{Hub: "https://hub.example", Site: "s", Token: "the-token", Reach: "viewer", Proxy: "http://u:the-password@p", Replicas: 2}
-	objects, err := adopt.Manifests(want, "hub.example/agent:1")
+	want := agentpod.Settings{Hub: "https://hub.example", Site: "s", Token: "the-token", Reach: "viewer", Proxy: "http://u:the-password@p", Replicas: 2}
+	objects, err := agentpod.Manifests(want, "hub.example/agent:1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,13 +25,13 @@ func TestTheTokenIsInTheSecretOnly(t *testing.T) {
 	}
 	encoded, _, _ := unstructured.NestedString(objects[0].Object, "data", "settings.json")
 	data, err := base64.StdEncoding.DecodeString(encoded)
-	if got, parseErr := adopt.ParseSettings(data); errors.Join(err, parseErr) != nil || got != want {
+	if got, parseErr := agentpod.ParseSettings(data); errors.Join(err, parseErr) != nil || got != want {
 		t.Errorf("%+v: %v, %v", got, err, parseErr)
 	}
 }
 
 func TestSettingsOfANewerFormat(t *testing.T) {
-	if _, err := adopt.ParseSettings([]byte(`{"format":2,"hub":"h","site":"s"}`)); !errors.Is(err, versioned.ErrNewer) {
+	if _, err := agentpod.ParseSettings([]byte(`{"format":2,"hub":"h","site":"s"}`)); !errors.Is(err, versioned.ErrNewer) {
 		t.Error(err)
 	}
 }
@@ -40,7 +40,7 @@ func FuzzParseSettings(f *testing.F) {
 	f.Add([]byte(`{"format":1,"hub":"https://hub.example","site":"s","token":"t","reach":"admin","replicas":1}`))
 	f.Add([]byte(`{"token":atollhub1.secret}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, err := adopt.ParseSettings(data)
+		s, err := agentpod.ParseSettings(data)
 		if err == nil && (s.Hub == "" || s.Site == "") || err != nil && strings.Contains(err.Error(), "atollhub1") {
 			t.Errorf("%+v: %v", s, err)
 		}

@@ -1,4 +1,4 @@
-package adopt
+package agentpod
 
 import (
 	"cmp"
@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	labelName = "app.kubernetes.io/name"
 	// annotationSettings restarts the agent when its settings change. The token in them makes the digest unguessable.
 	annotationSettings = "fleet.atoll.dev/settings"
 	// evictAfterSeconds replaces Kubernetes' five minutes, during which a site with one agent would look offline.
@@ -30,10 +29,10 @@ func Manifests(s Settings, hubImage string) ([]*unstructured.Unstructured, error
 	if err != nil {
 		return nil, err
 	}
-	labels := map[string]string{labelName: Name}
+	labels := map[string]string{LabelName: Name}
 	meta := metav1.ObjectMeta{Name: Name, Namespace: Namespace, Labels: labels}
 	typed := []any{
-		&corev1.Secret{TypeMeta: kind("v1", "Secret"), ObjectMeta: meta, Data: map[string][]byte{settingsKey: settings}},
+		&corev1.Secret{TypeMeta: kind("v1", "Secret"), ObjectMeta: meta, Data: map[string][]byte{SettingsKey: settings}},
 		&corev1.ServiceAccount{TypeMeta: kind("v1", "ServiceAccount"), ObjectMeta: meta},
 		&rbacv1.ClusterRoleBinding{
 			TypeMeta: kind(rbacv1.SchemeGroupVersion.String(), "ClusterRoleBinding"), ObjectMeta: metav1.ObjectMeta{Name: Name, Labels: labels},
