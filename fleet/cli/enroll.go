@@ -60,11 +60,7 @@ func enroll(c *cli.Context, s Streams) error {
 	if err != nil {
 		return err
 	}
-	password, err := defaultPassword(c, s)
-	if err != nil {
-		return err
-	}
-	machines, problems := file.Machines(inventory.Defaults{User: c.String("user"), Password: password, Via: c.String("via")})
+	machines, problems := file.Machines(inventory.Defaults{User: c.String("user"), Via: c.String("via")})
 	connector, keyProblems, err := newConnector(c, s, machines)
 	if err != nil {
 		return err
@@ -78,6 +74,9 @@ func enroll(c *cli.Context, s Streams) error {
 		return argument.Wrong(err)
 	}
 	if connector.hub, err = connectHub(c); err != nil {
+		return err
+	}
+	if connector.password, err = defaultPassword(c, s); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -98,7 +97,6 @@ func enroll(c *cli.Context, s Streams) error {
 	return summarise(s, results, c.Bool("dry-run"))
 }
 
-// checkEnrollFlags runs first, so that a wrong --output does not surface only after an hour's work.
 func checkEnrollFlags(c *cli.Context) error {
 	switch n := c.Int("parallel"); {
 	case c.NArg() > 0:
@@ -112,7 +110,7 @@ func checkEnrollFlags(c *cli.Context) error {
 	case c.Bool("ask-password") && c.IsSet("password-file"):
 		return remedy.Wrap(errors.New("both --ask-password and --password-file are given"), "keep one of them")
 	}
-	return printAs(Streams{Out: io.Discard}, c.String("output"), nil, func(io.Writer) error { return nil })
+	return checkOutput(c)
 }
 
 func givenSiteToken(path string, machines []inventory.Machine) (sitetoken.Token, error) {

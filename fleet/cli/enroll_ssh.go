@@ -38,6 +38,7 @@ const (
 type connector struct {
 	hub        *hubclient.Client
 	reason     string
+	password   config.Secret // of the rows without one
 	knownHosts string
 	hostKeys   *sshexec.HostKeys
 	keyring    *sshexec.Keyring
@@ -115,7 +116,7 @@ func (n *connector) connect(ctx context.Context, m inventory.Machine) (provision
 	}
 	client, err := sshexec.Connect(ctx, sshexec.Target{
 		Address: m.Address(), Network: m.ViaSite(), Fingerprint: m.HostKey,
-		User: m.User, Password: m.Password, Keys: n.keys[m.Identity], KeysFirst: n.keysChosen || m.Identity != "",
+		User: m.User, Password: cmp.Or(m.Password, n.password), Keys: n.keys[m.Identity], KeysFirst: n.keysChosen || m.Identity != "",
 		Dial: func(ctx context.Context) (net.Conn, error) { return n.dial(ctx, m) },
 	}, n.hostKeys)
 	if err != nil {

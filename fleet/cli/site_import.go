@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/fleet/internal/siteimport"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -44,6 +45,9 @@ func importSites(c *cli.Context, s Streams) error {
 	dir, target := cmp.Or(c.Args().First(), "."), filepath.ToSlash(filepath.Clean(c.String("to")))
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return argument.Wrong(remedy.Wrap(fmt.Errorf("%s is not a directory", dir), "name the CSV file with -f, and after it the directory that holds fleet.yaml"))
+	}
+	if err := checkOutput(c); err != nil {
+		return err
 	}
 	file, err := readInventory(c, s)
 	if err != nil {
@@ -124,5 +128,17 @@ func printProblems(c *cli.Context, s Streams, problems []inventory.Problem) erro
 	for _, p := range problems {
 		findings = append(findings, repo.Finding{File: c.String("file"), Line: p.Line, Key: p.Column, Text: p.Text, Try: p.Try})
 	}
-	return printFindings(s, c.String("output"), c.String("file"), findings)
+	if c.String("output") != "table" {
+		return printFindings(s, c.String("output"), c.String("file"), findings)
+	}
+	for _, finding := range findings.Sorted() { // all of them: unlike a repository's, they do not cause one another
+		fmt.Fprintln(s.Out, finding)
+	}
+	fmt.Fprintf(s.Err, "%s in %s; nothing was changed\n", prose.Count(len(findings), "problem"), c.String("file"))
+	return term.ErrProblems
+}
+
+// checkOutput refuses a wrong --output before the command has changed anything.
+func checkOutput(c *cli.Context) error {
+	return printAs(Streams{Out: io.Discard}, c.String("output"), nil, func(io.Writer) error { return nil })
 }

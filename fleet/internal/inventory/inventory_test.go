@@ -7,14 +7,13 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/internal/inventory"
-	"github.com/atollhq/atoll/pkg/config"
 )
 
 const (
 	fingerprint = "SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU"
 	goodFile    = "Site;IP Address;Port;User Name;Password;Host-Key;Node;Role;Via;Args;Notes;Label: Region;Time Zone;variable:shopName\n" +
 		"s1;10.0.0.1;;;;;;;;;back office;south;Europe/Rome;0421\n" +
-		"s1;[FD00::2]:2222;;admin;own;256 " + fingerprint + " root@n2 (ED25519);Till-1;Agent;s1/n1;--node-label a=b;;south\n" +
+		"s1;[FD00::2]:2222;;admin;secret;256 " + fingerprint + " root@n2 (ED25519);Till-1;Agent;s1/n1;--node-label a=b;;south\n" +
 		"s2;10.0.0.1;22.0;;;;;;s2/n1\n"
 	badFile = "site,host,port,user,pasword,role,node,via,host key,args,time zone,label:a\n" +
 		"hunter2!,10100200101,hunter2,hunter2 x,,hunter2,hunter2!,hunter2,hunter2,--token hunter2\n" +
@@ -34,20 +33,20 @@ func read(t *testing.T, text string) *inventory.File {
 
 func TestOneFileListsMachinesAndSites(t *testing.T) {
 	f := read(t, goodFile)
-	machines, problems := f.Machines(inventory.Defaults{User: "root", Password: config.NewSecret("common")})
+	machines, problems := f.Machines(inventory.Defaults{User: "root"})
 	var got []string
 	for _, m := range machines {
 		got = append(got, fmt.Sprintf("%d %s %s@%s %s %s %s|%s|%s|%s", m.Line, m.Site, m.User, m.Address(), m.Password.Reveal(), m.Role, m.Node, m.Via, m.HostKey, m.Args))
 	}
 	want := []string{
-		"2 s1 root@10.0.0.1:22 common server |||[]",
-		"3 s1 admin@[fd00::2]:2222 own agent till-1|s1/n1|" + fingerprint + "|[--node-label a=b]",
-		"4 s2 root@10.0.0.1:22 common server |s2/n1||[]",
+		"2 s1 root@10.0.0.1:22  server |||[]",
+		"3 s1 admin@[fd00::2]:2222 secret agent till-1|s1/n1|" + fingerprint + "|[--node-label a=b]",
+		"4 s2 root@10.0.0.1:22  server |s2/n1||[]",
 	}
 	if len(problems) > 0 || !slices.Equal(got, want) {
 		t.Errorf("got %q and %v", got, problems)
 	}
-	if text := fmt.Sprintf("%+v %#v", machines, machines); strings.Contains(text, "common") {
+	if text := fmt.Sprintf("%+v %#v", machines, machines); strings.Contains(text, "secret") {
 		t.Errorf("a machine prints its password: %s", text)
 	}
 	sites, problems := f.Sites()

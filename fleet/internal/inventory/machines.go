@@ -49,9 +49,8 @@ func (m Machine) ViaSite() string {
 
 // Defaults stand in for empty cells.
 type Defaults struct {
-	User     string
-	Password config.Secret
-	Via      string
+	User string
+	Via  string
 }
 
 var (
@@ -98,15 +97,12 @@ func (f *File) Machines(defaults Defaults) ([]Machine, []Problem) {
 
 func (r row) machine(defaults Defaults) Machine {
 	m := Machine{
-		Line: r.Line, Identity: r.get(colIdentity), Password: defaults.Password, Args: strings.Fields(r.get(colArgs)),
+		Line: r.Line, Identity: r.get(colIdentity), Password: config.NewSecret(r.get(colPassword)), Args: strings.Fields(r.get(colArgs)),
 		User: cmp.Or(r.get(colUser), defaults.User), Via: cmp.Or(r.get(colVia), defaults.Via),
 		Node: strings.ToLower(r.get(colNode)), Role: cmp.Or(strings.ToLower(r.get(colRole)), Server),
 	}
 	m.Site, _ = r.site()
 	m.Host, m.Port = r.address()
-	if password := r.get(colPassword); password != "" {
-		m.Password = config.NewSecret(password)
-	}
 	if strings.Contains(r.get(colPassword), "\n") {
 		r.fail(colPassword, "contains a line break", "look for a quote that is not closed")
 	}

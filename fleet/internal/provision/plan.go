@@ -238,7 +238,7 @@ func (s *site) checkMachine(m *machine, hub string) error {
 		return remedy.Wrap(errors.New("the token in --site-token-file is for agents"), "use the output of `sudo atoll token site`")
 	case len(validation.IsDNS1123Subdomain(name)) > 0 || name == "localhost" || name == "localhost.localdomain":
 		return remedy.Wrap(fmt.Errorf("the host name %q cannot be a node name", name), nameTheNode)
-	case s.node(name) != nil && s.node(name).Ready:
+	case s.ready(m):
 		return remedy.Wrap(fmt.Errorf("site %s already has a Ready node called %s", s.name, name), nameTheNode)
 	}
 	return f.checkInstallable(hub)

@@ -122,8 +122,8 @@ func (m *machine) detail() string {
 	switch {
 	case m.err != nil:
 		return m.err.Error()
-	case m.state == Planned && s.atHub == nil:
-		return "would install as " + m.Role + " of a new site"
+	case m.state == Planned && !s.enrolled():
+		return "would install as " + m.Role + " of a new site with " + prose.Count(s.token.Servers(), "server")
 	case m.state == Planned:
 		return "would install as " + m.Role + note
 	case m.installed:
