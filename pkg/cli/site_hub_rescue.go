@@ -42,8 +42,11 @@ func hubRescue(hub string, roots []byte, fixedProxy *url.URL, working func() boo
 				},
 			},
 			Needed: func() bool {
-				known, here := host.Leader()
-				return !known || here && !working()
+				if known, here := host.Leader(); known && (!here || working()) {
+					return false
+				}
+				_, err := identity() // a site that is still forming has none
+				return err == nil
 			},
 		}
 	}
