@@ -16,7 +16,7 @@ import (
 
 // Services is what the agent needs from its node to export and import Services.
 type Services struct {
-	// Address returns where pods reach this node. Besides this node, only PodNetwork may connect there.
+	// Address returns where pods reach this node. Only the nodes and PodNetwork may connect there.
 	Address    func(context.Context) (netip.Addr, error)
 	PodNetwork netip.Prefix
 	Audit      func(event string, facts ...any)

@@ -27,6 +27,7 @@ type importer struct {
 	address   netip.Addr
 	listeners map[flow.Target]*listener
 	accepting sync.WaitGroup
+	nodes     nodeAddresses
 }
 
 func newImporter(s *Site, v *view, changed func()) *importer {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -60,7 +59,7 @@ func (m *importer) accept(ctx context.Context, l *listener) {
 		}
 		ctx, cut := context.WithCancelCause(ctx)
 		conn := &connection{target: l.target, cut: cut}
-		if !m.isInside(client.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()) {
+		if !m.isInside(ctx, client.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()) {
 			cut(nil)
 			flow.Reset(client)
 		} else if err := m.open.add(conn); err != nil {
@@ -74,19 +73,6 @@ func (m *importer) accept(ctx context.Context, l *listener) {
 			}()
 		}
 	}
-}
-
-// isInside keeps the LAN out. The listener's address is not enough: Linux accepts a packet for any of its addresses on any
-// interface. kube-proxy gives the traffic of other nodes a source in the pod network.
-func (m *importer) isInside(source netip.Addr) bool {
-	if m.cfg.PodNetwork.Contains(source) {
-		return true
-	}
-	own, _ := net.InterfaceAddrs() // without the list, only pods are admitted
-	return slices.ContainsFunc(own, func(a net.Addr) bool {
-		p, err := netip.ParsePrefix(a.String())
-		return err == nil && p.Addr() == source
-	})
 }
 
 func (m *importer) serve(ctx context.Context, l *listener, client *net.TCPConn) {

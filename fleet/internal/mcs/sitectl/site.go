@@ -4,8 +4,8 @@
 // it listens on one port for each site and port, and keeps a Service and an EndpointSlice that lead there, so kube-proxy
 // and DNS need to know nothing more. Until the CRDs exist it only waits for them.
 //
-// Decisions use the informers' caches, so connections work while the API server is down. All connections end when another
-// server takes the channel; that server then points the EndpointSlices at itself.
+// Decisions use the informers' caches. All connections end when another server takes the channel; that server then
+// points the EndpointSlices at itself.
 package sitectl
 
 import (
@@ -56,7 +56,7 @@ type Config struct {
 	Hub      http.RoundTripper
 	HubURL   string
 	Received func() int64
-	// Address returns where pods reach this node. Besides this node, only PodNetwork may connect there.
+	// Address returns where pods reach this node. Only the nodes and PodNetwork may connect there.
 	Address    func(context.Context) (netip.Addr, error)
 	PodNetwork netip.Prefix
 	Audit      func(event string, facts ...any)

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"sync/atomic"
@@ -14,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	mcsv1 "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
@@ -62,8 +66,7 @@ func TestLowReachRefusesEverything(t *testing.T) {
 // kube-proxy still has the old EndpointSlices when a server restarts.
 func TestPortsKeepTheirSiteAcrossARestart(t *testing.T) {
 	site := New(Config{
-		Address:    func(context.Context) (netip.Addr, error) { return netip.MustParseAddr("127.0.0.1"), nil },
-		PodNetwork: netip.MustParsePrefix("10.42.0.0/16"),
+		Address: func(context.Context) (netip.Addr, error) { return netip.MustParseAddr("127.0.0.1"), nil },
 	})
 	v := &view{slices: cache.NewSharedInformer(&cache.ListWatch{}, &discoveryv1.EndpointSlice{}, 0)}
 	p := &plan{ServiceImport: &mcsv1.ServiceImport{
@@ -85,8 +88,21 @@ func TestPortsKeepTheirSiteAcrossARestart(t *testing.T) {
 	if _, got := after.derived(p, p.sources[1]); *got.Ports[0].Port != *slice.Ports[0].Port {
 		t.Errorf("port %d became %d", *slice.Ports[0].Port, *got.Ports[0].Port)
 	}
-	for source, want := range map[string]bool{"10.42.3.4": true, "127.0.0.1": true, "192.0.2.77": false} {
-		if after.isInside(netip.MustParseAddr(source)) != want {
+}
+
+func TestOnlyPodsAndNodesUseAnImport(t *testing.T) {
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"items": [{"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.11"}]}}]}`)
+	}))
+	defer api.Close()
+	v, err := newView(&rest.Config{Host: api.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newImporter(New(Config{PodNetwork: netip.MustParsePrefix("10.42.0.0/16")}), v, nil)
+	for source, want := range map[string]bool{"10.42.3.4": true, "127.0.0.1": true, "192.0.2.11": true, "192.0.2.77": false} {
+		if m.isInside(t.Context(), netip.MustParseAddr(source)) != want {
 			t.Errorf("%s: admitted should be %v", source, want)
 		}
 	}
