@@ -36,6 +36,49 @@ func TestForcePush(t *testing.T) {
 	h.fsck()
 }
 
+func TestNestedBranchNamesAreRefused(t *testing.T) {
+	h := newHub(t, git.Config{})
+	work := h.work(1)
+	h.git(work, "push", "-q", h.url, "main", "main:fix", "main:team/ann/till")
+	for _, branches := range []string{"main:fix/till", "main:team", "main:new main:new/till"} {
+		if out, err := in(work, append([]string{"push", h.url}, strings.Fields(branches)...)...); err == nil || !strings.Contains(out, "cannot exist beside") {
+			t.Errorf("%s: %v\n%s", branches, err, out)
+		}
+	}
+	h.git(work, "push", "-q", h.url, ":fix", "main:fix/till", "main:fix/tills", "main:team/an")
+	h.git(t.TempDir(), "clone", "-q", h.url, ".")
+}
+
+// CI systems check out a commit by its hash, also after the branch has moved on.
+func TestFetchByHash(t *testing.T) {
+	h := newHub(t, git.Config{})
+	work := h.work(2)
+	wanted := h.head(work)
+	h.commit(work, "later", "x")
+	h.git(work, "push", "-q", "origin", "main")
+	h.commit(work, "withdrawn", "x")
+	h.git(work, "push", "-q", "origin", "main:topic")
+	h.git(work, "push", "-q", "origin", ":topic")
+	job := h.work(0)
+	h.git(job, "fetch", "-q", "--depth=1", "origin", wanted)
+	h.git(job, "checkout", "-q", wanted)
+	if out, err := in(job, "fetch", "origin", h.head(work)); err == nil || !strings.Contains(out, "not our ref") {
+		t.Errorf("a commit of a deleted branch: %v\n%s", err, out)
+	}
+}
+
+func TestRemedyNamesTheLargeFile(t *testing.T) {
+	m := newMirror(t, func(next http.Handler) http.Handler { return next })
+	m.commit(m.upstream, "video.mp4", noise(200_000))
+	_, _, err := m.server.Pull(t.Context(), "fleet", m.remote, io.Discard)
+	_, command, _ := strings.Cut(remedy.Of(err), "with: ")
+	find := exec.Command("sh", "-c", command)
+	find.Dir = m.upstream
+	if out, err := find.CombinedOutput(); err != nil || !strings.HasSuffix(string(out), " video.mp4\n") {
+		t.Errorf("%q: %v\n%s", command, err, out)
+	}
+}
+
 // datedHistory makes commits on days 1 to 9 of January 2020, with a merge on day 7 of a branch that left on day 2.
 func (h *hub) datedHistory() string {
 	dir := h.work(0)

@@ -20,7 +20,7 @@ const (
 
 	receiveCapabilities = "report-status delete-refs side-band-64k quiet atomic ofs-delta no-thin push-options object-format=sha1 " + agent
 	uploadCapabilities  = "multi_ack_detailed side-band-64k ofs-delta shallow deepen-relative deepen-since deepen-not no-progress " +
-		"include-tag object-format=sha1 " + agent
+		"include-tag allow-tip-sha1-in-want allow-reachable-sha1-in-want object-format=sha1 " + agent
 )
 
 // ServeHTTP serves /git/NAME and /git/NAME.git.

@@ -152,7 +152,9 @@ func measure(f *os.File, limits Limits) (count int, err error) {
 }
 
 func tooLarge(size int64, limits Limits) error {
-	return remedy.Wrap(fmt.Errorf("a file has %d bytes, more than %d", size, limits.ObjectBytes), "keep images and other large files out of the repository; find it with: git rev-list --objects --all --disk-usage")
+	return remedy.Wrap(fmt.Errorf("a file has %d bytes, more than %d", size, limits.ObjectBytes),
+		"keep images and other large files out of the repository; find the file with: %s",
+		"git rev-list --objects --all | git cat-file --batch-check='%(objectsize) %(rest)' | sort -n | tail -3")
 }
 
 // headWriter keeps the first bytes of an object: in a delta they are the sizes of base and result.

@@ -3,6 +3,8 @@ package git
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/object"
@@ -31,6 +34,8 @@ type Remote struct {
 	Identity, KnownHosts []byte
 	// Client is for https; http.DefaultClient when nil.
 	Client *http.Client
+	// CA holds certificates in PEM that https trusts besides the system's. It has no effect with Client.
+	CA []byte
 	// MaxBytes bounds one download, in place of Limits.PackBytes, unless it is zero. Limits.TotalBytes is the most.
 	MaxBytes int64
 }
@@ -142,6 +147,8 @@ func unreachable(err error) error {
 	switch {
 	case remedy.Of(err) != "":
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
+	case errors.As(err, &x509.UnknownAuthorityError{}):
+		text = "if the host has a private CA, put its certificate into the source's secret as ca.crt"
 	case errors.Is(err, transport.ErrAuthenticationRequired), errors.Is(err, transport.ErrAuthorizationFailed):
 		text = "put a valid login or key into the source's secret"
 	case errors.Is(err, transport.ErrRepositoryNotFound):
@@ -191,12 +198,35 @@ func dial(ctx context.Context, remote Remote, limits Limits) (*gitclient.Session
 		if remote.Password != "" {
 			login = &githttp.BasicAuth{Username: cmp.Or(remote.Username, "atoll"), Password: remote.Password}
 		}
-		session, err = gitclient.OpenHTTP(ctx, boundedClient(remote.Client, limits), endpoint, login)
+		client, invalid := httpClient(remote)
+		if invalid != nil {
+			return nil, invalid
+		}
+		session, err = gitclient.OpenHTTP(ctx, boundedClient(client, limits), endpoint, login)
 	}
 	if err != nil {
 		return nil, unreachable(err)
 	}
 	return session, nil
+}
+
+// httpClient returns nil if the default client will do.
+func httpClient(remote Remote) (*http.Client, error) {
+	if remote.Client != nil || len(remote.CA) == 0 {
+		return remote.Client, nil
+	}
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	if !roots.AppendCertsFromPEM(remote.CA) {
+		return nil, remedy.Wrap(errors.New("the source's CA holds no PEM certificate"), "correct ca.crt in the source's secret")
+	}
+	return &http.Client{Transport: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: 30 * time.Second,
+		TLSClientConfig:   &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+		DisableKeepAlives: true, // nobody would close the idle connections of a transport that serves one pull
+	}}, nil
 }
 
 // boundedClient follows redirects only to https, and reads no more than a pack may have.

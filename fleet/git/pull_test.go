@@ -2,6 +2,7 @@ package git_test
 
 import (
 	"context"
+	"encoding/pem"
 	"errors"
 	"io"
 	"io/fs"
@@ -37,7 +38,8 @@ func TestPull(t *testing.T) {
 		}
 		return nil
 	}}})
-	remote := git.Remote{URL: web.URL + "/git/fleet", Password: "token", Client: web.Client()}
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})
+	remote := git.Remote{URL: web.URL + "/git/fleet", Password: "token", CA: ca}
 	pull := func() (string, bool, error) { return hub.server.Pull(t.Context(), "pulled", remote, io.Discard) }
 	if _, _, err := pull(); err == nil || !strings.Contains(err.Error(), "has no branch refs/heads/main") {
 		t.Errorf("empty upstream: %v", err)
@@ -73,7 +75,8 @@ func TestPull(t *testing.T) {
 		"no TLS":      {git.Remote{URL: "http://127.0.0.1/x"}, "use https://"},
 		"own disk":    {git.Remote{URL: "file:///etc"}, "use https://"},
 		"a program":   {git.Remote{URL: "ext::sh -c id"}, "use https://"},
-		"unknown CA":  {git.Remote{URL: remote.URL, Password: "token"}, "see that the hub reaches"},
+		"unknown CA":  {git.Remote{URL: remote.URL, Password: "token"}, "as ca.crt"},
+		"damaged CA":  {git.Remote{URL: remote.URL, CA: ca[:100]}, "correct ca.crt"},
 		"ssh, no key": {git.Remote{URL: "git@127.0.0.1:x/y"}, "ssh-keyscan"},
 	} {
 		_, _, err := hub.server.Pull(t.Context(), "other", row.remote, io.Discard)

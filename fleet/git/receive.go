@@ -310,6 +310,9 @@ func (s *Server) checkUpdates(ctx context.Context, repo *repository, push Push, 
 		}
 		seen[u.Ref] = true
 	}
+	if err := checkNesting(repo.refs, push.Updates); err != nil {
+		return err
+	}
 	check := s.newChecker(ctx, repo, push, q)
 	for _, u := range push.Updates {
 		if u.New == "" {

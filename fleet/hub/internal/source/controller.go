@@ -48,6 +48,9 @@ func (s *Sources) reconcile(ctx context.Context, before, source *api.Source) err
 	if err := s.apply(ctx, source); err != nil {
 		return err
 	}
+	if before != nil && before.Spec.Type == typeGit && source.Spec.Type != typeGit && source.Name == objects.DefaultSource {
+		s.writeStatus(source.Name, pullStatus{State: "Ready"}) // no later pull will clear the last one's failure
+	}
 	if !same && source.Name == objects.DefaultSource {
 		s.releaser.Wake() // the head may have changed: an archive's head is its checksum
 	}
@@ -106,7 +109,7 @@ func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 	var output strings.Builder
 	commit, changed, err := s.server.Pull(ctx, name, git.Remote{
 		URL: source.Spec.URL, Branch: source.Spec.Branch, Username: string(secret["username"]), Password: string(secret["password"]),
-		Identity: secret["identity"], KnownHosts: secret["known_hosts"], MaxBytes: source.Spec.MaxBytes,
+		Identity: secret["identity"], KnownHosts: secret["known_hosts"], CA: secret["ca.crt"], MaxBytes: source.Spec.MaxBytes,
 	}, &output)
 	if err != nil && output.Len() > 0 && !errors.Is(err, git.ErrUnreachable) {
 		err = fmt.Errorf("%w: %s", err, output.String())
