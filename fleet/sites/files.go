@@ -19,7 +19,7 @@ func (s *Store) Shared() bool { return s.db.postgres != "" }
 
 // prepareFiles makes their table. It is no part of the numbered schema, because only Postgres has it.
 func (s *Store) prepareFiles(ctx context.Context) error {
-	_, err := s.db.write.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS shared_files (name TEXT COLLATE "C" PRIMARY KEY, data BYTEA NOT NULL, changed TIMESTAMPTZ NOT NULL DEFAULT now())`)
+	err := s.db.ensureTable(ctx, `CREATE TABLE IF NOT EXISTS shared_files (name TEXT COLLATE "C" PRIMARY KEY, data BYTEA NOT NULL, changed TIMESTAMPTZ NOT NULL DEFAULT now())`)
 	if err == nil {
 		_, err = s.db.write.ExecContext(ctx, `INSERT INTO counters (name, value) VALUES ('term', 0) ON CONFLICT DO NOTHING`)
 	}

@@ -73,8 +73,19 @@ var changes = [][]string{
 // schemaVersion is written into the database; a higher one is a newer atoll's.
 const schemaVersion = 4
 
+// ensureTable runs a CREATE TABLE IF NOT EXISTS. PostgreSQL fails all but one of several that run at the same time, as
+// they do when new replicas start together, so a lock puts them in order.
+func (d *database) ensureTable(ctx context.Context, statement string) error {
+	if d.postgres != "" {
+		// Statements that are sent together share a transaction. Locks with two keys are distinct from those of leases.
+		statement = `SELECT pg_advisory_xact_lock(hashtext('atoll'), hashtext('create table')); ` + statement
+	}
+	_, err := d.write.ExecContext(ctx, statement)
+	return err
+}
+
 func (d *database) migrate(ctx context.Context) error {
-	if _, err := d.write.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS atoll_schema (version BIGINT PRIMARY KEY)`); err != nil {
+	if err := d.ensureTable(ctx, `CREATE TABLE IF NOT EXISTS atoll_schema (version BIGINT PRIMARY KEY)`); err != nil {
 		return err
 	}
 	raw, err := d.write.BeginTx(ctx, nil)

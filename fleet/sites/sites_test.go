@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -201,6 +202,19 @@ func TestWatch(t *testing.T) {
 // Two processes on one Postgres see each other's changes in the same order.
 func TestTwoProcesses(t *testing.T) {
 	url := postgrestest.Start(t, "postgres")
+	var starting sync.WaitGroup
+	for range 4 { // new replicas start together, on an empty database
+		starting.Go(func() {
+			s, err := sites.Open(t.Context(), sites.Config{Postgres: url, Log: slog.New(slog.DiscardHandler)})
+			if err == nil {
+				err = s.Close()
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	starting.Wait()
 	one, two := open(t, sites.Config{Postgres: url}), open(t, sites.Config{Postgres: url})
 	w1, err := one.Watch(one.Seen())
 	if err != nil {
