@@ -20,6 +20,7 @@ func hubSSOFlags() []cli.Flag {
 		&cli.StringFlag{Name: "sso-client-secret-file", Usage: "file with the client secret; leave it out for a public client", EnvVars: []string{"ATOLL_HUB_SSO_CLIENT_SECRET_FILE"}},
 		&cli.StringFlag{Name: "sso-ca-file", Usage: "CA of the provider's certificate; the default is the system's CAs", EnvVars: []string{"ATOLL_HUB_SSO_CA_FILE"}},
 		&cli.StringSliceFlag{Name: "sso-scope", Usage: "scope to request besides openid; the default is those of profile, email, groups and offline_access that the provider announces", EnvVars: []string{"ATOLL_HUB_SSO_SCOPE"}},
+		&cli.StringFlag{Name: "sso-prompt", Usage: "what the provider shows at each sign-in: consent, login or select_account; some issue refresh tokens only with consent", EnvVars: []string{"ATOLL_HUB_SSO_PROMPT"}},
 		&cli.StringFlag{Name: "sso-username-claim", Usage: "claim that names a user", Value: "email", EnvVars: []string{"ATOLL_HUB_SSO_USERNAME_CLAIM"}},
 		&cli.StringFlag{Name: "sso-groups-claim", Usage: "claim that lists a user's groups", Value: "groups", EnvVars: []string{"ATOLL_HUB_SSO_GROUPS_CLAIM"}},
 		&cli.DurationFlag{Name: "sso-recheck", Usage: "how often the hub asks the provider about an active user", Value: 2 * time.Minute, EnvVars: []string{"ATOLL_HUB_SSO_RECHECK"}},
@@ -40,7 +41,7 @@ func hubSSO(c *cli.Context) (*hub.SSO, error) {
 	s := &hub.SSO{
 		Issuer: c.String("sso-issuer"), ClientID: c.String("sso-client-id"), ClientSecretFile: c.String("sso-client-secret-file"),
 		Scopes: c.StringSlice("sso-scope"), UsernameClaim: c.String("sso-username-claim"), GroupsClaim: c.String("sso-groups-claim"),
-		Recheck: c.Duration("sso-recheck"), Lifetime: c.Duration("sso-lifetime"),
+		Prompt: c.String("sso-prompt"), Recheck: c.Duration("sso-recheck"), Lifetime: c.Duration("sso-lifetime"),
 	}
 	if file := c.String("sso-ca-file"); file != "" {
 		var err error

@@ -4,11 +4,17 @@ package ssoapi
 
 import "time"
 
-// Routes of the hub. Both take POST and need no credentials.
+// Routes of the hub. All take POST and need no credentials.
 const (
 	PathCodes = "/v1/sso/codes" // answers with a Code
 	PathToken = "/v1/sso/token" // takes that Code and answers with a Grant
+	// PathLogout takes a Grant and ends its token. The token is in the body because the hub refuses it as a credential
+	// while the provider is down.
+	PathLogout = "/v1/sso/logout"
 )
+
+// TokenPrefix starts every token that single sign-on has issued.
+const TokenPrefix = "atolls_"
 
 // Code identifies a waiting terminal.
 type Code struct {

@@ -74,8 +74,12 @@ func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name stri
 		return fmt.Errorf("ask whether %s may %s %s: %w", who.GetName(), verb, resource, err)
 	}
 	if !ok {
+		role := "atoll-fleet-editor"
+		if resource == "usertokens" || resource == "receivers" {
+			role = "atoll-fleet-admin"
+		}
 		return remedy.Wrap(fmt.Errorf("%w: %s may not %s %s %s", ErrForbidden, who.GetName(), verb, resource, name),
-			"let an administrator bind a role, such as atoll-fleet-editor: kubectl create clusterrolebinding NAME --clusterrole atoll-fleet-editor --user %s", who.GetName())
+			"let an administrator bind a role, such as %s: kubectl create clusterrolebinding NAME --clusterrole %s --user %s", role, role, who.GetName())
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/sso"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/ssoapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -116,7 +117,7 @@ func (u *Tokens) StillValid(ctx context.Context, r *http.Request) bool {
 	return !errors.Is(err, sites.ErrBadToken)
 }
 
-// Routes registers /v1/user-tokens and /v1/whoami. deleted is called after a token is deleted.
+// Routes registers /v1/user-tokens, /v1/whoami and the logout. deleted is called after a token is deleted.
 func (u *Tokens) Routes(mux *http.ServeMux, gate *Gate, audit Recorder, deleted func()) {
 	// A token can carry any group, so creating one grants everything and needs a permission of its own.
 	mux.HandleFunc("POST /v1/user-tokens", gate.Require("create", "usertokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
@@ -170,6 +171,7 @@ func (u *Tokens) Routes(mux *http.ServeMux, gate *Gate, audit Recorder, deleted 
 			w.WriteHeader(http.StatusNoContent)
 		}
 	}))
+	mux.HandleFunc("POST "+ssoapi.PathLogout, u.serveLogout)
 	mux.HandleFunc("GET /v1/whoami", func(w http.ResponseWriter, r *http.Request) {
 		who, err := gate.User(r)
 		if err != nil {
@@ -178,4 +180,25 @@ func (u *Tokens) Routes(mux *http.ServeMux, gate *Gate, audit Recorder, deleted 
 		}
 		httpjson.Write(w, http.StatusOK, hubapi.Identity{User: who.GetName(), Groups: who.GetGroups()})
 	})
+}
+
+// serveLogout ends a token of single sign-on. It succeeds for a token that has already ended, so it can be repeated.
+func (u *Tokens) serveLogout(w http.ResponseWriter, r *http.Request) {
+	var grant ssoapi.Grant
+	if err := httpjson.Read(r, &grant); err != nil {
+		httpjson.WriteProblem(w, http.StatusBadRequest, err)
+		return
+	}
+	if u.logins == nil {
+		httpjson.WriteProblem(w, http.StatusNotFound, errors.New("this hub has no single sign-on"))
+		return
+	}
+	if err := u.logins.SignOut(r.Context(), grant.Token); err != nil {
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		return
+	}
+	u.mu.Lock()
+	delete(u.cache, grant.Token) // not the whole cache: anybody may call this
+	u.mu.Unlock()
+	w.WriteHeader(http.StatusNoContent)
 }

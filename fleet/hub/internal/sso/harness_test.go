@@ -38,6 +38,8 @@ type world struct {
 	nonce, challenge string
 	refreshes        int // the only valid refresh token is refresh-N
 	noRefreshToken   bool
+	needsConsent     bool // issues refresh tokens only after prompt=consent
+	prompt           string
 	failStatus       int // of the token endpoint
 	failBody         string
 	log              strings.Builder
@@ -129,7 +131,7 @@ func (w *world) token(rw http.ResponseWriter, r *http.Request, key *ecdsa.Privat
 	_ = json.Unmarshal(fmt.Appendf(nil, `{"iss":"https://%s","aud":"hub","sub":"1","exp":%d,"nonce":%q,"email":"ann@example.com",%s}`,
 		r.Host, w.now.Add(time.Minute).Unix(), w.nonce, w.claims), &all)
 	refresh := fmt.Sprint("refresh-", w.refreshes)
-	if w.noRefreshToken {
+	if w.noRefreshToken || w.needsConsent && w.prompt != "consent" {
 		refresh = ""
 	}
 	_, _ = fmt.Fprintf(rw, `{"access_token":"a","token_type":"Bearer","refresh_token":%q,"id_token":%q}`,
@@ -145,7 +147,9 @@ func (w *world) signIn(override url.Values) (string, error) {
 		return "", err
 	}
 	asked := must(url.Parse(address)).Query()
-	w.set(func() { w.nonce, w.challenge = asked.Get("nonce"), asked.Get("code_challenge") })
+	w.set(func() {
+		w.nonce, w.challenge, w.prompt = asked.Get("nonce"), asked.Get("code_challenge"), asked.Get("prompt")
+	})
 	request.AddCookie(must(http.ParseSetCookie(response.Header().Get("Set-Cookie"))))
 	query := url.Values{"state": {asked.Get("state")}, "code": {"the-code"}}
 	for name, value := range override {

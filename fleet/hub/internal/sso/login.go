@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/internal/ssoapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -21,7 +22,7 @@ import (
 const (
 	kindLogin   sites.Kind       = "sso-login"
 	format      versioned.Format = 1
-	tokenPrefix                  = "atolls_"
+	tokenPrefix                  = ssoapi.TokenPrefix
 	idLength                     = 12
 	maxTokens                    = 20 // of one login
 )
@@ -173,6 +174,9 @@ func (s *Service) SignOut(ctx context.Context, token string) error {
 			last = len(l.Keys) == 0
 			return nil
 		})
+	}
+	if err == nil {
+		s.cfg.Audit("sso.logout", l.User, "login", l.ID)
 	}
 	if err == nil && last {
 		err = s.Delete(ctx, l.ID)

@@ -171,7 +171,13 @@ func (p *provider) oauth(m *metadata, secret string) *oauth2.Config {
 }
 
 func (p *provider) authURL(m *metadata, a attempt) string {
-	return p.oauth(m, "").AuthCodeURL(a.state(), oidc.Nonce(a.nonce()), oauth2.S256ChallengeOption(a.verifier()))
+	options := []oauth2.AuthCodeOption{oidc.Nonce(a.nonce()), oauth2.S256ChallengeOption(a.verifier())}
+	// No default suits all providers. Strict ones ignore offline_access without prompt=consent (OpenID Connect Core, 11);
+	// with it, Entra ID locks out users who may not consent for themselves.
+	if p.settings.Prompt != "" {
+		options = append(options, oauth2.SetAuthURLParam("prompt", p.settings.Prompt))
+	}
+	return p.oauth(m, "").AuthCodeURL(a.state(), options...)
 }
 
 // begin returns where to send the browser. It contacts the provider each time, so that an outage is explained on the
@@ -245,11 +251,19 @@ func (p *provider) exchange(ctx context.Context, code string, a attempt) (answer
 	case id.Nonce != a.nonce():
 		return answer{}, remedy.Wrap(errors.New("the ID token belongs to another sign-in"), "sign in again")
 	case token.RefreshToken == "":
-		return answer{}, remedy.Wrap(errors.New("the identity provider sent no refresh token, so the hub could not notice when you are removed"),
-			"allow the grant refresh_token and the scope offline_access for the client %q; the hub asked for: %s", p.settings.ClientID, strings.Join(m.scopes, " "))
+		return answer{}, p.explainNoRefreshToken(m)
 	}
 	c, err := p.claimsOf(ctx, m, token, id, id.Subject)
 	return answer{c, token.RefreshToken}, err
+}
+
+func (p *provider) explainNoRefreshToken(m *metadata) error {
+	try := fmt.Sprintf("allow the grant refresh_token and the scope offline_access for the client %q", p.settings.ClientID)
+	if !strings.Contains(p.settings.Prompt, "consent") {
+		try += "; if both are allowed, start the hub with --sso-prompt consent"
+	}
+	return remedy.Wrap(errors.New("the identity provider sent no refresh token, so the hub could not notice when you are removed"),
+		"%s; the hub asked for: %s", try, strings.Join(m.scopes, " "))
 }
 
 // refresh asks for a user's present claims. The answer holds the next refresh token even with an error, because the

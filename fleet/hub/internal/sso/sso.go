@@ -35,6 +35,7 @@ type Settings struct {
 	ClientSecretFile string   // read at each use, so that the secret can be rotated; empty for a public client
 	Roots            []byte   // CAs of the provider in PEM; empty: the system's
 	Scopes           []string // besides openid; empty: those of defaultScopes that the provider announces
+	Prompt           string   // the parameter prompt of authorization requests; empty: none
 	UsernameClaim    string
 	GroupsClaim      string        // empty: the provider's groups are not used
 	Recheck          time.Duration // how long the provider's last answer is trusted
@@ -55,6 +56,12 @@ func (s Settings) Validate() error {
 	}
 	if s.UsernameClaim == "" {
 		problems = append(problems, remedy.Wrap(errors.New("--sso-username-claim is empty"), "name a claim, such as email or sub"))
+	}
+	for prompt := range strings.FieldsSeq(s.Prompt) {
+		if prompt != "consent" && prompt != "login" && prompt != "select_account" {
+			problems = append(problems, remedy.Wrap(fmt.Errorf("--sso-prompt %q is not known", prompt),
+				"use consent, login or select_account, or several with spaces between them"))
+		}
 	}
 	if s.Recheck < time.Second || s.Recheck > time.Hour {
 		problems = append(problems, remedy.Wrap(fmt.Errorf("--sso-recheck %s is not between 1s and 1h", s.Recheck), "write it like 2m"))

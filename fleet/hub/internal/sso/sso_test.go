@@ -63,6 +63,16 @@ func TestFailedSignInsGiveCauseAndRemedy(t *testing.T) {
 	}
 }
 
+func TestProviderThatNeedsConsent(t *testing.T) {
+	w := newWorld(t)
+	w.needsConsent = true
+	if _, err := w.signIn(nil); !strings.Contains(remedy.Of(err), "--sso-prompt consent") || w.prompt != "" {
+		t.Fatalf("prompt %q: %v\nTry: %s", w.prompt, err, remedy.Of(err))
+	}
+	w.cfg.Prompt = "consent"
+	w.want(must(w.signIn(nil)), "[sso:ops]")
+}
+
 func TestRecheck(t *testing.T) {
 	w := newWorld(t)
 	token := must(w.signIn(nil))
@@ -188,6 +198,7 @@ func TestValidate(t *testing.T) {
 		"not an HTTPS URL":         func(s *Settings) { s.Issuer = "http://id.example" },
 		"discovery document":       func(s *Settings) { s.Issuer += discoveryPath },
 		"--sso-client-id":          func(s *Settings) { s.ClientID = "" },
+		"--sso-prompt":             func(s *Settings) { s.Prompt = "consent none" },
 		"--sso-recheck":            func(s *Settings) { s.Recheck = 0 },
 		"--sso-client-secret-file": func(s *Settings) { s.ClientSecretFile = testSecret },
 	} {
