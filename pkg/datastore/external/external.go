@@ -10,10 +10,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/k3s-io/kine/pkg/drivers"
 	"github.com/k3s-io/kine/pkg/drivers/generic"
 	_ "github.com/k3s-io/kine/pkg/drivers/mysql"
@@ -43,6 +45,23 @@ const (
 	version        = "3.6.11"        // of the etcd that kine's service resembles
 )
 
+// openBackend creates kine's table and indexes where they are missing. PostgreSQL fails all but one of the processes
+// that create the same one at the same time, despite IF NOT EXISTS. The others find it there when they try again.
+func openBackend(ctx context.Context, wg *sync.WaitGroup, cfg drivers.Config) (server.Backend, error) {
+	const attempts = 10 // more than kine has tables and indexes
+	for attempt := 1; ; attempt++ {
+		own := cfg // kine edits it
+		_, backend, err := drivers.New(ctx, wg, &own)
+		refusal, ok := errors.AsType[*pgconn.PgError](err)
+		if !ok || attempt == attempts || !slices.Contains([]string{uniqueViolation, duplicateTable, duplicateObject}, refusal.Code) {
+			return backend, err
+		}
+	}
+}
+
+// SQLSTATE codes of PostgreSQL.
+const uniqueViolation, duplicateTable, duplicateObject = "23505", "42P07", "42710"
+
 // Serve opens the database, registers etcd's services on g, and serves the listeners until ctx ends. It calls ready when it answers, with a way to ask
 // whether the database still does.
 func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.Listener, ready func(health func(context.Context) error), log *slog.Logger) error {
@@ -51,7 +70,7 @@ func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.List
 	// The database outlives ctx until the last request is answered.
 	inner, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	_, backend, err := drivers.New(inner, &wg, &drivers.Config{
+	backend, err := openBackend(inner, &wg, drivers.Config{
 		Endpoint:              cfg.Endpoint,
 		BackendTLSConfig:      tls.Config{CAFile: cfg.CAFile, CertFile: cfg.CertFile, KeyFile: cfg.KeyFile},
 		ConnectionPoolConfig:  generic.ConnectionPoolConfig{MaxIdle: 2, MaxOpen: 8},
