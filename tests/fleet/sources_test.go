@@ -92,7 +92,8 @@ func releasesArchives(t *testing.T, h *hubProcess, archives shelf) {
 	h.kubectl("patch", "source", "fleet", "--type", "merge", "-p", fmt.Sprintf(`{"spec":{"type":"Archive","url":%q,"checksum":%q}}`, url, checksum))
 	eventually(t, time.Minute, "a release of the archive", func() error {
 		out, err := h.ask("kubectl", "get", "source", "fleet", "-o", "jsonpath={.status}")
-		if err != nil || strings.Contains(out, before) || !strings.Contains(out, "Ready") {
+		// The last pull failed at settings.yaml, and its message must not outlive the change of type.
+		if err != nil || strings.Contains(out, before) || !strings.Contains(out, "Ready") || strings.Contains(out, "settings.yaml") {
 			return fmt.Errorf("the source says %s, %w", out, err)
 		}
 		return nil
