@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
@@ -70,11 +71,16 @@ func fleetLogin(s Streams) *cli.Command {
 					return err
 				}
 			}
+			user, err := verifyLogin(c.Context, hub, token, ca) // first, so that a mistake does not replace a login that works
+			if err != nil {
+				return err
+			}
 			path, err := saveLogin(hub, token, ca)
 			if err != nil {
 				return err
 			}
-			return sayWho(c.Context, s, path)
+			fmt.Fprintf(s.Err, "logged in to %s as %s; kubectl works with KUBECONFIG=%s\n", hub, user, path)
+			return nil
 		},
 	}
 }
@@ -121,7 +127,7 @@ func saveLogin(hub, token string, ca []byte) (string, error) {
 	config := clientcmdapi.NewConfig()
 	config.Clusters["hub"] = &clientcmdapi.Cluster{Server: hub, CertificateAuthorityData: bytes.TrimSpace(ca)}
 	// In a file of its own, to which the kubeconfigs of sites point: a new login is one for all of them.
-	secret := filepath.Join(filepath.Dir(path), "hub.token")
+	secret := tokenFileOf(path)
 	config.AuthInfos["me"] = &clientcmdapi.AuthInfo{TokenFile: secret}
 	config.Contexts["hub"] = &clientcmdapi.Context{Cluster: "hub", AuthInfo: "me"}
 	config.CurrentContext = "hub"
@@ -134,20 +140,19 @@ func saveLogin(hub, token string, ca []byte) (string, error) {
 	return path, clientcmd.WriteToFile(*config, path)
 }
 
-// sayWho verifies the login by asking the hub for the user's name.
-func sayWho(ctx context.Context, s Streams, path string) error {
-	h, err := connectFile(path)
+func tokenFileOf(kubeconfig string) string {
+	return filepath.Join(filepath.Dir(kubeconfig), "hub.token")
+}
+
+// verifyLogin asks the hub for the name of a token's user.
+func verifyLogin(ctx context.Context, hub, token string, ca []byte) (string, error) {
+	h, err := hubclient.New(&rest.Config{Host: hub, BearerToken: token, TLSClientConfig: rest.TLSClientConfig{CAData: ca}})
 	if err != nil {
-		return err
+		return "", err
 	}
 	who, err := h.WhoAmI(ctx)
-	var unknown x509.UnknownAuthorityError
-	if errors.As(err, &unknown) {
-		return remedy.Wrap(err, "pass the hub's CA with --ca-file or --ca-hash")
+	if errors.As(err, &x509.UnknownAuthorityError{}) {
+		return "", remedy.Wrap(err, "pass the hub's CA with --ca-file or --ca-hash")
 	}
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(s.Err, "logged in to %s as %s; kubectl works with KUBECONFIG=%s\n", h.URL(), who.User, path)
-	return nil
+	return who.User, err
 }

@@ -243,6 +243,22 @@ func TestSingleSignOn(t *testing.T) {
 	}
 	idp.change(func() { wantNoSecrets(t, h, append([]string{clientSecret, ann.token()}, idp.issued...)...) })
 
+	if out, err := ann.try(h.bin, "fleet", "user", "list"); err == nil || !strings.Contains(out, "--clusterrole atoll-fleet-admin") {
+		t.Errorf("the refusal to list tokens names no role that allows it: %s", out)
+	}
+
+	t.Log("logging out of a second terminal ends its token at the hub, and no other")
+	other, code, loggedIn := startLogin(t, h)
+	p.visit("/ui/terminal", `document.querySelector("#code")`)
+	p.confirmCode(code)
+	loggedIn()
+	copied := other.token()
+	other.must(h.bin, "fleet", "logout")
+	if status := h.status(http.MethodGet, "/v1/whoami", copied); status != http.StatusUnauthorized {
+		t.Errorf("a copy of the token gets status %d after the logout", status)
+	}
+	ann.must(h.bin, "fleet", "status")
+
 	t.Log("signing out of the browser leaves the terminal; deleting the login ends it")
 	p.click(`[data-act="sign-out"]`)
 	p.await(`document.querySelector("#sso")`)
