@@ -9,7 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
@@ -17,7 +21,12 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// serveAdoption answers hubapi.QueryAdopt. The caller has checked that the user may view the site of that name.
+func mayViewAll(gate *auth.Gate, who user.Info) bool {
+	scope := gate.Rules().Of(who)
+	return !scope.Bounded() || scope.Everywhere(access.View)
+}
+
+// serveAdoption answers hubapi.QueryAdopt.
 func (p *Publisher) serveAdoption(w http.ResponseWriter, r *http.Request, name string) {
 	var site api.Site
 	if json.Unmarshal([]byte(r.URL.Query().Get(hubapi.QueryAdopt)), &site) != nil || site.Name != name || name == "" {

@@ -21,13 +21,18 @@ import (
 func (p *Publisher) RenderedHandler(gate *auth.Gate) http.Handler {
 	return gate.Require("get", "releases", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		site := r.URL.Query().Get("site")
-		if site != "" { // the response then includes the site's variables
+		adopts := r.URL.Query().Has(hubapi.QueryAdopt)
+		if adopts && !mayViewAll(gate, who) { // the labels in the request could be those of any site
+			httpjson.WriteProblem(w, http.StatusForbidden, fmt.Errorf("%w: adopting a cluster needs a grant for all sites", auth.ErrForbidden))
+			return
+		}
+		if site != "" && !adopts { // the response then includes the site's variables
 			if err := gate.MaySite(who, access.View, site); err != nil {
 				httpjson.WriteProblem(w, http.StatusForbidden, err)
 				return
 			}
 		}
-		if r.URL.Query().Has(hubapi.QueryAdopt) {
+		if adopts {
 			p.serveAdoption(w, r, site)
 			return
 		}
