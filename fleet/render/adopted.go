@@ -14,6 +14,16 @@ import (
 // configuresAtoll reports whether an object is a ClusterVersion, SiteSettings or another setting of atoll's nodes.
 func configuresAtoll(o *object) bool { return o.id().Group == "atoll.dev" }
 
+func onlyConfiguresAtoll(v *variant) bool {
+	all := v.all()
+	return len(all) > 0 && !slices.ContainsFunc(all, func(o *object) bool { return !configuresAtoll(o) })
+}
+
+// leftOut reports whether a site lacks an app because it is adopted. Other apps may depend on such an app.
+func (w *work) leftOut(s *place, app string) bool {
+	return s.adopted && slices.ContainsFunc(w.variants, func(v *variant) bool { return v.app.Name == app && onlyConfiguresAtoll(v) })
+}
+
 // missingComponent names what an object needs and an adopted cluster lacks, or returns "".
 func missingComponent(o *object) string {
 	switch {
@@ -36,10 +46,7 @@ func (w *work) fitAdopted() {
 		if !s.adopted {
 			continue
 		}
-		s.apps = slices.DeleteFunc(s.apps, func(a *onSite) bool {
-			all := a.v.all()
-			return len(all) > 0 && !slices.ContainsFunc(all, func(o *object) bool { return !configuresAtoll(o) })
-		})
+		s.apps = slices.DeleteFunc(s.apps, func(a *onSite) bool { return onlyConfiguresAtoll(a.v) })
 		for _, a := range s.apps {
 			why, known := refusals[a.v]
 			if !known {
