@@ -122,8 +122,8 @@ func TestEnrollThroughFirstNode(t *testing.T) {
 	ctx, cancel := lab.Within(9*time.Minute, "the enrolment")
 	defer cancel()
 	h, nodes, _ := machinesWithSSHD(ctx, t, 3)
-	writeOnNode(t, nodes[0], 0o644, map[string]string{"/root/hub-ca.crt": readText(t, h.caFile())})
-	install := fmt.Sprintf("curl -fsSL --cacert /root/hub-ca.crt %s/install.sh | ATOLL_HUB_TOKEN=%s sh -s - server --hub-allow %s:22",
+	writeOnNode(t, nodes[0], 0o644, map[string]string{"/srv/hub-ca.crt": readText(t, h.caFile())})
+	install := fmt.Sprintf("curl -fsSL --cacert /srv/hub-ca.crt %s/install.sh | ATOLL_HUB_TOKEN=%s sh -s - server --hub-allow %s:22",
 		h.url(), h.atoll("fleet", "site", "add", "--servers", "0", "store-7"), netip.PrefixFrom(nodes[0].Address(), 24).Masked())
 	if _, err := nodes[0].Exec(ctx, "sh", "-c", install); err != nil {
 		t.Fatal(err)
@@ -138,12 +138,13 @@ func TestEnrollThroughFirstNode(t *testing.T) {
 
 	e := &enroller{h: h, home: t.TempDir()}
 	e.leaveShop()
-	csv := "site,host,user,password\n"
+	csv := "site,host\n"
 	for _, n := range nodes {
-		csv += fmt.Sprintf("store-7,%s,admin,%s\n", n.Address(), csvCell(adminPassword))
+		csv += fmt.Sprintf("store-7,%s\n", n.Address())
 	}
 	const installed = "Ready: installed as server"
-	e.expect(ctx, csv, []string{"--via", "store-7/n1", "--accept-new-host-keys"}, 0, "Ready: unchanged server", installed, installed)
+	flags := []string{"--via", "store-7/n1", "--accept-new-host-keys", "--user", "admin", "--password-file", write(t, adminPassword+"\r\n")}
+	e.expect(ctx, csv, flags, 0, "Ready: unchanged server", installed, installed)
 	expectNodes(t, h, "n1=true n2=true n3=true")
 	eventually(t, time.Minute, "three voters", func() error {
 		time.Sleep(time.Second)
