@@ -3,6 +3,8 @@ package sitectl
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,11 +96,12 @@ func (c *connections) watch(count int64, since time.Time) {
 	c.watchdog = timer
 }
 
-// recheck cuts the connections for which check returns an error.
+// recheck cuts the connections for which check returns an error. New connections do not wait for it.
 func (c *connections) recheck(check func(*connection) error) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	for conn := range c.all {
+	all := slices.Collect(maps.Keys(c.all))
+	c.mu.Unlock()
+	for _, conn := range all {
 		if err := check(conn); err != nil {
 			conn.cut(err)
 		}
