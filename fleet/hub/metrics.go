@@ -25,6 +25,7 @@ type collector struct {
 	rollouts *rolloutctl.Controller
 	gateway  *gateway.Gateway
 	images   *imagestore.Store
+	relayed  func() int
 }
 
 func describe(name, help string, labels ...string) *metrics.Desc {
@@ -44,13 +45,15 @@ var (
 	descCount    = describe("rollout_looks_total", "Rollout reconciles (label value look) and decisions.", "of")
 	descBytes    = describe("channel_bytes", "Bytes over the sessions that are open now, without TLS and TCP.", "direction")
 
+	descRelayed = describe("service_connections", "Open connections to exported Services whose clients came to this process.")
+
 	descImageBytes    = describe("image_bytes", "Size of the image store after the last collection.")
 	descImagesMissing = describe("images_missing", "Images that releases name and the hub lacked at the last collection.")
 )
 
 // DescribeWithStability implements metrics.StableCollector.
 func (c *collector) DescribeWithStability(ch chan<- *metrics.Desc) {
-	for _, d := range []*metrics.Desc{descSites, descSessions, descNewest, descPushes, descReleases, descReports, descBytes, descLooks, descLongest, descCount, descImageBytes, descImagesMissing} {
+	for _, d := range []*metrics.Desc{descSites, descSessions, descNewest, descPushes, descReleases, descReports, descBytes, descLooks, descLongest, descCount, descImageBytes, descImagesMissing, descRelayed} {
 		ch <- d
 	}
 }
@@ -84,6 +87,7 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 	}
 	sessions := c.gateway.Channel().Sessions()
 	gauge(descSessions, float64(len(sessions)))
+	gauge(descRelayed, float64(c.relayed()))
 	var in, out int64
 	for i := range sessions {
 		in, out = in+sessions[i].In, out+sessions[i].Out

@@ -114,6 +114,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		return nil, err
 	}
 	metrics := &collector{sites: h.sites, sources: p.sources, releases: p.releases, rollouts: p.rollouts, gateway: p.gateway, images: p.images}
+	metrics.relayed = p.services.Open
 	if err := metrics.register(); err != nil {
 		return nil, err
 	}
