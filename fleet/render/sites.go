@@ -51,10 +51,14 @@ func (w *work) checkSites(ctx context.Context) {
 			s.lineup = combination(s)
 		}
 		last = s
-		clashes, known := combinations[s.lineup]
+		key := s.lineup
+		if s.adopted {
+			key += "(adopted)"
+		}
+		clashes, known := combinations[key]
 		if !known {
 			clashes = w.clashesOf(s)
-			combinations[s.lineup] = clashes
+			combinations[key] = clashes
 		}
 		w.blame(s, clashes)
 	}
@@ -260,7 +264,7 @@ func (w *work) clashesOf(s *place) (all []clash) {
 	for _, a := range s.apps {
 		app := a.v.app
 		for _, on := range app.DependsOn {
-			if !apps[on] {
+			if !apps[on] && !w.leftOut(s, on) {
 				all = append(all, clash{apps: []string{app.Name}, why: fmt.Sprintf("it depends on %s, which the site does not have", on), finding: func(site string) repo.Finding {
 					return repo.Finding{File: app.File, Line: app.DependsLine, Key: "dependsOn", Text: fmt.Sprintf("site %s has app %s, but not %s", site, app.Name, on), Try: "widen the targets of " + on + ", or narrow those of this app"}
 				}})
