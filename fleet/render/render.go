@@ -12,8 +12,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -164,26 +162,6 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 		return nil, w.findings.Sorted()
 	}
 	return result, nil
-}
-
-var minorVersion = regexp.MustCompile(`^v?(1)\.(\d{1,3})`)
-
-// oldest returns the oldest version of Kubernetes that objects must suit: what fleet.yaml says, or an even older one that a site runs.
-func oldest(fleet *repo.Fleet, sites []Site) string {
-	version, minor := fleet.Kubernetes, math.MaxInt
-	if m := minorVersion.FindStringSubmatch(version); m != nil {
-		minor, _ = strconv.Atoi(m[2]) // digits
-	}
-	for _, s := range sites {
-		m := minorVersion.FindStringSubmatch(s.Kubernetes)
-		if m == nil {
-			continue
-		}
-		if n, _ := strconv.Atoi(m[2]); n < minor {
-			version, minor = "1."+m[2], n
-		}
-	}
-	return version
 }
 
 // place is a site with where its values come from.
