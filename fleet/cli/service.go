@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -29,7 +30,7 @@ func serviceForward(s Streams) *cli.Command {
 		ArgsUsage: "SITE.SERVICE.NAMESPACE." + flow.Zone + ":PORT",
 		Description: "Runs until it is interrupted. Needs the role operator at the site.\n\n" +
 			"Examples:\n\n   atoll fleet service forward store-0421.stock.shop.svc.clusterset.local:5432 --listen 127.0.0.1:15432",
-		Flags: hubFlags(&cli.StringFlag{Name: "listen", Usage: "local `ADDRESS` and port; port 0 takes a free one", Value: "127.0.0.1:0"}),
+		Flags: hubFlags(&cli.StringFlag{Name: "listen", Usage: "local `[ADDRESS:]PORT`; port 0 takes a free one", Value: "127.0.0.1:0"}),
 		Action: func(c *cli.Context) error {
 			address, err := oneArgument(c, "Service")
 			if err != nil {
@@ -53,7 +54,7 @@ func serviceProxy(s Streams) *cli.Command {
 		Description: "Takes plain HTTP requests and CONNECT for SITE.SERVICE.NAMESPACE." + flow.Zone + ", and for no other host.\n" +
 			"Runs until it is interrupted. Needs the role operator at those sites.\n\n" +
 			"Examples:\n\n   atoll fleet service proxy --listen 127.0.0.1:3128",
-		Flags: hubFlags(&cli.StringFlag{Name: "listen", Usage: "local `ADDRESS` and port; port 0 takes a free one", Value: "127.0.0.1:3128"}),
+		Flags: hubFlags(&cli.StringFlag{Name: "listen", Usage: "local `[ADDRESS:]PORT`; port 0 takes a free one", Value: "127.0.0.1:3128"}),
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
 				return argument.Wrong(errors.New("the proxy takes no arguments: its clients name the Services"))
@@ -68,9 +69,13 @@ func serveServices(c *cli.Context, s Streams, serve func(context.Context, *hubsi
 	if err != nil {
 		return err
 	}
-	l, err := (&net.ListenConfig{}).Listen(c.Context, "tcp", c.String("listen"))
+	address := c.String("listen")
+	if !strings.Contains(address, ":") {
+		address = "127.0.0.1:" + address
+	}
+	l, err := (&net.ListenConfig{}).Listen(c.Context, "tcp", address)
 	if err != nil {
-		return remedy.Wrap(err, "give --listen a free address and port, such as 127.0.0.1:15432")
+		return remedy.Wrap(err, "choose another with --listen PORT")
 	}
 	defer func() { _ = l.Close() }()
 	if !l.Addr().(*net.TCPAddr).IP.IsLoopback() {

@@ -41,13 +41,19 @@ func (s *Side) dial(ctx context.Context, target flow.Target) (*stream.Conn, erro
 	return conn, err
 }
 
-// Forward connects every client of a TCP listener to target, until ctx ends.
+// Forward connects every client of a TCP listener to target, until ctx ends. It connects once at the start to show a
+// mistake early, but goes on after a failure: the site may only be away.
 func (s *Side) Forward(ctx context.Context, l net.Listener, target flow.Target) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	wg.Go(func() {
+		if remote, err := s.dial(ctx, target); err == nil {
+			_ = remote.Close()
+		}
+	})
 	for {
 		client, err := l.Accept()
 		if err != nil {
