@@ -33,6 +33,7 @@ spec:
             - {name: COLOUR, valueFrom: {secretKeyRef: {name: till, key: colour}}}
             - {name: DB_PASSWORD, value: planted-literal}
             - {name: DB, value: "postgres://pos:planted-url@db/till"}
+            - {name: FROM_SECRET_FILE, value: planted-field}
             - {name: FROM_CONFIG, value: planted-registry}
             - {name: FROM_SERVICE, value: planted-environment}
             - {name: FROM_HUB, value: "%[4]s"}
@@ -65,7 +66,7 @@ func TestDiagnose(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
 	powerOn(ctx, t, site.Nodes()...)
-	manifests := "apiVersion: v1\nkind: Secret\nmetadata: {name: till}\nstringData: {colour: planted-secret}\n" +
+	manifests := "apiVersion: v1\nkind: Secret\nmetadata: {name: till}\nstringData: {colour: planted-secret, app.env: TERMINAL=planted-field}\n" +
 		fmt.Sprintf(talkativeApp, "till", "n1", "true", hubToken) + fmt.Sprintf(talkativeApp, "labels", "n3", "", hubToken) +
 		fmt.Sprintf(talkativeApp, "signs", "n4", "false", hubToken)
 	_, err := n1.ExecInput(ctx, []byte(manifests), "atoll", "kubectl", "apply", "-f", "-")
@@ -142,6 +143,22 @@ func TestDiagnose(t *testing.T) {
 		firewall.nft("-f", write(t, "table ip wall {\n chain guard {\n type filter hook input priority -10; policy accept;\n iifname != \"lo\" ip saddr 10.42.0.0/16 drop\n }\n}\n"))
 		defer firewall.nft("delete", "table", "ip", "wall")
 		check(t, `^BROKEN: pod network(, DNS)?\n.*n2 \S+ answers on the LAN, but not over the pod network.*Node n2, `, throughHub)
+	})
+	t.Run("forwarding", func(t *testing.T) {
+		pids, err := n3.Processes()
+		noError(t, err)
+		firewall := fromOutside{t, pids[0]}
+		firewall.nft("-f", write(t, "table ip wall {\n chain guard {\n type filter hook forward priority 0; policy drop;\n }\n}\n"))
+		defer firewall.nft("delete", "table", "ip", "wall")
+		check(t, `^BROKEN: pod network\n.*on n1, n2, n4: n3 \S+ answers over the pod network, but its pods do not`, throughHub)
+
+		// A policy that drops the probe on purpose is no fault.
+		policy := "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}}}"
+		_, err = n1.ExecInput(ctx, []byte("---\n"+policy), "atoll", "kubectl", "apply", "-f", "-")
+		noError(t, err)
+		check(t, `pod network +ok`, on(agent))
+		_, err = n1.Exec(ctx, "atoll", "kubectl", "delete", "networkpolicy", "deny")
+		noError(t, err)
 	})
 	t.Run("clock", func(t *testing.T) {
 		if runtime.GOARCH != "amd64" {
