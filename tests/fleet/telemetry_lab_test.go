@@ -170,12 +170,13 @@ func TestTelemetryOfARealSite(t *testing.T) {
 	w, agent := newWorktree(h, "ann"), site.Node(2)
 	w.commit("the till", map[string]string{"fleet.yaml": "fleet: 1\n", "till/app.yaml": "", "till/till.yaml": tillApp})
 	w.push()
-	ctx, cancel := context.WithTimeout(t.Context(), cut+15*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), cut+30*time.Minute)
 	defer cancel()
 	noError(t, l.Up(ctx))
+	patience := 3 * time.Minute
 	await := func(query, want string) {
 		t.Helper()
-		eventually(t, 3*time.Minute, query, func() error {
+		eventually(t, patience, query, func() error {
 			if got := p.Value(query, time.Now()); got != want {
 				time.Sleep(time.Second)
 				return errors.New(got)
@@ -221,6 +222,7 @@ func TestTelemetryOfARealSite(t *testing.T) {
 	time.Sleep(cut / 2)
 	noError(t, site.HealWAN())
 	healed := time.Now()
+	patience += min(cut, 15*time.Minute) // the site's pause between attempts to connect has grown during the cut
 	await(fmt.Sprintf("count(timestamp(atoll_node_load1) > %d)", healed.Unix()), "2")
 	await(fmt.Sprintf("count(timestamp(%s) > %d)", podSeries, healed.Unix()), "1")
 
