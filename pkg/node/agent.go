@@ -58,7 +58,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	n.group.Log = n.log
 	n.group.Add(n.statusPage(began))
 	n.addLANWatch()
-	if err := n.addSessions(nil); err != nil {
+	if err := n.addSessions(ctx, nil); err != nil {
 		return err
 	}
 	n.group.Add(lean.New(n.log))

@@ -76,7 +76,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 	site.box.Handle("GET "+volumeReportPath, true, http.HandlerFunc(n.serveVolumeReport))
 	n.serveBackupPeers(site.box)
 	n.addSupport(site, mux)
-	if err := n.addSessions(site.box); err != nil {
+	if err := n.addSessions(ctx, site.box); err != nil {
 		return err
 	}
 	n.group.Add(mux)

@@ -66,8 +66,8 @@ func (n *Node) auditFile(name string) func(event string, facts ...any) {
 	return remote.NewAudit(filepath.Join(n.cfg.DataDir, "agent", "logs", name), n.log)
 }
 
-// addSessions adds the sessions of a server, or of an agent if box is nil.
-func (n *Node) addSessions(box *formation.Box) error {
+// addSessions adds the sessions of a server, or of an agent if box is nil. ctx ends when atoll stops.
+func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 	allow, err := session.ParseAllowList(n.cfg.HubAllow)
 	if err != nil {
 		return fmt.Errorf("read hub-allow: %w", err)
@@ -85,6 +85,7 @@ func (n *Node) addSessions(box *formation.Box) error {
 	s.Service = remote.New(remote.Config{
 		Node: n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
 		Admit: admission.Admit, Reboot: remote.RebootCommand,
+		Domain: func() string { return n.cfg.ClusterDomain }, Stopping: func() bool { return ctx.Err() != nil },
 		Shell:   func() (string, string) { return remote.RootShell("/etc/passwd") },
 		Resolve: func(ctx context.Context, name string) ([]netip.Addr, error) { return n.resolveTarget(ctx, box, name) },
 		Route: func(ctx context.Context, name string) (http.RoundTripper, string, error) {

@@ -133,6 +133,8 @@ func newID(now time.Time) string {
 func (s *Service) authorize(who user.Info, name string, kind session.Kind) error {
 	site, ok := s.cfg.Site(name)
 	switch {
+	case !ok && s.cfg.Rules.Of(who).Everywhere(access.View):
+		return remedy.Wrap(fmt.Errorf("there is no site %s", name), "see `atoll fleet site list`")
 	case !ok || !s.cfg.Rules.AllowsSession(who, string(kind), labels.Set(site.Labels)):
 		return remedy.Wrap(fmt.Errorf("no grant gives %s the right %s at a site named %s", who.GetName(), kind, name),
 			"check the name, or let an administrator run: atoll fleet user grant %s --role %s --sessions %s --sites SELECTOR",

@@ -50,8 +50,11 @@ func (a Admission) Admit(ctx context.Context, r session.Request) (notes []string
 		}
 	}
 	if objections = shorten(objections); len(objections) > 0 && !r.Force {
-		return nil, nil, remedy.Wrap(fmt.Errorf("the site cannot spare node %s: %s", r.Node, strings.Join(objections, "; ")),
-			"wait or repair that first; --force reboots the node all the same")
+		try := "wait or repair that first; --force reboots the node all the same"
+		if len(site.Servers) == 1 && site.Servers[0].Name == r.Node {
+			try = "a site with one server is down while that server reboots: choose a quiet time, and add --force"
+		}
+		return nil, nil, remedy.Wrap(fmt.Errorf("the site cannot spare node %s: %s", r.Node, strings.Join(objections, "; ")), "%s", try)
 	}
 	for i := range objections {
 		objections[i] = "forced, although " + objections[i]

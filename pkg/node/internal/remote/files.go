@@ -58,6 +58,19 @@ func (f *files) close() {
 	}
 }
 
+// leaveOpen lets a shell outlive atoll by five minutes. The shell may be restarting atoll, and SIGHUP or SIGPIPE between the
+// stop and the start would leave the node stopped and unreachable. So other processes hold the outputs and discard them.
+func (f *files) leaveOpen() {
+	for _, file := range f.outputs {
+		drain := exec.Command("timeout", "300", "cat")
+		drain.Stdin, drain.Env, drain.SysProcAttr = file, []string{"PATH=" + os.Getenv("PATH")}, &unix.SysProcAttr{Setsid: true}
+		if drain.Start() == nil { // otherwise the shell is hung up, as it would be under sshd
+			go func() { _ = drain.Wait() }()
+		}
+	}
+	f.close()
+}
+
 // feed passes the user's input on. A command may close its input, which does not end the session.
 func (f *files) feed(from io.Reader) {
 	for {

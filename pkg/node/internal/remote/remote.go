@@ -39,6 +39,10 @@ type Config struct {
 	Node  string
 	Allow session.AllowList
 	Reach string // the setting hub-reach
+	// Domain is the cluster's. An agent learns it when it joins.
+	Domain func() string
+	// Stopping reports whether atoll has been told to stop.
+	Stopping func() bool
 	// Route returns the way to PeerPath on another node.
 	Route func(ctx context.Context, node string) (rt http.RoundTripper, url string, err error)
 	// Resolve returns the addresses of a node, a Service or a host.
@@ -68,7 +72,7 @@ func New(cfg Config) *Service { return &Service{cfg: cfg, open: map[*context.Can
 // Name implements run.Component.
 func (s *Service) Name() string { return "hub-sessions" }
 
-// Run ends all sessions when ctx ends. Their processes would otherwise outlive atoll.
+// Run ends all sessions when ctx ends, and waits until the audit log has their ends.
 func (s *Service) Run(ctx context.Context, ready func()) error {
 	ready()
 	<-ctx.Done()
@@ -242,7 +246,7 @@ func (s *Service) prepare(ctx context.Context, r session.Request) (_ action, dis
 
 func (s *Service) notAllowed(entry string) error {
 	return refusal(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%s is not on the allow list of node %s", entry, s.cfg.Node),
-		"add it to hub-allow in /etc/atoll/config.yaml on that node, and restart atoll there; the hub cannot change this list"))
+		"as root on that node, add it to hub-allow and restart atoll; `atoll config view` there shows where the list is set"))
 }
 
 // awaitStart keeps a command from running twice when the hub has given up on a slow channel and tried another.

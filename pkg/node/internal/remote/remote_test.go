@@ -25,9 +25,10 @@ func opener(t *testing.T, change func(*Config)) func(session.Request) (*stream.C
 	}
 	cfg := Config{
 		Node: "n1", Allow: allow, Reach: "admin", Audit: func(string, ...any) {},
-		Shell:  func() (string, string) { return "/bin/sh", t.TempDir() },
-		Admit:  func(context.Context, session.Request) ([]string, func(), error) { return nil, func() {}, nil },
-		Reboot: func() ([]string, error) { return []string{"/bin/false"}, nil },
+		Stopping: func() bool { return false },
+		Shell:    func() (string, string) { return "/bin/sh", t.TempDir() },
+		Admit:    func(context.Context, session.Request) ([]string, func(), error) { return nil, func() {}, nil },
+		Reboot:   func() ([]string, error) { return []string{"/bin/false"}, nil },
 	}
 	if change != nil {
 		change(&cfg)
@@ -101,6 +102,43 @@ func TestRevocationEndsAProcessThatReadsNoInput(t *testing.T) {
 			return
 		} else if time.Now().After(until) {
 			t.Fatal("the process still runs")
+		}
+	}
+}
+
+// The command stands for a restart of atoll, which prints between the stop and the start.
+func TestAShellOutlivesAtoll(t *testing.T) {
+	for _, terminal := range []*session.Terminal{nil, {}} {
+		dir, closed := t.TempDir(), make(chan struct{})
+		conn, err := opener(t, func(c *Config) {
+			c.Stopping = func() bool { return true }
+			c.Shell = func() (string, string) { return "/bin/sh", dir }
+			c.Audit = func(event string, _ ...any) {
+				if event == "session.close" {
+					close(closed)
+				}
+			}
+		})(session.Request{
+			Kind: session.Shell, Terminal: terminal,
+			Command: "echo stopping; until [ -e stopped ]; do sleep 0.05; done; echo starting && echo starting >&2 && touch started",
+		})
+		if err == nil {
+			_, err = session.ReadMessage(conn)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Abort(stream.ErrBroken)
+		<-closed
+		if err := os.WriteFile(dir+"/stopped", nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for until := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+			if _, err := os.Stat(dir + "/started"); err == nil {
+				break
+			} else if time.Now().After(until) {
+				t.Fatalf("the command was killed; terminal: %v", terminal)
+			}
 		}
 	}
 }

@@ -96,8 +96,12 @@ func (s *Service) shell(conn *stream.Conn, r session.Request) (outcome string, e
 	case <-finished:
 		files.close()
 	case <-conn.Done():
-		files.close()
-		hangUp(cmd.Process.Pid)
+		if s.cfg.Stopping() {
+			files.leaveOpen()
+		} else {
+			files.close()
+			hangUp(cmd.Process.Pid)
+		}
 		return "", cmp.Or(conn.Err(), io.ErrUnexpectedEOF) // without waiting for a process that hangs in the kernel
 	}
 	code := cmd.ProcessState.ExitCode()

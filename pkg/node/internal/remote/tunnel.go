@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/internal/session"
@@ -61,6 +62,9 @@ func (s *Service) allowedAddresses(ctx context.Context, target string) (allowed 
 		addrs = append(addrs, netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback())
 	default:
 		addrs, err = s.cfg.Resolve(ctx, host)
+	}
+	if short, ok := strings.CutSuffix(host, ".svc."+s.cfg.Domain()); ok && !s.cfg.Allow.Names(host, port) {
+		host = short + ".svc" // as the list may spell the Service
 	}
 	for _, addr := range addrs {
 		if s.cfg.Allow.AllowsTarget(host, addr, port) {
