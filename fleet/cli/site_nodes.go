@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"text/tabwriter"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// printNodes lists a site's nodes as last reported. Nothing is known to be ready at a site that is not connected.
+func printNodes(w io.Writer, status *api.SiteStatus) error {
+	if len(status.Nodes) == 0 {
+		return nil
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\nNODE\tROLE\tREADY\tSINCE\tATOLL")
+	for _, n := range status.Nodes {
+		ready, since := "no", "-"
+		if status.Phase != api.PhaseConnected {
+			ready = "unknown"
+		} else if n.Ready {
+			ready = "yes"
+		}
+		if n.Since != nil && status.Phase == api.PhaseConnected {
+			since = n.Since.UTC().Format(time.RFC3339)
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", wire.OneLine(n.Name), wire.OneLine(n.Role), ready, since, wire.OneLine(n.Atoll))
+	}
+	return table.Flush()
+}
