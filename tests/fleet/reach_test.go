@@ -67,6 +67,8 @@ func TestReach(t *testing.T) {
 	if err := n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }); err != nil {
 		t.Fatal(err)
 	}
+	noError(t, n.WriteFile("/etc/atoll/config.yaml", []byte("hub-allow: [shell, 'localhost:10248']\n"), 0o600))
+	giveShell(t, n)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	powerOn(ctx, t, n)
@@ -222,6 +224,7 @@ func TestReach(t *testing.T) {
 		}
 	})
 	t.Run("diagnose, and the status page", func(t *testing.T) { diagnoseThrough(t, site, olaf, vera) })
+	t.Run("a shell on the node, and a tunnel", func(t *testing.T) { shellAndTunnel(t, boss) })
 	t.Run("contexts for many sites", func(t *testing.T) { manyContexts(t, h, vera) })
 	t.Run("grants by the command line", func(t *testing.T) { grantAnew(t, h, newPerson(h, url, "gina", "viewer", "region=south")) })
 	t.Run("both audit logs name the person", func(t *testing.T) {

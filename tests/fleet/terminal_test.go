@@ -27,6 +27,11 @@ type terminal struct {
 
 func (p *person) terminal(t *testing.T, rows, columns uint16, args ...string) *terminal {
 	t.Helper()
+	return p.onTerminal(t, rows, columns, append([]string{"kubectl"}, args...)...)
+}
+
+func (p *person) onTerminal(t *testing.T, rows, columns uint16, args ...string) *terminal {
+	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +53,7 @@ func (p *person) terminal(t *testing.T, rows, columns uint16, args ...string) *t
 	s.resize(rows, columns)
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
-	cmd := p.command(ctx, append([]string{"kubectl"}, args...)...)
+	cmd := p.command(ctx, args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = screen, screen, screen
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := cmd.Start(); err != nil {
