@@ -282,6 +282,9 @@ func siteShow(s Streams) *cli.Command {
 			return printAs(s, c.String("output"), d, func(w io.Writer) error {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
+				if st.Adopted {
+					fmt.Fprintf(w, "An adopted cluster: Kubernetes %s, agent %s\n", st.Kubernetes, st.Agent)
+				}
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 				fmt.Fprintln(tw, "APP\tSTATE\tBUNDLE\tOBJECTS\tSINCE\tWHY")
 				for _, a := range d.Apps {

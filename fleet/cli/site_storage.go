@@ -46,6 +46,9 @@ func siteMessage(st *api.SiteStatus) string {
 	if st.Recovery != nil && (st.Recovery.Stopped || st.Message == "") {
 		return st.Recovery.Summary
 	}
+	if st.Adopted && st.Message == "" {
+		return "adopted, agent " + st.Agent
+	}
 	return st.Message
 }
 
