@@ -118,7 +118,7 @@ func (f *File) readHeader() {
 		f.columns = append(f.columns, c)
 	}
 	if len(ignored) > 0 {
-		f.Notes = append(f.Notes, "unknown columns are ignored: "+strings.Join(ignored, ", ")+" (labels are named label:KEY, and variables variable:NAME)")
+		f.Notes = append(f.Notes, "unknown columns are ignored: "+strings.Join(ignored, ", ")+" (the address is host, the node's name is node, and labels and variables are label:KEY and variable:NAME)")
 	}
 }
 
@@ -168,7 +168,7 @@ func (r row) site() (name string, ok bool) {
 	case name == "":
 		r.fail(colSite, "is empty", "name the site in every row; merged cells are saved as empty ones")
 	case !wire.ValidName(name):
-		r.fail(colSite, "is not the name of a site", "use up to 63 lower-case letters, digits and dashes, such as store-0421")
+		r.fail(colSite, "is not a valid site name", "use up to 63 lower-case letters, digits and dashes, such as store-0421")
 	default:
 		return name, true
 	}

@@ -110,7 +110,7 @@ func (r row) machine(defaults Defaults) Machine {
 		r.fail(colUser, "is not a user name", "name root, or a user who may run sudo")
 	}
 	if m.Node != "" && !validName(m.Node) {
-		r.fail(colNode, "is not the name of a node", "use letters, digits and dashes, such as till-1")
+		r.fail(colNode, "is not a valid node name", "use letters, digits and dashes, such as till-1")
 	}
 	if m.Role != Server && m.Role != Agent {
 		r.fail(colRole, "is neither server nor agent", "leave it empty for a server")

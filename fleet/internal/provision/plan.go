@@ -25,6 +25,7 @@ type machine struct {
 	err   error // the cause of Failed or Waiting
 	// installed is set once the installer has succeeded in this run.
 	installed bool
+	postponed bool // to the second pass
 }
 
 func (m *machine) fail(err error) { m.state, m.err = Failed, err }
@@ -98,11 +99,32 @@ func (s *site) checkAtHub(mustExist, tokenGiven bool) error {
 			"run `atoll fleet site import` with this file, commit and push")
 	case s.atHub != nil && s.atHub.Status.Phase == api.PhaseRevoked:
 		return remedy.Wrap(fmt.Errorf("site %s is revoked", s.name), "remove its rows; to rebuild the site, see `atoll fleet site restore --help`")
+	case !s.enrolled() && slices.ContainsFunc(s.machines, func(m *machine) bool { return m.Role == inventory.Server && m.ViaSite() == s.name }):
+		return remedy.Wrap(fmt.Errorf("site %s has not enrolled, so its own servers cannot be reached through it", s.name),
+			"reach all its servers directly, or install the first by hand, with `atoll fleet site add --servers 0 %s` and --hub-allow", s.name)
 	case !s.enrolled() && !tokenGiven && (servers%2 == 0 || servers > sitetoken.MaxServers):
 		return remedy.Wrap(fmt.Errorf("site %s is new and has %d servers in the file", s.name, servers),
 			`list 1, 3 or 5 servers, and give further machines the role "agent"`)
 	}
 	return nil
+}
+
+// postpone sets aside and returns the machines that are reached through a site that this run has yet to enrol. A new
+// site's servers get their token together, so one such server postpones its whole site.
+func postpone(machines []*machine, sites map[string]*site) (later []*machine) {
+	unreachable := func(m *machine) bool { return sites[m.ViaSite()] != nil && !sites[m.ViaSite()].enrolled() }
+	wholeSite := map[*site]bool{}
+	for _, m := range machines {
+		if m.Role == inventory.Server && unreachable(m) {
+			wholeSite[m.site] = true
+		}
+	}
+	for _, m := range machines {
+		if wholeSite[m.site] || unreachable(m) {
+			m.state, m.postponed, later = Planned, true, append(later, m)
+		}
+	}
+	return later
 }
 
 // plan chooses the site's token and fails the machines that must not be installed. It contacts nothing. hub is the
@@ -160,6 +182,9 @@ func (s *site) checkOwner(m *machine, hub string) error {
 
 // chooseToken takes the token from the site's own servers, because neither the hub nor this computer keeps it.
 func (s *site) chooseToken(given sitetoken.Token) error {
+	if !s.token.IsZero() { // by the first pass
+		return nil
+	}
 	var members, pending []*machine
 	for _, m := range s.open() {
 		switch f := m.facts; {
@@ -266,7 +291,7 @@ func (f facts) checkInstallable(hub string) error {
 // missingServers returns how many of the servers that a new site needs have failed.
 func (s *site) missingServers() int {
 	open := s.open()
-	if s.enrolled() || slices.ContainsFunc(open, func(m *machine) bool { return m.facts.member == inventory.Server }) {
+	if s.enrolled() || len(open) == 0 || slices.ContainsFunc(open, func(m *machine) bool { return m.facts.member == inventory.Server }) {
 		return 0
 	}
 	// With a given token, servers that the file does not list may be waiting already.

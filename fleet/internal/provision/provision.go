@@ -111,20 +111,49 @@ func Run(ctx context.Context, cfg Config, machines []inventory.Machine) ([]Resul
 	if err := r.checkAtHub(ctx); err != nil {
 		return nil, err
 	}
-	r.report("inspecting %s of %s", prose.Count(len(r.machines), "machine"), prose.Count(len(r.sites), "site"))
-	r.each(ctx, r.machines, "inspected", r.inspect)
+	later := postpone(r.machines, byName)
+	if err := r.pass(ctx); err != nil {
+		return nil, err
+	}
+	if r.DryRun || len(later) == 0 {
+		return r.results(), nil
+	}
+	for _, m := range later {
+		m.state, m.postponed = "", false
+		if via := byName[m.ViaSite()]; via != nil && !via.enrolled() {
+			m.fail(remedy.Wrap(fmt.Errorf("%s has not enrolled yet", m.Via), "run the command again when that node is Ready"))
+		}
+	}
+	if err := r.pass(ctx); err != nil {
+		for _, m := range r.open() {
+			m.fail(err)
+		}
+	}
+	return r.results(), nil
+}
+
+// pass takes the open machines through the three phases. An error means that the pass has changed no machine.
+func (r *run) pass(ctx context.Context) error {
+	machines := r.open()
+	if len(machines) == 0 {
+		return nil
+	}
+	r.report("inspecting %s", prose.Count(len(machines), "machine"))
+	r.each(ctx, machines, "inspected", r.inspect)
 	for _, s := range r.sites {
-		s.plan(r.hubURL, r.SiteToken)
+		if len(s.open()) > 0 {
+			s.plan(r.hubURL, r.SiteToken)
+		}
 	}
 	if r.DryRun {
 		r.concludeDryRun()
-		return r.results(), nil
+		return nil
 	}
 	if err := r.installAll(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	r.wait(ctx)
-	return r.results(), nil
+	return nil
 }
 
 func (r *run) report(format string, args ...any) {

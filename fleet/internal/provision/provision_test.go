@@ -128,16 +128,22 @@ func (w *world) host(address string) *host {
 	return w.hosts[address]
 }
 
-// run enrols rows of the form "SITE HOST [ROLE]".
+// run enrols rows of the form "SITE HOST [ROLE [VIA]]".
 func (w *world) run(ctx context.Context, rows ...string) ([]provision.Result, error) {
 	var machines []inventory.Machine
 	for i, row := range rows {
-		f := append(strings.Fields(row), inventory.Server)
-		machines = append(machines, inventory.Machine{Line: i + 2, Site: f[0], Host: w.host(f[1]).name, User: f[1], Port: 22, Role: f[2]})
+		f := strings.Fields(row)
+		f = append(f, []string{inventory.Server, ""}[len(f)-2:]...)
+		machines = append(machines, inventory.Machine{Line: i + 2, Site: f[0], Host: w.host(f[1]).name, User: f[1], Port: 22, Role: f[2], Via: f[3]})
 	}
 	return provision.Run(ctx, provision.Config{
 		Hub: w, Parallel: 20, Wait: time.Minute, Progress: func(string) {},
 		Connect: func(_ context.Context, m inventory.Machine) (provision.Shell, error) {
+			if m.Via != "" {
+				if sites, _ := w.SitesNamed(ctx, nil); sites[m.ViaSite()] == nil {
+					return nil, errors.New("no tunnel")
+				}
+			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if w.hosts[m.User].down {
@@ -216,6 +222,17 @@ func TestRun(t *testing.T) {
 		w.expect(t, []string{"s1 a agent"}, "Failed: the machine has already joined as server a")
 		if len(w.tokens) != 1 || w.host("a").installs != 1 {
 			t.Errorf("%d tokens, %d installations", len(w.tokens), w.host("a").installs)
+		}
+	})
+	scenario(t, "the via node is installed by the same run", func(t *testing.T, w *world) {
+		rows := []string{"s1 till agent s1/a", "s1 a", "s2 x server s1/a", "s2 y", "s2 z"}
+		w.host("a").down = true
+		w.expect(t, rows[:2], "Failed: s1/a has not enrolled yet", "Failed: down")
+		w.host("a").down = false
+		w.expect(t, rows, slices.Repeat([]string{"Ready: installed"}, 5)...)
+		_, err := w.run(t.Context(), "s3 p", "s3 q server s3/p", "s3 r server s3/p")
+		if !strings.Contains(fmt.Sprint(err), "its own servers cannot be reached") || w.host("p").installs > 0 {
+			t.Errorf("a site that can never form: %v", err)
 		}
 	})
 	scenario(t, "one host name twice", func(t *testing.T, w *world) {

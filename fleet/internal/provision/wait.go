@@ -122,6 +122,8 @@ func (m *machine) detail() string {
 	switch {
 	case m.err != nil:
 		return m.err.Error()
+	case m.postponed:
+		return "not inspected: would follow once the site of the via node has enrolled"
 	case m.state == Planned && !s.enrolled():
 		return "would install as " + m.Role + " of a new site with " + prose.Count(s.token.Servers(), "server")
 	case m.state == Planned:

@@ -79,7 +79,7 @@ func Read(r io.Reader, o Options) (*Table, error) {
 	body, delimiter, found := t.findHeader(text, candidates, o.Key)
 	if !found {
 		return nil, remedy.Wrap(fmt.Errorf("the file has no header with a column %q", o.Key),
-			"name the columns in the first row, separated by commas, semicolons or tabs")
+			"name the columns in the first row, one of them %s, and separate them by commas, semicolons or tabs", o.Key)
 	}
 	if len(t.Header) > MaxColumns {
 		return nil, remedy.Wrap(fmt.Errorf("the header has more than %d columns", MaxColumns), "delete the unused columns")
