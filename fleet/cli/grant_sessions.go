@@ -36,5 +36,10 @@ func addSessions(c *cli.Context, g *api.Grant) error {
 		}
 	}
 	g.Name += "-sessions"
+	// Administrators need a grant for sessions too, and would not expect it to take rights away.
+	if c.Command.Name == "grant" && (role < access.Admin || g.Spec.Selector != nil) {
+		fmt.Fprintln(c.App.ErrWriter, "Note: a user with any grant has only the roles and sites of their grants, whatever RBAC says.\n"+
+			"      For an administrator without another grant, use --role admin and no --sites.")
+	}
 	return nil
 }

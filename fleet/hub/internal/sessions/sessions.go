@@ -137,8 +137,7 @@ func (s *Service) authorize(who user.Info, name string, kind session.Kind) error
 		return remedy.Wrap(fmt.Errorf("there is no site %s", name), "see `atoll fleet site list`")
 	case !ok || !s.cfg.Rules.AllowsSession(who, string(kind), labels.Set(site.Labels)):
 		return remedy.Wrap(fmt.Errorf("no grant gives %s the right %s at a site named %s", who.GetName(), kind, name),
-			"check the name, or let an administrator run: atoll fleet user grant %s --role %s --sessions %s --sites SELECTOR",
-			who.GetName(), kind.Role(), kind)
+			"check the name, or let an administrator run: atoll fleet user grant %s --sessions %s %s", who.GetName(), kind, s.grantFlags(who, kind))
 	case site.Status.Phase == api.PhaseRevoked:
 		return fmt.Errorf("the key of site %s was revoked", name)
 	case site.Status.Adopted:
@@ -148,6 +147,14 @@ func (s *Service) authorize(who user.Info, name string, kind session.Kind) error
 		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which has no shells, tunnels or reboots", name, site.Status.Agent), "upgrade the site")
 	}
 	return nil
+}
+
+// grantFlags suggest a grant that does not demote the user: a first grant replaces the role that RBAC gave.
+func (s *Service) grantFlags(who user.Info, kind session.Kind) string {
+	if s.cfg.Rules.Of(who).Everywhere(access.Administer) {
+		return "--role admin"
+	}
+	return "--role " + kind.Role() + " --sites SELECTOR"
 }
 
 func (s *Service) serveSession(w http.ResponseWriter, r *http.Request, who user.Info) {
