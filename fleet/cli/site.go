@@ -257,7 +257,7 @@ type siteDetails struct {
 func siteShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
-		Usage:       "show the status of a site, its apps and its volumes",
+		Usage:       "show the status of a site, its apps, nodes and volumes",
 		ArgsUsage:   "NAME",
 		Description: "Example:\n\n   atoll fleet site show store-0421",
 		Flags:       hubFlags(outputFlag(allFormats)),
@@ -291,6 +291,9 @@ func siteShow(s Streams) *cli.Command {
 					fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", a.Name, a.State, a.Bundle.Short(), a.Objects, a.Since.Format(time.RFC3339), a.Text)
 				}
 				if err := tw.Flush(); err != nil {
+					return err
+				}
+				if err := printNodes(w, &st); err != nil {
 					return err
 				}
 				return printStorage(w, &st)
