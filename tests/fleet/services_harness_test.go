@@ -83,14 +83,7 @@ type twoSites struct {
 
 func newTwoSites(t *testing.T, replicas int) *twoSites {
 	t.Helper()
-	root, err := lab.Repository()
-	succeed(t, err)
-	image, err := database.BuildImage(t.Context(), filepath.Join(root, "out", "images"))
-	if errors.Is(err, database.ErrNotInstalled) {
-		t.Skip(err)
-	}
-	succeed(t, err)
-	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 2, Images: []string{image}})
+	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 2, Images: []string{databaseImage(t)}})
 	s := &twoSites{t: t, lab: l, shop: l.Site(1).Node(1), hq: l.Site(2).Node(1)}
 	var shared []string
 	if replicas > 1 {
@@ -120,6 +113,18 @@ func newTwoSites(t *testing.T, replicas int) *twoSites {
 	powerOn(ctx, t, s.shop, s.hq)
 	s.awaitQuery(stockAtShop)
 	return s
+}
+
+func databaseImage(t *testing.T) string {
+	t.Helper()
+	root, err := lab.Repository()
+	succeed(t, err)
+	image, err := database.BuildImage(t.Context(), filepath.Join(root, "out", "images"))
+	if errors.Is(err, database.ErrNotInstalled) {
+		t.Skip(err)
+	}
+	succeed(t, err)
+	return image
 }
 
 func succeed(t *testing.T, err error) {

@@ -2,6 +2,7 @@ package fleet_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -95,7 +96,7 @@ func TestServicesBetweenSites(t *testing.T) {
 	s.work.push()
 	eventually(t, 2*time.Minute, "the end of the connection", func() error {
 		if open.Ping(t.Context()) == nil {
-			return fmt.Errorf("it still works")
+			return errors.New("it still works")
 		}
 		return nil
 	})

@@ -15,7 +15,7 @@ import (
 // nodesFreshFor bounds how often a stranger on the LAN can cause a list of the nodes.
 const nodesFreshFor = 10 * time.Second
 
-// nodeAddresses is filled on demand: most sites never need it, and a watch would carry every status update of the nodes.
+// nodeAddresses is filled on demand, because a watch would carry every status update of the nodes.
 type nodeAddresses struct {
 	mu     sync.Mutex
 	all    []string
@@ -23,7 +23,7 @@ type nodeAddresses struct {
 }
 
 // isInside keeps the LAN out. The listener's address is not enough: Linux accepts a packet for any of its addresses on any
-// interface. Over vxlan, other nodes have a source in the pod network; over host-gw, their LAN address.
+// interface. Other nodes come with their LAN address, or from another subnet with one in the pod network.
 func (m *importer) isInside(ctx context.Context, source netip.Addr) bool {
 	return m.cfg.PodNetwork.Contains(source) || isOwn(source) || m.isNode(ctx, source)
 }
