@@ -193,7 +193,10 @@ func (r *Relay) forward(ctx context.Context, site string, s *signal, b telemetry
 	defer cancel()
 	// A request that is cut short might be stored all the same, so none begins without its full time.
 	if deadline, _ := ctx.Deadline(); time.Until(deadline) < queueTimeout+sendTimeout || s.slots.Acquire(queued, 1) != nil {
-		return telemetry.Outcome{Retry: true, Cause: "the receiver of " + s.name + " is too slow", Remedy: "give the receiver more resources"}, 0
+		// From here, a hub that lacks CPU looks the same as a slow receiver.
+		return telemetry.Outcome{
+			Retry: true, Cause: "the hub or its receiver does not keep up with " + s.name, Remedy: "give more CPU to whichever of the two is busy, or send less",
+		}, 0
 	}
 	defer s.slots.Release(1)
 	encode := r.encodeMetrics

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/klauspost/compress/s2"
@@ -218,6 +219,28 @@ func TestReceiverThatIsDownLosesNothing(t *testing.T) {
 			t.Errorf("after %d: %+v", status, h.relay.Counts())
 		}
 	}
+}
+
+// slowMarks is the database of a hub that is overloaded.
+type slowMarks struct{ relay.MarkStore }
+
+func (slowMarks) Load(context.Context, string) ([]byte, error) {
+	time.Sleep(time.Minute)
+	return nil, nil
+}
+
+func TestOverloadedHubPostponesAndNamesItself(t *testing.T) {
+	h := newHub(t, "")
+	logs, err := relay.NewReceiver("logs", h.logsURL, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		h.relay = relay.New(relay.Config{Logs: logs, Marks: slowMarks{}, Now: time.Now, Log: slog.New(slog.DiscardHandler)})
+		if o := h.post(telemetry.PodLogs, nil); !o.Retry || !strings.HasPrefix(o.Cause, "the hub or its receiver") {
+			t.Errorf("%+v", o)
+		}
+	})
 }
 
 func TestPlainHTTPToATLSPortLosesNothing(t *testing.T) {
