@@ -146,60 +146,95 @@ func (h *hubProcess) cpuSeconds() float64 {
 	return (user + system) / 100
 }
 
-// Prints the hub's figures of docs/fleet/telemetry.md: first idle, then with each site sending one round. Whatever the
-// number of sites, requests come at the rate of 10,000 sites that send every two minutes.
-func TestTelemetryOfManySites(t *testing.T) {
-	soakOnly(t)
-	sites, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_TELEMETRY_SITES"), "10000"))
-	noError(t, err)
-	roundTime := 2 * time.Minute * time.Duration(sites) / 10000
-	h, sink := hubWithSink(t)
-	transports := simulate(h, "store", sites).Transports()
-
-	model := telemetrytest.NewSite(t, ship.Hub{Online: func() bool { return false }}, time.Now().Add(-2*time.Minute), "n1", "n2", "n3")
-	for range 100 {
-		model.Log("n1", fmt.Sprintf(`level=info msg="sale recorded" lane=%d receipt=%d cents=%d`, rand.N(9), rand.N(1<<30), rand.N(9999)))
+// roundOfASite returns the batches that a site of three nodes sends every two minutes, metrics before logs.
+func roundOfASite(t *testing.T, linesPerNode int) (batches []telemetry.Batch) {
+	site := telemetrytest.NewSite(t, ship.Hub{Online: func() bool { return false }}, time.Now().Add(-2*time.Minute), "n1", "n2", "n3")
+	for node := range site.Nodes {
+		for range linesPerNode {
+			site.Log(node, fmt.Sprintf(`level=info msg="sale recorded" lane=%d receipt=%d cents=%d`, rand.N(9), rand.N(1<<30), rand.N(9999)))
+		}
 	}
-	model.Minute()
-	model.Minute()
-	var batches []telemetry.Batch
+	site.Minute()
+	site.Minute()
 	for stream := range telemetry.Streams {
-		for _, node := range model.Nodes {
+		for _, node := range site.Nodes {
 			b, err := node.Next(t.Context(), stream)
 			if noError(t, err); b != nil {
 				batches = append(batches, *b)
 			}
 		}
 	}
-	for round, name := range []string{"idle", "the default set", "with 100 log lines"} {
-		for i := range batches {
-			batches[i].Last++
+	return batches
+}
+
+// sendRound has the sites send body, one after the other at even intervals. It returns the times until the answers,
+// sorted, and how often each answer but an acknowledgement came.
+func sendRound(sites []http.RoundTripper, body string, every time.Duration) (took []time.Duration, failures map[string]int) {
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	began, failures := time.Now(), map[string]int{}
+	for i, transport := range sites {
+		time.Sleep(time.Until(began.Add(every * time.Duration(i))))
+		wg.Go(func() {
+			sent := time.Now()
+			response, err := (&http.Client{Transport: transport}).Post(channel.BaseURL+wire.PathTelemetry, "", strings.NewReader(body))
+			if err == nil {
+				answer, readErr := io.ReadAll(response.Body)
+				if err = errors.Join(readErr, response.Body.Close()); response.StatusCode != http.StatusNoContent {
+					err = fmt.Errorf("%s: %s", response.Status, answer)
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if took = append(took, time.Since(sent)); err != nil {
+				failures[err.Error()]++
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(took)
+	return took, failures
+}
+
+// Prints the hub's figures of docs/fleet/telemetry.md. Half of the sites send the default set, and then the other half
+// sends logs too. Whatever the number of sites, requests come at the rate of 10,000 sites that send every two minutes.
+func TestTelemetryOfManySites(t *testing.T) {
+	soakOnly(t)
+	const every = 2 * time.Minute / 10000
+	sites, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_TELEMETRY_SITES"), "10000"))
+	noError(t, err)
+	// Not a Sink, whose decoding and storing of every line would compete with the hub and the simulated sites.
+	var writes atomic.Int64
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if _, err := io.Copy(io.Discard, r.Body); err == nil {
+			writes.Add(1)
 		}
-		body := string(telemetry.EncodeRequest(batches[:[]int{0, 3, 4}[round]]))
-		var wg sync.WaitGroup
-		var failed atomic.Int64
+	}))
+	t.Cleanup(receiver.Close)
+	h := newHub(t, porttest.Reserve(t).String(), "--metrics-url", receiver.URL+"/write", "--logs-url", receiver.URL+"/v1/logs")
+	h.start()
+	transports := simulate(h, "store", sites).Transports()
+
+	measure := func(name string, work func()) {
 		h.memory()
 		began, cpu := time.Now(), h.cpuSeconds()
-		for i, transport := range transports[:min(round, 1)*sites] {
-			time.Sleep(time.Until(began.Add(roundTime * time.Duration(i) / time.Duration(sites))))
-			wg.Go(func() {
-				response, err := (&http.Client{Transport: transport}).Post(channel.BaseURL+wire.PathTelemetry, "", strings.NewReader(body))
-				if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusNoContent {
-					failed.Add(1)
-				}
-			})
-		}
-		wg.Wait()
-		time.Sleep(time.Until(began.Add(roundTime)))
+		work()
 		now, peak := h.memory()
-		// A hub that lacks CPU postpones requests, which a site would repeat. That is a figure of the machine.
-		t.Logf("%d sites, %s: %.1f CPU-seconds in %s, %d MiB (peak %d), %d requests postponed",
-			sites, name, h.cpuSeconds()-cpu, time.Since(began).Round(time.Second), now, peak, failed.Load())
-		if taken, writes := int64(min(round, 1)*sites)-failed.Load(), sink.Others.Swap(0); writes < 3*taken || round > 0 && taken == 0 {
-			t.Errorf("the hub has acknowledged %d requests, and the receiver has %d writes", taken, writes)
-		}
+		took := time.Since(began)
+		t.Logf("%d sites, %s: %.2f cores for %s, %d MiB (peak %d)", sites, name, (h.cpuSeconds()-cpu)/took.Seconds(), took.Round(time.Millisecond), now, peak)
 	}
-	began, cpu := time.Now(), h.cpuSeconds()
-	health := h.kubectl("get", "--raw", "/v1/metrics/sites")
-	t.Logf("the sites' health: %d lines, %.2f CPU-seconds in %s", strings.Count(health, "\n"), h.cpuSeconds()-cpu, time.Since(began).Round(time.Millisecond))
+	measure("idle", func() { time.Sleep(10 * time.Second) })
+	for half, lines := range []int{0, 100} {
+		batches, senders := roundOfASite(t, lines), transports[half*sites/2:(half+1)*sites/2]
+		measure(fmt.Sprintf("the default set and %d log lines a node", lines), func() {
+			took, failures := sendRound(senders, string(telemetry.EncodeRequest(batches)), every)
+			t.Logf("%d requests, answered in %s (median), %s (99 %%)", len(took), took[len(took)/2], took[len(took)*99/100])
+			if got, want := writes.Swap(0), int64(len(senders)*len(batches)); len(failures) > 0 || got != want {
+				t.Errorf("the receiver has %d of %d writes; not acknowledged: %v", got, want, failures)
+			}
+		})
+	}
+	measure("a scrape of the sites' health", func() {
+		t.Logf("%d lines", strings.Count(h.kubectl("get", "--raw", "/v1/metrics/sites"), "\n"))
+	})
 }
