@@ -308,6 +308,9 @@ func (s *sessionsSite) rebootsAndQuorum(t *testing.T) {
 		}
 		return nil
 	})
+	if _, errs, _ := s.ann.try("", "fleet", "site", "diagnose", "store-1"); !strings.Contains(errs, "atoll fleet ssh "+name) {
+		t.Errorf("the diagnosis does not name the survivor: %s", errs)
+	}
 
 	_, ended := s.ann.openSession(t, "ssh", name, "echo open; /lab/bin/sleep 600")
 	s.h.atoll("fleet", "site", "revoke", "store-1", "--reason", "stolen", "--yes")

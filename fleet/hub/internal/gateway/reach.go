@@ -31,7 +31,7 @@ func (g *Gateway) newReach() *reach.Hub {
 			if !ok {
 				return "it is not known"
 			}
-			return whyUnreachable(s, time.Now())
+			return whyUnreachable(s, time.Now()) + g.rescues.hint(site)
 		},
 	})
 }

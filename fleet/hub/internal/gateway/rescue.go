@@ -194,6 +194,19 @@ func (r *rescues) rows(ctx context.Context) (rows []rescueRow, err error) {
 	return rows, err
 }
 
+// hint continues the explanation why a site is away, if one of its servers has a rescue channel.
+func (r *rescues) hint(site string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	rows, _ := r.rows(ctx) // the explanation holds without the hint
+	for _, row := range rows {
+		if row.Site == site {
+			return fmt.Sprintf("; its server %s has no working leader and takes shells: atoll fleet ssh %s/%[1]s -- atoll status", row.Node, site)
+		}
+	}
+	return ""
+}
+
 // sessionRoutes orders a site's channels for a session on node. A server with a rescue channel may be cut off from the
 // others, so that channel comes first for sessions on this server and last for any other.
 func sessionRoutes(site, node string, ordinary []route, rows []rescueRow) []route {
