@@ -34,6 +34,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	lean.Start(0)
+	_ = lean.Give() // package initialisation has read much of the binary once; a failure only costs memory
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	klog.SetSlogLogger(log)
 	ctrllog.SetLogger(logr.FromSlogHandler(log.Handler()))
