@@ -209,6 +209,8 @@ func (a *adoption) run(ctx context.Context) error {
 	if err := a.cluster.Install(ctx, objects, false); err != nil {
 		return err
 	}
+	fmt.Fprintf(a.s.Err, "The agent is installed in %s: image %s, %s, hub-reach %s.\n", agentpod.Namespace,
+		cmp.Or(settings.Image, image.Reference), prose.Count(int(settings.Replicas), "replica"), settings.Reach)
 	return a.await(ctx, image)
 }
 
@@ -225,6 +227,9 @@ func (a *adoption) settings(image hubapi.AgentImage) (agentpod.Settings, error) 
 		if s.Reach = a.c.String("hub-reach"); !slices.Contains([]string{"admin", "operator", "viewer", "off"}, s.Reach) {
 			return s, argument.Wrong(remedy.Wrap(fmt.Errorf("--hub-reach %q is no role", s.Reach), "use admin, operator, viewer or off"))
 		}
+	}
+	if s.Reach == "off" && a.facts.ThroughHub {
+		return s, argument.Wrong(remedy.Wrap(errors.New("--hub-reach off would cut the connection that this command uses"), "use the cluster's own kubeconfig"))
 	}
 	if n := a.c.Int("replicas"); a.c.IsSet("replicas") {
 		if n < 1 || n > maxAgentReplicas {

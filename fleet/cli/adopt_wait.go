@@ -7,6 +7,9 @@ import (
 	"strings"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/adopt"
 	"github.com/atollhq/atoll/fleet/internal/agentpod"
@@ -24,12 +27,14 @@ diagnosis or local hold. Apps that only configure atoll are left out; apps that 
 
 // await waits until the agent runs and the site is connected.
 func (a *adoption) await(ctx context.Context, image hubapi.AgentImage) error {
-	fmt.Fprintf(a.s.Err, "The agent is installed in %s. Waiting for it to connect; Ctrl-C ends only the wait.\n", agentpod.Namespace)
+	fmt.Fprintln(a.s.Err, "Waiting for the agent to connect; Ctrl-C ends only the wait.")
 	began, shown := time.Now(), ""
 	for {
 		problem := a.cluster.Progress(ctx)
 		if problem == nil {
 			problem = a.connected(ctx)
+		} else if a.facts.ThroughHub && apierrors.ReasonForError(problem) != metav1.StatusReasonUnknown {
+			problem = errors.New("the new agent is taking over the connection to the hub")
 		}
 		waited := time.Since(began)
 		switch {

@@ -12,7 +12,6 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/adopt"
 	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -51,13 +50,13 @@ func fleetLeave(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(s.Err, "The agent is removed from %s, and %s of apps stay as they are.\n", facts.Host, prose.Count(removed.Objects, "object"))
+			fmt.Fprintf(s.Err, "%s has no agent now. Objects of apps that stay, without the fleet's label: %d.\n", facts.Host, removed.Objects)
 			if len(removed.Skipped) > 0 {
 				fmt.Fprintf(s.Err, "These APIs did not answer, so their objects may keep the fleet's label: %s\n", strings.Join(removed.Skipped, ", "))
 			}
 			revoke := "atoll fleet site revoke --keep-token --yes " + name
 			if facts.Installed == nil { // nothing shows that the site of that name is this cluster
-				fmt.Fprintf(s.Err, "The cluster had no agent, so the hub is unchanged. If %s was this cluster, run `%s`.\n", name, revoke)
+				fmt.Fprintf(s.Err, "The cluster named no site, so the hub is unchanged. If %s was this cluster, run `%s`.\n", name, revoke)
 				return nil
 			}
 			if err := revokeLeftSite(c, s, facts.Installed); err != nil {
@@ -105,6 +104,6 @@ func revokeLeftSite(c *cli.Context, s Streams, left *agentpod.Settings) error {
 			return err
 		}
 	}
-	fmt.Fprintf(s.Err, "The hub keeps the labels and variables of %s until `atoll fleet site delete --yes %[1]s`.\n", left.Site)
+	fmt.Fprintf(s.Err, "The hub keeps %s, with its labels and variables, and counts it in its status until `atoll fleet site delete --yes %[1]s`.\n", left.Site)
 	return nil
 }
