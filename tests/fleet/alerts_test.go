@@ -87,7 +87,9 @@ func TestAlerts(t *testing.T) {
 }
 
 // dashboardAlerts signs a person in to the dashboard, and returns what its alerts page is given.
-func dashboardAlerts(p *person) string {
+func dashboardAlerts(p *person) string { return dashboardGet(p, p.h.url(), "/ui/api/alerts") }
+
+func dashboardGet(p *person, hub, path string) string {
 	t := p.h.t
 	t.Helper()
 	token, err := os.ReadFile(filepath.Join(p.home, "given"))
@@ -95,14 +97,14 @@ func dashboardAlerts(p *person) string {
 	jar, err := cookiejar.New(nil)
 	noError(t, err)
 	client := &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: pool(t, p.h.caFile())}}}
-	login, err := http.NewRequestWithContext(t.Context(), http.MethodPost, p.h.url()+"/ui/login", strings.NewReader(`{"token":"`+string(token)+`"}`))
+	login, err := http.NewRequestWithContext(t.Context(), http.MethodPost, hub+"/ui/login", strings.NewReader(`{"token":"`+string(token)+`"}`))
 	noError(t, err)
-	login.Header.Set("Origin", p.h.url())
+	login.Header.Set("Origin", hub)
 	login.Header.Set("Content-Type", "application/json")
 	response, err := client.Do(login)
 	noError(t, err)
 	noError(t, response.Body.Close())
-	_, body, err := ask(client, http.MethodGet, p.h.url()+"/ui/api/alerts", "")
+	_, body, err := ask(client, http.MethodGet, hub+path, "")
 	noError(t, err)
 	return body
 }

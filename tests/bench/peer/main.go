@@ -3,6 +3,7 @@
 //
 // The programs are in /var/lib/peer: etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kubelet, kube-proxy, containerd, ctr,
 // beside what atoll carries (runc, shim, CNI plugins, nft, pause). A program that ends takes all others with it.
+// If containerd and ctr are missing there, the peer runs the ones that it links; that is for tests, not for measurements.
 //
 // With arguments NAME=ADDRESS, one for each, it is one of several such nodes: etcd on all of them, and everything else on each, as atoll has
 // it. What they must have in common is in /var/lib/peer/roots.json. Pods of different nodes do not reach each other.
@@ -15,12 +16,14 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -59,6 +62,12 @@ type peer struct {
 }
 
 func run(ctx context.Context) error {
+	switch os.Args[1] {
+	case "containerd":
+		return containerd.Main(ctx, os.Args[1:])
+	case "ctr":
+		return containerd.Ctr(ctx, node.ContainerdSocket, os.Args[2:])
+	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	hostname, err := os.Hostname()
 	if err != nil {
@@ -104,14 +113,19 @@ func (p *peer) start(ctx context.Context, b bundle.Paths) error {
 	if len(p.site) > 1 {
 		args["kube-controller-manager"]["leader-elect"], args["kube-scheduler"]["leader-elect"] = "true", "true"
 	}
+	for _, name := range []string{"kube-apiserver", "kube-controller-manager"} {
+		if err := p.dropUnknown(name, args[name]); err != nil {
+			return err
+		}
+	}
 	p.spawn("kube-apiserver", args["kube-apiserver"].List()...)
-	if err := until(ctx, "ctr", func() bool {
+	if err := p.until(ctx, "ctr", func() bool {
 		return p.command("ctr", "-a", node.ContainerdSocket, "-n", "k8s.io", "images", "import", filepath.Join(b.Images, "pause.tar")).Run() == nil
 	}); err != nil {
 		return err
 	}
 	kubectl := []string{"--kubeconfig", "/etc/atoll/kubeconfig.yaml"}
-	if err := until(ctx, "readyz", func() bool {
+	if err := p.until(ctx, "readyz", func() bool {
 		return p.command("kubectl", append(kubectl, "get", "--raw", "/readyz")...).Run() == nil
 	}); err != nil {
 		return err
@@ -119,7 +133,7 @@ func (p *peer) start(ctx context.Context, b bundle.Paths) error {
 	for _, name := range []string{"kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy"} {
 		p.spawn(name, args[name].List()...)
 	}
-	if err := until(ctx, "pod addresses", func() bool {
+	if err := p.until(ctx, "pod addresses", func() bool {
 		out, err := p.command("kubectl", append(kubectl, "get", "node", p.cfg.NodeName, "-o", "jsonpath={.spec.podCIDR}")...).Output()
 		if err != nil || len(out) == 0 {
 			return false
@@ -133,12 +147,43 @@ func (p *peer) start(ctx context.Context, b bundle.Paths) error {
 	}); err != nil {
 		return err
 	}
+	if err := p.masquerade(b); err != nil {
+		return err
+	}
 	select {
 	case <-ctx.Done():
 		return nil
 	case err := <-p.ended:
 		return err
 	}
+}
+
+// dropUnknown removes the flags and feature gates that an older version of a component lacks.
+func (p *peer) dropUnknown(name string, args map[string]string) error {
+	help, err := p.command(name, "--help").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%s --help: %w", name, err)
+	}
+	unknown := func(word string) bool { return !strings.Contains(string(help), word) }
+	maps.DeleteFunc(args, func(flag, _ string) bool { return unknown("--" + flag) })
+	if gates, ok := args["feature-gates"]; ok {
+		args["feature-gates"] = strings.Join(slices.DeleteFunc(strings.Split(gates, ","), func(gate string) bool {
+			gate, _, _ = strings.Cut(gate, "=")
+			return unknown(gate + "=")
+		}), ",")
+	}
+	return nil
+}
+
+// masquerade lets pods reach addresses beyond the node, as a CNI such as flannel does.
+func (p *peer) masquerade(b bundle.Paths) error {
+	cmd := exec.Command(filepath.Join(b.Bin, "nft"), "-f", "-")
+	cmd.Stdin = strings.NewReader(fmt.Sprintf(
+		"table ip peer { chain pods { type nat hook postrouting priority srcnat; ip saddr %[1]s ip daddr != %[1]s masquerade; }; }\n", p.cfg.ClusterCIDR))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("nft: %w: %s", err, out)
+	}
+	return nil
 }
 
 // etcdArgs are those of etcd alone, or as one member of several.
@@ -175,6 +220,9 @@ func takeRoots(dataDir string) error {
 
 func (p *peer) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(programs, name), args...)
+	if _, err := os.Stat(cmd.Path); err != nil && (name == "containerd" || name == "ctr") {
+		cmd = exec.Command(os.Args[0], append([]string{name}, args...)...)
+	}
 	cmd.Env = append(os.Environ(), "PATH="+p.path)
 	return cmd
 }
@@ -242,11 +290,13 @@ func (p *peer) writeFiles(set pki.Set, b bundle.Paths) error {
 	return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644)
 }
 
-func until(ctx context.Context, what string, done func() bool) error {
+func (p *peer) until(ctx context.Context, what string, done func() bool) error {
 	for !done() {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("stopped while waiting for %s", what)
+		case err := <-p.ended:
+			return err
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
