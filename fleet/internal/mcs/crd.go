@@ -99,16 +99,23 @@ func Problem(o *unstructured.Unstructured) string {
 	if !Annotated(o.GetAnnotations()) {
 		return ""
 	}
-	var status mcsv1.ServiceExportStatus // both kinds have conditions
-	fields, _, _ := unstructured.NestedMap(o.Object, "status")
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &status); err != nil {
+	var typed mcsv1.ServiceImport // an export has the same conditions
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &typed); err != nil {
 		return "cannot be decoded: " + err.Error()
 	}
-	switch c := meta.FindStatusCondition(status.Conditions, string(mcsv1.ServiceExportConditionReady)); {
+	switch c := meta.FindStatusCondition(typed.Status.Conditions, string(mcsv1.ServiceExportConditionReady)); {
 	case c == nil || c.ObservedGeneration != o.GetGeneration():
 		return "the site has not set it up yet"
 	case c.Status != metav1.ConditionTrue:
 		return c.Message
+	case o.GetKind() == mcsv1.ServiceImportKindName && !hasAllSites(&typed):
+		return "the site is setting up its Services"
 	}
 	return ""
+}
+
+// hasAllSites reports whether the status is that of the current list of sites. An annotation changes no generation.
+func hasAllSites(imp *mcsv1.ServiceImport) bool {
+	sources, err := ReadImport(imp)
+	return err == nil && slices.EqualFunc(sources, imp.Status.Clusters, func(s Source, c mcsv1.ClusterStatus) bool { return s.Site == c.Cluster })
 }

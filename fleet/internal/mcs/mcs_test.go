@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
 	mcsv1 "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
@@ -74,6 +76,19 @@ func TestImport(t *testing.T) {
 	} {
 		if got := fmt.Sprint(mcs.ReadImport(imp)); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestImportIsNotHealthyBeforeItsNewSitesAreSetUp(t *testing.T) {
+	for sites, want := range map[string]string{"hq": "", "hq, shop": "the site is setting up its Services"} {
+		imp := importOf(sites, mcsv1.ServicePort{Port: 80})
+		imp.Kind = mcsv1.ServiceImportKindName
+		imp.Status.Clusters = []mcsv1.ClusterStatus{{Cluster: "hq"}}
+		imp.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionTrue}}
+		fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(imp)
+		if got := mcs.Problem(&unstructured.Unstructured{Object: fields}); got != want || err != nil {
+			t.Errorf("%s: %q, %v", sites, got, err)
 		}
 	}
 }

@@ -69,6 +69,8 @@ func (m *importer) reconcile(ctx context.Context) error {
 			plans = append(plans, p)
 		}
 	}
+	// An import of thousands of sites takes minutes, which the others should not wait for.
+	slices.SortFunc(plans, func(a, b *plan) int { return cmp.Compare(len(a.sources), len(b.sources)) })
 	unwanted := m.listen(ctx, plans)
 	m.open.recheck(func(c *connection) error {
 		if c.caller == (flow.Caller{}) && unwanted[c.target] {
