@@ -52,7 +52,7 @@ type SourceSpec struct {
 	// MaxBytes bounds what is fetched.
 	// +kubebuilder:validation:Minimum=0
 	MaxBytes int64 `json:"maxBytes,omitempty"`
-	// SecretRef names a Secret of namespace atoll-fleet with `username`, `password`, or `identity` (ssh key) and `known_hosts`.
+	// SecretRef names a Secret of namespace atoll-fleet with `username`, `password`, or `identity` (ssh key) and `known_hosts`; `ca.crt` for https.
 	SecretRef string `json:"secretRef,omitempty"`
 	// WebhookSecretRef names a Secret of namespace atoll-fleet with `token`, for signed webhooks.
 	WebhookSecretRef string `json:"webhookSecretRef,omitempty"`

@@ -89,7 +89,8 @@ spec:
                 type: string
               secretRef:
                 description: SecretRef names a Secret of namespace atoll-fleet with
-                  `username`, `password`, or `identity` (ssh key) and `known_hosts`.
+                  `username`, `password`, or `identity` (ssh key) and `known_hosts`;
+                  `ca.crt` for https.
                 type: string
               suspend:
                 description: Suspend stops fetching and refuses pushes.
