@@ -21,7 +21,7 @@ func siteReboot(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet site reboot store-0421/n2 --reason \"kernel update\"",
 		Flags: hubFlags(reasonFlag(),
 			&cli.BoolFlag{Name: "dry-run", Usage: "only check, and list what would be interrupted"},
-			&cli.BoolFlag{Name: "force", Usage: "reboot although the site cannot spare the node, or cannot tell"},
+			&cli.BoolFlag{Name: "force", Usage: "reboot although the site cannot spare the node, or cannot check that"},
 		),
 		Action: func(c *cli.Context) error {
 			if _, err := oneArgument(c, "node, as SITE/NODE"); err != nil {

@@ -74,7 +74,7 @@ func (e Env) list() *cli.Command {
 		Name:    "list",
 		Aliases: []string{"ls"},
 		Usage:   "list the backups at the destination, newest first",
-		Description: "A backup's parts are its claims, the datastore snapshot and, in a fleet, the app objects that\n" +
+		Description: "A backup holds its claims, the datastore snapshot and, in a fleet, the app objects that\n" +
 			"`atoll fleet site restore` applies because Git does not have them, such as generated passwords.\n\n" +
 			"Examples:\n\n   sudo atoll backup list\n   sudo atoll backup list -o json",
 		Flags: []cli.Flag{outputFlag()},
