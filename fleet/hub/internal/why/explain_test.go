@@ -109,6 +109,7 @@ func TestWhy(t *testing.T) {
 			s.reports("base", wire.StateDegraded, "base", "base", "disk full")
 		}, "menu: rolled back: no such image\nbase: disk full\npos cannot be applied"},
 		{"a failing app that the release does not change", "", func(s *shop) { s.two(); s.reports("base", wire.StateDegraded, "base", "base", "disk full") }, "it runs r-000002\nbase: disk full"},
+		{"an app that an earlier release still changes", "", func(s *shop) { s.two(); s.reports("base", wire.StateProgressing, "base", "base", "starting") }, "it runs r-000002\nbase: starting"},
 		{"a failing app before the site's turn", "", func(s *shop) { s.reports("pos", wire.StateDegraded, "pos 1", "pos 1", "crashes") }, "the site is in wave others, and wave first: 1 of 3 sites settled\npos: crashes"},
 		{"an app that is held back", "", func(s *shop) { s.two(); s.site.Unfit = map[string]string{"oven": "needs an upgrade"} }, "oven: needs an upgrade\nit runs r-000002"},
 		{"no words of its own", "pos", func(s *shop) { s.two(); s.reports("pos", wire.StatePending, "pos 1", "pos 2", "") }, "pos is not applied yet"},
