@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -20,8 +19,6 @@ const (
 	// patience is how many timeouts a node that sends signs of life may take over one request. After that its disk
 	// has failed, or the network drops large packets only.
 	patience = 8
-	// standBack is how long receive leaves the connection to callers after one of them has waited for a reply.
-	standBack = 50 * time.Millisecond
 )
 
 // hello is the first request on a connection.
@@ -72,7 +69,7 @@ func (r Remote) greet(ctx context.Context, epoch uint64) (*client, Welcome, erro
 	if err != nil {
 		return nil, Welcome{}, err
 	}
-	c := &client{conn: conn, turn: make(chan struct{}, 1), r: bufio.NewReader(conn), timeout: r.Timeout}
+	c := &client{conn: conn, r: bufio.NewReader(conn), timeout: r.Timeout}
 	stop := context.AfterFunc(ctx, func() { hangUp(conn) })
 	w, err := c.greet(hello{Volume: r.Volume, Node: r.Node, Epoch: epoch, AliveMillis: r.Timeout.Milliseconds() / 4})
 	if !stop() {
@@ -92,11 +89,8 @@ type client struct {
 	timeout time.Duration
 	calls   sync.Pool // of *call
 
-	// turn is full while a goroutine reads replies or fails the queued calls. It guards r and in.
-	turn chan struct{}
-	r    *bufio.Reader
-	in   framer
-	busy atomic.Bool // a caller has waited for a reply since receive last checked
+	r  *bufio.Reader
+	in framer
 
 	// sendMu makes the order of the pending calls that of their frames. When the node is slow the socket's buffer
 	// fills and senders wait, which bounds the memory in flight.
@@ -183,27 +177,11 @@ func (c *client) wait(pending *call) (int, error) {
 	if pending == nil {
 		return 0, c.session.Err()
 	}
-	c.await(pending)
+	<-pending.done
 	n, err := pending.n, pending.err
 	*pending = call{done: pending.done}
 	c.calls.Put(pending)
 	return n, err
-}
-
-// await returns when a call is complete. The caller reads the reply itself unless another goroutine is reading, which
-// saves waking two threads for each reply.
-func (c *client) await(pending *call) {
-	c.busy.Store(true)
-	select {
-	case <-pending.done:
-		return
-	case c.turn <- struct{}{}:
-	}
-	for len(pending.done) == 0 && c.session.Err() == nil {
-		c.receiveOrEnd()
-	}
-	<-c.turn
-	<-pending.done // receive fails the call if the session has ended
 }
 
 func (c *client) enqueue(pending *call) {
@@ -230,40 +208,19 @@ func (c *client) dequeue() *call {
 	return pending
 }
 
-// receive reads while no caller does, so that the end of an idle session and the silence of its node are noticed.
+// receive alone completes queued calls, so a caller's buffer is never written to after the call has returned.
 func (c *client) receive() {
 	for c.session.Err() == nil {
-		if c.busy.Swap(false) {
-			select {
-			case <-c.session.done:
-			case <-time.After(standBack):
-			}
-			continue
+		if err := c.receiveOne(); err != nil {
+			c.session.End(err)
 		}
-		c.turn <- struct{}{}
-		c.receiveOrEnd()
-		<-c.turn
 	}
-	// Only the holder of the turn completes queued calls. Otherwise a reply could be taken for that of a later call, and
-	// a caller's buffer could be written to after the call has returned.
-	c.turn <- struct{}{}
-	defer func() { <-c.turn }()
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
 	for pending := c.dequeue(); pending != nil; pending = c.dequeue() {
 		pending.err = c.session.Err()
 		pending.done <- struct{}{}
-	}
-}
-
-// receiveOrEnd reads nothing once the session has ended, since a failed read may have stopped within a frame.
-func (c *client) receiveOrEnd() {
-	if c.session.Err() != nil {
-		return
-	}
-	if err := c.receiveOne(); err != nil {
-		c.session.End(err)
 	}
 }
 

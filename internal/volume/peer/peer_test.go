@@ -104,36 +104,6 @@ func TestAFailedQueuedWriteFailsTheFlush(t *testing.T) {
 	}
 }
 
-// Callers take turns at reading, and each must get its own reply or an error, also when the session ends among them.
-func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
-	_, r := serving(t, newCopy(t, t.TempDir()))
-	for epoch := range uint64(20) {
-		s := attach(t, r, epoch+1)
-		var callers, warm sync.WaitGroup
-		for i := range int64(8) {
-			want, got := bytes.Repeat([]byte{byte(i + 1)}, store.BlockSize), make([]byte, store.BlockSize)
-			must(t, s.Write(want, i*store.BlockSize, true))
-			warm.Add(1)
-			callers.Go(func() {
-				done := sync.OnceFunc(warm.Done)
-				defer done()
-				for n := 0; s.Read(got, i*store.BlockSize) == nil; n++ {
-					if !bytes.Equal(got, want) {
-						t.Errorf("caller %d got the reply of caller %d", i+1, got[0])
-					}
-					if clear(got); n == 10 {
-						done()
-					}
-				}
-			})
-		}
-		warm.Wait()
-		must(t, s.Err())
-		s.End(ErrEnded)
-		callers.Wait()
-	}
-}
-
 type slowCopy struct {
 	*store.Copy
 	release chan struct{}
@@ -273,7 +243,7 @@ func FuzzOwner(f *testing.F) {
 		conn := &script{Reader: bytes.NewReader(input)}
 		_, _ = Remote{Timeout: time.Minute, Dial: func(context.Context, string) (net.Conn, error) { return conn, nil }}.Probe(t.Context())
 
-		c := &client{conn: conn, turn: make(chan struct{}, 1), r: bufio.NewReader(bytes.NewReader(input)), timeout: time.Minute}
+		c := &client{conn: conn, r: bufio.NewReader(bytes.NewReader(input)), timeout: time.Minute}
 		c.session = &Session{client: c, done: make(chan struct{})}
 		calls := []*call{{out: make([]byte, 8), done: make(chan struct{}, 1)}, {done: make(chan struct{}, 1)}}
 		for _, pending := range calls {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/volume/control"
-	"github.com/atollhq/atoll/internal/volume/directconn"
 	"github.com/atollhq/atoll/internal/volume/peer"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -115,7 +114,7 @@ func (n *network) listen(ctx context.Context, host *peer.Host, address string) e
 	}
 	defer listener.Close()
 	n.setListenErr(nil)
-	return host.Serve(ctx, directconn.ListenTLS(listener, &tls.Config{
+	return host.Serve(ctx, tls.NewListener(listener, &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.tlsConfig(""), nil },
 	}))
@@ -135,7 +134,7 @@ func (n *network) dial(ctx context.Context, node string) (net.Conn, error) {
 	if address == "" {
 		return nil, fmt.Errorf("the address of node %s is not known", node)
 	}
-	return directconn.DialTLS(ctx, address, n.tlsConfig(node))
+	return (&tls.Dialer{Config: n.tlsConfig(node)}).DialContext(ctx, "tcp", address)
 }
 
 // tlsConfig is for both ends of a connection. It accepts the given node, or any peer if node is empty.
