@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/volume/control"
+	"github.com/atollhq/atoll/internal/volume/tuning"
 )
 
 const (
@@ -35,7 +36,7 @@ func Main(binary string, log *slog.Logger) error {
 		return err
 	}
 	defer lock.Close()
-	scheduler := newScheduler()
+	scheduler := tuning.NewScheduler()
 	debug.SetGCPercent(50)
 	unprotected := protect()
 	if unprotected != nil {
@@ -64,7 +65,7 @@ func Main(binary string, log *slog.Logger) error {
 		run(ctx, cancel, socket, process{dir: dir, binary: binary, unprotected: unprotected}, log)
 	}()
 	for ; ctx.Err() == nil; sleep(ctx, control.ReportInterval) {
-		scheduler.tuneThreads()
+		scheduler.TuneThreads()
 		// Without its socket, as after atoll was uninstalled, nothing could stop this process or change a record for
 		// it.
 		if _, err := os.Lstat(control.SocketName); errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/atollhq/atoll/internal/volume/tuning"
 )
 
 // serveDiskCommand is the first argument of the process that simulates a disk.
@@ -50,6 +52,14 @@ func serveDisk(image, flushTime string) error {
 	if err != nil {
 		return err
 	}
+	// A real disk takes no processor time from the nodes. Untuned, the runtime's monitor threads of three simulated
+	// disks take a quarter of a core, and the disks delay each other.
+	scheduler := tuning.NewScheduler()
+	go func() {
+		for range time.Tick(time.Second) {
+			scheduler.TuneThreads()
+		}
+	}()
 	file, err := os.OpenFile(image, os.O_RDWR, 0)
 	if err != nil {
 		return err

@@ -1,4 +1,5 @@
-package replicator
+// Package tuning adapts Go's scheduler to a process that mostly passes requests from one system call to the next.
+package tuning
 
 import (
 	"os"
@@ -19,17 +20,18 @@ const (
 	workerSlack = time.Microsecond
 )
 
-// scheduler tunes Go's scheduler for a process that mostly passes requests from one system call to the next.
-type scheduler struct{ threads int }
+// Scheduler remembers how many threads have been tuned.
+type Scheduler struct{ threads int }
 
-func newScheduler() *scheduler {
+// NewScheduler raises GOMAXPROCS. The caller must call TuneThreads from time to time.
+func NewScheduler() *Scheduler {
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), minProcessors))
-	return &scheduler{}
+	return &Scheduler{}
 }
 
-// tuneThreads sets the timer slack of all threads if there are new ones. Only speed depends on it, so errors are
+// TuneThreads sets the timer slack of all threads if there are new ones. Only speed depends on it, so errors are
 // ignored.
-func (s *scheduler) tuneThreads() {
+func (s *Scheduler) TuneThreads() {
 	dir, err := os.Open("/proc/self/task")
 	if err != nil {
 		return
