@@ -26,7 +26,7 @@ import (
 const (
 	// DefaultRefillRate is in bytes per second. It leaves most of a gigabit LAN and of a flash disk to applications.
 	DefaultRefillRate = 16 << 20
-	// DefaultTimeout is how long a copy's node may be silent, and so how long commits pause when a node dies.
+	// DefaultTimeout is how long a copy's node may be silent, and how long a third copy may delay commits.
 	DefaultTimeout = 4 * time.Second
 )
 
@@ -76,6 +76,10 @@ type Engine struct {
 	wake   chan struct{} // makes Run reconcile
 	scrubs chan struct{} // full while a scrub runs
 
+	// tick measures how long a flush waits for one copy; guarded by flushMu. The timer is set again only after it has
+	// fired, because setting one for each flush would wake the runtime's poller each time.
+	tick *time.Timer
+
 	size    atomic.Int64
 	written atomic.Uint64 // counts the writes and discards that have been passed to every link
 
@@ -116,7 +120,7 @@ func New(cfg Config) *Engine {
 	e := &Engine{
 		cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("volume", cfg.Record.ID),
 		writer: rand.Text(), wake: make(chan struct{}, 1), scrubs: make(chan struct{}, 1),
-		record: cfg.Record, copies: map[string]*CopyState{},
+		record: cfg.Record, copies: map[string]*CopyState{}, tick: time.NewTimer(0),
 	}
 	e.changed.L = &e.mu
 	e.size.Store(cfg.Record.Size)

@@ -164,6 +164,7 @@ func (e *Engine) flush(synced []*link) {
 		flushes = append(flushes, l.BeginFlush())
 	}
 	for i, l := range synced {
+		e.awaitFlush(l, flushes[i], synced, flushes[i+1:])
 		if err := flushes[i].Wait(); err != nil {
 			e.drop(l, err)
 			continue

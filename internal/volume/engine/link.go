@@ -21,6 +21,8 @@ type link struct {
 	partial  bool // the copy is marked as partial; for the goroutine that admits and resyncs the link
 
 	durable uint64 // the value of Engine.written that the copy has flushed; guarded by Engine.mu
+	slow    bool   // the link should leave the record; guarded by Engine.mu
+	delays  delays // guarded by Engine.flushMu
 }
 
 func (l *link) ended() bool { return l.Err() != nil }
@@ -66,7 +68,7 @@ func (e *Engine) attach(ctx context.Context, node string) (*link, error) {
 
 // follow keeps the copy on node up to date until ctx ends. It begins with l, unless that is nil.
 func (e *Engine) follow(ctx context.Context, node string, l *link) {
-	var pause time.Duration
+	var pause, rest time.Duration
 	for {
 		var err error
 		if l == nil {
@@ -84,6 +86,10 @@ func (e *Engine) follow(ctx context.Context, node string, l *link) {
 			return
 		}
 		e.copyFailed(node, err)
+		if errors.Is(err, peer.ErrSlow) {
+			rest = nextRest(rest, time.Since(began), e.cfg.Timeout)
+			e.restUnlessNeeded(ctx, rest)
+		}
 
 		// A full disk is tried less often, because a resync that just fits is followed by two changes of the record.
 		longest := e.cfg.Timeout / 2

@@ -177,6 +177,7 @@ func (c *chaos) heal(n *node) {
 	n.cut.Store(false)
 	n.paused.Store(false)
 	n.full.Store(false)
+	n.slow.Store(0)
 	c.powerOn(n.name)
 }
 
@@ -194,6 +195,7 @@ func (c *chaos) step() {
 		{"cut", 1, func() { n.cut.Store(true) }},
 		{"pause", 1, func() { n.paused.Store(true) }},
 		{"fill the disk", 1, func() { n.full.Store(true) }},
+		{"slow the disk", 1, func() { n.slow.Store(int64(c.timeout + c.timeout/4)) }},
 		{"stop the datastore", 1, func() { c.datastoreDown.Store(true) }},
 		{"take over", 3, func() { c.takeOver(n.name) }},
 		{"blank", 1, func() { c.blank(n) }},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/atollhq/atoll/internal/volume/peer"
 	"github.com/atollhq/atoll/internal/volume/store"
 )
 
@@ -18,7 +19,7 @@ func (e *Engine) State() State {
 	var absent []string
 	for _, node := range e.record.Nodes {
 		c := e.copyState(node)
-		if s.Copies = append(s.Copies, c); c.Health == Unreachable || c.Health == Full {
+		if s.Copies = append(s.Copies, c); c.Health == Unreachable || c.Health == Full || c.Health == Slow {
 			absent = append(absent, node)
 		}
 	}
@@ -71,6 +72,8 @@ func (e *Engine) copyFailed(node string, err error) {
 	c := &CopyState{Node: node, Health: Unreachable, Error: err.Error()}
 	if errors.Is(err, store.ErrFull) {
 		c.Health = Full
+	} else if errors.Is(err, peer.ErrSlow) {
+		c.Health = Slow
 	}
 	e.update(func() {
 		if old := e.copies[node]; e.err == nil && (old == nil || old.Health != c.Health) {

@@ -54,6 +54,7 @@ type node struct {
 	cut    atomic.Bool // from the other nodes and the datastore
 	paused atomic.Bool // as cut, but its timeouts do not run either
 	full   atomic.Bool
+	slow   atomic.Int64 // how long a flush takes, as a time.Duration
 }
 
 func (n *node) away() bool { return n.cut.Load() || n.paused.Load() }
@@ -105,7 +106,7 @@ func (s *site) powerOn(name string) {
 		c, err = store.Create(n.dir, store.Meta{Volume: volumeID, Size: s.stored().Size})
 	}
 	must(s.t, err)
-	n.disk = &disk{Copy: c, full: &n.full, undo: map[int64][]byte{}}
+	n.disk = &disk{Copy: c, full: &n.full, slow: &n.slow, undo: map[int64][]byte{}}
 	n.host.Add(volumeID, n.disk)
 }
 
@@ -153,6 +154,7 @@ func (s *site) flipBit(name string, off int64) {
 type disk struct {
 	*store.Copy
 	full    *atomic.Bool
+	slow    *atomic.Int64
 	flushes atomic.Int64
 
 	mu   sync.Mutex
@@ -187,6 +189,9 @@ func (d *disk) Discard(off, length int64) error {
 
 func (d *disk) Flush() error {
 	d.flushes.Add(1)
+	for began := time.Now(); time.Since(began) < time.Duration(d.slow.Load()); {
+		time.Sleep(time.Millisecond)
+	}
 	d.mu.Lock()
 	clear(d.undo)
 	d.mu.Unlock()

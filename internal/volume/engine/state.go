@@ -48,6 +48,8 @@ const (
 	Unreachable Health = "unreachable"
 	// Full means that the disk under the copy has no space.
 	Full Health = "full"
+	// Slow means that the copy was dropped because it delayed commits.
+	Slow Health = "slow"
 )
 
 // State is what an engine reports about its volume.

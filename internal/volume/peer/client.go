@@ -21,6 +21,9 @@ const (
 	patience = 8
 )
 
+// ErrSlow means that a node answers, but takes too long over requests.
+var ErrSlow = errors.New("the copy is too slow")
+
 // hello is the first request on a connection.
 type hello struct {
 	Volume string `json:"volume"`
@@ -263,7 +266,7 @@ func (c *client) nextReply() (header, error) {
 		if !c.expectsReply() {
 			idleAt = now
 		} else if now.Sub(idleAt) > patience*c.timeout {
-			return header{}, fmt.Errorf("a request has taken more than %v", patience*c.timeout)
+			return header{}, fmt.Errorf("%w: a request has taken more than %v", ErrSlow, patience*c.timeout)
 		}
 		h, err := c.nextHeader()
 		switch {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/atollhq/atoll/internal/volume/store"
 )
@@ -77,6 +78,25 @@ func (s *Session) BeginFlush() Flushing {
 		return Flushing{session: s}
 	}
 	return Flushing{session: s, call: s.client.send(header{op: opFlush}, nil, nil)}
+}
+
+// Await returns true once Wait would not wait for another node, or false if timeout fires first.
+func (f Flushing) Await(timeout <-chan time.Time) bool {
+	if f.call == nil {
+		return true
+	}
+	select {
+	case <-f.call.done:
+		f.call.done <- struct{}{} // for Wait
+		return true
+	case <-timeout:
+		return false
+	}
+}
+
+// Succeeded reports whether another node has already confirmed the flush.
+func (f Flushing) Succeeded() bool {
+	return f.call != nil && len(f.call.done) > 0 && f.Await(nil) && f.call.err == nil
 }
 
 // Wait returns the flush's result. It must be called once.

@@ -222,6 +222,9 @@ func (d description) copyProblem(c api.Copy) *api.Problem {
 		return problem(fmt.Sprintf("the copy on %s is being brought up to date", c.Node), "nothing; `atoll volume list` shows the progress")
 	case seen.Health == engine.Full:
 		return problem(fmt.Sprintf("the disk of %s is full", c.Node), "free disk space on %s", c.Node)
+	case seen.Health == engine.Slow && answers:
+		return problem(fmt.Sprintf("the copy on %s is too slow to keep up", c.Node),
+			"the copy is tried again within five minutes; if this recurs, check the disk and the network link of %s", c.Node)
 	case local != nil && local.Problem != nil:
 		return problem(fmt.Sprintf("the copy on %s fails: %s", c.Node, local.Problem.Message), "%s", cmp.Or(local.Problem.Remedy, "check the disk of "+c.Node))
 	case answers:

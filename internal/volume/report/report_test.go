@@ -66,6 +66,7 @@ func TestDescribe(t *testing.T) {
 		{"one dead", func(s *scene) { s.kill(2) }, []string{"degraded false [current current unreachable]", "2 of 3 copies are current; n3 does not answer"}},
 		{"firewall", func(s *scene) { s.engine.Copies[1].Health = engine.Unreachable }, []string{"degraded", "allow TCP port 10269"}},
 		{"resync", func(s *scene) { s.engine.Copies[1].Health = engine.Syncing }, []string{"degraded false [current syncing current]"}},
+		{"slow copy", func(s *scene) { s.engine.Copies[1].Health = engine.Slow }, []string{"degraded", "the copy on n2 is too slow"}},
 		{"full disk", func(s *scene) { s.engine.Copies[1].Health = engine.Full }, []string{"degraded", "free disk space on n2"}},
 		{"lost blocks", func(s *scene) { s.engine.LostBlocks = 2 }, []string{"degraded", "2 blocks are damaged"}},
 		{"the owner's atoll restarts", func(s *scene) { delete(s.Nodes, "n1") }, []string{"degraded", "its owner n1 does not report"}},
