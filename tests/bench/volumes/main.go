@@ -28,7 +28,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.atoll, "atoll", "bin/atoll", "the atoll binary to measure")
 	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks-volumes.md", "the page that the tables are written into; empty for none")
-	flag.IntVar(&o.rounds, "rounds", 3, "runs of each workload on each class, alternating")
+	flag.IntVar(&o.rounds, "rounds", 5, "runs of each workload on each class, alternating")
 	flag.IntVar(&o.failovers, "failovers", 3, "power cuts of the writer to time")
 	flag.DurationVar(&o.duration, "duration", 4*time.Second, "length of a run of pgbench, in whole seconds")
 	flag.DurationVar(&o.flush, "flush", time.Millisecond, "flush time of the simulated disks; 0 leaves them out")
