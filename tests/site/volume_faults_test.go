@@ -129,9 +129,9 @@ func (d *databases) squeezeMemory(t *testing.T, cgroup string) {
 	writer, _ := d.awaitHealthy(t)
 	replicator := processOf(t, writer, "atoll-replicator")
 	other := without(d.all, writer)[0]
-	release, err := writer.SqueezeMemory(cgroup, 128<<20)
+	release, err := writer.SqueezeMemory(cgroup, 112<<20)
 	must(t, err)
-	// The buffer of the first dd takes half of what is spare. The second writes five times the rest without a sync.
+	// The buffer of the first dd takes most of what is spare. The second writes more than the rest, without a sync.
 	d.shell(t, other, `dd if=/dev/zero bs=64M count=1 | sleep 600 & sleep 1
 for round in 1 2 3 4 5; do yes $round | dd of=/data/large bs=1M count=64 iflag=fullblock conv=notrunc; done
 kill $!; sync /data/large; rm /data/large`)
