@@ -51,12 +51,17 @@ type Keeper struct {
 	started time.Time
 }
 
-// NewKeeper makes the component.
+// NewKeeper makes the component, and removes the partial files that a crash has left in its directory.
 func NewKeeper(cfg KeeperConfig, log *slog.Logger) *Keeper {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Keeper{cfg: cfg, log: log.With("component", "snapshots"), errands: map[string]*errand{}}
+	log = log.With("component", "snapshots")
+	// By the time Run begins, a save or another server's copy may be writing a partial file.
+	if err := cfg.Maker.Folder.Clean(); err != nil {
+		log.Warn("leftovers of snapshots", "err", err)
+	}
+	return &Keeper{cfg: cfg, log: log, errands: map[string]*errand{}}
 }
 
 // Name implements run.Component.
@@ -66,9 +71,6 @@ func (*Keeper) Name() string { return "snapshots" }
 func (k *Keeper) Run(ctx context.Context, ready func()) error {
 	ready()
 	defer k.awaitErrands()
-	if err := k.cfg.Maker.Folder.Clean(); err != nil {
-		k.log.Warn("leftovers of snapshots", "err", err)
-	}
 	k.mu.Lock()
 	k.started = k.cfg.Now()
 	k.mu.Unlock()
