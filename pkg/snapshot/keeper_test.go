@@ -258,7 +258,8 @@ func TestDeletedOnAllServers(t *testing.T) {
 			{Maker: follower, Leading: func() bool { return false }},
 		} {
 			cfg.Record = record
-			go func() { _ = snapshot.NewKeeper(cfg, slog.New(slog.DiscardHandler)).Run(t.Context(), func() {}) }()
+			k := snapshot.NewKeeper(cfg, slog.New(slog.DiscardHandler))
+			go func() { _ = k.Run(t.Context(), func() {}) }()
 		}
 		var names []string
 		for range 2 {
