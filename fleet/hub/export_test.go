@@ -15,7 +15,7 @@ func (h *Hub) Sites() *sites.Store { return h.sites }
 
 // Pushed is what follows when a commit was accepted.
 func (h *Hub) Pushed(ctx context.Context, commit string, out io.Writer) error {
-	return h.parts.releases.Publish(ctx, DefaultSource, commit, "ann", out)
+	return h.parts.releases.Publish(ctx, DefaultSource, commit, out)
 }
 
 type otherTrees struct {

@@ -24,7 +24,7 @@ import (
 )
 
 // Publish releases a commit that was just accepted, and reports the result to out. After a failure, Run retries.
-func (p *Publisher) Publish(ctx context.Context, sourceName, commit, user string, out io.Writer) error {
+func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out io.Writer) error {
 	tx := p.cfg.Desired.Lock()
 	defer tx.Unlock()
 	src, err := p.cfg.Objects.Source(ctx, sourceName)
@@ -44,7 +44,7 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit, user string
 		fmt.Fprintf(out, "Not released: the branch has moved on to %s\n", prose.ShortCommit(head))
 		return nil
 	}
-	if err := p.publish(ctx, tx, src, commit, user); err != nil {
+	if err := p.publish(ctx, tx, src, commit); err != nil {
 		p.SitesChanged()
 		fmt.Fprintf(out, "The commit is accepted, but not released yet: %v\nThe hub goes on trying.\n", err)
 		return err
@@ -55,10 +55,13 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit, user string
 
 // publish renders a commit and creates its release and rollouts. Once the Release object exists, reconcile repeats any
 // later step that fails.
-func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit, user string) error {
+func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit string) error {
 	short := prose.ShortCommit(commit)
+	user, err := p.pusher(ctx, src.Name, commit)
+	if err != nil {
+		return err
+	}
 	checked := p.takeChecked(commit)
-	var err error
 	fleet := checked.fleet
 	if fleet == nil {
 		if fleet, err = p.loadCommit(ctx, src, commit); err != nil {

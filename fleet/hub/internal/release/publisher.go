@@ -205,7 +205,7 @@ func (p *Publisher) reconcile(ctx context.Context) error {
 	}
 	var unreleased error
 	if p.newestCommit() != head {
-		if unreleased = p.publish(ctx, tx, src, head, ""); unreleased == nil {
+		if unreleased = p.publish(ctx, tx, src, head); unreleased == nil {
 			return nil
 		}
 		p.reportFailure(ctx, src, unreleased)

@@ -75,6 +75,12 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 			s.cfg.Audit("push.refused", push.User, "source", push.Repo, "ref", u.Ref, "commit", u.New)
 			return err
 		}
+		if plan {
+			continue
+		}
+		if err := s.releaser.RecordPush(ctx, source.Name, u.Old, u.New, push.User); err != nil {
+			return remedy.Wrap(err, "push again")
+		}
 	}
 	if plan {
 		return git.Planned
@@ -96,7 +102,7 @@ func (s *Sources) postReceive(ctx context.Context, push git.Push, out io.Writer)
 		}
 		s.accepted.Add(1)
 		// The release must be made even if the client hangs up now.
-		if err := s.releaser.Publish(context.WithoutCancel(ctx), source.Name, u.New, push.User, out); err != nil {
+		if err := s.releaser.Publish(context.WithoutCancel(ctx), source.Name, u.New, out); err != nil {
 			return err
 		}
 	}

@@ -32,8 +32,10 @@ const (
 type Releaser interface {
 	// Check validates a commit and writes its plan to out. With keep, the commit is about to be accepted.
 	Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error
+	// RecordPush stores the user whose push is about to move the branch from head to commit.
+	RecordPush(ctx context.Context, source, head, commit, user string) error
 	// Publish releases a commit that has been accepted.
-	Publish(ctx context.Context, source, commit, user string, out io.Writer) error
+	Publish(ctx context.Context, source, commit string, out io.Writer) error
 	// Wake asks for the source's head to be compared with the newest release.
 	Wake()
 }
