@@ -8,10 +8,14 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/run"
 )
 
 // Sites are the rows of the hub.
 func (h *Hub) Sites() *sites.Store { return h.sites }
+
+// Components returns the state of everything that runs in the hub.
+func (h *Hub) Components() []run.Status { return h.group.Status() }
 
 // Pushed is what follows when a commit was accepted.
 func (h *Hub) Pushed(ctx context.Context, commit string, out io.Writer) error {

@@ -277,7 +277,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 	grants := h.group.Add(run.Func("grants", func(ctx context.Context, ready func()) error {
 		return h.parts.gate.Rules().Follow(ctx, h.api.Loopback(), h.log, ready)
 	}), run.Needs(kinds), run.Restartable())
-	h.addFleet(kinds)
+	caches := h.addFleet(kinds)
 	h.group.Add(run.Func("ready", func(ctx context.Context, ready func()) error {
 		h.setReady(true)
 		door.open()
@@ -289,7 +289,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		ready()
 		<-ctx.Done()
 		return nil
-	}), run.Needs(kinds, grants))
+	}), run.Needs(kinds, grants), run.Needs(caches...))
 	return nil
 }
 

@@ -263,7 +263,8 @@ func (h *Hub) routes(mux *http.ServeMux) {
 }
 
 // addFleet adds the parts that work in the background. They need the kinds.
-func (h *Hub) addFleet(kinds *run.Handle) {
+// The result lists the parts that answer requests from a cache, and would answer wrongly until the cache is filled.
+func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 	p := h.parts
 	// First, so that it stops last and stores what the others record while they stop.
 	h.group.Add(run.Func("audit-trail", p.trail.Run), run.Needs(kinds), run.Restartable())
@@ -310,8 +311,9 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 	} else {
 		all = append(leaders, all...)
 	}
+	added := map[string]*run.Handle{}
 	for _, one := range all {
-		h.group.Add(run.Func(one.Name, one.Run), run.Needs(kinds), run.Restartable())
+		added[one.Name] = h.group.Add(run.Func(one.Name, one.Run), run.Needs(kinds), run.Restartable())
 	}
 	// Last, so that it stops first: sites are told when to come back while everything else still answers.
 	h.group.Add(run.Func("channel", func(ctx context.Context, ready func()) error {
@@ -321,6 +323,7 @@ func (h *Hub) addFleet(kinds *run.Handle) {
 		p.gateway.Drain(context.WithoutCancel(ctx))
 		return nil
 	}), run.Needs(kinds), run.StopWithin(2*gateway.DrainTimeout))
+	return []*run.Handle{added["dashboard"], added["receivers"]}
 }
 
 // CollectBundles removes bundles that nobody needs as of that time, and returns how many. A running hub does it by itself.

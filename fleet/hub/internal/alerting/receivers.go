@@ -66,9 +66,9 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 	}
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
-	ready()
 	if cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
 		fill(nil)
+		ready()
 		s.ping(ctx)
 	}
 	return nil
