@@ -110,9 +110,9 @@ func eventually(t *testing.T, d time.Duration, what string, look func(context.Co
 }
 
 func poll(ctx context.Context, look func(context.Context) error) error {
-	tick := time.NewTicker(150 * time.Millisecond)
-	defer tick.Stop()
+	began := time.Now()
 	for last := errors.New("nothing seen yet"); ; {
+		asked := time.Now()
 		err := look(ctx)
 		var final errFinal
 		if err == nil || errors.As(err, &final) {
@@ -125,7 +125,7 @@ func poll(ctx context.Context, look func(context.Context) error) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("%w; last seen: %w", context.Cause(ctx), last)
-		case <-tick.C:
+		case <-time.After(lab.Pause(time.Since(began), time.Since(asked))):
 		}
 	}
 }

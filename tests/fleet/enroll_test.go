@@ -129,7 +129,6 @@ func TestEnrollThroughFirstNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, 4*time.Minute, "the first node", func() error {
-		time.Sleep(time.Second) // each check starts a process
 		if out, err := h.ask("kubectl", "get", "site", "store-7", "-o", "jsonpath={.status.nodes[0].ready}"); out != "true" {
 			return errors.Join(fmt.Errorf("ready is %q", out), err)
 		}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/sim"
+	"github.com/atollhq/atoll/tests/lab"
 )
 
 // binary is the atoll under test.
@@ -195,16 +196,17 @@ func (h *hubProcess) kubectl(args ...string) string {
 // eventually waits until check succeeds.
 func eventually(t *testing.T, d time.Duration, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(d)
+	began := time.Now()
 	for {
+		asked := time.Now()
 		err := check()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > d {
 			t.Fatalf("%s: %v", what, err)
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(lab.Pause(time.Since(began), time.Since(asked)))
 	}
 }
 

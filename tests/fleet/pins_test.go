@@ -139,7 +139,6 @@ func TestPushPinsImages(t *testing.T) {
 		t.Helper()
 		eventually(t, 3*time.Minute, want, func() error {
 			if out, err := h.ask(args...); !strings.Contains(out, want) {
-				time.Sleep(time.Second) // each try starts a process
 				return fmt.Errorf("%q, %w", out, err)
 			}
 			return nil

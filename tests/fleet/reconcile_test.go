@@ -108,7 +108,6 @@ func (s reconciledSite) explains(app string, parts ...string) {
 		why, err := s.hub.ask("fleet", "why", reconciledName, "--app="+app)
 		for _, part := range parts {
 			if err != nil || !strings.Contains(why, part) {
-				time.Sleep(time.Second) // each try starts a process
 				return fmt.Errorf("no %q in %q: %w", part, why, err)
 			}
 		}

@@ -92,7 +92,6 @@ func (c *chain) add(name string, n *lab.Node) {
 func (c *chain) awaitShown(name, pattern string) (out string) {
 	c.t.Helper()
 	eventually(c.t, 5*time.Minute, name+" showing "+pattern, func() (err error) {
-		time.Sleep(2 * time.Second) // each call starts a large binary
 		if out, err = c.hub.ask("fleet", "site", "show", name); err == nil && !regexp.MustCompile(pattern).MatchString(out) {
 			err = fmt.Errorf("it shows\n%s", out)
 		}

@@ -119,7 +119,7 @@ func (s *releasedShop) url(n *lab.Node, path string) string {
 	return fmt.Sprintf("http://%s:%d%s", n.Address(), tillPort, path)
 }
 
-// await is eventually with the patience for a rolling upgrade, and a pause, because most checks start a process.
+// await is eventually with the patience for a rolling upgrade.
 func (s *releasedShop) await(what string, get func() (string, error), ok func(string) bool) {
 	s.t.Helper()
 	eventually(s.t, 10*time.Minute, what, func() error {
@@ -127,7 +127,6 @@ func (s *releasedShop) await(what string, get func() (string, error), ok func(st
 		if err == nil && ok(got) {
 			return nil
 		}
-		time.Sleep(time.Second)
 		return cmp.Or(err, fmt.Errorf("got %q", got))
 	})
 }

@@ -60,7 +60,6 @@ func TestServicesObeyGrantsAndHubReach(t *testing.T) {
 	succeed(t, s.shop.Restart(t.Context()))
 	stock := s.addressOf("stock")
 	eventually(t, 2*time.Minute, "a refusal that names hub-reach", func() error {
-		time.Sleep(2 * time.Second) // each try starts a large binary
 		if _, err := s.connect(stock); err == nil {
 			t.Fatal("the head office has connected")
 		}

@@ -164,7 +164,6 @@ func (s *twoSites) awaitQuery(host string) {
 	eventually(s.t, 4*time.Minute, "a query at "+host, func() error {
 		_, err := s.pgbench(host, "SELECT 1", "-t", "1")
 		if err != nil {
-			time.Sleep(2 * time.Second) // each try starts a large binary
 			out, _ := onNode(s.t, s.hq, "atoll", "kubectl", "get", "serviceimport", "stock", "-o", "jsonpath={.status}")
 			return fmt.Errorf("%w; the import says: %s", err, out)
 		}

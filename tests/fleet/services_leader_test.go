@@ -67,7 +67,6 @@ func TestServicesFollowTheLeader(t *testing.T) {
 
 	fetchOn := func(n *lab.Node) {
 		eventually(t, 90*time.Second, "the pod on "+n.Hostname(), func() error {
-			time.Sleep(time.Second) // each try starts a large binary
 			pod, err := onNode(t, n, "atoll", "kubectl", "get", "pods", "-o", "name", "--field-selector", "spec.nodeName="+n.Hostname())
 			if err != nil {
 				return err

@@ -49,7 +49,6 @@ func TestSettingsFromGit(t *testing.T) {
 		eventually(t, 3*time.Minute, fmt.Sprintf("%q in the status: %v", text, present), func() error {
 			out, _ := onNode(t, n, "atoll", "status", "-o", "json") // which ends with 3 when it knows of a problem
 			if out == "" || strings.Contains(out, text) != present || strings.Contains(out, password) {
-				time.Sleep(time.Second) // each try starts a process
 				return errors.New(out)
 			}
 			return nil

@@ -190,9 +190,9 @@ func within(t *testing.T, d time.Duration, what string) context.Context {
 func eventually(t *testing.T, d time.Duration, what string, look func(context.Context) error) {
 	t.Helper()
 	ctx := within(t, d, what)
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
+	began := time.Now()
 	for last := errors.New("nothing seen yet"); ; {
+		asked := time.Now()
 		err := look(ctx)
 		if err == nil {
 			return
@@ -203,7 +203,7 @@ func eventually(t *testing.T, d time.Duration, what string, look func(context.Co
 		select {
 		case <-ctx.Done():
 			t.Fatalf("%v; last seen: %v", context.Cause(ctx), last)
-		case <-tick.C:
+		case <-time.After(lab.Pause(time.Since(began), time.Since(asked))):
 		}
 	}
 }
