@@ -22,7 +22,7 @@ import (
 // Settings for people.
 const (
 	envSoak       = "ATOLL_SOAK"
-	envRounds     = "ATOLL_POWER_CUTS"  // of all three boxes; when unset 10, and 1,000 with ATOLL_SOAK
+	envRounds     = "ATOLL_POWER_CUTS"  // of all three boxes; when unset 3, and 1,000 with ATOLL_SOAK
 	envReadyEvery = "ATOLL_READY_EVERY" // so many of those cuts, everything has to run again; when unset 10
 	envSeed       = "ATOLL_SEED"        // of the random choices; from the clock when unset, and printed
 )

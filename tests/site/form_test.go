@@ -16,27 +16,37 @@ import (
 )
 
 // Three blank boxes, the same line on each, in any order: one site of three servers.
+// Wrong tokens and the swap of a server share this lab, because forming a site costs more than either.
 func TestThreeBoxesFormASite(t *testing.T) {
-	s := newShop(t, 3, lab.Options{})
-	n1, n2, n3 := s.site.Node(1), s.site.Node(2), s.site.Node(3)
+	s := newShop(t, 4, lab.Options{Images: archives(t)})
+	three, spare := s.site.Nodes()[:3], s.site.Node(4)
+	n1, n2, n3 := three[0], three[1], three[2]
 	lan := n1.Address().As4()
 	lan[3] = 250
 	vip := netip.AddrFrom4(lan)
 	for _, n := range s.site.Nodes() {
 		must(t, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--vip", vip.String()) }))
 	}
+	t.Run("invalid tokens are refused", func(t *testing.T) { s.refuseInvalidTokens(t, n3) })
 	if !t.Run("two wait for the third and say so", func(t *testing.T) {
 		s.start(t, n1, n2)
 		wantStatus(t, 20*time.Second, n1, "2 of 3 servers are here (with n2), waiting for the others")
 	}) {
 		return
 	}
+	foreign := strings.TrimSpace(on(t, n1, "atoll", "token", "generate", "--site", "shop"))
+	t.Run("a node with another token on the same LAN is not the third", func(t *testing.T) {
+		s.startWithToken(t, n3, foreign)
+		wantStatus(t, 40*time.Second, n3, "nodes with another token are on this network")
+		wantStatus(t, 20*time.Second, n1, "2 of 3 servers are here (with n2)")
+	})
 	if !t.Run("with the third all become Ready", func(t *testing.T) {
+		must(t, n3.Stop(within(t, 60*time.Second, "the stop")))
 		began := time.Now()
 		s.start(t, n3)
 		s.awaitReady(t, 90*time.Second, n1, n2, n3)
 		t.Logf("from the third box to three Ready: %s", time.Since(began).Round(100*time.Millisecond))
-		for _, n := range s.site.Nodes() {
+		for _, n := range three {
 			if got := s.nodes(t, n); !slices.Equal(got, []string{"n1=True", "n2=True", "n3=True"}) {
 				t.Errorf("nodes as %s sees them: %v", n.Name(), got)
 			}
@@ -45,7 +55,7 @@ func TestThreeBoxesFormASite(t *testing.T) {
 		return
 	}
 	t.Run("all three vote", func(t *testing.T) {
-		for _, n := range s.site.Nodes() {
+		for _, n := range three {
 			s.awaitVoters(t, 20*time.Second, n, "n1", "n2", "n3")
 		}
 	})
@@ -68,6 +78,10 @@ func TestThreeBoxesFormASite(t *testing.T) {
 			})
 		}
 	})
+	if !t.Run("a member takes no other token", func(t *testing.T) { s.refuseForeignToken(t, n3, foreign) }) {
+		return
+	}
+	t.Run("a server is swapped", func(t *testing.T) { s.swapServer(t, three, spare) })
 }
 
 // Where multicast is blocked, the line on each box names one of them. The LAN falls in two while they form the site: what one half began is no second

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
 )
@@ -290,59 +289,5 @@ func TestASiteOfOneGrows(t *testing.T) {
 		if out := try(t, n1, "atoll", "kubectl", "get", "configmap", "later", "-o", "name"); !strings.Contains(out, "configmap/later") {
 			t.Errorf("it lacks what the site has: %s", out)
 		}
-	})
-}
-
-// Boxes with wrong lines end in a clear error, or wait and say for what.
-func TestWrongLines(t *testing.T) {
-	s := newShop(t, 3, lab.Options{})
-	all := s.site.Nodes()
-	n1, n2, n3 := all[0], all[1], all[2]
-	run := func(n *lab.Node, args ...string) string {
-		return try(t, n, append([]string{"timeout", "20", "atoll", "server"}, args...)...)
-	}
-	must(t, n3.PowerOn(within(t, 30*time.Second, "power")))
-	t.Run("a typing error", func(t *testing.T) {
-		wrong := strings.Replace(s.token, "3.0.", "3.0.z", 1)
-		if out := run(n3, "--token", wrong); !strings.Contains(out, "damaged") || !strings.Contains(out, "Try:") || strings.Contains(out, s.token[20:40]) {
-			t.Errorf("it says: %s", out)
-		}
-	})
-	t.Run("an even number of servers", func(t *testing.T) {
-		if out := try(t, n3, "atoll", "token", "generate", "--site", "shop", "--servers", "4"); !strings.Contains(out, "use 3 or 5") {
-			t.Errorf("it says: %s", out)
-		}
-	})
-	t.Run("a token that has expired", func(t *testing.T) {
-		expired, err := sitetoken.Generate("shop", 3, time.Now().Add(-time.Hour))
-		must(t, err)
-		must(t, n3.Configure(func(c *lab.Config) { c.Args = []string{"--token", expired.Full()} }))
-		s.start(t, n3)
-		wantStatus(t, 20*time.Second, n3, "the site token has expired: it was good until")
-		must(t, n3.Blank(within(t, 60*time.Second, "a new disk")))
-		must(t, n3.PowerOn(within(t, 30*time.Second, "power")))
-	})
-	s.start(t, n1, n2)
-	t.Run("another token on the same LAN", func(t *testing.T) {
-		other := strings.TrimSpace(on(t, n3, "atoll", "token", "generate", "--site", "shop"))
-		must(t, n3.Configure(func(c *lab.Config) { c.Args = []string{"--token", other} }))
-		s.start(t, n3)
-		wantStatus(t, 40*time.Second, n3, "nodes with another token are on this network")
-		wantStatus(t, 20*time.Second, n1, "2 of 3 servers are here (with n2)")
-		if !t.Run("with the right one afterwards it joins", func(t *testing.T) {
-			must(t, n3.Configure(func(c *lab.Config) { c.Args = []string{"--token", s.token} }))
-			must(t, n3.Restart(within(t, 60*time.Second, "starting again")))
-			s.awaitReady(t, 90*time.Second, all...)
-		}) {
-			return
-		}
-		t.Run("and then it takes no other", func(t *testing.T) {
-			must(t, n3.Stop(within(t, 60*time.Second, "the stop")))
-			if out := run(n3, "--token", other); !strings.Contains(out, "not that of the site to which this server belongs") {
-				t.Errorf("it says: %s", out)
-			}
-			s.start(t, n3)
-			s.awaitReady(t, 90*time.Second, n3)
-		})
 	})
 }

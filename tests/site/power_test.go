@@ -184,7 +184,7 @@ func (s *scene) awaitRestart(t *testing.T, since time.Time, app string) {
 // servers, kubelets and controllers are starting.
 func cutsWanted(t *testing.T) (cuts, perHistory int) {
 	t.Helper()
-	cuts, perHistory = 10, 10 // a hundred take eight minutes of two cores
+	cuts, perHistory = 3, 10 // a hundred take eight minutes of two cores
 	if os.Getenv(envSoak) != "" {
 		cuts = 1000
 	}

@@ -15,12 +15,8 @@ import (
 )
 
 // A box goes bad bit by bit: first its API server cannot be reached, then it burns. The one that comes for it has a name of its own.
-func TestABoxIsSwapped(t *testing.T) {
-	s := newShop(t, 4, lab.Options{Images: archives(t)})
+func (s *shop) swapServer(t *testing.T, first []*lab.Node, blank *lab.Node) {
 	all := s.site.Nodes()
-	first, blank := all[:3], all[3]
-	s.start(t, first...)
-	s.awaitReady(t, 90*time.Second, first...)
 	leader := s.leader(t, first[0])
 	bad := without(first, leader)[0]
 	var left []string
