@@ -72,7 +72,7 @@ func blankBox(t *testing.T, n *lab.Node, authority string) {
 }
 
 // One line on each of three blank boxes, the same for all shops of a group: installer and program come from the hub, the boxes form their site and enrol
-// it once, under a name of its own.
+// it once, under a name of its own. The site has no images, so it also shows how those arrive.
 func TestThreeBlankBoxes(t *testing.T) {
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, Images: []string{}})
 	h := hubInLab(t, l)
@@ -127,4 +127,5 @@ func TestThreeBlankBoxes(t *testing.T) {
 	if out := h.atoll("fleet", "token", "list"); !strings.Contains(out, "1/500") {
 		t.Errorf("uses of the token:\n%s", out)
 	}
+	imagesTravel(t, l, h, h.kubectl("get", "sites", "-o", "jsonpath={.items[0].metadata.name}"))
 }

@@ -213,13 +213,26 @@ func TestRealSite(t *testing.T) {
 			return err
 		})
 	})
-	t.Run("a change rolls it", func(t *testing.T) {
-		path := filepath.Join(w.dir, "apps", "pos", "base", "deployment.yaml")
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
+	t.Run("a change rolls it, and a changed Job runs again", func(t *testing.T) {
+		changed := map[string]string{}
+		change := func(name, from, to string) {
+			data, err := os.ReadFile(filepath.Join(w.dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			changed[name] = strings.Replace(string(data), from, to, 1)
 		}
-		w.commit("a new version", map[string]string{"apps/pos/base/deployment.yaml": strings.Replace(string(data), "2026.11", "2026.12", 1)})
+		run := func() string {
+			out, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "get", "job", "pos-printer-check", "-o", "jsonpath={.metadata.uid} {.status.succeeded}")
+			if err != nil || !strings.HasSuffix(out, " 1") {
+				t.Fatalf("the Job: %q, %v", out, err)
+			}
+			return out
+		}
+		before := run()
+		change("apps/pos/base/deployment.yaml", "2026.11", "2026.12")
+		change("apps/pos/base/printer-check.yaml", "cpu: 10m", "cpu: 11m")
+		w.commit("a new version", changed)
 		pushed := time.Now()
 		release = w.push()
 		eventually(t, 3*time.Minute, "the new version", func() error {
@@ -230,24 +243,6 @@ func TestRealSite(t *testing.T) {
 			return nil
 		})
 		t.Logf("from push to applied: %s", time.Since(pushed).Round(100*time.Millisecond))
-		awaitSite(release)
-	})
-	t.Run("a changed Job runs again", func(t *testing.T) {
-		path := filepath.Join(w.dir, "apps", "pos", "base", "printer-check.yaml")
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		run := func() string {
-			out, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "get", "job", "pos-printer-check", "-o", "jsonpath={.metadata.uid} {.status.succeeded}")
-			if err != nil || !strings.HasSuffix(out, " 1") {
-				t.Fatalf("the Job: %q, %v", out, err)
-			}
-			return out
-		}
-		before := run()
-		w.commit("another check", map[string]string{"apps/pos/base/printer-check.yaml": strings.Replace(string(data), "cpu: 10m", "cpu: 11m", 1)})
-		release = w.push()
 		awaitSite(release)
 		if after := run(); after == before {
 			t.Error("the Job of before is still there")
@@ -267,6 +262,9 @@ func TestRealSite(t *testing.T) {
 		available(t, n, "shop", "pos")
 	})
 	t.Run("a release whose image cannot be pulled is never activated", func(t *testing.T) {
+		if os.Getenv("ATOLL_SOAK") == "" {
+			t.Skip("repeats a step of TestRealWaves on three nodes; set ATOLL_SOAK=1")
+		}
 		path := filepath.Join(w.dir, "apps", "pos")
 		deployment, err := os.ReadFile(filepath.Join(path, "base", "deployment.yaml"))
 		if err != nil {

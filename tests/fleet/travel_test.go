@@ -78,25 +78,15 @@ spec:
 `
 
 // From an image pushed to the hub to a till on the LAN, on a site with no preloaded image and no registry login.
-func TestImagesTravelWithTheRelease(t *testing.T) {
-	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second, Images: []string{}})
+func imagesTravel(t *testing.T, l *lab.Lab, h *hubProcess, siteName string) {
 	hello := helloBinary(t)
-	h := hubInLab(t, l)
-	h.start()
 	w := newWorktree(h, "ann")
 	site := l.Site(1)
-	token := h.atoll("fleet", "site", "add", "--servers", "0", "store-1")
-	for _, n := range site.Nodes() {
-		if err := n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }); err != nil {
-			t.Fatal(err)
-		}
-	}
 	uplink := watchLine(t, site)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
-	powerOn(ctx, t, site.Nodes()...)
 	eventually(t, 2*time.Minute, "the hub knowing three nodes", func() error {
-		out, err := h.ask("kubectl", "get", "site", "store-1", "-o", "jsonpath={.status.uplink}")
+		out, err := h.ask("kubectl", "get", "site", siteName, "-o", "jsonpath={.status.uplink}")
 		if !strings.Contains(out, "3 of 3 nodes ready") {
 			return fmt.Errorf("%q, %w", out, err)
 		}
@@ -113,7 +103,7 @@ func TestImagesTravelWithTheRelease(t *testing.T) {
 				return nil
 			}
 			if time.Since(explained) > 40*time.Second {
-				why, _ := h.ask("fleet", "why", "store-1")
+				why, _ := h.ask("fleet", "why", siteName)
 				pods, _ := onNode(t, n, "atoll", "kubectl", "get", "pods", "-o", "wide")
 				t.Logf("%s\n%s", why, pods)
 				explained = time.Now()
