@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
@@ -102,17 +103,28 @@ func onePage(t *testing.T, p *page, path, wait string) {
 	}
 }
 
-func TestSpeed(t *testing.T) {
+// The pages of a large fleet are complete. Their times depend on the machine's load, so only the soak checks those.
+func TestLargeFleet(t *testing.T) {
+	const app, appDrawn = "/ui/apps/pos", `document.querySelectorAll("tbody tr").length === 200`
+	const rollout, rolloutDrawn = "/ui/rollouts/r-000042", `document.querySelectorAll(".wave").length === 4`
 	_, base := preview(t, 10_000)
 	p := open(t, base, 1440, 900)
 	p.signIn(dashboardtest.Admin)
-	load, filter := measure(t, p)
-	report(t, p, load, filter)
+	p.visit("/ui/", drawn)
+	var costs []float64
+	p.must(p.Eval(filters, &costs))
 	var count int
 	p.must(p.Eval(`+document.querySelector("#shown").textContent.replace(/\D/g, "")`, &count))
 	if count != 10_000 {
 		t.Error(fmt.Sprint("sites at the end: ", count))
 	}
-	onePage(t, p, "/ui/apps/pos", `document.querySelectorAll("tbody tr").length === 200`)
-	onePage(t, p, "/ui/rollouts/r-000042", `document.querySelectorAll(".wave").length === 4`)
+	p.visit(app, appDrawn)
+	p.visit(rollout, rolloutDrawn)
+	if os.Getenv("ATOLL_SOAK") == "" {
+		return
+	}
+	load, filter := measure(t, p)
+	report(t, p, load, filter)
+	onePage(t, p, app, appDrawn)
+	onePage(t, p, rollout, rolloutDrawn)
 }
