@@ -263,7 +263,15 @@ func TestHubKilled(t *testing.T) {
 	if err != nil {
 		t.Fatalf("the push after the kills: %v\n%s", err, out)
 	}
-	awaitActive(h, awaitCommit(w), 20)
+	release = awaitCommit(w)
+	awaitActive(h, release, 20)
+	eventually(t, time.Minute, "each site counted for one release", func() error {
+		out, err := h.ask("kubectl", "get", "releases", "-o", "jsonpath={range .items[?(@.status.sites>0)]}{.metadata.name}={.status.sites} {end}")
+		if err != nil || out != release+"=20" {
+			return fmt.Errorf("%q, %w", out, err)
+		}
+		return nil
+	})
 }
 
 // killInARender kills the hub while it renders a chart that takes long: nothing of that push stays.

@@ -6,8 +6,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -29,7 +35,7 @@ type Counter struct {
 	log     *slog.Logger
 	dirty   atomic.Bool
 
-	// What was last written, by name.
+	// The stored counts that are not zero, by name; nil until they have been read.
 	releases map[string]releaseCounts
 	apps     map[string]appCounts
 }
@@ -51,6 +57,10 @@ type appCounts struct {
 	Pending    int `json:"pending"`
 }
 
+type appStatus struct {
+	Sites appCounts `json:"sites"`
+}
+
 // NewCounter returns a counter.
 func NewCounter(store *sites.Store, client *objects.Client, log *slog.Logger) *Counter {
 	return &Counter{sites: store, objects: client, log: log}
@@ -62,7 +72,7 @@ func (c *Counter) Touch() { c.dirty.Store(true) }
 // Run counts until ctx ends. Only the leader runs it.
 func (c *Counter) Run(ctx context.Context, ready func()) error {
 	ready()
-	c.releases, c.apps = map[string]releaseCounts{}, map[string]appCounts{}
+	c.releases, c.apps = nil, nil
 	c.Touch()
 	tick := time.NewTicker(minInterval)
 	defer tick.Stop()
@@ -90,26 +100,26 @@ func (c *Counter) Run(ctx context.Context, ready func()) error {
 }
 
 func (c *Counter) write(ctx context.Context) error {
+	if c.apps == nil {
+		if err := c.readStored(ctx); err != nil {
+			return err
+		}
+	}
 	progress, err := c.sites.CountReleases(ctx)
 	if err != nil {
 		return err
 	}
 	releases := map[string]releaseCounts{}
-	for name := range c.releases { // stays zero if no site is assigned the release any more
-		releases[name] = releaseCounts{}
-	}
 	for name, n := range progress {
 		releases[name] = releaseCounts{Sites: n.Sites, Active: n.Active, Failed: n.Failed, Away: n.Away}
 	}
-	for name, n := range releases {
-		if last, written := c.releases[name]; written && last == n {
-			continue
-		}
-		if err := c.objects.PatchStatus(ctx, objects.Releases, name, n); err != nil {
-			return fmt.Errorf("write the numbers of releases/%s: %w", name, err)
-		}
-		c.releases[name] = n
+	err = update(c.releases, releases, func(name string, n releaseCounts) error {
+		return c.objects.PatchStatus(ctx, objects.Releases, name, n)
+	})
+	if err != nil {
+		return err
 	}
+
 	counted, err := c.sites.CountApps(ctx)
 	if err != nil {
 		return err
@@ -117,17 +127,62 @@ func (c *Counter) write(ctx context.Context) error {
 	apps := map[string]appCounts{}
 	for name, n := range byApp(counted) {
 		apps[name] = appCounts{Total: n.Total, Ready: n.Ready, Failed: n.Failed, RolledBack: n.RolledBack, Pending: n.Pending}
-		if last, written := c.apps[name]; written && last == apps[name] {
-			continue
+	}
+	return update(c.apps, apps, func(name string, n appCounts) error {
+		return c.objects.PatchStatus(ctx, objects.Apps, name, appStatus{n})
+	})
+}
+
+// readStored reads what an earlier process or leader wrote, because those counts may have dropped to zero since.
+func (c *Counter) readStored(ctx context.Context) error {
+	releases, err := stored(ctx, c.objects, objects.Releases, func(n releaseCounts) releaseCounts { return n })
+	if err != nil {
+		return err
+	}
+	c.releases = releases
+	c.apps, err = stored(ctx, c.objects, objects.Apps, func(s appStatus) appCounts { return s.Sites })
+	return err
+}
+
+// stored returns the counts that are not zero in the status of a resource's objects, by name.
+func stored[Status any, Counts comparable](ctx context.Context, client *objects.Client, resource schema.GroupVersionResource,
+	countsOf func(Status) Counts) (map[string]Counts, error) {
+	list, err := client.Resource(resource).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", resource.Resource, err)
+	}
+	var zero Counts
+	all := map[string]Counts{}
+	for _, item := range list.Items {
+		var object struct {
+			Status Status `json:"status"`
 		}
-		status := struct {
-			Sites appCounts `json:"sites"`
-		}{apps[name]}
-		if err := c.objects.PatchStatus(ctx, objects.Apps, name, status); err != nil {
-			return fmt.Errorf("write the numbers of apps/%s: %w", name, err)
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(item.Object, &object); err != nil {
+			return nil, fmt.Errorf("read %s/%s: %w", resource.Resource, item.GetName(), err)
+		}
+		if n := countsOf(object.Status); n != zero {
+			all[item.GetName()] = n
 		}
 	}
-	c.apps = apps
+	return all, nil
+}
+
+// update writes the counts that differ from the stored ones, and records them there. A name that counted lacks has
+// no sites any more.
+func update[Counts comparable](stored, counted map[string]Counts, write func(name string, n Counts) error) error {
+	var zero Counts
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(stored)), maps.Keys(counted)) {
+		n := counted[name]
+		if n == stored[name] {
+			continue
+		}
+		if err := write(name, n); err != nil {
+			return fmt.Errorf("write the numbers of %s: %w", name, err)
+		}
+		if stored[name] = n; n == zero {
+			delete(stored, name)
+		}
+	}
 	return nil
 }
 
