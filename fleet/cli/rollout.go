@@ -37,7 +37,7 @@ func fleetRollout(s Streams) *cli.Command {
 					return hubapi.Steering{Hold: new(false), Undo: new("")}, "resumed", nil
 				}
 				if !r.Spec.Hold {
-					return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State), "see atoll fleet rollout show %s", r.Name)
+					return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State), "see which rollout is stopped: atoll fleet rollout list")
 				}
 				return hubapi.Steering{Hold: new(false)}, "resumed", nil
 			}),
@@ -49,29 +49,20 @@ func fleetRollout(s Streams) *cli.Command {
 				if r.Status.Wave == len(r.Status.Waves)-1 {
 					said = "the last wave passes once its sites have settled; until then it can halt"
 				}
+				if r.Spec.Hold {
+					said = fmt.Sprintf("it stays %s; once it is resumed, %s", r.Status.State, said)
+				}
 				return hubapi.Steering{Promote: new(r.Status.Wave + 1)}, said, nil
 			}),
 			rolloutSteer(s, "undo", "roll all sites back to the previous release at once", func(r *api.Rollout, c *cli.Context) (hubapi.Steering, string, error) {
+				if err := checkUndoTarget(c, s, r); err != nil {
+					return hubapi.Steering{}, "", err
+				}
 				return undoOf(r, c.String("to"))
-			}, &cli.StringFlag{Name: "to", Usage: "release to roll back to; the previously approved release if omitted"}),
+			}, &cli.StringFlag{Name: "to", Usage: "release to send to all sites, approved or not; the previously approved release if omitted"}),
 			rolloutOverride(s),
 		},
 	}
-}
-
-func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
-	if to == "" {
-		to = r.Status.Previous
-	}
-	switch {
-	case to == "":
-		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("no release was approved before %s", r.Name), "name one with --to")
-	}
-	said := "all sites roll back to " + to
-	if t := r.Status.Totals; r.Spec.Override || t.Staging+t.Staged+t.Postponed > 0 {
-		said += "; a site that never ran it returns to what it ran before, until its window opens and its hold ends"
-	}
-	return hubapi.Steering{Undo: new(to)}, said, nil
 }
 
 func rolloutList(s Streams) *cli.Command {

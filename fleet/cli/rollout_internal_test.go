@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/fleet/api"
 )
 
 // On a terminal a person is asked for the reason that he did not give.
@@ -23,6 +25,29 @@ func TestReasonFrom(t *testing.T) {
 			got, err := reasonFrom(Streams{In: strings.NewReader(row.typed), Err: &said}, row.given, row.terminal)
 			if got != row.want || (err == nil) != (row.want != "") || (said.Len() > 0) != row.asked {
 				t.Errorf("%q, %v; asked %q", got, err, said.String())
+			}
+		})
+	}
+}
+
+func TestConfirmUnapproved(t *testing.T) {
+	for _, row := range []struct {
+		name, state, typed, warning string
+		spec                        api.RolloutSpec
+		terminal, goesOn            bool
+	}{
+		{name: "approved", state: api.RolloutDone, terminal: true, goesOn: true},
+		{name: "confirmed", state: api.RolloutSuperseded, typed: "Y\n", warning: "did not finish", terminal: true, goesOn: true},
+		{name: "only Enter", state: api.RolloutUndone, spec: api.RolloutSpec{Undo: "r-1"}, typed: "\n", warning: "was undone", terminal: true},
+		{name: "a closed terminal", state: api.RolloutDone, spec: api.RolloutSpec{Hold: true}, warning: "was held", terminal: true},
+		{name: "a script", state: api.RolloutSuperseded, spec: api.RolloutSpec{Hold: true}, warning: "was held", goesOn: true},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			var said bytes.Buffer
+			target := &api.Rollout{Spec: row.spec, Status: api.RolloutStatus{State: row.state}}
+			err := confirmUnapproved(Streams{In: strings.NewReader(row.typed), Err: &said}, target, row.terminal)
+			if (err == nil) != row.goesOn || (said.Len() == 0) != (row.warning == "") || !strings.Contains(said.String(), row.warning) {
+				t.Errorf("%v; the command says %q", err, said.String())
 			}
 		})
 	}

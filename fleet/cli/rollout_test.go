@@ -88,3 +88,17 @@ func TestSteerRollout(t *testing.T) {
 		})
 	}
 }
+
+// A command says when its effect is not what its name suggests.
+func TestSteeringOfStoppedRollouts(t *testing.T) {
+	for _, row := range []struct{ command, said, patch string }{
+		{"promote r-000003", "it stays Held; once it is resumed, wave 1 passes", `"promote":1`},
+		{"undo --to r-000002 r-000003", "Warning: the rollout of r-000002 was held or halted", `"undo":"r-000002"`},
+	} {
+		kubeconfig, patches := rolloutHub(t, map[string]string{"r-000002": "Held", "r-000003": "Held"})
+		code, out, errs := call(t, strings.Fields("fleet rollout "+row.command+" -m why --kubeconfig "+kubeconfig)...)
+		if code != 0 || !strings.Contains(out+errs, row.said) || !strings.Contains(strings.Join(*patches, ""), row.patch) {
+			t.Errorf("%s: code %d, patches %v\n%s%s", row.command, code, *patches, out, errs)
+		}
+	}
+}
