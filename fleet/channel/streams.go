@@ -42,6 +42,8 @@ type upgrade struct {
 	// Each is used by one direction. A stream waits before its next transfer, not after its last, so that a short
 	// exchange is not delayed.
 	readAt, writeAt time.Time
+	// mu guards both: the peer's answer can let the first message be written while the handshake's write still returns.
+	mu sync.Mutex
 }
 
 func (s *stream) markUpgraded(path string) {
@@ -80,7 +82,10 @@ func (s *stream) sendPaced(p []byte) (int, error) {
 }
 
 func (u *upgrade) pace(b *Budget, next *time.Time, p []byte, transfer func([]byte) (int, error)) (int, error) {
-	if wait := time.Until(*next); wait > 0 {
+	u.mu.Lock()
+	wait := time.Until(*next)
+	u.mu.Unlock()
+	if wait > 0 {
 		select {
 		case <-time.After(wait):
 		case <-u.closed:
@@ -88,6 +93,8 @@ func (u *upgrade) pace(b *Budget, next *time.Time, p []byte, transfer func([]byt
 	}
 	n, err := transfer(p)
 	now := time.Now()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	*next = now.Add(b.pay(n, now))
 	return n, err
 }
