@@ -108,7 +108,7 @@ func TestPowerCutAtAnyInstant(t *testing.T) {
 				d := newSimDisk(meta)
 				c := d.open(t)
 				for range 10 {
-					d.stepsLeft = w.random.IntN(60)
+					d.failAfter(w.random.IntN(60))
 					var err error
 					for err == nil {
 						err = w.step(c)
@@ -118,7 +118,7 @@ func TestPowerCutAtAnyInstant(t *testing.T) {
 					if w.random.IntN(4) > 0 { // otherwise only the process died, and the power fails later
 						d.cutPower(w.random)
 					}
-					d.stepsLeft = w.random.IntN(12) // the power fails again during recovery, or just after it
+					d.failAfter(w.random.IntN(12)) // the power fails again during recovery, or just after it
 					if c, err := d.tryOpen(); err == nil {
 						abandon(c)
 					} else {
@@ -168,11 +168,11 @@ func TestSyncsPerFlush(t *testing.T) {
 			synctest.Wait()
 		}
 		commit(0)
-		before := d.syncs
+		before := d.syncCount()
 		for i := range 100 {
 			commit(i)
 		}
-		if got := d.syncs - before; got != 100 {
+		if got := d.syncCount() - before; got != 100 {
 			t.Errorf("100 commits took %d syncs", got)
 		}
 		time.Sleep(2 * settleAfter)

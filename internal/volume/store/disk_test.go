@@ -89,6 +89,19 @@ func (d *simDisk) cutPower(random *rand.Rand) {
 	}
 }
 
+// failAfter and syncCount lock the disk, because a copy's timer uses it from another goroutine.
+func (d *simDisk) failAfter(steps int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stepsLeft = steps
+}
+
+func (d *simDisk) syncCount() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.syncs
+}
+
 // step locks the disk and counts an operation.
 func (d *simDisk) step() error {
 	d.mu.Lock()
