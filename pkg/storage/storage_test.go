@@ -52,6 +52,7 @@ func (s *site) start() {
 	ready, done := make(chan struct{}), make(chan error, 1)
 	go func() { done <- s.part.Run(ctx, func() { close(ready) }) }()
 	<-ready
+	time.Sleep(time.Second) // the provisioner library polls for its caches by itself, and may start 100 ms later
 	s.stop = func() {
 		cancel()
 		if err := <-done; err != nil {
