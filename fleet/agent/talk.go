@@ -187,7 +187,7 @@ func (t *talk) desired(ctx context.Context, welcome wire.Welcome) (env wire.Enve
 		return env, nil, errors.New("this site has not enrolled at the hub yet")
 	}
 	if have := t.depot.assigned(); have != nil && have.Site == id.Site && welcome.Patch != nil {
-		if env, want, err = content.ApplyPatch(t.store, have, welcome, id.Keys); err == nil {
+		if env, want, err = t.applyPatch(id, have, welcome); err == nil {
 			return env, want, nil
 		}
 		t.cfg.Log.Debug("a patch does not fit, the release is fetched", "err", err)

@@ -116,14 +116,19 @@ type Bundles interface {
 
 // ApplyPatch makes the document of a welcome with a patch out of the one that the site has, and keeps its new bundles if one of the keys has signed it.
 // It shares variables and secrets with have. Errors: wire.ErrSignature, also when the hub has guessed wrong what the site has.
+// With wire.Patch.CarrySecrets the result is partial, and the caller completes it with secrets.Carry.
 func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []wire.PublicKey) (wire.Envelope, *wire.Desired, error) {
 	want, bundles, err := patched(store, have, welcome.Generation, welcome.Patch)
 	if err != nil {
 		return wire.Envelope{}, nil, err
 	}
 	env := wire.Envelope{Signature: welcome.Patch.Signature, KeyID: welcome.Patch.KeyID}
+	verify := wire.VerifyDesired
+	if welcome.Patch.CarrySecrets {
+		verify = wire.VerifyPartial
+	}
 	if env.Payload, err = wire.AppendDesired(nil, want); err == nil {
-		err = wire.VerifyDesired(env, keys)
+		err = verify(env, keys)
 	}
 	if err == nil {
 		err = want.Check(have.Site)

@@ -153,6 +153,15 @@ func (s *releasedShop) awaitText(name, want string) {
 	s.await(name+" at the site", func() (string, error) { return s.text(name) }, equals(want))
 }
 
+// repairsSecret shows that the site can open the till's sealed secret.
+func (s *releasedShop) repairsSecret() {
+	s.t.Helper()
+	s.on(s.nodes[0], "atoll", "kubectl", "patch", "secret", "till", "-p", `{"stringData": {"pin": "changed-by-hand"}}`)
+	s.await("the till's PIN", func() (string, error) {
+		return onNode(s.t, s.nodes[0], "atoll", "kubectl", "get", "secret", "till", "-o", "go-template={{base64decode .data.pin}}")
+	}, equals(tillPIN))
+}
+
 func (s *releasedShop) awaitCapability(level int) {
 	s.t.Helper()
 	s.await("the site's capability level", func() (string, error) {

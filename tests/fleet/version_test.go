@@ -230,6 +230,13 @@ func TestClusterVersion(t *testing.T) {
 	s.awaitIngress("/env?name=PIN", tillPIN)
 	passed("the rest of the rollout, and a new Ingress")
 
+	w.commit("another bundle with the same secret", map[string]string{
+		"till/account.yaml": "{apiVersion: v1, kind: ServiceAccount, metadata: {name: till}}\n",
+	})
+	s.explains("till", "it runs "+w.push())
+	s.repairsSecret()
+	passed("a release for which the site carries a secret over")
+
 	broken := offered{version: "v99.0.0", file: built(t, "../site/badversion"), runs: [32]byte{99}}
 	broken.putInto(t, binaries)
 	w.commit("a version that does not work", broken.app())
@@ -249,5 +256,6 @@ func TestClusterVersion(t *testing.T) {
 	w.commit("for a site that went back", map[string]string{"notice/notice.yaml": configMap("notice", "three")})
 	w.push()
 	s.awaitText("notice", "three")
+	s.repairsSecret()
 	passed("the downgrade of three nodes")
 }

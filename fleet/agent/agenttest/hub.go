@@ -43,6 +43,7 @@ type Hub struct {
 	budget  atomic.Int64
 	fetches atomic.Int64
 	shut    atomic.Bool // secrets are not opened
+	carry   atomic.Bool // see CarrySecrets
 
 	mu         sync.Mutex
 	desired    map[string]wire.Desired
@@ -262,7 +263,9 @@ func (h *Hub) site(site string) http.Handler {
 		}
 		d, apps := h.known(site)
 		welcome := wire.Welcome{Generation: d.Generation, BytesPerSecond: h.budget.Load(), Report: wire.StatesHash(apps) != hello.States, Time: h.now()}
-		if hello.Patches && d.Generation != hello.Generation {
+		if h.carry.Load() && d.Generation != hello.Generation {
+			welcome.Patch = h.carryingPatch(patcher, apps, d)
+		} else if hello.Patches && d.Generation != hello.Generation {
 			welcome.Patch, _ = patcher.Make(apps, d, func() (wire.Envelope, error) { return h.sign(d) }) // it hears of an error when it fetches
 		}
 		answer(w, welcome)

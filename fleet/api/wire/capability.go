@@ -21,9 +21,11 @@ const (
 	CapabilityTelemetry = 5
 	// CapabilityRemote adds shells, tunnels and reboots, and Services between sites.
 	CapabilityRemote = 6
+	// CapabilityCarry adds Patch.CarrySecrets. No bundle requires it.
+	CapabilityCarry = 7
 
 	// Capability is the level of this binary.
-	Capability = CapabilityRemote
+	Capability = CapabilityCarry
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

@@ -17,13 +17,17 @@ import (
 // SealDesiredWith is SealDesired with the caller's buffer, which it replaces if it is too short. The envelope's payload
 // is valid until the buffer is used again.
 func SealDesiredWith(buffer *[]byte, d *Desired, key ed25519.PrivateKey) (Envelope, error) {
-	signed, err := AppendDesired(append((*buffer)[:0], desiredContext...), d)
+	return sealWith(buffer, desiredContext, d, key)
+}
+
+func sealWith(buffer *[]byte, context string, d *Desired, key ed25519.PrivateKey) (Envelope, error) {
+	signed, err := AppendDesired(append((*buffer)[:0], context...), d)
 	if err != nil {
 		return Envelope{}, fmt.Errorf("write the desired state of %s: %w", d.Site, err)
 	}
 	*buffer = signed
 	return Envelope{
-		Payload: signed[len(desiredContext):], Signature: ed25519.Sign(key, signed),
+		Payload: signed[len(context):], Signature: ed25519.Sign(key, signed),
 		KeyID: KeyID(key.Public().(ed25519.PublicKey)),
 	}, nil
 }

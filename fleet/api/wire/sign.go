@@ -57,8 +57,10 @@ func SealDesired(d *Desired, key ed25519.PrivateKey) (Envelope, error) {
 }
 
 // VerifyDesired is OpenDesired for a caller that has encoded the payload itself. Errors: ErrSignature.
-func VerifyDesired(e Envelope, keys []PublicKey) error {
-	if !e.signedBy(keys, desiredContext) {
+func VerifyDesired(e Envelope, keys []PublicKey) error { return e.verify(keys, desiredContext) }
+
+func (e Envelope) verify(keys []PublicKey, context string) error {
+	if !e.signedBy(keys, context) {
 		return ErrSignature
 	}
 	if len(e.Payload) > MaxDesired {

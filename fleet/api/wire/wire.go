@@ -167,6 +167,9 @@ type Patch struct {
 	Activations map[string]Activation `json:"activations,omitempty"`
 	// KeepSecrets tells a site from CapabilityStaging on to keep the secrets of the apps whose bundle stays.
 	KeepSecrets bool `json:"keepSecrets,omitempty"`
+	// CarrySecrets tells a site from CapabilityCarry on that the signed Desired is partial: it has only the secrets in
+	// this patch. The others have not changed, even where the bundle has, and the site adds them (secrets.Carry).
+	CarrySecrets bool `json:"carrySecrets,omitempty"`
 }
 
 // Poke tells a site that the hub has something new for it. It does not say what: on a line that is cut it may arrive minutes later, when that

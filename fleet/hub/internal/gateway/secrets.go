@@ -23,66 +23,73 @@ type vault struct {
 	read func(wire.Digest) ([]byte, error)
 
 	mu    sync.Mutex
-	known map[wire.Digest][]secrets.Value // nil: the bundle has none
+	known map[wire.Digest]bundleSecrets
+}
+
+// bundleSecrets is zero for a bundle without secrets.
+type bundleSecrets struct {
+	values      []secrets.Value
+	fingerprint wire.Digest // see secrets.Fingerprint
 }
 
 const maxCachedBundles = 4096
 
 func newVault(keys *secrets.Keyring, read func(wire.Digest) ([]byte, error)) *vault {
-	return &vault{keys: keys, read: read, known: map[wire.Digest][]secrets.Value{}}
+	return &vault{keys: keys, read: read, known: map[wire.Digest]bundleSecrets{}}
 }
 
 // errTransient marks a failure that a retry may fix.
 var errTransient = errors.New("the bundle cannot be read now")
 
-// values returns the secrets of a bundle. Errors: errTransient.
-func (v *vault) values(digest wire.Digest) ([]secrets.Value, error) {
+// secretsOf returns the secrets of a bundle. Errors: errTransient.
+func (v *vault) secretsOf(digest wire.Digest) (bundleSecrets, error) {
 	v.mu.Lock()
-	values, ok := v.known[digest]
+	found, ok := v.known[digest]
 	v.mu.Unlock()
 	if ok {
-		return values, nil
+		return found, nil
 	}
-	values, err := v.open(digest)
+	found, err := v.open(digest)
 	if err != nil {
-		return nil, err
+		return bundleSecrets{}, err
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if len(v.known) >= maxCachedBundles {
 		clear(v.known)
 	}
-	v.known[digest] = values
-	return values, nil
+	v.known[digest] = found
+	return found, nil
 }
 
-func (v *vault) open(digest wire.Digest) ([]secrets.Value, error) {
+func (v *vault) open(digest wire.Digest) (bundleSecrets, error) {
 	data, err := v.read(digest)
 	if err != nil {
 		if !errors.Is(err, content.ErrNotFound) && !errors.Is(err, content.ErrDamaged) {
 			err = fmt.Errorf("%w: %w", errTransient, err)
 		}
-		return nil, err
+		return bundleSecrets{}, err
 	}
 	b, err := secrets.InBundle(data)
 	if err != nil || b == nil {
-		return nil, err
+		return bundleSecrets{}, err
 	}
-	var readAll []secrets.Value
+	var found bundleSecrets
 	for i, o := range secrets.Documents(b) {
 		if !secrets.IsEncrypted(o) {
 			continue
 		}
 		values, err := v.keys.Open(o)
 		if err != nil {
-			return nil, fmt.Errorf("object %d: %w", i+1, err)
+			return bundleSecrets{}, fmt.Errorf("object %d: %w", i+1, err)
 		}
 		for _, one := range values {
 			one.Object = i
-			readAll = append(readAll, one)
+			found.values = append(found.values, one)
 		}
 	}
-	return readAll, nil
+	found.fingerprint, err = secrets.Fingerprint(b)
+	return found, err
 }
 
 // sealSecrets adds each app's secrets to the desired state, encrypted for that site. An app whose secrets cannot be
@@ -94,7 +101,7 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 	changes := map[sites.SealedKey][]byte{}
 	for i := range d.Apps {
 		a := &d.Apps[i]
-		values, err := g.vault.values(a.Bundle)
+		found, err := g.vault.secretsOf(a.Bundle)
 		if errors.Is(err, errTransient) {
 			return fmt.Errorf("app %s: %w", a.Name, err) // the site retries within minutes
 		}
@@ -102,7 +109,7 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 			g.cfg.Log.Error("the secrets of an app cannot be opened", "app", a.Name, "site", d.Site, "err", err)
 			continue
 		}
-		if len(values) == 0 {
+		if len(found.values) == 0 {
 			continue
 		}
 		if unused == nil {
@@ -123,7 +130,7 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 			a.Secrets = stored
 			continue
 		}
-		if a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: values}, recipient); err != nil {
+		if a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: found.values}, recipient); err != nil {
 			g.cfg.Log.Error("the secrets of an app cannot be sealed", "app", a.Name, "site", d.Site, "err", err)
 			continue
 		}

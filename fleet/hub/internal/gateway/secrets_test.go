@@ -62,7 +62,8 @@ func TestSecretsAreSealedAgainOnlyForANewBundleOrKey(t *testing.T) {
 		t.Helper()
 		d := &wire.Desired{Site: "a"}
 		for i, b := range bundles {
-			g.vault.known[b], d.Apps = make([]secrets.Value, 1), append(d.Apps, wire.App{Name: fmt.Sprint("app", i), Bundle: b})
+			g.vault.known[b] = bundleSecrets{values: make([]secrets.Value, 1)}
+			d.Apps = append(d.Apps, wire.App{Name: fmt.Sprint("app", i), Bundle: b})
 		}
 		state, err := store.State(ctx, "a")
 		check(err)

@@ -117,19 +117,6 @@ func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hel
 	return welcome
 }
 
-// patch returns the difference between a site's reported apps and its desired state, or nil.
-func (g *Gateway) patch(ctx context.Context, state sites.State, capability int, in *workspace) (*wire.Patch, error) {
-	d, err := state.Desired(ctx)
-	if err != nil {
-		return nil, err
-	}
-	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d, in) }
-	if capability >= wire.CapabilityStaging {
-		return g.patcher.MakeKeepingSecrets(in.reported, d, seal)
-	}
-	return g.patcher.Make(in.reported, d, seal)
-}
-
 // seal adds a site's secrets to its desired state and signs the result.
 func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, in *workspace) (wire.Envelope, error) {
 	if err := g.sealSecrets(ctx, state, d, in); err != nil {
