@@ -46,14 +46,37 @@ func (r *repo) addVariablesAndSecrets(ctx context.Context, apps, sites int) erro
 		err := errors.Join(
 			r.writeFile(dir+"app.yaml", variables),
 			r.writeFile(dir+"site.yaml", fmt.Sprintf(siteConfig, name, lanes)),
-			r.writeFile(dir+"secret.yaml", fmt.Sprintf(secret, name, rand.Text())))
+			r.writeSecret(ctx, name))
 		if err != nil {
 			return err
 		}
-		if _, err := r.hub.client(ctx, r.hub.program, "fleet", "secret", "encrypt", filepath.Join(r.dir, dir, "secret.yaml")); err != nil {
-			return err
-		}
 	}
+	return nil
+}
+
+// writeSecret gives an app a new password.
+func (r *repo) writeSecret(ctx context.Context, app string) error {
+	file := "apps/" + app + "/secret.yaml"
+	if err := r.writeFile(file, fmt.Sprintf(secret, app, rand.Text())); err != nil {
+		return err
+	}
+	_, err := r.hub.client(ctx, r.hub.program, "fleet", "secret", "encrypt", filepath.Join(r.dir, file))
+	return err
+}
+
+// rotateSecret measures the release for which the hub, unlike for a new image, encrypts something for every site.
+func (b *bench) rotateSecret(ctx context.Context) error {
+	if !b.variables {
+		return nil
+	}
+	if err := b.repo.writeSecret(ctx, appName(0)); err != nil {
+		return err
+	}
+	c, err := b.release(ctx)
+	if err != nil {
+		return err
+	}
+	b.say("one secret changed: push to 99 % activated; the hub's CPU, s; bytes to a site", "", "%.1f; %.1f; %.0f", c.active, c.cpu, c.down)
 	return nil
 }
 
