@@ -187,8 +187,8 @@ func TestIdleSitesWaitOnTheSocketAndMissNothing(t *testing.T) {
 	ws := h.rawSocket(t, "store-1", callsProtocol)
 	stacks := make([]byte, 4<<20)
 	for round := range 20 {
-		eventually(t, "the hub waits on the socket", func() bool {
-			return strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "(*idleWaiter).wait(")
+		eventually(t, "no goroutine reads from the idle site", func() bool {
+			return !strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "(*Listener).receive(")
 		})
 		const burst = 8
 		for i := range burst {

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
-// idleWaiter waits for a site's next bytes on the socket itself. A goroutine that waits inside the WebSocket and TLS
-// readers has twenty frames on a stack of twice the size, and every garbage collection walks the stacks of all sites.
+// idleWaiter waits for a site's next bytes on the socket itself, so that no goroutine has to wait inside the WebSocket
+// and TLS readers.
 type idleWaiter struct {
+	poller *poller
+	id     uint64
 	socket syscall.RawConn
 	conn   net.Conn
 	reader *bufio.Reader // the WebSocket's
@@ -24,21 +24,21 @@ type idleWaiter struct {
 	stopped bool
 }
 
-// newIdleWaiter returns nil for a connection without a socket.
-func newIdleWaiter(conn net.Conn, reader *bufio.Reader) *idleWaiter {
+// newIdleWaiter returns nil without a poller, and for a connection without a socket.
+func newIdleWaiter(p *poller, conn net.Conn, reader *bufio.Reader) *idleWaiter {
 	inner := conn
 	if t, ok := conn.(*tls.Conn); ok {
 		inner = t.NetConn()
 	}
 	tcp, ok := inner.(*net.TCPConn) // a wrapper might buffer
-	if !ok {
+	if !ok || p == nil {
 		return nil
 	}
 	socket, err := tcp.SyscallConn()
 	if err != nil {
 		return nil
 	}
-	return &idleWaiter{socket: socket, conn: conn, reader: reader}
+	return &idleWaiter{poller: p, id: p.newID(), socket: socket, conn: conn, reader: reader}
 }
 
 // drained reports whether the readers above the socket hold nothing that could be read now, and if so frees their
@@ -64,19 +64,11 @@ func (w *idleWaiter) drained() bool {
 	return true
 }
 
-// wait returns when the socket is readable or closed. It may return early.
-func (w *idleWaiter) wait() {
-	waited := false
-	_ = w.socket.Read(func(fd uintptr) bool { // the next read reports the error
-		if waited {
-			return true
-		}
-		waited = true
-		// The poller only reports what arrives from now on.
-		ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-		return err != nil || ready > 0
-	})
-}
+// await calls resume in a new goroutine when the socket is readable or closed, or earlier.
+func (w *idleWaiter) await(resume func()) { w.poller.await(w.id, w.socket, resume) }
+
+// closed must be called after the connection is closed.
+func (w *idleWaiter) closed() { w.poller.wake(w.id) }
 
 // stop keeps drained away from the reader, which the WebSocket's closing handshake uses from another goroutine.
 func (w *idleWaiter) stop() {

@@ -47,6 +47,7 @@ type Listener struct {
 	transport *http.Transport
 	muxConfig *yamux.Config
 	frames    sync.Pool // of *[]byte, for the few sessions that are receiving
+	poller    *poller   // may be nil
 	limiter   limiter
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -87,6 +88,10 @@ func NewListener(cfg ListenerConfig) *Listener {
 	l.frames.New = func() any { return new(make([]byte, 4*pieceBytes)) }
 	l.transport = transport(l.open)
 	l.transport.ResponseHeaderTimeout = 0 // people follow logs in which nothing is written for hours, and headers come with the first line
+	var err error
+	if l.poller, err = newPoller(); err != nil {
+		cfg.Log.Warn("idle sites take more memory than they need", "err", err)
+	}
 	l.running.Go(l.sweep)
 	return l
 }
@@ -140,7 +145,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem(w, http.StatusConflict, fmt.Errorf("%w: %s, in epoch %d", ErrSuperseded, s.hello.Node, s.hello.Epoch))
 		return
 	}
-	small := &smallHijack{ResponseWriter: w}
+	small := &smallHijack{ResponseWriter: w, poller: l.poller}
 	ws, err := websocket.Accept(small, r, &websocket.AcceptOptions{Subprotocols: []string{callsProtocol}})
 	if err != nil {
 		l.cfg.Log.Debug("upgrade of a site failed", "site", site, "err", err)
@@ -156,7 +161,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// The connection shares this slice, and would keep 3 KiB of parsed certificates that nothing reads after an upgrade.
 		clear(r.TLS.PeerCertificates)
 	}
-	s := &session{site: site, hello: hello, idle: newIdleWaiter(small.conn, small.reader), since: time.Now(), gone: make(chan struct{})}
+	s := &session{site: site, hello: hello, idle: small.idle, since: time.Now(), gone: make(chan struct{})}
 	go l.start(s, ws) // return at once, so that the HTTP server releases its buffers
 }
 
@@ -232,16 +237,13 @@ func (l *Listener) start(s *session, ws *websocket.Conn) {
 	l.receive(s, false)
 }
 
-// receive reads from a site until the connection ends or has nothing more to read. Reading enlarges a goroutine's stack,
-// so a new goroutine then waits for the site. readable is true after such a wait.
+// receive reads from a site until the connection ends or has nothing more to read. The poller then waits for the
+// site, and calls receive again with readable set.
 func (l *Listener) receive(s *session, readable bool) {
 	var err error
 	for ; err == nil; readable = false {
 		if !readable && s.idle != nil && s.conn.message == nil && s.idle.drained() {
-			go func() {
-				s.idle.wait()
-				l.receive(s, true)
-			}()
+			s.idle.await(func() { l.receive(s, true) })
 			return
 		}
 		err = s.mux.receive()
