@@ -3,50 +3,36 @@ package sites
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// AssignedApps is DesiredApps in a third of the memory: a function looks the values up.
+// AssignedApps is DesiredApps for a caller that goes through the sites one by one. valuesAt holds only one site's values
+// in decoded form, and must not be called concurrently.
 func (s *Store) AssignedApps(ctx context.Context) (
 	digests map[string]map[string]wire.Digest, valuesAt func(site, app string) map[string]any, err error,
 ) {
-	type assigned struct {
-		apps   []vectorApp
-		values []map[string]any // parallel to apps
-	}
-	bySite := map[string]assigned{}
-	digests, err = s.eachAssigned(ctx, func(site string, apps []vectorApp, own string) error {
-		if own == "{}" {
-			return nil
-		}
-		reader, values := valuesReader{text: own}, make([]map[string]any, len(apps))
-		for i, a := range apps {
-			values[i] = reader.values(a.Name)
-		}
-		bySite[site] = assigned{apps, values}
-		return reader.err
+	encoded := map[string]string{} // by site; the texts are those of the cached records
+	digests, err = s.eachAssigned(ctx, func(site, own string) error {
+		encoded[site] = own
+		return nil
 	})
 	if err != nil {
 		return nil, nil, err
 	}
+	var current string
+	var reader valuesReader
 	return digests, func(site, app string) map[string]any {
-		a := bySite[site]
-		i, found := slices.BinarySearchFunc(a.apps, app, func(a vectorApp, name string) int {
-			return strings.Compare(a.Name, name)
-		})
-		if !found {
-			return nil
+		if site != current {
+			current, reader = site, valuesReader{text: encoded[site], decoded: reader.decoded[:0]}
 		}
-		return a.values[i]
+		return reader.values(app) // damaged values count as changed, and the release replaces them
 	}, nil
 }
 
-// eachAssigned calls decode with the apps and the encoded variables of every site that has an assignment. It returns
+// eachAssigned calls decode with the encoded variables of every site that has an assignment. It returns
 // the sites' bundles by app, in maps that sites share.
-func (s *Store) eachAssigned(ctx context.Context, decode func(site string, apps []vectorApp, own string) error) (
+func (s *Store) eachAssigned(ctx context.Context, decode func(site, own string) error) (
 	map[string]map[string]wire.Digest, error,
 ) {
 	digests, byVector := map[string]map[string]wire.Digest{}, map[string]map[string]wire.Digest{}
@@ -66,7 +52,7 @@ func (s *Store) eachAssigned(ctx context.Context, decode func(site string, apps 
 			}
 		}
 		digests[name] = byVector[row.vector]
-		if err := decode(name, apps, row.own); err != nil {
+		if err := decode(name, row.own); err != nil {
 			return fmt.Errorf("what site %s is to run: its row is damaged: %w", name, err)
 		}
 		return nil

@@ -167,6 +167,9 @@ func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encod
 		d.desired.issued = max(old.issued, now.Unix())
 		return false, t.summarize(ctx, d, t.statusesOf(d), 0)
 	}
+	if row.own == old.own {
+		row.own = old.own // drops the copy: kilobytes that outlive the garbage around them fragment the heap
+	}
 	if newTerms {
 		terms.Terms = *next
 	}
@@ -209,7 +212,7 @@ func (s *Store) Desired(ctx context.Context, site string) (*wire.Desired, error)
 // DesiredApps returns which bundle each app of each site is to run, and with which values of variables. Equal maps may be shared.
 func (s *Store) DesiredApps(ctx context.Context) (digests map[string]map[string]wire.Digest, values map[string]map[string]map[string]any, err error) {
 	values = map[string]map[string]map[string]any{}
-	digests, err = s.eachAssigned(ctx, func(site string, _ []vectorApp, own string) (err error) {
+	digests, err = s.eachAssigned(ctx, func(site, own string) (err error) {
 		values[site], err = decodeVariables(own)
 		return err
 	})

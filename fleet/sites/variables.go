@@ -6,7 +6,9 @@ import (
 	"errors"
 	"maps"
 	"reflect"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
@@ -138,14 +140,56 @@ func (sets *valueSets) decode(text string) (map[string]any, error) {
 			return known.values, nil
 		}
 	}
-	var values map[string]any
-	decoder := json.NewDecoder(strings.NewReader(text)) // wire.Unmarshal would take 2 KB more to see that nothing follows
-	decoder.UseNumber()
-	if err := decoder.Decode(&values); err != nil {
-		return nil, err
+	values := decodePlain(text)
+	if values == nil {
+		if err := wire.Unmarshal([]byte(text), &values); err != nil {
+			return nil, err
+		}
 	}
 	*sets = append(*sets, valueSet{values, text})
 	return values, nil
+}
+
+// decodePlain decodes the usual set of values without a json.Decoder and its garbage: strings without escapes, integers
+// and booleans. It returns nil for any other text.
+func decodePlain(text string) map[string]any {
+	special := func(r rune) bool { return r < ' ' || r == '\\' || r == utf8.RuneError }
+	if !strings.HasPrefix(text, "{") || strings.ContainsFunc(text, special) {
+		return nil
+	}
+	values := map[string]any{}
+	for rest := text; ; {
+		name, after, ok := cutString(rest[1:]) // skips the brace or the comma
+		if !ok || !strings.HasPrefix(after, ":") {
+			return nil
+		}
+		values[name], rest, ok = cutScalar(after[1:])
+		if ok && rest == "}" {
+			return values
+		}
+		if !ok || !strings.HasPrefix(rest, ",") {
+			return nil
+		}
+	}
+}
+
+func cutString(text string) (value, rest string, ok bool) {
+	if !strings.HasPrefix(text, `"`) {
+		return "", "", false
+	}
+	return strings.Cut(text[1:], `"`)
+}
+
+func cutScalar(text string) (value any, rest string, ok bool) {
+	if value, rest, ok := cutString(text); ok {
+		return value, rest, true
+	}
+	word := text[:max(0, strings.IndexAny(text, ",}"))]
+	if rest = text[len(word):]; word == "true" || word == "false" {
+		return word == "true", rest, true
+	}
+	n, err := strconv.ParseInt(word, 10, 64)
+	return json.Number(word), rest, err == nil && strconv.FormatInt(n, 10) == word
 }
 
 // decodeVariables is the reverse of encodeVariables. Apps with equal values share one map.

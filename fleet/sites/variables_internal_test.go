@@ -8,6 +8,23 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
+func FuzzDecodePlain(f *testing.F) {
+	const usual = `{"lanes":-4,"open":true,"shop":"Köln, {1}"}`
+	if decodePlain(usual) == nil {
+		f.Errorf("%s is left to encoding/json", usual)
+	}
+	for _, text := range []string{usual, `{"a":01}`, `{"a":1.5}`, `{"a":"\n"}`, `{"a":1,}`, `{"a":1}}`, `{"a":`, "{"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		var want map[string]any
+		err := wire.Unmarshal([]byte(text), &want)
+		if got := decodePlain(text); got != nil && (err != nil || !reflect.DeepEqual(got, want)) {
+			t.Errorf("got %v, want %v: %v", got, want, err)
+		}
+	})
+}
+
 // The column is compared as text with what the first release wrote, so encoding/json is the reference.
 func FuzzVariables(f *testing.F) {
 	f.Add("shopName", "Roma", int64(4))
