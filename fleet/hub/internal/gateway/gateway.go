@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -83,6 +84,7 @@ type Gateway struct {
 	blobs      http.Handler
 	batches    http.Handler
 	workspaces chan *workspace
+	fetches    *semaphore.Weighted // see composeDesired
 	reports    atomic.Int64
 }
 
@@ -100,6 +102,7 @@ func New(cfg Config) (*Gateway, error) {
 		cfg: cfg, workspaces: newWorkspaces(), vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
 		patcher: content.NewPatcher(cfg.Blobs), blobs: content.Handler(cfg.Blobs),
 	}
+	g.fetches = semaphore.NewWeighted(int64(cap(g.workspaces) * 3 / 4))
 	g.batches = parcel.Handler(g.blobs)
 	g.enrol = enrol.NewService(enrol.Config{
 		Store: enrolStore{cfg.Sites}, Authority: ca, Keys: cfg.SigningKeys.Public, Roots: cfg.Roots, Nonces: nonces,

@@ -127,14 +127,24 @@ func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, 
 
 func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
 	defer g.notifier.track(site)()
-	document, err := g.compose(r.Context(), site, func(state sites.State, in *workspace) (any, error) {
-		d, err := state.Desired(r.Context())
+	document, err := g.composeDesired(r.Context(), site)
+	g.writeDocument(w, site, document, err)
+}
+
+// composeDesired lets only a few sites through at once. Each may have all its secrets sealed, and holds them until they
+// are stored. Without the limit hundreds would wait for that commit, and hellos would find no free workspace.
+func (g *Gateway) composeDesired(ctx context.Context, site string) ([]byte, error) {
+	if err := g.fetches.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer g.fetches.Release(1)
+	return g.compose(ctx, site, func(state sites.State, in *workspace) (any, error) {
+		d, err := state.Desired(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return g.seal(r.Context(), state, d, in)
+		return g.seal(ctx, state, d, in)
 	})
-	g.writeDocument(w, site, document, err)
 }
 
 func (g *Gateway) writeDocument(w http.ResponseWriter, site string, document []byte, err error) {
