@@ -126,7 +126,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	if len(r.Spec.Apps) > 0 {
 		apps = strings.Join(r.Spec.Apps, ", ")
 	}
-	fmt.Fprintf(w, "%s  release %s, %s\n%s: %s\n", r.Name, r.Spec.Release, apps, st.State, st.Message)
+	fmt.Fprintf(w, "%s  release %s, %s\n%s: %s\n", r.Name, r.Spec.Release, apps, st.State, afterState(st.Message))
 	if r.Spec.Reason != "" {
 		fmt.Fprintf(w, "reason: %s", r.Spec.Reason)
 		if st.By != "" {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -66,8 +67,11 @@ func rolloutLine(r hubapi.Rollout) string {
 	if r.Message == "" {
 		return r.Name + ": " + r.State
 	}
-	return r.Name + ": " + r.State + ", " + r.Message
+	return r.Name + ": " + r.State + ", " + afterState(r.Message)
 }
+
+// afterState returns a rollout's message for a line that has already named the state.
+func afterState(message string) string { return strings.TrimPrefix(message, "undone: ") }
 
 func printStatus(w io.Writer, st hubapi.Status) error {
 	fmt.Fprintf(w, "%s: %d connected, %d away, %d pending, %d revoked\n", prose.Count(st.Total, "site"),
