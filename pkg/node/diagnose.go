@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/internal/diagnose"
 	"github.com/atollhq/atoll/internal/diagnose/collect"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/status"
@@ -53,7 +54,7 @@ func (n *Node) diagnose(ctx context.Context, r diagnose.Request, ask func(contex
 	subject := collect.Node{
 		Config: cfg, Version: version.Version, Built: version.BuiltAt(), Environ: n.environ,
 		Status: ask, API: api, NTP: n.askNTP,
-		Router: router, Proxy: n.egress().Proxy, HubConnected: hubOnline, ResolvConf: n.hostResolvConf(),
+		Router: router, Proxy: n.egress().Proxy, HubConnected: hubOnline, ResolvConf: clusterdns.HostResolvConf(n.cfg.ResolvConf),
 		ServiceLog: func(ctx context.Context, maxBytes int64) ([]byte, error) {
 			return collect.ServiceLog(ctx, config.InstalledService(config.ServiceFile), logFiles, maxBytes)
 		},

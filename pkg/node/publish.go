@@ -14,8 +14,6 @@ import (
 	"github.com/atollhq/atoll/pkg/version"
 )
 
-const fieldManager = registration.FieldManager
-
 // readiness waits until the node object says Ready, tells the init system, and says there what this box is.
 func (n *Node) readiness(began time.Time, box string) run.Component {
 	return run.Func("node", func(ctx context.Context, ready func()) error {

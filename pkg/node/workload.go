@@ -6,6 +6,7 @@ import (
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
+	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/storage"
@@ -36,7 +37,8 @@ func (n *Node) kubelet() run.Component {
 	return run.Func("kubelet", func(ctx context.Context, ready func()) error {
 		file, err := kubelet.Settings{
 			ContainerdSocket: ContainerdSocket, ImageSocket: n.kubeletImageSocket(), ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
-			ResolvConf: n.podResolvConf(), ClientCA: n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
+			ResolvConf: clusterdns.PodResolvConf(n.cfg.ResolvConf, n.paths.ResolvConf, n.log),
+			ClientCA:   n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
 			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: systemdCgroups(), GracefulShutdown: systemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
 		}.File()
 		if err != nil {
