@@ -40,6 +40,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
+	"github.com/atollhq/atoll/pkg/node/internal/support"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -89,7 +90,7 @@ type Node struct {
 
 	kubeLog  process.Logging
 	health   health.Registry
-	support  support
+	support  *support.Service
 	sessions sessions
 
 	machine func() error // waits for what prepareMachine returns
@@ -118,6 +119,7 @@ func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIP: n.vip.Get, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
 	n.settings = store.New(paths.SiteSettings, log)
 	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })
+	n.support = n.newSupport()
 	return n
 }
 

@@ -90,8 +90,8 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		Resolve: func(ctx context.Context, name string) ([]netip.Addr, error) { return n.resolveTarget(ctx, box, name) },
 		Route: func(ctx context.Context, name string) (http.RoundTripper, string, error) {
 			servers := n.knownServers(ctx)
-			client, url, err := n.routeTo(servers, name, remote.PeerPath)
-			if err != nil || client != n.support.overLAN.Load() && s.knownNode(name) == nil {
+			client, url, err := n.support.Route(servers, name, remote.PeerPath)
+			if err != nil || !n.support.OverLAN(client) && s.knownNode(name) == nil {
 				return nil, "", remedy.Wrap(fmt.Errorf("server %s knows no node %s", n.cfg.NodeName, name),
 					"check the name with `atoll fleet site show`")
 			}
