@@ -1,0 +1,47 @@
+package nodetelemetry
+
+import (
+	"cmp"
+	"net/netip"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	coreinformers "k8s.io/client-go/informers/core/v1"
+
+	"github.com/atollhq/atoll/internal/telemetry/collect"
+)
+
+// Pods returns a collect.Config.Pods. Call Pods before the shared informers start.
+func Pods(pods coreinformers.PodInformer, nodeName string) func() ([]collect.Pod, bool) {
+	synced, lister := pods.Informer().HasSynced, pods.Lister()
+	return func() (own []collect.Pod, known bool) {
+		if !synced() {
+			return nil, false
+		}
+		all, _ := lister.List(labels.Everything()) // listers do not fail
+		for _, pod := range all {
+			if pod.Spec.NodeName == nodeName {
+				own = append(own, podOf(pod))
+			}
+		}
+		return own, true
+	}
+}
+
+func podOf(pod *corev1.Pod) collect.Pod {
+	p := collect.Pod{
+		Namespace: pod.Namespace, Name: pod.Name, Annotations: pod.Annotations,
+		// The kubelet knows a static pod by another UID than the API does.
+		UID:     cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID)),
+		Running: pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil,
+		Ended:   pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed,
+	}
+	p.Address, _ = netip.ParseAddr(pod.Status.PodIP) // a pod without one is not scraped
+	for _, c := range pod.Status.Conditions {
+		p.Ready = p.Ready || c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	}
+	for _, c := range pod.Status.ContainerStatuses {
+		p.Restarts += int(c.RestartCount)
+	}
+	return p
+}
