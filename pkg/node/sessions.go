@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/netip"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/internal/egress"
@@ -48,18 +45,7 @@ type sessions struct {
 
 	store   atomic.Pointer[datastore.Store]
 	volumes atomic.Pointer[volumeapi.Site]
-	nodes   atomic.Pointer[func() []*corev1.Node] // from the node's cache, which outlasts the API
-}
-
-func (s *sessions) knownNode(name string) *corev1.Node {
-	if list := s.nodes.Load(); list != nil {
-		for _, node := range (*list)() {
-			if node.Name == name {
-				return node
-			}
-		}
-	}
-	return nil
+	nodes   remote.NodeCache
 }
 
 func (n *Node) auditFile(name string) func(event string, facts ...any) {
@@ -82,16 +68,23 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 			return nil, errors.New("the server is starting")
 		},
 	}
+	resolver := remote.Resolver{
+		Node: n.cfg.NodeName, Address: n.addr, Nodes: &s.nodes,
+		ClusterDNS: func() (string, netip.Addr) { return n.cfg.ClusterDomain, n.cfg.DNSAddress() },
+	}
+	if box != nil {
+		resolver.Servers = box.Others
+	}
 	s.Service = remote.New(remote.Config{
 		Node: n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
 		Admit: admission.Admit, Reboot: remote.RebootCommand,
 		Domain: func() string { return n.cfg.ClusterDomain }, Stopping: func() bool { return ctx.Err() != nil },
 		Shell:   func() (string, string) { return remote.RootShell("/etc/passwd") },
-		Resolve: func(ctx context.Context, name string) ([]netip.Addr, error) { return n.resolveTarget(ctx, box, name) },
+		Resolve: resolver.Resolve,
 		Route: func(ctx context.Context, name string) (http.RoundTripper, string, error) {
 			servers := n.knownServers(ctx)
 			client, url, err := n.support.Route(servers, name, remote.PeerPath)
-			if err != nil || !n.support.OverLAN(client) && s.knownNode(name) == nil {
+			if err != nil || !n.support.OverLAN(client) && s.nodes.Get(name) == nil {
 				return nil, "", remedy.Wrap(fmt.Errorf("server %s knows no node %s", n.cfg.NodeName, name),
 					"check the name with `atoll fleet site show`")
 			}
@@ -119,40 +112,4 @@ func (s *sessions) leader() (known, here bool) {
 	}
 	g := store.Status().Group
 	return g.Leader != 0, g.Leader != 0 && g.Leader == g.ID
-}
-
-// resolveTarget resolves a tunnel's host: a node, a Service by the cluster's DNS, or any other name as the host would.
-func (n *Node) resolveTarget(ctx context.Context, box *formation.Box, name string) (addrs []netip.Addr, err error) {
-	if name == n.cfg.NodeName {
-		return []netip.Addr{n.addr}, nil
-	}
-	if node := n.sessions.knownNode(name); node != nil {
-		for _, a := range node.Status.Addresses {
-			if addr, err := netip.ParseAddr(a.Address); err == nil && a.Type == corev1.NodeInternalIP {
-				return []netip.Addr{addr}, nil
-			}
-		}
-	}
-	if box != nil { // which remembers the servers on disk
-		for _, other := range box.Others() {
-			if other.Name == name && len(other.Places) > 0 {
-				return []netip.Addr{other.Places[0].Addr()}, nil
-			}
-		}
-	}
-	if strings.HasSuffix(name, ".svc") {
-		name += "." + n.cfg.ClusterDomain
-	}
-	if !strings.HasSuffix(name, "."+n.cfg.ClusterDomain) {
-		return net.DefaultResolver.LookupNetIP(ctx, "ip", name)
-	}
-	server := netip.AddrPortFrom(n.cfg.DNSAddress(), 53).String()
-	cluster := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, server)
-	}}
-	addrs, err = cluster.LookupNetIP(ctx, "ip4", name+".")
-	if failure := new(net.DNSError); errors.As(err, &failure) {
-		failure.Server = server // in place of the host's, which was not asked
-	}
-	return addrs, err
 }

@@ -81,7 +81,7 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	n.shipTelemetry = shipTelemetry
 	calls = append(calls, n.supportCalls(asServer)...)
 	calls = append(calls, peer.HandlerCall(remote.PeerPath, http.HandlerFunc(n.sessions.FromServer)))
-	n.sessions.nodes.Store(&nodes)
+	n.sessions.nodes.Use(nodes)
 
 	holding := g.Add(local, run.Needs(configured), run.Restartable())
 	g.Add(run.Func("image-peers", func(ctx context.Context, ready func()) error {
