@@ -2,13 +2,7 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"net"
 	"net/http"
-	"net/netip"
-	"syscall"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -23,7 +17,6 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/store"
 	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -86,7 +79,7 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	holding := g.Add(local, run.Needs(configured), run.Restartable())
 	g.Add(run.Func("image-peers", func(ctx context.Context, ready func()) error {
 		ready() // the address comes with the pod network, whose own component reports any delay
-		l, err := listenForPeers(ctx, id)
+		l, err := peer.Listen(ctx, id)
 		if l == nil {
 			return err
 		}
@@ -95,29 +88,6 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	return g.Add(run.Func("image-service", func(ctx context.Context, ready func()) error {
 		return local.ServeKubelet(ctx, layout.ImageSocket, ready)
 	}), run.Needs(holding), run.Restartable()), nil
-}
-
-// listenForPeers waits for the node's address in the pod network. It returns nil and no error when ctx ends.
-func listenForPeers(ctx context.Context, id peer.Identity) (net.Listener, error) {
-	for {
-		for _, node := range id.Nodes() {
-			if node.Name != id.Name || !node.Address.IsValid() {
-				continue
-			}
-			l, err := net.Listen("tcp", netip.AddrPortFrom(node.Address, peer.Port).String())
-			if err == nil {
-				return l, nil
-			} else if !errors.Is(err, syscall.EADDRNOTAVAIL) {
-				return nil, remedy.Wrap(fmt.Errorf("serve images to other nodes: %w", err),
-					"stop the process that holds port %d (`ss -ltnp` names it)", peer.Port)
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return nil, nil
-		case <-time.After(250 * time.Millisecond):
-		}
-	}
 }
 
 // kubeletArg returns the value that the user has given to one of the kubelet's flags.
