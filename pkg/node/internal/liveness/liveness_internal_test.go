@@ -1,4 +1,4 @@
-package node
+package liveness
 
 import (
 	"maps"
@@ -11,11 +11,11 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/members"
 )
 
-// What counts for a box is that one of its nodes is Ready, in whatever order they are listed; its own box is not among the others.
-func TestABoxWithTwoNodes(t *testing.T) {
-	node := func(name, box string, ready corev1.ConditionStatus) *corev1.Node {
+// One Ready Node per server is enough, in any order. The local server is left out under both names.
+func TestRenamedServer(t *testing.T) {
+	node := func(name, fingerprint string, ready corev1.ConditionStatus) *corev1.Node {
 		return &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{members.BoxAnnotation: box}},
+			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{members.BoxAnnotation: fingerprint}},
 			Status:     corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: ready}}},
 		}
 	}
@@ -26,7 +26,7 @@ func TestABoxWithTwoNodes(t *testing.T) {
 	}
 	want := map[string]bool{"B": true, "C": false}
 	for range 2 {
-		if got := readyBoxes(list, "a"); !maps.Equal(got, want) {
+		if got := readyServers(list, "a"); !maps.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
 		slices.Reverse(list)
