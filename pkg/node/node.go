@@ -42,6 +42,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
+	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -66,7 +67,7 @@ type Node struct {
 	group   run.Group
 	clock   *pki.Clock
 	blank   atomic.Bool // a server that belongs to no site yet, or has just joined it
-	vip     *vipAddress
+	vip     *virtualip.Address
 
 	upgrades *upgrader.Upgrader
 	name     registration.Name
@@ -115,7 +116,7 @@ type Node struct {
 // New prepares a node; it starts nothing and changes nothing on disk.
 func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	paths := layout.New(cfg.DataDir)
-	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: newVIPAddress(cfg, paths.VIP)}
+	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: virtualip.Load(cfg, paths.VIP)}
 	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIP: n.vip.Get, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
 	n.settings = store.New(paths.SiteSettings, log)
 	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })

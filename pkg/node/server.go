@@ -286,7 +286,7 @@ func (n *Node) supervisor(mux *formation.Mux, site *siteServer) (run.Component, 
 			}
 		}
 		// Last: the servers share the work, and this one is there when all of them have moved.
-		if u := n.vipURL(); u != "" {
+		if u := n.vip.URL(n.cfg.HTTPSPort); u != "" {
 			now.APIServers = append(now.APIServers, u)
 		}
 		return now
@@ -367,7 +367,7 @@ func (n *Node) addServices(g *run.Group, site *run.Handle) {
 		balancer := servicelb.New(servicelb.Config{
 			Client: n.asController, Factory: n.informers, Reserved: servicelb.Reserved(n.cfg.HTTPSPort), Shared: n.vip.Get, Log: n.log,
 		})
-		n.vip.onChange(balancer.Look)
+		n.vip.OnChange(balancer.Look)
 		g.Add(balancer, run.Needs(site), run.Restartable())
 	}
 }

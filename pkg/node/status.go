@@ -55,7 +55,7 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 	}
 	r.Problems = append(r.Problems, status.OfComponents(r.Components, r.Now, startPatience)...)
 	r.Manifests = n.manifestFiles()
-	r.Shared, r.Clock = n.vip.status(), n.clockStatus()
+	r.Shared, r.Clock = n.vip.Status(), n.clockStatus()
 	n.mu.Lock()
 	servers, host := n.servers, n.host
 	n.mu.Unlock()
