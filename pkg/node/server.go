@@ -293,7 +293,7 @@ func (n *Node) supervisor(mux *formation.Mux, site *siteServer) (run.Component, 
 	}
 	return formation.NewSupervisor(formation.SupervisorConfig{
 		DataDir: n.cfg.DataDir, Listener: mux.Supervisor(), NodeName: n.cfg.NodeName, Password: password,
-		Cluster: cluster, Tokens: secrets, Passwords: secrets, Clock: n.clock, Release: secrets.Release, Vacate: site.vacate(members.KubeNodes{Client: n.asController, Log: n.log}),
+		Cluster: cluster, Tokens: secrets, Passwords: secrets, Clock: n.clock, Release: secrets.Release, Vacate: site.local.Vacate(members.KubeNodes{Client: n.asController, Log: n.log}),
 		Time:    n.time.Handler(),
 		Program: n.upgrades.OpenBinary,
 	}, n.log), nil

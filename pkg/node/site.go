@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -16,10 +15,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
-	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/members"
@@ -30,7 +29,6 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/membership"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -42,6 +40,7 @@ type siteServer struct {
 	peers   *formation.PeerNet
 	members *members.Keeper
 	store   *datastore.Store
+	local   membership.Local
 	leads   *membership.Leadership
 	client  *clientv3.Client // of the datastore on this server
 
@@ -100,15 +99,17 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 		return nil, err
 	}
 	s := &siteServer{box: box, token: token}
+	s.local.Store = func() *datastore.Store { return s.store }
+	nodes := membership.Nodes{Client: func() kubernetes.Interface { return n.cluster().Controller }, Log: n.log}
 	s.members, err = members.NewKeeper(members.Config{
-		Name: n.cfg.NodeName, Socket: n.paths.DatastoreSocket, View: s.view, Policy: members.DefaultPolicy(token.Servers()), Lived: box.Lived,
-		Nodes: siteNodes{n}, InsteadOf: datastore.InsteadOf, Confirm: func(ctx context.Context) error { return s.store.Confirm(ctx) },
+		Name: n.cfg.NodeName, Socket: n.paths.DatastoreSocket, View: s.local.View, Policy: members.DefaultPolicy(token.Servers()), Lived: box.Lived,
+		Nodes: nodes, InsteadOf: datastore.InsteadOf, Confirm: func(ctx context.Context) error { return s.store.Confirm(ctx) },
 	}, n.log)
 	if err != nil {
 		return nil, err
 	}
-	s.peers = box.PeerNet(s.mates)
-	s.peers.Farewell = s.farewell
+	s.peers = box.PeerNet(s.local.Fingerprints)
+	s.peers.Farewell = s.local.Farewell
 	n.trouble(ifAny(box.Problem))
 	n.advise(ifAny(box.Visitors))
 	return s, nil
@@ -128,72 +129,6 @@ func alike(cfg config.Config) map[string]string {
 	return map[string]string{
 		"vip": cfg.VIP, "cluster-cidr": cfg.ClusterCIDR.String(), "service-cidr": cfg.ServiceCIDR.String(), "cluster-domain": cfg.ClusterDomain,
 	}
-}
-
-// mates are the boxes that may speak for members of the datastore, by id.
-func (s *siteServer) mates() map[uint64]string {
-	boxes := map[uint64]string{}
-	for _, m := range s.store.Members() {
-		boxes[m.ID] = formation.BoxOf(m.PeerURLs)
-	}
-	return boxes
-}
-
-// vacate frees the name of an agent that is gone. A server keeps its own, also while it has no node object.
-func (s *siteServer) vacate(nodes members.KubeNodes) func(ctx context.Context, name, asker string) (bool, error) {
-	return func(ctx context.Context, name, asker string) (bool, error) {
-		if slices.ContainsFunc(s.store.Members(), func(m *etcdserverpb.Member) bool { return m.Name == name }) {
-			return false, nil
-		}
-		return nodes.Vacate(ctx, name, asker, time.Now())
-	}
-}
-
-// farewell tells a member that it was put out. One that goes on in the group that this server has left behind as last survivor is not told so: a majority that
-// lives would end.
-func (s *siteServer) farewell(greeting []byte) []byte {
-	if group, member := peer.Greeter(greeting); s.store != nil && group == s.store.Status().Group.ClusterID && s.store.Removed(member) {
-		return []byte{byte(peer.Gone)}
-	}
-	return nil
-}
-
-// view is the datastore as the keeper of the members sees it.
-func (s *siteServer) view() members.View {
-	if s.store == nil {
-		return members.View{}
-	}
-	return membership.View(s.store.Status().Group)
-}
-
-// siteNodes are the nodes of the site's API, once this server has one.
-type siteNodes struct{ n *Node }
-
-func (s siteNodes) kube() (members.KubeNodes, error) {
-	s.n.mu.Lock()
-	defer s.n.mu.Unlock()
-	if s.n.asController == nil {
-		return members.KubeNodes{}, errors.New("the API of this server has not started")
-	}
-	return members.KubeNodes{Client: s.n.asController, Log: s.n.log}, nil
-}
-
-// Forget implements members.Nodes.
-func (s siteNodes) Forget(ctx context.Context, name, box string) error {
-	kube, err := s.kube()
-	if err != nil {
-		return err
-	}
-	return kube.Forget(ctx, name, box)
-}
-
-// Orphans implements members.Nodes.
-func (s siteNodes) Orphans(ctx context.Context, boxes map[string]bool) error {
-	kube, err := s.kube()
-	if err != nil {
-		return err
-	}
-	return kube.Orphans(ctx, boxes)
 }
 
 // addresses are those under which others reach this node.
@@ -227,33 +162,8 @@ func (n *Node) datastorePart(s *siteServer, m formation.Membership) run.Componen
 	s.leads = membership.NewLeadership(s.store)
 	n.trouble(s.store.Trouble)
 	return run.Func("datastore", func(ctx context.Context, ready func()) error {
-		return n.runStore(ctx, s, ready)
+		return s.local.Run(ctx, ready, s.peers.Reopen, s.box.StartOver, n.log)
 	})
-}
-
-// runStore runs the datastore. A server without which the group goes on begins again as a blank box under a new key, for which the process has to
-// start anew.
-func (n *Node) runStore(ctx context.Context, s *siteServer, ready func()) error {
-	for attempt := 1; ; attempt++ {
-		s.peers.Reopen()
-		err := s.store.Run(ctx, ready)
-		switch {
-		case err == nil || ctx.Err() != nil:
-			return err
-		case membership.MustRejoin(err, attempt):
-			n.log.Warn("the site goes on without this server; it joins again as a new node", "err", err)
-			return errors.Join(remedy.Instead(fmt.Errorf("start again as a blank node: %w", err), "start it again, if no init system does: it then joins its site as a new server"), s.box.StartOver())
-		case errors.Is(err, datastore.ErrNotMember):
-			n.log.Debug("the membership of this server is not known everywhere yet", "err", err)
-		default:
-			return err
-		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }
 
 // proxyURL is the address of the API for everything on this node: it works as long as any API server of the site does.

@@ -101,7 +101,7 @@ func TestAJoinerIsToldThatItWasPutOut(t *testing.T) {
 	for _, word := range []uint64{groupOfServers, added.Member.ID, 1} {
 		greeting = binary.BigEndian.AppendUint64(greeting, word)
 	}
-	if first.site.members.Removed(t.Context(), joiner) || first.site.farewell(greeting) != nil {
+	if first.site.members.Removed(t.Context(), joiner) || first.site.local.Farewell(greeting) != nil {
 		t.Error("it is put out while it is a member")
 	}
 	_, err = first.site.client.MemberRemove(t.Context(), added.Member.ID)
@@ -109,7 +109,7 @@ func TestAJoinerIsToldThatItWasPutOut(t *testing.T) {
 	if !first.site.members.Removed(t.Context(), joiner) {
 		t.Error("it is not told when it asks")
 	}
-	if said := first.site.farewell(greeting); len(said) != 1 || said[0] != byte(peer.Gone) {
+	if said := first.site.local.Farewell(greeting); len(said) != 1 || said[0] != byte(peer.Gone) {
 		t.Errorf("its datastore is told %v", said)
 	}
 }
