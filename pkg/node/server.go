@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/metrics"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
@@ -172,7 +173,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	defer site.client.Close()
 	parts.Add(site.members, run.Needs())
 	site.box.SetSeats(site.members)
-	proxy := n.apiProxy(n.localFirst(site.box.Servers))
+	proxy := n.apiProxy(func() []string { return apiservers.LocalFirst(n.cfg.LocalURL(), n.addresses(), site.box.Servers()) })
 	mux.OrAnother(proxy.Instead) // the kubeconfig for people names the port of this server, see WriteAdminKubeconfig
 	parts.Add(proxy)
 	api := parts.Add(apiserver.New(apiserver.Config{
@@ -279,16 +280,7 @@ func (n *Node) supervisor(mux *formation.Mux, site *siteServer) (run.Component, 
 	self := "https://" + net.JoinHostPort(n.cfg.AdvertisedAddress(n.addr).String(), strconv.Itoa(n.cfg.AdvertisedPort()))
 	cluster := func() formation.Cluster {
 		now := facts
-		now.APIServers = []string{self}
-		for _, u := range site.box.Servers() {
-			if !slices.Contains(now.APIServers, u) {
-				now.APIServers = append(now.APIServers, u)
-			}
-		}
-		// Last: the servers share the work, and this one is there when all of them have moved.
-		if u := n.vip.URL(n.cfg.HTTPSPort); u != "" {
-			now.APIServers = append(now.APIServers, u)
-		}
+		now.APIServers = apiservers.ForAgents(self, site.box.Servers(), n.vip.URL(n.cfg.HTTPSPort))
 		return now
 	}
 	return formation.NewSupervisor(formation.SupervisorConfig{

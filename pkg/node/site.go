@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
+	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/membership"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
@@ -173,33 +172,8 @@ func (n *Node) proxyURL() string { return config.ProxyURL(n.cfg.HTTPSPort) }
 func (n *Node) apiProxy(servers func() []string) *apiproxy.Proxy {
 	return apiproxy.New(apiproxy.Config{
 		Listen: strings.TrimPrefix(n.proxyURL(), "https://"), Authority: n.paths.AgentServerCA, Client: n.paths.AgentClient,
-		Servers: func() []string { return hostPorts(servers()) },
+		Servers: func() []string { return apiservers.HostPorts(servers()) },
 	}, n.log)
-}
-
-func hostPorts(urls []string) []string {
-	var out []string
-	for _, u := range urls {
-		if parsed, err := url.Parse(u); err == nil && parsed.Host != "" {
-			if parsed.Port() == "" {
-				parsed.Host = net.JoinHostPort(parsed.Hostname(), "443")
-			}
-			out = append(out, parsed.Host)
-		}
-	}
-	return out
-}
-
-// localFirst is the list of API servers for a server: its own on loopback, then the others. Its own under another address would be a way from the proxy to
-// itself.
-func (n *Node) localFirst(servers func() []string) func() []string {
-	return func() []string {
-		urls := []string{n.cfg.LocalURL()}
-		own := n.addresses()
-		return append(urls, slices.DeleteFunc(servers(), func(u string) bool {
-			return slices.ContainsFunc(own, func(a netip.Addr) bool { return strings.HasPrefix(u, "https://"+net.JoinHostPort(a.String(), "")) })
-		})...)
-	}
 }
 
 // servers lists the members of the datastore for the status page.

@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -25,18 +24,6 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/servertest"
 	"github.com/atollhq/atoll/pkg/run"
 )
-
-// The proxy of a server would pass connections to itself without end.
-func TestTheProxyOfAServerDoesNotLeadToItself(t *testing.T) {
-	n := New(config.Config{HTTPSPort: 6443, NodeExternalIP: []netip.Addr{netip.MustParseAddr("198.51.100.7")}}, time.Now(), slog.New(slog.DiscardHandler))
-	n.addr = netip.MustParseAddr("192.0.2.7")
-	got := n.localFirst(func() []string {
-		return []string{"https://192.0.2.7:6443", "https://198.51.100.7:6443", "https://192.0.2.70:6443"}
-	})()
-	if want := []string{n.cfg.LocalURL(), "https://192.0.2.70:6443"}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
-	}
-}
 
 // A box that was started with the token of another site takes the right one, unless it has something to lose.
 func TestAnotherSiteToken(t *testing.T) {
