@@ -11,9 +11,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +34,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/sitebackup"
@@ -164,7 +163,7 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 		return err
 	}
 	// kube-proxy, policies and mounts look for nft and mount here.
-	if err := os.Setenv("PATH", searchPath(n.bundle.Paths(), os.Getenv("PATH"), n.cfg.PreferBundledBin)); err != nil {
+	if err := os.Setenv("PATH", machine.SearchPath(n.bundle.Paths(), os.Getenv("PATH"), n.cfg.PreferBundledBin)); err != nil {
 		return err
 	}
 	if n.name, err = registration.ChooseName(n.cfg, n.paths, n.log); err != nil {
@@ -192,26 +191,8 @@ func (n *Node) prepareMachine(ctx context.Context) error {
 	if _, err := n.bundle.Unpack(); err != nil { // the checks try the carried nft
 		return err
 	}
-	n.loadModules(ctx)
+	machine.LoadModules(ctx, n.log)
 	return n.checkHost(ctx)
-}
-
-// loadModules loads what a stock kernel has as modules and loads by itself too late: kube-proxy gives up without nf_conntrack's
-// settings. A kernel that has them built in, or a container that may not load any, is none the worse.
-func (n *Node) loadModules(ctx context.Context) {
-	for _, module := range []string{"overlay", "nf_conntrack", "nf_tables"} {
-		if out, err := exec.CommandContext(ctx, "modprobe", module).CombinedOutput(); err != nil {
-			n.log.Debug("kernel module not loaded", "module", module, "err", err, "output", strings.TrimSpace(string(out)))
-		}
-	}
-}
-
-// searchPath is PATH for this process and its children.
-func searchPath(b bundle.Paths, host string, preferBundled bool) string {
-	if preferBundled {
-		return strings.Join([]string{b.Bin, b.Aux, host}, string(os.PathListSeparator))
-	}
-	return b.Path(host)
 }
 
 // connect makes a client with the identity of a kubeconfig.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/settings"
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
+	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
 	"github.com/atollhq/atoll/pkg/runtime/images"
@@ -56,7 +57,7 @@ func (n *Node) containerd() run.Component {
 			Root: n.paths.Containerd, State: RunDir + "/containerd", Socket: ContainerdSocket,
 			Shim: filepath.Join(b.Bin, "containerd-shim-runc-v2"), Runc: filepath.Join(b.Bin, "runc"),
 			CNIBin: b.CNI, CNIConf: n.paths.CNIConfDir, RegistryConfig: n.paths.Registries, OptDir: n.paths.ContainerdOpt,
-			PauseImage: n.pauseImage(), Snapshotter: n.cfg.Snapshotter, SystemdCgroup: systemdCgroups(),
+			PauseImage: n.pauseImage(), Snapshotter: n.cfg.Snapshotter, SystemdCgroup: machine.SystemdCgroups(),
 			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.ContainerdImports,
 		},
 		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),

@@ -8,6 +8,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/storage"
 )
@@ -31,7 +32,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 }
 
 func (n *Node) kubelet() run.Component {
-	if err := ensureHosts("/etc/hosts"); err != nil {
+	if err := machine.EnsureHosts("/etc/hosts"); err != nil {
 		n.log.Warn("this host has no /etc/hosts, without which no pod starts", "err", err)
 	}
 	return run.Func("kubelet", func(ctx context.Context, ready func()) error {
@@ -39,7 +40,7 @@ func (n *Node) kubelet() run.Component {
 			ContainerdSocket: ContainerdSocket, ImageSocket: n.kubeletImageSocket(), ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
 			ResolvConf: clusterdns.PodResolvConf(n.cfg.ResolvConf, n.paths.ResolvConf, n.log),
 			ClientCA:   n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
-			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: systemdCgroups(), GracefulShutdown: systemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
+			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: machine.SystemdCgroups(), GracefulShutdown: machine.SystemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
 		}.File()
 		if err != nil {
 			return err

@@ -1,10 +1,12 @@
-package node
+package machine_test
 
 import (
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/pkg/node/internal/machine"
 )
 
 // A host without the file gets one, and one that has it keeps it.
@@ -16,7 +18,7 @@ func TestEnsureHosts(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := ensureHosts(file); err != nil {
+		if err := machine.EnsureHosts(file); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(got), step.want) {
