@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -48,7 +47,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 			return n.volumes.Freeze(ctx, volume)
 		},
 		Volumes: n.volumes, Claims: backup.Claims{Lister: n.asAgent, Creator: n.asController}, KV: backup.KV{Client: site.client},
-		Servers: otherServers{site, site.box.Transfers()},
+		Servers: backup.Servers{Store: site.store, HTTP: site.box.Transfers()},
 		Bucket:  plan.S3(), Directories: n.cfg.SnapshotCopies,
 		CheckDirectory: func(ctx context.Context, dir string) error {
 			_, err := snapshot.Folder{Dir: dir, Share: true}.List(ctx)
@@ -60,24 +59,6 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 	n.advise(service.Notes)
 	n.backups.Store(service)
 	g.Add(service, run.Needs(own), run.Restartable())
-}
-
-// otherServers implements sitebackup.Servers.
-type otherServers struct {
-	site   *siteServer
-	client *http.Client
-}
-
-func (s otherServers) Client() *http.Client { return s.client }
-
-func (s otherServers) URL(_ context.Context, node string) (string, error) {
-	leader := s.site.store.Status().Group.Leader
-	for _, m := range s.site.store.Members() {
-		if m.ID == leader && node == "" || m.Name == node && node != "" {
-			return formation.PathOn(formation.BoxOf(m.PeerURLs), ""), nil
-		}
-	}
-	return "", fmt.Errorf("%s is not a server of the site", node)
 }
 
 // serveBackupPeers must be called before the server's listener runs, which is long before the service exists.
