@@ -7,6 +7,7 @@ import (
 	"os"
 	"syscall"
 
+	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -20,22 +21,7 @@ func (n *Node) again(ctx context.Context, err error) error {
 		return err
 	}
 	n.log.Warn("all components have stopped for a restart", "why", err)
-	return fmt.Errorf("%w: %w", err, syscall.Exec(programFile(), os.Args, n.environ))
-}
-
-// programFile is the file of the program that runs, under its name if it still has that: processes are shown by it. An upgrade by hand
-// may have put another program there, which is to be tried when a person starts it.
-func programFile() string {
-	name, err := os.Executable()
-	if err != nil {
-		return ownProgram
-	}
-	there, errThere := os.Stat(name)
-	running, errRunning := os.Stat(ownProgram)
-	if errThere != nil || errRunning != nil || !os.SameFile(there, running) {
-		return ownProgram
-	}
-	return name
+	return fmt.Errorf("%w: %w", err, syscall.Exec(upgrader.RunningBinary(), os.Args, n.environ))
 }
 
 // addLANWatch restarts the node when the machine's address changes. An address set with --node-ip is never changed.
