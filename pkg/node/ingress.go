@@ -1,13 +1,9 @@
 package node
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
-	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/internal/ingress/controller"
@@ -18,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/internal/ingress/supervisor"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/node/internal/exposure"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -33,7 +30,8 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	}
 	if n.cfg.Disabled(config.Ingress) {
 		proxy.Apply(route.Table{})
-		g.Add(n.noIngress(server != nil, gateways), run.Needs(site))
+		published := exposure.Ingress{NodeName: n.cfg.NodeName, Server: server != nil, Agent: n.asAgent, Controller: n.asController, Gateways: gateways}
+		g.Add(published.Disabled(n.log), run.Needs(site))
 		return nil
 	}
 	cfg := controller.Config{
@@ -68,33 +66,4 @@ func (n *Node) gatewaySource(server bool) (_ *gateway.Source, err error) {
 		}
 	}
 	return gateway.New(cfg)
-}
-
-// noIngress withdraws what an earlier run has published: this node's ports, and on a server the addresses of
-// Ingresses and Gateways.
-func (n *Node) noIngress(server bool, gateways *gateway.Source) run.Component {
-	withdraw := func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-		defer cancel()
-		node, err := n.asAgent.CoreV1().Nodes().Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
-		if err == nil {
-			err = controller.Announce(ctx, n.asAgent, node, nil)
-		}
-		if err == nil && server {
-			err = errors.Join(ingresses.Withdraw(ctx, n.asController), gateways.Withdraw(ctx))
-		}
-		return err
-	}
-	return run.Func("no-ingress", func(ctx context.Context, ready func()) error {
-		ready()
-		for err := withdraw(ctx); err != nil && ctx.Err() == nil; err = withdraw(ctx) {
-			n.log.Debug("ingress addresses not withdrawn yet", "err", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(2 * time.Second):
-			}
-		}
-		<-ctx.Done()
-		return nil
-	})
 }

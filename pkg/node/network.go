@@ -8,7 +8,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -22,7 +21,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/overlay"
 	"github.com/atollhq/atoll/pkg/network/policy"
 	"github.com/atollhq/atoll/pkg/network/policy/cniplugin"
-	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/node/internal/exposure"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
@@ -80,7 +79,7 @@ func (n *Node) addAllocator(g *run.Group) {
 func (n *Node) addEndpoints(g *run.Group, network *cni.Network) {
 	leases := n.asKubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	view := endpoints.New(endpoints.Config{
-		NodeName: n.cfg.NodeName, Factory: n.informers, Sandboxes: cni.InUse, BalancerAddress: balancerAddress(n.addr),
+		NodeName: n.cfg.NodeName, Factory: n.informers, Sandboxes: cni.InUse, BalancerAddress: exposure.BalancerAddress(n.addr),
 		Lease: func(ctx context.Context) (*coordinationv1.Lease, error) {
 			return leases.Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 		},
@@ -99,19 +98,6 @@ func (n *Node) addEndpoints(g *run.Group, network *cni.Network) {
 	n.mu.Unlock()
 	n.trouble(view.Problems)
 	g.Add(view)
-}
-
-// balancerAddress returns addr for the Services that own their ports on this node, by servicelb's stored decision.
-func balancerAddress(addr netip.Addr) func(*corev1.Service, *corev1.Node) string {
-	return func(svc *corev1.Service, node *corev1.Node) string {
-		decision := meta.FindStatusCondition(svc.Status.Conditions, servicelb.Condition)
-		_, excluded := node.Labels[corev1.LabelNodeExcludeBalancers]
-		if excluded || !servicelb.Ours(svc) || decision == nil ||
-			decision.Reason != servicelb.Assigned && decision.Reason != servicelb.NoLocalEndpoints {
-			return ""
-		}
-		return addr.String()
-	}
 }
 
 // withView runs c after writing the kubeconfig through which c reads the node's view with the identity in from.

@@ -1,0 +1,32 @@
+package exposure_test
+
+import (
+	"net/netip"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/pkg/network/servicelb"
+	"github.com/atollhq/atoll/pkg/node/internal/exposure"
+)
+
+func TestBalancerAddress(t *testing.T) {
+	const addr = "192.0.2.1"
+	for _, row := range []struct{ name, reason, label, want string }{
+		{name: "assigned", reason: servicelb.Assigned, want: addr},
+		{name: "no local endpoints", reason: servicelb.NoLocalEndpoints, want: addr},
+		{name: "undecided"},
+		{name: "refused", reason: "Other"},
+		{name: "excluded node", reason: servicelb.Assigned, label: corev1.LabelNodeExcludeBalancers},
+	} {
+		svc := &corev1.Service{Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer}}
+		if row.reason != "" {
+			svc.Status.Conditions = []metav1.Condition{{Type: servicelb.Condition, Reason: row.reason}}
+		}
+		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{row.label: ""}}}
+		if got := exposure.BalancerAddress(netip.MustParseAddr(addr))(svc, node); got != row.want {
+			t.Errorf("%s: %q, want %q", row.name, got, row.want)
+		}
+	}
+}
