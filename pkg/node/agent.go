@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
+	"github.com/atollhq/atoll/pkg/node/internal/join"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -28,20 +25,9 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	if err := n.machine(); err != nil {
 		return err
 	}
-	secret, err := n.cfg.JoinToken()
+	token, finder, err := join.FromToken(n.cfg, n.log)
 	if err != nil {
 		return err
-	}
-	var token pki.Token
-	var finder *formation.Finder
-	if sitetoken.Is(secret.Reveal()) {
-		if finder, err = n.finder(secret.Reveal()); err != nil {
-			return err
-		}
-	} else if !secret.IsEmpty() {
-		if token, err = pki.ParseToken(secret.Reveal()); err != nil {
-			return err
-		}
 	}
 	cfg := formation.AgentConfig{
 		DataDir: n.cfg.DataDir, Server: n.cfg.ServerURL(), Token: token, NodeName: n.cfg.NodeName, Clock: n.clock, Addresses: n.addresses,
@@ -87,22 +73,6 @@ func (n *Node) RunAgent(ctx context.Context) error {
 		return err
 	}), run.StopWithin(12*time.Second))
 	return n.again(ctx, n.group.Run(ctx))
-}
-
-// finder looks for the servers of an agent that was given a site token.
-func (n *Node) finder(text string) (*formation.Finder, error) {
-	token, err := sitetoken.Parse(text)
-	if err != nil {
-		return nil, err
-	}
-	if !token.OfAgents() {
-		n.log.Warn("this agent has the token of servers: whoever steals the node can make it a server and get all keys of the site", "try", "give it what `sudo atoll token agent` prints on a server")
-	}
-	folder := filepath.Join(n.cfg.DataDir, "agent", "etc")
-	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return nil, fmt.Errorf("make directory: %w", err)
-	}
-	return formation.NewFinder(formation.FinderConfig{Token: token, Name: n.cfg.NodeName, Folder: folder, Hints: n.cfg.ServerAddresses(), SkipLink: nodeip.NotLAN}, n.log)
 }
 
 // runMember runs the parts of an agent that has joined.
