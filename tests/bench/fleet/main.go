@@ -34,7 +34,7 @@ type bench struct {
 	hubs     []*hub
 	hub      *hub      // the first, which starts as the leader
 	postgres *postgres // nil with SQLite
-	sim      *simulator
+	sim      simulators
 	repo     *repo
 	releases int
 	table    strings.Builder
@@ -108,7 +108,7 @@ func run(s settings) (err error) {
 			return err
 		}
 	}
-	if b.sim, err = startSimulator(s, b.hub.kubeconfig()); err != nil {
+	if b.sim, err = startSimulators(s, b.hub.kubeconfig()); err != nil {
 		return err
 	}
 	defer b.sim.stop()

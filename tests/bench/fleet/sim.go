@@ -15,7 +15,7 @@ import (
 	"github.com/atollhq/atoll/tests/bench/gauge"
 )
 
-// simulator is the process that all sites are in.
+// simulator is a process that holds sites.
 type simulator struct {
 	cmd    *exec.Cmd
 	events chan event
@@ -28,13 +28,13 @@ type event struct {
 	Facts struct{ Release string }
 }
 
-func startSimulator(cfg settings, kubeconfig string) (*simulator, error) {
-	s := &simulator{exec.Command(cfg.simulator, "--kubeconfig", kubeconfig, "--sites", strconv.Itoa(cfg.sites), "--start", strconv.Itoa(cfg.startPerSecond), "--every", "24h"), make(chan event, 1000)}
+func startSimulator(cfg settings, name, kubeconfig string) (*simulator, error) {
+	s := &simulator{exec.Command(cfg.simulator, "--kubeconfig", kubeconfig, "--name", name, "--sites", strconv.Itoa(cfg.sites), "--start", strconv.Itoa(cfg.startPerSecond), "--every", "24h"), make(chan event, 1000)}
 	if cfg.profiles != "" {
 		if err := os.MkdirAll(cfg.profiles, 0o755); err != nil {
 			return nil, err
 		}
-		s.cmd.Args = append(s.cmd.Args, "--cpuprofile", filepath.Join(cfg.profiles, "simulator.pprof"))
+		s.cmd.Args = append(s.cmd.Args, "--cpuprofile", filepath.Join(cfg.profiles, name+".pprof"))
 	}
 	s.cmd.Stderr = os.Stderr
 	s.cmd.Env = append(os.Environ(), "GOGC=300") // the cores are the hub's, too

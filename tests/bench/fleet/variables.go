@@ -30,8 +30,8 @@ func (r *repo) addVariablesAndSecrets(ctx context.Context, apps, sites int) erro
 	for first := 0; first < sites; first += sitesPerFile {
 		var text strings.Builder
 		for i := first; i < min(sites, first+sitesPerFile); i++ {
-			fmt.Fprintf(&text, "---\nsite: sim-%05d\nlabels: {region: r%d}\nvariables: {shopName: Shop %d, lanes: %d}\n",
-				i, i/sitesPerFile, i, 1+i%12)
+			fmt.Fprintf(&text, "---\nsite: %s\nlabels: {region: r%d}\nvariables: {shopName: Shop %d, lanes: %d}\n",
+				siteName(i), i/sitesPerFile, i, 1+i%12)
 		}
 		if err := r.writeFile(fmt.Sprintf("sites/r%d.yaml", first/sitesPerFile), text.String()); err != nil {
 			return err
