@@ -21,9 +21,7 @@ down:             ## takes away what `make up` made
 	scripts/down
 
 check:            ## before every commit: the linters on new files, and the unit tests
-	scripts/deps build lint
-	scripts/lint new
-	scripts/test unit
+	scripts/check
 
 test:             ## every test: unit, and end to end with real pods; PART=system leaves out what `make check` runs
 	scripts/test $(PART)
