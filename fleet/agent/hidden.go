@@ -24,7 +24,12 @@ func unsealSecrets(who Identity, a wire.App) ([]secrets.Value, error) {
 	if len(a.Secrets) == 0 {
 		return nil, errors.New("the hub has sent no secrets for it: the log of the hub says why")
 	}
-	return secrets.Unseal(a.Secrets, id.Seal, id.Site, a.Bundle)
+	for _, key := range append([]string{id.Seal}, id.FormerSeals...) {
+		if values, err := secrets.Unseal(a.Secrets, key, id.Site, a.Bundle); !errors.Is(err, secrets.ErrSealed) {
+			return values, err
+		}
+	}
+	return nil, secrets.ErrSealed
 }
 
 // unreadable tells whether the site lacks secrets of a release that it has: they are sealed to another key than its own, because it has enrolled anew since,

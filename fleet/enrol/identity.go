@@ -34,7 +34,12 @@ type Identity struct {
 	Token       string           `json:"token,omitempty"`       // hash of the one with which it came, or that it did not need
 	// Next are the keys with which the site asks to be let in again, while the hub refuses these. They take their place when they are in.
 	Next *Identity `json:"next,omitempty"`
+	// FormerSeals are the Seal of earlier enrolments, newest first. The hub seals only the assigned release to a new key,
+	// and the site may still run another or have to roll back to one.
+	FormerSeals []string `json:"formerSeals,omitempty"`
 }
+
+const maxFormerSeals = 4
 
 const identityFormat versioned.Format = 1
 

@@ -295,6 +295,7 @@ func (k *Keeper) enrol(ctx context.Context, id Identity, revision int64) (time.D
 	had := id
 	if id.Next != nil {
 		id = *id.Next
+		id.FormerSeals = append([]string{had.Seal}, had.FormerSeals[:min(len(had.FormerSeals), maxFormerSeals-1)]...)
 	}
 	client := k.cfg.Client
 	client.Own = had.Roots
