@@ -147,6 +147,7 @@ func (l *Listener) Drain(ctx context.Context, over time.Duration) {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
 			}
+			_ = s.raw.Close()
 			_ = s.conn.Close()
 		})
 	}
