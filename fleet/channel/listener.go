@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -63,7 +62,6 @@ type session struct {
 	site  string
 	hello wire.Hello
 	conn  *wsConn
-	raw   io.Closer // unlike conn, it does not wait for a closing handshake that is under way
 	mux   lazyMux
 	idle  *idleWaiter // may be nil
 	since time.Time
@@ -164,7 +162,6 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		clear(r.TLS.PeerCertificates)
 	}
 	s := &session{site: site, hello: hello, idle: small.idle, since: time.Now(), gone: make(chan struct{})}
-	s.raw = hijacked{Conn: small.conn, idle: small.idle}
 	go l.start(s, ws) // return at once, so that the HTTP server releases its buffers
 }
 

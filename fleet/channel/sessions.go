@@ -147,7 +147,6 @@ func (l *Listener) Drain(ctx context.Context, over time.Duration) {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
 			}
-			_ = s.raw.Close()
 			_ = s.conn.Close()
 		})
 	}
