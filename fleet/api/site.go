@@ -114,6 +114,8 @@ type SiteStatus struct {
 	Storage *SiteStorage `json:"storage,omitempty"`
 	// Recovery is set while the site takes part in a restore, a failover or a failback.
 	Recovery *SiteRecovery `json:"recovery,omitempty"`
+	// Trade says whether the site can trade. Adopted clusters and sites below capability level 8 do not report it.
+	Trade *SiteTrade `json:"trade,omitempty"`
 }
 
 // SiteHold is a site's own request to postpone changes.

@@ -71,6 +71,8 @@ spec:
                   empty.
                 items:
                   enum:
+                  - CannotTrade
+                  - TradeAtRisk
                   - NodeDown
                   - SiteLost
                   - AppFailing

@@ -23,9 +23,11 @@ const (
 	CapabilityRemote = 6
 	// CapabilityCarry adds Patch.CarrySecrets. No bundle requires it.
 	CapabilityCarry = 7
+	// CapabilityTrade adds Report.Trade, spec.trade and the virtual IP in SiteSettings, and quorum recovery from the hub.
+	CapabilityTrade = 8
 
 	// Capability is the level of this binary.
-	Capability = CapabilityCarry
+	Capability = CapabilityTrade
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

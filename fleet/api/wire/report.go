@@ -62,6 +62,8 @@ type Report struct {
 	Hold *Hold `json:"hold,omitempty"`
 	// Storage is nil when nothing has changed that is worth telling. With All, nil means that the site has no volumes.
 	Storage *Storage `json:"storage,omitempty"`
+	// Trade is nil when the hub has the site's verdict already.
+	Trade *Trade `json:"trade,omitempty"`
 }
 
 // Node is one box of a site as its neighbours see it.
@@ -94,7 +96,7 @@ func (r *Report) Check() error {
 	if len(r.Apps) > MaxApps || len(r.Gone) > MaxApps || r.Generation < 0 {
 		return errors.New("report makes no sense")
 	}
-	if err := errors.Join(checkNodes(r.Nodes), r.Storage.check()); err != nil {
+	if err := errors.Join(checkNodes(r.Nodes), r.Storage.check(), r.Trade.check()); err != nil {
 		return err
 	}
 	for i := range r.Apps {

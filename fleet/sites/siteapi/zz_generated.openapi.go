@@ -27,6 +27,7 @@ func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenA
 		api.SiteSpec{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteSpec(ref),
 		api.SiteStatus{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteStatus(ref),
 		api.SiteStorage{}.OpenAPIModelName():    schema_atollhq_atoll_fleet_api_SiteStorage(ref),
+		api.SiteTrade{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteTrade(ref),
 		api.SiteVolume{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteVolume(ref),
 		api.SiteVolumeCopy{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
 		api.Value{}.OpenAPIModelName():          schema_atollhq_atoll_fleet_api_Value(ref),
@@ -839,11 +840,17 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Ref:         ref(api.SiteRecovery{}.OpenAPIModelName()),
 						},
 					},
+					"trade": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Trade says whether the site can trade. Adopted clusters and sites below capability level 8 do not report it.",
+							Ref:         ref(api.SiteTrade{}.OpenAPIModelName()),
+						},
+					},
 				},
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
@@ -894,6 +901,84 @@ func schema_atollhq_atoll_fleet_api_SiteStorage(ref common.ReferenceCallback) co
 		},
 		Dependencies: []string{
 			api.SiteVolume{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteTrade(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteTrade is a site's verdict on whether it can trade.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"state": {
+						SchemaProps: spec.SchemaProps{
+							Description: "State is CanTrade, AtRisk, CannotTrade or Unknown.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"lastState": {
+						SchemaProps: spec.SchemaProps{
+							Description: "LastState is set while State is Unknown because the site is silent. The other fields then describe that last verdict.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"cause": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Cause names the most important problem in one word, such as NoQuorum or CheckFailed.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"text": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Text describes the problems, the most important one first.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"remedy": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Remedy says what to do about Cause.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"checks": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Checks is how many trade checks the site declares. Without one, no request was tried.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"since": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Since is when the hub first heard of this state and cause.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+					"server": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Server is set if the site has no working leader, and this server has sent the verdict by itself.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"heardAt": {
+						SchemaProps: spec.SchemaProps{
+							Description: "HeardAt is when Server last sent the verdict, or when the site's connection ended.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+				Required: []string{"state"},
+			},
+		},
+		Dependencies: []string{
+			metav1.Time{}.OpenAPIModelName()},
 	}
 }
 

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// serverVerdictLasts is how long a verdict from a server without a leader counts. The server repeats it every 30 s.
+const serverVerdictLasts = 80 * time.Second
+
+// SiteTrade is a site's verdict on whether it can trade.
+// +k8s:openapi-gen=true
+type SiteTrade struct {
+	// State is CanTrade, AtRisk, CannotTrade or Unknown.
+	State wire.TradeState `json:"state"`
+	// LastState is set while State is Unknown because the site is silent. The other fields then describe that last verdict.
+	LastState wire.TradeState `json:"lastState,omitempty"`
+	// Cause names the most important problem in one word, such as NoQuorum or CheckFailed.
+	Cause string `json:"cause,omitempty"`
+	// Text describes the problems, the most important one first.
+	Text string `json:"text,omitempty"`
+	// Remedy says what to do about Cause.
+	Remedy string `json:"remedy,omitempty"`
+	// Checks is how many trade checks the site declares. Without one, no request was tried.
+	Checks int `json:"checks,omitempty"`
+	// Since is when the hub first heard of this state and cause.
+	Since *metav1.Time `json:"since,omitempty"`
+	// Server is set if the site has no working leader, and this server has sent the verdict by itself.
+	Server string `json:"server,omitempty"`
+	// HeardAt is when Server last sent the verdict, or when the site's connection ended.
+	HeardAt *metav1.Time `json:"heardAt,omitempty"`
+}
+
+// OpenAPIModelName is the name under which the API's description lists the type.
+func (SiteTrade) OpenAPIModelName() string { return modelPrefix + "SiteTrade" }
+
+// TakeTrade stores a verdict. server is empty for one that came over the site's channel.
+func (s *SiteStatus) TakeTrade(t wire.Trade, server string, now time.Time) {
+	at := &metav1.Time{Time: now.UTC().Truncate(time.Second)}
+	next := &SiteTrade{State: t.State, Cause: t.Cause, Text: t.Text, Remedy: t.Remedy, Checks: t.Checks, Since: at, Server: server}
+	if was := s.Trade; was != nil && was.Cause == t.Cause && (was.State == t.State || was.LastState == t.State) {
+		next.Since = was.Since
+	}
+	if server != "" {
+		next.HeardAt = at
+	}
+	s.Trade = next
+}
+
+// OutdateTrade marks the verdict as old when the site's connection ends, so that no reader takes it for current.
+func (s *SiteStatus) OutdateTrade(now time.Time) {
+	if t := s.Trade; t != nil && t.LastState == "" && t.Server == "" {
+		old := *t
+		old.State, old.LastState, old.HeardAt = wire.TradeUnknown, t.State, &metav1.Time{Time: now.UTC().Truncate(time.Second)}
+		s.Trade = &old
+	}
+}
+
+// Verdict returns Trade as it stands at a time, or nil if the site has never sent one. Callers must not change it.
+func (s *SiteStatus) Verdict(now time.Time) *SiteTrade {
+	t := s.Trade
+	if t == nil || t.Server == "" || t.HeardAt != nil && now.Sub(t.HeardAt.Time) <= serverVerdictLasts {
+		return t
+	}
+	old := *t
+	old.State, old.LastState = wire.TradeUnknown, t.State
+	return &old
+}
+
+// Current reports whether the site stands by the verdict now. t may be nil.
+func (t *SiteTrade) Current() bool { return t != nil && t.LastState == "" }
+
+// Trades reports whether the site is known to trade now, at risk or not. t may be nil.
+func (t *SiteTrade) Trades() bool {
+	return t != nil && (t.State == wire.CanTrade || t.State == wire.AtRisk)
+}

@@ -1,0 +1,81 @@
+package wire
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// TradeState answers whether a site can trade.
+type TradeState string
+
+// The answers.
+const (
+	CanTrade TradeState = "CanTrade"
+	// AtRisk means that the site trades now, and that something needs repair.
+	AtRisk       TradeState = "AtRisk"
+	CannotTrade  TradeState = "CannotTrade"
+	TradeUnknown TradeState = "Unknown"
+)
+
+// Words returns the state as people read it.
+func (s TradeState) Words() string {
+	switch s {
+	case CanTrade:
+		return "can trade"
+	case AtRisk:
+		return "at risk"
+	case CannotTrade:
+		return "cannot trade"
+	}
+	return "unknown"
+}
+
+// The values of Trade.Cause that the hub decides on. docs/site/trade.md lists all, and a newer site may send others.
+const (
+	CauseNoQuorum = "NoQuorum"
+	// CauseNoApps comes with TradeUnknown from a site that has neither workloads nor checks. Waiting changes nothing.
+	CauseNoApps = "NoApps"
+)
+
+// Trade is a site's verdict on itself.
+type Trade struct {
+	State  TradeState `json:"state"`
+	Cause  string     `json:"cause,omitempty"` // one word; empty with CanTrade
+	Text   string     `json:"text,omitempty"`
+	Remedy string     `json:"remedy,omitempty"`
+	Checks int        `json:"checks,omitempty"` // how many trade checks the site declares
+}
+
+// check cuts the texts to size. A state of a newer site counts as unknown. t may be nil.
+func (t *Trade) check() error {
+	if t == nil {
+		return nil
+	}
+	notLetter := func(c byte) bool { return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') }
+	if len(t.Cause) > 40 || slices.ContainsFunc([]byte(t.Cause), notLetter) || t.Checks < 0 {
+		return fmt.Errorf("report: the verdict with the cause %q is invalid", clip(t.Cause))
+	}
+	if !slices.Contains([]TradeState{CanTrade, AtRisk, CannotTrade}, t.State) {
+		t.State = TradeUnknown
+	}
+	t.Text, t.Remedy = OneLine(t.Text), OneLine(t.Remedy)
+	return nil
+}
+
+// PathVerdict takes a ServerVerdict by POST, with the site's certificate.
+const PathVerdict = "/v1/verdict"
+
+// ServerVerdict comes from a server whose site has no working leader, and therefore no channel to the hub.
+type ServerVerdict struct {
+	Node  string `json:"node"`
+	Trade Trade  `json:"trade"`
+}
+
+// Check returns what is wrong with the message, and cuts its texts to size.
+func (v *ServerVerdict) Check() error {
+	if !ValidName(v.Node) {
+		return errors.New("the verdict names no valid node")
+	}
+	return v.Trade.check()
+}
