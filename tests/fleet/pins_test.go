@@ -21,17 +21,22 @@ import (
 func (w *worktree) pushImage(repository, name string, content []byte) string {
 	t := w.h.t
 	t.Helper()
+	var archive bytes.Buffer
+	file := filepath.Join(t.TempDir(), name)
+	noError(t, os.WriteFile(file, content, 0o600))
+	noError(t, images.Pack(&archive, images.Image{Ref: w.h.address + "/" + repository}, file))
+	noError(t, os.WriteFile(file+".tar", archive.Bytes(), 0o600))
+	return w.pushArchive(repository, file+".tar")
+}
+
+// pushArchive is pushImage for an OCI archive.
+func (w *worktree) pushArchive(repository, archive string) string {
+	t := w.h.t
+	t.Helper()
 	if _, err := exec.LookPath("skopeo"); err != nil {
 		t.Fatal("skopeo is missing: scripts/deps test")
 	}
 	dir := t.TempDir()
-	put := func(name string, data []byte) string {
-		t.Helper()
-		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return filepath.Join(dir, name)
-	}
 	skopeo := func(stdin string, args ...string) {
 		t.Helper()
 		argv := slices.Concat(w.h.in, []string{"skopeo", "--insecure-policy"}, args)
@@ -43,18 +48,13 @@ func (w *worktree) pushImage(repository, name string, content []byte) string {
 			t.Fatalf("skopeo %s: %v\n%s", args[0], err, out)
 		}
 	}
-	var archive bytes.Buffer
-	reference := w.h.address + "/" + repository
-	if err := images.Pack(&archive, images.Image{Ref: reference}, put(name, content)); err != nil {
-		t.Fatal(err)
-	}
 	remote, err := url.Parse(strings.TrimSpace(w.git("remote", "get-url", "hub")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	token, _ := remote.User.Password()
 	skopeo(token, "login", "--username", remote.User.Username(), "--password-stdin", w.h.address)
-	skopeo("", "copy", "--digestfile", put("digest", nil), "oci-archive:"+put("image.tar", archive.Bytes()), "docker://"+reference)
+	skopeo("", "copy", "--digestfile", filepath.Join(dir, "digest"), "oci-archive:"+archive, "docker://"+w.h.address+"/"+repository)
 	digest, err := os.ReadFile(filepath.Join(dir, "digest"))
 	if err != nil {
 		t.Fatal(err)

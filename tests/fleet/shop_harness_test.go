@@ -1,0 +1,338 @@
+package fleet_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/tests/lab"
+)
+
+const shopDatabase = `apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: db
+  labels: {atoll.dev/needed-to-trade: "true"}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      securityContext: {fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch}
+      containers:
+        - name: db
+          image: %s/shop/db:1
+          command: [/bin/start-postgres]
+          env: [{name: PGPASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}]
+          readinessProbe: {tcpSocket: {port: 5432}, periodSeconds: 3, timeoutSeconds: 3}
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {requests: {storage: 512Mi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {selector: {app: db}, ports: [{port: 5432}]}
+`
+
+const shopTill = `apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: till
+  labels: {atoll.dev/needed-to-trade: "true"}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: till}}
+  template:
+    metadata: {labels: {app: till}}
+    spec:
+      containers:
+        - name: till
+          image: %s/shop/till:1
+          env:
+            - {name: TILL_VERSION, value: %q}
+            - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}
+          readinessProbe: {httpGet: {path: /healthz, port: 8080}, periodSeconds: 3, timeoutSeconds: 3}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: till}
+spec: {selector: {app: till}, ports: [{port: 80, targetPort: 8080}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: till}
+spec:
+  ingressClassName: atoll
+  rules: [{http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: till, port: {number: 80}}}}]}}]
+`
+
+// shop is one whole shop: three servers with a virtual IP, PostgreSQL on a replicated volume, a till API behind an
+// Ingress, images and backups at the hub, a webhook for alerts, and a till on the LAN that never stops selling.
+type shop struct {
+	*chain
+	lab       *lab.Lab
+	site      *lab.Site
+	nodes     []*lab.Node
+	vip       netip.Addr
+	work      *worktree
+	hook      *webhook
+	sales     *salesLog
+	token     string // with which blank nodes join
+	recipient string // of the backups
+}
+
+// shopOptions are the ways in which a test's shop differs from that of the story.
+type shopOptions struct {
+	// plainDisks gives the nodes directories instead of file systems that lose unsynced data in a power cut.
+	plainDisks bool
+	// noChecks leaves out the trade check, which binaries below capability level 8 refuse.
+	noChecks bool
+}
+
+// openShop returns when the till sells, and the site would survive the loss of any node.
+func openShop(t *testing.T, o shopOptions) *shop {
+	t.Helper()
+	began, image := time.Now(), databaseImage(t)
+	options := lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second, Images: []string{}, DiskMB: 4000}
+	if o.plainDisks {
+		options.DiskMB = 0
+	}
+	l := lab.New(t, options)
+	s := &shop{chain: &chain{t: t, hub: hubInLab(t, l)}, lab: l, site: l.Site(1), nodes: l.Site(1).Nodes()}
+	s.vip = s.nodes[0].Address().Prev().Prev()
+	s.key, s.recipient = keyFile(t)
+	s.hub.start()
+	s.token = s.hub.atoll("fleet", "site", "add", shopName, "--timezone", "UTC")
+	s.prepare(s.nodes...)
+	s.start(s.nodes...)
+
+	s.hook, s.work = webhookBesideHub(t, l, s.hub), newWorktree(s.hub, "ann")
+	s.pushShop(image, o)
+	router, err := s.site.RouterPID()
+	noError(t, err)
+	s.sales = &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: s.vip.String(), forgiven: map[int64]bool{}}
+	s.sales.patience.Store(int64(2 * time.Second))
+	var selling sync.WaitGroup
+	selling.Go(func() { s.sales.run(t.Context()) })
+	t.Cleanup(selling.Wait)
+	t.Cleanup(s.describeFailure)
+
+	s.awaitSelling()
+	s.awaitTrading(shopName)
+	s.awaitWhole()
+	s.logf("the shop opened in %s", time.Since(began).Round(time.Second))
+	return s
+}
+
+func (s *shop) pushShop(databaseArchive string, o shopOptions) {
+	root, err := lab.Repository()
+	noError(s.t, err)
+	till := filepath.Join(root, "out", "images", "programs", "till")
+	noError(s.t, lab.BuildStatic(s.t.Context(), root, "./tests/images/till", till))
+	content, err := os.ReadFile(till)
+	noError(s.t, err)
+	s.work.pushImage("shop/till:1", "till", content)
+	s.work.pushArchive("shop/db:1", databaseArchive)
+
+	secret := filepath.Join(s.work.dir, "apps", "db", "secret.yaml")
+	noError(s.t, os.MkdirAll(filepath.Dir(secret), 0o755))
+	noError(s.t, os.WriteFile(secret, []byte("apiVersion: v1\nkind: Secret\nmetadata: {name: db, namespace: shop}\nstringData: {password: "+terminalPIN+"}\n"), 0o600))
+	s.hub.atoll("fleet", "secret", "encrypt", secret)
+	s.work.commit("The shop", map[string]string{
+		"fleet.yaml":                  "fleet: 1\nnamespace: shop\nstrategy: {progressDeadline: 3m}\n",
+		"sites/shop.yaml":             "site: " + shopName + "\ntimeZone: UTC\nnetwork: {mayBeAwayFor: 30s}\n",
+		"apps/db/app.yaml":            "{}\n",
+		"apps/db/db.yaml":             fmt.Sprintf(shopDatabase, s.hub.address),
+		"apps/till/app.yaml":          "dependsOn: [db]\n",
+		"apps/till/till.yaml":         fmt.Sprintf(shopTill, s.hub.address, "1"),
+		"apps/settings/app.yaml":      "{}\n",
+		"apps/settings/settings.yaml": s.settingsFile(o),
+	})
+	s.release = s.work.push()
+}
+
+// settingsFile returns the SiteSettings. Further fields of the spec can be appended, indented by two spaces.
+func (s *shop) settingsFile(shopOptions) string {
+	return "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec:\n" +
+		"  backups: {recipients: [" + s.recipient + "], schedule: '@every 2m'}\n"
+}
+
+// pushTill releases a version of the till API; see tests/images/till.
+func (s *shop) pushTill(version string) (release string) {
+	s.t.Helper()
+	s.work.commit("Till "+version, map[string]string{"apps/till/till.yaml": fmt.Sprintf(shopTill, s.hub.address, version)})
+	return s.work.push()
+}
+
+// prepare puts on blank nodes what the shop's installer would: the token, the hub and the shop's own settings.
+func (s *shop) prepare(nodes ...*lab.Node) {
+	s.t.Helper()
+	s.install(s.token, nodes...)
+	for _, n := range nodes {
+		noError(s.t, n.WriteFile("/etc/atoll/config.yaml", fmt.Appendf(nil, "vip: %s\nhub-allow: [shell, reboot]\n", s.vip), 0o600))
+	}
+}
+
+// start switches nodes on, and does not wait for them.
+func (s *shop) start(nodes ...*lab.Node) {
+	s.t.Helper()
+	for _, n := range nodes {
+		noError(s.t, n.Start(s.t.Context()))
+	}
+}
+
+// kill cuts the power of nodes at the same instant.
+func (s *shop) kill(nodes ...*lab.Node) {
+	s.t.Helper()
+	noError(s.t, s.lab.Kill(s.t.Context(), nodes...))
+}
+
+// replace puts blank machines in the place of nodes, and switches them on.
+func (s *shop) replace(nodes ...*lab.Node) {
+	s.t.Helper()
+	for _, n := range nodes {
+		noError(s.t, n.Blank(s.t.Context()))
+	}
+	s.prepare(nodes...)
+	s.start(nodes...)
+}
+
+// others returns the nodes but some.
+func (s *shop) others(but ...*lab.Node) []*lab.Node {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *lab.Node) bool { return slices.Contains(but, n) })
+}
+
+// get reads a path of the site's API through a node.
+func (s *shop) get(from *lab.Node, path string, into any) error {
+	client, err := s.site.API(from)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return client.Get(s.t.Context(), path, into)
+}
+
+// databaseNode asks a running node where PostgreSQL runs.
+func (s *shop) databaseNode(ask *lab.Node) (found *lab.Node) {
+	s.t.Helper()
+	eventually(s.t, 2*time.Minute, "the database's node", func() error {
+		var pod struct{ Spec struct{ NodeName string } }
+		err := s.get(ask, "/api/v1/namespaces/shop/pods/db-0", &pod)
+		if i := slices.IndexFunc(s.nodes, func(n *lab.Node) bool { return n.Hostname() == pod.Spec.NodeName }); i >= 0 {
+			found = s.nodes[i]
+			return nil
+		}
+		return errors.Join(err, errors.New("db-0 has no node"))
+	})
+	return found
+}
+
+// atHub returns the Site as the hub has it.
+func (s *shop) atHub() (site api.Site, err error) {
+	out, err := s.hub.ask("kubectl", "get", "site", shopName, "-o", "json")
+	if err != nil {
+		return site, err
+	}
+	return site, json.Unmarshal([]byte(out), &site)
+}
+
+// awaitSelling waits until every sale of two seconds, all after the call, has been acknowledged.
+func (s *shop) awaitSelling() {
+	s.t.Helper()
+	called := time.Now()
+	eventually(s.t, 6*time.Minute, "sales", func() error {
+		if last, length := s.sales.streak(); last.err != nil || min(length, last.began.Sub(called)) < 2*time.Second {
+			return errors.Join(errors.New("no two seconds of sales"), last.err)
+		}
+		return nil
+	})
+}
+
+var threeCurrentCopies = regexp.MustCompile(`shop/data-db-0 +healthy .*(n\d current.*){3}`)
+
+// awaitWhole waits until the site would survive the loss of any node.
+func (s *shop) awaitWhole() {
+	s.t.Helper()
+	eventually(s.t, 6*time.Minute, "three nodes that can fail over, with a copy each", func() error {
+		client, err := s.site.API(s.nodes[0])
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		for _, n := range s.nodes {
+			if err := errors.Join(n.Ready(s.t.Context()), client.CanFailOver(s.t.Context(), n)); err != nil {
+				return err
+			}
+		}
+		if list, err := s.nodes[0].Exec(s.t.Context(), "atoll", "volume", "list"); err != nil || !threeCurrentCopies.MatchString(list) {
+			return errors.Join(errors.New(list), err)
+		}
+		return nil
+	})
+}
+
+// lostSales returns the acknowledged sales that the database lacks and nobody has forgiven.
+func (s *shop) lostSales() (lost []sale) {
+	s.t.Helper()
+	eventually(s.t, 2*time.Minute, "the list of sales", func() (err error) {
+		lost, err = s.sales.lost(s.t.Context())
+		return err
+	})
+	return lost
+}
+
+// wantSalesUntil fails if a sale is lost that was acknowledged before a time. It forgives the later ones, and returns
+// their number.
+func (s *shop) wantSalesUntil(until time.Time) int {
+	s.t.Helper()
+	lost := s.lostSales()
+	if len(lost) > 0 && lost[0].ended.Before(until) {
+		s.t.Fatalf("%d acknowledged sales are lost, from %s to %s; none before %s may be", len(lost),
+			lost[0].ended.UTC().Format(time.TimeOnly), lost[len(lost)-1].ended.UTC().Format(time.TimeOnly), until.UTC().Format(time.TimeOnly))
+	}
+	s.sales.forgive(lost)
+	return len(lost)
+}
+
+// wantAllSales fails if an acknowledged sale is lost.
+func (s *shop) wantAllSales() {
+	s.t.Helper()
+	s.wantSalesUntil(time.Now().Add(time.Hour))
+}
+
+// logf logs with the time, by which a line can be found in the nodes' logs.
+func (s *shop) logf(format string, args ...any) {
+	s.t.Helper()
+	s.t.Logf("%s %s", time.Now().UTC().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}
+
+// describeFailure logs what the till, the hub and the nodes say at the end of a failed test.
+func (s *shop) describeFailure() {
+	if !s.t.Failed() {
+		return
+	}
+	for _, o := range s.sales.outages(time.Time{}) {
+		s.t.Log("no sales for", o)
+	}
+	shown, err := s.hub.ask("fleet", "site", "show", shopName)
+	s.t.Log(shown, err)
+	for _, n := range s.nodes {
+		ctx, cancel := lab.Within(20*time.Second, "the status")
+		out, err := n.Exec(ctx, "sh", "-c", "atoll status; atoll volume list; atoll kubectl get pods -A -o wide --request-timeout 3s")
+		cancel()
+		s.t.Log(n.Name()+":", strings.TrimSpace(out), err)
+	}
+}

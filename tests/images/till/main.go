@@ -1,0 +1,94 @@
+// Command till is the till API of the lab's shop. It opens a connection to the PostgreSQL at the name db for each request.
+//
+//	POST /sale/N   records sale N; repeating it is harmless
+//	GET /sales     lists the numbers of all sales
+//	GET /healthz   asks the database
+//
+// TILL_VERSION names the release. One that ends in "crash" does not start, and one that ends in "wrong" passes its
+// probe and refuses every sale.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+const createTable = "create table if not exists sales(n bigint primary key)"
+
+// query returns the first column of a statement's rows, one per line.
+func query(ctx context.Context, sql string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	conn, err := pgconn.Connect(ctx, "host=db user=postgres sslmode=disable connect_timeout=2")
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	results, err := conn.Exec(ctx, sql).ReadAll()
+	if failure := new(pgconn.PgError); errors.As(err, &failure) && failure.Code == "42P01" { // the database is new
+		results, err = conn.Exec(ctx, createTable+";"+sql).ReadAll()
+	}
+	if err != nil {
+		return "", err
+	}
+	var out strings.Builder
+	for _, row := range results[len(results)-1].Rows {
+		out.WriteString(string(row[0]) + "\n")
+	}
+	return out.String(), nil
+}
+
+func answer(work func(*http.Request) (string, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		text, err := work(r)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		_, _ = fmt.Fprint(w, text) // the client notices
+	}
+}
+
+func main() {
+	version := os.Getenv("TILL_VERSION")
+	if strings.HasSuffix(version, "crash") {
+		log.Fatal("this version cannot start")
+	}
+	mux := http.NewServeMux()
+	mux.Handle("POST /sale/{n}", answer(func(r *http.Request) (string, error) {
+		n, err := strconv.ParseInt(r.PathValue("n"), 10, 64)
+		if err != nil {
+			return "", err
+		}
+		if strings.HasSuffix(version, "wrong") {
+			return "", errors.New("this version refuses all sales")
+		}
+		// The update makes a repeated sale a write too, which is what a trade check has to try.
+		_, err = query(r.Context(), fmt.Sprintf("insert into sales values (%d) on conflict (n) do update set n = excluded.n", n))
+		return "sold by " + version, err
+	}))
+	mux.Handle("GET /sales", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select n from sales") }))
+	mux.Handle("GET /healthz", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select 1") }))
+
+	server := &http.Server{Addr: ":8080", Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	stop, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer cancel()
+	go func() {
+		if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+			log.Fatal(err)
+		}
+	}()
+	<-stop.Done()
+	_ = server.Shutdown(context.Background()) // finishes the sales in progress
+}
