@@ -128,8 +128,14 @@ type RolloutStatus struct {
 	Since *metav1.Time `json:"since,omitempty"`
 	// By is who steered it last.
 	By string `json:"by,omitempty"`
-	// Previous is the release that was approved before, to which an undo goes.
+	// Previous is the release that was approved before.
 	Previous string `json:"previous,omitempty"`
+	// UndoTarget is the release to which an undo should go: the newest one approved before that did not fail everywhere.
+	UndoTarget string `json:"undoTarget,omitempty"`
+	// UndoNote names the releases that UndoTarget skips, or warns if all earlier ones failed.
+	UndoNote string `json:"undoNote,omitempty"`
+	// PeakHealthy is the largest number of sites that were healthy at one time with what this rollout changes.
+	PeakHealthy int `json:"peakHealthy,omitempty"`
 	// Wave is the index of the wave that goes on, from 0.
 	// +optional
 	Wave int `json:"wave"`

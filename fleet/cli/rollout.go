@@ -59,7 +59,7 @@ func fleetRollout(s Streams) *cli.Command {
 					return hubapi.Steering{}, "", err
 				}
 				return undoOf(r, c.String("to"))
-			}, &cli.StringFlag{Name: "to", Usage: "release to send to all sites, approved or not; the previously approved release if omitted"}),
+			}, &cli.StringFlag{Name: "to", Usage: "release to send to all sites, approved or not; if omitted, the last approved release that did not fail everywhere"}),
 			rolloutOverride(s),
 		},
 	}
@@ -140,8 +140,8 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	if st.HaltAt > 0 {
 		fmt.Fprintf(w, "%s; it halts at %d\n", prose.Count(st.Failures, "failure"), st.HaltAt)
 	}
-	if st.Previous != "" {
-		fmt.Fprintf(w, "undo rolls back to %s\n", st.Previous)
+	if to := st.DefaultUndo(); to != "" {
+		fmt.Fprintf(w, "undo rolls back to %s%s\n", to, undoNote(r))
 	}
 	fmt.Fprintln(w)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -30,6 +30,27 @@ func TestReasonFrom(t *testing.T) {
 	}
 }
 
+func TestUndoNamesWhatItSkips(t *testing.T) {
+	r := &api.Rollout{Status: api.RolloutStatus{Previous: "r-3", UndoTarget: "r-2", UndoNote: "skips r-3"}}
+	for to, want := range map[string]string{"": "all sites roll back to r-2; skips r-3", "r-1": "all sites roll back to r-1"} {
+		if steering, said, err := undoOf(r, to); err != nil || said != want || !strings.Contains(said, "to "+*steering.Undo) {
+			t.Errorf("--to %q: %q, %v", to, said, err)
+		}
+	}
+	all := []api.Rollout{
+		{Spec: api.RolloutSpec{Release: "r-3", Apps: []string{"till"}}, Status: api.RolloutStatus{State: api.RolloutDone, Failures: 2}},
+		{Spec: api.RolloutSpec{Release: "r-3"}, Status: api.RolloutStatus{State: api.RolloutDone}},
+	}
+	for app, want := range map[string]string{"till": "failed at 2 sites and was healthy at none", "db": ""} {
+		var said bytes.Buffer
+		target := rolloutOfSameApps(all, "r-3", &api.Rollout{Spec: api.RolloutSpec{Apps: []string{app}}})
+		err := confirmUnapproved(Streams{Err: &said}, target, false)
+		if err != nil || !strings.Contains(said.String(), want) || (said.Len() == 0) != (want == "") {
+			t.Errorf("undo of %s --to r-3: %q, %v", app, said.String(), err)
+		}
+	}
+}
+
 func TestConfirmUnapproved(t *testing.T) {
 	for _, row := range []struct {
 		name, state, typed, warning string

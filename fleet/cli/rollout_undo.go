@@ -5,58 +5,86 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/prose"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
-	if to == "" {
-		to = r.Status.Previous
+	note := ""
+	if to == "" || to == r.Status.DefaultUndo() {
+		to, note = r.Status.DefaultUndo(), undoNote(r)
 	}
 	if to == "" {
 		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("no release was approved before %s", r.Name),
 			"hold the rollout and push a fix, or send an earlier release to all sites with --to")
 	}
-	said := "all sites roll back to " + to
+	said := "all sites roll back to " + to + note
 	if t := r.Status.Totals; r.Spec.Override || t.Staging+t.Staged+t.Postponed > 0 {
 		said += "; a site that never ran it returns to what it ran before, until its window opens and its hold ends"
 	}
 	return hubapi.Steering{Undo: new(to)}, said, nil
 }
 
+// undoNote returns what the hub has to say about the default target, as the end of a sentence.
+func undoNote(r *api.Rollout) string {
+	if r.Status.UndoNote == "" {
+		return ""
+	}
+	return "; " + r.Status.UndoNote
+}
+
 // checkUndoTarget looks at the release that --to names, because an undo sends that release to all sites without waves.
 func checkUndoTarget(c *cli.Context, s Streams, undone *api.Rollout) error {
 	to := c.String("to")
-	if to == "" || to == undone.Status.Previous {
+	if to == "" || to == undone.Status.DefaultUndo() {
 		return nil
 	}
 	h, err := connectHub(c)
 	if err != nil {
 		return err
 	}
-	target, err := h.Rollout(c.Context, to)
-	if apierrors.IsNotFound(err) { // old rollouts expire before their releases
-		return nil
-	}
+	all, err := h.Rollouts(c.Context, "fleet.atoll.dev/release") // those that the hub made
 	if err != nil {
 		return err
+	}
+	target := rolloutOfSameApps(all, to, undone)
+	if target == nil { // old rollouts expire before their releases
+		return nil
 	}
 	return confirmUnapproved(s, target, term.IsTerminal(s.In))
 }
 
-// confirmUnapproved warns if a rollout did not approve its release. A user at a terminal must confirm; a script goes on.
+// rolloutOfSameApps returns the rollout in which a release brought the apps of undone, or nil.
+func rolloutOfSameApps(all []api.Rollout, release string, undone *api.Rollout) (found *api.Rollout) {
+	for i := range all {
+		switch r := &all[i]; {
+		case r.Spec.Release != release:
+		case len(r.Spec.Apps) == 0:
+			found = r
+		case len(undone.Spec.Apps) > 0 && slices.Contains(r.Spec.Apps, undone.Spec.Apps[0]):
+			return r
+		}
+	}
+	return found
+}
+
+// confirmUnapproved warns if a rollout did not approve its release, or failed everywhere. A user at a terminal must
+// confirm; a script goes on.
 func confirmUnapproved(s Streams, target *api.Rollout, ask bool) error {
 	why := "did not finish"
 	switch {
 	case target.Spec.Undo != "":
 		why = "was undone"
+	case target.Status.FailedEverywhere():
+		why = fmt.Sprintf("failed at %s and was healthy at none", prose.Count(target.Status.Failures, "site"))
 	case target.Spec.Hold:
 		why = "was held or halted"
 	case target.Status.State == api.RolloutDone:
@@ -73,7 +101,7 @@ func confirmUnapproved(s Streams, target *api.Rollout, ask bool) error {
 	}
 	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
 		return remedy.Wrap(errors.New("the undo is not confirmed, and nothing was changed"),
-			"name a release whose rollout is Done: atoll fleet rollout list")
+			"name a release whose rollout is Done and has healthy sites: atoll fleet rollout list")
 	}
 	return nil
 }

@@ -50,7 +50,8 @@ type Rollout struct {
 	Undo     string    `json:"undo,omitempty"` // the release to which people have sent it back
 	Reason   string    `json:"reason,omitempty"`
 	By       string    `json:"by,omitempty"`       // who steered it last
-	Previous string    `json:"previous,omitempty"` // the release that was approved before
+	Previous string    `json:"previous,omitempty"` // the release to which an undo goes by default
+	UndoNote string    `json:"undoNote,omitempty"` // which failed releases that skips
 	Since    time.Time `json:"since"`
 	// Can are the steps that a person can take now; the board fills it in.
 	Can []string `json:"steps,omitempty"`

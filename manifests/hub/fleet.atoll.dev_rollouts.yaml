@@ -293,9 +293,12 @@ spec:
               message:
                 description: Message says in a sentence why it is in this state.
                 type: string
+              peakHealthy:
+                description: PeakHealthy is the largest number of sites that were
+                  healthy at one time with what this rollout changes.
+                type: integer
               previous:
-                description: Previous is the release that was approved before, to
-                  which an undo goes.
+                description: Previous is the release that was approved before.
                 type: string
               since:
                 description: Since is when the state began.
@@ -342,6 +345,14 @@ spec:
                     description: Waiting can be reached and have not been told.
                     type: integer
                 type: object
+              undoNote:
+                description: UndoNote names the releases that UndoTarget skips, or
+                  warns if all earlier ones failed.
+                type: string
+              undoTarget:
+                description: 'UndoTarget is the release to which an undo should go:
+                  the newest one approved before that did not fail everywhere.'
+                type: string
               wave:
                 description: Wave is the index of the wave that goes on, from 0.
                 type: integer

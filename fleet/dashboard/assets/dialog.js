@@ -40,6 +40,7 @@ export function ask(step, rollout, releases, done) {
     h("h2", { id: "dialog-title" }, `${w.title}?`),
     h("p", { class: "quiet" }, h("b", { class: "mono" }, rollout.name), ` · ${typeof w.explain === "function" ? w.explain(rollout) : w.explain}`),
     to ? h("div", null, h("label", { class: "label", for: "to" }, "Go back to"), earlier.length ? to : h("p", null, "There is no earlier release.")) : null,
+    to && rollout.undoNote ? h("p", { class: "quiet" }, `Default ${rollout.previous}: ${rollout.undoNote}.`) : null,
     h("div", null, h("label", { class: "label", for: "reason" }, "Reason"), reason),
     problem,
     h("div", { class: "actions" }, h("button", { class: "button", type: "button", on: { click: () => dialog.close() } }, "Cancel"), send)));

@@ -49,7 +49,7 @@ func Arrange(rollouts []*Rollout) []*Rollout {
 	return rollouts
 }
 
-// New returns the history of arranged rollouts, and fills in their UndoOverrides and Previous.
+// New returns the history of arranged rollouts, and fills in their UndoOverrides, Previous and UndoTarget.
 func New(rollouts []*Rollout, legacy string) *History {
 	h := &History{Rollouts: rollouts, Legacy: legacy}
 	for _, r := range slices.Backward(rollouts) { // an undo depends on the undos before it
@@ -61,11 +61,10 @@ func New(rollouts []*Rollout, legacy string) *History {
 		}
 		h.Active = append(h.Active, r)
 		if r.Previous == "" {
-			app := ""
-			if len(r.Spec.Apps) > 0 {
-				app = r.Spec.Apps[0]
-			}
-			r.Previous = h.approvedOf(app, r.Number)
+			r.Previous = h.approvedOf(r.firstApp(), r.Number)
+		}
+		if r.UndoTarget == "" {
+			r.UndoTarget, r.UndoNote = h.undoTarget(r)
 		}
 	}
 	return h

@@ -47,6 +47,9 @@ type Rollout struct {
 	SteeredBy string // empty if no user has changed the spec since the hub last did
 	// InheritsStop means that the rollout is stopped only because an earlier one with the same content was.
 	InheritsStop bool
+	// UndoTarget, UndoNote and PeakHealthy are those of api.RolloutStatus.
+	UndoTarget, UndoNote string
+	PeakHealthy          int
 
 	// Named are the apps that have a rollout of their own in this release. The catch-all covers every other app.
 	Named map[string]bool
@@ -85,7 +88,8 @@ func FromObject(o *api.Rollout, exists func(release string) bool) *Rollout {
 	}
 	r := &Rollout{
 		Name: o.Name, Number: number, Spec: o.Spec, Status: statusFrom(o.Status), Previous: o.Status.Previous,
-		SteeredBy: o.Annotations[AnnotationSteeredBy],
+		SteeredBy:  o.Annotations[AnnotationSteeredBy],
+		UndoTarget: o.Status.UndoTarget, UndoNote: o.Status.UndoNote, PeakHealthy: o.Status.PeakHealthy,
 	}
 	// Any later change of the spec is a decision about this rollout itself, and raises the generation.
 	r.InheritsStop = o.Generation <= 1 && (o.Annotations[AnnotationInheritsStop] != "" || strings.HasSuffix(o.Spec.Reason, legacyStopSuffix))

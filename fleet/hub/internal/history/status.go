@@ -17,6 +17,7 @@ func (r *Rollout) APIStatus() api.RolloutStatus {
 	out := api.RolloutStatus{
 		State: string(s.State), Message: s.Message, Since: timeOf(s.Since), By: r.SteeredBy, Previous: r.Previous, Wave: s.Wave,
 		Later: countsTo(s.Later), Totals: countsTo(s.Totals), HaltAt: s.HaltAt, Failures: s.Failures, Forgiven: s.Forgiven,
+		UndoTarget: r.UndoTarget, UndoNote: r.UndoNote, PeakHealthy: r.PeakHealthy,
 	}
 	if r.Spec.Undo != "" && !r.Policy.Undo {
 		out.Message = fmt.Sprintf("there is no release %s to go back to; %s", r.Spec.Undo, s.Message)

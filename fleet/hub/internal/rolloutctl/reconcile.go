@@ -142,7 +142,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		c.update(func() { r.Spec.Hold, r.Policy.Hold, r.Spec.Reason, r.SteeredBy = true, true, step.Status.Message, "" })
 	}
 	state, transition := step.Status.State, step.Status.State != r.Status.State
-	c.update(func() { r.Status = step.Status })
+	c.update(func() { r.Record(step.Status) })
 	if transition {
 		c.cfg.Audit("rollout."+strings.ToLower(string(state)), "",
 			"rollout", r.Name, "release", r.Spec.Release, "message", r.Status.Message, "by", r.SteeredBy, "reason", r.Spec.Reason)

@@ -185,7 +185,7 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
 		Totals: countsView(st.Totals),
 		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Override: r.Spec.Override,
-		Previous: st.Previous, Since: r.CreationTimestamp.UTC(), Real: r.Labels[history.LabelRelease] != "",
+		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: r.Labels[history.LabelRelease] != "",
 	}
 	if out.State == "" {
 		out.State = dashboard.StateWaiting

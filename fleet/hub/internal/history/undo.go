@@ -1,0 +1,60 @@
+package history
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/internal/prose"
+	"github.com/atollhq/atoll/fleet/rollout"
+)
+
+// A rollout without a halt rule is done, and its release approved, even if every site rolled back. Such a release is no
+// place to return to, so the default target of an undo is not always the previously approved release.
+
+// undoTarget returns the newest release approved before r that has not failed everywhere, and a note if that is not
+// r.Previous. If all of them have failed, the target is r.Previous and the note warns.
+func (h *History) undoTarget(r *Rollout) (target, note string) {
+	app := r.firstApp()
+	var skipped []string
+	for target = r.Previous; target != ""; {
+		earlier := rolloutFor(h.Rollouts, target, app)
+		if earlier == nil || !earlier.failedEverywhere() {
+			break
+		}
+		skipped = append(skipped, fmt.Sprintf("%s (failed at %s)", target, prose.Count(earlier.Status.Failures, "site")))
+		if target = h.approvedOf(app, earlier.Number); !older(target, earlier.Spec.Release) {
+			target = "" // an undo may name a newer release, which would lead in a circle
+		}
+	}
+	switch {
+	case len(skipped) == 0:
+		return target, ""
+	case target == "":
+		return r.Previous, skipped[0] + " was healthy at no site, and no earlier release did better"
+	case len(skipped) > maxNamedSkips:
+		skipped = append(skipped[:maxNamedSkips], fmt.Sprintf("%d more", len(skipped)-maxNamedSkips))
+	}
+	return target, "skips what was healthy at no site: " + strings.Join(skipped, ", ")
+}
+
+const maxNamedSkips = 5
+
+// firstApp stands for all apps of the rollout, which share their history. It is "" for the catch-all.
+func (r *Rollout) firstApp() string {
+	if len(r.Spec.Apps) == 0 {
+		return ""
+	}
+	return r.Spec.Apps[0]
+}
+
+func (r *Rollout) failedEverywhere() bool {
+	status := r.APIStatus()
+	return status.FailedEverywhere()
+}
+
+// Record takes the status of the rollout's latest step.
+func (r *Rollout) Record(status rollout.Status) {
+	if r.Status = status; !r.Policy.Undo { // the counts of an undone rollout describe the undo's target
+		r.PeakHealthy = max(r.PeakHealthy, status.Totals.Healthy-status.Unaffected.Healthy)
+	}
+}

@@ -1,0 +1,44 @@
+package hub_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api"
+)
+
+func TestUndoSkipsAReleaseThatFailedEverywhere(t *testing.T) {
+	const count = 3
+	sites := simulate(t, "skips", count)
+	c := fleetClone(t, "skipper")
+	push := func(text string, settled api.SiteCounts) string {
+		t.Helper()
+		c.commit(text, map[string]string{"skips/app.yaml": "targets: [{sites: wave=skips}]\n", "skips/config.yaml": waveConfig(text)})
+		name := c.release()
+		settled.Sites = count
+		eventually(t, name+" settles", func() string {
+			if st := getRollout(t, name).Status; st.Totals != settled {
+				return fmt.Sprintf("%+v", st)
+			}
+			return ""
+		})
+		return name
+	}
+	good := push("good", api.SiteCounts{Healthy: count})
+	before := fmt.Sprint(sites.Running("skips"))
+	crashing := push("broken-on-purpose", api.SiteCounts{RolledBack: count})
+	last := push("sells-nothing", api.SiteCounts{Healthy: count})
+
+	st := getRollout(t, last).Status
+	if st.Previous != crashing || st.UndoTarget != good || !strings.Contains(st.UndoNote, crashing+" (failed at 3 sites)") || st.PeakHealthy != count {
+		t.Fatalf("after %s and %s: %+v", good, crashing, st)
+	}
+	steer(t, last, map[string]any{"undo": st.UndoTarget, "reason": "sales fail"})
+	eventually(t, "the good release is healthy again", func() string {
+		if st, now := getRollout(t, last).Status, fmt.Sprint(sites.Running("skips")); now != before || st.State != api.RolloutUndone || st.Totals.Healthy != count {
+			return fmt.Sprintf("%s: %+v", now, st)
+		}
+		return ""
+	})
+}
