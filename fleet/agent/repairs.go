@@ -59,6 +59,6 @@ func (h repairs) report() string {
 	if len(names) > 1 {
 		more = fmt.Sprintf(" and %d more", len(names)-1)
 	}
-	return fmt.Sprintf("drift repair backs off: %s%s changed again and again; leave the field out of the manifest, or set %s: ignore",
+	return fmt.Sprintf("drift repair backs off: %s%s changed again and again; leave the field out of the manifest, or set %s: merge or ignore",
 		names[0], more, annotationDrift)
 }

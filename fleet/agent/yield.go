@@ -3,14 +3,10 @@ package agent
 import (
 	"context"
 	"fmt"
-	"slices"
 
-	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 )
 
@@ -60,42 +56,6 @@ func dropIfOwned(wanted, live *unstructured.Unstructured, fields ...string) bool
 	}
 	unstructured.RemoveNestedField(wanted.Object, fields...)
 	return true
-}
-
-// yieldReplicas leaves spec.replicas to a HorizontalPodAutoscaler that targets the object.
-func (c *cluster) yieldReplicas(ctx context.Context, wanted, live *unstructured.Unstructured, p policy) error {
-	want, _, _ := unstructured.NestedInt64(wanted.Object, "spec", "replicas")
-	have, found, _ := unstructured.NestedInt64(live.Object, "spec", "replicas")
-	if !found || want == 0 || want == have || live.GetNamespace() == "" { // a manifest with 0 replicas stops the workload
-		return nil
-	}
-	var list autoscalingv2.HorizontalPodAutoscalerList
-	if err := c.client.List(ctx, &list, client.InNamespace(live.GetNamespace())); err != nil {
-		return fmt.Errorf("list autoscalers: %w", err)
-	}
-	for _, hpa := range list.Items {
-		target := hpa.Spec.ScaleTargetRef
-		if target.Name != live.GetName() || schema.FromAPIVersionAndKind(target.APIVersion, target.Kind).GroupKind() != live.GroupVersionKind().GroupKind() {
-			continue
-		}
-		// A plain autoscaler never scales up from zero. One that an operator such as KEDA owns is at zero on purpose.
-		if have == 0 && len(hpa.OwnerReferences) == 0 {
-			continue
-		}
-		pruned, err := p.prunes()
-		if err != nil {
-			return err
-		}
-		if slices.ContainsFunc(pruned, ref{Group: "autoscaling", Kind: "HorizontalPodAutoscaler", Namespace: hpa.Namespace, Name: hpa.Name}.is) {
-			continue
-		}
-		if dropIfOwned(wanted, live, "spec", "replicas") {
-			return nil
-		}
-		// Dropping a field that only the agent manages would reset the workload to one replica.
-		return unstructured.SetNestedField(wanted.Object, have, "spec", "replicas")
-	}
-	return nil
 }
 
 // keepClaimSize keeps the live size where Kubernetes would refuse the wanted one. A claim cannot shrink, which would

@@ -74,15 +74,18 @@ func (c *Cluster) keepWhatRuns(ctx context.Context, wanted, live *unstructured.U
 	if err != nil {
 		return err
 	}
+	want, asked := takeover.Replicas(wanted, live)
+	if !asked || want == 0 {
+		return nil
+	}
+	have, _, _ := unstructured.NestedInt64(live.Object, "spec", "replicas")
 	for _, scaler := range scalers.Items {
 		target := scaler.Spec.ScaleTargetRef
-		want, named, _ := unstructured.NestedInt64(wanted.Object, "spec", "replicas")
-		have, _, _ := unstructured.NestedInt64(live.Object, "spec", "replicas")
-		if target.Kind == live.GetKind() && target.Name == live.GetName() && named && want > 0 && have > 0 {
-			return unstructured.SetNestedField(wanted.Object, have, "spec", "replicas")
+		if target.Kind == live.GetKind() && target.Name == live.GetName() && (have > 0 || len(scaler.OwnerReferences) > 0) {
+			want = have
 		}
 	}
-	return nil
+	return unstructured.SetNestedField(wanted.Object, want, "spec", "replicas")
 }
 
 // predict returns an object as it will be after the agent's first apply. The agent first takes the fields of tools
