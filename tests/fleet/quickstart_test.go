@@ -56,6 +56,14 @@ func TestQuickStart(t *testing.T) {
 	if answer := getFromRouter(ctx, t, l.Site(1), "http://"+node.Address().String()+"/"); !strings.Contains(answer, greeting) {
 		t.Errorf("a machine on the LAN got %q", answer)
 	}
+
+	// The page's next steps, as its user and without sudo.
+	const next = `set -eu -o pipefail; export HOME=/home
+printf 'apiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {password: x}\n' | atoll fleet secret encrypt -
+atoll fleet site add --label region=south --timezone UTC shop1`
+	if out, err := node.Exec(ctx, "sh", "-c", next); err != nil || !strings.Contains(out, "ENC[") {
+		t.Errorf("the page's user cannot encrypt a Secret and add a site: %v\n%s", err, out)
+	}
 }
 
 // quickStartScript joins the page's shell blocks. It differs from the page in two places: the binary is already built,

@@ -14,16 +14,13 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/sessions"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/fleet/reach"
@@ -126,9 +123,7 @@ func (g *Gateway) Routes(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+pathReplica+"{channel}/{path...}", g.relayForReplica)
 	g.sessions.Routes(mux)
 	g.enrolRoutes(mux)
-	mux.HandleFunc("GET /v1/secrets/recipient", g.cfg.Gate.Require("get", "sources", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
-		httpjson.Write(w, http.StatusOK, hubapi.Recipient{Recipient: g.cfg.SecretKeys.Recipient()})
-	}))
+	mux.HandleFunc("GET /v1/secrets/recipient", g.recipient)
 }
 
 // Channel holds the sessions of the sites that are connected to this replica.
