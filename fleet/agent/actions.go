@@ -95,8 +95,9 @@ func (w *worker) beginAction(ctx context.Context, in *releaseInput, l *lifecycle
 	if err != nil {
 		return nil, err
 	}
-	if revision == 0 { // the next leader knows an app by its inventory, and has to clean up after its hooks
-		if _, err := writeInventory(ctx, w.cfg.KV, inventory{App: in.app.Name, Guards: in.bundle.Guards, Epoch: w.epoch}, 0); err != nil {
+	if revision == 0 || inv.Removed { // the next leader knows an app by its inventory, and has to clean up after its hooks
+		inv.Guards, inv.Epoch = in.bundle.Guards, w.epoch
+		if _, err := writeInventory(ctx, w.cfg.KV, inv, revision); err != nil {
 			return nil, err
 		}
 	}

@@ -71,7 +71,7 @@ func (w *worker) applyObjects(ctx context.Context, in *releaseInput, rel *releas
 	clear(s.dirty)
 	s.reads = foreignReads(b, objects) // before their configuration is read, so that no change is missed
 	s.mu.Unlock()
-	changedConfig, err := w.c.markChanges(ctx, objects, old.Want != key, len(old.Objects) > 0)
+	changedConfig, err := w.c.markChanges(ctx, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed)
 	if err != nil {
 		return err
 	}

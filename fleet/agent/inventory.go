@@ -73,6 +73,9 @@ type inventory struct {
 	Guards  wire.Guards `json:"guards,omitzero"` // of the last bundle: they hold when the app itself goes
 	Epoch   uint64      `json:"epoch"`           // of the agent that wrote it
 	Lost    bool        `json:"-"`               // it could not be read
+	// Removed means that the site no longer has the app, and Objects are what it has kept. An older agent ignores the
+	// field, and only drops the inventory, because its Guards keep everything.
+	Removed bool `json:"removed,omitempty"`
 }
 
 const keyInventory = "inventory/"

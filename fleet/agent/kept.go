@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/retention"
 )
 
 // planPruning decides what happens to the objects that have left an app: plan, corrected by what only the live objects
@@ -19,27 +20,40 @@ func (w *worker) planPruning(ctx context.Context, app string, old, now []ref, gu
 		return p, nil, err
 	}
 	p = plan(mine, now, guards, removed)
-	candidates := make([]*unstructured.Unstructured, len(p.delete))
-	for i, r := range p.delete {
-		candidates[i] = r.object()
+	left := slices.Concat(p.keep, p.delete)
+	live := make([]*unstructured.Unstructured, len(left))
+	for i, r := range left {
+		live[i] = r.object()
 	}
-	exists, protected := make([]bool, len(candidates)), make([]bool, len(candidates))
-	err = eachObject(ctx, candidates, func(ctx context.Context, i int, o *unstructured.Unstructured) error {
-		live, err := w.c.get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
-		if err == nil && live != nil && live.GetLabels()[LabelApp] == app {
-			exists[i], protected[i] = true, marked(neverDeleted, live) || marked(leftAlone, live)
+	exists := make([]bool, len(left))
+	err = eachObject(ctx, live, func(ctx context.Context, i int, o *unstructured.Unstructured) error {
+		found, err := w.c.get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
+		if err == nil && found != nil && found.GetLabels()[LabelApp] == app {
+			exists[i], o.Object = true, found.Object
 		}
 		return err
 	})
 	if err != nil {
 		return p, nil, fmt.Errorf("read what left the app: %w", err)
 	}
-	var doomed []ref
-	for i, r := range p.delete {
+	guarded := len(p.keep)
+	p.keep = nil
+	var kept, leaving []wire.Manifest
+	var candidates, doomed []ref
+	for i, r := range left {
 		switch {
-		case protected[i]:
+		case !exists[i]:
+		case i < guarded || marked(neverDeleted, live[i]) || marked(leftAlone, live[i]):
+			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
+		default:
+			candidates, leaving = append(candidates, r), append(leaving, live[i].Object)
+		}
+	}
+	needed := retention.Needed(kept, leaving, removed)
+	for i, r := range candidates {
+		if _, stays := needed[i]; stays {
 			p.keep = append(p.keep, r)
-		case exists[i]:
+		} else {
 			doomed = append(doomed, r)
 		}
 	}

@@ -115,7 +115,7 @@ func (l *lifecycle) actionFor(key string, why purpose, inv inventory) action {
 		return ""
 	case why == toRollBack:
 		return actionRollback
-	case l.Installed, l.stored == 0 && len(inv.Objects) > 0:
+	case l.Installed, l.stored == 0 && len(inv.Objects) > 0 && !inv.Removed:
 		return actionUpgrade
 	}
 	return actionInstall

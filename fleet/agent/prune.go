@@ -2,10 +2,9 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
@@ -19,14 +18,7 @@ func (w *worker) prune(ctx context.Context, app string, p *pruning, s *appState)
 		return nil
 	}
 	if len(p.keep) > 0 {
-		var names []string
-		for _, r := range p.keep[:min(3, len(p.keep))] {
-			names = append(names, r.String())
-		}
-		s.note = fmt.Sprintf("kept, because guards do not allow to delete: %s", strings.Join(names, ", "))
-		if more := len(p.keep) - len(names); more > 0 {
-			s.note += fmt.Sprintf(" and %d more", more)
-		}
+		s.note = "kept, because guards do not allow to delete: " + listRefs(p.keep)
 	}
 	if len(p.delete) == 0 {
 		return nil
@@ -40,7 +32,12 @@ func (w *worker) prune(ctx context.Context, app string, p *pruning, s *appState)
 // remove takes away an app that the site should no longer have.
 func (w *worker) remove(ctx context.Context, name string, s *appState) {
 	s.done = "" // should it be wanted again before it is gone, it is applied in full
-	inv, _, err := readInventory(ctx, w.cfg.KV, name)
+	was, _ := w.states.of(name)
+	if rest := time.Until(s.verified.Add(w.leftoversInterval(was.Objects))); was.Kept() && rest > 0 {
+		w.queue.AddAfter(name, rest) // the watches of other apps see these objects too, and some change all the time
+		return
+	}
+	inv, revision, err := readInventory(ctx, w.cfg.KV, name)
 	if err == nil && inv.Epoch > w.epoch {
 		return
 	}
@@ -52,42 +49,55 @@ func (w *worker) remove(ctx context.Context, name string, s *appState) {
 		s.run = nil
 		uninstall, err = w.beginUninstall(ctx, inv, s)
 	}
+	var kept []ref
 	if err == nil {
 		var p pruning
 		var later []ref
 		if p, later, err = w.planPruning(ctx, name, inv.Objects, nil, inv.Guards, true); err == nil {
 			err = w.prune(ctx, name, &p, s)
-			if err == nil && len(later) > 0 { // and this is where they are remembered until then
+			if err == nil && len(later) > 0 && !inv.Removed { // and this is where they are remembered until then
 				w.states.set(wire.AppStatus{Name: name, State: wire.StateWaiting, Text: "removed as soon as another app has taken over " + later[0].String()})
 				w.queue.AddRateLimited(name)
 				return
 			}
-			if err == nil {
+			if kept = slices.Concat(p.keep, later); err == nil && !inv.Removed {
 				w.log.Info("app removed", "app", name, "deleted", len(p.delete), "kept", len(p.keep))
 			}
 		}
 	}
 	if err == nil {
-		err = w.finishUninstall(ctx, uninstall, s)
+		kept, err = w.finishUninstall(ctx, uninstall, kept, s)
 	}
 	if w.awaitsHook(name, err) {
 		return
+	}
+	if err == nil && len(kept) > 0 {
+		err = w.storeLeftovers(ctx, inv, revision, kept)
 	}
 	if err == nil && uninstall != nil {
 		err = w.cfg.KV.Delete(ctx, keyLifecycle+name)
 	}
 	if err == nil {
-		err = errors.Join(w.cfg.KV.Delete(ctx, keyTrial+name), deleteInventory(ctx, w.cfg.KV, name))
+		err = w.forgetTrial(ctx, name)
+	}
+	if err == nil && len(kept) == 0 {
+		err = deleteInventory(ctx, w.cfg.KV, name)
 	}
 	if err != nil {
 		if ctx.Err() == nil {
 			w.log.Warn("app not removed", "app", name, "err", err)
-			w.states.set(wire.AppStatus{Name: name, State: wire.StateFailed, Text: "not removed: " + shorten(err)})
+			if !was.Kept() { // the removal itself is complete, and a failed look at its leftovers is no failure of the site
+				w.states.set(wire.AppStatus{Name: name, State: wire.StateFailed, Text: "not removed: " + shorten(err)})
+			}
 			w.queue.AddRateLimited(name)
 		}
 		return
 	}
 	w.watch.follow(name, nil)
+	if len(kept) > 0 {
+		w.reportLeftovers(ctx, name, kept)
+		return
+	}
 	w.states.forget(name)
 	w.mu.Lock()
 	delete(w.apps, name)

@@ -20,6 +20,21 @@ type states struct {
 	changed chan struct{}
 	// review is the activator's last word, nil before its first. apps has the worker's, which is about what runs.
 	review *review
+	// hubKnowsKept is Welcome.Kept.
+	hubKnowsKept bool
+}
+
+// showKept says whether the hub is told of what the site has kept of removed apps.
+func (s *states) showKept(show bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hubKnowsKept = show
+}
+
+func withoutKept(apps map[string]wire.AppStatus) map[string]wire.AppStatus {
+	apps = maps.Clone(apps)
+	maps.DeleteFunc(apps, func(_ string, a wire.AppStatus) bool { return a.Kept() })
+	return apps
 }
 
 // review is what the hub is to know beyond the worker's states.
@@ -48,12 +63,16 @@ func (s *states) reviewed() *review {
 
 // visible returns the states as the hub sees them. The caller holds mu.
 func (s *states) visible() map[string]wire.AppStatus {
-	if s.review == nil || len(s.review.waits) == 0 {
-		return s.apps
+	apps := s.apps
+	if !s.hubKnowsKept {
+		apps = withoutKept(apps)
 	}
-	apps := maps.Clone(s.apps)
+	if s.review == nil || len(s.review.waits) == 0 {
+		return apps
+	}
+	apps = maps.Clone(apps)
 	for name, wait := range s.review.waits {
-		if running, runs := apps[name]; runs {
+		if running, runs := apps[name]; runs && !running.Kept() {
 			wait = withRunning(wait, running)
 		}
 		apps[name] = wait
@@ -61,11 +80,11 @@ func (s *states) visible() map[string]wire.AppStatus {
 	return apps
 }
 
-// running lists the worker's states by name.
+// running lists the worker's states by name, without those of removed apps.
 func (s *states) running() []wire.AppStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return sorted(s.apps)
+	return sorted(withoutKept(s.apps))
 }
 
 func (s *states) setIfUnknown(app wire.AppStatus) {

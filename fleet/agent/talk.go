@@ -158,6 +158,7 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 		t.client.Obey(welcome)
 		t.budget.Store(welcome.BytesPerSecond)
 		t.all = t.all || welcome.Report
+		t.states.showKept(welcome.Kept)
 		// Before any release: a blank site must not start its apps on empty volumes.
 		if err := t.orders.exchange(ctx, t, &welcome); err != nil && welcome.Orders {
 			return err

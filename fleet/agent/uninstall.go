@@ -51,23 +51,28 @@ func (w *worker) beginUninstall(ctx context.Context, inv inventory, s *appState)
 
 // finishUninstall runs the post-delete hooks, and removes what the app's hooks and releases have left. The namespace and the
 // generated values stay: a volume that a guard has kept needs its password.
-func (w *worker) finishUninstall(ctx context.Context, r *hookRun, s *appState) error {
+// It returns kept together with the hooks' objects that stay.
+func (w *worker) finishUninstall(ctx context.Context, r *hookRun, kept []ref, s *appState) ([]ref, error) {
 	if r == nil {
-		return nil
+		return kept, nil
 	}
 	if r.Phase == phaseObjects {
 		r.advance()
 	}
 	if r.Phase == phasePost {
 		if err := w.runPhase(ctx, r, s); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	leftovers := slices.DeleteFunc(slices.Clone(r.Created), func(o ref) bool { return r.guards.Keeps(o.wire(), true) != "" })
-	if err := w.c.delete(ctx, r.app, leftovers); err != nil {
-		return fmt.Errorf("delete the objects of its hooks: %w", err)
+	// Charts often create in a hook the Secret that their StatefulSet reads.
+	p, _, err := w.planPruning(ctx, r.app, union(kept, r.Created), nil, r.guards, true)
+	if err == nil {
+		err = w.c.delete(ctx, r.app, p.delete)
 	}
-	return w.c.dropReleases(ctx, r.app, nil)
+	if err != nil {
+		return nil, fmt.Errorf("delete the objects of its hooks: %w", err)
+	}
+	return union(p.keep, kept), w.c.dropReleases(ctx, r.app, nil)
 }
 
 // awaitsHook reports a removal that waits for a hook, and comes back to it.

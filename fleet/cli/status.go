@@ -94,6 +94,9 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 	if err := tw.Flush(); err != nil {
 		return err
 	}
+	for _, name := range slices.Sorted(maps.Keys(st.Kept)) {
+		fmt.Fprintf(w, "%s is removed, but objects of it are kept at %s: atoll fleet app show %[1]s\n", name, prose.Count(st.Kept[name], "site"))
+	}
 	for i, t := range st.Troubles {
 		if i == 0 {
 			fmt.Fprintln(w)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/retention"
 )
 
 // Markers are annotations or labels that tell a site how to treat an object.
@@ -69,20 +70,27 @@ func (c *comparison) removals(deleted map[string]*Removal, from, to wire.Digest,
 	}
 	guards := cmp.Or(after.bundle, before.bundle).Guards // a removed app has only its old guards
 	removed := to == ""
-	var leaving []Removal
-	goes := 0
-	for i, o := range before.objects {
+	var staying, going []Removal
+	var kept, unprotected []wire.Manifest // parallel to staying and going
+	for _, data := range before.bundle.Objects {
+		o := &object{data: data}
+		i := o.id()
 		if after.objects[i] != nil || after.hooks[i] {
 			continue
 		}
 		marker := o.keptBy()
-		r := Removal{Object: i.String(), Held: cmp.Or(marker, guards.Keeps(wire.Object(i), removed)), Kept: marker != ""}
-		if leaving = append(leaving, r); r.Held == "" {
-			goes++
+		if r := (Removal{Object: i.String(), Held: cmp.Or(marker, guards.Keeps(wire.Object(i), removed)), Kept: marker != ""}); r.Held != "" {
+			staying, kept = append(staying, r), append(kept, data)
+		} else {
+			going, unprotected = append(going, r), append(unprotected, data)
 		}
 	}
-	held := guards.Holds(goes, len(before.objects), removed)
-	for _, r := range leaving {
+	needed := retention.Needed(kept, unprotected, removed)
+	for i, workload := range needed {
+		going[i].Held = staying[workload].Object + " needs it"
+	}
+	held := guards.Holds(len(going)-len(needed), len(before.objects), removed)
+	for _, r := range slices.Concat(staying, going) {
 		// An object may be kept in one variant and deleted in another.
 		key := fmt.Sprint(r.Object, r.Kept)
 		if deleted[key] == nil {

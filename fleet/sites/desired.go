@@ -280,31 +280,40 @@ type Count struct {
 	Sites int
 }
 
-// CountApps counts all apps of all sites by state.
+// CountApps counts all apps of all sites by state, except for removed ones.
 func (s *Store) CountApps(ctx context.Context) ([]Count, error) {
+	counts, _, err := s.CountAppsAndKept(ctx)
+	return counts, err
+}
+
+// CountAppsAndKept is CountApps, and also counts by app the sites that have kept objects of a removed app.
+func (s *Store) CountAppsAndKept(ctx context.Context) (counts []Count, kept map[string]int, err error) {
 	// Sites share equal reports, so counting by handle first saves hashing a name for every site and app.
 	equal := map[unique.Handle[wire.AppStatus]]int{}
-	err := s.eachRecord(ctx, nil, true, func(r *record) error {
+	err = s.eachRecord(ctx, nil, true, func(r *record) error {
 		for _, a := range r.details.apps {
 			equal[a.shared]++
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	sums := map[Count]int{}
+	sums, kept := map[Count]int{}, map[string]int{}
 	for a, n := range equal {
+		if a.Value().Kept() {
+			kept[a.Value().Name] += n
+			continue
+		}
 		sums[Count{App: a.Value().Name, State: a.Value().State}] += n
 	}
-	var counts []Count
 	for c, n := range sums {
 		counts = append(counts, Count{c.App, c.State, n})
 	}
 	slices.SortFunc(counts, func(a, b Count) int {
 		return cmp.Or(strings.Compare(a.App, b.App), slices.Index(stateNumbers, a.State)-slices.Index(stateNumbers, b.State))
 	})
-	return counts, nil
+	return counts, kept, nil
 }
 
 // Progress counts sites by the release that they are to run.

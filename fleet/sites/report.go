@@ -122,6 +122,10 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 	settled := has(apps, want) // a first report may be of some of them alone
 	worst := -1
 	for _, a := range apps {
+		if a.Kept() { // no part of any release, and no problem of the site
+			st.Apps.Total--
+			continue
+		}
 		// A guard keeps objects that the app no longer has: it works, and stays so until somebody changes the guard.
 		works := a.State == wire.StateHealthy || a.State == wire.StateHeld && a.Bundle == a.Wanted
 		switch {

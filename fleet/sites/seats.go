@@ -150,6 +150,9 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 	}
 	for _, reported := range r.details.apps {
 		a := reported.shared.Value()
+		if a.Kept() { // for rollouts the app is gone
+			continue
+		}
 		seat.States = append(seat.States, AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason})
 	}
 	if strings.HasPrefix(row.own, `{"":`) { // few have any

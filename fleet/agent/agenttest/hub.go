@@ -44,6 +44,7 @@ type Hub struct {
 	fetches atomic.Int64
 	shut    atomic.Bool // secrets are not opened
 	carry   atomic.Bool // see CarrySecrets
+	kept    atomic.Bool // see ListKept
 
 	mu         sync.Mutex
 	desired    map[string]wire.Desired
@@ -262,7 +263,7 @@ func (h *Hub) site(site string) http.Handler {
 			return
 		}
 		d, apps := h.known(site)
-		welcome := wire.Welcome{Generation: d.Generation, BytesPerSecond: h.budget.Load(), Report: wire.StatesHash(apps) != hello.States, Time: h.now()}
+		welcome := wire.Welcome{Generation: d.Generation, BytesPerSecond: h.budget.Load(), Report: wire.StatesHash(apps) != hello.States, Time: h.now(), Kept: h.kept.Load()}
 		if h.carry.Load() && d.Generation != hello.Generation {
 			welcome.Patch = h.carryingPatch(patcher, apps, d)
 		} else if hello.Patches && d.Generation != hello.Generation {

@@ -151,6 +151,8 @@ type Welcome struct {
 	Patch *Patch `json:"patch,omitempty"`
 	// Orders tells the site to ask for its Orders before it fetches anything else.
 	Orders bool `json:"orders,omitempty"`
+	// Kept tells the site that the hub understands statuses for which AppStatus.Kept holds.
+	Kept bool `json:"kept,omitempty"`
 }
 
 // Patch is a Desired and its bundles as their difference from those that a site has: its length follows what changes and the secrets, not the number of apps.

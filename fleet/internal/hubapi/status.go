@@ -21,6 +21,8 @@ type Status struct {
 	// Targeted is how many sites are to get the newest release, including those whose wave has not come. Releases counts
 	// only the sites that are assigned a release. An older hub omits it.
 	Targeted int `json:"targeted,omitempty"`
+	// Kept counts, by removed app, the sites that still have some of its objects.
+	Kept map[string]int `json:"kept,omitempty"`
 	// Troubles lists the first few sites, by name, on which an app has failed.
 	Troubles []Trouble `json:"troubles,omitempty"`
 	// Staging and Staged count the sites that download a release, and those that have it and wait to activate it.

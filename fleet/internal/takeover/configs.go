@@ -12,13 +12,18 @@ import (
 type Config struct{ Kind, Name string }
 
 // ConfigsOf lists the ConfigMaps and Secrets that the containers of a workload read, each once.
-func ConfigsOf(workload *unstructured.Unstructured) (configs []Config) {
+func ConfigsOf(workload *unstructured.Unstructured) []Config {
 	field, _, _ := unstructured.NestedFieldNoCopy(workload.Object, "spec", "template", "spec")
 	content, _ := field.(map[string]any)
 	var pod corev1.PodSpec
 	if runtime.DefaultUnstructuredConverter.FromUnstructured(content, &pod) != nil {
 		return nil // the API server reports what is wrong
 	}
+	return ConfigsOfPod(&pod)
+}
+
+// ConfigsOfPod is ConfigsOf for a pod's spec.
+func ConfigsOfPod(pod *corev1.PodSpec) (configs []Config) {
 	add := func(kind, name string) {
 		if r := (Config{kind, name}); name != "" && !slices.Contains(configs, r) {
 			configs = append(configs, r)

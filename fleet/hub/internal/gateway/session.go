@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -107,7 +108,9 @@ func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hel
 		// Count all sites, or the first to reconnect after a restart would be told that the fleet is small.
 		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
 		Orders:        row.Status.HasOrders(hello.Generation),
+		Kept:          true,
 	}
+	in.reported = slices.DeleteFunc(in.reported, wire.AppStatus.Kept) // a patch is made from the apps of a release
 	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(in.reported) > 0 {
 		var err error
 		if welcome.Patch, err = g.patch(ctx, state, hello.Versions.Capability, in); err != nil {

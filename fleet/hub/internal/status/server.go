@@ -90,12 +90,12 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	if st.Releases, err = s.Sites.CountReleases(ctx); err != nil {
 		return nil, err
 	}
-	apps, err := s.Sites.CountApps(ctx)
+	apps, kept, err := s.Sites.CountAppsAndKept(ctx)
 	if err != nil {
 		return nil, err
 	}
 	all, _ := s.Sites.AllRemembered()
-	st.Apps, st.Targeted = byApp(apps), targeted(all, st.Newest)
+	st.Apps, st.Kept, st.Targeted = byApp(apps), kept, targeted(all, st.Newest)
 	countWaits(st, all)
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	return st, nil

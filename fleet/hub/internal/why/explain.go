@@ -70,8 +70,18 @@ func (f *facts) explain(app string) hubapi.Why {
 		}
 		break
 	}
-	out.Why += f.hold()
+	out.Why += f.kept(app) + f.hold()
 	return out
+}
+
+// kept lists what the site has kept of one removed app, or of all if app is "".
+func (f *facts) kept(app string) (text string) {
+	for _, st := range f.reported {
+		if st.Kept() && (app == "" || app == st.Name) && f.assigned(st.Name) == "" {
+			text += "\n" + st.Name + ": " + st.Text
+		}
+	}
+	return text
 }
 
 // answer explains a site's state in one rollout: for one app, or for all of the rollout's apps.
@@ -143,7 +153,7 @@ func (a *answer) verdict() rollout.Verdict {
 func (a *answer) verdictOf(app string) rollout.Verdict {
 	wanted := a.assigned(app)
 	for _, st := range a.reported {
-		if st.Name == app {
+		if st.Name == app && !st.Kept() {
 			return history.AppVerdict(sites.AppState{App: app, Bundle: st.Bundle, Wanted: st.Wanted, State: st.State}, wanted != "" && st.Wanted == wanted)
 		}
 	}
