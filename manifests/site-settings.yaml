@@ -215,6 +215,44 @@ spec:
                       type: integer
                       format: int64
                       minimum: 1000
+                trade:
+                  description: What the site needs in order to trade.
+                  type: object
+                  properties:
+                    servers:
+                      description: How many servers the site is meant to have. The default is the number that it was installed with.
+                      type: integer
+                      minimum: 1
+                      maximum: 9
+                    checks:
+                      description: Requests as a till makes them, to the virtual IP. The site cannot trade while one of them fails.
+                      type: array
+                      maxItems: 8
+                      items:
+                        type: object
+                        required: [name, path]
+                        properties:
+                          name: {description: The name in the status and in alerts., type: string, maxLength: 40, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'}
+                          scheme: {description: "https, the default, or http.", type: string, maxLength: 16}
+                          host: {description: The host name that tills send. It is not looked up. The default is the address itself., type: string, maxLength: 253}
+                          port: {description: The default is that of the scheme., type: integer, minimum: 1, maximum: 65535}
+                          method: {description: The default is GET., type: string, maxLength: 16}
+                          path: {description: "The path, with an optional query.", type: string, maxLength: 1024}
+                          headers:
+                            description: Headers of the request.
+                            type: object
+                            maxProperties: 16
+                            additionalProperties: {type: string, maxLength: 1024}
+                          headersFrom:
+                            description: A Secret in kube-system whose keys are further headers, such as Authorization.
+                            type: object
+                            required: [name]
+                            properties:
+                              name: {type: string, minLength: 1, maxLength: 253}
+                          body: {description: The body of the request., type: string, maxLength: 8192}
+                          status: {description: The status that passes. The default is any from 200 to 299., type: integer, minimum: 200, maximum: 599}
+                          contains: {description: Text that the first MiB of the answer must contain., type: string, maxLength: 100}
+                          timeoutSeconds: {description: The default is 5., type: integer, minimum: 1, maximum: 15}
                 telemetry:
                   description: Turns on metrics and logs, which the site sends through its hub. An empty object takes the defaults.
                   type: object

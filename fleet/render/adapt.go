@@ -57,6 +57,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsTelemetryLevel) {
 			v.requires = max(v.requires, wire.CapabilityTelemetry)
 		}
+		if slices.ContainsFunc(v.objects, needsTradeLevel) {
+			v.requires = max(v.requires, wire.CapabilityTrade)
+		}
 		for _, f := range v.warnings {
 			w.warn(f.String())
 		}

@@ -37,6 +37,7 @@ type Resolved struct {
 	RegistryAuth map[string]Credentials  `json:"registryAuth,omitempty"` // by host
 	RegistryTLS  map[string]Certificates `json:"registryTLS,omitempty"`  // by host
 	ProxyAuth    Credentials             `json:"proxyAuth,omitzero"`
+	CheckHeaders map[string]Headers      `json:"checkHeaders,omitempty"` // by the name of the trade check
 }
 
 // Credentials are a user name with a password, base64 of both (Auth), or an identity token. The JSON names are those

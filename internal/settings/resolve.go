@@ -33,6 +33,11 @@ func (s Spec) SecretNames() []string {
 	if s.Proxy != nil && s.Proxy.SecretRef != nil {
 		names = append(names, s.Proxy.SecretRef.Name)
 	}
+	for _, c := range s.Trade.checks() {
+		if c.HeadersFrom != nil {
+			names = append(names, c.HeadersFrom.Name)
+		}
+	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -76,6 +81,18 @@ func (s Spec) Resolve(cluster Cluster, secrets Secrets) (Resolved, []Problem) {
 			}
 			return r.ProxyAuth.checkText()
 		}, "proxy", "secretRef")
+	}
+	for i, c := range s.Trade.checks() {
+		if c.HeadersFrom == nil {
+			continue
+		}
+		if r.CheckHeaders == nil {
+			r.CheckHeaders = map[string]Headers{}
+		}
+		use(*c.HeadersFrom, "a key for each header, such as Authorization", func(data map[string][]byte) (err error) {
+			r.CheckHeaders[c.Name], err = secretHeaders(data)
+			return err
+		}, "trade", "checks", i, "headersFrom")
 	}
 	return r, ps
 }

@@ -49,6 +49,14 @@ func TestRefusals(t *testing.T) {
 		{spec: "proxy: {url: 'http://proxy', noProxy: [10.0.0.0/33]}", want: "spec.proxy.noProxy.0"},
 		{spec: "proxy: {url: 'http://proxy', secretRef: {name: other}}", want: "Secret kube-system/other does not exist"},
 		{spec: "ntp: {servers: [10.0.0]}", want: "spec.ntp.servers.0"},
+		{spec: "trade: {checks: [{name: a, path: /}, {name: a, path: /}]}", want: "spec.trade.checks.1.name: check a is listed twice"},
+		{spec: "trade: {checks: [{name: a, path: 'https://till/?key=hunter2'}]}", want: "spec.trade.checks.0.path"},
+		{spec: "trade: {checks: [{name: a, path: /, host: 'till:443'}]}", want: "is not a DNS name"},
+		{spec: "trade: {checks: [{name: a, path: /, scheme: tcp}]}", want: "is not a scheme"},
+		{spec: "trade: {checks: [{name: a, path: /, method: SELL}]}", want: "is not an HTTP method"},
+		{spec: "trade: {checks: [{name: a, path: /, body: x}]}", want: "a GET request has no body"},
+		{spec: "trade: {checks: [{name: a, path: /, headers: {host: till}}]}", want: "would be ignored"},
+		{"trade: {checks: [{name: a, path: /, headersFrom: {name: s}}]}", map[string]string{"Authorization": "hunter2\n"}, "line break"},
 		{withAuth, nil, "no key holds credentials"},
 		{withAuth, map[string]string{"password": "hunter2"}, "but not both"},
 		{withAuth, map[string]string{"username": "u", "password": "hunter2\n"}, "line break"},
@@ -78,6 +86,15 @@ func TestOnlyNeededCredentialsArePublished(t *testing.T) {
 	}
 }
 
+func TestTradeCheckRequest(t *testing.T) {
+	r, problems := resolve(t, "trade: {checks: [{name: a, scheme: HTTP, host: till.example, port: 8080, method: post, path: '/a%2Fb?c=1', headersFrom: {name: s}}]}",
+		map[string]string{"Authorization": "Bearer t"})
+	c := r.Spec.Trade.Checks[0]
+	if u := c.URL(); len(problems) > 0 || c.HTTPMethod()+" "+u.String() != "POST http://till.example:8080/a%2Fb?c=1" || r.CheckHeaders["a"]["Authorization"] != "Bearer t" {
+		t.Error(c.HTTPMethod(), u.String(), problems)
+	}
+}
+
 // Nodes keep this on disk, and read it after an upgrade without asking a server.
 func TestFormat1(t *testing.T) {
 	const stored = `{"format":1,"accepted":{"spec":{"proxy":{"url":"http://proxy:3128"},"ntp":{"servers":["a"]}},` +
@@ -94,6 +111,7 @@ func TestFormat1(t *testing.T) {
 
 func FuzzResolve(f *testing.F) {
 	f.Add(`{"registries":{"configs":{"a":{"auth":{"secretRef":{"name":"s"}}}}},"proxy":{"url":"http://a:1"}}`, `{"auths":{"a":{"auth":"dTpw"}}}`)
+	f.Add(`{"trade":{"checks":[{"name":"a","path":"//b?c","host":"d","port":1,"headers":{"e":"f"},"headersFrom":{"name":"s"}}]}}`, "g")
 	f.Fuzz(func(t *testing.T, text, secret string) {
 		var spec settings.Spec
 		if json.Unmarshal([]byte(text), &spec) != nil {

@@ -34,6 +34,7 @@ type Spec struct {
 	NTP                    NTP        `json:"ntp,omitzero"`
 	Backups                *Backups   `json:"backups,omitempty"`
 	Telemetry              *Telemetry `json:"telemetry,omitempty"`
+	Trade                  *Trade     `json:"trade,omitempty"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

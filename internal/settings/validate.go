@@ -63,6 +63,7 @@ func (s Spec) Validate() []Problem {
 	if s.Backups != nil {
 		s.Backups.validate(&ps)
 	}
+	s.Trade.validate(&ps)
 	return ps
 }
 

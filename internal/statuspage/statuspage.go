@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/status"
 )
 
 // Health is what a node says about itself.
@@ -43,20 +45,9 @@ type Machine struct {
 	NotReadyFor             time.Duration // likewise
 }
 
-// Need says whether the shop can trade without an app.
-type Need int
-
-// The values of the label NeedLabel: absent, "true" and "false".
-const (
-	Unstated Need = iota
-	Needed
-	NotNeeded
-)
-
 // App is a workload that should be running.
 type App struct {
 	Name    string
-	Need    Need
 	Running bool
 }
 
@@ -64,8 +55,10 @@ type App struct {
 type Facts struct {
 	Site, Node string
 	Now        time.Time
-	Listed     bool // the API has answered, so Machines and Apps are complete
+	Listed     bool // the API has answered, so Machines are complete
 	NoQuorum   bool
+	Trade      status.Trade
+	Lacking    int // servers that the site should have, and that are not among Machines
 	Machines   []Machine
 	Apps       []App
 }
@@ -139,39 +132,56 @@ func problemsFirst(rows []Row) {
 	})
 }
 
+// trade words the site's verdict. It uses the causes and their names, since the texts may quote errors.
 func trade(f Facts) Statement {
-	var counted int
-	var down, spare []string
-	blocked := false
-	for _, app := range f.Apps {
-		if app.Need != NotNeeded {
-			counted++
-		}
-		switch {
-		case app.Running:
-		case app.Need == NotNeeded:
-			spare = append(spare, app.Name)
-		default:
-			down, blocked = append(down, app.Name), blocked || app.Need == Needed
-		}
-	}
 	next := " If this has not changed in five minutes, call support."
 	if f.NoQuorum {
 		next = " Switch on any machine that is off, and call support."
 	}
-	switch {
-	case !f.Listed:
-		return Statement{Unsure, "Cannot tell", "This machine is starting or has a fault, and cannot see the shop's apps. Try a till." + next}
-	case counted == 0:
-		return Statement{Unsure, "Cannot tell", "No app for trading is installed here yet."}
-	case blocked || len(down) == counted:
-		return Statement{Bad, "No", "Not running: " + list(down) + "." + next}
-	case len(down) > 0:
-		return Statement{Caution, "Partly", "Not running: " + list(down) + ". The other apps are running." + next}
-	case len(spare) > 0:
-		return Statement{Good, "Yes", "Everything needed for trading is running. Not running: " + list(spare) + "."}
+	var said []string
+	for _, r := range f.Trade.Reasons {
+		if sentence := reasonWords(r); !slices.Contains(said, sentence) {
+			said = append(said, sentence)
+		}
 	}
-	return Statement{Good, "Yes", "All the shop's apps are running."}
+	why := strings.Join(said, " ")
+	switch state := f.Trade.State; {
+	case state == status.CannotTrade:
+		return Statement{Bad, "No", why + next}
+	case state == status.AtRisk:
+		return Statement{Caution, "Yes, but at risk", why + next}
+	case state == status.CanTrade && f.Trade.Checks > 0:
+		return Statement{Good, "Yes", "The shop's test requests succeed."}
+	case state == status.CanTrade:
+		return Statement{Good, "Yes", "The apps that the shop needs are running."}
+	case f.Trade.Cause().Cause == status.NoApps:
+		return Statement{Unsure, "Cannot tell", why}
+	}
+	return Statement{Unsure, "Cannot tell", why + " Try a till." + next}
+}
+
+func reasonWords(r status.TradeReason) string {
+	switch r.Cause {
+	case status.NoQuorum:
+		return "Too few machines are working."
+	case status.ServersMissing:
+		return "A machine is missing, so the shop may not survive another failure."
+	case status.VolumeUnavailable:
+		return "Some of the shop's data cannot be saved."
+	case status.VolumeDegraded:
+		return "Some of the shop's data is not fully protected."
+	case status.AppStopped:
+		return "Not running: " + list(r.Names) + "."
+	case status.CheckFailed:
+		return "The test request " + list(r.Names) + " fails."
+	case status.CheckUnsteady:
+		return "The test request " + list(r.Names) + " fails now and then."
+	case status.BackupFailing:
+		return "Backups do not work."
+	case status.NoApps:
+		return "No app for trading is installed here yet."
+	}
+	return "This machine is starting or has a fault, and cannot see the shop's apps."
 }
 
 func machineRow(m Machine, noQuorum bool) Row {
@@ -211,6 +221,11 @@ func replace(f Facts, machines []Row) Statement {
 	}
 	if dead := names(func(r Row) bool { return r.replace }); len(dead) > 0 {
 		return Statement{Tone: Bad, Text: "Yes: " + list(dead)}
+	}
+	if f.Lacking == 1 {
+		return Statement{Tone: Bad, Text: "Yes: one machine is missing"}
+	} else if f.Lacking > 1 {
+		return Statement{Tone: Bad, Text: fmt.Sprintf("Yes: %d machines are missing", f.Lacking)}
 	}
 	if suspect := names(func(r Row) bool { return r.Tone == Bad || r.Tone == Caution }); len(suspect) > 0 && f.Listed {
 		return Statement{Tone: Caution, Text: "Check " + list(suspect)}

@@ -3,7 +3,6 @@ package statuspage_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -18,30 +17,35 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	sp "github.com/atollhq/atoll/internal/statuspage"
+	"github.com/atollhq/atoll/pkg/status"
 )
 
 func shop() sp.Facts {
 	return sp.Facts{
 		Site: "store-1", Node: "n1", Listed: true,
 		Machines: []sp.Machine{{Name: "n1", Health: &sp.Health{Healthy: true}}, {Name: "n2", Health: &sp.Health{Healthy: true}}},
-		Apps:     []sp.App{{Name: "till", Need: sp.Needed, Running: true}, {Name: "labels", Running: true}, {Name: "signs", Need: sp.NotNeeded, Running: true}},
+		Trade:    status.Trade{State: status.CanTrade},
 	}
 }
 
 func TestDecide(t *testing.T) {
 	second := func(m sp.Machine) func(*sp.Facts) { return func(f *sp.Facts) { m.Name = "n2"; f.Machines[1] = m } }
+	verdict := func(state status.TradeState, cause status.TradeCause) func(*sp.Facts) {
+		return func(f *sp.Facts) {
+			f.Trade = status.Trade{State: state, Reasons: []status.TradeReason{{Cause: cause, Text: "an error text", Names: []string{"sale"}}}}
+		}
+	}
 	for _, row := range []struct {
 		name           string
 		change         func(*sp.Facts)
 		trade, replace string
 	}{
 		{"all is well", func(*sp.Facts) {}, "Yes", "No"},
-		{"a needed app is down", func(f *sp.Facts) { f.Apps[0].Running = false }, "No", "No"},
-		{"an unlabelled app is down", func(f *sp.Facts) { f.Apps[1].Running = false }, "Partly", "No"},
-		{"a spare app is down", func(f *sp.Facts) { f.Apps[2].Running = false }, "Yes", "No"},
-		{"the only app is down", func(f *sp.Facts) { f.Apps = []sp.App{{Name: "till"}} }, "No", "No"},
-		{"no apps", func(f *sp.Facts) { f.Apps = nil }, "Cannot tell", "No"},
-		{"no API", func(f *sp.Facts) { f.Listed = false }, "Cannot tell", "Cannot tell"},
+		{"cannot trade", verdict(status.CannotTrade, status.CheckFailed), "No", "No"},
+		{"at risk", verdict(status.AtRisk, status.BackupFailing), "Yes, but at risk", "No"},
+		{"no apps", verdict(status.TradeUnknown, status.NoApps), "Cannot tell", "No"},
+		{"no API", func(f *sp.Facts) { f.Listed, f.Trade = false, status.Trade{State: status.TradeUnknown} }, "Cannot tell", "Cannot tell"},
+		{"removed servers", func(f *sp.Facts) { f.Lacking = 2 }, "Yes", "Yes: 2 machines are missing"},
 		{"rebooting", second(sp.Machine{Reach: sp.Silent, NotReadyFor: time.Minute}), "Yes", "Check n2"},
 		{"dead", second(sp.Machine{Reach: sp.Silent, NotReadyFor: time.Hour}), "Yes", "Yes: n2"},
 		{"stopped", second(sp.Machine{Reach: sp.Refused, Ready: true}), "Yes", "Check n2"},
@@ -51,36 +55,17 @@ func TestDecide(t *testing.T) {
 	} {
 		f := shop()
 		row.change(&f)
-		if v := sp.Decide(f); v.Trade.Text != row.trade || v.Replace.Text != row.replace {
+		if v := sp.Decide(f); v.Trade.Text != row.trade || v.Replace.Text != row.replace || strings.Contains(v.Trade.More, "error text") {
 			t.Errorf("%s: trade %q, replace %q", row.name, v.Trade.Text, v.Replace.Text)
 		}
 	}
 }
 
 func TestGather(t *testing.T) {
-	workload := func(namespace, name string, replicas int) string {
-		return fmt.Sprintf(`{"metadata":{"namespace":%q,"name":%q},"spec":{"replicas":%d,"selector":{"matchLabels":{"app":%[2]q}}}}`, namespace, name, replicas)
-	}
-	pod := func(name, node, owner string) string {
-		return fmt.Sprintf(`{"metadata":{"namespace":"shop","name":%q,"labels":{"app":%[1]q},"ownerReferences":[{"kind":%[3]q,"name":%[1]q,"controller":true}]},
-			"spec":{"nodeName":%[2]q},"status":{"conditions":[{"type":"Ready","status":"True"}]}}`, name, node, owner)
-	}
-	items := map[string][]string{
-		"nodes": {`{"metadata":{"name":"n1"}}`, `{"metadata":{"name":"n2"}}`},
-		"deployments": {
-			workload("shop", "till", 2), workload("shop", "on-dead-node", 1), workload("shop", "without-pods", 1),
-			workload("shop", "scaled-down", 0), workload("kube-system", "system", 1),
-		},
-		"pods": {
-			pod("till", "n1", "ReplicaSet"), pod("till", "n2", "ReplicaSet"), pod("on-dead-node", "n2", "ReplicaSet"),
-			pod("database", "n1", "Cluster"), pod("report", "n2", "Job"),
-		},
-	}
 	f := sp.Gather(t.Context(), sp.Source{
-		Node: "n1", CorrectPods: func([]corev1.Pod) {},
-		API: func(_ context.Context, path, _ string) ([]byte, error) {
-			kind, _, _ := strings.Cut(path[strings.LastIndex(path, "/")+1:], "?")
-			return []byte(`{"items":[` + strings.Join(items[kind], ",") + `]}`), nil
+		Node: "n1",
+		API: func(context.Context, string, string) ([]byte, error) {
+			return []byte(`{"items":[{"metadata":{"name":"n1"}},{"metadata":{"name":"n2"}}]}`), nil
 		},
 		Health: func(_ context.Context, node string) (sp.Health, error) {
 			if node == "n2" {
@@ -90,8 +75,8 @@ func TestGather(t *testing.T) {
 		},
 		Probe: func(context.Context, *corev1.Node) sp.Reach { return sp.Silent },
 	})
-	if got, want := fmt.Sprint(f.Apps), "[{database 0 true} {on-dead-node 0 false} {till 0 true} {without-pods 0 false}]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
+	if m := f.Machines; !f.Listed || len(m) != 2 || !m[0].Health.Healthy || m[1].Health != nil || m[1].Reach != sp.Silent {
+		t.Errorf("got %+v", f)
 	}
 }
 

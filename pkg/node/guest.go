@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
 )
 
@@ -44,6 +45,8 @@ type Host struct {
 	Sessions http.Handler
 	// Audit writes to the node's log of connections between sites. Sessions have their own, which these would flood.
 	Audit func(event string, facts ...any)
+	// Trade says whether the site can trade, within a few seconds.
+	Trade func(context.Context) status.Trade
 	// Images puts images on the site's nodes.
 	Images staging.Stager
 	// Volumes are the site's replicated volumes; nil with an external datastore, as are the next three.
@@ -79,7 +82,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
-			Volumes: volumes, Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
+			Trade: n.verdict.Verdict, Volumes: volumes, Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },
 			OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()

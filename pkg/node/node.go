@@ -41,6 +41,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
+	"github.com/atollhq/atoll/pkg/node/internal/verdict"
 	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -92,6 +93,7 @@ type Node struct {
 	health   health.Registry
 	support  *support.Service
 	sessions sessions
+	verdict  verdict.Service
 
 	machine func() error // waits for what prepareMachine returns
 

@@ -217,6 +217,9 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 			return err
 		}
 	}
+	if err := n.addTrade(parts, site); err != nil {
+		return err
+	}
 	parts.Add(n.sharedInformers(), run.Needs(own))
 	if err := n.addGuests(parts, site, api); err != nil {
 		return err

@@ -20,22 +20,26 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/remote"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/status"
 )
 
 // RescueHost is what a server has before its datastore or its API runs.
 type RescueHost struct {
 	DataDir, NodeName string
-	Sessions          http.Handler
+	// Sessions is nil if the node allows the hub none.
+	Sessions http.Handler
+	// Trade says whether the site can trade, within a few seconds.
+	Trade func(context.Context) status.Trade
 	// Leader reports whether this server knows a leader of the datastore, and whether it is the leader.
 	Leader func() (known, here bool)
 	Egress func() egress.Policy
 	Log    *slog.Logger
 }
 
-// RescueGuest makes a component that keeps sessions possible while the site is down.
+// RescueGuest makes a component that keeps the hub informed, and sessions possible, while the site is down.
 type RescueGuest func(RescueHost) run.Component
 
-// InviteRescue adds such a guest to a server before it runs. It stays out unless hub-allow allows something.
+// InviteRescue adds such a guest to a server before it runs.
 func (n *Node) InviteRescue(g RescueGuest) { n.sessions.rescue = g }
 
 // sessions are shells, tunnels and reboots through the hub. They start before all else, and use the rest once it is there.
@@ -96,11 +100,12 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		return nil
 	}
 	box.Handle("POST "+remote.PeerPath, true, http.HandlerFunc(s.FromServer))
-	if s.rescue != nil && len(n.cfg.HubAllow) > 0 && (n.cfg.HubReach == "admin" || n.cfg.HubReach == "operator") {
-		n.group.Add(s.rescue(RescueHost{
-			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, Sessions: http.HandlerFunc(s.FromHub), Leader: s.leader,
-			Egress: n.egress, Log: n.log,
-		}), run.Restartable())
+	if s.rescue != nil {
+		host := RescueHost{DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, Trade: n.verdict.Verdict, Leader: s.leader, Egress: n.egress, Log: n.log}
+		if len(n.cfg.HubAllow) > 0 && (n.cfg.HubReach == "admin" || n.cfg.HubReach == "operator") {
+			host.Sessions = http.HandlerFunc(s.FromHub)
+		}
+		n.group.Add(s.rescue(host), run.Restartable())
 	}
 	return nil
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -21,12 +23,19 @@ const startPatience = time.Minute
 // that does not get any further.
 func (n *Node) statusPage(began time.Time) run.Component {
 	return status.New(StatusSocket, func(ctx context.Context) status.Report {
+		var trade *status.Trade
+		var assessing sync.WaitGroup
+		if n.cfg.Role == config.Server { // beside the rest, since both wait for servers that are down
+			assessing.Go(func() { trade = new(n.verdict.Verdict(ctx)) })
+		}
 		r := n.report(ctx, began)
 		// These are about the site. They are not in report, by which an upgrade assesses this node alone.
 		r.Down = n.cluster().DownWorkloads(ctx)
 		if r.Healthy {
 			r.Problems = append(r.Problems, n.cluster().HeartbeatProblems(ctx)...)
 		}
+		assessing.Wait()
+		r.Trade = trade
 		r.Conclude()
 		return r
 	}, n.onSocket(), n.log)

@@ -5,13 +5,12 @@ import (
 	"net/http"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/atollhq/atoll/internal/statuspage"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/node/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
+	"github.com/atollhq/atoll/pkg/node/internal/verdict"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -42,14 +41,12 @@ func (n *Node) addSupport(site *siteServer, mux *formation.Mux) {
 	for path, handler := range n.support.PeerHandlers() {
 		site.box.Handle("POST "+path, true, handler)
 	}
+	site.box.Handle("GET "+verdict.PeerPath, true, &n.verdict)
 	if n.cfg.Disabled(config.StatusPage) {
 		return
 	}
 	listener := mux.Plain()
-	page := support.Page{
-		Site: site.token.Site(), ExternalDatastore: n.externalDatastore(),
-		CorrectPods: func() func([]corev1.Pod) { return n.cluster().Correct },
-	}
+	page := support.Page{Site: site.token.Site(), Trade: n.verdict.Facts}
 	facts := func(ctx context.Context) statuspage.Facts { return n.support.Facts(ctx, page) }
 	n.group.Add(run.Func("status-page", func(ctx context.Context, ready func()) error {
 		ready()

@@ -20,7 +20,7 @@ func Print(w io.Writer, r Report) {
 	switch {
 	case !r.Healthy:
 		word = "NOT OK"
-	case len(problems) > 0 && problems[0].Severity != Note:
+	case len(problems) > 0 && problems[0].Severity != Note, r.Trade.needsAttention():
 		word = "DEGRADED"
 	}
 	fmt.Fprintf(w, "%s: %s\n", word, r.Summary)
@@ -35,6 +35,7 @@ func Print(w io.Writer, r Report) {
 	if r.Pods != nil {
 		fmt.Fprintf(w, "pods on this node: %d running, %d waiting, %d failed\n", r.Pods.Running, r.Pods.Waiting, r.Pods.Failed)
 	}
+	r.Trade.print(w)
 	for i, p := range problems {
 		if i == 0 || !shareRemedy(problems[i-1], p) {
 			fmt.Fprintln(w)

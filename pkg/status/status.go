@@ -110,6 +110,7 @@ type Report struct {
 	Clock      *Clock       `json:"clock,omitempty"`     // nil before the first look at it
 	Manifests  []Manifest   `json:"manifests,omitempty"` // of a server; what is wrong with them is among the problems
 	Down       []Workload   `json:"down,omitempty"`      // at most twenty; they do not make the node unhealthy
+	Trade      *Trade       `json:"trade,omitempty"`     // of a server; like Down, it is about the site
 }
 
 // Conclude sorts the problems, worst first, and fills Healthy and Summary from them and from the workloads that are down.
@@ -124,6 +125,9 @@ func (r *Report) Conclude() {
 			degraded++
 		case Note:
 		}
+	}
+	if r.Trade.needsAttention() {
+		degraded++
 	}
 	r.Healthy = failing == 0
 	switch {

@@ -28,8 +28,8 @@ const (
 	// Namespace holds what the leader prepares for all nodes.
 	Namespace = "atoll-ingress"
 
-	// publicCA is the Secret in Namespace that holds the site CA's certificate, without its key.
-	publicCA = "site-ca"
+	// PublicCA is the Secret in Namespace that holds the site CA's certificate, without its key.
+	PublicCA = "site-ca"
 	caKey    = "ca.crt"
 
 	// originAnnotation says what a Secret in Namespace is for, and marks it as one that the leader may delete.
@@ -139,7 +139,7 @@ func (v *View) SiteCertificate(host route.Host) (route.Certificate, bool) {
 
 // SiteCA implements that method of source.Resolver.
 func (v *View) SiteCA() string {
-	if secret := v.stored[publicCA]; secret != nil {
+	if secret := v.stored[PublicCA]; secret != nil {
 		return string(secret.Data[caKey])
 	}
 	return ""

@@ -34,7 +34,7 @@ func (s *Store) Sync(ctx context.Context, v *View, addresses []netip.Addr) (prob
 	}
 	s.follow(ctx, watched)
 
-	stored, keep := s.snapshot(), map[string]bool{publicCA: true}
+	stored, keep := s.snapshot(), map[string]bool{PublicCA: true}
 	var errs []error
 	for name := range v.secrets {
 		secret, err := s.original(name)
@@ -97,7 +97,7 @@ func (s *Store) createAuthority(ctx context.Context) error {
 }
 
 func (s *Store) issue(ctx context.Context, ca *authority, stored map[string]*corev1.Secret, hosts map[route.Host]bool, addresses []netip.Addr) error {
-	errs := []error{s.put(ctx, stored[publicCA], publicCA, "the site CA", map[string][]byte{caKey: ca.root})}
+	errs := []error{s.put(ctx, stored[PublicCA], PublicCA, "the site CA", map[string][]byte{caKey: ca.root})}
 	for host := range hosts {
 		want, origin := subject{host: string(host)}, "host "+string(host)
 		if host == route.AnyHost {

@@ -94,6 +94,10 @@ func ownerOf(pod *corev1.Pod) status.Workload {
 	return w
 }
 
+// KnownFault returns why an unready pod does not become ready, if the kubelet or the scheduler has said so. Unlike a
+// workload's cause, the text does not change with time.
+func KnownFault(pod *corev1.Pod) string { return whyStuck(pod, time.Time{}) }
+
 // whyStuck returns why an unready pod does not become ready, or "" while it may still be starting.
 func whyStuck(pod *corev1.Pod, now time.Time) string {
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {

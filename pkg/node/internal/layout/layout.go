@@ -41,6 +41,7 @@ type Paths struct {
 	Datastore, DatastoreSocket string
 	SiteToken                  string
 	BeganAlone                 string // exists if this server generated the site token itself
+	HadPeers                   string // exists once another server has joined such a server
 	FenceReleased              string // stored beside the node's key, because the fencing promise belongs to that key
 	VIP                        string // the virtual IP that the site chose
 	PendingRestore             string // datastore content that `atoll snapshot restore` left for the next start
@@ -85,6 +86,7 @@ func New(data string) Paths {
 		DatastoreSocket: DatastoreSocket,
 		SiteToken:       server("site-token"),
 		BeganAlone:      server("began-alone"),
+		HadPeers:        server("had-peers"),
 		FenceReleased:   server("box", "promise-taken-back"),
 		VIP:             server("etc", "vip"),
 		PendingRestore:  filepath.Join(data, filepath.FromSlash(snapshot.Pending)),

@@ -7,29 +7,32 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/diagnose/collect"
 	"github.com/atollhq/atoll/internal/statuspage"
+	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
 // Page is what the status page needs beyond Config.
 type Page struct {
-	Site              string
-	ExternalDatastore bool
-	// CorrectPods returns the current function for statuspage.Source.CorrectPods.
-	CorrectPods func() func([]corev1.Pod)
+	Site string
+	// Trade returns the facts of the site's verdict.
+	Trade func(context.Context) trade.Facts
 }
 
 // Facts gathers what the status page shows.
 func (s *Service) Facts(ctx context.Context, page Page) statuspage.Facts {
+	var facts trade.Facts
+	var assessing sync.WaitGroup
+	assessing.Go(func() { facts = page.Trade(ctx) })
 	servers := s.cfg.Servers(ctx)
 	source := statuspage.Source{
-		Site: page.Site, Node: s.cfg.Node().NodeName, CorrectPods: page.CorrectPods(),
-		NoQuorum: !page.ExternalDatastore && !slices.ContainsFunc(servers, func(m status.Server) bool { return m.Leader }),
+		Site: page.Site, Node: s.cfg.Node().NodeName,
 		Probe: func(ctx context.Context, node *corev1.Node) statuspage.Reach {
 			return statuspage.Reach(collect.ReachKubelet(ctx, node))
 		},
@@ -44,7 +47,13 @@ func (s *Service) Facts(ctx context.Context, page Page) statuspage.Facts {
 		defer api.Close()
 		source.API = api.Get
 	}
-	return statuspage.Gather(ctx, source)
+	shown := statuspage.Gather(ctx, source)
+	assessing.Wait()
+	shown.Trade, shown.NoQuorum, shown.Lacking = trade.Decide(facts), facts.NoQuorum, max(0, facts.ExpectedServers-len(facts.Servers))
+	for _, app := range facts.Apps {
+		shown.Apps = append(shown.Apps, statuspage.App{Name: app.Name, Running: app.Running})
+	}
+	return shown
 }
 
 // pageHealth returns this node's entry on the status page.

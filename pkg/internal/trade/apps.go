@@ -1,0 +1,141 @@
+package trade
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+// NeedLabel, on a workload or its pod template, says whether the shop can trade without the app.
+const NeedLabel = "atoll.dev/needed-to-trade"
+
+// Need says whether the shop can trade without an app.
+type Need int
+
+// The values of NeedLabel: absent, "true" and "false".
+const (
+	Unstated Need = iota
+	Needed
+	NotNeeded
+)
+
+// App is a workload that should be running.
+type App struct {
+	Name      string // with the namespace if another app has the same name
+	Namespace string
+	Object    string // as kubectl takes it: statefulset/db
+	Need      Need
+	Running   bool
+	Why       string   // the app is not running, if that is known
+	Claims    []string // of its pods, as NAMESPACE/NAME
+}
+
+// Workload is what Deployments, StatefulSets and DaemonSets have in common.
+type Workload struct {
+	Kind     string
+	Meta     *metav1.ObjectMeta
+	Replicas int32
+	Selector *metav1.LabelSelector
+	Template *metav1.ObjectMeta
+}
+
+// Apps lists what should run outside Kubernetes' own namespaces, by name. An app runs if one of its pods is ready.
+// whyStuck explains a pod that is not ready, or returns "".
+func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) string) []App {
+	byNamespace := map[string][]*corev1.Pod{}
+	for i := range pods {
+		pod := &pods[i]
+		if finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed; !finished {
+			byNamespace[pod.Namespace] = append(byNamespace[pod.Namespace], pod)
+		}
+	}
+	var apps []App
+	claimed := map[*corev1.Pod]bool{}
+	for _, w := range workloads {
+		selector, err := metav1.LabelSelectorAsSelector(w.Selector)
+		if err != nil {
+			selector = labels.Nothing()
+		}
+		app := newApp(w.Kind, w.Meta.Namespace, w.Meta.Name, cmp.Or(w.Meta.Labels[NeedLabel], w.Template.Labels[NeedLabel]))
+		hasPods := false
+		for _, pod := range byNamespace[w.Meta.Namespace] {
+			if selector.Matches(labels.Set(pod.Labels)) {
+				claimed[pod], hasPods = true, true
+				app.add(pod, whyStuck)
+			}
+		}
+		switch {
+		case w.Replicas == 0 && app.Need != Needed:
+			continue
+		case w.Replicas == 0 && w.Kind != "DaemonSet":
+			app.Why = "scaled to 0"
+		case !hasPods:
+			app.Why = "no pod exists"
+		}
+		apps = append(apps, app)
+	}
+	for i := range pods { // bare pods, and those of operators
+		pod := &pods[i]
+		kind, name := "Pod", pod.Name
+		if owner := metav1.GetControllerOf(pod); owner != nil {
+			kind, name = owner.Kind, owner.Name
+		}
+		if claimed[pod] || kind == "Job" || pod.DeletionTimestamp != nil || !slices.Contains(byNamespace[pod.Namespace], pod) {
+			continue
+		}
+		app := newApp(kind, pod.Namespace, name, pod.Labels[NeedLabel])
+		at := slices.IndexFunc(apps, func(a App) bool { return a.Namespace == app.Namespace && a.Object == app.Object })
+		if at < 0 {
+			at, apps = len(apps), append(apps, app)
+		}
+		apps[at].add(pod, whyStuck)
+	}
+	return named(slices.DeleteFunc(apps, func(a App) bool { return strings.HasPrefix(a.Namespace, "kube-") }))
+}
+
+func newApp(kind, namespace, name, need string) App {
+	app := App{Name: name, Namespace: namespace, Object: strings.ToLower(kind) + "/" + name}
+	// Other spellings have one meaning too, and an ignored label would call a dead shop healthy.
+	switch strings.ToLower(need) {
+	case "true", "yes":
+		app.Need = Needed
+	case "false", "no":
+		app.Need = NotNeeded
+	}
+	return app
+}
+
+func (a *App) add(pod *corev1.Pod, whyStuck func(*corev1.Pod) string) {
+	ready := func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue }
+	if pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, ready) {
+		a.Running = true
+	} else if a.Why == "" {
+		a.Why = whyStuck(pod)
+	}
+	for _, v := range pod.Spec.Volumes {
+		if claim := v.PersistentVolumeClaim; claim != nil {
+			a.Claims = append(a.Claims, pod.Namespace+"/"+claim.ClaimName)
+		}
+	}
+}
+
+// named makes the names unambiguous, and sorts by them.
+func named(apps []App) []App {
+	uses := map[string]int{}
+	for _, a := range apps {
+		uses[a.Name]++
+	}
+	for i := range apps {
+		if a := &apps[i]; uses[a.Name] > 1 {
+			a.Name += " (" + a.Namespace + ")"
+		}
+	}
+	slices.SortFunc(apps, func(a, b App) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Object, b.Object))
+	})
+	return apps
+}

@@ -1,0 +1,197 @@
+package trade
+
+import (
+	"context"
+	"crypto/x509"
+	"log/slog"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	passingEvery = 10 * time.Second
+	failingEvery = 2 * time.Second
+	// A check is unsteady if it began to fail so many times within unsteadyWithin, as when one pod of two is broken.
+	unsteadyFrom   = 3
+	unsteadyWithin = 2 * time.Minute
+)
+
+// Outcome sums up the recent attempts of a check. The values cross releases.
+type Outcome string
+
+// The outcomes.
+const (
+	Passes   Outcome = "passes"
+	Unsteady Outcome = "unsteady"
+	Untried  Outcome = "untried"
+	Fails    Outcome = "fails" // twice in a row
+)
+
+// Result is how a check is doing from one server.
+type Result struct {
+	Name    string  `json:"name"`
+	Outcome Outcome `json:"outcome"`
+	Error   string  `json:"error,omitempty"` // of the last failure
+	// Local is set if the server holds the address itself, so that the request has not crossed the LAN.
+	Local bool `json:"local,omitempty"`
+}
+
+// Combine returns one result for each of own's checks, from those of all servers that answer.
+//
+// A till is not the holder of the address, so the holder's result counts only if no other server has one. Among the
+// rest the best counts, because one server's bad cable does not stop the tills.
+func Combine(own []Result, others ...[]Result) []Result {
+	rank := func(r Result) int {
+		order := slices.Index([]Outcome{Passes, Unsteady, Fails}, r.Outcome)
+		switch {
+		case order < 0:
+			return 6
+		case r.Local:
+			return 3 + order
+		}
+		return order
+	}
+	combined := slices.Clone(own)
+	for i := range combined {
+		for _, r := range slices.Concat(others...) {
+			if r.Name == combined[i].Name && rank(r) < rank(combined[i]) {
+				combined[i] = r
+			}
+		}
+	}
+	return combined
+}
+
+// history is the recent attempts of one check.
+type history struct {
+	check    Check
+	due      time.Time
+	passed   bool        // ever
+	failures int         // in a row
+	lapses   []time.Time // when runs of failures began
+	lastErr  string
+	local    bool
+}
+
+func (h *history) note(err error, now time.Time) {
+	if err == nil {
+		h.passed, h.failures, h.due = true, 0, now.Add(passingEvery)
+		return
+	}
+	if h.failures == 0 {
+		h.lapses = append(h.lapses[max(0, len(h.lapses)-unsteadyFrom+1):], now)
+	}
+	h.failures, h.lastErr, h.due = h.failures+1, err.Error(), now.Add(failingEvery)
+}
+
+func (h *history) result(now time.Time) Result {
+	r := Result{Name: h.check.Name, Outcome: Passes, Local: h.local}
+	switch {
+	case h.failures >= 2:
+		r.Outcome, r.Error = Fails, h.lastErr
+	case !h.passed:
+		r.Outcome = Untried
+	case len(h.lapses) == unsteadyFrom && now.Sub(h.lapses[0]) < unsteadyWithin:
+		r.Outcome, r.Error = Unsteady, h.lastErr
+	}
+	return r
+}
+
+// Checker runs a site's checks from one server. It is a run.Component.
+type Checker struct {
+	// Checks returns the checks in force.
+	Checks func() []Check
+	// Target returns the address that tills use, and whether this server holds it.
+	Target func() (address netip.Addr, local bool)
+	// Roots returns the CAs that tills trust. After an error a check over HTTPS is left untried.
+	Roots func(context.Context) (*x509.CertPool, error)
+	Log   *slog.Logger
+
+	mu      sync.Mutex
+	history []*history
+}
+
+// Name implements run.Component.
+func (c *Checker) Name() string { return "trade-checks" }
+
+// Run implements run.Component.
+func (c *Checker) Run(ctx context.Context, ready func()) error {
+	ready()
+	for {
+		var attempts sync.WaitGroup
+		due, declared := c.due(time.Now())
+		for _, h := range due {
+			attempts.Go(func() { c.attempt(ctx, h) })
+		}
+		attempts.Wait()
+		pause := failingEvery
+		if !declared {
+			pause = passingEvery / 2
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (c *Checker) due(now time.Time) (due []*history, declared bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.follow()
+	return slices.DeleteFunc(slices.Clone(c.history), func(h *history) bool { return h.due.After(now) }), len(c.history) > 0
+}
+
+// follow starts a new history for each check that is new or changed. The caller holds mu.
+func (c *Checker) follow() {
+	before := c.history
+	c.history = nil
+	for _, check := range c.Checks() {
+		h := &history{check: check}
+		if i := slices.IndexFunc(before, func(h *history) bool { return reflect.DeepEqual(h.check, check) }); i >= 0 {
+			h = before[i]
+		}
+		c.history = append(c.history, h)
+	}
+}
+
+func (c *Checker) attempt(ctx context.Context, h *history) {
+	var roots *x509.CertPool
+	if h.check.URL.Scheme == "https" {
+		var err error
+		if roots, err = c.Roots(ctx); err != nil {
+			c.Log.Debug("a trade check waits for the site CA", "check", h.check.Name, "err", err)
+			return
+		}
+	}
+	address, local := c.Target()
+	err := h.check.Try(ctx, address, roots)
+	if ctx.Err() != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	failed := h.failures >= 2
+	h.local = local
+	h.note(err, time.Now())
+	if h.failures == 2 {
+		c.Log.Warn("trade check fails", "check", h.check.Name, "err", err)
+	} else if failed && err == nil {
+		c.Log.Info("trade check passes again", "check", h.check.Name)
+	}
+}
+
+// Results returns how each check in force is doing from this server.
+func (c *Checker) Results() (results []Result) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.follow()
+	for _, h := range c.history {
+		results = append(results, h.result(time.Now()))
+	}
+	return results
+}

@@ -1,0 +1,225 @@
+// Package trade decides whether a site can trade, and runs the site's trade checks.
+//
+// Decide is the only place where the verdict is made. `atoll status` and the status page call it on their own server,
+// and the hub gets its result from the leader, or from each server while there is none. Nothing is stored.
+package trade
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/pkg/status"
+)
+
+// Facts are what one server knows of its site.
+type Facts struct {
+	NoQuorum bool
+	// ExpectedServers is how many servers the site is meant to have. Servers may be fewer: a removed one is not listed.
+	ExpectedServers int
+	Servers         []Server
+	// Unlisted says why Apps and Volumes are not known; empty if they are.
+	Unlisted string
+	Apps     []App
+	Volumes  []volumeapi.Volume
+	Backups  *volumeapi.Problem
+	// Checks has an entry for each declared check.
+	Checks []Result
+}
+
+// Server is a server that belongs to the site.
+type Server struct {
+	Name    string
+	Working bool
+}
+
+// reason is a problem, and whether it stops the trade.
+type reason struct {
+	status.TradeReason
+	stops bool
+}
+
+// Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
+func Decide(f Facts) status.Trade {
+	reasons := slices.Concat(f.volumeReasons(), f.appReasons(), f.checkReasons())
+	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
+	// A missing server explains a missing copy, and a lost quorum explains everything.
+	reasons = slices.Concat(f.serverReasons(), reasons, f.backupReasons())
+	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
+
+	verdict := status.Trade{State: status.CanTrade, Checks: len(f.Checks)}
+	for _, r := range reasons {
+		verdict.Reasons = append(verdict.Reasons, r.TradeReason)
+	}
+	switch doubt, doubtful := f.doubt(); {
+	case stops:
+		verdict.State = status.CannotTrade
+	case doubtful:
+		verdict.State, verdict.Reasons = status.TradeUnknown, append(verdict.Reasons, doubt)
+	case len(reasons) > 0:
+		verdict.State = status.AtRisk
+	}
+	return verdict
+}
+
+func (r reason) rank() int {
+	switch {
+	case r.Cause == status.NoQuorum:
+		return 0
+	case r.stops:
+		return 1
+	}
+	return 2
+}
+
+// doubt says why it is not known that the site trades.
+func (f Facts) doubt() (status.TradeReason, bool) {
+	const again = "check again in a minute; `sudo atoll status` on a server says what it waits for"
+	if f.Unlisted != "" {
+		return status.TradeReason{Cause: status.NotAssessed, Text: f.Unlisted, Remedy: again}, true
+	}
+	if i := slices.IndexFunc(f.Checks, func(r Result) bool { return r.Outcome == Untried }); i >= 0 {
+		return status.TradeReason{Cause: status.NotAssessed, Text: "check " + f.Checks[i].Name + " has no result yet", Remedy: again}, true
+	}
+	if len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, func(a App) bool { return a.Need != NotNeeded }) {
+		return status.TradeReason{Cause: status.NoApps, Text: "no app for trading is installed"}, true
+	}
+	return status.TradeReason{}, false
+}
+
+func (f Facts) serverReasons() []reason {
+	var working, down []string
+	for _, s := range f.Servers {
+		if s.Working {
+			working = append(working, s.Name)
+		} else {
+			down = append(down, s.Name)
+		}
+	}
+	r := status.TradeReason{Cause: status.ServersMissing, Names: down}
+	count := fmt.Sprintf("%d of %d servers %s", len(working), f.ExpectedServers, choose(len(working), "works", "work"))
+	switch {
+	case f.NoQuorum && 2*len(working) > len(f.Servers):
+		r.Cause, r.Text = status.NoQuorum, "no quorum: "+list(working)+" answer, but agree on no leader"
+		r.Remedy = "if this lasts, check the switch and the servers' disks; `sudo atoll status` on each server says more"
+	case f.NoQuorum:
+		r.Cause, r.Text = status.NoQuorum, "no quorum: only "+list(working)+choose(len(working), " runs", " run")
+		r.Remedy = "check the power and the cables of " + list(down) + "; if they are lost for good, recover the quorum with " +
+			"`atoll fleet site recover`, or with `atoll member recover` on the survivor"
+	case len(working) >= f.ExpectedServers:
+		return nil
+	case len(down) > 0:
+		r.Text = count + ": " + list(down) + choose(len(down), " is down", " are down")
+		r.Remedy = "check the power and the cable of " + list(down) + ", and replace a machine that does not start"
+	default:
+		r.Text = fmt.Sprintf("%s: the site lacks %d", count, f.ExpectedServers-len(working))
+		r.Remedy = "add servers with the token that `sudo atoll token site` prints; if fewer are intended, set spec.trade.servers in the SiteSettings"
+	}
+	return []reason{{TradeReason: r}}
+}
+
+// blocked reports whether one of the app's volumes takes no writes. Its pod may well be ready meanwhile.
+func (f Facts) blocked(app App) bool {
+	return slices.ContainsFunc(f.Volumes, func(v volumeapi.Volume) bool {
+		return v.State == volumeapi.Unavailable && slices.Contains(app.Claims, v.Namespace+"/"+v.Claim)
+	})
+}
+
+// essential reports whether the site cannot trade without an app that is down. Without labels and checks, that is so
+// only when nothing is left that might do the trading.
+func (f Facts) essential(app App) bool {
+	works := func(a App) bool { return a.Need != NotNeeded && a.Running && !f.blocked(a) }
+	return app.Need == Needed || app.Need == Unstated && len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, works)
+}
+
+func (f Facts) volumeReasons() (out []reason) {
+	for _, v := range f.Volumes {
+		if v.Claim == "" || v.Problem == nil && (v.State == volumeapi.Healthy || v.State == volumeapi.Filling) {
+			continue
+		}
+		claim := v.Namespace + "/" + v.Claim
+		r := reason{TradeReason: status.TradeReason{
+			Cause: status.VolumeDegraded, Text: fmt.Sprintf("volume %s is %s", claim, v.State), Remedy: "see `sudo atoll volume list` on a server",
+		}}
+		if v.Problem != nil {
+			r.Text, r.Remedy = r.Text+": "+v.Problem.Cause, cmp.Or(v.Problem.Remedy, r.Remedy)
+		}
+		if v.State == volumeapi.Unavailable {
+			r.Cause = status.VolumeUnavailable
+			r.stops = slices.ContainsFunc(f.Apps, func(a App) bool { return slices.Contains(a.Claims, claim) && f.essential(a) })
+		}
+		out = append(out, r)
+	}
+	slices.SortStableFunc(out, func(a, b reason) int { return cmp.Compare(b.Cause, a.Cause) }) // unavailable before degraded
+	return out
+}
+
+func (f Facts) appReasons() (out []reason) {
+	for _, essential := range []bool{true, false} {
+		down := slices.DeleteFunc(slices.Clone(f.Apps), func(a App) bool { return a.Running || a.Need == NotNeeded || f.essential(a) != essential })
+		if len(down) == 0 {
+			continue
+		}
+		// An app that is merely not ready usually waits for the one whose cause is known.
+		first := down[max(0, slices.IndexFunc(down, func(a App) bool { return a.Why != "" }))]
+		r := status.TradeReason{Cause: status.AppStopped}
+		for _, a := range down {
+			r.Names = append(r.Names, a.Name)
+		}
+		r.Text = list(r.Names) + choose(len(down), " is not running", " are not running")
+		if first.Why != "" {
+			r.Text += ": " + choose(len(down), "", first.Name+": ") + first.Why
+		}
+		r.Remedy = fmt.Sprintf("see `kubectl -n %s describe %s`; if a release caused this, undo the release", first.Namespace, first.Object)
+		out = append(out, reason{r, essential})
+	}
+	return out
+}
+
+func (f Facts) checkReasons() (out []reason) {
+	for _, c := range f.Checks {
+		r := status.TradeReason{
+			Names:  []string{c.Name},
+			Remedy: "make that request from the LAN, and read the log of the app behind it; if a release caused this, undo the release",
+		}
+		switch c.Outcome {
+		case Fails:
+			r.Cause, r.Text = status.CheckFailed, "check "+c.Name+" fails: "+c.Error
+		case Unsteady:
+			r.Cause, r.Text = status.CheckUnsteady, "check "+c.Name+" fails now and then: "+c.Error
+		default:
+			continue
+		}
+		out = append(out, reason{r, c.Outcome == Fails})
+	}
+	return out
+}
+
+func (f Facts) backupReasons() []reason {
+	if f.Backups == nil {
+		return nil
+	}
+	return []reason{{TradeReason: status.TradeReason{
+		Cause: status.BackupFailing, Text: "backups: " + f.Backups.Cause, Remedy: cmp.Or(f.Backups.Remedy, "see `sudo atoll backup list` on a server"),
+	}}}
+}
+
+func choose(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+func list(names []string) string {
+	const most = 5
+	switch n := len(names); {
+	case n > most:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), n-most+1)
+	case n > 1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
+}

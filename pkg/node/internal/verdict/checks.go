@@ -1,0 +1,66 @@
+package verdict
+
+import (
+	"context"
+	"crypto/x509"
+	"net/http"
+	"net/netip"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/internal/ingress/certs"
+	"github.com/atollhq/atoll/pkg/internal/trade"
+)
+
+// checks returns those of the site's settings, of which every node keeps a copy.
+func (m *member) checks() (all []trade.Check) {
+	accepted := m.Settings().Accepted
+	if accepted.Spec.Trade == nil {
+		return nil
+	}
+	for _, c := range accepted.Spec.Trade.Checks {
+		header := http.Header{}
+		for _, source := range []map[string]string{c.Headers, accepted.CheckHeaders[c.Name]} {
+			for name, value := range source {
+				header.Set(name, value)
+			}
+		}
+		all = append(all, trade.Check{
+			Name: c.Name, URL: c.URL(), Method: c.HTTPMethod(), Header: header, Body: c.Body, Status: c.Status, Contains: c.Contains, Timeout: c.Timeout(),
+		})
+	}
+	return all
+}
+
+// target is the virtual IP. The tills of a site without one use the address of a node.
+func (m *member) target() (address netip.Addr, local bool) {
+	if shared := m.VirtualIP(); shared != nil {
+		if address, err := netip.ParseAddr(shared.Address); err == nil {
+			return address, shared.Here
+		}
+	}
+	return m.Address, true
+}
+
+// roots returns the site CA, the site's extra CAs and the host's. The last known site CA serves while the API is down.
+func (m *member) roots(ctx context.Context) (*x509.CertPool, error) {
+	ctx, cancel := context.WithTimeout(ctx, gatherWithin)
+	defer cancel()
+	secret, err := m.Admin.CoreV1().Secrets(certs.Namespace).Get(ctx, certs.PublicCA, metav1.GetOptions{ResourceVersion: "0"})
+	switch {
+	case err == nil:
+		m.siteCA.Store(new(secret.Data["ca.crt"]))
+	case apierrors.IsNotFound(err): // the site has no Ingress, and the check will say so
+		m.siteCA.Store(new([]byte))
+	case m.siteCA.Load() == nil:
+		return nil, err
+	}
+	pool, err := x509.SystemCertPool()
+	if err != nil {
+		pool = x509.NewCertPool()
+	}
+	pool.AppendCertsFromPEM(*m.siteCA.Load())
+	pool.AppendCertsFromPEM([]byte(m.Settings().Accepted.CABundle()))
+	return pool, nil
+}

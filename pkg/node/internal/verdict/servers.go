@@ -1,0 +1,146 @@
+package verdict
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/internal/trade"
+	"github.com/atollhq/atoll/pkg/node/internal/registration"
+)
+
+// PeerPath is where a server tells the others how the checks are doing from there.
+const PeerPath = "/v1-atoll/trade-checks"
+
+// peerAnswer crosses releases: add fields, and never change what one means.
+type peerAnswer struct {
+	Checks []trade.Result `json:"checks"`
+}
+
+// ServeHTTP answers at PeerPath.
+func (s *Service) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	var answer peerAnswer
+	if m := s.site.Load(); m != nil {
+		answer.Checks = m.checker.Results()
+	}
+	_ = json.NewEncoder(w).Encode(answer) // the caller goes on without it
+}
+
+// askServers fills in the servers, the quorum and the checks.
+func (m *member) askServers(ctx context.Context, f *trade.Facts) {
+	ready := m.serverNodes()
+	var results [][]trade.Result
+	if m.Store == nil {
+		for name, working := range ready {
+			f.Servers = append(f.Servers, trade.Server{Name: name, Working: working})
+		}
+		f.ExpectedServers = len(f.Servers)
+	} else if state := m.Store.Status(); state.Serving {
+		f.NoQuorum = state.Group.Leader == 0
+		f.Servers, results = m.askMembers(ctx)
+		for i := range f.Servers {
+			// Nobody updates a Node without quorum.
+			if s := &f.Servers[i]; ready != nil && !f.NoQuorum {
+				s.Working = s.Working && ready[s.Name]
+			}
+		}
+		f.ExpectedServers = m.installedServers(len(f.Servers))
+	}
+	if t := m.Settings().Accepted.Spec.Trade; t != nil && t.Servers > 0 && len(f.Servers) > 0 {
+		f.ExpectedServers = t.Servers
+	}
+	slices.SortFunc(f.Servers, func(a, b trade.Server) int { return strings.Compare(a.Name, b.Name) })
+	f.Checks = trade.Combine(m.checker.Results(), results...)
+}
+
+// serverNodes returns whether each server's Node is ready, or nil while the Nodes are not known.
+func (m *member) serverNodes() map[string]bool {
+	nodes, err := m.Core.Nodes().Lister().List(labels.Everything())
+	if err != nil || !m.cachesSynced() {
+		return nil
+	}
+	ready := map[string]bool{}
+	for _, node := range nodes {
+		if _, server := node.Labels[registration.ServerLabel]; server {
+			ready[node.Name] = slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+				return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+			})
+		}
+	}
+	return ready
+}
+
+func (m *member) askMembers(ctx context.Context) ([]trade.Server, [][]trade.Result) {
+	var (
+		mu      sync.Mutex
+		asking  sync.WaitGroup
+		working = map[string]bool{m.Node: true}
+		results [][]trade.Result
+	)
+	for _, peer := range m.Store.Members() {
+		if peer.Name == "" || peer.Name == m.Node { // a new member has no name until it has started
+			continue
+		}
+		asking.Go(func() {
+			checks, answers := m.ask(ctx, formation.PathOn(formation.BoxOf(peer.PeerURLs), PeerPath))
+			mu.Lock()
+			defer mu.Unlock()
+			// A replacement and the dead server whose name it has taken are both members for a moment.
+			working[peer.Name], results = working[peer.Name] || answers, append(results, checks)
+		})
+	}
+	asking.Wait()
+	var servers []trade.Server
+	for name, answers := range working {
+		servers = append(servers, trade.Server{Name: name, Working: answers})
+	}
+	return servers, results
+}
+
+// ask returns a server's results. One of an older release answers, but without any.
+func (m *member) ask(ctx context.Context, url string) (checks []trade.Result, answers bool) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, false
+	}
+	response, err := m.Peers.Do(request)
+	if err != nil {
+		return nil, false
+	}
+	defer func() { _ = response.Body.Close() }()
+	var answer peerAnswer
+	body, err := io.ReadAll(io.LimitReader(response.Body, 64<<10))
+	if err != nil || response.StatusCode != http.StatusOK || json.Unmarshal(body, &answer) != nil {
+		return nil, true
+	}
+	return answer.Checks, true
+}
+
+// installedServers is how many servers the site was installed with.
+func (m *member) installedServers(members int) int {
+	if !exists(m.BeganAlone) || exists(m.HadPeers) {
+		return m.TokenServers
+	}
+	if members == 1 {
+		return 1
+	}
+	if err := atomicfile.Write(m.HadPeers, nil, 0o600); err != nil {
+		m.Log.Debug("the site's growth is not recorded yet", "err", err)
+	}
+	return m.TokenServers
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

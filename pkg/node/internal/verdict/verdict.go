@@ -1,0 +1,94 @@
+// Package verdict gathers on a server the facts from which package trade decides whether the site can trade.
+//
+// It needs no quorum: the API's cache, the volumes' last reports and the other servers' check results are all read
+// without one. Apart from the declared checks nothing runs in the background.
+package verdict
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	coreinformers "k8s.io/client-go/informers/core/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/atollhq/atoll/internal/settings"
+	volumeapi "github.com/atollhq/atoll/internal/volume/api"
+	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/internal/trade"
+	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/status"
+)
+
+// gatherWithin bounds one assessment. A server that has not answered by then counts as down.
+const gatherWithin = 3 * time.Second
+
+// Site is what a server has once it belongs to a site.
+type Site struct {
+	Node     string
+	Address  netip.Addr
+	Settings func() settings.Document
+	// VirtualIP returns nil if the site has none.
+	VirtualIP func() *status.Shared
+
+	// Store is nil with an external datastore.
+	Store *datastore.Store
+	Peers *http.Client
+	// TokenServers is the number of servers in the site's token. A server that made the token itself, as the file
+	// BeganAlone shows, is a complete site until another has joined it, which the file HadPeers then records.
+	TokenServers         int
+	BeganAlone, HadPeers string
+
+	Admin       kubernetes.Interface
+	Core        coreinformers.Interface
+	CorrectPods func([]corev1.Pod)
+	// Volumes and Backups are nil with an external datastore.
+	Volumes func(context.Context) ([]volumeapi.Volume, error)
+	Backups func(context.Context) (volumeapi.BackupStatus, error)
+	Log     *slog.Logger
+}
+
+// Service answers for the site. The zero value says that the server is starting.
+type Service struct {
+	site atomic.Pointer[member]
+}
+
+// member is a Site with what the service keeps about it.
+type member struct {
+	Site
+	checker *trade.Checker
+	siteCA  atomic.Pointer[[]byte]
+	synced  []func() bool
+}
+
+// Join returns the component that runs the checks. It must be called before the informers start.
+func (s *Service) Join(site Site) run.Component {
+	m := &member{Site: site, synced: []func() bool{site.Core.Pods().Informer().HasSynced, site.Core.Nodes().Informer().HasSynced}}
+	m.checker = &trade.Checker{Checks: m.checks, Target: m.target, Roots: m.roots, Log: site.Log.With("component", "trade-checks")}
+	s.site.Store(m)
+	return m.checker
+}
+
+// Verdict says whether the site can trade, within a few seconds.
+func (s *Service) Verdict(ctx context.Context) status.Trade { return trade.Decide(s.Facts(ctx)) }
+
+// Facts returns what Verdict is made from.
+func (s *Service) Facts(ctx context.Context) trade.Facts {
+	m := s.site.Load()
+	if m == nil {
+		return trade.Facts{Unlisted: "this server is starting"}
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatherWithin)
+	defer cancel()
+	var f trade.Facts
+	var listing sync.WaitGroup
+	listing.Go(func() { m.listWorkloads(ctx, &f) })
+	m.askServers(ctx, &f)
+	listing.Wait()
+	return f
+}

@@ -1,0 +1,25 @@
+package node
+
+import (
+	"github.com/atollhq/atoll/pkg/node/internal/verdict"
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+// addTrade adds the trade checks, and gives the verdict its sources. It must follow the volumes, the backups and the
+// network, and come before the informers. The checks wait for nothing, since a server without an API may still trade.
+func (n *Node) addTrade(g *run.Group, site *siteServer) error {
+	admin, err := connect(n.paths.AdminKubeconfig)
+	if err != nil {
+		return err
+	}
+	s := verdict.Site{
+		Node: n.cfg.NodeName, Address: n.addr, Settings: n.settings.Current, VirtualIP: n.vip.Status, Log: n.log,
+		Peers: site.box.Client(), TokenServers: site.token.Servers(), BeganAlone: n.paths.BeganAlone, HadPeers: n.paths.HadPeers,
+		Admin: admin, Core: n.informers.Core().V1(), CorrectPods: n.endpoints.CorrectPods,
+	}
+	if !n.externalDatastore() {
+		s.Store, s.Volumes, s.Backups = site.store, n.volumes.List, n.backups.Load().Status
+	}
+	g.Add(n.verdict.Join(s), run.Restartable())
+	return nil
+}
