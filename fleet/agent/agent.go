@@ -89,6 +89,8 @@ type Config struct {
 	// Volumes and Backups are nil on a site that cannot have replicated volumes.
 	Volumes Volumes
 	Backups volumeapi.Backups
+	// Trade returns the site's verdict. It is nil in an adopted cluster.
+	Trade func(context.Context) wire.Trade
 	// Now is the site's clock, by which windows and holds are judged; nil is time.Now.
 	Now func() time.Time
 
@@ -279,6 +281,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { work.run(ctx) })
 	wg.Go(func() { boxes.run(ctx) })
 	wg.Go(func() { talk.orders.storage.run(ctx) })
+	wg.Go(func() { talk.verdict.Run(ctx, a.cfg.Trade, a.cfg.Pace.Health, func() { poke(states.changed) }) })
 	wg.Go(func() { recovery.run(ctx) })
 	wg.Go(func() { talk.services.run(ctx) })
 	wg.Go(func() {

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/fleet/internal/tradereport"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/reach"
 )
@@ -36,6 +37,7 @@ type talk struct {
 	activator *activator
 	orders    *orders
 	services  services
+	verdict   tradereport.Watch
 
 	budget   atomic.Int64 // Welcome.BytesPerSecond
 	greeted  atomic.Bool  // the hub has answered a hello
@@ -155,6 +157,7 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 			return err
 		}
 		t.greeted.Store(true)
+		t.verdict.Resend() // the hub takes it for old after each break of the connection
 		t.client.Obey(welcome)
 		t.budget.Store(welcome.BytesPerSecond)
 		t.all = t.all || welcome.Report
@@ -321,7 +324,8 @@ func (t *talk) report(ctx context.Context) error {
 		}
 		r.Nodes = t.boxes.unsent(t.all, time.Now())
 		r.Storage = t.orders.storage.unsent(ctx, t.all)
-		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Storage == nil && r.Generation == t.reported && review.hold == t.hold {
+		r.Trade = t.verdict.Unsent()
+		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Storage == nil && r.Trade == nil && r.Generation == t.reported && review.hold == t.hold {
 			return nil
 		}
 		var received wire.Received
@@ -331,6 +335,7 @@ func (t *talk) report(ctx context.Context) error {
 		t.states.confirm(apps, gone)
 		t.boxes.confirm(r.Nodes, time.Now())
 		t.orders.storage.confirm(r.Storage)
+		t.verdict.Confirm(r.Trade)
 		t.reported, t.hold = r.Generation, review.hold
 		t.all = received.All && !r.All
 		if !t.all {

@@ -1,15 +1,17 @@
 package api
 
 import (
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// serverVerdictLasts is how long a verdict from a server without a leader counts. The server repeats it every 30 s.
-const serverVerdictLasts = 80 * time.Second
+// ServerVerdictLasts is how long a verdict from a server without a leader counts. The server repeats it every 30 s.
+const ServerVerdictLasts = 80 * time.Second
 
 // SiteTrade is a site's verdict on whether it can trade.
 // +k8s:openapi-gen=true
@@ -62,7 +64,7 @@ func (s *SiteStatus) OutdateTrade(now time.Time) {
 // Verdict returns Trade as it stands at a time, or nil if the site has never sent one. Callers must not change it.
 func (s *SiteStatus) Verdict(now time.Time) *SiteTrade {
 	t := s.Trade
-	if t == nil || t.Server == "" || t.HeardAt != nil && now.Sub(t.HeardAt.Time) <= serverVerdictLasts {
+	if t == nil || t.Server == "" || t.HeardAt != nil && now.Sub(t.HeardAt.Time) <= ServerVerdictLasts {
 		return t
 	}
 	old := *t
@@ -76,4 +78,45 @@ func (t *SiteTrade) Current() bool { return t != nil && t.LastState == "" }
 // Trades reports whether the site is known to trade now, at risk or not. t may be nil.
 func (t *SiteTrade) Trades() bool {
 	return t != nil && (t.State == wire.CanTrade || t.State == wire.AtRisk)
+}
+
+// Troubled reports whether the site now says that something needs repair. t may be nil.
+func (t *SiteTrade) Troubled() bool {
+	return t.Current() && (t.State == wire.CannotTrade || t.State == wire.AtRisk || t.Cause == wire.CauseNoQuorum)
+}
+
+// Line returns the verdict with its cause, and its age if it is old.
+func (t *SiteTrade) Line(now time.Time) string {
+	if t.Current() {
+		return t.State.Words() + ": " + t.Text
+	}
+	age := ""
+	if t.HeardAt != nil {
+		age = " for " + duration.HumanDuration(max(now.Sub(t.HeardAt.Time), 0))
+	}
+	if t.LastState == wire.CanTrade {
+		return "unknown" + age + "; before that: can trade"
+	}
+	return "unknown" + age + "; before that: " + t.LastState.Words() + ": " + t.Text
+}
+
+// Headline is the one line about a site in a list: a verdict that is not good comes before Message.
+func (s *SiteStatus) Headline(now time.Time) string {
+	switch t := s.Verdict(now); {
+	case t == nil, !t.Troubled() && s.Message != "":
+		return s.Message
+	case t.State == wire.CanTrade:
+		return t.State.Words()
+	default:
+		return t.Line(now)
+	}
+}
+
+// RemedyFor returns the remedy with the commands that need the site's name at the hub, which the site leaves out.
+func (t *SiteTrade) RemedyFor(site string) string {
+	remedy := strings.ReplaceAll(t.Remedy, "`atoll fleet site recover`", "`atoll fleet site recover "+site+"`")
+	if t.Server != "" {
+		remedy += "; where the node allows shells, `atoll fleet ssh " + site + "/" + t.Server + " -- atoll status` says more"
+	}
+	return remedy
 }

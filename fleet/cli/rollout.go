@@ -275,6 +275,9 @@ func fleetWhy(s Streams) *cli.Command {
 			}
 			return printAs(s, c.String("output"), why, func(w io.Writer) error {
 				_, err := fmt.Fprintln(w, why.Why)
+				if why.Trade.Troubled() {
+					printVerdict(w, site, why.Trade)
+				}
 				return err
 			})
 		},

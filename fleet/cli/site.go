@@ -282,6 +282,7 @@ func siteShow(s Streams) *cli.Command {
 			return printAs(s, c.String("output"), d, func(w io.Writer) error {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
+				printVerdict(w, name, st.Verdict(time.Now()))
 				if st.Adopted {
 					fmt.Fprintf(w, "An adopted cluster: Kubernetes %s, agent %s\n", st.Kubernetes, st.Agent)
 				}

@@ -49,7 +49,7 @@ func siteMessage(st *api.SiteStatus) string {
 	if st.Adopted && st.Message == "" {
 		return "adopted, agent " + st.Agent
 	}
-	return st.Message
+	return st.Headline(time.Now())
 }
 
 func printStorage(w io.Writer, st *api.SiteStatus) error {

@@ -76,6 +76,7 @@ func afterState(message string) string { return strings.TrimPrefix(message, "und
 func printStatus(w io.Writer, st hubapi.Status) error {
 	fmt.Fprintf(w, "%s: %d connected, %d away, %d pending, %d revoked\n", prose.Count(st.Total, "site"),
 		st.Sites[api.PhaseConnected], st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Sites[api.PhaseRevoked])
+	printVerdictCounts(w, st.Trade)
 	if st.Newest != "" {
 		fmt.Fprintf(w, "newest release %s\n", progressLine(st))
 	}

@@ -36,6 +36,7 @@ type SiteDetail struct {
 	Apps       []SiteApp         `json:"apps"`
 	Why        string            `json:"why,omitempty"`
 	Trade      Trade             `json:"trade"`
+	Verdict    Verdict           `json:"verdict,omitzero"` // decides Trade if the site has sent one
 	// Reach tells that the site's own API can be asked through the hub.
 	Reach bool `json:"reach,omitempty"`
 	// Hold describes the site's own hold, and Windows its windows and freezes.
@@ -91,7 +92,7 @@ const (
 
 // Trade answers what a shop keeper would ask: can this shop trade?
 type Trade struct {
-	Answer  string `json:"answer"` // yes, partly, no, unknown
+	Answer  string `json:"answer"` // yes, risk, partly, no, unknown
 	Because string `json:"because"`
 }
 
@@ -106,6 +107,9 @@ func CanTrade(s *SiteDetail, now time.Time) Trade {
 	}
 	if s.Stopped {
 		return Trade{"no", "Not on its own nodes: " + s.Recovery + "."}
+	}
+	if v := s.Verdict; v.Answer != "" {
+		return Trade{v.Answer, upper(v.Text) + "."}
 	}
 	trade := judge(s)
 	if s.Phase == phaseConnected {

@@ -62,14 +62,20 @@ type Site struct {
 	// StorageProblem is what is wrong with the site's volumes or backups. VolumeDown is set if a volume takes no writes.
 	StorageProblem string
 	VolumeDown     bool
+	// Verdict is the site's own answer to whether it can trade.
+	Verdict Verdict
 }
 
 // Health returns how a site is at a time.
 func (s *Site) Health(now time.Time) Health {
+	verdict := s.Verdict.at(now)
 	switch s.Phase {
 	case phaseRevoked:
 		return Revoked
 	case phaseAway:
+		if verdict == answerNo || verdict == answerRisk { // a server without quorum still reaches the hub
+			return Failing
+		}
 		allowed := s.MayBeAwayFor
 		if allowed <= 0 {
 			allowed = MayBeAway
@@ -80,13 +86,13 @@ func (s *Site) Health(now time.Time) Health {
 		return Away
 	case phaseConnected:
 		switch {
-		case s.AppsFailed > 0, s.VolumeDown, s.Boxes > 0 && s.BoxesDown == s.Boxes:
+		case verdict == answerNo, s.AppsFailed > 0, s.VolumeDown, s.Boxes > 0 && s.BoxesDown == s.Boxes:
 			return Failing
-		case s.BoxesDown > 0, s.StorageProblem != "":
+		case verdict == answerRisk, s.BoxesDown > 0, s.StorageProblem != "":
 			return Short
 		case s.RolledBack && s.Generation == s.DesiredGeneration:
 			return RolledBack
-		case s.Generation != s.DesiredGeneration || s.AppsReady < s.Apps:
+		case s.Generation != s.DesiredGeneration || s.AppsReady < s.Apps || verdict == answerUnknown && !s.Verdict.Empty:
 			return Changing
 		}
 		return Healthy
@@ -107,7 +113,11 @@ func (s *Site) Cause(h Health) string {
 
 // trouble is the cause at a site that is reached. A box comes first: it may be why an app fails.
 func (s *Site) trouble() string {
-	switch {
+	switch v := &s.Verdict; {
+	case v.Answer == answerNo:
+		return Cause("cannot trade: "+v.Text, s.Name)
+	case v.Answer == answerRisk && (s.Phase == phaseAway || s.BoxesDown == 0 && s.AppsFailed == 0):
+		return Cause(v.Text, s.Name)
 	case s.BoxesDown == 0 && s.AppsFailed == 0 && s.StorageProblem != "":
 		return Cause(s.StorageProblem, s.Name)
 	case s.BoxesDown == 0:

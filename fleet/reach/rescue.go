@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/internal/tradereport"
 )
 
 const (
@@ -21,10 +22,12 @@ const (
 // Rescue is a server's own channel to the hub, for sessions only. It is open while the site's channel cannot be, because
 // that one needs a datastore leader with a working API. It is a run.Component that needs no other.
 type Rescue struct {
-	// Client has the way to the hub, and the handler of sessions.
+	// Client has the way to the hub, and the handler of sessions. Without a handler no channel is opened.
 	Client channel.ClientConfig
 	// Needed reports whether this server knows of no working agent.
 	Needed func() bool
+	// Trade returns the site's verdict, which the server then sends by itself. It may be nil.
+	Trade func(context.Context) wire.Trade
 
 	sessions atomic.Int32
 }
@@ -38,10 +41,15 @@ func (r *Rescue) Run(ctx context.Context, ready func()) error {
 	cfg := r.Client
 	cfg.Path, cfg.Handler = wire.PathRescue, http.HandlerFunc(r.serve)
 	for await(ctx, rescueAfter, r.Needed) {
-		cfg.Log.Warn("the site has no working leader; this server connects to the hub itself, for shells and tunnels")
 		open, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		wg.Go(func() { _ = channel.NewClient(cfg).Run(open, func() {}) }) // it only returns nil
+		if r.Client.Handler != nil {
+			cfg.Log.Warn("the site has no working leader; this server connects to the hub itself, for shells and tunnels")
+			wg.Go(func() { _ = channel.NewClient(cfg).Run(open, func() {}) }) // it only returns nil
+		}
+		if r.Trade != nil {
+			wg.Go(func() { tradereport.SendAlone(open, r.Client, r.Needed, r.Trade) })
+		}
 		// The shell in which somebody has repaired the site stays open.
 		await(ctx, rescueAfter, func() bool { return !r.Needed() && r.sessions.Load() == 0 })
 		stop()

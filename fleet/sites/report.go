@@ -38,6 +38,9 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 		}
 		noteHold(&d.site.Status, r.Hold, s.now())
 		d.site.Status.TakeStorage(r)
+		if r.Trade != nil && d.site.Status.Phase == api.PhaseConnected { // a report may be stored after its connection has ended
+			d.site.Status.TakeTrade(*r.Trade, "", s.now())
+		}
 		apps := t.statusesOf(d)
 		stored = wire.StatesHash(apps)
 		return t.summarize(ctx, d, apps, r.Generation)

@@ -32,6 +32,9 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			// Until this hello the site was assigned apps as if atoll ran it, and the agent must not fetch those.
 			rebuilt = rebuilt || hello.Versions.Adopted && !st.Adopted && hello.Generation == 0
 			st.Adopted = hello.Versions.Adopted
+			if st.Capability < wire.CapabilityTrade || st.Adopted { // after a downgrade the last verdict would stay for ever
+				st.Trade = nil
+			}
 			st.Uplink = uplink(st)
 		}
 		if rebuilt {
@@ -105,6 +108,7 @@ func (s *Store) DisconnectAll(ctx context.Context, gone func(hub string) bool) (
 // leave notes the end of a site's session with a hub.
 func (s *Store) leave(st *api.SiteStatus) {
 	st.Hub = ""
+	st.OutdateTrade(s.now())
 	if st.Phase == api.PhaseConnected {
 		s.setPhase(st, api.PhaseAway)
 	}

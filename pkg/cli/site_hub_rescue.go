@@ -41,6 +41,7 @@ func hubRescue(hub string, roots []byte, fixedProxy *url.URL, working func() boo
 					return wire.Hello{Node: host.NodeName, Versions: wire.Versions{Atoll: version.Version, Capability: wire.Capability}}
 				},
 			},
+			Trade: wireTrade(host.Trade),
 			Needed: func() bool {
 				if known, here := host.Leader(); known && (!here || working()) {
 					return false

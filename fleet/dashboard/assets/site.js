@@ -7,8 +7,8 @@ import { appLink, appStatus, empty, errorBox, loading, rolloutLink, status } fro
 import { inside } from "./reach.js";
 import { volumes } from "./volumes.js";
 
-const answers = { yes: "Yes", partly: "Partly", no: "No", unknown: "Unknown" };
-const answerHealth = { yes: "healthy", partly: "away", no: "failing", unknown: "lost" };
+const answers = { yes: "Yes", risk: "Yes, but at risk", partly: "Partly", no: "No", unknown: "Unknown" };
+const answerHealth = { yes: "healthy", risk: "short", partly: "away", no: "failing", unknown: "lost" };
 
 export function site(root, app, { name }) {
   document.title = `${name} · atoll`;
@@ -66,6 +66,7 @@ function trade(s) {
   const health = answerHealth[s.trade.answer];
   return h("section", { class: `panel trade c-${health}`, "aria-label": "Can it trade?" }, h("div", { class: "inside" },
     h("h2", null, "Can it trade?"), h("p", { class: "answer" }, h("span", { class: `mark ${health}`, "aria-hidden": "true" }), answers[s.trade.answer] ?? s.trade.answer), h("p", null, s.trade.because),
+    s.verdict?.remedy ? h("p", null, sentence(s.verdict.remedy).split("`").map((text, i) => (i % 2 ? h("code", null, text) : text))) : null,
     s.why && s.why !== `it runs ${s.current}` ? h("p", { class: "quiet" }, sentence(human(s.why))) : null, trouble(s) && s.uplink ? h("p", { class: "quiet" }, sentence(s.uplink)) : null));
 }
 

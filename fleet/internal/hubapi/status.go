@@ -5,6 +5,7 @@ package hubapi
 
 import (
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -24,6 +25,7 @@ type Status struct {
 	// Kept counts, by removed app, the sites that still have some of its objects.
 	Kept map[string]int `json:"kept,omitempty"`
 	// Troubles lists the first few sites, by name, on which an app has failed.
+	// Troubles lists the first few sites, by name, on which something is wrong; those that cannot trade come first.
 	Troubles []Trouble `json:"troubles,omitempty"`
 	// Staging and Staged count the sites that download a release, and those that have it and wait to activate it.
 	Staging int `json:"staging,omitempty"`
@@ -31,6 +33,8 @@ type Status struct {
 	// OnHold counts the sites that postpone changes themselves. Holds lists the first few, with their reasons.
 	OnHold int       `json:"onHold,omitempty"`
 	Holds  []Trouble `json:"holds,omitempty"`
+	// Trade counts the enrolled sites by their verdict. It is absent while no site has sent one.
+	Trade map[wire.TradeState]int `json:"trade,omitempty"`
 }
 
 // Rollout is the progress of one rollout.
@@ -56,4 +60,6 @@ type Why struct {
 	Current string `json:"current,omitempty"`
 	Newest  string `json:"newest,omitempty"`
 	Rollout string `json:"rollout,omitempty"`
+	// Trade is the site's verdict, if it has sent one.
+	Trade *api.SiteTrade `json:"trade,omitempty"`
 }

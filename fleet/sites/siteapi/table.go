@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metatable "k8s.io/apimachinery/pkg/api/meta/table"
@@ -102,7 +103,7 @@ func row(s *api.Site) metav1.TableRow {
 	}
 	return metav1.TableRow{
 		Cells: []any{
-			s.Name, string(st.Phase), release, apps, since, metatable.ConvertToHumanReadableDateType(s.CreationTimestamp), st.Message,
+			s.Name, string(st.Phase), release, apps, since, metatable.ConvertToHumanReadableDateType(s.CreationTimestamp), st.Headline(time.Now()),
 			s.Spec.TimeZone, st.Node, st.Kubernetes, st.Agent, st.Generation, st.Capability,
 		},
 		Object: runtime.RawExtension{Object: s},

@@ -119,6 +119,7 @@ func New(cfg Config) (*Gateway, error) {
 func (g *Gateway) Routes(mux *http.ServeMux) {
 	mux.Handle(wire.PathChannel, g.channel)
 	mux.HandleFunc("POST "+wire.PathVouch, g.vouch)
+	mux.HandleFunc("POST "+wire.PathVerdict, g.serverVerdict)
 	mux.Handle(wire.PathRescue, g.rescues.listener)
 	mux.HandleFunc("GET "+pathReplica+"{channel}/{path...}", g.relayForReplica)
 	g.sessions.Routes(mux)

@@ -1,10 +1,12 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apiserver/pkg/authentication/user"
@@ -74,6 +76,7 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 	st.Total, st.Sessions = len(all), st.Sites[api.PhaseConnected]
 	st.Releases, st.Troubles, st.Targeted = sites.ProgressOf(all), s.problems(visible), targeted(all, st.Newest)
 	countWaits(st, all)
+	st.Trade = countVerdicts(all, time.Now())
 	return st, nil
 }
 
@@ -97,20 +100,50 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	all, _ := s.Sites.AllRemembered()
 	st.Apps, st.Kept, st.Targeted = byApp(apps), kept, targeted(all, st.Newest)
 	countWaits(st, all)
+	st.Trade = countVerdicts(all, time.Now())
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	return st, nil
 }
 
-// problems lists the first visible sites, by name, on which an app has failed, or a volume or its backup has a problem.
+// problems lists the first visible sites that cannot trade, are at risk, or on which an app, a volume or its backup
+// has a problem.
 func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
 	all, _ := s.Sites.AllRemembered()
+	now := time.Now()
+	all = slices.DeleteFunc(all, func(site *api.Site) bool {
+		st := &site.Status
+		return !st.Verdict(now).Troubled() && (st.Apps.Failed == 0 && st.StorageProblem() == "" || st.Message == "") || !visible(site)
+	})
+	rank := func(site *api.Site) int {
+		if t := site.Status.Verdict(now); t != nil && t.State == wire.CannotTrade {
+			return 0
+		}
+		return 1
+	}
+	slices.SortFunc(all, func(a, b *api.Site) int { return cmp.Or(rank(a)-rank(b), strings.Compare(a.Name, b.Name)) })
+	for _, site := range all[:min(len(all), maxProblems)] {
+		out = append(out, hubapi.Trouble{Site: site.Name, Message: site.Status.Headline(now)})
+	}
+	return out
+}
+
+// countVerdicts returns nil for a fleet of which no site sends a verdict.
+func countVerdicts(all []*api.Site, now time.Time) map[wire.TradeState]int {
+	counts, sent := map[wire.TradeState]int{}, false
 	for _, site := range all {
-		if (site.Status.Apps.Failed > 0 || site.Status.StorageProblem() != "") && site.Status.Message != "" && visible(site) {
-			out = append(out, hubapi.Trouble{Site: site.Name, Message: site.Status.Message})
+		switch t := site.Status.Verdict(now); {
+		case site.Status.Phase != api.PhaseConnected && site.Status.Phase != api.PhaseAway:
+		case t == nil:
+			counts[wire.TradeUnknown]++
+		default:
+			counts[t.State]++
+			sent = true
 		}
 	}
-	slices.SortFunc(out, func(a, b hubapi.Trouble) int { return strings.Compare(a.Site, b.Site) })
-	return out[:min(len(out), maxProblems)]
+	if !sent {
+		return nil
+	}
+	return counts
 }
 
 // targeted counts the sites that are assigned the newest release or will be.

@@ -172,7 +172,7 @@ func siteView(o *api.Site) dashboard.Site {
 		Apps: st.Apps.Total, AppsReady: st.Apps.Ready, AppsFailed: st.Apps.Failed - st.Apps.RolledBack, RolledBack: st.Apps.RolledBack > 0,
 		Message: st.Message, Pinned: o.Spec.Pin != "", Suspended: o.Spec.Suspend,
 		Boxes: len(st.Nodes), BoxesDown: len(st.Nodes) - st.ReadyNodes(), Uplink: st.Uplink, Hold: holdView(st.Hold),
-		StorageProblem: st.StorageProblem(), VolumeDown: volumeDown(st.Storage),
+		StorageProblem: st.StorageProblem(), VolumeDown: volumeDown(st.Storage), Verdict: verdictView(o, time.Now()),
 	}
 	if st.Since != nil {
 		s.Since = st.Since.Time

@@ -45,7 +45,7 @@ func (f *facts) assigned(app string) wire.Digest {
 func (f *facts) explain(app string) hubapi.Why {
 	out := hubapi.Why{
 		Site: f.site.Site, App: app, Desired: f.site.ReleaseOf(app), Current: f.object.Status.Current, Newest: f.history.Newest(),
-		Why: "there is no release yet",
+		Why: "there is no release yet", Trade: f.object.Status.Verdict(f.now),
 	}
 	// For a whole site, the first rollout that is not finished there answers; failing that, the catch-all.
 	for i, r := range f.history.Active {
