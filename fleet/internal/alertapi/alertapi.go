@@ -6,6 +6,8 @@ import "time"
 
 // The types of alerts. api.ReceiverSpec lists them too.
 const (
+	CannotTrade             = "CannotTrade"
+	TradeAtRisk             = "TradeAtRisk"
 	NodeDown                = "NodeDown"
 	SiteLost                = "SiteLost"
 	AppFailing              = "AppFailing"
@@ -52,7 +54,7 @@ type Alert struct {
 // Problem is one thing that is wrong in one place.
 type Problem struct {
 	Site    string    `json:"site,omitempty"`
-	Subject string    `json:"subject,omitempty"` // the node, app, rollout or receiver
+	Subject string    `json:"subject,omitempty"` // the node, app, rollout, receiver or cause
 	Text    string    `json:"text"`
 	Since   time.Time `json:"since,omitzero"`
 	// Recovering is set while the problem is gone, but not for long enough to count as resolved.

@@ -32,6 +32,8 @@ type Finding struct {
 	Key
 	Text     string
 	Critical bool
+	// Remedy replaces that of the type while the problem is alone in its alert.
+	Remedy string
 	// Cause is the same for findings of a type that belong in one alert.
 	Cause  string
 	Labels map[string]string // of the site; shared
@@ -46,9 +48,9 @@ type Finding struct {
 
 // joinWindow is how long after an alert last grew a problem with the same cause still joins it. The hub notices silent
 // connections up to nine minutes apart, and the waves of a rollout take minutes too. A node that dies later than a
-// minute after others deserves its own alert.
+// minute after others deserves its own alert, and so does a shop that stops trading.
 func joinWindow(alertType string) time.Duration {
-	if alertType == alertapi.NodeDown {
+	if alertType == alertapi.NodeDown || isVerdict(alertType) {
 		return time.Minute
 	}
 	return 10 * time.Minute

@@ -85,15 +85,16 @@ func AppendSite(found []Finding, site Site, hubStarted, now time.Time) []Finding
 		for i := first; i < len(found); i++ {
 			found[i].Stale = true
 		}
-		found = append(found, lost(site.Site, hubStarted))
+		found = append(found, lost(site.Site, hubStarted, now))
 	}
+	found = appendVerdict(found, site.Site, now)
 	for i := first; i < len(found); i++ {
 		found[i].Site, found[i].Labels = site.Name, site.Labels
 	}
 	return found
 }
 
-func lost(site *api.Site, hubStarted time.Time) Finding {
+func lost(site *api.Site, hubStarted, now time.Time) Finding {
 	st := &site.Status
 	f := Finding{Key: Key{Type: alertapi.SiteLost}, Critical: true, Since: timeOf(st.Since), Delay: lostAfter, Text: "the site does not reach the hub"}
 	if allowed := site.Spec.Network.MayBeAwayFor; allowed != nil && allowed.Duration > 0 {
@@ -105,7 +106,10 @@ func lost(site *api.Site, hubStarted time.Time) Finding {
 	case f.Since.Before(hubStarted):
 		f.NotBefore = hubStarted.Add(startGrace)
 	}
-	switch {
+	switch t := st.Verdict(now); {
+	case t.Current() && t.Cause == wire.CauseNoQuorum:
+		// Still sent, for receivers that take only this type. The subject makes the loss of the last server a new alert.
+		f.Subject, f.Text, f.Remedy = t.Cause, "the site has no quorum, and only its server "+t.Server+" reaches the hub", t.RemedyFor(site.Name)
 	case strings.HasPrefix(st.Uplink, "the uplink of "): // another node has vouched for the site, which still trades
 		f.Text, f.Critical = st.Uplink, false
 	case len(st.Nodes) == 1:

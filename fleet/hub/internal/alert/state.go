@@ -34,9 +34,11 @@ type Member struct {
 	Since    time.Time `json:"since,omitzero"`
 	Critical bool      `json:"critical,omitempty"` // never lowered, so that a value near a threshold sends nothing
 	Flaps    int       `json:"flaps,omitempty"`
+	Remedy   string    `json:"remedy,omitempty"`
 
 	labels map[string]string
 	seen   time.Time // zero until a pass of this process has found the problem
+	fired  time.Time // zero if an earlier process fired it
 	gone   time.Time // zero while the problem is present
 }
 
@@ -65,8 +67,13 @@ func (c *candidate) due() time.Time { return latest(c.began().Add(c.Delay), c.No
 func (s *State) Step(found []Finding, now time.Time) (changed bool) {
 	s.index()
 	changed = s.observe(found, now)
-	changed = s.resolve(now) || changed
-	return s.fire(now) || changed
+	changed = s.resolve(now, nil) || changed
+	if !s.fire(now) {
+		return changed
+	}
+	// What a site had before its new verdict is over. If it returned while still recovering, nobody would be told.
+	s.resolve(now, s.newVerdicts(now))
+	return true
 }
 
 // Snapshot returns the alerts of a hub that keeps no history. A problem whose beginning is unknown counts as old.
@@ -111,6 +118,7 @@ func (s *State) observe(found []Finding, now time.Time) (changed bool) {
 		if m := s.firing[f.Key]; m != nil {
 			changed = changed || f.Critical && !m.Critical
 			m.Text, m.Critical, m.labels, m.seen, m.gone = f.Text, m.Critical || f.Critical, f.Labels, now, time.Time{}
+			m.Remedy = f.Remedy
 			continue
 		}
 		if f.Stale {
@@ -128,7 +136,8 @@ func (s *State) observe(found []Finding, now time.Time) (changed bool) {
 	return changed
 }
 
-func (s *State) resolve(now time.Time) (changed bool) {
+// resolve ends the problems that have been gone for long enough, and at once those that are gone from the given sites.
+func (s *State) resolve(now time.Time, sites map[string]bool) (changed bool) {
 	maps.DeleteFunc(s.resolved, func(_ Key, r resolution) bool { return now.Sub(r.at) > flapMemory })
 	for _, g := range s.Groups {
 		g.Members = slices.DeleteFunc(g.Members, func(m *Member) bool {
@@ -138,7 +147,7 @@ func (s *State) resolve(now time.Time) (changed bool) {
 			if m.gone.IsZero() {
 				m.gone = now
 			}
-			if now.Sub(m.gone) < resolveAfter(m.Flaps) {
+			if now.Sub(m.gone) < resolveAfter(m.Flaps) && !sites[m.Site] {
 				return false
 			}
 			delete(s.firing, m.Key)

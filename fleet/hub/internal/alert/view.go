@@ -57,6 +57,7 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 	v := View{Alert: alertapi.Alert{ID: g.ID, Type: g.Scope.Type, Severity: alertapi.Warning}}
 	digest, lastSite := fnv.New64a(), ""
 	var line []byte
+	var ownRemedy string
 	for _, m := range g.Members {
 		if !filter.takes(m) {
 			continue
@@ -64,6 +65,7 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 		if v.Count++; v.Count <= maxProblems {
 			v.Problems = append(v.Problems, alertapi.Problem{Site: m.Site, Subject: m.Subject, Text: m.Text, Since: m.Since, Recovering: !m.gone.IsZero()})
 		}
+		ownRemedy = m.Remedy
 		if m.Critical {
 			v.Severity = alertapi.Critical
 		}
@@ -87,5 +89,8 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 		v.Subject = v.Problems[0].Subject
 	}
 	v.Summary, v.Remedy, v.Path = summary(&v.Alert, g.Scope), remedy(&v.Alert), path(&v.Alert)
+	if v.Count == 1 && ownRemedy != "" {
+		v.Remedy = ownRemedy
+	}
 	return v
 }

@@ -28,6 +28,10 @@ func summary(a *alertapi.Alert, scope Scope) string {
 		where = fmt.Sprintf(" at %d sites%s", a.Sites, commonLabels(a.SiteLabels))
 	}
 	switch a.Type {
+	case alertapi.CannotTrade:
+		return withCause("no trade"+where, scope.Cause)
+	case alertapi.TradeAtRisk:
+		return withCause("trade is at risk"+where, scope.Cause)
 	case alertapi.SiteLost:
 		return fmt.Sprintf("%d sites%s do not reach the hub", a.Sites, commonLabels(a.SiteLabels))
 	case alertapi.NodeDown:
@@ -75,6 +79,9 @@ func remedy(a *alertapi.Alert) string {
 	site, subject := a.Problems[0].Site, a.Problems[0].Subject
 	show := "`atoll fleet site show " + site + "`"
 	switch a.Type {
+	case alertapi.CannotTrade, alertapi.TradeAtRisk:
+		return show + " gives the cause and the remedy, and `atoll fleet status` lists the other sites. If a release caused it, go back with " +
+			"`atoll fleet rollout undo`."
 	case alertapi.NodeDown:
 		return "Have the machine's power and network cable checked, and replace the machine if it does not start. " + show +
 			" shows what still runs. A site of three servers stops if it loses a second one."

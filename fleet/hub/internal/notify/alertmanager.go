@@ -87,6 +87,8 @@ func subjectLabel(alertType string) string {
 	switch alertType {
 	case alertapi.NodeDown, alertapi.DiskFilling:
 		return "node"
+	case alertapi.CannotTrade, alertapi.TradeAtRisk, alertapi.SiteLost:
+		return "cause"
 	case alertapi.AppFailing:
 		return "app"
 	case alertapi.RolloutHalted, alertapi.RolloutAwaitingApproval:
