@@ -192,11 +192,11 @@ func TestDiagnose(t *testing.T) {
 	})
 	t.Run("node dead", func(t *testing.T) {
 		noError(t, n3.Kill(ctx))
-		awaitPage(t, site, n1, "Can we trade? Partly Not running: labels", "n3 No answer", "till Running")
+		awaitPage(t, site, n1, "Can we trade? Yes, but at risk", "Not running: labels", "n3 No answer", "till Running")
 	})
 	t.Run("no quorum", func(t *testing.T) {
 		noError(t, n2.Kill(ctx))
-		awaitPage(t, site, n1, "Can we trade? Partly", "Too few machines", "n2 No answer", "till Running")
+		awaitPage(t, site, n1, "Can we trade? Yes, but at risk", "Too few machines", "n2 No answer", "till Running")
 		check(t, `^BROKEN: .*no answer on the LAN from n2 `, on(n1))
 	})
 	t.Run("no API", func(t *testing.T) {

@@ -1,9 +1,9 @@
 package fleet_test
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -89,6 +89,7 @@ type shop struct {
 	vip       netip.Addr
 	work      *worktree
 	hook      *webhook
+	admin     *http.Client
 	sales     *salesLog
 	token     string // with which blank nodes join
 	recipient string // of the backups
@@ -120,6 +121,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	s.start(s.nodes...)
 
 	s.hook, s.work = webhookBesideHub(t, l, s.hub), newWorktree(s.hub, "ann")
+	s.admin = signIn(s.hub, "operator")
 	s.pushShop(image, o)
 	router, err := s.site.RouterPID()
 	noError(t, err)
@@ -165,9 +167,13 @@ func (s *shop) pushShop(databaseArchive string, o shopOptions) {
 }
 
 // settingsFile returns the SiteSettings. Further fields of the spec can be appended, indented by two spaces.
-func (s *shop) settingsFile(shopOptions) string {
-	return "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec:\n" +
+func (s *shop) settingsFile(o shopOptions) string {
+	file := "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec:\n" +
 		"  backups: {recipients: [" + s.recipient + "], schedule: '@every 2m'}\n"
+	if !o.noChecks {
+		file += "  trade: {checks: [{name: sale, method: POST, path: /sale/0, contains: sold}]}\n"
+	}
+	return file
 }
 
 // pushTill releases a version of the till API; see tests/images/till.
@@ -242,11 +248,8 @@ func (s *shop) databaseNode(ask *lab.Node) (found *lab.Node) {
 
 // atHub returns the Site as the hub has it.
 func (s *shop) atHub() (site api.Site, err error) {
-	out, err := s.hub.ask("kubectl", "get", "site", shopName, "-o", "json")
-	if err != nil {
-		return site, err
-	}
-	return site, json.Unmarshal([]byte(out), &site)
+	err = s.hubJSON("/apis/"+api.InventoryVersion.String()+"/sites/"+shopName, &site)
+	return site, err
 }
 
 // awaitSelling waits until every sale of two seconds, all after the call, has been acknowledged.
