@@ -24,7 +24,6 @@ type Status struct {
 	Targeted int `json:"targeted,omitempty"`
 	// Kept counts, by removed app, the sites that still have some of its objects.
 	Kept map[string]int `json:"kept,omitempty"`
-	// Troubles lists the first few sites, by name, on which an app has failed.
 	// Troubles lists the first few sites, by name, on which something is wrong; those that cannot trade come first.
 	Troubles []Trouble `json:"troubles,omitempty"`
 	// Staging and Staged count the sites that download a release, and those that have it and wait to activate it.
