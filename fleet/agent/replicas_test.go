@@ -3,6 +3,9 @@ package agent_test
 import (
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
@@ -66,4 +69,40 @@ func TestOthersKeepTheirReplicas(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The manual's steps for replacing the content of a claim.
+func TestZeroReplicasAreNotHealthy(t *testing.T) {
+	s := openShop(t, 1)
+	db, idle := s.workload("StatefulSet", "db", "", ""), s.workload("StatefulSet", "idle", "replicas: 0,", "")
+	for _, o := range []wire.Manifest{db, idle} {
+		unstructured.RemoveNestedField(o, "metadata", "annotations")
+	}
+	// settle does the work of the StatefulSet controller, which the tests do not have.
+	settle := func(name string) {
+		t.Helper()
+		sets := s.api.kube.AppsV1().StatefulSets(s.name)
+		s.eventually(name+" has a status", func() bool {
+			set, err := sets.Get(t.Context(), name, metav1.GetOptions{})
+			if err == nil {
+				st, n := &set.Status, *set.Spec.Replicas
+				st.ObservedGeneration, st.Replicas, st.ReadyReplicas, st.CurrentReplicas, st.UpdatedReplicas = set.Generation, n, n, n, n
+				_, err = sets.UpdateStatus(t.Context(), set, metav1.UpdateOptions{})
+			}
+			return err == nil
+		})
+	}
+	d := s.release(s.app(db, idle))
+	settle("db")
+	settle("idle")
+	s.applied(d)
+
+	s.patch(db, "kubectl-annotate", `{metadata: {annotations: {fleet.atoll.dev/drift: ignore}}}`)
+	s.scale(db, "kubectl", "0")
+	settle("db")
+	s.reports(d, wire.StateProgressing, "/db is scaled to 0, and its manifest asks for 1; remove fleet.atoll.dev/drift: ignore")
+	s.patch(db, "kubectl-annotate", `{metadata: {annotations: {fleet.atoll.dev/drift: null}}}`)
+	s.eventually("the database starts", func() bool { return s.field(db, "spec", "replicas") == "1" })
+	settle("db")
+	s.applied(d)
 }

@@ -393,6 +393,7 @@ func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 func (w *worker) judge(ctx context.Context, key string, s *appState) verdict {
 	most := deadline(s.progress)
 	f := w.c.findings(ctx, s.objects, s.rules, most)
+	f.objects = append(w.c.scaledToZero(ctx, s.objects, s.sources), f.objects...) // first: it is why the others fail
 	if s.trial.Trying == key || s.trial.watched(key) {
 		f.objects = append(f.objects, w.readersHealth(ctx, s)...)
 	}
