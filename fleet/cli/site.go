@@ -92,11 +92,8 @@ func siteAdd(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := h.CreateSite(c.Context, site); err != nil {
-				return fmt.Errorf("add site %s: %w", name, err)
-			}
-			if added.MadeToken, err = h.CreateEnrolToken(c.Context, request); err != nil {
-				return remedy.Wrap(fmt.Errorf("site %s was added, but has no token: %w", name, err), "atoll fleet token create --site %s", name)
+			if added.MadeToken, err = h.AddSite(c.Context, site, request); err != nil {
+				return err
 			}
 			return printAs(s, c.String("output"), added, func(w io.Writer) error { return printToken(w, s.Err, added) })
 		},
