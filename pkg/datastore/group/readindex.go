@@ -18,6 +18,9 @@ const (
 	maxRounds = 2
 	// roundTicks is after how many ticks without an answer a round is repeated: messages may be lost.
 	roundTicks = 5
+	// maxQuestions is how many of a round's questions can still be answered. On a link that is slower than roundTicks,
+	// every answer arrives after its question has been repeated.
+	maxQuestions = 16
 )
 
 // round is one question to the leader: what is committed? All reads that came before it began share the answer.
@@ -26,6 +29,7 @@ type round struct {
 	err     error
 	waiting atomic.Int32 // reads; when all have given up, so does the round
 	begun   uint64       // tick; loop's
+	asked   []uint64     // contexts of the last questions; all were sent after the round's reads had joined
 	index   uint64
 }
 
@@ -81,6 +85,7 @@ func (g *Group) beginRounds() {
 func (g *Group) ask(r *round) {
 	g.roundID++
 	r.begun = g.now
+	r.asked = append(r.asked[max(0, len(r.asked)+1-maxQuestions):], g.roundID)
 	g.rounds[g.roundID] = r
 	g.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, g.roundID))
 }
@@ -90,15 +95,16 @@ func (g *Group) readState(rs raft.ReadState) {
 	if len(rs.RequestCtx) != 8 {
 		return
 	}
-	id := binary.BigEndian.Uint64(rs.RequestCtx)
-	r := g.rounds[id]
-	if r == nil {
-		return // to a question that was repeated
+	question := binary.BigEndian.Uint64(rs.RequestCtx)
+	for id, r := range g.rounds {
+		if slices.Contains(r.asked, question) {
+			delete(g.rounds, id)
+			r.index = rs.Index
+			g.reads.wait(r, &g.applied)
+			g.beginRounds()
+			return
+		}
 	}
-	delete(g.rounds, id)
-	r.index = rs.Index
-	g.reads.wait(r, &g.applied)
-	g.beginRounds()
 }
 
 // repeatRounds asks again where no answer came.
