@@ -94,7 +94,7 @@ func (s *Store) open(ctx context.Context, salvage bool) (_ *member, err error) {
 		}
 	}
 	m.api = etcdapi.New(etcdapi.Deps{
-		State: m.state, Group: reader{m.group, m}, Degraded: m.degraded, Leases: m.lessor, Hub: hub, Leader: m.leaderConn,
+		State: m.state, Group: reader{m.group, m}, Degraded: m.degraded, Leases: m.lessor, Hub: hub, Leader: m.leaderConn, QuorumRoundTrip: m.quorumRoundTrip,
 		TempDir: s.cfg.Dir, ProgressEvery: s.cfg.ProgressEvery, ElectionTime: s.cfg.Election, QuotaBytes: s.cfg.QuotaBytes, LearnersServe: s.cfg.LearnersServe, Log: s.log,
 	})
 	m.api.PeerServices(peerServices, m.group)
@@ -122,6 +122,7 @@ func (m *member) run(ctx context.Context, listeners []net.Listener, ready func()
 	parts.Add(run.Func("datastore-compare", m.compare))
 	parts.Add(run.Func("datastore-data", m.watchData))
 	parts.Add(run.Func("datastore-disks", m.watchDisks))
+	parts.Add(run.Func("datastore-links", m.watchLinks))
 	parts.Add(run.Func("datastore-first", m.prove))
 	parts.Add(run.Func("datastore-newcomers", m.meetNewcomers))
 	parts.Add(run.Func("datastore-publish", m.publish))

@@ -111,5 +111,8 @@ func (m *member) quickerDisk(ctx context.Context) (better uint64, own, its time.
 		}
 	}
 	better = quicker(own, others)
+	if better != 0 && m.roundTripOf(ctx, better) > slowRoundTrip { // watchLinks would hand the leadership back
+		return 0, own, 0
+	}
 	return better, own, others[better]
 }

@@ -93,6 +93,9 @@ func (s *peerMaintenance) Status(ctx context.Context, r *pb.StatusRequest) (*pb.
 	if err := grpc.SetHeader(ctx, metadata.Pairs(syncTimeKey, s.all.Group.Status().SyncP99.String())); err != nil {
 		return nil, err
 	}
+	if err := s.reportRoundTrip(ctx); err != nil {
+		return nil, err
+	}
 	return s.all.Status(ctx, r)
 }
 
