@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,6 +26,7 @@ type term struct {
 	sick      time.Duration   // since when what the address fronts does not work; zero: it does
 	yieldedAt time.Duration
 	defended  time.Duration
+	seeking   atomic.Bool // seekSuccessor's goroutine runs
 
 	answers   chan answer
 	strangers chan net.HardwareAddr
@@ -109,7 +111,12 @@ func (t *term) health(ctx context.Context, now time.Duration) bool {
 	if t.sick == 0 {
 		t.sick = now
 	}
-	if t.leading && t.cfg.Yield != nil && now >= t.sick+unhealthyFor && (t.yieldedAt == 0 || now >= t.yieldedAt+yieldPause) {
+	if d := t.cfg.Degraded; d != nil {
+		t.seekSuccessor(ctx, now)
+		if d.Routes() {
+			return true
+		}
+	} else if t.leading && t.cfg.Yield != nil && now >= t.sick+unhealthyFor && (t.yieldedAt == 0 || now >= t.yieldedAt+yieldPause) {
 		t.yieldedAt = now
 		t.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, yieldPause)

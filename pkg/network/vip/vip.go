@@ -61,6 +61,7 @@ type Config struct {
 	Memory     Memory    // for auto
 	Survivor   *Survivor // nil: without a majority nobody holds the address
 	Restart    *Restart  // nil: a server that stops gives the address up at once
+	Degraded   *Degraded // nil: a server that is not Healthy gives the address up
 
 	Healthy func() bool               // whether what the address fronts works on this server; nil: always
 	Yield   func(ctx context.Context) // hands leadership to another server when Healthy has said no for a while; may be nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -21,6 +22,7 @@ type APIProbe struct {
 	URL, CAFile string
 	CertFile    string // a certificate and its key, because the API server may reject anonymous requests
 	Leads       func() bool
+	Servers     func() []string // URLs of the site's API servers, for AnyReady
 
 	healthy atomic.Bool
 }
@@ -50,8 +52,16 @@ func (p *APIProbe) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// Check opens a new connection each time, because a kept one would hide that the server accepts no more.
-func (p *APIProbe) Check(ctx context.Context) error {
+// AnyReady reports whether some API server of the site is ready.
+func (p *APIProbe) AnyReady(ctx context.Context) bool {
+	return slices.ContainsFunc(p.Servers(), func(server string) bool { return p.check(ctx, server+"/readyz") == nil })
+}
+
+// Check checks this machine's API server once.
+func (p *APIProbe) Check(ctx context.Context) error { return p.check(ctx, p.URL) }
+
+// check opens a new connection each time, because a kept one would hide that the server accepts no more.
+func (p *APIProbe) check(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	pem, err := os.ReadFile(p.CAFile)
@@ -67,7 +77,7 @@ func (p *APIProbe) Check(ctx context.Context) error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{
 		RootCAs: roots, MinVersion: tls.VersionTLS12, ServerName: "kubernetes", Certificates: []tls.Certificate{pair},
 	}}}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, p.URL, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
