@@ -190,6 +190,18 @@ func (s Settings) fenced(n Node) bool {
 	return n.Promise > 0 && n.ContactKnown && n.Contact >= n.Promise+s.FenceMargin && n.LAN >= s.OutLANSilence
 }
 
+// nextDecision is a tick, or less if a silent node's fence expires sooner: its pods should not wait for the tick.
+func (s Settings) nextDecision(nodes []Node) time.Duration {
+	const slack = 20 * time.Millisecond // a round that ends just too early costs another
+	next := tick
+	for _, n := range nodes {
+		if left := n.Promise + s.FenceMargin - n.Contact; left > 0 && n.Promise > 0 && n.ContactKnown {
+			next = min(next, left+slack)
+		}
+	}
+	return next
+}
+
 func (s Settings) back(n Node) bool {
 	after := s.BackAfter
 	for range n.Relapses - 1 { // the first time is no relapse

@@ -159,25 +159,25 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	}
 	ready()
 	o := newObserver(c.cfg.Settings)
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
 	for {
-		if err := c.round(ctx, o, leases.Lister()); err != nil && ctx.Err() == nil {
+		began := time.Now()
+		next, err := c.round(ctx, o, leases.Lister())
+		if err != nil && ctx.Err() == nil {
 			c.log.Warn("fail-over is not complete, trying again", "err", err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-time.After(next - time.Since(began)): // the next round's probes take as long as this one's
 		}
 	}
 }
 
-// round observes, decides and acts once.
-func (c *Controller) round(ctx context.Context, o *observer, leases coordinationlisters.LeaseLister) error {
+// round observes, decides and acts once. It returns how long after this decision the next one is due.
+func (c *Controller) round(ctx context.Context, o *observer, leases coordinationlisters.LeaseLister) (time.Duration, error) {
 	nodes, err := c.nodes.List(labels.Everything())
 	if err != nil {
-		return fmt.Errorf("list nodes: %w", err)
+		return tick, fmt.Errorf("list nodes: %w", err)
 	}
 	now := time.Now()
 	o.begin(now, nodes)
@@ -185,13 +185,14 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 		if lease, err := leases.Leases(corev1.NamespaceNodeLease).Get(n.Name); err == nil {
 			o.lease(n.Name, lease.ResourceVersion)
 		}
-		if c.cfg.Heard != nil {
-			if ago, known := c.cfg.Heard(n); known {
-				o.contact(n.Name, ago)
-			}
-		}
+		c.noteContact(o, n)
 	}
 	c.probe(ctx, o, nodes)
+	for _, n := range nodes {
+		if o.suspect(n) { // its probe has taken time
+			c.noteContact(o, n)
+		}
+	}
 	seen := o.view(nodes)
 	for i, n := range nodes {
 		if o.suspect(n) {
@@ -212,7 +213,15 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 			errs = append(errs, fmt.Errorf("%s node %s: %w", a.Kind, a.Node, err))
 		}
 	}
-	return errors.Join(errs...)
+	return c.cfg.Settings.nextDecision(seen), errors.Join(errs...)
+}
+
+func (c *Controller) noteContact(o *observer, n *corev1.Node) {
+	if c.cfg.Heard != nil {
+		if ago, known := c.cfg.Heard(n); known {
+			o.contact(n.Name, ago)
+		}
+	}
 }
 
 // probe asks on the LAN for those that may be dead, all at once.
