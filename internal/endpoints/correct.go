@@ -69,6 +69,7 @@ func correctSlices(s stored, o observation) []*discoveryv1.EndpointSlice {
 		}
 	}
 	preferReporting(out, services, o)
+	restoreDNS(out, o)
 	return out
 }
 

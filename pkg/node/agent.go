@@ -71,7 +71,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 			return errors.Join(fmt.Errorf("%w: %w", errAgain, err), failover.Cgroups{}.KillAll())
 		}
 		return err
-	}), run.StopWithin(12*time.Second))
+	}), run.StopWithin(18*time.Second))
 	return n.again(ctx, n.group.Run(ctx))
 }
 
@@ -104,8 +104,9 @@ func (n *Node) runMember(ctx context.Context, agent *formation.Agent, cluster fo
 		return err
 	}
 	members.Add(n.sharedInformers(), run.Needs(joined))
-	members.Add(n.readiness(began, ""), run.Needs(joined))
+	members.Add(n.readiness(&members, began, ""), run.Needs(joined))
 	members.Add(n.followUpgrades(agent.FetchProgram), run.Needs(joined), run.Restartable())
+	n.addDNSDrain(&members)
 	return members.Run(ctx)
 }
 

@@ -5,10 +5,14 @@ import (
 	"net/netip"
 	"time"
 
+	discoverylisters "k8s.io/client-go/listers/discovery/v1"
+
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/dns"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -37,12 +41,22 @@ func (n *Node) dns(network *cni.Network) run.Component {
 			return n.asAgent.Discovery().RESTClient().Get().AbsPath("/version").Timeout(3 * time.Second).Do(ctx).Error()
 		},
 		Publish: func(ctx context.Context, addr netip.Addr) error {
+			clusterdns.AwaitSynced(ctx, netip.AddrPortFrom(addr, 53), n.cfg.ClusterDomain)
 			return clusterdns.Publish(ctx, n.asAgent, n.cfg.NodeName, addr)
 		},
 	}, n.log)
 	n.trouble(server.Problems)
 	n.advise(server.Notes)
 	return server
+}
+
+// addDNSDrain must be the last call that adds to g, so that the rest still runs during the drain.
+func (n *Node) addDNSDrain(g *run.Group) {
+	g.Add(clusterdns.Drain{
+		Client: n.asAgent, NodeName: n.cfg.NodeName, Log: n.log,
+		Slices:     discoverylisters.NewEndpointSliceLister(n.endpoints.EndpointSlices().GetIndexer()),
+		AwaitRules: func(ctx context.Context, after time.Time) { proxy.AwaitRules(ctx, kubeargs.ProxyHealthz, after) },
+	}, run.StopWithin(clusterdns.DrainTimeout+time.Second))
 }
 
 func (n *Node) siteDNS() dns.Site {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/members"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -15,10 +16,11 @@ import (
 )
 
 // readiness waits until the node object says Ready, tells the init system, and says there what this box is.
-func (n *Node) readiness(began time.Time, box string) run.Component {
+func (n *Node) readiness(g *run.Group, began time.Time, box string) run.Component {
 	return run.Func("node", func(ctx context.Context, ready func()) error {
 		patience := time.AfterFunc(startPatience, n.kubeLog.Settle)
 		registration.AwaitReady(ctx, n.asKubelet, n.cfg.NodeName)
+		health.AwaitRouting(ctx, g.Status)
 		patience.Reset(5 * time.Second)
 		if ctx.Err() != nil {
 			return nil

@@ -106,7 +106,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 		n.blank.Store(false)
 		ready()
 		return n.runServer(ctx, site, membership, plan, mux, began)
-	}), run.StopWithin(20*time.Second))
+	}), run.StopWithin(26*time.Second))
 	return n.again(ctx, n.group.Run(ctx))
 }
 
@@ -228,7 +228,8 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	if err := n.addVIP(parts, site, store); err != nil {
 		return err
 	}
-	parts.Add(n.readiness(began, membership.Self.Box), run.Needs(api))
+	parts.Add(n.readiness(parts, began, membership.Self.Box), run.Needs(api))
+	n.addDNSDrain(parts)
 	return parts.Run(ctx)
 }
 

@@ -1,0 +1,38 @@
+package clusterdns
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+)
+
+const (
+	syncPoll = 100 * time.Millisecond
+	// syncPatience ends the wait, because a site's own DNS rules may keep the test query from ever being answered.
+	syncPatience = 30 * time.Second
+)
+
+// AwaitSynced returns when the DNS server knows the cluster's names. CoreDNS starts to listen after five seconds even if
+// it has not listed the Services yet, and answers SERVFAIL until it has.
+func AwaitSynced(ctx context.Context, server netip.AddrPort, domain string) {
+	ctx, cancel := context.WithTimeout(ctx, syncPatience)
+	defer cancel()
+	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, server.String())
+	}}
+	for {
+		// Only a synced server denies a name. The name is new each time, because failures are cached.
+		_, err := resolver.LookupNetIP(ctx, "ip4", rand.Text()+".default.svc."+domain+".")
+		if failure, ok := errors.AsType[*net.DNSError](err); !ok || failure.IsNotFound {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(syncPoll):
+		}
+	}
+}
