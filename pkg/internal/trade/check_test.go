@@ -65,7 +65,7 @@ func TestTry(t *testing.T) {
 func TestHistory(t *testing.T) {
 	for attempts, want := range map[string]Outcome{
 		"": Untried, "x": Untried, "xx": Fails, ".": Passes, ".x": Passes, ".xx": Fails, ".xxxxxx.": Passes,
-		".x.x.": Passes, ".x.x.x.": Unsteady, ".x.x.x" + strings.Repeat(".", 12): Passes,
+		".x.x.": Passes, ".x.x.x.": Unsteady, ".x.x.xxx.": Passes, ".x.x.x" + strings.Repeat(".", 12): Passes,
 	} {
 		var h history
 		now := time.Unix(0, 0)

@@ -17,6 +17,8 @@ const (
 	// A check is unsteady if it began to fail so many times within unsteadyWithin, as when one pod of two is broken.
 	unsteadyFrom   = 3
 	unsteadyWithin = 2 * time.Minute
+	// outageFrom failures in a row are no mere lapse.
+	outageFrom = 3
 )
 
 // Outcome sums up the recent attempts of a check. The values cross releases.
@@ -83,6 +85,9 @@ func (h *history) note(err error, now time.Time) {
 	}
 	if h.failures == 0 {
 		h.lapses = append(h.lapses[max(0, len(h.lapses)-unsteadyFrom+1):], now)
+	}
+	if h.failures+1 >= outageFrom {
+		h.lapses = nil // an outage explains the failures around it, and is over when the check passes
 	}
 	h.failures, h.lastErr, h.due = h.failures+1, err.Error(), now.Add(failingEvery)
 }
