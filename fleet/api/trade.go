@@ -120,3 +120,23 @@ func (t *SiteTrade) RemedyFor(site string) string {
 	}
 	return remedy
 }
+
+// CountVerdicts counts the enrolled sites by their state. It returns nil for a fleet of which no site sends a verdict.
+func CountVerdicts(all []*Site, now time.Time) map[wire.TradeState]int {
+	counts := map[wire.TradeState]int{wire.CanTrade: 0, wire.AtRisk: 0, wire.CannotTrade: 0, wire.TradeUnknown: 0}
+	sent := false
+	for _, site := range all {
+		switch t := site.Status.Verdict(now); {
+		case site.Status.Phase != PhaseConnected && site.Status.Phase != PhaseAway:
+		case t == nil:
+			counts[wire.TradeUnknown]++
+		default:
+			counts[t.State]++
+			sent = true
+		}
+	}
+	if !sent {
+		return nil
+	}
+	return counts
+}

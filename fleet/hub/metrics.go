@@ -35,6 +35,7 @@ func describe(name, help string, labels ...string) *metrics.Desc {
 // What is measured.
 var (
 	descSites    = describe("sites", "Sites by phase.", "phase")
+	descTrade    = describe("sites_by_verdict", "Enrolled sites by whether they can trade: CanTrade, AtRisk, CannotTrade or Unknown.", "verdict")
 	descSessions = describe("sessions", "Sites that are connected to this process.")
 	descNewest   = describe("newest_release_sites", "Sites that are assigned the newest release, by state.", "state")
 	descPushes   = describe("pushes_total", "Pushes to branches that become releases, by result.", "result")
@@ -53,7 +54,7 @@ var (
 
 // DescribeWithStability implements metrics.StableCollector.
 func (c *collector) DescribeWithStability(ch chan<- *metrics.Desc) {
-	for _, d := range []*metrics.Desc{descSites, descSessions, descNewest, descPushes, descReleases, descReports, descBytes, descLooks, descLongest, descCount, descImageBytes, descImagesMissing, descRelayed} {
+	for _, d := range []*metrics.Desc{descSites, descTrade, descSessions, descNewest, descPushes, descReleases, descReports, descBytes, descLooks, descLongest, descCount, descImageBytes, descImagesMissing, descRelayed} {
 		ch <- d
 	}
 }
@@ -72,6 +73,10 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 		for _, phase := range []api.Phase{api.PhasePending, api.PhaseConnected, api.PhaseAway, api.PhaseRevoked} {
 			gauge(descSites, float64(phases[phase]), string(phase))
 		}
+	}
+	all, _ := c.sites.AllRemembered()
+	for verdict, n := range api.CountVerdicts(all, time.Now()) {
+		gauge(descTrade, float64(n), string(verdict))
 	}
 	if releases, err := c.sites.CountReleases(ctx); err == nil {
 		n := releases[c.releases.Newest()]

@@ -76,7 +76,7 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 	st.Total, st.Sessions = len(all), st.Sites[api.PhaseConnected]
 	st.Releases, st.Troubles, st.Targeted = sites.ProgressOf(all), s.problems(visible), targeted(all, st.Newest)
 	countWaits(st, all)
-	st.Trade = countVerdicts(all, time.Now())
+	st.Trade = api.CountVerdicts(all, time.Now())
 	return st, nil
 }
 
@@ -100,7 +100,7 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	all, _ := s.Sites.AllRemembered()
 	st.Apps, st.Kept, st.Targeted = byApp(apps), kept, targeted(all, st.Newest)
 	countWaits(st, all)
-	st.Trade = countVerdicts(all, time.Now())
+	st.Trade = api.CountVerdicts(all, time.Now())
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	return st, nil
 }
@@ -125,25 +125,6 @@ func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
 		out = append(out, hubapi.Trouble{Site: site.Name, Message: site.Status.Headline(now)})
 	}
 	return out
-}
-
-// countVerdicts returns nil for a fleet of which no site sends a verdict.
-func countVerdicts(all []*api.Site, now time.Time) map[wire.TradeState]int {
-	counts, sent := map[wire.TradeState]int{}, false
-	for _, site := range all {
-		switch t := site.Status.Verdict(now); {
-		case site.Status.Phase != api.PhaseConnected && site.Status.Phase != api.PhaseAway:
-		case t == nil:
-			counts[wire.TradeUnknown]++
-		default:
-			counts[t.State]++
-			sent = true
-		}
-	}
-	if !sent {
-		return nil
-	}
-	return counts
 }
 
 // targeted counts the sites that are assigned the newest release or will be.

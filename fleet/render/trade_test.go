@@ -1,0 +1,27 @@
+package render_test
+
+import (
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render"
+)
+
+func TestTradeChecksInThePlan(t *testing.T) {
+	for name, row := range map[string]struct {
+		trade string
+		level int
+		want  string
+	}{
+		"a check":              {"{checks: [{name: sale, scheme: HTTPS, method: post, path: /sale/0}]}", wire.Capability, "!refused"},
+		"an old site":          {"{servers: 1}", wire.CapabilityCarry, "the app needs capability level 8"},
+		"a URL for a path":     {"{checks: [{name: sale, path: 'https://till/sale'}]}", wire.Capability, "is not the path of a URL"},
+		"a field of a probe":   {"{checks: [{name: sale, path: /, httpHeaders: []}]}", wire.Capability, "httpHeaders"},
+		"a check without name": {"{checks: [{path: /}]}", wire.Capability, "name"},
+		"no server":            {"{servers: 0}", wire.Capability, "servers"},
+	} {
+		manifest := "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec: {trade: " + row.trade + "}\n"
+		sites := []render.Site{{Name: "s", Capability: &row.level}}
+		expectText(t, name, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", manifest), sites, render.Index{}), row.want)
+	}
+}
