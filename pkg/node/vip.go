@@ -15,6 +15,7 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 		return nil
 	}
 	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient, Leads: site.leads.Leads}
+	local.Servers = site.box.Servers
 	cfg := virtualip.Server{
 		NodeIP: n.addr, Fixed: n.cfg.SharedAddress(), Leadership: site.leads, Datastore: site.store, API: local, Components: g.Status,
 		Certify: func() error {

@@ -43,6 +43,7 @@ func (a *Address) NewHolder(s Server, log *slog.Logger) (*vip.Holder, error) {
 	cfg := vip.Config{
 		Address: s.Fixed, Memory: s.Memory, Leadership: s.Leadership, LAN: lan,
 		Healthy:  func() bool { return s.API.Healthy() && serves() },
+		Degraded: &vip.Degraded{Routes: serves, Successor: s.API.AnyReady},
 		Changed:  func(addr netip.Addr) { a.set(addr, s.Certify, log) },
 		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil }},
 		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
