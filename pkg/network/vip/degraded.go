@@ -15,30 +15,41 @@ type Degraded struct {
 }
 
 const (
-	// degradedFor is how long a leader may be unhealthy before it yields. Moving the address breaks connections and takes
-	// 2.4 s, so a short stall, or the start after a power cut, is better waited out.
-	degradedFor = 10 * time.Second
-	// successorPause is the time between two searches for a healthy server.
-	successorPause = 3 * time.Second
+	// successorChecks in a row, successorPause apart, must find this server unhealthy and another healthy: 10 s in all.
+	// A move breaks connections and takes 2.4 s. That is not worth it for a short stall, nor after a power cut, when the
+	// servers become healthy within seconds of each other.
+	successorChecks = 5
+	successorPause  = 2 * time.Second
 )
 
-// seekSuccessor yields the leadership of a server that has been unhealthy for long, if another server is better off.
-func (t *term) seekSuccessor(ctx context.Context, now time.Duration) {
-	if !t.leading || t.cfg.Yield == nil || now < t.sick+degradedFor || !t.seeking.CompareAndSwap(false, true) {
+// seekSuccessor yields the leadership of an unhealthy server once another server has been better off for a while.
+func (t *term) seekSuccessor(ctx context.Context) {
+	if !t.leading || t.cfg.Yield == nil || !t.seeking.CompareAndSwap(false, true) {
 		return
 	}
+	number := t.number
 	t.wg.Go(func() {
 		defer t.seeking.Store(false)
-		ctx, cancel := context.WithTimeout(ctx, yieldPause)
-		defer cancel()
-		if t.cfg.Degraded.Successor(ctx) && !t.cfg.Healthy() {
+		if t.outdone(ctx, number) {
+			ctx, cancel := context.WithTimeout(ctx, yieldPause)
+			defer cancel()
 			t.cfg.Yield(ctx)
 			<-ctx.Done() // writes wait during a handover, so one that has failed is not repeated soon
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(successorPause):
 		}
 	})
+}
+
+// outdone reports whether all checks find a successor while this server leads in the given term and is unhealthy.
+func (h *Holder) outdone(ctx context.Context, term uint64) bool {
+	for range successorChecks {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(successorPause):
+		}
+		if n, leading := h.cfg.Leadership.Term(); n != term || !leading || h.cfg.Healthy() || !h.cfg.Degraded.Successor(ctx) {
+			return false
+		}
+	}
+	return !h.cfg.Healthy()
 }

@@ -12,18 +12,19 @@ import (
 
 func TestDegradedLeader(t *testing.T) {
 	for _, c := range []struct {
-		name              string
-		from, until       time.Duration // in which the leader is unhealthy
-		routes, successor bool
-		holds             bool // at 35 s
-		yields            int32
+		name          string
+		from, until   time.Duration // in which the leader is unhealthy
+		routes        bool
+		successorFrom time.Duration
+		holds         bool // at 35 s
+		yields        int32
 	}{
-		{"a short stall changes nothing", 5 * time.Second, 13 * time.Second, true, true, true, 0},
-		{"without a healthy server the address stays", 5 * time.Second, time.Hour, true, false, true, 0},
-		{"a handover that fails leaves the address", 5 * time.Second, time.Hour, true, true, true, 1},
-		{"a new leader with a stalled API takes the address", 0, time.Hour, true, false, true, 0},
-		{"a leader that cannot route gives the address up", 5 * time.Second, time.Hour, false, true, false, 1},
-		{"a leader that is starting keeps the lead", 0, 8 * time.Second, false, true, true, 0},
+		{"a short stall changes nothing", 5 * time.Second, 13 * time.Second, true, 0, true, 0},
+		{"without a healthy server the address stays", 5 * time.Second, time.Hour, true, time.Hour, true, 0},
+		{"a handover that fails leaves the address", 5 * time.Second, time.Hour, true, 0, true, 1},
+		{"a new leader with a stalled API takes the address", 0, time.Hour, true, time.Hour, true, 0},
+		{"a leader that cannot route gives the address up", 5 * time.Second, time.Hour, false, 0, false, 1},
+		{"a leader that starts a little later than the others keeps the lead", 0, 25 * time.Second, false, 18 * time.Second, true, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -35,7 +36,7 @@ func TestDegradedLeader(t *testing.T) {
 					Yield:   func(context.Context) { yields.Add(1) },
 					Degraded: &vip.Degraded{
 						Routes:    func() bool { return c.routes },
-						Successor: func(context.Context) bool { return c.successor },
+						Successor: func(context.Context) bool { return time.Since(began) >= c.successorFrom },
 					},
 				})
 				time.Sleep(35 * time.Second)

@@ -112,7 +112,7 @@ func (t *term) health(ctx context.Context, now time.Duration) bool {
 		t.sick = now
 	}
 	if d := t.cfg.Degraded; d != nil {
-		t.seekSuccessor(ctx, now)
+		t.seekSuccessor(ctx)
 		if d.Routes() {
 			return true
 		}
