@@ -26,6 +26,10 @@ spec:
             spec:
               type: object
               properties:
+                virtualIP:
+                  description: An unused IPv4 address in the servers' subnet, which a live server holds. It wins over the servers' vip; an empty value leaves that in force.
+                  type: string
+                  maxLength: 15
                 registries:
                   description: Mirrors and credentials for image pulls, in the shape of registries.yaml.
                   type: object

@@ -44,6 +44,7 @@ func (ps *problems) add(text, remedy string, path ...any) {
 // Validate returns everything that is wrong with the Spec by itself, in a stable order.
 func (s Spec) Validate() []Problem {
 	var ps problems
+	validateVirtualIP(s.VirtualIP, &ps)
 	s.Registries.validate(&ps)
 	for i, text := range s.CertificateAuthorities {
 		if err := checkCertificates(text); err != nil {
@@ -146,6 +147,7 @@ func (d DNS) validate(ps *problems) {
 type Cluster struct {
 	Domain string
 	DNS    netip.Addr
+	LAN    netip.Prefix // the servers' subnet
 	// ExternalDatastore rules out replicated volumes and their backups.
 	ExternalDatastore bool
 }

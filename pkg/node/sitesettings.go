@@ -21,6 +21,9 @@ import (
 func (n *Node) loadSiteSettings() error {
 	n.settings.Load()
 	n.trouble(n.settings.Problems)
+	if !n.externalDatastore() {
+		n.vip.Follow(func() string { return n.settings.Current().Accepted.Spec.VirtualIP })
+	}
 	if !(egress.Policy{Environ: n.environ}).FromEnvironment() {
 		return nil
 	}
@@ -45,7 +48,7 @@ func (n *Node) addSiteSettingsController(g *run.Group, site *siteServer, own *ru
 	}
 	c := &controller.Controller{
 		Client: n.asController, Dynamic: objects, Nodes: n.informers.Core().V1().Nodes().Informer(), Log: n.log,
-		Cluster: settings.Cluster{Domain: n.cfg.ClusterDomain, DNS: n.cfg.DNSAddress(), ExternalDatastore: n.externalDatastore()},
+		Cluster: settings.Cluster{Domain: n.cfg.ClusterDomain, DNS: n.cfg.DNSAddress(), LAN: n.subnet(), ExternalDatastore: n.externalDatastore()},
 	}
 	site.settingsUnusable = func(error) {} // servers that all write the status would disagree about it
 	const name = "site-settings-controller"

@@ -48,6 +48,10 @@ func decide(published settings.Document, in input, cluster settings.Cluster) (se
 	var problems []settings.Problem
 	if in.object != nil {
 		next.Accepted, problems = in.object.Spec.Resolve(cluster, in.secrets)
+		// Only a new address is checked: a leader that has started without its LAN must not refuse the one in force.
+		if in.object.Spec.VirtualIP != published.Accepted.Spec.VirtualIP {
+			problems = append(problems, in.object.Spec.CheckNewVirtualIP(cluster, in.nodes)...)
+		}
 		if size := encodedSize(next.Accepted); size > maxAcceptedBytes {
 			problems = append(problems, settings.Problem{
 				Text:   fmt.Sprintf("the settings and their Secrets take %d KiB, more than %d", size>>10, maxAcceptedBytes>>10),

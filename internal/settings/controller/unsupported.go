@@ -10,6 +10,10 @@ import (
 // unsupported says which of the accepted settings a site cannot carry out, or returns nil. Such settings are not
 // refused, because that would also withhold the registries and the proxy of an object that serves a whole fleet.
 func unsupported(spec settings.Spec, cluster settings.Cluster) error {
+	if spec.VirtualIP != "" && spec.Backups == nil && cluster.ExternalDatastore {
+		return remedy.Wrap(errors.New("spec.virtualIP has no effect: the leader of the built-in datastore holds that address"),
+			"remove spec.virtualIP from this site's SiteSettings, and put a load balancer before the servers")
+	}
 	if spec.Backups == nil || !cluster.ExternalDatastore {
 		return nil
 	}

@@ -23,22 +23,29 @@ type Address struct {
 	addr atomic.Pointer[netip.Addr]
 	file string // stores a chosen address, so that the first certificate after a restart includes it
 
+	configured   string        // the node's vip
+	fromSettings func() string // spec.virtualIP
+
 	mu     sync.Mutex
 	notify func()
-	holder *vip.Holder // nil until NewHolder
+	holder *vip.Holder // nil while the site has no virtual IP
 }
 
 // Load returns the configured address, or with --vip=auto the one stored in file.
 func Load(cfg config.Config, file string) *Address {
-	a := &Address{file: file}
-	addr := cfg.SharedAddress()
-	if cfg.VIP == config.AutoVIP {
-		if text, err := os.ReadFile(file); err == nil {
-			addr, _ = netip.ParseAddr(strings.TrimSpace(string(text)))
-		}
-	}
-	a.addr.Store(&addr)
+	a := &Address{file: file, configured: cfg.VIP}
+	a.Follow(func() string { return "" })
 	return a
+}
+
+// known returns the address of a choice as far as the node knows it without the datastore, or the zero address.
+func (a *Address) known(choice string) netip.Addr {
+	if choice == config.AutoVIP {
+		text, _ := os.ReadFile(a.file) // missing until the site has chosen
+		choice = strings.TrimSpace(string(text))
+	}
+	addr, _ := netip.ParseAddr(choice)
+	return addr
 }
 
 // Get returns the virtual IP, or the zero address.
@@ -84,8 +91,10 @@ func (a *Address) Status() *status.Shared {
 func (a *Address) set(addr netip.Addr, certify func() error, log *slog.Logger) {
 	if old := a.addr.Swap(&addr); *old != addr {
 		log.Info("the site's address", "address", addr)
-		if err := atomicfile.Write(a.file, []byte(addr.String()+"\n"), 0o600); err != nil {
-			log.Warn("the site's address is not remembered", "err", err)
+		if addr.IsValid() && a.choice() == config.AutoVIP {
+			if err := atomicfile.Write(a.file, []byte(addr.String()+"\n"), 0o600); err != nil {
+				log.Warn("the site's address is not remembered", "err", err)
+			}
 		}
 		// Clients need the address in the certificate now, not at the next renewal.
 		if err := certify(); err != nil {

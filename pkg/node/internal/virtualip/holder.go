@@ -2,7 +2,6 @@ package virtualip
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -25,8 +24,8 @@ type Datastore interface {
 // Server describes a server that may hold the virtual IP.
 type Server struct {
 	NodeIP     netip.Addr
-	Fixed      netip.Addr // the configured virtual IP, if any
-	Memory     vip.Memory // nil unless the site chooses the address
+	Fixed      netip.Addr // set by Component, unless the site chooses the address
+	Memory     vip.Memory // for a site that chooses the address
 	Leadership vip.Leadership
 	Datastore  Datastore
 	API        *health.APIProbe
@@ -35,8 +34,8 @@ type Server struct {
 	Certify func() error
 }
 
-// NewHolder returns the component that holds the address while the server leads and can serve traffic.
-func (a *Address) NewHolder(s Server, log *slog.Logger) (*vip.Holder, error) {
+// newHolder returns what holds the address while the server leads and can serve traffic.
+func (a *Address) newHolder(s Server, log *slog.Logger) (*vip.Holder, error) {
 	lan := vip.OnLANOf(func() netip.Addr { return s.NodeIP })
 	began := time.Now()
 	serves := func() bool { return health.ServesTraffic(s.Components(), time.Since(began)) }
@@ -64,14 +63,4 @@ func (a *Address) NewHolder(s Server, log *slog.Logger) (*vip.Holder, error) {
 	}
 	a.hold(holder)
 	return holder, nil
-}
-
-// Pending reports a problem while the site has not chosen an address.
-func Pending(h *vip.Holder) func() []error {
-	return func() []error {
-		if s := h.Status(); !s.Address.IsValid() && s.Err == nil {
-			return []error{errors.New("the site looks for a free address of the LAN")}
-		}
-		return nil
-	}
 }

@@ -1,0 +1,11 @@
+package render
+
+import (
+	"github.com/atollhq/atoll/internal/settings"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+// setsVirtualIP reports whether an object has a field that a site below level wire.CapabilityTrade would refuse.
+func setsVirtualIP(o *object) bool {
+	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "virtualIP"}) != nil
+}
