@@ -20,6 +20,8 @@ type SiteStorage struct {
 	Problem string `json:"problem,omitempty"`
 	// BackupSeconds is the time between scheduled backups; 0 when the site makes none.
 	BackupSeconds int64 `json:"backupSeconds,omitempty"`
+	// BackupsAtHub is set if the site's backups go to the hub. Older sites do not report it.
+	BackupsAtHub bool `json:"backupsAtHub,omitempty"`
 }
 
 // SiteVolume is one replicated volume.
@@ -37,6 +39,8 @@ type SiteVolume struct {
 	Copies []SiteVolumeCopy `json:"copies,omitempty"`
 	// LastBackup is when the newest complete off-site backup was taken.
 	LastBackup *metav1.Time `json:"lastBackup,omitempty"`
+	// MissingBackup is the time of a newer backup that the site reports and the hub does not have.
+	MissingBackup *metav1.Time `json:"missingBackup,omitempty"`
 }
 
 // SiteVolumeCopy is one node's copy of a volume.
@@ -68,9 +72,9 @@ func (r *SiteRecovery) MayRead(site string) bool { return r != nil && slices.Con
 func (r *SiteRecovery) AppsStopped() bool { return r != nil && r.Stopped }
 
 // HasOrders is Welcome.Orders for a site that has accepted a generation. A site that had volumes and comes back with
-// nothing is asked too, so that it does not start its apps on empty ones.
+// nothing is asked too, so that it does not start its apps on empty ones. So is one whose backup the hub lacks.
 func (s *SiteStatus) HasOrders(accepted int64) bool {
-	return s.Recovery != nil || accepted == 0 && s.Storage != nil
+	return s.Recovery != nil || accepted == 0 && s.Storage != nil || !s.Storage.MissingBackup().IsZero()
 }
 
 // TakeStorage updates Storage from a report.
@@ -80,10 +84,14 @@ func (s *SiteStatus) TakeStorage(r *wire.Report) {
 	case reported == nil || len(reported.Volumes) == 0:
 		s.Storage = nil
 	default:
-		s.Storage = &SiteStorage{Omitted: reported.Omitted, Problem: reported.Problem, BackupSeconds: reported.BackupSeconds}
+		before := s.Storage
+		s.Storage = &SiteStorage{
+			Omitted: reported.Omitted, Problem: reported.Problem, BackupSeconds: reported.BackupSeconds, BackupsAtHub: reported.BackupsAtHub,
+		}
 		for _, v := range reported.Volumes {
 			s.Storage.Volumes = append(s.Storage.Volumes, siteVolume(v))
 		}
+		s.Storage.keepMissing(before)
 	}
 }
 

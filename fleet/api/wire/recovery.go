@@ -19,10 +19,11 @@ const (
 
 // Limits of the recovery documents.
 const (
-	MaxRecovery = 1 << 20  // bytes of a RecoveryReport, and of the envelope of Orders
-	MaxTicket   = 16 << 10 // bytes
-	MaxOrders   = 16       // a site's own, and one for each guest
-	MaxNotes    = 20
+	MaxRecovery   = 1 << 20  // bytes of a RecoveryReport, and of the envelope of Orders
+	MaxTicket     = 16 << 10 // bytes
+	MaxOrders     = 16       // a site's own, and one for each guest
+	MaxNotes      = 20
+	MaxRolledBack = 64
 )
 
 // Action is what a site does with the apps of one site, which may be itself. An unknown action counts as ActionStop.
@@ -42,6 +43,8 @@ type Orders struct {
 	Site   string  `json:"site"`
 	Nonce  string  `json:"nonce"` // of the RecoveryReport that this answers, so that old orders cannot be replayed
 	Orders []Order `json:"orders,omitempty"`
+	// BackUp asks for a backup, because the hub lacks the one that the site reports.
+	BackUp bool `json:"backUp,omitempty"`
 }
 
 // Order is about the apps of one site.
@@ -62,16 +65,42 @@ type Order struct {
 	Hosts     map[string]string `json:"hosts,omitempty"`
 	FromHosts map[string]string `json:"fromHosts,omitempty"`
 	Skip      []string          `json:"skip,omitempty"` // apps of a guest that do not run
+	// RolledBack are the assigned releases that had failed where the apps ran. A restore does not start them.
+	RolledBack []RolledBack `json:"rolledBack,omitempty"`
+}
+
+// RolledBack is a release of one app that has failed at a site.
+type RolledBack struct {
+	App    string `json:"app"`
+	Key    string `json:"key"` // App.Key
+	Reason string `json:"reason,omitempty"`
+}
+
+// Key is equal for two assignments of an app that put the same into a cluster. Sites store it.
+func (a App) Key() string {
+	if len(a.Variables) == 0 { // as the site decodes it
+		a.Variables = nil
+	}
+	what := map[string]any{"bundle": a.Bundle, "variables": a.Variables}
+	if a.Unfit != "" { // without it, the same may be right
+		what["unfit"] = a.Unfit
+	}
+	text, err := Canonical(what)
+	if err != nil {
+		return string(a.Bundle)
+	}
+	return string(DigestOf(text))
 }
 
 // RecoveryReport is how a site asks for its orders. A site sends one only if Welcome.Orders is set, it has orders, or
-// its ticket has changed.
+// its ticket or its settings have changed.
 type RecoveryReport struct {
 	Nonce string `json:"nonce"`
 	Blank bool   `json:"blank,omitempty"` // the site has never accepted a release
 	// Ticket opens the site's own backups. It is encrypted to the owner's keys, so the hub cannot read it.
 	Ticket   []byte          `json:"ticket,omitempty"`
 	Progress []OrderProgress `json:"progress,omitempty"`
+	Settings *NodeSettings   `json:"settings,omitempty"`
 }
 
 // OrderProgress says how far a site has carried out an Order.
@@ -79,7 +108,7 @@ type OrderProgress struct {
 	ID     string `json:"id"`
 	Site   string `json:"site"`
 	Action Action `json:"action"`
-	Done   bool   `json:"done,omitempty"` // for ActionRun: all apps are healthy
+	Done   bool   `json:"done,omitempty"` // for ActionRun: all apps run; Text names those that are behind
 	Text   string `json:"text,omitempty"` // what the site is doing, or why that fails
 	Failed bool   `json:"failed,omitempty"`
 	// Restored is set once ActionRestore is done.
@@ -92,6 +121,8 @@ type Restored struct {
 	Objects      int              `json:"objects,omitempty"`
 	ObjectsTaken time.Time        `json:"objectsTaken,omitzero"`
 	Notes        []string         `json:"notes,omitempty"` // what was left out or set aside
+	// Bundles are the apps' last healthy releases. The site may read their images for as long as the recovery lasts.
+	Bundles []Digest `json:"bundles,omitempty"`
 }
 
 // RestoredVolume is one claim that was filled from a backup.
@@ -105,6 +136,7 @@ func (r *RecoveryReport) Check() error {
 	if len(r.Nonce) > 64 || len(r.Ticket) > MaxTicket || len(r.Progress) > MaxOrders {
 		return errors.New("the recovery report exceeds its limits")
 	}
+	r.Settings.Clean()
 	for i := range r.Progress {
 		p := &r.Progress[i]
 		if !ValidName(p.ID) || !ValidName(p.Site) {
@@ -113,6 +145,9 @@ func (r *RecoveryReport) Check() error {
 		p.Text = OneLine(p.Text)
 		if p.Restored == nil {
 			continue
+		}
+		if len(p.Restored.Bundles) > MaxApps || slices.ContainsFunc(p.Restored.Bundles, func(d Digest) bool { return !d.Valid() }) {
+			return fmt.Errorf("invalid bundles in recovery %s", p.ID)
 		}
 		p.Restored.Notes = p.Restored.Notes[:min(len(p.Restored.Notes), MaxNotes)]
 		for j, note := range p.Restored.Notes {
@@ -139,19 +174,25 @@ func SealOrders(o *Orders, key ed25519.PrivateKey) (Envelope, error) {
 
 // OpenOrders checks the signature, and that the orders answer this site's request. Errors: ErrSignature.
 func OpenOrders(e Envelope, keys []PublicKey, site, nonce string) ([]Order, error) {
+	o, err := ReadOrders(e, keys, site, nonce)
+	return o.Orders, err
+}
+
+// ReadOrders is OpenOrders for the whole document.
+func ReadOrders(e Envelope, keys []PublicKey, site, nonce string) (Orders, error) {
 	if !e.signedBy(keys, ordersContext) {
-		return nil, ErrSignature
+		return Orders{}, ErrSignature
 	}
 	var o Orders
 	if err := Unmarshal(e.Payload, &o); err != nil {
-		return nil, fmt.Errorf("read the orders: %w", err)
+		return Orders{}, fmt.Errorf("read the orders: %w", err)
 	}
 	if o.Site != site || o.Nonce != nonce {
-		return nil, errors.New("the orders answer another request")
+		return Orders{}, errors.New("the orders answer another request")
 	}
 	invalid := func(one Order) bool { return !ValidName(one.ID) || !ValidName(one.Site) }
 	if len(o.Orders) > MaxOrders || slices.ContainsFunc(o.Orders, invalid) {
-		return nil, errors.New("the orders are invalid")
+		return Orders{}, errors.New("the orders are invalid")
 	}
-	return o.Orders, nil
+	return o, nil
 }

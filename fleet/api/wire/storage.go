@@ -20,6 +20,8 @@ type Storage struct {
 	Problem string `json:"problem,omitempty"`
 	// BackupSeconds is the time between scheduled backups; 0 when the site makes none.
 	BackupSeconds int64 `json:"backupSeconds,omitempty"`
+	// BackupsAtHub is set if the hub is the destination, and can verify Volume.LastBackup.
+	BackupsAtHub bool `json:"backupsAtHub,omitempty"`
 }
 
 // Volume is one replicated volume. States are those of `atoll volume list`; a hub passes on the ones it does not know.

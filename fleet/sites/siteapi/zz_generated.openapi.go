@@ -14,23 +14,24 @@ import (
 // GetOpenAPIDefinitions describes the types.
 func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenAPIDefinition {
 	return map[string]common.OpenAPIDefinition{
-		api.AppCounts{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_AppCounts(ref),
-		api.AppReport{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_AppReport(ref),
-		api.AppReportList{}.OpenAPIModelName():  schema_atollhq_atoll_fleet_api_AppReportList(ref),
-		api.AppState{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_AppState(ref),
-		api.NetworkProfile{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
-		api.Site{}.OpenAPIModelName():           schema_atollhq_atoll_fleet_api_Site(ref),
-		api.SiteHold{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteHold(ref),
-		api.SiteList{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteList(ref),
-		api.SiteNode{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteNode(ref),
-		api.SiteRecovery{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
-		api.SiteSpec{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteSpec(ref),
-		api.SiteStatus{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteStatus(ref),
-		api.SiteStorage{}.OpenAPIModelName():    schema_atollhq_atoll_fleet_api_SiteStorage(ref),
-		api.SiteTrade{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteTrade(ref),
-		api.SiteVolume{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteVolume(ref),
-		api.SiteVolumeCopy{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
-		api.Value{}.OpenAPIModelName():          schema_atollhq_atoll_fleet_api_Value(ref),
+		api.AppCounts{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_AppCounts(ref),
+		api.AppReport{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_AppReport(ref),
+		api.AppReportList{}.OpenAPIModelName():    schema_atollhq_atoll_fleet_api_AppReportList(ref),
+		api.AppState{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_AppState(ref),
+		api.NetworkProfile{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
+		api.Site{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_Site(ref),
+		api.SiteHold{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteHold(ref),
+		api.SiteList{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteList(ref),
+		api.SiteNode{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteNode(ref),
+		api.SiteNodeSettings{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
+		api.SiteRecovery{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
+		api.SiteSpec{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteSpec(ref),
+		api.SiteStatus{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteStatus(ref),
+		api.SiteStorage{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteStorage(ref),
+		api.SiteTrade{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_SiteTrade(ref),
+		api.SiteVolume{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteVolume(ref),
+		api.SiteVolumeCopy{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
+		api.Value{}.OpenAPIModelName():            schema_atollhq_atoll_fleet_api_Value(ref),
 	}
 }
 
@@ -537,6 +538,57 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 	}
 }
 
+func schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteNodeSettings is how a site's servers are configured, as last reported. The hub prints these settings in install commands, and sets none of them on a node.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"virtualIP": {
+						SchemaProps: spec.SchemaProps{
+							Description: "VirtualIP is the address in force, whether vip names it, auto chose it or the SiteSettings set it.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"flags": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Flags are the cluster-wide settings and the limits for the hub, such as hub-allow, that are not at their default.",
+							Type:        []string{"object"},
+							AdditionalProperties: &spec.SchemaOrBool{
+								Allows: true,
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: "",
+										Type:    []string{"string"},
+										Format:  "",
+									},
+								},
+							},
+						},
+					},
+					"unclear": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Unclear names the settings in which the servers differ, or whose value cannot be passed on.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: "",
+										Type:    []string{"string"},
+										Format:  "",
+									},
+								},
+							},
+						},
+					},
+				},
+			},
+		},
+	}
+}
+
 func schema_atollhq_atoll_fleet_api_SiteRecovery(ref common.ReferenceCallback) common.OpenAPIDefinition {
 	return common.OpenAPIDefinition{
 		Schema: spec.Schema{
@@ -816,6 +868,12 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Format:      "",
 						},
 					},
+					"nodeSettings": {
+						SchemaProps: spec.SchemaProps{
+							Description: "NodeSettings are the settings that blank nodes need to become this site. Older sites do not report them.",
+							Ref:         ref(api.SiteNodeSettings{}.OpenAPIModelName()),
+						},
+					},
 					"hold": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Hold is set while the site postpones changes with atoll hold.",
@@ -850,7 +908,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
@@ -894,6 +952,13 @@ func schema_atollhq_atoll_fleet_api_SiteStorage(ref common.ReferenceCallback) co
 							Description: "BackupSeconds is the time between scheduled backups; 0 when the site makes none.",
 							Type:        []string{"integer"},
 							Format:      "int64",
+						},
+					},
+					"backupsAtHub": {
+						SchemaProps: spec.SchemaProps{
+							Description: "BackupsAtHub is set if the site's backups go to the hub. Older sites do not report it.",
+							Type:        []string{"boolean"},
+							Format:      "",
 						},
 					},
 				},
@@ -1037,6 +1102,12 @@ func schema_atollhq_atoll_fleet_api_SiteVolume(ref common.ReferenceCallback) com
 					"lastBackup": {
 						SchemaProps: spec.SchemaProps{
 							Description: "LastBackup is when the newest complete off-site backup was taken.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+					"missingBackup": {
+						SchemaProps: spec.SchemaProps{
+							Description: "MissingBackup is the time of a newer backup that the site reports and the hub does not have.",
 							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
 						},
 					},
