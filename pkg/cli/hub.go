@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -246,6 +247,9 @@ func hubRestore(s Streams) *cli.Command {
 			}
 			fmt.Fprintf(s.Err, "restored to %s from the backup of %s\n", c.String("data-dir"), m.Created.Format(time.RFC3339))
 			fmt.Fprintln(s.Err, "Sites that were revoked, tokens that were deleted and grants that were removed after the backup are valid again. Revoke, delete and remove them once more.")
+			fmt.Fprintf(s.Err, "The sites' backups are not in this file: %s is missing. Copy that directory from the old hub before you start this one, "+
+				"unless the backups are in --backup-dir or a bucket. Without it, no site can be restored until it has uploaded everything again.\n",
+				filepath.Join(c.String("data-dir"), "backups"))
 			if m.Database {
 				fmt.Fprintln(s.Err, "API objects and sites are in the database: restore that too if it is lost, and start the hub with --datastore as before.")
 			}

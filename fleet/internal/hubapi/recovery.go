@@ -3,6 +3,7 @@ package hubapi
 import (
 	"time"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
@@ -25,7 +26,7 @@ const (
 	WaitingForKey   RecoveryPhase = "WaitingForKey"   // the command has yet to hand the backup's key to the target
 	Stopping        RecoveryPhase = "Stopping"        // the source stops the apps and makes a last backup
 	Restoring       RecoveryPhase = "Restoring"
-	Starting        RecoveryPhase = "Starting" // the data is back, and the apps are not healthy yet
+	Starting        RecoveryPhase = "Starting" // the data is back, and the apps are not healthy or do not trade yet
 	Done            RecoveryPhase = "Done"
 	Cancelled       RecoveryPhase = "Cancelled"
 )
@@ -47,6 +48,8 @@ type NewRecovery struct {
 	// Empty accepts that there is no backup. LastBackup accepts the loss of what a host has written since its last one.
 	Empty      bool `json:"empty,omitempty"`
 	LastBackup bool `json:"lastBackup,omitempty"`
+	// Repository is the one at the hub that the recovery's ticket opens, which the caller has learned from a dry run.
+	Repository string `json:"repository,omitempty"`
 }
 
 // Recovery moves the apps and data of one site, from the place where they ran to the place where they are to run.
@@ -69,6 +72,14 @@ type Recovery struct {
 	// Complete is set if the source has stopped and made a last backup, so that nothing was lost.
 	Complete bool           `json:"complete,omitempty"`
 	Restored *wire.Restored `json:"restored,omitempty"`
+
+	// OldSettings are those of the nodes that blank ones replace. Warnings say how the new nodes differ.
+	OldSettings *api.SiteNodeSettings `json:"oldSettings,omitempty"`
+	Warnings    []string              `json:"warnings,omitempty"`
+	// Behind names the apps that run another release than the assigned one, with the reason.
+	Behind string `json:"behind,omitempty"`
+	// Trade is the verdict with which the recovery ended. A guest has none, and neither has an older site.
+	Trade *api.SiteTrade `json:"trade,omitempty"`
 
 	// Ticket opens the source's backups and is encrypted to the owner's key. Recipient is the target's public key, while
 	// the phase is WaitingForKey.

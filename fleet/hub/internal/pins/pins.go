@@ -228,7 +228,7 @@ func (s *Service) Retry(ctx context.Context, release string) (resolved bool, err
 	return slices.ContainsFunc(failed, func(q pinning.Request) bool { e, _ := rec.get(q); return e.Problem == "" }), nil
 }
 
-// Digests returns the images that some releases name, and those in the bundles that sites are assigned.
+// Digests returns the images that some releases name, and those in the bundles that sites are assigned or run.
 func (s *Service) Digests(ctx context.Context, releases []string) (map[wire.Digest]bool, error) {
 	digests := map[wire.Digest]bool{}
 	for _, release := range releases {
@@ -249,11 +249,20 @@ func (s *Service) Digests(ctx context.Context, releases []string) (map[wire.Dige
 	if err != nil {
 		return nil, err
 	}
+	bundles, err := s.Sites.FallbackBundles(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for bundle, count := range assigned {
-		if count == 0 {
+		if count > 0 {
+			bundles[bundle] = true
+		}
+	}
+	for bundle := range bundles {
+		b, err := s.bundle(bundle)
+		if err != nil && assigned[bundle] == 0 { // a site may report any digest
 			continue
 		}
-		b, err := s.bundle(bundle)
 		if err != nil {
 			return nil, err
 		}

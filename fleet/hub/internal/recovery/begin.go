@@ -48,6 +48,9 @@ func (s *Service) begin(ctx context.Context, name, by string, q hubapi.NewRecove
 		return nil, err
 	}
 	r, err := s.draft(ctx, name, by, last, q)
+	if err == nil {
+		err = s.checkStored(ctx, r, q, r != last)
+	}
 	if err != nil || r == last {
 		return r, err
 	}
@@ -100,11 +103,20 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 			"let it finish, or cancel it: atoll fleet site %s %s --cancel", last.Kind, name)
 	case underWay: // with other options
 		r.Previous, r.Complete, r.Tokens = last.Previous, last.Complete, last.Tokens
+		r.OldSettings, r.RolledBack = last.OldSettings, last.RolledBack // the status may be that of the blank nodes by now
 	case last != nil && !last.ended() && last.To != name:
 		r.Previous = last
 	}
+	if last != nil && last.Phase == hubapi.Starting { // the nodes that it brought have never traded
+		r.OldSettings = last.OldSettings
+	}
 	if r.Previous != nil {
 		r.From, r.FromHosts = r.Previous.To, r.Previous.Hosts
+	}
+	if !underWay && r.From == name {
+		if r.RolledBack, err = s.rolledBack(ctx, name); err != nil {
+			return nil, err
+		}
 	}
 	source, err := s.site(ctx, r.From)
 	if err != nil {
@@ -116,7 +128,7 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 		return nil, refuse(fmt.Errorf("%s is connected, so it has no need of blank nodes", name),
 			"switch off its old nodes first; to restore a single volume, run `atoll backup restore` at the site")
 	case newNodes:
-		r.Phase, r.OldKey = hubapi.WaitingForNodes, home.key
+		r.Phase, r.OldKey, r.OldSettings = hubapi.WaitingForNodes, home.key, cmp.Or(r.OldSettings, home.settings)
 	}
 	known, err := read[tickets](ctx, s.store, kindTickets, r.From)
 	if err != nil {
@@ -167,7 +179,7 @@ func (s *Service) cancel(ctx context.Context, name, by string, kind hubapi.Recov
 	if err != nil {
 		return nil, err
 	}
-	if r == nil || r.Kind != kind || r.arrived() && r.To == name {
+	if r == nil || r.Kind != kind || r.arrived() && r.To == name && (r.Phase == hubapi.Done || r.Healthy.IsZero()) {
 		return nil, refuse(fmt.Errorf("%s has no %s to cancel", name, kind), "see its state: atoll fleet site show %s", name)
 	}
 	if r.Phase == hubapi.WaitingForNodes { // such a token could put other nodes in the place of a site that works

@@ -97,6 +97,9 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 		return refuse(fmt.Errorf("%s, which runs the apps of %s, is not connected", r.From, r.Site),
 			"wait for it, or add --last-backup to give up what it has written since its last backup")
 	case r.unsaved(source) != "" && !r.Handover && !r.Complete && !q.Empty:
+		if !source.storage.MissingBackup().IsZero() {
+			return notStored(r.From, "add --empty")
+		}
 		return refuse(fmt.Errorf("%s has reported no backup of claim %s", r.From, r.unsaved(source)), "add --empty to start that claim without its data")
 	case r.Phase == hubapi.WaitingForNodes:
 		return nil

@@ -47,6 +47,9 @@ func (s *Service) exchange(ctx context.Context, name string, report *wire.Recove
 	if err == nil && report.Blank {
 		err = s.holdBlankSite(ctx, name, key)
 	}
+	if err == nil && report.Settings != nil { // after the hold, which keeps those of the old nodes
+		err = s.rememberSettings(ctx, name, report.Settings)
+	}
 	if err != nil {
 		return none, err
 	}
@@ -67,7 +70,9 @@ func (s *Service) exchange(ctx context.Context, name string, report *wire.Recove
 	}
 	orders := ordersOf(records, name, key)
 	s.noteTold(name, orders)
-	return s.cfg.Gateway.SealOrders(&wire.Orders{Site: name, Nonce: report.Nonce, Orders: orders})
+	row, known := s.cfg.Sites.Remembered(name)
+	missing := known && !report.Blank && !row.Status.Storage.MissingBackup().IsZero()
+	return s.cfg.Gateway.SealOrders(&wire.Orders{Site: name, Nonce: report.Nonce, Orders: orders, BackUp: missing})
 }
 
 func (s *Service) takeProgress(ctx context.Context, r *record, name string, progress []wire.OrderProgress) error {
@@ -75,12 +80,13 @@ func (s *Service) takeProgress(ctx context.Context, r *record, name string, prog
 	if i < 0 {
 		return nil
 	}
-	source, err := s.site(ctx, r.From)
-	if err != nil {
+	source, sourceErr := s.site(ctx, r.From)
+	target, targetErr := s.site(ctx, r.To)
+	if err := errors.Join(sourceErr, targetErr); err != nil {
 		return err
 	}
 	before := r.Phase
-	if err := s.store.update(ctx, r, func(r *record) { r.take(name, progress[i], source) }); err != nil {
+	if err := s.store.update(ctx, r, func(r *record) { r.take(name, progress[i], source, target, s.cfg.Now()) }); err != nil {
 		return err
 	}
 	if r.Phase != before {
@@ -100,12 +106,17 @@ func (s *Service) holdBlankSite(ctx context.Context, name, key string) error {
 	if last, err := read[record](ctx, s.store, kindEnded, name); err != nil || last != nil && last.TargetKey == key {
 		return err
 	}
+	old, oldErr := s.site(ctx, name)
+	rolledBack, err := s.rolledBack(ctx, name)
+	if err = errors.Join(err, oldErr); err != nil {
+		return err
+	}
 	return change(ctx, s.store, kindActive, name, func(active *record) (*record, error) {
 		if active != nil && (active.To != name || !active.arrived() || active.TargetKey == key) {
 			return nil, nil
 		}
 		r := newRecord(hubapi.Restore, name, "system:hub")
-		r.Ticket, r.TargetKey = newest.Sealed, key
+		r.Ticket, r.TargetKey, r.OldSettings, r.RolledBack = newest.Sealed, key, old.settings, rolledBack
 		return r, nil
 	})
 }

@@ -8,9 +8,11 @@ package recovery
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -20,13 +22,15 @@ import (
 // record is a recovery as it is stored.
 type record struct {
 	hubapi.Recovery
-	OldKey    string            `json:"oldKey,omitempty"`    // of the nodes that blank ones replace
-	Tokens    []string          `json:"tokens,omitempty"`    // IDs of the enrolment tokens for those
-	TargetKey string            `json:"targetKey,omitempty"` // of the target, when the recovery last advanced
-	Key       []byte            `json:"key,omitempty"`       // Ticket, encrypted to Recipient
-	FromHosts map[string]string `json:"fromHosts,omitempty"`
-	Handover  bool              `json:"handover,omitempty"` // the source is asked for a last backup
-	Removed   bool              `json:"removed,omitempty"`  // the former host has deleted its copy
+	OldKey     string            `json:"oldKey,omitempty"`    // of the nodes that blank ones replace
+	Tokens     []string          `json:"tokens,omitempty"`    // IDs of the enrolment tokens for those
+	TargetKey  string            `json:"targetKey,omitempty"` // of the target, when the recovery last advanced
+	Key        []byte            `json:"key,omitempty"`       // Ticket, encrypted to Recipient
+	FromHosts  map[string]string `json:"fromHosts,omitempty"`
+	Handover   bool              `json:"handover,omitempty"`   // the source is asked for a last backup
+	Removed    bool              `json:"removed,omitempty"`    // the former host has deleted its copy
+	RolledBack []wire.RolledBack `json:"rolledBack,omitempty"` // at the site, when the recovery began
+	Healthy    time.Time         `json:"healthy,omitzero"`     // since when the target reports that the apps run
 	// Previous is the failover that was in force, and is so again if this recovery is cancelled.
 	Previous *record `json:"previous,omitempty"`
 }
@@ -39,6 +43,8 @@ type site struct {
 	key, seal  string // empty before the site has enrolled
 	ticket     []byte // of its newest repository
 	storage    *api.SiteStorage
+	settings   *api.SiteNodeSettings
+	trade      *api.SiteTrade
 }
 
 // arrived reports whether the apps' data is at the target.
@@ -66,8 +72,9 @@ func (r *record) sites() []string {
 func (r *record) enter(phase hubapi.RecoveryPhase) { r.Phase, r.Text, r.Failing = phase, "", false }
 
 // advance takes the steps that depend on the sites' state and not on their reports.
-func (r *record) advance(source, target site) {
+func (r *record) advance(source, target site, now time.Time) {
 	if r.arrived() || r.Phase == hubapi.Cancelled {
+		r.conclude(target, now)
 		return
 	}
 	r.TargetKey = target.key
@@ -77,6 +84,7 @@ func (r *record) advance(source, target site) {
 		}
 		r.enter(hubapi.WaitingForKey)
 	}
+	r.Warnings = differences(r.OldSettings, target, false)
 	if r.Recipient != target.seal { // the target has enrolled, perhaps for a second time
 		r.Recipient, r.Key = target.seal, nil
 	}
@@ -94,8 +102,8 @@ func (r *record) advance(source, target site) {
 	}
 }
 
-// take applies a site's progress. source is the state of From.
-func (r *record) take(from string, p wire.OrderProgress, source site) {
+// take applies a site's progress. source is the state of From, and target that of To.
+func (r *record) take(from string, p wire.OrderProgress, source, target site, now time.Time) {
 	order, ok := r.orderFor(from, "")
 	if !ok || p.ID != r.ID || p.ID != order.ID || p.Action != order.Action || p.Action == wire.ActionStop {
 		return
@@ -103,13 +111,16 @@ func (r *record) take(from string, p wire.OrderProgress, source site) {
 	if r.Phase == hubapi.Done {
 		r.Removed = r.Removed || p.Action == wire.ActionRemove && p.Done
 		if p.Action == wire.ActionRun { // the guest's own site cannot report on its apps
-			r.Text, r.Failing = p.Text, !p.Done
+			if r.Text, r.Failing = p.Text, !p.Done; p.Done {
+				r.Text, r.Behind = "", p.Text
+			}
 		}
 		return
 	}
 	r.Text, r.Failing = p.Text, p.Failed
 	switch {
 	case !p.Done:
+		r.Healthy = time.Time{}
 	case p.Action == wire.ActionBackUp && !bytes.Equal(source.ticket, r.Ticket):
 		// The last backup went to another repository than the one whose key the target has.
 		r.Complete, r.Ticket, r.Key = true, source.ticket, nil
@@ -121,7 +132,8 @@ func (r *record) take(from string, p wire.OrderProgress, source site) {
 		r.Restored, r.Key, r.Previous = p.Restored, nil, nil
 		r.enter(hubapi.Starting)
 	case p.Action == wire.ActionRun:
-		r.enter(hubapi.Done)
+		r.Healthy, r.Behind = cmp.Or(r.Healthy, now.UTC()), p.Text
+		r.conclude(target, now)
 	}
 }
 
@@ -135,7 +147,7 @@ func (r *record) orderFor(name, key string) (wire.Order, bool) {
 		return order, false // the site was taken for dead by mistake, and goes on trading
 	case name == r.To && r.Phase == hubapi.Restoring:
 		order.Action, order.From, order.FromHosts = wire.ActionRestore, r.From, r.FromHosts
-		order.Ticket, order.Before = r.Key, r.Before
+		order.Ticket, order.Before, order.RolledBack = r.Key, r.Before, r.RolledBack
 	case name == r.To && r.arrived():
 		order.Action = wire.ActionRun
 		return order, name != r.Site || r.Phase != hubapi.Done
@@ -161,6 +173,8 @@ func (r *record) summary() string {
 		return "a restore waits for blank nodes"
 	case r.Kind == hubapi.Restore && r.Phase == hubapi.WaitingForKey:
 		return fmt.Sprintf("this site has backups; run `atoll fleet site restore %s --key FILE`, or add --cancel to start without them", r.Site)
+	case r.To == r.Site && r.Phase == hubapi.Starting && !r.Healthy.IsZero():
+		return fmt.Sprintf("the %s waits for the site to trade", r.Kind)
 	case r.Kind == hubapi.Restore:
 		return "the site is being restored from its backup"
 	case r.Kind == hubapi.Failover && r.arrived():

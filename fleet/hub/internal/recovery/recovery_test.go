@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
@@ -24,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/backup"
 )
 
 // world is a service on a real database. It stands in for the gateway and the gate, and speaks for the sites.
@@ -38,7 +40,9 @@ type world struct {
 	bundles map[wire.Digest][]byte
 	denied  string // a site that the user does not administer
 	audit   []string
-	deleted []string // sites whose backups were deleted
+	deleted []string         // sites whose backups were deleted
+	stored  []backup.Summary // the repositories of any site
+	ahead   time.Duration    // the service's clock
 }
 
 func (w *world) Enrolled(_ context.Context, site string) (enrol.Site, error) {
@@ -93,6 +97,8 @@ func newWorld(t *testing.T) *world {
 		Sites: w.rows, Gateway: w, Leads: func() bool { return true }, Log: slog.Default(),
 		ReadBundle:    func(d wire.Digest) ([]byte, error) { return w.bundles[d], nil },
 		DeleteBackups: func(_ context.Context, site string) error { w.deleted = append(w.deleted, site); return nil },
+		Repositories:  func(context.Context, string) ([]backup.Summary, error) { return w.stored, nil },
+		Now:           func() time.Time { return time.Now().Add(w.ahead) },
 		Audit:         func(event, who string, _ ...any) { w.audit = append(w.audit, who+" "+event) },
 	})
 	w.service.Routes(w.mux, w, func(h http.Handler) http.Handler { return h })

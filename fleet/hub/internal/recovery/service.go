@@ -14,7 +14,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/backup"
 )
 
 // Gateway is the hub's end of the sites' connections.
@@ -41,6 +43,10 @@ type Config struct {
 	Log        *slog.Logger
 	// DeleteBackups removes what the hub stores of a site's backups.
 	DeleteBackups func(ctx context.Context, site string) error
+	// Repositories describes them, the most recently written last. Without it, the sites' word counts.
+	Repositories func(ctx context.Context, site string) ([]backup.Summary, error)
+	HubID        string           // of this replica, as in SiteStatus.Hub
+	Now          func() time.Time // nil is time.Now
 }
 
 // Service keeps the recoveries of a fleet.
@@ -51,12 +57,17 @@ type Service struct {
 	// commands serialises what users ask for, which the leader serves: a check spans several records.
 	commands sync.Mutex
 
+	audits map[string]audit // by site; used by runAudits alone
+
 	mu   sync.Mutex
 	told map[string]wire.Digest // the orders that this replica last gave to each site that has any
 }
 
 // New returns a service.
 func New(cfg Config) *Service {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	return &Service{cfg: cfg, store: store{cfg.Sites}, told: map[string]wire.Digest{}}
 }
 
@@ -66,6 +77,9 @@ const reconcileEvery = 2 * time.Second
 // Run advances the recoveries and notifies the sites that are connected to this replica, until ctx ends.
 func (s *Service) Run(ctx context.Context, ready func()) error {
 	ready()
+	var auditing sync.WaitGroup
+	defer auditing.Wait()
+	auditing.Go(func() { s.runAudits(ctx) })
 	tick := time.NewTicker(reconcileEvery)
 	defer tick.Stop()
 	for {
@@ -117,7 +131,7 @@ func (s *Service) advance(ctx context.Context, r *record) error {
 	if _, err := s.cfg.Sites.Get(ctx, r.Site); errors.Is(err, sites.ErrNotFound) { // a host stops a deleted site's apps
 		return s.store.update(ctx, r, func(r *record) { r.Previous = nil; r.cancel() })
 	}
-	if r.arrived() {
+	if r.Phase == hubapi.Done {
 		return nil
 	}
 	source, sourceErr := s.site(ctx, r.From)
@@ -125,11 +139,11 @@ func (s *Service) advance(ctx context.Context, r *record) error {
 	if err := errors.Join(sourceErr, targetErr); err != nil {
 		return err
 	}
-	next := *r
-	if next.advance(source, target); reflect.DeepEqual(&next, r) {
+	next, now := *r, s.cfg.Now()
+	if next.advance(source, target, now); reflect.DeepEqual(&next, r) {
 		return nil
 	}
-	return s.store.update(ctx, r, func(r *record) { r.advance(source, target) })
+	return s.store.update(ctx, r, func(r *record) { r.advance(source, target, now) })
 }
 
 // site returns the state of a site; the zero value if there is no such site.
@@ -149,6 +163,7 @@ func (s *Service) site(ctx context.Context, name string) (site, error) {
 	return site{
 		connected: row.Status.Phase == api.PhaseConnected, capability: row.Status.AssumedCapability(),
 		key: keys.Key, seal: keys.Seal, ticket: known.at(time.Time{}).Sealed, storage: row.Status.Storage, adopted: row.Status.Adopted,
+		settings: row.Status.NodeSettings, trade: row.Status.Verdict(s.cfg.Now()),
 	}, err
 }
 
@@ -223,8 +238,8 @@ func digestOf(orders []wire.Order) wire.Digest {
 	return wire.DigestOf(data)
 }
 
-// DesiredWithGuests returns a site's desired state together with the apps of its guests, whose images it may read.
-// Errors: sites.ErrNotFound.
+// DesiredWithGuests returns a site's desired state together with the apps of its guests and the releases that a recovery
+// has restored, whose images it may read. Errors: sites.ErrNotFound.
 func DesiredWithGuests(ctx context.Context, rows *sites.Store, name string) (*wire.Desired, error) {
 	d, err := rows.Desired(ctx, name)
 	row, known := rows.Remembered(name)
@@ -243,5 +258,7 @@ func DesiredWithGuests(ctx context.Context, rows *sites.Store, name string) (*wi
 			d.Apps = slices.Concat(d.Apps, other.Apps)
 		}
 	}
-	return d, nil
+	restored, err := restoredApps(ctx, rows, append([]string{name}, row.Status.Recovery.Guests...), name)
+	d.Apps = slices.Concat(d.Apps, restored)
+	return d, err
 }

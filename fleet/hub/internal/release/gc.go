@@ -39,8 +39,8 @@ func (p *Publisher) RunGC(ctx context.Context, ready func()) error {
 	}
 }
 
-// CollectBundles deletes the bundles that no site is assigned and no recent release has, and returns their number.
-// Rendering the commit recreates a bundle that is needed again.
+// CollectBundles deletes the bundles that no site is assigned or runs and no recent release has, and returns their
+// number. Rendering the commit recreates a bundle that is needed again.
 func (p *Publisher) CollectBundles(ctx context.Context, now time.Time) (removed int, err error) {
 	if err := p.cfg.Sites.ForgetVectors(ctx); err != nil {
 		return 0, err
@@ -53,8 +53,12 @@ func (p *Publisher) CollectBundles(ctx context.Context, now time.Time) (removed 
 	if err != nil {
 		return 0, err
 	}
+	fallbacks, err := p.cfg.Sites.FallbackBundles(ctx)
+	if err != nil {
+		return 0, err
+	}
 	err = p.cfg.Blobs.Walk(func(b content.Info) error {
-		if used[b.Digest] > 0 || recent[b.Digest] || now.Sub(b.Stored) < minBundleAge {
+		if used[b.Digest] > 0 || recent[b.Digest] || fallbacks[b.Digest] || now.Sub(b.Stored) < minBundleAge {
 			return ctx.Err()
 		}
 		removed++
