@@ -100,8 +100,8 @@ func (a *activator) review(ctx context.Context, incoming *assignment) (waiting b
 	if err := a.store(ctx, &record); err != nil {
 		return false, err
 	}
-	if incoming != nil || len(decisions) < len(changes) {
-		if err := a.commit(ctx, incoming, assigned, decisions); err != nil {
+	if running := withRestored(a.active, changes, decisions); incoming != nil || len(decisions) < len(changes) || running != a.active {
+		if err := a.commit(ctx, incoming, assigned, running, decisions); err != nil {
 			a.settled = false // a write that failed may have arrived all the same
 			return false, err
 		}
@@ -162,6 +162,7 @@ type pendingChange struct {
 	wanted, running wire.Digest
 	key             string
 	progress        staging.Progress
+	restored        *wire.App // the release from a backup, while no other is active
 }
 
 func plannedApps(changes []pendingChange) []activation.App {
@@ -202,6 +203,9 @@ func (a *activator) changes(ctx context.Context, assigned *wire.Desired, first m
 		c.Name, c.New, c.Mark, c.First = app.Name, !runs, app.Activation, !runs && first[app.Name] != ""
 		c.DependsOn, c.RunningDependsOn = a.facts(app.Bundle).dependsOn, a.facts(running.Bundle).dependsOn
 		c.Harmless = runs && t.Bad == wantKey(running) && t.Good != nil && wantKey(*t.Good) == key
+		if !runs && t.Restored {
+			c.restored, c.Harmless = t.Good, t.Bad == key // the worker starts the good release in place of a bad one
+		}
 		// The site has kept the images of its good releases, and one node with a full disk must not hold up an undo.
 		undo := app.Activation == wire.ActivateNow && slices.ContainsFunc(t.kept(), func(good wire.App) bool { return wantKey(good) == key })
 		c.Staged = c.progress.Complete || undo
@@ -246,7 +250,7 @@ func (a *activator) healthy(name string) bool {
 	return !has || works(st.State) && st.Bundle == app.Bundle
 }
 
-func (a *activator) commit(ctx context.Context, incoming *assignment, assigned *wire.Desired, waits map[string]activation.Decision) (err error) {
+func (a *activator) commit(ctx context.Context, incoming *assignment, assigned, running *wire.Desired, waits map[string]activation.Decision) (err error) {
 	if incoming == nil {
 		incoming = &assignment{desired: assigned}
 		if incoming.env, err = a.depot.assignedEnvelope(); err != nil {
@@ -256,7 +260,7 @@ func (a *activator) commit(ctx context.Context, incoming *assignment, assigned *
 	if len(waits) == 0 {
 		err = a.depot.accept(ctx, incoming.env, assigned)
 	} else {
-		err = a.depot.acceptPart(ctx, incoming.env, assigned, activePart(assigned, a.active, waits))
+		err = a.depot.acceptPart(ctx, incoming.env, assigned, activePart(assigned, running, waits))
 	}
 	if err != nil {
 		return err

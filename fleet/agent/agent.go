@@ -23,6 +23,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -84,6 +85,10 @@ type Config struct {
 	Sessions http.Handler
 	// Services is nil on a site that can neither export nor import Services.
 	Services *Services
+	// NodeFlags are this server's settings for wire.NodeSettings. With nil, as in an adopted cluster, none are reported.
+	NodeFlags map[string]string
+	// VirtualIP returns the site's virtual IP, or the zero address. It may be nil.
+	VirtualIP func() netip.Addr
 	// Stager puts the images of a release on the nodes before its activation. Without one, pods pull their images.
 	Stager staging.Stager
 	// Volumes and Backups are nil on a site that cannot have replicated volumes.
@@ -178,6 +183,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	diskCtx, stopDisk := context.WithCancel(ctx)
 	defer stopDisk()
+	wg.Go(func() { a.publishFlags(diskCtx) })
 	if !a.cfg.Versions.Adopted { // a pod's directory says nothing about the node's data disk
 		wg.Go(func() { a.publishDisk(diskCtx) })
 	}

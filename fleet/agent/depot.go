@@ -343,13 +343,8 @@ func (d *depot) mirror(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := d.learnGood(ctx); err != nil {
+	if err := d.copyGood(ctx); err != nil {
 		return err
-	}
-	for _, digest := range d.goodOnes() { // this server may have to go back to them
-		if err := d.copyBlob(ctx, digest); err != nil && !errors.Is(err, content.ErrNotFound) {
-			return err
-		}
 	}
 	return d.keep(rec, want)
 }
@@ -397,6 +392,9 @@ func (d *depot) settle(ctx context.Context) error {
 	defer d.writing.Unlock()
 	rec, _, err := d.accepted(ctx)
 	if err != nil {
+		return err
+	}
+	if err := d.copyGood(ctx); err != nil && !errors.Is(err, versioned.ErrNewer) { // the worker reports that for its app
 		return err
 	}
 	d.mu.Lock()

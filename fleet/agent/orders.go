@@ -94,10 +94,11 @@ func withEntry[V any](m map[string]V, key string, value V) map[string]V {
 
 // orders is the leader's copy of the record, and its exchange with the hub.
 type orders struct {
-	cfg     Config
-	storage *storage
-	changed func() // the record has changed
-	report  func() // there is progress to report
+	cfg      Config
+	storage  *storage
+	settings *nodeSettings
+	changed  func() // the record has changed
+	report   func() // there is progress to report
 
 	writing  sync.Mutex
 	revision int64 // of record; negative while it has to be read
@@ -107,10 +108,12 @@ type orders struct {
 	progress map[string]wire.OrderProgress
 
 	// Used by the conversation with the hub alone:
-	mustAsk    bool
-	sent       []wire.OrderProgress
-	sentTicket []byte
-	ticketAt   time.Time
+	mustAsk      bool
+	sent         []wire.OrderProgress
+	sentTicket   []byte
+	ticketAt     time.Time
+	sentSettings *wire.NodeSettings
+	settingsAt   time.Time
 }
 
 func (o *orders) current() recoveryRecord {
@@ -195,7 +198,7 @@ func (o *orders) reported() (all []wire.OrderProgress) {
 	return all
 }
 
-// ticketRefresh is how often an unchanged ticket is sent again, for a hub that was restored from an older backup.
+// ticketRefresh is how often an unchanged ticket and settings are sent again, for a hub that was restored from an older backup.
 const ticketRefresh = 24 * time.Hour
 
 // exchange sends the site's news and takes its orders, if either side has anything to say. welcome is nil without a hello.
@@ -210,8 +213,14 @@ func (o *orders) exchange(ctx context.Context, t *talk, welcome *wire.Welcome) e
 	}
 	// Orders that are lifted show in no Welcome, so a site that has some asks after every hello, until that succeeds.
 	o.mustAsk = o.mustAsk || welcome != nil && (welcome.Orders || len(o.current().Orders) > 0)
+	if settings := o.settings.current(); !reflect.DeepEqual(settings, o.sentSettings) || time.Since(o.settingsAt) > ticketRefresh {
+		report.Settings = settings
+	}
 	if !o.mustAsk && len(report.Ticket) == 0 && reflect.DeepEqual(report.Progress, o.sent) {
-		return nil
+		if report.Settings == nil {
+			return nil
+		}
+		report.Blank = false // whether blank nodes are held for a restore must not depend on when they send their settings
 	}
 	var envelope wire.Envelope
 	err := t.call(ctx, http.MethodPost, wire.PathRecovery, report, wire.MaxRecovery, &envelope)
@@ -222,16 +231,22 @@ func (o *orders) exchange(ctx context.Context, t *talk, welcome *wire.Welcome) e
 	}
 	if !oldHub {
 		id, _ := o.cfg.Identity.Identity()
-		given, err := wire.OpenOrders(envelope, id.Keys, id.Site, report.Nonce)
+		given, err := wire.ReadOrders(envelope, id.Keys, id.Site, report.Nonce)
 		if errors.Is(err, wire.ErrSignature) {
 			o.cfg.Identity.Renew()
 		}
 		if err == nil {
-			err = o.update(ctx, func(r recoveryRecord) recoveryRecord { return r.withOrders(id.Site, given) })
+			err = o.update(ctx, func(r recoveryRecord) recoveryRecord { return r.withOrders(id.Site, given.Orders) })
 		}
 		if err != nil {
 			return fmt.Errorf("orders from the hub: %w", err)
 		}
+		if given.BackUp {
+			poke(o.storage.missing)
+		}
+	}
+	if report.Settings != nil {
+		o.sentSettings, o.settingsAt = report.Settings, time.Now()
 	}
 	if o.sent, o.mustAsk = report.Progress, false; len(report.Ticket) > 0 {
 		o.sentTicket, o.ticketAt = ticket, time.Now()

@@ -38,7 +38,9 @@ type recovery struct {
 func newRecovery(cfg Config, w *worker, t *talk) *recovery {
 	r := &recovery{cfg: cfg, worker: w, talk: t, wake: make(chan struct{}, 1)}
 	report := func() { poke(w.states.changed) }
-	r.orders = &orders{cfg: cfg, storage: &storage{cfg: cfg, changed: report}, changed: func() { poke(r.wake) }, report: report, revision: -1}
+	r.orders = &orders{cfg: cfg, changed: func() { poke(r.wake) }, report: report, revision: -1}
+	r.orders.storage = &storage{cfg: cfg, changed: report, missing: make(chan struct{}, 1)}
+	r.orders.settings = &nodeSettings{cfg: cfg, boxes: t.boxes, changed: report}
 	w.orders, t.orders = r.orders, r.orders
 	return r
 }
@@ -53,6 +55,10 @@ func sameTask(a, b wire.Order) bool {
 }
 
 func (r *recovery) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { r.orders.settings.run(ctx) })
+	wg.Go(func() { r.orders.storage.replaceMissingBackups(ctx) })
 	select {
 	case <-r.worker.begun:
 	case <-ctx.Done():
@@ -258,15 +264,21 @@ func healthOf(w *worker) wire.OrderProgress {
 	if assigned == nil {
 		return wire.OrderProgress{Text: "waiting for the site's release"}
 	}
-	var texts []string
+	var texts, behind []string
 	failed := false
 	for _, app := range assigned.Apps {
-		if st, _ := w.states.of(app.Name); !works(st.State) {
+		switch st, _ := w.states.of(app.Name); {
+		case !w.serves(app.Name):
 			texts = append(texts, strings.TrimSuffix(fmt.Sprintf("app %s is %s: %s", app.Name, cmp.Or(st.State, wire.StatePending), st.Text), ": "))
-			failed = failed || slices.Contains([]wire.State{wire.StateFailed, wire.StateDegraded, wire.StateRolledBack}, st.State)
+			failed = failed || st.State == wire.StateFailed || st.State == wire.StateDegraded
+		case !works(st.State) || st.Bundle != app.Bundle:
+			behind = append(behind, fmt.Sprintf("%s (%s)", app.Name, cmp.Or(st.Text, "the assigned release is not active yet")))
 		}
 	}
-	return wire.OrderProgress{Done: len(texts) == 0, Failed: failed, Text: joinTexts(texts...)}
+	if len(texts) == 0 {
+		return wire.OrderProgress{Done: true, Text: strings.Join(behind, ", ")}
+	}
+	return wire.OrderProgress{Failed: failed, Text: joinTexts(texts...)}
 }
 
 // Attachment returns the objects that a backup holds besides the volumes. It is a volume API Attacher.
@@ -285,7 +297,17 @@ func (a *Agent) Attachment(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return transfer.Export(ctx, c.client, kinds, slices.Sorted(maps.Keys(record.Guests)))
+	releases := map[string][]transfer.AppReleases{}
+	releases[own], err = exportReleases(ctx, a.cfg.KV, a.cfg.Identity)
+	for site := range record.Guests {
+		if err == nil {
+			releases[site], err = exportReleases(ctx, guestKV(a.cfg.KV, site), hostIdentity{a.cfg.Identity, site})
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the apps' healthy releases: %w", err)
+	}
+	return transfer.Export(ctx, c.client, kinds, slices.Sorted(maps.Keys(record.Guests)), releases)
 }
 
 // recoveryNotes are for the status page of any server.
@@ -328,6 +350,7 @@ func (w *worker) stopped(want *wire.Desired, name string, s *appState) bool {
 		return false
 	}
 	s.wasStopped = true
+	s.goodServes.Store(false)
 	if app, wanted := byName(want)[name]; wanted {
 		was, _ := w.states.of(name)
 		w.say(app, wire.AppStatus{Name: name, Wanted: app.Bundle, Bundle: was.Bundle, Objects: was.Objects, State: wire.StateWaiting, Text: why})

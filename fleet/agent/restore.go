@@ -67,6 +67,18 @@ func (r *recovery) restore(ctx context.Context, site string, order wire.Order) e
 	for _, claim := range plan.Unsaved {
 		result.Notes = append(result.Notes, fmt.Sprintf("claim %s has no backup, so its data is not restored", claim))
 	}
+	saved := archive.Releases[own]
+	if from != nil {
+		saved = archive.Releases[order.Site]
+	}
+	notes, err := r.restoreReleases(ctx, site, order, saved)
+	if err != nil {
+		return err
+	}
+	if archive.Releases == nil && len(contents.Attachment) > 0 && site == own && from == nil {
+		notes = append(notes, "an older atoll made this backup, without the key of the ingress CA: clients that use HTTPS need the new CA")
+	}
+	result.Notes, result.Bundles = append(notes, result.Notes...), fallbackBundles(saved, order)
 	refused := r.put(ctx, scope, plan.Late)
 	if result.Objects, result.Notes = result.Objects-len(refused), append(result.Notes, refused...); ctx.Err() != nil {
 		return ctx.Err()

@@ -23,6 +23,7 @@ type Volumes interface {
 type storage struct {
 	cfg     Config
 	changed func()
+	missing chan struct{} // poked when the hub lacks the last backup
 
 	mu     sync.Mutex
 	known  bool
@@ -84,6 +85,7 @@ func storageOf(volumes []volumeapi.Volume, backups volumeapi.BackupStatus, befor
 		return out
 	}
 	out.Omitted, out.BackupSeconds = max(0, len(volumes)-wire.MaxVolumes), int64(backups.Interval.Seconds())
+	out.BackupsAtHub = backups.AtHub
 	for _, v := range volumes[:len(volumes)-out.Omitted] {
 		one := wire.Volume{Claim: v.Namespace + "/" + v.Claim, State: string(v.State), SizeBytes: v.SizeBytes}
 		if i := slices.IndexFunc(before.Volumes, func(b wire.Volume) bool { return b.Claim == one.Claim }); i >= 0 {

@@ -23,6 +23,8 @@ type trial struct {
 	// Previous is the good release before Good, without its secrets. Its bundle and images stay, so that an undo
 	// downloads nothing.
 	Previous *wire.App `json:"previous,omitempty"`
+	// Restored is set while Good comes from a backup and no other release has been tried in this cluster.
+	Restored bool `json:"restored,omitempty"`
 
 	revision int64
 }
@@ -126,7 +128,7 @@ func (w *worker) try(ctx context.Context, app, key string, s *appState) error {
 	if t.Trying == key || !t.open(key) {
 		return nil
 	}
-	t.Trying, t.Since, t.Bad, t.Reason = key, time.Now().UTC(), "", ""
+	t.Trying, t.Since, t.Bad, t.Reason, t.Restored = key, time.Now().UTC(), "", "", false
 	return t.write(ctx, w.cfg.KV, app, w.epoch)
 }
 
@@ -134,7 +136,7 @@ func (w *worker) try(ctx context.Context, app, key string, s *appState) error {
 func (w *worker) passed(ctx context.Context, a wire.App, key string, s *appState) error {
 	t := s.trial
 	// Secrets may have been sealed anew, to another key.
-	if t.Good != nil && wantKey(*t.Good) == key && bytes.Equal(t.Good.Secrets, a.Secrets) && t.Trying == "" && t.Bad == "" {
+	if t.Good != nil && wantKey(*t.Good) == key && bytes.Equal(t.Good.Secrets, a.Secrets) && t.Trying == "" && t.Bad == "" && !t.Restored {
 		return nil
 	}
 	if t.Trying == key && s.runs() && !s.progress.Hold && len(t.Good.Secrets)+len(a.Secrets) <= wire.MaxSecrets { // both are in one value
@@ -146,7 +148,7 @@ func (w *worker) passed(ctx context.Context, a wire.App, key string, s *appState
 	}
 	w.depot.protect(a.Bundle)
 	good := a
-	t.Good, t.Trying, t.Bad, t.Reason = &good, "", "", ""
+	t.Good, t.Trying, t.Bad, t.Reason, t.Restored = &good, "", "", "", false
 	if t.Before == nil {
 		t.Since = time.Time{}
 	}

@@ -71,7 +71,8 @@ type appState struct {
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
 
-	wasStopped bool // by an order, at the last look
+	wasStopped bool        // by an order, at the last look
+	goodServes atomic.Bool // the wanted release waits for another app, and the good one is healthy meanwhile
 
 	run       *hookRun // the applied release's action, until its post hooks have run
 	hookClock hookClock
@@ -287,7 +288,7 @@ func (w *worker) look(ctx context.Context, name string) {
 	if was.State != status.State {
 		w.log.Info("app", "app", name, "state", status.State, "text", status.Text)
 		poke(w.releasesChanged)
-		if works(status.State) {
+		if w.serves(name) {
 			w.wakeOthers(want, name)
 		}
 	}
@@ -306,17 +307,7 @@ func (w *worker) wakeOthers(want *wire.Desired, name string) {
 }
 
 // wantKey tells whether an app is wanted as it was applied.
-func wantKey(a wire.App) string {
-	what := map[string]any{"bundle": a.Bundle, "variables": a.Variables}
-	if a.Unfit != "" { // without it, the same may be right
-		what["unfit"] = a.Unfit
-	}
-	text, err := wire.Canonical(what)
-	if err != nil {
-		return string(a.Bundle)
-	}
-	return string(wire.DigestOf(text))
-}
+func wantKey(a wire.App) string { return a.Key() }
 
 // reconcile does what is to be done for an app and judges it. again is when to look next if nothing happens.
 func (w *worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, s *appState) (st wire.AppStatus, again time.Duration, err error) {
@@ -415,19 +406,32 @@ func (w *worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.Ap
 	if other, _ := w.states.of(on); slices.Contains([]wire.State{wire.StateDegraded, wire.StateFailed, wire.StateRolledBack}, other.State) {
 		st.Text += fmt.Sprintf("; %s has failed: %s", on, other.Text)
 	}
+	s.goodServes.Store(false)
 	good := s.trial.Good
 	if good == nil {
 		return st, w.cfg.Pace.Probe, nil
 	}
 	key := wantKey(*good)
-	if inv, _, err := readInventory(ctx, w.cfg.KV, a.Name); err != nil || inv.Want != key { // what runs is another one, and is not changed for a while
+	// A dependency that serves and is still waited for stays behind, so after a restore the good release has to start.
+	starts := s.trial.startsRestored(key) && w.serves(on)
+	if inv, _, err := readInventory(ctx, w.cfg.KV, a.Name); err != nil || inv.Want != key && !starts { // what runs is another one, and is not changed for a while
 		return st, w.cfg.Pace.Probe, err
 	}
-	if _, err := w.bring(ctx, want, a, *good, true, s, st); err != nil {
+	waits, err := w.bring(ctx, want, a, *good, true, s, st)
+	if hook, ok := errors.AsType[*hookError](err); waits != "" || ok && !hook.failed {
+		return st, w.cfg.Pace.Health, nil
+	}
+	if err != nil {
 		return st, 0, err
 	}
 	st.Bundle, st.Objects = good.Bundle, len(s.objects)
-	if v := w.judge(ctx, key, s); v.state != wire.StateHealthy {
+	v := w.judge(ctx, key, s)
+	if starts {
+		if v, err = w.finishHooks(ctx, v, s); err != nil {
+			return st, 0, err
+		}
+	}
+	if s.goodServes.Store(v.state == wire.StateHealthy); v.state != wire.StateHealthy {
 		st.Text += "; meanwhile: " + v.text
 	}
 	return st, w.cfg.Pace.Probe, nil
@@ -473,7 +477,8 @@ func (w *worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 	if b.App != a.Name {
 		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
 	}
-	if on := w.waitsFor(want, b); on != "" && s.done != key && !back {
+	restored := s.trial.startsRestored(key)
+	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && (!back || restored) {
 		inv, _, err := readInventory(ctx, w.cfg.KV, a.Name)
 		if err != nil {
 			return "", err
@@ -500,20 +505,26 @@ func (w *worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		w.states.set(st)
 	}
 	why := toRelease
-	if back && s.trial.Bad == wantKey(a) {
+	switch {
+	case restored: // this cluster has never had the app, so it is installed
+	case back && s.trial.Bad == wantKey(a):
 		why = toRollBack
-	} else if back {
+	case back:
 		why = toMaintain
 	}
 	return "", w.applyAll(ctx, run, b, key, why, s)
 }
 
-// waitsFor names an app that has to be healthy first, or nothing.
-func (w *worker) waitsFor(want *wire.Desired, b *wire.Bundle) string {
+// waitsFor names an app that has to be healthy first, or nothing. A restored release has run beside the restored
+// releases of the others, so it does not wait for their assigned ones.
+func (w *worker) waitsFor(want *wire.Desired, b *wire.Bundle, restored bool) string {
 	for _, on := range b.DependsOn {
 		i := slices.IndexFunc(want.Apps, func(a wire.App) bool { return a.Name == on })
 		if i < 0 {
 			continue // not an app of this site
+		}
+		if restored && w.serves(on) {
+			continue
 		}
 		if st, _ := w.states.of(on); !works(st.State) || st.Bundle != want.Apps[i].Bundle {
 			return on

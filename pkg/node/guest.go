@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/atollhq/atoll/internal/egress"
@@ -27,6 +28,8 @@ type Host struct {
 	API, APIAuthority, APICertificate string
 	// Leads tells whether this server leads the datastore, and in which term.
 	Leads func() (term uint64, ok bool)
+	// VirtualIP returns the site's virtual IP, or the zero address.
+	VirtualIP func() netip.Addr
 	// OfferPrograms takes the place from which programs of other versions come, by their SHA-256, and what tells whether it answers.
 	OfferPrograms func(from func(sum string) rolling.Source, online func() bool)
 	// Egress returns the proxy and the extra CAs in force.
@@ -79,7 +82,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
-			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin,
+			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin, VirtualIP: n.vip.Get,
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Trade: n.verdict.Verdict, Volumes: volumes, Images: n.stager, OfferNotes: func(notes func() []error) { n.advise(notes) },

@@ -29,6 +29,8 @@ type BackupStatus struct {
 	Interval time.Duration
 	// Last holds, by volume ID, when the newest complete off-site backup was frozen.
 	Last map[string]time.Time
+	// AtHub is set if those backups went to the hub.
+	AtHub bool
 	// Problem says why backups fail or are overdue.
 	Problem *Problem
 	// Ticket is an age file for the owner's keys. It holds all that another site needs to read this site's repository:

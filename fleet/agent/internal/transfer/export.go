@@ -24,6 +24,9 @@ const (
 	archiveFormat versioned.Format = 1
 	// generatedType is the agent's Secret with the passwords that a chart has generated. Volumes are useless without them.
 	generatedType = "fleet.atoll.dev/generated.v1"
+	// ingressCA is the Secret with the key of the CA that the site's clients trust. A host keeps a guest's beside the
+	// guest's generated passwords, unused, until the failback.
+	ingressCA = "atoll-ingress-ca"
 )
 
 // Archive is what a backup holds of a cluster besides its volumes: whatever neither Git nor a controller brings back.
@@ -33,6 +36,8 @@ type Archive struct {
 	// Names are all namespaces and Services, as in guest.Map.
 	Names  []string `json:"names,omitempty"`
 	Guests []string `json:"guests,omitempty"`
+	// Releases are by guest, and the site's own are under "". An archive of an older binary has nil.
+	Releases map[string][]AppReleases `json:"releases,omitempty"`
 }
 
 // DecodeArchive reads what Export has written. No data is an empty archive.
@@ -62,12 +67,14 @@ func transient(kind schema.GroupKind) bool {
 }
 
 // Export returns the encoded Archive of a cluster that hosts these guests.
-func Export(ctx context.Context, c client.Client, d discovery.ServerResourcesInterface, guests []string) ([]byte, error) {
+func Export(ctx context.Context, c client.Client, d discovery.ServerResourcesInterface, guests []string,
+	releases map[string][]AppReleases,
+) ([]byte, error) {
 	lists, err := d.ServerPreferredResources()
 	if err != nil && !discovery.IsGroupDiscoveryFailedError(err) { // an aggregated API that is down keeps its own objects
 		return nil, fmt.Errorf("list the kinds of the site's API: %w", err)
 	}
-	archive, names, used := Archive{Guests: guests}, &guest.Map{}, map[string]bool{}
+	archive, names, used := Archive{Guests: guests, Releases: releases}, &guest.Map{}, map[string]bool{}
 	var definitions []*unstructured.Unstructured
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list", "create"}}, lists) {
 		for _, resource := range list.APIResources {
@@ -125,6 +132,10 @@ func isGenerated(o *unstructured.Unstructured) bool {
 	return is(o, "Secret") && field(o, "type") == generatedType
 }
 
+func isIngressCA(o *unstructured.Unstructured) bool {
+	return is(o, "Secret") && o.GetName() == ingressCA && strings.HasPrefix(o.GetNamespace(), metav1.NamespaceSystem)
+}
+
 // exported decides whether an object goes into the archive.
 func exported(o *unstructured.Unstructured) bool {
 	namespace, name := o.GetNamespace(), o.GetName()
@@ -141,7 +152,7 @@ func exported(o *unstructured.Unstructured) bool {
 		return false
 	case is(o, "ResourceQuota") && name == stopQuota, o.GetKind() == "NetworkPolicy" && name == isolationPolicy:
 		return false
-	case is(o, "Secret") && namespace == guest.IngressNamespace: // the tills trust that CA
+	case isIngressCA(o), is(o, "Secret") && namespace == guest.IngressNamespace: // the tills trust that CA
 		return true
 	case o.GetKind() == "RoleBinding" && strings.HasPrefix(name, "atoll:reach:"): // each site decides whom the hub may let in
 		return false

@@ -17,7 +17,8 @@ import (
 // Plan is what a restore creates, under the names of the target.
 type Plan struct {
 	Namespaces []string
-	// Early are the definitions and classes that claims and other objects need. Late are all the rest.
+	// Early are the definitions and classes that claims and other objects need, and the CA, since the first Ingress would
+	// cause a new one. Late are all the rest.
 	Early, Late []*unstructured.Unstructured
 	Claims      []Claim
 	// Unsaved are the claims that have no backup, as NAMESPACE/NAME.
@@ -55,10 +56,11 @@ func NewPlan(archive *Archive, volumes []volumeapi.VolumeBackup, from, to *guest
 		if !belongs(o, source, to != nil) {
 			continue
 		}
+		stored := isGenerated(o) || isIngressCA(o)
 		unstructured.RemoveNestedField(manifest, "metadata", "labels", guest.Label)
 		from.Home(manifest)
 		to.Object(manifest)
-		if isGenerated(o) {
+		if stored {
 			o.SetNamespace(Scope{Guest: to}.StoreNamespace())
 		}
 		switch {
@@ -66,7 +68,7 @@ func NewPlan(archive *Archive, volumes []volumeapi.VolumeBackup, from, to *guest
 			claims[o.GetNamespace()+"/"+o.GetName()] = o
 		case is(o, "Namespace"):
 			p.Namespaces, p.Early = append(p.Namespaces, o.GetName()), append(p.Early, o)
-		case o.GetKind() == "CustomResourceDefinition", o.GetKind() == "StorageClass":
+		case o.GetKind() == "CustomResourceDefinition", o.GetKind() == "StorageClass", isIngressCA(o):
 			p.Early = append(p.Early, o)
 		default:
 			p.Late = append(p.Late, o)
@@ -104,7 +106,7 @@ func lateness(o *unstructured.Unstructured) int {
 func belongs(o *unstructured.Unstructured, source Scope, toGuest bool) bool {
 	namespace := o.GetNamespace()
 	switch {
-	case isGenerated(o):
+	case isGenerated(o), isIngressCA(o):
 		return namespace == source.StoreNamespace()
 	case is(o, "Namespace"):
 		return source.Has(o.GetName())
@@ -128,7 +130,8 @@ func Put(ctx context.Context, c client.Client, s Scope, objects []*unstructured.
 	for _, original := range objects {
 		o := original.DeepCopy()
 		var err error
-		if s.Has(o.GetNamespace()) && !is(o, "PersistentVolumeClaim") || is(o, "Namespace") || isGenerated(o) {
+		if s.Has(o.GetNamespace()) && !is(o, "PersistentVolumeClaim") || is(o, "Namespace") || isGenerated(o) ||
+			isIngressCA(o) && s.Guest != nil {
 			err = c.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.ForceOwnership, client.FieldOwner(fieldManager))
 		} else {
 			if o.GetNamespace() == "" && s.Guest != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/backup"
 	"github.com/atollhq/atoll/internal/backup/command"
 	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -46,6 +47,7 @@ func (s *Service) Status(ctx context.Context) (api.BackupStatus, error) {
 	}
 	now := time.Now()
 	status := api.BackupStatus{Interval: st.plan.interval(now), Last: st.record.Last, Problem: command.ProblemOf(st.problem(now))}
+	status.AtHub = st.record.Location.Kind == backup.Hub
 	if !st.record.Newest.IsZero() {
 		status.Ticket = st.record.Ticket
 	}
