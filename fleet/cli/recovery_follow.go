@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -94,7 +95,14 @@ func (f *follower) giveKey(ctx context.Context, r hubapi.Recovery) (hubapi.Recov
 // follow returns when the recovery is done.
 func (f *follower) follow(ctx context.Context, r hubapi.Recovery, timeout time.Duration) (hubapi.Recovery, error) {
 	began, answered, shown := time.Now(), time.Now(), ""
+	warned := map[string]bool{}
 	for r.Phase != hubapi.Done {
+		for _, warning := range r.Warnings { // at once: some can only be corrected by installing again
+			if !warned[warning] {
+				warned[warning] = true
+				fmt.Fprintf(f.log, "%s  warning: %s\n", time.Now().Format(time.TimeOnly), warning)
+			}
+		}
 		if r.Phase == hubapi.WaitingForKey && r.Recipient != "" {
 			next, err := f.giveKey(ctx, r)
 			if err != nil {
@@ -160,6 +168,7 @@ func printRecovery(w io.Writer, r hubapi.Recovery) error {
 	if r.Failing {
 		fmt.Fprintf(w, "They are not healthy now: %s\n", r.Text)
 	}
+	printOutcome(w, r)
 	if r.Restored == nil {
 		return nil
 	}
@@ -176,6 +185,28 @@ func printRecovery(w io.Writer, r hubapi.Recovery) error {
 		fmt.Fprintf(w, "Note: %s\n", note)
 	}
 	return nil
+}
+
+// printOutcome says whether the site trades, and how it differs from the one that was lost.
+func printOutcome(w io.Writer, r hubapi.Recovery) {
+	switch t := r.Trade; {
+	case r.To != r.Site:
+	case t == nil:
+		fmt.Fprintln(w, "No sale was tried: the site's atoll is too old for trade checks.")
+	case t.Checks == 0:
+		fmt.Fprintln(w, "No sale was tried: the site declares no trade checks (spec.trade of its SiteSettings).")
+	default:
+		fmt.Fprintf(w, "The site can trade: %s passed.\n", prose.Count(t.Checks, "trade check"))
+	}
+	if t := r.Trade; t != nil && t.State == wire.AtRisk {
+		fmt.Fprintf(w, "At risk: %s\n", strings.TrimSuffix(t.Text+"; "+t.Remedy, "; "))
+	}
+	if r.Behind != "" {
+		fmt.Fprintf(w, "Behind the assigned release, at the last healthy one: %s\n", r.Behind)
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintf(w, "Warning: %s.\n", warning)
+	}
 }
 
 func printRestored(w io.Writer, restored *wire.Restored) error {

@@ -35,6 +35,9 @@ func backupColumn(s *api.SiteStorage) string {
 		return ""
 	}
 	oldest := slices.MinFunc(s.Volumes, func(a, b api.SiteVolume) int { return backupTime(a.LastBackup).Compare(backupTime(b.LastBackup)) })
+	if oldest.LastBackup == nil && oldest.MissingBackup != nil {
+		return "none"
+	}
 	if s.BackupSeconds == 0 && oldest.LastBackup == nil {
 		return "off"
 	}
@@ -53,6 +56,7 @@ func siteMessage(st *api.SiteStatus) string {
 }
 
 func printStorage(w io.Writer, st *api.SiteStatus) error {
+	printNodeSettings(w, st.NodeSettings)
 	if st.Recovery != nil {
 		fmt.Fprintf(w, "\nRecovery: %s\n", st.Recovery.Summary)
 	}
@@ -71,8 +75,12 @@ func printStorage(w io.Writer, st *api.SiteStatus) error {
 		for _, c := range v.Copies {
 			copies = append(copies, c.Node+" "+c.State)
 		}
+		last := ago(backupTime(v.LastBackup))
+		if v.LastBackup == nil && v.MissingBackup != nil {
+			last = "none"
+		}
 		fmt.Fprintf(tw, "%s\t%s\t%s\t%d%%\t%s\t%s\n", v.Claim, v.State, prose.Bytes(v.SizeBytes), 100*v.UsedBytes/max(v.SizeBytes, 1),
-			strings.Join(copies, ", "), ago(backupTime(v.LastBackup)))
+			strings.Join(copies, ", "), last)
 	}
 	if err := tw.Flush(); err != nil {
 		return err
