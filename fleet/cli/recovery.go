@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/backup"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -45,7 +46,8 @@ func siteRestore(s Streams) *cli.Command {
 		Name:      "restore",
 		Usage:     "bring a lost site back on blank nodes, with its objects and volumes",
 		ArgsUsage: "NAME",
-		Description: "Prints the token for the blank nodes, waits for them, and restores the site's last backup before any app starts.\n" + repeatable +
+		Description: "Prints the install command for the blank nodes, waits for them, and restores the site's last backup before any app starts.\n" +
+			"The restore ends when the site can trade. " + repeatable +
 			"Example:\n\n   atoll fleet site restore store-0421 --key owner.txt",
 		Flags:  recoveryFlags(nodeFlags()...),
 		Action: func(c *cli.Context) error { return recoverSite(c, s, hubapi.Restore) },
@@ -139,8 +141,15 @@ func recoverSite(c *cli.Context, s Streams, kind hubapi.RecoveryKind) error {
 	}
 	f := &follower{hub: h, keyFile: c.String("key"), log: s.Err}
 	if r.Phase == hubapi.WaitingForNodes || r.Phase == hubapi.WaitingForKey || r.Phase == hubapi.Stopping {
-		if _, err := f.ticket(r); err != nil {
+		ticket, err := f.ticket(r)
+		if err != nil {
 			return err
+		}
+		if ticket != nil && ticket.Location.Kind == backup.Hub { // the hub cannot read which repository it must have
+			request.Repository = ticket.Key.ID()
+			if r, err = h.Recover(c.Context, name, request); err != nil {
+				return err
+			}
 		}
 	}
 	if c.Bool("dry-run") {
@@ -177,7 +186,12 @@ func beginRecovery(c *cli.Context, s Streams, h *hubclient.Client, planned hubap
 	switch {
 	case err != nil || r.Phase != hubapi.WaitingForNodes:
 	case request.Token != "":
+		made.Settings = forBlankNodes(r.OldSettings)
 		err = printToken(io.Discard, s.Err, made) // the standard output is for the result
+		if r.OldSettings == nil {
+			fmt.Fprintf(s.Err, "%s has not reported its settings. If its nodes had vip, hub-allow or other ranges, "+
+				"end the command with `sh -s - server` and those flags.\n", r.Site)
+		}
 	default:
 		fmt.Fprintln(s.Err, "The token for the blank nodes was printed when this began; --new-token prints another.")
 	}

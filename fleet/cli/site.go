@@ -63,14 +63,14 @@ func siteAdd(s Streams) *cli.Command {
 		ArgsUsage: "NAME",
 		Description: "The token is shown once. Run the same install command on every node of the site.\n\n" +
 			"Examples:\n\n   atoll fleet site add store-0421 --label region=south --timezone America/Chicago\n   atoll fleet site add store-0422 --variable tills=4 --variable name=\"Main St\"",
-		Flags: hubFlags(
+		Flags: hubFlags(installFlags(
 			&cli.StringSliceFlag{Name: "label", Usage: "site label, key=value, that apps and waves select by; repeatable"},
 			&cli.StringSliceFlag{Name: "variable", Usage: "site variable, key=value; 12 is an integer, true a boolean, \"12\" a string; repeatable"},
 			&cli.IntFlag{Name: "servers", Usage: "number of server nodes: 1, 3 or 5; 0 creates only a hub token, for nodes that already have a site token", Value: 3},
 			&cli.StringFlag{Name: "timezone", Usage: "the site's IANA time zone, such as America/Chicago"},
 			&cli.DurationFlag{Name: "expires", Usage: "how long the token can enrol the site; 0 never expires", Value: 30 * 24 * time.Hour},
 			outputFlag(allFormats),
-		),
+		)...),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "site")
 			if err != nil {
@@ -81,6 +81,9 @@ func siteAdd(s Streams) *cli.Command {
 				return err
 			}
 			var added addedSite
+			if added.Settings, err = givenSettings(c, nil); err != nil {
+				return err
+			}
 			request := hubapi.NewToken{Site: name}
 			if d := c.Duration("expires"); d > 0 {
 				request.Expires = time.Now().Add(d).UTC()
@@ -105,6 +108,8 @@ func siteAdd(s Streams) *cli.Command {
 type addedSite struct {
 	hubapi.MadeToken
 	SiteToken string `json:"siteToken,omitempty"`
+	// Settings go into the install command.
+	Settings *api.SiteNodeSettings `json:"settings,omitempty"`
 }
 
 func siteOf(c *cli.Context, name string) (*api.Site, error) {
@@ -176,7 +181,8 @@ func printToken(w, hints io.Writer, made addedSite) error {
 		where = "Run on each node of each site:"
 	}
 	fmt.Fprintln(hints, "The token is shown only once.", where)
-	fmt.Fprintf(hints, "\n   curl -fsSL --cacert hub-ca.crt %s/install.sh | sudo %s=%s sh -\n\n", made.URL, variable, token)
+	fmt.Fprintf(hints, "\n   curl -fsSL --cacert hub-ca.crt %s/install.sh | sudo %s=%s %s\n\n", made.URL, variable, token, installerCall(made.Settings))
+	printUnclear(hints, made.Settings)
 	if made.Site == "" {
 		fmt.Fprintf(hints, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on every node of that site.\n",
 			cmp.Or(made.Labels["group"], enrol.Nameless))

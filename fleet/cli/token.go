@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
@@ -25,7 +26,7 @@ func fleetToken(s Streams) *cli.Command {
 				Description: "Prints the install command for new nodes. A group token uses one command for all its sites:\nthe nodes on each LAN form one site, and the hub names it.\n\n" +
 					"Examples:\n\n   atoll fleet token create --site store-0421\n   atoll fleet token create --group south --uses 500 --servers 3 --expires 72h\n" +
 					"   atoll fleet token create --site store-0422 --servers 0",
-				Flags: hubFlags(
+				Flags: hubFlags(installFlags(
 					&cli.StringFlag{Name: "site", Usage: "the only site that may use the token"},
 					&cli.StringFlag{Name: "group", Usage: "give sites that enrol with the token the label group=VALUE"},
 					&cli.StringSliceFlag{Name: "label", Usage: "label, key=value, for sites that enrol with the token; repeatable"},
@@ -34,7 +35,7 @@ func fleetToken(s Streams) *cli.Command {
 					&cli.DurationFlag{Name: "expires", Usage: "how long the token is valid; a group's site token is rounded up to a full hour; 0 never expires", Value: 72 * time.Hour},
 					&cli.StringFlag{Name: "note", Usage: "free text that describes the token"},
 					outputFlag(allFormats),
-				),
+				)...),
 				Action: func(c *cli.Context) error {
 					labels, err := pairs(c.StringSlice("label"))
 					if err != nil {
@@ -53,6 +54,16 @@ func fleetToken(s Streams) *cli.Command {
 					}
 					h, err := connectHub(c)
 					if err != nil {
+						return err
+					}
+					var old *api.SiteNodeSettings
+					if request.Site != "" && made.SiteToken != "" {
+						// The site may not exist yet, and whoever makes tokens need not be allowed to read it.
+						if site, err := h.Site(c.Context, request.Site); err == nil {
+							old = site.Status.NodeSettings
+						}
+					}
+					if made.Settings, err = givenSettings(c, old); err != nil {
 						return err
 					}
 					if made.MadeToken, err = h.CreateEnrolToken(c.Context, request); err != nil {
