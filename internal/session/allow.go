@@ -23,12 +23,12 @@ type targetRule struct {
 	first, last uint16
 }
 
-// ParseAllowList reads entries that are shell, reboot or HOST:PORT. HOST is an address, a CIDR, a name or *.DOMAIN, and
-// PORT is a number, FIRST-LAST or *.
+// ParseAllowList reads entries that are shell, reboot, recover or HOST:PORT. HOST is an address, a CIDR, a name or
+// *.DOMAIN, and PORT is a number, FIRST-LAST or *.
 func ParseAllowList(entries []string) (a AllowList, err error) {
 	for _, entry := range entries {
 		entry = strings.ToLower(strings.TrimSpace(entry))
-		if kind := Kind(entry); kind == Shell || kind == Reboot {
+		if kind := Kind(entry); kind == Shell || kind == Reboot || kind == Recover {
 			a.kinds = append(a.kinds, kind)
 			continue
 		}
@@ -44,7 +44,7 @@ func ParseAllowList(entries []string) (a AllowList, err error) {
 func parseRule(entry string) (r targetRule, err error) {
 	host, ports, err := net.SplitHostPort(entry)
 	if err != nil {
-		return r, errors.New("not shell, reboot or HOST:PORT")
+		return r, errors.New("not shell, reboot, recover or HOST:PORT")
 	}
 	if ports == "*" {
 		ports = "1-65535"
@@ -76,9 +76,9 @@ func parseRule(entry string) (r targetRule, err error) {
 	return r, nil
 }
 
-// Allows reports whether shells or reboots are allowed, or any tunnel.
+// Allows reports whether shells, reboots or recoveries are allowed, or any tunnel.
 func (a AllowList) Allows(kind Kind) bool {
-	return slices.Contains(a.kinds, kind) || kind == Tunnel && len(a.targets) > 0
+	return slices.ContainsFunc(a.kinds, func(k Kind) bool { return k.Includes(kind) }) || kind == Tunnel && len(a.targets) > 0
 }
 
 // AllowsTarget reports whether a tunnel to host may connect to addr, which is host itself or one of its addresses.

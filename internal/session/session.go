@@ -19,6 +19,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -30,6 +31,8 @@ const (
 	Shell  Kind = "shell"
 	Tunnel Kind = "tunnel"
 	Reboot Kind = "reboot"
+	// Recover is a step of a recovery from quorum loss. The node's Stdout is a series of survivor.Report.
+	Recover Kind = "recover"
 )
 
 // Role is the lowest role, of a Grant and of a site's hub-reach, that allows the kind. A root shell controls the site.
@@ -39,6 +42,9 @@ func (k Kind) Role() string {
 	}
 	return "admin"
 }
+
+// Includes reports whether a right to this kind gives the other one too. Root in a shell can run a recovery anyway.
+func (k Kind) Includes(other Kind) bool { return k == other || k == Shell && other == Recover }
 
 // Limits of a request.
 const (
@@ -63,7 +69,7 @@ var (
 // Request opens a session.
 type Request struct {
 	Kind   Kind          `json:"kind"`
-	Node   string        `json:"node,omitempty"` // a tunnel without one starts at any server
+	Node   string        `json:"node,omitempty"` // without one, a tunnel or a look at a recovery is served by any server
 	Reason string        `json:"reason"`
 	For    time.Duration `json:"for"` // a duration, because a node's clock may be the thing to repair
 
@@ -77,6 +83,8 @@ type Request struct {
 
 	Force  bool `json:"force,omitempty"` // reboot a node that the site cannot spare
 	DryRun bool `json:"dryRun,omitempty"`
+
+	Recovery survivor.Request `json:"recovery,omitzero"`
 
 	// The hub sets these.
 	ID   string `json:"id,omitempty"`
@@ -105,7 +113,7 @@ var (
 // Check returns what is wrong with a request.
 func (r Request) Check() error {
 	switch {
-	case r.Kind != Shell && r.Kind != Tunnel && r.Kind != Reboot:
+	case r.Kind != Shell && r.Kind != Tunnel && r.Kind != Reboot && r.Kind != Recover:
 		return fmt.Errorf("unknown kind of session %.20q", r.Kind)
 	case strings.TrimSpace(r.Reason) == "":
 		return remedy.Wrap(errors.New("a session needs a reason"), `add one for the audit logs, such as --reason "ticket 4711"`)
@@ -113,7 +121,7 @@ func (r Request) Check() error {
 		return fmt.Errorf("the reason must be one line of at most %d bytes", MaxReasonBytes)
 	case r.For <= 0 || r.For > MaxLifetime:
 		return remedy.Wrap(fmt.Errorf("a session cannot last %s", r.For), "use --for with up to 12h")
-	case r.Node == "" && r.Kind != Tunnel:
+	case r.Node == "" && r.Kind != Tunnel && (r.Kind != Recover || r.Recovery.Begin):
 		return remedy.Wrap(fmt.Errorf("a %s needs a node", r.Kind), "write SITE/NODE; `atoll fleet site show SITE` lists the nodes")
 	case r.Node != "" && !hostName.MatchString(r.Node):
 		return fmt.Errorf("%.80q is not the name of a node", r.Node)
@@ -126,8 +134,10 @@ func (r Request) Check() error {
 		return err
 	case r.Target != "":
 		return fmt.Errorf("a %s has no target", r.Kind)
+	case r.DryRun && (r.Recovery.Begin || r.Recovery.Use != ""):
+		return errors.New("a dry run neither begins a recovery nor chooses")
 	}
-	return nil
+	return r.Recovery.Use.Check()
 }
 
 // SplitNode splits SITE/NODE. node is empty for a plain SITE.
@@ -181,6 +191,8 @@ func (r Request) Facts() []any {
 		facts = append(facts, "target", r.Target, "listener", r.Hold)
 	case Reboot:
 		facts = append(facts, "force", r.Force, "dryRun", r.DryRun)
+	case Recover:
+		facts = append(facts, "begin", r.Recovery.Begin, "use", string(r.Recovery.Use), "dryRun", r.DryRun)
 	}
 	return facts
 }

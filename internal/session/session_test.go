@@ -62,6 +62,9 @@ func TestRequests(t *testing.T) {
 		"must be text":    func(r *session.Request) { r.Command = "\x00" },
 		"terminal type":   func(r *session.Request) { r.Terminal = &session.Terminal{Type: "../x"} },
 		"is not a target": func(r *session.Request) { r.Kind, r.Target = session.Tunnel, "printer" },
+		"a recover needs": func(r *session.Request) { r.Kind, r.Node, r.Recovery.Begin = session.Recover, "", true },
+		"neither begins":  func(r *session.Request) { r.Kind, r.DryRun, r.Recovery.Begin = session.Recover, true, true },
+		"no choice":       func(r *session.Request) { r.Kind, r.Recovery.Use = session.Recover, "both" },
 		"unknown kind":    func(r *session.Request) { r.Kind = "replay" },
 	} {
 		r := session.Request{Kind: session.Shell, Node: "n1", Reason: "café", For: time.Hour}

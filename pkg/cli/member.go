@@ -172,15 +172,18 @@ func memberRecover(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
 		Usage: "restore quorum from the last surviving server, when the majority is permanently lost",
-		Description: "Run this on exactly one surviving server, with `atoll server` stopped. That server keeps all its data; changes that only\n" +
-			"the lost servers had are gone. The command first searches for the other servers. It changes nothing if enough for a quorum\nanswer (check the network instead), " +
+		Description: "Run this on exactly one surviving server, with --restart or with `atoll server` stopped. That server keeps all its data; changes that only\n" +
+			"the lost servers had are gone, and the command says from when on. The command first searches for the other servers. It changes nothing if enough for a quorum\nanswer (check the network instead), " +
 			"or if one with newer data answers (run it on that server).\n" +
 			"Servers that return later join as new nodes. One that holds data which the survivor lacks reports that and waits for you.\n" +
-			"Replicated volumes go on with this server's copy if it is current; `atoll status` names those for which it is not.\n\n" +
-			"Example:\n\n   " + config.InstalledService(config.ServiceFile).WhileStopped("atoll member recover --last-survivor --yes"),
+			"Replicated volumes go on with this server's copy, unless it is known to be behind. If a backup is newer than the copy,\n" +
+			"`atoll status` names it, and backups pause until you run `atoll backup choose`.\n\n" +
+			"Examples:\n\n   sudo atoll member recover --dry-run\n   sudo atoll member recover --last-survivor --yes --restart\n   " + config.InstalledService(config.ServiceFile).WhileStopped("atoll member recover --last-survivor --yes"),
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "last-survivor", Usage: "confirm that this server is the only one left"},
 			&cli.BoolFlag{Name: "leave-living", Usage: "proceed although other servers of the site answer; the result is two separate sites"},
+			&cli.BoolFlag{Name: "restart", Usage: "let the running atoll restart itself and recover; safe in a remote shell"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be lost"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
@@ -188,9 +191,15 @@ func memberRecover(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
+			if c.Bool("dry-run") {
+				return previewRecovery(c.Context, s, dir)
+			}
 			if !c.Bool("last-survivor") || !c.Bool("yes") {
 				return argument.Wrong(remedy.Wrap(errors.New("this server would continue without the others: changes that only they have are lost, and they join as new nodes if they return"),
 					"if no majority of the servers can be switched on again, run `atoll member recover --last-survivor --yes`"))
+			}
+			if c.Bool("restart") {
+				return recoverByRestart(c, s)
 			}
 			said, err := node.RecoverSurvivor(c.Context, dir, c.Bool("leave-living"))
 			if err != nil {

@@ -70,7 +70,7 @@ type Config struct {
 	HubProxy     Secret `name:"hub-proxy" env:"ATOLL_HUB_PROXY" group:"hub" value:"URL" for:"server" default:"HTTPS_PROXY" help:"HTTP proxy for connections to the hub, as http://USER:PASSWORD@proxy:3128"`
 	HubReach     string `name:"hub-reach" env:"ATOLL_HUB_REACH" group:"hub" value:"ROLE" for:"server" oneof:"admin,operator,viewer,off" help:"highest role that users get on this site through the hub: admin, operator, viewer or off"`
 
-	HubAllow []string `name:"hub-allow" env:"ATOLL_HUB_ALLOW" group:"hub" value:"ENTRY" split:"," default:"nothing" help:"what users of the hub may do on this node: shell, reboot, or HOST:PORT as the target of tunnels, such as 192.168.1.0/24:80"`
+	HubAllow []string `name:"hub-allow" env:"ATOLL_HUB_ALLOW" group:"hub" value:"ENTRY" split:"," default:"nothing" help:"what users of the hub may do on this node: shell, reboot, recover (which shell includes), or HOST:PORT as the target of tunnels, such as 192.168.1.0/24:80"`
 
 	NodeName              string            `name:"node-name" env:"ATOLL_NODE_NAME" group:"node" value:"NAME" default:"the host name" help:"name of this node in the cluster"`
 	WithNodeID            bool              `name:"with-node-id" group:"node" help:"append a persistent id to the node name"`

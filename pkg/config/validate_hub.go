@@ -8,7 +8,7 @@ import (
 
 func (v *validator) hub() {
 	if _, err := session.ParseAllowList(v.HubAllow); err != nil {
-		v.fail("hub-allow", "list shell, reboot, and targets such as 192.168.1.50:80, 192.168.1.0/24:22, db.shop.svc:5432 or localhost:*", "hub-allow has the entry %v", err)
+		v.fail("hub-allow", "list shell, reboot, recover, and targets such as 192.168.1.50:80, 192.168.1.0/24:22, db.shop.svc:5432 or localhost:*", "hub-allow has the entry %v", err)
 	}
 	if v.Hub == "" {
 		for _, f := range []struct{ setting, value string }{

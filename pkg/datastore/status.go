@@ -109,7 +109,7 @@ func (m *member) noLeader(s Status) error {
 	err := fmt.Errorf("the datastore has had no leader for %s: %d of %d servers reach each other, %d are needed; nothing can be changed%s", since, g.Reachable, g.Voters, g.Needed, stale)
 	if g.Voters > 1 && g.Reachable < g.Needed {
 		err = fmt.Errorf("%w: %w", ErrNoQuorum, err)
-		try += "; if they are lost for good, stop atoll here and run `atoll member recover --last-survivor`"
+		try += "; if they are lost for good, run `atoll member recover --last-survivor --yes --restart` here"
 	}
 	return remedy.Wrap(err, "%s", try)
 }

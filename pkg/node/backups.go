@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
+	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -34,7 +35,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 	maker.Folder = snapshot.Folder{Dir: filepath.Join(dir, "snapshot")}
 	service := sitebackup.New(sitebackup.Config{
 		Node: n.cfg.NodeName, Site: site.token.Site(), Log: n.log,
-		CacheDir: filepath.Join(dir, "cache"), RestoredMark: filepath.Join(n.cfg.DataDir, RestoreVolumesMark),
+		CacheDir: filepath.Join(dir, "cache"), RestoredMark: filepath.Join(n.cfg.DataDir, RestoreVolumesMark), RecoveredMark: n.paths.Recovered,
 		Settings: func() *settings.Backups { return n.settings.Current().Accepted.Spec.Backups },
 		Leads:    site.leads.Settled,
 		SiteKey: func(ctx context.Context) (*age.X25519Identity, error) {
@@ -46,6 +47,10 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 		Freeze: func(ctx context.Context, volume string) (sitebackup.View, error) {
 			return n.volumes.Freeze(ctx, volume)
 		},
+		Reopen: func(ctx context.Context, volume string) error {
+			_, err := n.volumes.Recover(ctx, volume)
+			return err
+		},
 		Volumes: n.volumes, Claims: backup.Claims{Lister: n.asAgent, Creator: n.asController}, KV: backup.KV{Client: site.client},
 		Servers: backup.Servers{Store: site.store, HTTP: site.box.Transfers()},
 		Bucket:  plan.S3(), Directories: n.cfg.SnapshotCopies,
@@ -55,8 +60,9 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 		},
 	})
 	n.volumes.AddResolver(service.Resolve)
-	n.trouble(service.Problems)
-	n.advise(service.Notes)
+	n.trouble(service.RecoveryProblems, service.Problems)
+	n.advise(service.RecoveryNotes, service.Notes)
+	n.sessions.recovery.Attach(recovery.Site{Store: site.store, Copies: n.volumes.OwnCopies, Backups: service})
 	n.backups.Store(service)
 	g.Add(service, run.Needs(own), run.Restartable())
 }

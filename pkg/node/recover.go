@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -12,6 +13,18 @@ import (
 // operator. Unless leaveLiving is set, it refuses while the site runs without this server or could run with it.
 func RecoverSurvivor(ctx context.Context, dataDir string, leaveLiving bool) (string, error) {
 	return recovery.Survivor(ctx, dataDir, leaveLiving)
+}
+
+// DescribeLoss says what a recovery of the stopped server with this data directory would lose.
+func DescribeLoss(dataDir string) string { return recovery.DescribeLoss(dataDir) }
+
+// addRecovery lets a running server recover itself. It returns nil for a node without a datastore.
+func (n *Node) addRecovery(server bool) func(context.Context, survivor.Request) (survivor.Report, error) {
+	if !server || n.externalDatastore() {
+		return nil
+	}
+	n.group.Add(n.sessions.recovery.Component(recovery.Config{Node: n.cfg.NodeName, Paths: n.paths, Restart: errAgain, Log: n.log}))
+	return n.sessions.recovery.Do
 }
 
 // Rejoin makes the stopped server with this data directory leave its datastore cluster. Its next start moves the data

@@ -17,6 +17,7 @@ import (
 	volumeapi "github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/remote"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -45,7 +46,8 @@ func (n *Node) InviteRescue(g RescueGuest) { n.sessions.rescue = g }
 // sessions are shells, tunnels and reboots through the hub. They start before all else, and use the rest once it is there.
 type sessions struct {
 	*remote.Service
-	rescue RescueGuest
+	rescue   RescueGuest
+	recovery recovery.Service
 
 	store   atomic.Pointer[datastore.Store]
 	volumes atomic.Pointer[volumeapi.Site]
@@ -80,7 +82,8 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		resolver.Servers = box.Others
 	}
 	s.Service = remote.New(remote.Config{
-		Node: n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
+		Recover: n.addRecovery(box != nil),
+		Node:    n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
 		Admit: admission.Admit, Reboot: remote.RebootCommand,
 		Domain: func() string { return n.cfg.ClusterDomain }, Stopping: func() bool { return ctx.Err() != nil },
 		Shell:   func() (string, string) { return remote.RootShell("/etc/passwd") },

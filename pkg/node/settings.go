@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/internal/backup/command"
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/node/internal/runconfig"
 )
@@ -18,6 +19,7 @@ func (n *Node) onSocket() http.Handler {
 	mux.Handle("/", n.upgrades)
 	n.serveDiagnosisCommands(mux)
 	mux.Handle("POST "+command.Path, command.Handler(n.backupCommand))
+	mux.Handle("POST "+survivor.Path, &n.sessions.recovery)
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)
 	mux.Handle("GET "+runconfig.Path, runconfig.Handler(n.cfg))
 	return mux

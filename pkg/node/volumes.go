@@ -34,7 +34,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		Replicator: filepath.Join(bundle.Bin, supervisor.BinaryName), ToolsDir: bundle.Aux, SecretFile: n.paths.ServerCA.Key,
 		Datastore: site.client, Confirm: site.store.Confirm, Leads: site.leads.Leads, Restored: exists(n.paths.Restored),
 		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
-		Members: site.volumeMembers, Peers: site.box.Client(),
+		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
 		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
 	}, n.log)
 	n.mu.Lock()

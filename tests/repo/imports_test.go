@@ -27,6 +27,7 @@ var leaves = []string{
 	"internal/session",
 	"internal/staging",
 	"internal/stream",
+	"internal/survivor",
 	"internal/telemetry",
 	"internal/term",
 	"internal/versioned",

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -25,7 +26,8 @@ const (
 	List    = "list"
 	Verify  = "verify"
 	Restore = "restore"
-	Open    = "open" // api.Backups.Open
+	Open    = "open"   // api.Backups.Open
+	Choose  = "choose" // between a survivor's copies and a newer backup
 )
 
 // Request is one operation with its arguments.
@@ -37,6 +39,9 @@ type Request struct {
 	Namespace string `json:"namespace,omitempty"`
 	Claim     string `json:"claim,omitempty"`
 	To        string `json:"to,omitempty"`
+
+	// Choose.
+	Use survivor.Choice `json:"use,omitempty"`
 
 	// Open.
 	Name     string    `json:"name,omitempty"`

@@ -32,6 +32,7 @@ import (
 	events "k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/internal/volume/catalog"
 	"github.com/atollhq/atoll/internal/volume/claims"
@@ -73,6 +74,8 @@ type Config struct {
 	Quorum, Leads func() bool
 	// Restored is set if the datastore has just been restored from a snapshot.
 	Restored bool
+	// Recovery returns the site's last recovery from quorum loss, or nil. The function may be nil too.
+	Recovery func(context.Context) *survivor.Recovery
 	Members  func() []Member
 	Peers    *http.Client
 

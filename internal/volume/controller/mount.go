@@ -33,6 +33,9 @@ const (
 
 // Stage implements csi.Mounter.
 func (c *Controller) Stage(ctx context.Context, id, path string, options []string) error {
+	if err := c.awaitContent(ctx, id); err != nil {
+		return err
+	}
 	unlock, err := c.locks.lock(ctx, id)
 	if err != nil {
 		return err
@@ -119,7 +122,7 @@ func (c *Controller) take(ctx context.Context, id string) (catalog.Entry, error)
 		case e.Snapshot:
 			return remedy.Wrap(api.Errorf(api.ErrInvalid, "%s is a snapshot and cannot be mounted", id), "create a claim with the snapshot as its data source")
 		case e.Filling():
-			return remedy.Wrap(fmt.Errorf("volume %s is still being filled", id), "wait; `atoll volume list` shows its state")
+			return errFilling(id)
 		}
 		if err := placement.CheckTakeover(e.Record, e.Mounted, c.observe(c.catalog.Cached()).Servers, c.cfg.Node); err != nil {
 			return err
@@ -227,6 +230,9 @@ func (c *Controller) clearMounted(ctx context.Context, id string) error {
 
 // Publish implements csi.Mounter.
 func (c *Controller) Publish(ctx context.Context, id string, p api.Publication) error {
+	if err := c.awaitContent(ctx, id); err != nil {
+		return err
+	}
 	unlock, err := c.locks.lock(ctx, id)
 	if err != nil {
 		return err

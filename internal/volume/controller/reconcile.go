@@ -65,7 +65,7 @@ func (l *siteLoop) reconcile(ctx context.Context) {
 	if _, known := site.Nodes[l.cfg.Node]; err != nil || !known || !site.Quorum || !site.Servers.Has(l.cfg.Node) {
 		return
 	}
-	errs := []error{l.restartBroken(ctx, mounts), l.unmountAbandoned(ctx, mounts)}
+	errs := []error{l.restartBroken(ctx, mounts), l.unmountAbandoned(ctx, mounts), l.vacateWithheld(ctx, mounts)}
 	for _, e := range view.Entries {
 		errs = append(errs, l.release(ctx, e, site), l.place(ctx, e, view, site), l.replaceOwner(ctx, e, site))
 		l.startFilling(ctx, e, view)

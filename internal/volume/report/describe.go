@@ -21,8 +21,8 @@ type Site struct {
 }
 
 const (
-	recoverQuorum = "switch the other servers on; if they are lost for good, stop atoll on the one that is left and run " +
-		"`atoll member recover --last-survivor --yes` there, after which volumes go on with its copies"
+	recoverQuorum = "switch the other servers on; if they are lost for good, run " +
+		"`atoll member recover --last-survivor --yes --restart` on the one that is left, after which volumes go on with its copies"
 	checkNode = "run `atoll status` on %s"
 )
 

@@ -33,7 +33,7 @@ func Command(e Env) *cli.Command {
 		Name:        "backup",
 		Usage:       "back up and restore the replicated volumes of this site",
 		Description: "spec.backups of the SiteSettings object turns backups on.",
-		Subcommands: []*cli.Command{e.now(), e.list(), e.verify(), e.restore(), e.fetch()},
+		Subcommands: []*cli.Command{e.now(), e.list(), e.verify(), e.restore(), e.choose(), e.fetch()},
 	}
 }
 

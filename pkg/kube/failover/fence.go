@@ -85,7 +85,7 @@ func (*Fence) Name() string { return "fence" }
 func (f *Fence) Problems() []error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	const try = "switch the other servers on, or repair the network of this node; if they are lost for good, stop atoll here and run `atoll member recover --last-survivor`"
+	const try = "switch the other servers on, or repair the network of this node; if they are lost for good, run `atoll member recover --last-survivor --yes --restart` here"
 	switch {
 	case f.frozen > 0:
 		return []error{remedy.Wrap(fmt.Errorf("%d pods of StatefulSets are paused: the other servers were lost at once, so they may be well and run these pods; all other pods of this node go on", f.frozen), try)}

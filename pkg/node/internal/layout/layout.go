@@ -46,6 +46,9 @@ type Paths struct {
 	VIP                        string // the virtual IP that the site chose
 	PendingRestore             string // datastore content that `atoll snapshot restore` left for the next start
 	Restored                   string // exists until the Node objects of the snapshot's servers are removed
+	QuorumContact              string // until when this server's data was current
+	Recovered                  string // exists from a recovery until the datastore has its record
+	RecoveryRequest            string // asks the next start to recover; under RunDir, so that a reboot withdraws it
 	Manifests                  string
 	AuditLog, AuditPolicy      string
 	Admission                  string
@@ -91,6 +94,9 @@ func New(data string) Paths {
 		VIP:             server("etc", "vip"),
 		PendingRestore:  filepath.Join(data, filepath.FromSlash(snapshot.Pending)),
 		Restored:        server("restored"),
+		QuorumContact:   server("quorum-contact.json"),
+		Recovered:       server("recovered.json"),
+		RecoveryRequest: filepath.Join(RunDir, "recovery-request.json"),
 		Manifests:       server("manifests"),
 		AuditLog:        server("logs", "audit.log"),
 		AuditPolicy:     server("etc", "audit-policy.yaml"),

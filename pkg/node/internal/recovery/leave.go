@@ -54,7 +54,7 @@ func LeaveSite(p layout.Paths, log *slog.Logger) error {
 	if err := pki.RemoveServer(p.DataDir); err != nil {
 		return fmt.Errorf("remove certificates of the former site: %w", err)
 	}
-	for _, file := range []string{p.BeganAlone, p.FenceReleased} {
+	for _, file := range []string{p.BeganAlone, p.FenceReleased, p.QuorumContact, p.Recovered} {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

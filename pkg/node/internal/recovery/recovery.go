@@ -20,6 +20,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
@@ -66,6 +67,9 @@ func openStopped(ctx context.Context, dataDir string) (*formation.Box, error) {
 // Unless leaveLiving is set, Survivor refuses while the site runs without this server or could run with it: to an
 // operator, a partitioned server looks like the last survivor.
 func Survivor(ctx context.Context, dataDir string, leaveLiving bool) (string, error) {
+	if err := Stopped(ctx, layout.DatastoreSocket, layout.StatusSocket); err != nil {
+		return "", remedy.Instead(err, "add --restart, or %s; in a remote shell use --restart only", remedy.Of(err))
+	}
 	self, err := openStopped(ctx, dataDir)
 	if err != nil {
 		return "", err
@@ -149,6 +153,11 @@ func recoverServer(ctx context.Context, p layout.Paths, self *formation.Box, beh
 	if err := self.Recovered(clusterID, last); err != nil {
 		return "", err
 	}
+	contact, err := markRecovered(p)
+	if err != nil {
+		return "", err
+	}
+	summary = contact.Describe() + survivor.BackupHint + summary
 	if err := os.Remove(markerFile(p)); err != nil {
 		return "", err
 	}
@@ -178,8 +187,11 @@ func markerFile(p layout.Paths) string {
 
 // Resume finishes a recovery that a power cut or an error interrupted. If further members answer by now, Resume undoes
 // the recovery while it still can and passes an explanation to note: those members may have accepted writes, and
-// finishing would cause a split brain.
+// finishing would cause a split brain. Before that, Resume runs the recovery for which Service has restarted atoll.
 func Resume(ctx context.Context, p layout.Paths, note func(error), log *slog.Logger) error {
+	if err := runRequested(ctx, p, note, log); err != nil {
+		return err
+	}
 	list, err := os.ReadFile(markerFile(p))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

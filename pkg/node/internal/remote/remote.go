@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/session"
 	"github.com/atollhq/atoll/internal/stream"
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -51,6 +52,8 @@ type Config struct {
 	Admit func(ctx context.Context, r session.Request) (notes []string, release func(), err error)
 	// Reboot returns the command that reboots this machine.
 	Reboot func() (argv []string, err error)
+	// Recover takes a step of a recovery from quorum loss. It is nil on a node without a datastore.
+	Recover func(context.Context, survivor.Request) (survivor.Report, error)
 	// Shell returns root's shell and home directory.
 	Shell func() (path, home string)
 	Audit func(event string, facts ...any)
@@ -237,6 +240,8 @@ func (s *Service) prepare(ctx context.Context, r session.Request) (_ action, dis
 		return s.prepareTunnel(ctx, r)
 	case !s.cfg.Allow.Allows(r.Kind):
 		return nil, nil, s.notAllowed(string(r.Kind))
+	case r.Kind == session.Recover:
+		return s.prepareRecovery(ctx, r)
 	case r.Kind == session.Reboot:
 		argv, err := s.cfg.Reboot()
 		return func(ctx context.Context, conn *stream.Conn) (string, error) { return reboot(ctx, conn, r, argv) }, func() {}, err

@@ -39,7 +39,7 @@ type attempt struct {
 	round      *backup.Round
 	recipients []age.Recipient
 	volumes    []api.Volume // those with a claim
-	pinned     []string     // backups from which a volume is being filled
+	pinned     []string     // backups that do not expire, such as those from which a volume is being filled
 	problems   []error
 	postponed  bool
 }

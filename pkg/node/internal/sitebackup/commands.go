@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/backup"
 	"github.com/atollhq/atoll/internal/backup/command"
+	"github.com/atollhq/atoll/internal/survivor"
 	"github.com/atollhq/atoll/internal/volume/api"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -40,6 +41,8 @@ func (s *Service) doHere(ctx context.Context, r command.Request) (command.Respon
 		return command.Response{}, errNoLeader()
 	case r.Operation == command.Now:
 		return s.backUp(ctx)
+	case r.Operation == command.Choose:
+		return command.Response{}, s.choose(ctx, r.Use)
 	case r.Operation == command.Open:
 		contents, err := s.open(ctx, r)
 		return command.Response{Contents: &contents}, err
@@ -140,8 +143,9 @@ func (s *Service) restoreClaim(ctx context.Context, repo *repository, r command.
 	}
 	if r.To != "" {
 		err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, content.SizeBytes, annotations(repo.ticket.Key, ref, content.SizeBytes))
-	} else {
-		err = s.replaceContent(ctx, repo, ref, content)
+	} else if err = s.replaceContent(ctx, repo, ref, content); err == nil {
+		// After a recovery, this is a person's choice for the claim.
+		_, err = s.updateRecovery(ctx, func(r *survivor.Recovery) error { markRestored(r, ref.namespace+"/"+ref.claim); return nil })
 	}
 	if err != nil {
 		return nil, err

@@ -125,7 +125,11 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 	case record.Done || !retry.due():
 		return roundResult{}
 	}
-	a := attempt{service: s, spec: spec, record: record, requested: requested, nextRound: plan.next(record.Began)}
+	kept, err := s.admitBackup(ctx)
+	if err != nil {
+		return roundResult{err: err}
+	}
+	a := attempt{service: s, spec: spec, record: record, requested: requested, nextRound: plan.next(record.Began), pinned: kept}
 	wanted, stop := s.whileWanted(ctx, spec)
 	defer stop()
 	made, err := a.run(wanted)

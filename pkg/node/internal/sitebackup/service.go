@@ -56,6 +56,8 @@ type Config struct {
 	CacheDir   string
 	// RestoredMark is the file that `atoll snapshot restore` leaves on the server that it has restored.
 	RestoredMark string
+	// RecoveredMark is the file that `atoll member recover` leaves on the survivor.
+	RecoveredMark string
 
 	Settings func() *settings.Backups // nil while backups are off
 	Leads    func() bool
@@ -64,6 +66,8 @@ type Config struct {
 	Snapshot func(context.Context, []age.Recipient) (*os.File, error)
 	// Freeze works for the volumes that this node owns. The view lives until it is closed or the context ends.
 	Freeze func(ctx context.Context, volume string) (View, error)
+	// Reopen lets a volume without a current copy go on with the best copy in reach.
+	Reopen func(ctx context.Context, volume string) error
 
 	Volumes Volumes
 	Claims  Claims
@@ -83,6 +87,8 @@ type Service struct {
 	budget   backup.Budget
 	requests chan chan roundResult // for a backup now
 	views    viewServer
+
+	recovering sync.Mutex // held while the record of a recovery changes
 
 	mu     sync.Mutex
 	hub    *api.BackupHub
@@ -145,6 +151,7 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 		var work sync.WaitGroup
 		work.Go(func() { s.runSchedule(term) })
 		work.Go(func() { s.runRestores(term) })
+		work.Go(func() { s.runRecovery(term) })
 		s.awaitLead(ctx, false)
 		cancel()
 		work.Wait()
