@@ -16,7 +16,7 @@ const Replay = "replay"
 // SessionRole returns the lowest role with which a Grant may list a right. It returns false for an unknown right.
 func SessionRole(right string) (Role, bool) {
 	switch kind := session.Kind(right); kind {
-	case session.Shell, session.Tunnel, session.Reboot:
+	case session.Shell, session.Tunnel, session.Reboot, session.Recover:
 		return ParseRole(kind.Role())
 	}
 	return Viewer, right == Replay
@@ -28,6 +28,7 @@ func (r *Rules) AllowsSession(who user.Info, right string, site labels.Set) bool
 	needed, ok := SessionRole(right)
 	found, _ := r.bindings(who)
 	return ok && slices.ContainsFunc(found, func(b binding) bool {
-		return slices.Contains(b.sessions, right) && b.role >= needed && b.selector.Matches(site)
+		listed := slices.ContainsFunc(b.sessions, func(s string) bool { return session.Kind(s).Includes(session.Kind(right)) })
+		return listed && b.role >= needed && b.selector.Matches(site)
 	})
 }

@@ -30,6 +30,9 @@ func TestOnlyAGrantThatListsASessionAllowsIt(t *testing.T) {
 		"not listed":              {user.DefaultInfo{Name: "ann"}, "reboot", south, false},
 		"the role of another one": {user.DefaultInfo{Name: "ann"}, "shell", south, false},
 		"by a group":              {user.DefaultInfo{Name: "bob", Groups: []string{"support"}}, "shell", nil, true},
+		"shell includes recover":  {user.DefaultInfo{Name: "bob", Groups: []string{"support"}}, "recover", nil, true},
+		"but no reboot":           {user.DefaultInfo{Name: "bob", Groups: []string{"support"}}, "reboot", nil, false},
+		"recover as an operator":  {user.DefaultInfo{Name: "ann"}, "recover", south, false},
 		"an admin by RBAC":        {user.DefaultInfo{Name: "bob"}, "shell", nil, false},
 		"system:masters":          {user.DefaultInfo{Name: "root", Groups: []string{user.SystemPrivilegedGroup}}, "shell", nil, false},
 	} {

@@ -30,7 +30,7 @@ func fleetSite(s Streams) *cli.Command {
 		Usage: "add, list, approve, revoke, restore and fail over sites",
 		Subcommands: []*cli.Command{
 			siteAdd(s), siteImport(s), siteList(s), siteShow(s), siteWaiting(s), siteApprove(s), siteRevoke(s), siteDelete(s),
-			siteRestore(s), siteFailover(s), siteFailback(s), siteBackups(s), siteDiagnose(s), siteReboot(s),
+			siteRestore(s), siteFailover(s), siteFailback(s), siteBackups(s), siteDiagnose(s), siteReboot(s), siteRecover(s),
 		},
 	}
 }

@@ -113,16 +113,17 @@ spec:
                 x-kubernetes-map-type: atomic
               sessions:
                 description: 'Sessions are further rights at those sites, which no
-                  role includes: shell, tunnel, reboot, and replay of other users''
-                  shells.'
+                  role includes: shell, tunnel, reboot, recover, and replay of other
+                  users'' shells.'
                 items:
                   enum:
                   - shell
                   - tunnel
                   - reboot
+                  - recover
                   - replay
                   type: string
-                maxItems: 4
+                maxItems: 5
                 type: array
                 x-kubernetes-list-type: set
               subjects:
@@ -159,6 +160,9 @@ spec:
             - message: tunnel and reboot need the role operator or admin
               rule: '!has(self.sessions) || self.role != ''viewer'' || self.sessions.all(s,
                 s == ''replay'')'
+            - message: recover needs the role admin
+              rule: '!has(self.sessions) || self.role == ''admin'' || !(''recover''
+                in self.sessions)'
         required:
         - spec
         type: object

@@ -27,7 +27,12 @@ func (g *Gateway) dialSession(ctx context.Context, site string, r session.Reques
 	if err != nil {
 		g.cfg.Log.Warn("rescue channels are not known", "site", site, "err", err)
 	}
-	conn, err := g.dialFirst(ctx, sessionRoutes(site, r.Node, g.routesTo(site), rows), wire.PathSessions+string(r.Kind), r.Header())
+	var conn *stream.Conn
+	if r.Kind != session.Recover {
+		conn, err = g.dialFirst(ctx, sessionRoutes(site, r.Node, g.routesTo(site), rows), wire.PathSessions+string(r.Kind), r.Header())
+	} else if err == nil { // without the rows, a server that is alive would go unnoticed
+		conn, err = g.dialRecovery(ctx, site, r, rows)
+	}
 	if s, ok := g.cfg.Sites.Remembered(site); ok && errors.Is(err, channel.ErrOffline) {
 		return nil, remedy.Wrap(fmt.Errorf("site %s cannot be reached: %s", site, whyUnreachable(s, time.Now())),
 			"try again in a minute; if that fails, have somebody at the site check power and uplink")

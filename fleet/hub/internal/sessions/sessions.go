@@ -145,6 +145,9 @@ func (s *Service) authorize(who user.Info, name string, kind session.Kind) error
 			"use `kubectl debug node/NAME` or `kubectl port-forward` with the kubeconfig from `atoll fleet kubeconfig`")
 	case site.Status.AssumedCapability() < wire.CapabilityRemote:
 		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which has no shells, tunnels or reboots", name, site.Status.Agent), "upgrade the site")
+	case kind == session.Recover && site.Status.AssumedCapability() < wire.CapabilityTrade:
+		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which the hub cannot recover", name, site.Status.Agent),
+			"run `atoll member recover` on the survivor, through `atoll fleet ssh`")
 	}
 	return nil
 }
