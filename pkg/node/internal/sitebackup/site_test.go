@@ -80,7 +80,7 @@ func newSite(t *testing.T, dir string, key *age.X25519Identity) *site {
 	t.Cleanup(func() { transport.CloseIdleConnections(); running.Wait() })
 	for _, node := range []string{"n1", "n2"} {
 		service := sitebackup.New(sitebackup.Config{
-			Node: node, Site: "shop", CacheDir: t.TempDir(), RestoredMark: s.mark, Log: slog.New(slog.DiscardHandler),
+			Node: node, Site: "shop", CacheDir: t.TempDir(), RestoredMark: s.mark, RecoveredMark: s.mark + "-recovered", Reopen: s.reopen, Log: slog.New(slog.DiscardHandler),
 			Settings: func() *settings.Backups { defer s.lock()(); return s.spec },
 			Leads:    func() bool { defer s.lock()(); return s.leader == node },
 			SiteKey:  func(context.Context) (*age.X25519Identity, error) { return key, nil },

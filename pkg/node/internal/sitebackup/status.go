@@ -1,6 +1,7 @@
 package sitebackup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +47,7 @@ func (s *Service) Status(ctx context.Context) (api.BackupStatus, error) {
 		return api.BackupStatus{}, err
 	}
 	now := time.Now()
-	status := api.BackupStatus{Interval: st.plan.interval(now), Last: st.record.Last, Problem: command.ProblemOf(st.problem(now))}
+	status := api.BackupStatus{Interval: st.plan.interval(now), Last: st.record.Last, Problem: command.ProblemOf(cmp.Or(s.recoveryProblem(ctx), st.problem(now)))}
 	status.AtHub = st.record.Location.Kind == backup.Hub
 	if !st.record.Newest.IsZero() {
 		status.Ticket = st.record.Ticket
