@@ -1,0 +1,190 @@
+package fleet_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/tests/lab"
+)
+
+// TestShopBenchmark measures seconds without a sale, and prints where they go. It fails on a lost sale or a false
+// failover, and never on a time. scripts/bench-shop starts it.
+func TestShopBenchmark(t *testing.T) {
+	faults := os.Getenv("ATOLL_BENCH_SHOP")
+	if faults == "" {
+		t.Skip("a benchmark; scripts/bench-shop runs it")
+	}
+	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_BENCH_ROUNDS"), "3"))
+	if err != nil || rounds < 1 {
+		t.Fatal("ATOLL_BENCH_ROUNDS must be a positive number")
+	}
+	lossFor, err := time.ParseDuration(cmp.Or(os.Getenv("ATOLL_BENCH_LOSS_FOR"), "1h"))
+	if err != nil || lossFor <= 0 {
+		t.Fatal("ATOLL_BENCH_LOSS_FOR must be a positive duration, such as 10m")
+	}
+	benchmarks := map[string]func(*shop){
+		"node":  func(s *shop) { s.benchmark("the database's node dies", rounds, s.killDatabaseNode) },
+		"power": func(s *shop) { s.benchmark("all three lose power", rounds, s.cutPower) },
+		"loss":  func(s *shop) { s.loseFrames(lossFor) },
+	}
+	for fault := range strings.SplitSeq(faults, ",") {
+		if benchmarks[fault] == nil {
+			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, power or loss, separated by commas", fault)
+		}
+	}
+	s := openShop(t, shopOptions{noChecks: true}) // the same shop for every binary
+	for fault := range strings.SplitSeq(faults, ",") {
+		benchmarks[fault](s)
+		s.wantAllSales()
+	}
+}
+
+// milestone is the end of one wait, in seconds after the fault. It is negative if the event did not occur.
+type milestone struct {
+	name    string
+	seconds float64
+}
+
+// timeline collects the milestones of one round.
+type timeline struct {
+	*shop
+	fault      time.Time
+	milestones []milestone
+}
+
+func (l *timeline) add(name string, times ...time.Time) {
+	m := milestone{name, -1}
+	if len(times) > 0 {
+		m.seconds = max(0, times[0].Sub(l.fault).Seconds())
+	}
+	l.milestones = append(l.milestones, m)
+}
+
+func (l *timeline) addLogged(name, text string, nodes ...*lab.Node) {
+	l.add(name, l.logTimes(l.fault, text, nodes...)...)
+}
+
+// addRecovery adds the steps from the database's volume to the end of the last outage.
+func (l *timeline) addRecovery(db *lab.Node) {
+	l.addLogged("the volume is mounted", "volume mounted", db)
+	log := l.on(db, "kubectl", "-n", "shop", "logs", "--timestamps", "db-0")
+	l.add("PostgreSQL starts", stampsOf(log, l.fault, "starting PostgreSQL")...)
+	l.add("PostgreSQL has recovered", stampsOf(log, l.fault, "ready to accept connections")...)
+	for _, app := range []string{"db", "till"} {
+		var pods corev1.PodList
+		noError(l.t, l.get(db, "/api/v1/namespaces/shop/pods?labelSelector=app%3D"+app, &pods))
+		var ready []time.Time
+		for _, pod := range pods.Items {
+			for _, c := range pod.Status.Conditions {
+				if c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue && c.LastTransitionTime.After(l.fault) {
+					ready = append(ready, c.LastTransitionTime.Add(500*time.Millisecond)) // stored in whole seconds
+				}
+			}
+		}
+		slices.SortFunc(ready, time.Time.Compare)
+		l.add(app+" passes its readiness probe (±0.5)", ready...)
+	}
+	outages := l.sales.outages(l.fault.Add(-time.Second))
+	if len(outages) == 0 {
+		l.t.Fatal("the fault has refused no sale")
+	}
+	l.logf("no sales for %v", outages)
+	l.add("**sales resume**", outages[len(outages)-1].to)
+	for _, m := range l.milestones {
+		l.t.Logf("%6.1f s  %s", m.seconds, m.name)
+	}
+}
+
+func (s *shop) killDatabaseNode() []milestone {
+	dead := s.databaseNode(s.nodes[0])
+	left := s.others(dead)
+	s.logf("%s dies; %s leads", dead.Hostname(), s.vipHolder().Hostname())
+	l := timeline{shop: s, fault: time.Now()}
+	s.kill(dead)
+	s.awaitSelling()
+	l.addLogged("another server leads, if the leader died", "datastore leader elected", left...)
+	l.addLogged("another server has the virtual IP, likewise", "this server holds the site's address", left...)
+	l.addLogged("the node is marked as silent", `action="mark as silent"`, left...)
+	l.addLogged("the node is fenced", `action="take out of service"`, left...)
+	l.addLogged("the database's pod is deleted", "pod=db-0 node="+dead.Hostname(), left...)
+	l.addRecovery(s.databaseNode(left[0]))
+	s.start(dead)
+	s.awaitLogged(l.fault, `action="bring back"`, s.nodes...)
+	return l.milestones
+}
+
+func (s *shop) cutPower() []milestone {
+	l := timeline{shop: s, fault: time.Now()}
+	s.kill(s.nodes...)
+	s.start(s.nodes...)
+	l.add("the lab has started atoll on all nodes", time.Now())
+	s.awaitSelling()
+	db := s.databaseNode(s.nodes[0])
+	l.addLogged("a server leads", "datastore leader elected", s.nodes...)
+	l.addLogged("the API is ready on the database's node", `"component ready" name=kube-apiserver`, db)
+	l.addLogged("the kubelet runs there", `"component ready" name=kubelet`, db)
+	l.addLogged("a server has the virtual IP", "this server holds the site's address", s.nodes...)
+	l.addRecovery(db)
+	return l.milestones
+}
+
+// benchmark prints a table of each milestone's median and range.
+func (s *shop) benchmark(title string, rounds int, round func() []milestone) {
+	var all [][]milestone
+	for range rounds {
+		s.awaitWhole()
+		s.awaitSelling()
+		all = append(all, round())
+	}
+	s.awaitWhole()
+	table := fmt.Sprintf("\n| %s | seconds after the fault: median (min to max), rounds |\n|---|---|\n", title)
+	for i, m := range all[0] {
+		var seconds []float64
+		for _, milestones := range all {
+			if milestones[i].seconds >= 0 {
+				seconds = append(seconds, milestones[i].seconds)
+			}
+		}
+		slices.Sort(seconds)
+		cell := "did not occur"
+		if n := len(seconds); n > 0 {
+			cell = fmt.Sprintf("%.1f (%.1f to %.1f), %d", (seconds[(n-1)/2]+seconds[n/2])/2, seconds[0], seconds[n-1], n)
+		}
+		table += fmt.Sprintf("| %s | %s |\n", m.name, cell)
+	}
+	fmt.Println(table)
+}
+
+// loseFrames makes every node's link lose 5 % of the frames in each direction, and counts failovers.
+func (s *shop) loseFrames(duration time.Duration) {
+	s.awaitWhole()
+	s.awaitSelling()
+	lossy := lab.Quality{Loss: 0.05}
+	noError(s.t, s.site.ShapeLAN(lab.Shape{To: lossy, From: lossy}))
+	began := time.Now()
+	time.Sleep(duration)
+	table := fmt.Sprintf("\n| 5 %% loss for %s | count |\n|---|---|\n", duration)
+	for _, event := range []struct{ name, text string }{
+		{"changes of the leader", "self=true"},
+		{"times that a server took the virtual IP", "this server holds the site's address"},
+		{"nodes marked as silent", `action="mark as silent"`},
+		{"nodes that froze their pods", "this node is cut off"},
+		{"moves of the database", "volume mounted"},
+	} {
+		times := s.logTimes(began, event.text, s.nodes...)
+		table += fmt.Sprintf("| %s | %d |\n", event.name, len(times))
+		if len(times) > 0 {
+			s.t.Errorf("%s: at %v", event.name, times)
+		}
+	}
+	fmt.Printf("%s| sales refused or slower than 2 s | %d of %d |\n\n", table, len(s.sales.refused(began)), len(s.sales.since(began)))
+	noError(s.t, s.site.HealLAN())
+}
