@@ -15,7 +15,7 @@ const (
 	slowRoundTrip = 100 * time.Millisecond
 	// slowChecks is how many checks in a row, one per election time, must be slow before the leader compares links.
 	slowChecks = 3
-	// pings is the number of round trips of which the quickest counts. Loss and a busy CPU delay some; a slow link, all.
+	// pings is the number of round trips of which the quickest counts. Loss delays some; a slow link, all.
 	pings = 4
 	// pingTimeout covers those round trips and a TLS handshake, on the slowest link over which a leader stays elected.
 	pingTimeout = 6 * time.Second
@@ -70,9 +70,8 @@ func (m *member) leaveSlowLink(ctx context.Context) {
 		})
 	}
 	asking.Wait()
-	// The second check tells a slow link from a delay that all links had and that has ended meanwhile.
 	heir := quicker(own, others)
-	if heir == 0 || !m.confirmsSlowly(ctx) {
+	if heir == 0 || !m.linkIsSlow(ctx, heir) {
 		return
 	}
 	m.log.Warn("leadership goes to a member with a quicker link",

@@ -35,10 +35,15 @@ func (c *delayedConn) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
+// starvedConn is a delayedConn whose socket can be examined. The kernel sees no delay, as in a process without CPU.
+type starvedConn struct{ *delayedConn }
+
+func (c starvedConn) NetConn() net.Conn { return c.Conn }
+
 type linkDelay func(from, to string) time.Duration
 
 // delayedCluster returns three members, and a function that sets the delay of what one sends to another.
-func delayedCluster(t *testing.T) (nodes []*node, set func(linkDelay)) {
+func delayedCluster(t *testing.T, starved bool) (nodes []*node, set func(linkDelay)) {
 	var delay atomic.Value
 	delay.Store(linkDelay(func(_, _ string) time.Duration { return 0 }))
 	nodes = unstarted(t, 3)
@@ -51,7 +56,11 @@ func delayedCluster(t *testing.T) (nodes []*node, set func(linkDelay)) {
 				if err != nil {
 					return nil, err
 				}
-				return &delayedConn{Conn: conn, delay: func() time.Duration { return delay.Load().(linkDelay)(c.PeerURL, m.PeerURLs[0]) }}, nil
+				delayed := &delayedConn{Conn: conn, delay: func() time.Duration { return delay.Load().(linkDelay)(c.PeerURL, m.PeerURLs[0]) }}
+				if starved {
+					return starvedConn{delayed}, nil
+				}
+				return delayed, nil
 			}
 		}
 		n.start()
@@ -64,7 +73,7 @@ func delayedCluster(t *testing.T) (nodes []*node, set func(linkDelay)) {
 
 func TestLeaderBehindASlowLinkHandsOver(t *testing.T) {
 	t.Parallel()
-	nodes, setDelay := delayedCluster(t)
+	nodes, setDelay := delayedCluster(t, false)
 	slow := leaderOf(t, nodes)
 	setDelay(func(from, to string) time.Duration {
 		if url := "http://" + slow.peer; from == url || to == url {
@@ -82,7 +91,16 @@ func TestLeaderBehindASlowLinkHandsOver(t *testing.T) {
 
 func TestLeaderStaysUnlessAnotherLinkIsBetter(t *testing.T) {
 	t.Parallel()
+	const starved = "the leader lacks CPU"
 	for name, delay := range map[string]func(leader string) linkDelay{
+		starved: func(leader string) linkDelay {
+			return func(from, _ string) time.Duration {
+				if from == leader {
+					return 200 * time.Millisecond
+				}
+				return 0
+			}
+		},
 		"all links are slow": func(string) linkDelay {
 			return func(_, _ string) time.Duration { return 150 * time.Millisecond }
 		},
@@ -97,7 +115,7 @@ func TestLeaderStaysUnlessAnotherLinkIsBetter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes, setDelay := delayedCluster(t)
+			nodes, setDelay := delayedCluster(t, name == starved)
 			leader := leaderOf(t, nodes)
 			term, _ := leader.store.Leading()
 			setDelay(delay("http://" + leader.peer))
