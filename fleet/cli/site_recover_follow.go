@@ -121,7 +121,7 @@ func (r *quorumRecovery) settle(ctx context.Context, report survivor.Report) err
 		case recovery == nil:
 		case recovery.Open():
 			r.sayNewer(recovery.Pending())
-			if recovery.Problem != "" && r.use != survivor.UseCopy {
+			if recovery.Damaged && r.use != survivor.UseCopy {
 				return remedy.Wrap(errors.New(wire.OneLine(recovery.Problem)), "go on with the survivor's copy: add --use copy; `atoll backup choose` on the node tries the backup again")
 			}
 			if err := r.confirmChoice(); err != nil {

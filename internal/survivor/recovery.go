@@ -47,6 +47,8 @@ type Recovery struct {
 	Newer    []Backup `json:"newer,omitempty"`
 	// Problem says why the last step failed.
 	Problem string `json:"problem,omitempty"`
+	// Damaged is set if the choice is open again because the backup has failed its verification.
+	Damaged bool `json:"damaged,omitempty"`
 }
 
 // Backup is the backup of one claim, which is newer than the survivor's copy.

@@ -88,9 +88,9 @@ func (s *Service) noteRecoveryProblem(ctx context.Context, problem error) {
 		case problem != nil:
 			r.Problem = strings.TrimSuffix(oneLine(problem).Error()+"; "+remedy.Of(problem), "; ")
 			if errors.Is(problem, backup.ErrDamaged) && r.Use == survivor.UseBackup {
-				r.Use = "" // pods may use the copy again, which is all that there is
+				r.Use, r.Damaged = "", true // pods may use the copy again, which is all that there is
 			}
-		case !r.Open(): // an open choice keeps the reason why the backup was not restored
+		case !r.Damaged: // the next choice needs the reason why the backup was not restored
 			r.Problem = ""
 		}
 		return nil
@@ -232,7 +232,7 @@ func (s *Service) choose(ctx context.Context, use survivor.Choice) error {
 		} else if !r.PausesBackups() || r.Use == survivor.UseCopy || !s.awaitsBackups(*r) {
 			return nothing
 		}
-		r.Use, r.Reopen, r.Problem = use, true, ""
+		r.Use, r.Reopen, r.Problem, r.Damaged = use, true, "", false
 		return nil
 	})
 	if err == nil && r == nil {
