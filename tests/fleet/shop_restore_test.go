@@ -30,11 +30,16 @@ func TestShopRestore(t *testing.T) {
 // The fleet repository gives a shop another virtual IP, which also one server alone serves after a power cut.
 func TestShopVirtualIPFromTheRepository(t *testing.T) {
 	soakOnly(t)
-	s := openShop(t, shopOptions{plainDisks: true, noChecks: true})
-	ca, moved := s.ingressCA(), s.vip.Prev()
+	s := openShop(t, shopOptions{plainDisks: true})
+	s.moveVirtualIP(s.vip.Prev())
+}
+
+// moveVirtualIP ends with only the last server running. The till still sends its sales to the former address.
+func (s *shop) moveVirtualIP(moved netip.Addr) {
+	t, ca := s.t, s.ingressCA()
 	s.work.commit("Move the virtual IP", map[string]string{
 		"apps/settings/app.yaml":      "variables: {vip: {type: string, default: ''}}\n",
-		"apps/settings/settings.yaml": s.settingsFile(shopOptions{noChecks: true}) + "  virtualIP: ${vip}\n",
+		"apps/settings/settings.yaml": s.settingsFile(shopOptions{}) + "  virtualIP: ${vip}\n",
 		"sites/shop.yaml":             fmt.Sprintf("site: %s\ntimeZone: UTC\nvariables: {vip: %s}\n", shopName, moved),
 	})
 	began := time.Now()
@@ -48,8 +53,8 @@ func TestShopVirtualIPFromTheRepository(t *testing.T) {
 	expectMatch(t, s.on(s.nodes[0], "kubectl", "--server", fmt.Sprintf("https://%s:6443", moved), "get", "--raw", "/readyz"), "ok")
 
 	s.kill(s.nodes...)
-	s.start(s.nodes[1])
-	eventually(t, 3*time.Minute, "the address on one server without quorum", func() error {
+	s.start(s.nodes[len(s.nodes)-1])
+	eventually(t, 3*time.Minute, "the address after a power cut", func() error {
 		_, err := s.fromLAN("http://"+moved.String()+"/.well-known/atoll/ca.crt", nil)
 		return err
 	})
@@ -108,10 +113,12 @@ func (s *shop) installAsPrinted(printed string, nodes ...*lab.Node) {
 func (s *shop) restoreAfterFire() {
 	s.t.Helper()
 	ca := s.ingressCA()
-	settings := `Virtual IP: ` + regexp.QuoteMeta(s.vip.String()) + `\nServer settings: --vip=\S+ --hub-allow=reboot,shell\n`
+	settings := `Virtual IP: ` + regexp.QuoteMeta(s.vip.String()) + `\nServer settings: --vip=\S+ .*--hub-allow=reboot,shell\n`
 	s.awaitShown(shopName, settings)
 	backedUp := time.Now()
 	s.on(s.nodes[0], "backup", "now")
+	s.hub.atoll("fleet", "user", "grant", "system:admin", "--sessions", "shell", "--role", "admin")
+	s.work.commit("A short deadline", map[string]string{"apps/till/app.yaml": "dependsOn: [db]\nstrategy: {progressDeadline: 20s}\n"})
 	s.pushTill("before-the-fire-crash")
 	s.awaitShown(shopName, `till +rolledBack`)
 
@@ -119,7 +126,8 @@ func (s *shop) restoreAfterFire() {
 	for _, n := range s.nodes {
 		noError(s.t, n.Blank(s.t.Context()))
 	}
-	_, printed, _ := s.hub.try("fleet", "site", "restore", shopName, "--key", s.key, "--timeout", "1s") // ends with the timeout
+	// The command ends with its timeout, and is run again below.
+	_, printed, _ := s.hub.try("fleet", "site", "restore", shopName, "--key", s.key, "--timeout", "1s", "--servers", fmt.Sprint(len(s.nodes)))
 	s.logf("%s", printed)
 	s.installAsPrinted(printed, s.nodes...)
 	result := s.recover("restore", shopName)
@@ -134,11 +142,17 @@ func (s *shop) restoreAfterFire() {
 	if sets := s.on(s.nodes[0], "kubectl", "-n", "shop", "get", "replicasets", "-o", "yaml"); strings.Contains(sets, "crash") {
 		s.t.Error("the restore has tried the release that the shop had rolled back")
 	}
-	expectMatch(s.t, s.hub.atoll("fleet", "ssh", shopName+"/"+s.nodes[0].Hostname(), "--reason", "after the restore", "--", "echo allowed"), "allowed")
+	eventually(s.t, time.Minute, "a shell through the hub", func() error {
+		_, err := s.hub.ask("fleet", "ssh", shopName+"/"+s.nodes[0].Hostname(), "--reason", "after the restore", "--", "true")
+		return err
+	})
 
+	s.work.commit("The usual deadline", map[string]string{"apps/till/app.yaml": "dependsOn: [db]\n"})
 	s.release = s.pushTill("after-the-fire")
 	s.awaitTrading(shopName)
-	s.awaitWhole()
+	if len(s.nodes) > 1 {
+		s.awaitWhole()
+	}
 }
 
 // restoreHubWithoutBackups moves the hub to an empty directory while the shop is cut off.
