@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -125,8 +126,11 @@ func (s *shop) upgradeInTurn() {
 func (s *shop) stallLeadersAPI() {
 	s.t.Helper()
 	leader := s.vipHolder()
-	nft := func(commands string) {
-		if out, err := leader.Exec(s.t.Context(), "nft", commands); err != nil {
+	process, err := leader.Status(s.t.Context())
+	noError(s.t, err)
+	nft := func(commands string) { // nodes have no nft in their PATH
+		argv := append(inNetworkOf(process.PID), "nft", commands)
+		if out, err := exec.CommandContext(s.t.Context(), argv[0], argv[1:]...).CombinedOutput(); err != nil {
 			s.t.Fatalf("nft: %v\n%s", err, out)
 		}
 	}
