@@ -175,7 +175,7 @@ func (s *shop) restoreHubWithoutBackups() {
 	expectMatch(s.t, list, ` none .*the hub lacks`)
 
 	s.start(s.nodes...)
-	s.awaitShown(shopName, `Connected(.|\n)*shop/data-db-0 .* ago\n`)
+	s.awaitShown(shopName, `Connected(.|\n)*shop/data-db-0 .* ago`)
 	expectMatch(s.t, s.hub.atoll("fleet", "site", "backups", "list", shopName), `\n[0-9a-f]{16} +[1-9]`)
 	s.awaitSelling()
 }
