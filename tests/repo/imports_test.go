@@ -28,6 +28,7 @@ var leaves = []string{
 	"internal/staging",
 	"internal/stream",
 	"internal/survivor",
+	"internal/survivor",
 	"internal/telemetry",
 	"internal/term",
 	"internal/versioned",
