@@ -10,13 +10,19 @@ import (
 func TestShop(t *testing.T) {
 	s := openShop(t, shopOptions{})
 	s.awaitVerdict(s.nodes[0], wire.CanTrade, "", "its trade check passes")
-	s.readyTillRefusesSales()
-	s.databaseNodeDiesOffline()
-	survivor := s.twoServersDie()
-	noError(t, survivor.Stop(t.Context()))
-	s.on(survivor, "member", "recover", "--last-survivor", "--yes")
-	s.start(survivor)
-	s.awaitSelling()
+	for _, chapter := range []struct {
+		name string
+		play func()
+	}{
+		{"a ready till refuses sales", s.readyTillRefusesSales},
+		{"every node restarts", s.restartInTurn},
+		{"the database's node dies while the uplink is cut", s.databaseNodeDiesOffline},
+		{"two servers die", s.twoServersDie},
+		{"the shop burns down", s.restoreAfterFire},
+	} {
+		s.logf("=== %s", chapter.name)
+		chapter.play()
+	}
+	s.awaitVerdict(s.nodes[0], wire.CanTrade, "", "its trade check passes")
 	s.wantAllSales()
-	s.awaitVerdict(survivor, wire.AtRisk, "ServersMissing", "1 of 3 servers works")
 }

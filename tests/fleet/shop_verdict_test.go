@@ -134,16 +134,21 @@ func (s *shop) databaseNodeDiesOffline() {
 	s.wantAllSales()
 }
 
-// twoServersDie switches off the database's node and another, and returns the survivor once everybody has been told.
-func (s *shop) twoServersDie() (survivor *lab.Node) {
-	survivor = s.others(s.databaseNode(s.nodes[0]))[0]
+// twoServersDie switches off the database's node and another, and recovers the shop from the hub without losing a sale.
+func (s *shop) twoServersDie() {
+	survivor := s.others(s.databaseNode(s.nodes[0]))[0]
 	s.kill(s.others(survivor)...)
 	text := "no quorum: only " + survivor.Hostname() + " runs"
-	s.awaitHubVerdict(wire.CannotTrade, wire.CauseNoQuorum, text)
+	s.awaitVerdict(survivor, wire.CannotTrade, wire.CauseNoQuorum, text)
+	s.wantRefusals()
 	if alert := s.hook.await("firing", "CannotTrade", text); !strings.Contains(alert.Text, "atoll fleet site recover "+shopName) {
 		s.t.Errorf("the alert names no remedy:\n%s", alert.Text)
 	}
-	s.awaitVerdict(survivor, wire.CannotTrade, wire.CauseNoQuorum, text)
-	s.wantRefusals()
-	return survivor
+
+	s.wantText(s.siteRecover(s.rescuer("recover"), "--yes"), "in touch with a quorum until at least", shopName+" trades")
+	s.awaitSelling()
+	s.wantAllSales()
+	s.awaitVerdict(survivor, wire.AtRisk, "ServersMissing", "1 of 3 servers works")
+	s.hook.await("resolved", "CannotTrade", text)
+	s.regrow(survivor)
 }
