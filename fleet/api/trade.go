@@ -30,7 +30,7 @@ type SiteTrade struct {
 	Checks int `json:"checks,omitempty"`
 	// Since is when the hub first heard of this state and cause.
 	Since *metav1.Time `json:"since,omitempty"`
-	// Server is set if the site has no working leader, and this server has sent the verdict by itself.
+	// Server is set if the site has no working leader, and names the server that has sent the verdict directly.
 	Server string `json:"server,omitempty"`
 	// HeardAt is when Server last sent the verdict, or when the site's connection ended.
 	HeardAt *metav1.Time `json:"heardAt,omitempty"`

@@ -1027,7 +1027,7 @@ func schema_atollhq_atoll_fleet_api_SiteTrade(ref common.ReferenceCallback) comm
 					},
 					"server": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Server is set if the site has no working leader, and this server has sent the verdict by itself.",
+							Description: "Server is set if the site has no working leader, and names the server that has sent the verdict directly.",
 							Type:        []string{"string"},
 							Format:      "",
 						},

@@ -42,17 +42,13 @@ const probeTimeout = 10 * time.Second
 // vouch accepts a server's report that the node holding the site's connection has lost its uplink. The site's
 // certificate authenticates the server.
 func (g *Gateway) vouch(w http.ResponseWriter, r *http.Request) {
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		httpjson.WriteProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
-		return
-	}
-	site, err := g.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
-	if err != nil {
-		httpjson.WriteProblem(w, http.StatusForbidden, err)
+	site, ok := g.siteOfCertificate(w, r)
+	if !ok {
 		return
 	}
 	var v wire.Vouch
-	if err = wire.Decode(r.Body, wire.MaxVouch, &v); err == nil {
+	err := wire.Decode(r.Body, wire.MaxVouch, &v)
+	if err == nil {
 		err = v.Check()
 	}
 	if err != nil {
@@ -88,4 +84,18 @@ func whyUnreachable(s *api.Site, now time.Time) string {
 		text += fmt.Sprintf("; then %d of %d nodes were ready", s.Status.ReadyNodes(), n)
 	}
 	return text
+}
+
+// siteOfCertificate authenticates a server that posts outside its site's channel. It writes the refusal if ok is false.
+func (g *Gateway) siteOfCertificate(w http.ResponseWriter, r *http.Request) (site string, ok bool) {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		httpjson.WriteProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
+		return "", false
+	}
+	site, err := g.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
+	if err != nil {
+		httpjson.WriteProblem(w, http.StatusForbidden, err)
+		return "", false
+	}
+	return site, true
 }

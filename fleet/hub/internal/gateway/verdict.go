@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 
@@ -12,17 +11,13 @@ import (
 
 // serverVerdict takes the verdict of a server whose site has no working leader.
 func (g *Gateway) serverVerdict(w http.ResponseWriter, r *http.Request) {
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		httpjson.WriteProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
-		return
-	}
-	site, err := g.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
-	if err != nil {
-		httpjson.WriteProblem(w, http.StatusForbidden, err)
+	site, ok := g.siteOfCertificate(w, r)
+	if !ok {
 		return
 	}
 	var v wire.ServerVerdict
-	if err = wire.Decode(r.Body, wire.MaxVouch, &v); err == nil {
+	err := wire.Decode(r.Body, wire.MaxVouch, &v)
+	if err == nil {
 		err = v.Check()
 	}
 	if err != nil {
