@@ -1,8 +1,5 @@
-// Package backup is the repository format of volume backups: incremental by blocks of 4 KiB, compressed, encrypted and
-// authenticated. DESIGN.md specifies the format and says what an interruption leaves behind.
-//
-// A Repository lives at a Destination, which sees only names and ciphertext. A Round adds one Backup and expires old
-// ones. One site writes to a repository; any holder of its Ticket can read it.
+// Package backup is the part of volume backups that sites share with the hub and the CLI: destinations, object names,
+// keys and tickets. DESIGN.md specifies the whole format, which pkg/internal/sitebackup/repository implements.
 package backup
 
 import (
@@ -22,7 +19,8 @@ var (
 	ErrRefused = errors.New("refused")
 )
 
-func damaged(name, format string, args ...any) error {
+// Damaged returns ErrDamaged for the named object, with a remedy.
+func Damaged(name, format string, args ...any) error {
 	return remedy.Wrap(fmt.Errorf("%w: %s %s", ErrDamaged, name, fmt.Sprintf(format, args...)),
 		"use an older backup, and check the storage at the destination")
 }

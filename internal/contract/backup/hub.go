@@ -100,4 +100,4 @@ func hubProblem(response *http.Response) error {
 }
 
 // IsPack reports whether the object with this name holds data, as opposed to a manifest or a ticket.
-func IsPack(name string) bool { return strings.Contains(name, "/"+packPrefix) }
+func IsPack(name string) bool { return strings.Contains(name, "/"+PackPrefix) }

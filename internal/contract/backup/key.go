@@ -34,9 +34,14 @@ func mac(key []byte, text string) []byte {
 // ID names the key's repository at a destination. It is not secret.
 func (k Key) ID() string { return hex.EncodeToString(mac(k[:], "atoll backup repository 1\n")[:8]) }
 
-// streamID keeps the names of claims from the destination.
-func (k Key) streamID(stream string) string {
+// StreamID keeps the names of claims from the destination.
+func (k Key) StreamID(stream string) string {
 	return hex.EncodeToString(mac(k[:], "atoll backup stream 1\n"+stream)[:8])
+}
+
+// ObjectKey returns the key that encrypts one object.
+func (k Key) ObjectKey(preamble []byte, name string) []byte {
+	return mac(k[:], "atoll backup object 1\n"+string(preamble)+name)
 }
 
 // String keeps the key out of logs.
@@ -96,7 +101,7 @@ func DecodeTicket(data []byte) (Ticket, error) {
 	}
 	var t ticketJSON
 	if len(data) > MaxTicketBytes || json.Unmarshal(data, &t) != nil || len(t.Key) != len(Key{}) {
-		return Ticket{}, damaged("the ticket", "cannot be parsed")
+		return Ticket{}, Damaged("the ticket", "cannot be parsed")
 	}
 	return Ticket{t.Site, t.Location, Key(t.Key)}, nil
 }
@@ -131,7 +136,7 @@ func OpenTicket(sealed []byte, identities []age.Identity) (Ticket, error) {
 		plain, err = io.ReadAll(io.LimitReader(r, MaxTicketBytes+1))
 	}
 	if err != nil {
-		return Ticket{}, damaged("the ticket", "cannot be decrypted")
+		return Ticket{}, Damaged("the ticket", "cannot be decrypted")
 	}
 	return DecodeTicket(plain)
 }

@@ -62,6 +62,7 @@ func (f failing) Put(context.Context, string, []byte) error {
 }
 
 func TestRetrying(t *testing.T) {
+	errCut := errors.New("the uplink is cut")
 	for _, row := range []struct {
 		name            string
 		outage          time.Duration

@@ -11,8 +11,9 @@ import (
 	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
-	repository "github.com/atollhq/atoll/internal/contract/backup"
+	contract "github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/cli/backup"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -42,10 +43,10 @@ func newKey(t *testing.T) (*age.X25519Identity, string) {
 }
 
 func saveSnapshot(t *testing.T, dir string, site, owner *age.X25519Identity, content string) (id string) {
-	key, ctx := repository.DeriveKey(site), t.Context()
-	round, err := repository.Open(repository.Dir(filepath.Join(dir, repository.Subdirectory)), key, "").Begin(ctx)
+	key, ctx := contract.DeriveKey(site), t.Context()
+	round, err := repository.Open(contract.Dir(filepath.Join(dir, contract.Subdirectory)), key, "").Begin(ctx)
 	must(t, err)
-	ticket, err := repository.Ticket{Key: key}.Seal([]age.Recipient{owner.Recipient()})
+	ticket, err := contract.Ticket{Key: key}.Seal([]age.Recipient{owner.Recipient()})
 	must(t, err)
 	must(t, round.PutTicket(ctx, ticket))
 	c, err := round.Save(ctx, repository.SnapshotStream, repository.FileView(strings.NewReader(content), int64(len(content))), time.Now())

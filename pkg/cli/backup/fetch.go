@@ -13,9 +13,10 @@ import (
 	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
-	repository "github.com/atollhq/atoll/internal/contract/backup"
+	contract "github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/snapshot"
 )
@@ -54,9 +55,9 @@ func (e Env) fetch() *cli.Command {
 	}
 }
 
-func (e Env) destination(c *cli.Context) (repository.Destination, error) {
+func (e Env) destination(c *cli.Context) (contract.Destination, error) {
 	if dir := c.String("dir"); dir != "" {
-		return repository.Dir(filepath.Join(dir, repository.Subdirectory)), nil
+		return contract.Dir(filepath.Join(dir, contract.Subdirectory)), nil
 	}
 	in := config.NewInput(c, "", os.Environ(), os.Hostname)
 	in.Args = nil // they are this command's own
@@ -72,20 +73,20 @@ func (e Env) destination(c *cli.Context) (repository.Destination, error) {
 }
 
 // chooseRepository never guesses between two: the newer one may be that of blank nodes that were started by mistake.
-func chooseRepository(ctx context.Context, dest repository.Destination, identities []age.Identity, id string) (repository.Key, error) {
+func chooseRepository(ctx context.Context, dest contract.Destination, identities []age.Identity, id string) (contract.Key, error) {
 	objects, err := dest.List(ctx, id)
 	if err != nil {
-		return repository.Key{}, err
+		return contract.Key{}, err
 	}
-	var key repository.Key
+	var key contract.Key
 	var opened []string
 	var refusal error
-	for _, s := range repository.Summarize(objects) {
+	for _, s := range contract.Summarize(objects) {
 		if s.Backups == 0 {
 			continue
 		}
 		k, err := keyOf(ctx, dest, identities, s.ID)
-		if errors.Is(err, repository.ErrWrongKey) || errors.Is(err, repository.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
+		if errors.Is(err, contract.ErrWrongKey) || errors.Is(err, contract.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
 			refusal = err
 			continue
 		} else if err != nil {
@@ -104,19 +105,19 @@ func chooseRepository(ctx context.Context, dest repository.Destination, identiti
 	return key, nil
 }
 
-func keyOf(ctx context.Context, dest repository.Destination, identities []age.Identity, id string) (repository.Key, error) {
+func keyOf(ctx context.Context, dest contract.Destination, identities []age.Identity, id string) (contract.Key, error) {
 	for _, identity := range identities {
-		if site, ok := identity.(*age.X25519Identity); ok && repository.DeriveKey(site).ID() == id {
-			return repository.DeriveKey(site), nil
+		if site, ok := identity.(*age.X25519Identity); ok && contract.DeriveKey(site).ID() == id {
+			return contract.DeriveKey(site), nil
 		}
 	}
 	sealed, err := repository.SealedTicket(ctx, dest, id)
 	if err != nil {
-		return repository.Key{}, err
+		return contract.Key{}, err
 	}
-	ticket, err := repository.OpenTicket(sealed, identities)
+	ticket, err := contract.OpenTicket(sealed, identities)
 	if err == nil && ticket.Key.ID() != id {
-		err = fmt.Errorf("%w: the ticket in repository %s belongs to another", repository.ErrDamaged, id)
+		err = fmt.Errorf("%w: the ticket in repository %s belongs to another", contract.ErrDamaged, id)
 	}
 	return ticket.Key, err
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	repository "github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 func outputFlag() cli.Flag {

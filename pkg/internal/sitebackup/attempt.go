@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -36,7 +37,7 @@ type attempt struct {
 	requested bool
 	nextRound time.Time
 
-	round      *backup.Round
+	round      *repository.Round
 	recipients []age.Recipient
 	volumes    []api.Volume // those with a claim
 	pinned     []string     // backups that do not expire, such as those from which a volume is being filled
@@ -47,14 +48,14 @@ type attempt struct {
 // job saves one stream.
 type job struct {
 	stream, title string
-	save          func(context.Context) (backup.Content, error)
-	committed     func(backup.Content)
+	save          func(context.Context) (repository.Content, error)
+	committed     func(repository.Content)
 }
 
-func (a *attempt) run(ctx context.Context) (backup.Backup, error) {
+func (a *attempt) run(ctx context.Context) (repository.Backup, error) {
 	kv := a.service.cfg.KV
 	if err := store(ctx, kv, scheduleKey, a.record); err != nil { // also proves that this server has quorum
-		return backup.Backup{}, err
+		return repository.Backup{}, err
 	}
 	if !a.requested {
 		ctx = backup.WithPatience(ctx, backup.Patience{For: backupPatience, Waiting: func(err error) {
@@ -65,7 +66,7 @@ func (a *attempt) run(ctx context.Context) (backup.Backup, error) {
 		}})
 	}
 	if err := a.begin(ctx); err != nil {
-		return backup.Backup{}, err
+		return repository.Backup{}, err
 	}
 	// Pruning first frees space under a full quota when the retention has been lowered. The pruning below reports errors.
 	_ = a.prune(ctx)
@@ -173,23 +174,23 @@ func (a *attempt) jobs() (regular, initial []job) {
 }
 
 func (a *attempt) volumeJob(v api.Volume) job {
-	stream := backup.VolumeStream(v.Namespace, v.Claim)
+	stream := repository.VolumeStream(v.Namespace, v.Claim)
 	return job{
 		stream: stream, title: "claim " + claimOf(v),
-		save: func(ctx context.Context) (backup.Content, error) {
+		save: func(ctx context.Context) (repository.Content, error) {
 			if v.Lost {
-				return backup.Content{}, remedy.Wrap(errors.New("no server has a copy of the volume"),
+				return repository.Content{}, remedy.Wrap(errors.New("no server has a copy of the volume"),
 					"bring back a server that had one, or run `atoll backup restore --replace %s`", claimOf(v))
 			}
 			taken := time.Now()
 			view, err := a.service.freeze(ctx, v)
 			if err != nil {
-				return backup.Content{}, remedy.Wrap(fmt.Errorf("freeze the volume: %w", err), "check `atoll volume list`")
+				return repository.Content{}, remedy.Wrap(fmt.Errorf("freeze the volume: %w", err), "check `atoll volume list`")
 			}
 			defer func() { _ = view.Close() }() // only read
 			return a.round.Save(ctx, stream, view, taken)
 		},
-		committed: func(c backup.Content) {
+		committed: func(c repository.Content) {
 			if a.record.Last == nil {
 				a.record.Last = map[string]time.Time{}
 			}
@@ -209,38 +210,38 @@ func (a *attempt) snapshotJob() (j job, due bool) {
 	of, last := fingerprint(volumes, a.spec.Recipients), a.round.Previous().Snapshot
 	due = a.requested || last == nil || !a.round.Intact(*last) || a.record.SnapshotOf != of || time.Since(last.Taken).Abs() >= snapshotEvery
 	return job{
-		stream: backup.SnapshotStream, title: "the site's snapshot",
-		save: func(ctx context.Context) (backup.Content, error) {
+		stream: repository.SnapshotStream, title: "the site's snapshot",
+		save: func(ctx context.Context) (repository.Content, error) {
 			taken := time.Now()
 			file, err := a.service.cfg.Snapshot(ctx, a.recipients)
 			if err != nil {
-				return backup.Content{}, err
+				return repository.Content{}, err
 			}
 			defer func() { _ = file.Close() }() // only read
 			info, err := file.Stat()
 			if err != nil {
-				return backup.Content{}, err
+				return repository.Content{}, err
 			}
-			return a.round.Save(ctx, backup.SnapshotStream, backup.FileView(file, info.Size()), taken)
+			return a.round.Save(ctx, repository.SnapshotStream, repository.FileView(file, info.Size()), taken)
 		},
-		committed: func(backup.Content) { a.record.SnapshotOf = of },
+		committed: func(repository.Content) { a.record.SnapshotOf = of },
 	}, due
 }
 
 func (a *attempt) attachmentJob(attach api.Attacher) job {
 	return job{
-		stream: backup.AttachmentStream, title: "the site's objects",
-		save: func(ctx context.Context) (backup.Content, error) {
+		stream: repository.AttachmentStream, title: "the site's objects",
+		save: func(ctx context.Context) (repository.Content, error) {
 			taken := time.Now()
 			data, err := attach(ctx)
 			if err != nil {
-				return backup.Content{}, err
+				return repository.Content{}, err
 			} else if len(data) > maxAttachmentBytes {
-				return backup.Content{}, fmt.Errorf("they have %d bytes, and the limit is %d", len(data), maxAttachmentBytes)
+				return repository.Content{}, fmt.Errorf("they have %d bytes, and the limit is %d", len(data), maxAttachmentBytes)
 			}
-			return a.round.Save(ctx, backup.AttachmentStream, backup.FileView(bytes.NewReader(data), int64(len(data))), taken)
+			return a.round.Save(ctx, repository.AttachmentStream, repository.FileView(bytes.NewReader(data), int64(len(data))), taken)
 		},
-		committed: func(backup.Content) {},
+		committed: func(repository.Content) {},
 	}
 }
 
@@ -252,7 +253,7 @@ func (a *attempt) save(ctx context.Context, jobs []job, deadline time.Time) erro
 		limited, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
 	}
-	began, saved, added := time.Now(), map[string]backup.Content{}, int64(0)
+	began, saved, added := time.Now(), map[string]repository.Content{}, int64(0)
 	for _, j := range jobs {
 		c, err := j.save(limited)
 		switch {
@@ -285,26 +286,26 @@ func (a *attempt) save(ctx context.Context, jobs []job, deadline time.Time) erro
 }
 
 // manifest carries over from the previous backup what the site still has and this attempt has not saved.
-func (a *attempt) manifest(saved map[string]backup.Content) backup.Backup {
-	newest := func(stream string) *backup.Content {
+func (a *attempt) manifest(saved map[string]repository.Content) repository.Backup {
+	newest := func(stream string) *repository.Content {
 		if c, ok := saved[stream]; ok {
 			return &c
 		}
 		return a.round.Previous().Content(stream)
 	}
-	b := backup.Backup{Time: time.Now(), Snapshot: newest(backup.SnapshotStream), Attachment: newest(backup.AttachmentStream)}
+	b := repository.Backup{Time: time.Now(), Snapshot: newest(repository.SnapshotStream), Attachment: newest(repository.AttachmentStream)}
 	for _, v := range a.volumes {
-		if c := newest(backup.VolumeStream(v.Namespace, v.Claim)); c != nil {
-			b.Volumes = append(b.Volumes, backup.Volume{Namespace: v.Namespace, Claim: v.Claim, Content: *c})
+		if c := newest(repository.VolumeStream(v.Namespace, v.Claim)); c != nil {
+			b.Volumes = append(b.Volumes, repository.Volume{Namespace: v.Namespace, Claim: v.Claim, Content: *c})
 		}
 	}
 	return b
 }
 
 func (a *attempt) prune(ctx context.Context) error {
-	streams := []string{backup.AttachmentStream} // an interrupted snapshot is of no use to the next one
+	streams := []string{repository.AttachmentStream} // an interrupted snapshot is of no use to the next one
 	for _, v := range a.volumes {
-		streams = append(streams, backup.VolumeStream(v.Namespace, v.Claim))
+		streams = append(streams, repository.VolumeStream(v.Namespace, v.Claim))
 	}
-	return a.round.Prune(ctx, backup.Retention(a.spec.Retention()), a.pinned, streams)
+	return a.round.Prune(ctx, repository.Retention(a.spec.Retention()), a.pinned, streams)
 }

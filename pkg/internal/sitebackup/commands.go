@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -54,7 +55,7 @@ func (s *Service) doHere(ctx context.Context, r command.Request) (command.Respon
 	var backups []command.Backup
 	switch r.Operation {
 	case command.List:
-		err = repo.Walk(ctx, func(b backup.Backup, err error) bool { backups = append(backups, describe(b, err)); return true })
+		err = repo.Walk(ctx, func(b repository.Backup, err error) bool { backups = append(backups, describe(b, err)); return true })
 	case command.Verify:
 		backups, err = verify(ctx, repo, r.Backup)
 	case command.Restore:
@@ -65,7 +66,7 @@ func (s *Service) doHere(ctx context.Context, r command.Request) (command.Respon
 	return command.Response{Backups: backups}, err
 }
 
-func describe(b backup.Backup, unreadable error) command.Backup {
+func describe(b repository.Backup, unreadable error) command.Backup {
 	d := command.Backup{Name: b.Name, Time: backup.TimeOf(b.Name), Parts: []command.Part{}}
 	if unreadable != nil {
 		d.Problem = unreadable.Error()
@@ -76,7 +77,7 @@ func describe(b backup.Backup, unreadable error) command.Backup {
 	return d
 }
 
-func partOf(c backup.Content) command.Part {
+func partOf(c repository.Content) command.Part {
 	return command.Part{
 		Name: strings.TrimPrefix(c.Stream, "claim/"), Taken: c.Taken, SizeBytes: c.SizeBytes, DataBytes: c.DataBytes, AddedBytes: c.AddedBytes,
 	}
@@ -109,7 +110,7 @@ func (s *Service) backUp(ctx context.Context) (command.Response, error) {
 }
 
 // verify reports damage in the result, and not as an error.
-func verify(ctx context.Context, repo *repository, name string) ([]command.Backup, error) {
+func verify(ctx context.Context, repo *openRepository, name string) ([]command.Backup, error) {
 	if name == "" {
 		names, err := repo.Names(ctx)
 		if err != nil {
@@ -136,7 +137,7 @@ func verify(ctx context.Context, repo *repository, name string) ([]command.Backu
 }
 
 // restoreClaim starts a restore, which the leader completes whatever happens to the command.
-func (s *Service) restoreClaim(ctx context.Context, repo *repository, r command.Request) ([]command.Backup, error) {
+func (s *Service) restoreClaim(ctx context.Context, repo *openRepository, r command.Request) ([]command.Backup, error) {
 	ref, content, err := findClaim(ctx, repo, reference{backup: r.Backup, namespace: r.Namespace, claim: r.Claim})
 	if err != nil {
 		return nil, err
@@ -153,7 +154,7 @@ func (s *Service) restoreClaim(ctx context.Context, repo *repository, r command.
 	return []command.Backup{{Name: ref.backup, Time: backup.TimeOf(ref.backup), Parts: []command.Part{partOf(content)}}}, nil
 }
 
-func (s *Service) replaceContent(ctx context.Context, repo *repository, ref reference, content backup.Content) error {
+func (s *Service) replaceContent(ctx context.Context, repo *openRepository, ref reference, content repository.Content) error {
 	volumes, err := s.cfg.Volumes.List(ctx)
 	if err != nil {
 		return err

@@ -12,12 +12,13 @@ import (
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/s3"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// repository is an open repository with the ticket that describes it.
-type repository struct {
-	*backup.Repository
+// openRepository is an open repository with the ticket that describes it.
+type openRepository struct {
+	*repository.Repository
 	ticket backup.Ticket
 }
 
@@ -88,7 +89,7 @@ func (s *Service) key(ctx context.Context) (backup.Key, error) {
 }
 
 // ownRepository returns the same value while the settings stay, since a Repository remembers damage and the uplink's speed.
-func (s *Service) ownRepository(ctx context.Context) (*repository, error) {
+func (s *Service) ownRepository(ctx context.Context) (*openRepository, error) {
 	spec := s.cfg.Settings()
 	if spec == nil {
 		return nil, errOff()
@@ -111,12 +112,12 @@ func (s *Service) ownRepository(ctx context.Context) (*repository, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.own == nil || s.own.ticket != ticket {
-		s.own = &repository{backup.Open(backup.Retrying{Destination: dest}, ticket.Key, s.cfg.CacheDir), ticket}
+		s.own = &openRepository{repository.Open(backup.Retrying{Destination: dest}, ticket.Key, s.cfg.CacheDir), ticket}
 	}
 	return s.own, nil
 }
 
-func (s *Service) foreignRepository(ctx context.Context, plainTicket []byte) (*repository, error) {
+func (s *Service) foreignRepository(ctx context.Context, plainTicket []byte) (*openRepository, error) {
 	ticket, err := backup.DecodeTicket(plainTicket)
 	if err != nil {
 		return nil, err
@@ -125,11 +126,11 @@ func (s *Service) foreignRepository(ctx context.Context, plainTicket []byte) (*r
 	if err != nil {
 		return nil, err
 	}
-	return &repository{backup.Open(backup.Retrying{Destination: dest}, ticket.Key, ""), ticket}, nil
+	return &openRepository{repository.Open(backup.Retrying{Destination: dest}, ticket.Key, ""), ticket}, nil
 }
 
 // repositoryNamed returns an opened repository, or the site's own for "".
-func (s *Service) repositoryNamed(ctx context.Context, name string) (*repository, error) {
+func (s *Service) repositoryNamed(ctx context.Context, name string) (*openRepository, error) {
 	if name == "" {
 		return s.ownRepository(ctx)
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 // schedule is a cron schedule, shifted so that the sites of a fleet do not all reach the hub in the same minute.
@@ -61,7 +61,7 @@ func (s schedule) overdue(last, now time.Time) bool {
 }
 
 type roundResult struct {
-	backup backup.Backup
+	backup repository.Backup
 	err    error
 }
 

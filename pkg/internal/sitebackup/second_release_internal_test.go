@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/releasedtest"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 // releasedKV is read-only.
@@ -39,14 +40,14 @@ func TestBackupsOfTheSecondRelease(t *testing.T) {
 		t.Errorf("the ticket is for %s at %s", ticket.Site, ticket.Location)
 	}
 
-	repository := backup.Open(backup.Dir(f.Path("backups/"+releasedtest.Site)), ticket.Key, "")
-	newest, err := repository.Newest(ctx, time.Time{})
+	repo := repository.Open(backup.Dir(f.Path("backups/"+releasedtest.Site)), ticket.Key, "")
+	newest, err := repo.Newest(ctx, time.Time{})
 	f.Must(err)
-	office := newest.Content(backup.VolumeStream("shop", "data-office-0"))
+	office := newest.Content(repository.VolumeStream("shop", "data-office-0"))
 	if office == nil || len(office.Packs) < 2 {
 		t.Fatalf("the office has no incremental backup in %+v", newest)
 	}
-	data, err := repository.ReadAll(ctx, *office, 16<<20)
+	data, err := repo.ReadAll(ctx, *office, 16<<20)
 	f.Must(err)
 	if !bytes.Contains(data, []byte("receipt-0001\n")) || !bytes.Contains(data, []byte("receipt-0002\n")) {
 		t.Error("the backup lacks a receipt")

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/s3"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 // Volumes is the part of api.Site that backups use.
@@ -32,7 +33,7 @@ type Volumes interface {
 
 // View is a frozen view of a volume.
 type View interface {
-	backup.View
+	repository.View
 	io.Closer
 }
 
@@ -93,7 +94,7 @@ type Service struct {
 	mu     sync.Mutex
 	hub    *api.BackupHub
 	attach api.Attacher
-	own    *repository
+	own    *openRepository
 }
 
 // New starts nothing.

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 // site is two servers with real services, which talk HTTP to each other and back up to a directory. Its volumes and its
@@ -186,7 +187,7 @@ func (s *site) snapshot(context.Context, []age.Recipient) (*os.File, error) {
 }
 
 type view struct {
-	backup.View
+	repository.View
 	site  *site
 	delay time.Duration
 }
@@ -211,7 +212,7 @@ func (s *site) freeze(ctx context.Context, node, id string) (sitebackup.View, er
 		return nil, errors.New("no current copy answers")
 	}
 	s.views++
-	return view{backup.FileView(bytes.NewReader(bytes.Clone(v.data)), int64(len(v.data))), s, v.readDelay}, nil
+	return view{repository.FileView(bytes.NewReader(bytes.Clone(v.data)), int64(len(v.data))), s, v.readDelay}, nil
 }
 
 func (s *site) List(context.Context) (all []api.Volume, err error) {

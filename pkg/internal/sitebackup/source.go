@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -83,31 +84,31 @@ func (s *Service) Resolve(ctx context.Context, claim api.Claim) (*api.Source, in
 }
 
 // findClaim returns a claim's content from a named backup, or from the newest one that has the claim.
-func findClaim(ctx context.Context, repo *repository, ref reference) (reference, backup.Content, error) {
-	stream := backup.VolumeStream(ref.namespace, ref.claim)
-	var found *backup.Content
+func findClaim(ctx context.Context, repo *openRepository, ref reference) (reference, repository.Content, error) {
+	stream := repository.VolumeStream(ref.namespace, ref.claim)
+	var found *repository.Content
 	var err, unreadable error
 	if ref.backup != "" {
-		var b backup.Backup
+		var b repository.Backup
 		b, err = repo.Read(ctx, ref.backup)
 		found = b.Content(stream)
 	} else {
-		err = repo.Walk(ctx, func(b backup.Backup, err error) bool {
+		err = repo.Walk(ctx, func(b repository.Backup, err error) bool {
 			ref.backup, found, unreadable = b.Name, b.Content(stream), err
 			return found == nil && err == nil
 		})
 	}
 	if err = errors.Join(err, unreadable); err != nil {
-		return ref, backup.Content{}, err
+		return ref, repository.Content{}, err
 	} else if found == nil {
-		return ref, backup.Content{}, remedy.Wrap(fmt.Errorf("%w of claim %s/%s", backup.ErrNoBackup, ref.namespace, ref.claim),
+		return ref, repository.Content{}, remedy.Wrap(fmt.Errorf("%w of claim %s/%s", backup.ErrNoBackup, ref.namespace, ref.claim),
 			"`atoll backup list` shows what the backups hold")
 	}
 	return ref, *found, nil
 }
 
 // fits refuses content that is larger than the volume. A smaller file system grows when it is mounted.
-func fits(c backup.Content, v api.Volume) error {
+func fits(c repository.Content, v api.Volume) error {
 	if c.SizeBytes <= v.SizeBytes {
 		return nil
 	}

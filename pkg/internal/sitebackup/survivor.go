@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -118,10 +119,10 @@ func (s *Service) stepRecovery(ctx context.Context, r survivor.Recovery, verifie
 
 // compareBackups needs the newest readable backup only, because each backup carries over what it did not save itself.
 func (s *Service) compareBackups(ctx context.Context) error {
-	var newest backup.Backup
+	var newest repository.Backup
 	repo, err := s.ownRepository(ctx)
 	if err == nil {
-		err = repo.Walk(ctx, func(b backup.Backup, unreadable error) bool { newest = b; return unreadable != nil })
+		err = repo.Walk(ctx, func(b repository.Backup, unreadable error) bool { newest = b; return unreadable != nil })
 	}
 	if err != nil {
 		return fmt.Errorf("look for a newer backup: %w", err)

@@ -1,4 +1,4 @@
-package backup_test
+package repository_test
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 // PostgreSQL runs on ext4 in a file, which is backed up while the database is open. The test prints what each backup
@@ -55,7 +55,7 @@ func TestPostgreSQL(t *testing.T) {
 	f.must(err)
 	defer func() { f.must(disk.Close()) }()
 
-	var newest backup.Backup
+	var newest repository.Backup
 	chunks := map[int64]uint64{}
 	for _, step := range []struct{ name, script string }{
 		{"pgbench scale 5", "pg pgbench -q -i -s 5; pg psql -qc checkpoint"},
@@ -65,7 +65,7 @@ func TestPostgreSQL(t *testing.T) {
 		{"100 transactions, no checkpoint", "pg pgbench -n -t 100"},
 	} {
 		run(step.script + "; fsfreeze -f mnt")
-		newest = f.save(backup.FileView(disk, size))
+		newest = f.save(repository.FileView(disk, size))
 		t.Logf("%-32s %6d KiB of data, uploads %6d KiB in %d objects; in chunks of 1 MiB %6d KiB",
 			step.name, newest.Volumes[0].DataBytes>>10, f.dest.up>>10, f.dest.puts, changedChunks(f, disk, size, chunks)>>10)
 		run("fsfreeze -u mnt")
@@ -90,7 +90,7 @@ func changedChunks(f *fixture, disk *os.File, size int64, sums map[int64]uint64)
 	for offset := int64(0); offset < size; offset += int64(len(chunk)) {
 		_, err := disk.ReadAt(chunk, offset)
 		f.must(err)
-		if sum := backup.Checksum(chunk); sum != sums[offset] && !bytes.Equal(chunk, zeros) {
+		if sum := repository.Checksum(chunk); sum != sums[offset] && !bytes.Equal(chunk, zeros) {
 			sums[offset] = sum
 			total += len(compressor.EncodeAll(chunk, nil))
 		}

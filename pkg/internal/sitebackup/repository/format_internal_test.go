@@ -1,4 +1,4 @@
-package backup
+package repository
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"github.com/atollhq/atoll/internal/contract/backup"
 )
 
 var update = flag.Bool("update", false, "write testdata/format1 again")
@@ -19,7 +21,7 @@ var update = flag.Bool("update", false, "write testdata/format1 again")
 func TestFormat1StillOpens(t *testing.T) {
 	site, err := age.ParseX25519Identity("AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX") // 32 times 0x42
 	must(t, err)
-	repo := Open(Dir("testdata/format1"), DeriveKey(site), "")
+	repo := Open(backup.Dir("testdata/format1"), backup.DeriveKey(site), "")
 	stream := VolumeStream("shop", "ledger")
 	first := []byte(strings.Repeat("a", 3*BlockBytes))
 	second := slices.Concat(first[:BlockBytes], make([]byte, 2*BlockBytes), []byte("end"))
@@ -84,10 +86,10 @@ func TestRetention(t *testing.T) {
 }
 
 func FuzzObject(f *testing.F) {
-	original := Key{}.seal("name", []byte("head"), []byte("body"))
+	original := sealer{}.seal("name", []byte("head"), []byte("body"))
 	f.Add(original)
 	f.Fuzz(func(t *testing.T, object []byte) {
-		if head, body, err := (Key{}).open("name", object); err == nil && string(head)+string(body) != "headbody" {
+		if head, body, err := (sealer{}).open("name", object); err == nil && string(head)+string(body) != "headbody" {
 			t.Errorf("a forged object opens: %q %q", head, body)
 		}
 	})
@@ -123,7 +125,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add(seed)
 	f.Add([]byte(`{"format":1,"site":"s","key":"AAAA"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, _ = DecodeTicket(data) // it must not panic
+		_, _ = backup.DecodeTicket(data) // it must not panic
 		if b, err := decodeBackup("name", data); err == nil && slices.ContainsFunc(b.Contents(), Content.malformed) {
 			t.Error("a malformed manifest is accepted")
 		}

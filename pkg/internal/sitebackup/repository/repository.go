@@ -1,7 +1,11 @@
-package backup
+// Package repository reads and writes volume backups: incremental by blocks of 4 KiB, compressed, encrypted and
+// authenticated. internal/contract/backup/DESIGN.md specifies the format and says what an interruption leaves behind.
+//
+// A Repository lives at a Destination, which sees only names and ciphertext. A Round adds one Backup and expires old
+// ones. One site writes to a repository; any holder of its Ticket can read it.
+package repository
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,14 +16,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Repository is the backups that one key opens at a destination. Any number of readers may use it at once, and one Round.
 type Repository struct {
-	dest   Destination
-	key    Key
+	dest   backup.Destination
+	key    sealer
 	prefix string
 	cache  cache
 
@@ -29,8 +34,8 @@ type Repository struct {
 
 // Open returns the repository of a key without contacting the destination. cacheDir is for this repository alone; if
 // it is empty, the cache is in memory and takes up to 0.4 % of the volumes' data.
-func Open(dest Destination, key Key, cacheDir string) *Repository {
-	r := &Repository{dest: dest, key: key, prefix: key.ID() + "/", cache: cache{dir: cacheDir}}
+func Open(dest backup.Destination, key backup.Key, cacheDir string) *Repository {
+	r := &Repository{dest: dest, key: sealer{key}, prefix: key.ID() + "/", cache: cache{dir: cacheDir}}
 	r.packBytes.Store(firstPackBytes)
 	return r
 }
@@ -43,7 +48,7 @@ func (r *Repository) list(ctx context.Context, prefix string) (map[string]int64,
 	}
 	sizes := map[string]int64{}
 	for _, o := range objects {
-		if name, ok := strings.CutPrefix(o.Name, r.prefix); ok && ValidName(o.Name) {
+		if name, ok := strings.CutPrefix(o.Name, r.prefix); ok && backup.ValidName(o.Name) {
 			sizes[name] = o.SizeBytes
 		}
 	}
@@ -53,7 +58,7 @@ func (r *Repository) list(ctx context.Context, prefix string) (map[string]int64,
 func (r *Repository) get(ctx context.Context, name string, limit int64) ([]byte, error) {
 	data, err := r.dest.Get(ctx, r.prefix+name, limit)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, damaged(name, "is missing")
+		return nil, backup.Damaged(name, "is missing")
 	} else if err != nil {
 		return nil, fmt.Errorf("download %s: %w", name, err)
 	}
@@ -62,50 +67,36 @@ func (r *Repository) get(ctx context.Context, name string, limit int64) ([]byte,
 
 // unreadable reports an error that lies in the object, and not in the way to the destination.
 func unreadable(err error) bool {
-	return errors.Is(err, ErrDamaged) || errors.Is(err, versioned.ErrNewer)
-}
-
-// backupNames picks the backups out of a listing, oldest first.
-func backupNames(objects map[string]int64) []string {
-	var names []string
-	for object := range objects {
-		if name, ok := strings.CutPrefix(object, backupPrefix); ok && numberOf(backupForm, name) > 0 {
-			names = append(names, name)
-		}
-	}
-	slices.SortFunc(names, func(a, b string) int {
-		return cmp.Or(cmp.Compare(numberOf(backupForm, a), numberOf(backupForm, b)), cmp.Compare(a, b))
-	})
-	return names
+	return errors.Is(err, backup.ErrDamaged) || errors.Is(err, versioned.ErrNewer)
 }
 
 // Names lists the backups, oldest first, without reading them.
 func (r *Repository) Names(ctx context.Context) ([]string, error) {
-	objects, err := r.list(ctx, backupPrefix)
-	return backupNames(objects), err
+	objects, err := r.list(ctx, backup.ManifestPrefix)
+	return backup.Names(objects), err
 }
 
 // Read returns one backup's manifest from the destination. Errors: ErrNoBackup, ErrDamaged.
 func (r *Repository) Read(ctx context.Context, name string) (Backup, error) {
 	var object []byte
 	err := fs.ErrNotExist
-	if numberOf(backupForm, name) > 0 {
-		object, err = r.dest.Get(ctx, r.prefix+backupPrefix+name, MaxObjectBytes)
+	if backup.Number(name) > 0 {
+		object, err = r.dest.Get(ctx, r.prefix+backup.ManifestPrefix+name, backup.MaxObjectBytes)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return Backup{}, remedy.Wrap(fmt.Errorf("%w: %q", ErrNoBackup, name), "`atoll backup list` shows the names")
+		return Backup{}, remedy.Wrap(fmt.Errorf("%w: %q", backup.ErrNoBackup, name), "`atoll backup list` shows the names")
 	} else if err != nil {
 		return Backup{}, fmt.Errorf("download backup %s: %w", name, err)
 	}
 	b, err := r.openBackup(name, object)
 	if err == nil {
-		r.cache.put(backupPrefix+name, object)
+		r.cache.put(backup.ManifestPrefix+name, object)
 	}
 	return b, err
 }
 
 func (r *Repository) openBackup(name string, object []byte) (Backup, error) {
-	_, body, err := r.key.open(backupPrefix+name, object)
+	_, body, err := r.key.open(backup.ManifestPrefix+name, object)
 	if err != nil {
 		return Backup{}, err
 	}
@@ -113,7 +104,7 @@ func (r *Repository) openBackup(name string, object []byte) (Backup, error) {
 }
 
 func (r *Repository) readCached(ctx context.Context, name string) (Backup, error) {
-	if b, err := r.openBackup(name, r.cache.get(backupPrefix+name)); err == nil {
+	if b, err := r.openBackup(name, r.cache.get(backup.ManifestPrefix+name)); err == nil {
 		return b, nil
 	}
 	return r.Read(ctx, name)
@@ -125,7 +116,7 @@ func (r *Repository) Walk(ctx context.Context, visit func(Backup, error) bool) e
 	names, err := r.Names(ctx)
 	for _, name := range slices.Backward(names) {
 		b, err := r.readCached(ctx, name)
-		if errors.Is(err, ErrNoBackup) { // it has just expired
+		if errors.Is(err, backup.ErrNoBackup) { // it has just expired
 			continue
 		} else if err != nil && !unreadable(err) {
 			return err
@@ -146,60 +137,19 @@ func (r *Repository) Newest(ctx context.Context, notAfter time.Time) (Backup, er
 		return Backup{}, err
 	}
 	for _, name := range slices.Backward(names) {
-		if notAfter.IsZero() || !TimeOf(name).After(notAfter) {
+		if notAfter.IsZero() || !backup.TimeOf(name).After(notAfter) {
 			return r.readCached(ctx, name)
 		}
 	}
 	if len(names) > 0 {
-		return Backup{}, fmt.Errorf("%w: the oldest is from %s", ErrNoBackup, TimeOf(names[0]).Format(time.RFC3339))
+		return Backup{}, fmt.Errorf("%w: the oldest is from %s", backup.ErrNoBackup, backup.TimeOf(names[0]).Format(time.RFC3339))
 	}
-	return Backup{}, fmt.Errorf("%w: the repository is empty", ErrNoBackup)
-}
-
-// TimeOf returns the time in a backup's name, or the zero time.
-func TimeOf(name string) time.Time {
-	_, text, _ := strings.Cut(name, "-")
-	at, _ := time.Parse(timeInName, text)
-	return at
-}
-
-// Summary is what can be known of a repository without its key.
-type Summary struct {
-	ID        string    `json:"id"`
-	Backups   int       `json:"backups"`
-	Oldest    time.Time `json:"oldest,omitzero"`
-	Newest    time.Time `json:"newest,omitzero"`
-	SizeBytes int64     `json:"sizeBytes"`
-}
-
-// Summarize describes the repositories in a listing of a whole destination. The most recently written comes last.
-func Summarize(objects []Object) []Summary {
-	repositories := map[string]map[string]int64{}
-	for _, o := range objects {
-		id, name, _ := strings.Cut(o.Name, "/")
-		if repositories[id] == nil {
-			repositories[id] = map[string]int64{}
-		}
-		repositories[id][name] = o.SizeBytes
-	}
-	summaries := []Summary{}
-	for id, sizes := range repositories {
-		s := Summary{ID: id}
-		for _, size := range sizes {
-			s.SizeBytes += size
-		}
-		if names := backupNames(sizes); len(names) > 0 {
-			s.Backups, s.Oldest, s.Newest = len(names), TimeOf(names[0]), TimeOf(names[len(names)-1])
-		}
-		summaries = append(summaries, s)
-	}
-	slices.SortFunc(summaries, func(a, b Summary) int { return cmp.Or(a.Newest.Compare(b.Newest), cmp.Compare(a.ID, b.ID)) })
-	return summaries
+	return Backup{}, fmt.Errorf("%w: the repository is empty", backup.ErrNoBackup)
 }
 
 // SealedTicket downloads the ticket of the repository with this ID, for OpenTicket.
-func SealedTicket(ctx context.Context, dest Destination, id string) ([]byte, error) {
-	sealed, err := dest.Get(ctx, id+"/"+ticketName, MaxTicketBytes)
+func SealedTicket(ctx context.Context, dest backup.Destination, id string) ([]byte, error) {
+	sealed, err := dest.Get(ctx, id+"/"+ticketName, backup.MaxTicketBytes)
 	if err != nil {
 		return nil, fmt.Errorf("download the ticket of repository %s: %w", id, err)
 	}

@@ -1,9 +1,11 @@
-package backup
+package repository
 
 import (
 	"context"
 	"fmt"
 	"io"
+
+	"github.com/atollhq/atoll/internal/contract/backup"
 )
 
 // Restore writes content into a target that reads as zeros, in no particular order and some blocks more than once. Each
@@ -47,7 +49,7 @@ func (r *Repository) ReadAll(ctx context.Context, c Content, limit int64) ([]byt
 }
 
 func (r *Repository) replay(ctx context.Context, name string, to clipped, buffer []byte) error {
-	object, err := r.get(ctx, name, MaxObjectBytes)
+	object, err := r.get(ctx, name, backup.MaxObjectBytes)
 	if err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func (r *Repository) replay(ctx context.Context, name string, to clipped, buffer
 func replayPack(ctx context.Context, name string, head, body []byte, to clipped, buffer []byte) error {
 	x, err := decodeIndex(head)
 	if err != nil {
-		return damaged(name, "%v", err)
+		return backup.Damaged(name, "%v", err)
 	}
 	z, err := newDecompressor(body)
 	if err != nil {
@@ -74,7 +76,7 @@ func replayPack(ctx context.Context, name string, head, body []byte, to clipped,
 			if e.sums == nil {
 				clear(data)
 			} else if _, err := io.ReadFull(z, data); err != nil || !matches(data, e.sums[done:]) {
-				return damaged(name, "holds blocks that do not match its index")
+				return backup.Damaged(name, "holds blocks that do not match its index")
 			}
 			if err := to.write(data, (e.first+done)*BlockBytes); err != nil {
 				return fmt.Errorf("write the restored data: %w", err)

@@ -1,17 +1,16 @@
-package backup
+package repository
 
 import (
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -83,27 +82,8 @@ const (
 	manifestFormat   = versioned.Format(1)
 	maxManifestBytes = 32 << 20
 	zstdWindowBytes  = 512 << 10
-
-	ticketName   = "ticket"
-	backupPrefix = "backup-"
-	packPrefix   = "pack-"
-	timeInName   = "20060102T150405Z"
+	ticketName       = "ticket"
 )
-
-var (
-	backupForm = regexp.MustCompile(`^([0-9]{1,12})-[0-9]{8}T[0-9]{6}Z$`)
-	packForm   = regexp.MustCompile(`^([0-9]{1,12})-[0-9a-f]{8}$`)
-)
-
-// numberOf returns the number in the name of a backup or a pack, or 0 if the name is not of that form.
-func numberOf(form *regexp.Regexp, name string) int64 {
-	match := form.FindStringSubmatch(name)
-	if match == nil {
-		return 0
-	}
-	n, _ := strconv.ParseInt(match[1], 10, 64) // twelve digits fit
-	return n
-}
 
 func newCompressor(w io.Writer) (*zstd.Encoder, error) {
 	return zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindowBytes),
@@ -143,19 +123,19 @@ func decodeBackup(name string, data []byte) (Backup, error) {
 	defer z.Close()
 	text, err := io.ReadAll(io.LimitReader(z, maxManifestBytes))
 	if err != nil {
-		return Backup{}, damaged(backupPrefix+name, "cannot be decompressed")
+		return Backup{}, backup.Damaged(backup.ManifestPrefix+name, "cannot be decompressed")
 	}
 	if err := manifestFormat.Check("backup "+name, text); err != nil {
 		return Backup{}, err
 	}
 	b := Backup{Name: name}
 	if json.Unmarshal(text, &b) != nil || slices.ContainsFunc(b.Contents(), Content.malformed) {
-		return Backup{}, damaged(backupPrefix+name, "is malformed")
+		return Backup{}, backup.Damaged(backup.ManifestPrefix+name, "is malformed")
 	}
 	return b, nil
 }
 
 func (c Content) malformed() bool {
 	return c.SizeBytes < 0 || c.SizeBytes > maxBlocks*BlockBytes ||
-		slices.ContainsFunc(c.Packs, func(pack string) bool { return numberOf(packForm, pack) == 0 })
+		slices.ContainsFunc(c.Packs, func(pack string) bool { return backup.PackNumber(pack) == 0 })
 }

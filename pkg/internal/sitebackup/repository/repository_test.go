@@ -1,4 +1,4 @@
-package backup_test
+package repository_test
 
 import (
 	"bytes"
@@ -15,9 +15,10 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
-const block = backup.BlockBytes
+const block = repository.BlockBytes
 
 // sparse is a volume that holds only the blocks that are not zeros.
 type sparse struct {
@@ -34,7 +35,7 @@ func (s *sparse) Checksums(first int64, sums []uint64) error {
 	clear(sums)
 	for number, data := range s.blocks {
 		if number >= first && number < first+int64(len(sums)) {
-			sums[number-first] = backup.Checksum(data)
+			sums[number-first] = repository.Checksum(data)
 		}
 	}
 	return nil
@@ -55,7 +56,7 @@ func (s *sparse) WriteAt(p []byte, offset int64) (int, error) {
 	}
 	for at := 0; at < len(p); at += block {
 		number, data := (offset+int64(at))/block, p[at:at+block]
-		if delete(s.blocks, number); backup.Checksum(data) != 0 {
+		if delete(s.blocks, number); repository.Checksum(data) != 0 {
 			s.blocks[number] = bytes.Clone(data)
 		}
 	}
@@ -81,7 +82,7 @@ func seedOf(random *rand.Rand) (seed [32]byte) {
 func (s *sparse) fingerprint() string {
 	sums := map[int64]uint64{}
 	for number, data := range s.blocks {
-		sums[number] = backup.Checksum(data)
+		sums[number] = repository.Checksum(data)
 	}
 	return fmt.Sprint(s.size, sums)
 }
@@ -126,25 +127,25 @@ type fixture struct {
 	dir    string
 	dest   *meter
 	key    backup.Key
-	repo   *backup.Repository
+	repo   *repository.Repository
 	random *rand.Rand
 	now    time.Time
-	keep   backup.Retention
+	keep   repository.Retention
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{T: t, dir: t.TempDir(), key: backup.Key{1}, random: rand.New(rand.NewPCG(1, 2)), keep: backup.Retention{Last: 3}}
+	f := &fixture{T: t, dir: t.TempDir(), key: backup.Key{1}, random: rand.New(rand.NewPCG(1, 2)), keep: repository.Retention{Last: 3}}
 	f.dest, f.now = &meter{Destination: backup.Dir(f.dir)}, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.newLeader()
 	return f
 }
 
 // newLeader forgets all that is not at the destination.
-func (f *fixture) newLeader() { f.repo = backup.Open(f.dest, f.key, f.TempDir()) }
+func (f *fixture) newLeader() { f.repo = repository.Open(f.dest, f.key, f.TempDir()) }
 
-func (f *fixture) try(v backup.View) (b backup.Backup, err error) {
+func (f *fixture) try(v repository.View) (b repository.Backup, err error) {
 	f.dest.up, f.dest.down, f.dest.puts, f.now = 0, 0, 0, f.now.Add(time.Hour)
-	stream := backup.VolumeStream("shop", "ledger")
+	stream := repository.VolumeStream("shop", "ledger")
 	round, err := f.repo.Begin(f.Context())
 	if err != nil {
 		return b, err
@@ -153,14 +154,14 @@ func (f *fixture) try(v backup.View) (b backup.Backup, err error) {
 	if err != nil {
 		return b, err
 	}
-	b, err = round.Commit(f.Context(), backup.Backup{Time: f.now, Volumes: []backup.Volume{{Namespace: "shop", Claim: "ledger", Content: c}}})
+	b, err = round.Commit(f.Context(), repository.Backup{Time: f.now, Volumes: []repository.Volume{{Namespace: "shop", Claim: "ledger", Content: c}}})
 	if err != nil {
 		return b, err
 	}
 	return b, round.Prune(f.Context(), f.keep, nil, []string{stream})
 }
 
-func (f *fixture) save(v backup.View) backup.Backup {
+func (f *fixture) save(v repository.View) repository.Backup {
 	f.Helper()
 	b, err := f.try(v)
 	f.must(err)
@@ -176,7 +177,7 @@ func (f *fixture) must(err error) {
 
 // restore uses nothing but the destination and the key.
 func (f *fixture) restore(name string) (*sparse, error) {
-	repo := backup.Open(backup.Dir(f.dir), f.key, "")
+	repo := repository.Open(backup.Dir(f.dir), f.key, "")
 	b, err := repo.Read(f.Context(), name)
 	if err != nil {
 		return nil, err
@@ -301,7 +302,7 @@ func TestRandomHistory(t *testing.T) {
 func TestSmallPacksAreMerged(t *testing.T) {
 	f := newFixture(t)
 	v := newSparse(4 << 20)
-	var b backup.Backup
+	var b repository.Backup
 	for i := range int64(80) {
 		v.fill(f.random, i, 1)
 		b = f.save(v)
@@ -372,10 +373,10 @@ func TestAnOldManifestCannotPassForANewOne(t *testing.T) {
 
 func TestASecondWriterIsNoticed(t *testing.T) {
 	f := newFixture(t)
-	round, err := backup.Open(f.dest, f.key, "").Begin(t.Context())
+	round, err := repository.Open(f.dest, f.key, "").Begin(t.Context())
 	f.must(err)
 	f.save(newSparse(1 << 20))
-	if _, err := round.Commit(t.Context(), backup.Backup{Time: f.now}); err == nil {
+	if _, err := round.Commit(t.Context(), repository.Backup{Time: f.now}); err == nil {
 		t.Error("the round commits after another writer has pruned")
 	}
 }
@@ -397,7 +398,7 @@ func TestAnotherKeyLeavesTheRepositoryAlone(t *testing.T) {
 func TestTheDestinationSeesNoPlainText(t *testing.T) {
 	f := newFixture(t)
 	text := []byte(strings.Repeat("card 4111111111111111 ", 1000)) // not a whole number of blocks
-	b := f.save(backup.FileView(bytes.NewReader(text), int64(len(text))))
+	b := f.save(repository.FileView(bytes.NewReader(text), int64(len(text))))
 	for _, file := range f.files("*") {
 		data, err := os.ReadFile(file)
 		f.must(err)
@@ -422,7 +423,7 @@ func TestTicket(t *testing.T) {
 	round, err := f.repo.Begin(t.Context())
 	f.must(err)
 	f.must(errors.Join(round.PutTicket(t.Context(), sealed), round.PutTicket(t.Context(), sealed)))
-	sealed, err = backup.SealedTicket(t.Context(), f.dest, f.key.ID())
+	sealed, err = repository.SealedTicket(t.Context(), f.dest, f.key.ID())
 	f.must(err)
 	if got, err := backup.OpenTicket(sealed, []age.Identity{stranger, owner}); err != nil || got != ticket || f.dest.puts != 1 {
 		t.Errorf("%v, %v, after %d uploads", got, err, f.dest.puts)

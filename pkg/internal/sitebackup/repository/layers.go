@@ -1,9 +1,11 @@
-package backup
+package repository
 
 import (
 	"cmp"
 	"context"
 	"slices"
+
+	"github.com/atollhq/atoll/internal/contract/backup"
 )
 
 // windowBlocks is how much of a volume's block map is in memory at once: 256 MiB of the volume in 1.25 MiB.
@@ -21,7 +23,7 @@ type layer struct {
 }
 
 func (r *Repository) packObject(stream, pack string) string {
-	return packPrefix + r.key.streamID(stream) + "-" + pack
+	return backup.PackPrefix + r.key.StreamID(stream) + "-" + pack
 }
 
 // readIndex returns a pack's index, and the size that the pack must have.
@@ -34,7 +36,7 @@ func (r *Repository) readIndex(ctx context.Context, object string) (index, int64
 	}
 	x, err := decodeIndex(head)
 	if err != nil {
-		return nil, 0, damaged(object, "%v", err)
+		return nil, 0, backup.Damaged(object, "%v", err)
 	}
 	return x, size, nil
 }

@@ -1,4 +1,4 @@
-package backup
+package repository
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -71,7 +72,7 @@ func (r *Round) base(ctx context.Context, stream string, blocks int64) (layers [
 	}
 	resumed := r.interrupted(stream)
 	for _, pack := range slices.Concat(packs, resumed) {
-		lastPack = max(lastPack, numberOf(packForm, pack))
+		lastPack = max(lastPack, backup.PackNumber(pack))
 		object := r.repo.packObject(stream, pack)
 		listed, exists := r.objects[object]
 		if _, bad := r.repo.bad.Load(object); bad || !exists {
@@ -109,12 +110,12 @@ func (r *Round) interrupted(stream string) []string {
 	var packs []string
 	prefix := r.repo.packObject(stream, "")
 	for object := range r.objects {
-		if pack, ok := strings.CutPrefix(object, prefix); ok && numberOf(packForm, pack) > after {
+		if pack, ok := strings.CutPrefix(object, prefix); ok && backup.PackNumber(pack) > after {
 			packs = append(packs, pack)
 		}
 	}
 	slices.SortFunc(packs, func(a, b string) int {
-		return cmp.Or(cmp.Compare(numberOf(packForm, a), numberOf(packForm, b)), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(backup.PackNumber(a), backup.PackNumber(b)), cmp.Compare(a, b))
 	})
 	return packs
 }

@@ -1,4 +1,4 @@
-package backup_test
+package repository_test
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/internal/s3/s3test"
+	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
 
 func TestBucket(t *testing.T) {
@@ -25,7 +26,7 @@ func TestBucket(t *testing.T) {
 			})
 			f.must(err)
 			f.dest.Destination, f.keep.Last = backup.Bucket{S3: bucket}, 1
-			if _, err := backup.SealedTicket(t.Context(), f.dest, f.key.ID()); !errors.Is(err, fs.ErrNotExist) {
+			if _, err := repository.SealedTicket(t.Context(), f.dest, f.key.ID()); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("a missing object: %v", err)
 			}
 			v := newSparse(64 << 20)

@@ -1,4 +1,4 @@
-package backup
+package repository
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -39,11 +40,11 @@ func (r *Repository) Begin(ctx context.Context) (*Round, error) {
 // load holds one manifest in memory at a time.
 func (r *Round) load(ctx context.Context) error {
 	r.backups, r.previous, r.referenced, r.unreadable = nil, Backup{}, map[string]bool{}, nil
-	for _, name := range backupNames(r.objects) {
+	for _, name := range backup.Names(r.objects) {
 		b, err := r.repo.readCached(ctx, name)
 		if unreadable(err) {
 			r.unreadable = remedy.Instead(fmt.Errorf("the space of expired backups is not freed: %w", err),
-				"upgrade atoll if a newer version has written %s, or else delete that object at the destination", r.repo.prefix+backupPrefix+name)
+				"upgrade atoll if a newer version has written %s, or else delete that object at the destination", r.repo.prefix+backup.ManifestPrefix+name)
 			continue
 		} else if err != nil {
 			return err
@@ -110,7 +111,7 @@ func (r *Round) PutTicket(ctx context.Context, sealed []byte) error {
 
 // Commit makes a backup of saved or carried-over contents, and returns it with its name.
 func (r *Round) Commit(ctx context.Context, b Backup) (Backup, error) {
-	known := backupNames(r.objects)
+	known := backup.Names(r.objects)
 	// Another writer prunes after its commit, and may have deleted this round's packs as leftovers.
 	if now, err := r.repo.Names(ctx); err != nil {
 		return Backup{}, err
@@ -120,22 +121,22 @@ func (r *Round) Commit(ctx context.Context, b Backup) (Backup, error) {
 	}
 	number := int64(1)
 	if len(known) > 0 {
-		number += numberOf(backupForm, known[len(known)-1])
+		number += backup.Number(known[len(known)-1])
 	}
 	b.Time = b.Time.UTC().Truncate(time.Second)
-	b.Name = fmt.Sprintf("%d-%s", number, b.Time.Format(timeInName))
-	if numberOf(backupForm, b.Name) == 0 {
+	b.Name = fmt.Sprintf("%d-%s", number, b.Time.Format(backup.TimeInName))
+	if backup.Number(b.Name) == 0 {
 		return Backup{}, fmt.Errorf("%s is not a valid name for a backup", b.Name)
 	}
 	body, err := b.encode()
 	if err != nil {
 		return Backup{}, err
 	}
-	object := r.repo.key.seal(backupPrefix+b.Name, nil, body)
-	if err := r.put(ctx, backupPrefix+b.Name, object); err != nil {
+	object := r.repo.key.seal(backup.ManifestPrefix+b.Name, nil, body)
+	if err := r.put(ctx, backup.ManifestPrefix+b.Name, object); err != nil {
 		return Backup{}, err
 	}
-	r.repo.cache.put(backupPrefix+b.Name, object)
+	r.repo.cache.put(backup.ManifestPrefix+b.Name, object)
 	r.note(b)
 	return b, nil
 }
@@ -145,7 +146,7 @@ func (r *Round) Commit(ctx context.Context, b Backup) (Backup, error) {
 func (r *Round) Prune(ctx context.Context, keep Retention, pinned, streams []string) error {
 	for _, name := range keep.expired(r.backups) {
 		if !slices.Contains(pinned, name) {
-			if err := r.delete(ctx, backupPrefix+name); err != nil {
+			if err := r.delete(ctx, backup.ManifestPrefix+name); err != nil {
 				return err
 			}
 		}
@@ -160,7 +161,7 @@ func (r *Round) Prune(ctx context.Context, keep Retention, pinned, streams []str
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.objects)) {
-		if strings.HasPrefix(name, packPrefix) && !resumable[name] {
+		if strings.HasPrefix(name, backup.PackPrefix) && !resumable[name] {
 			if err := r.deletePack(ctx, name); err != nil {
 				return err
 			}
