@@ -65,12 +65,18 @@ func ask(ctx context.Context, program, server string) (auth.Credential, error) {
 	cmd := exec.CommandContext(ctx, program, "get")
 	cmd.Stdin, cmd.WaitDelay = strings.NewReader(server), time.Second
 	out, err := cmd.Output()
-	var answer struct{ Username, Secret string }
 	switch {
 	case ctx.Err() != nil:
 		return auth.EmptyCredential, context.Cause(ctx)
 	case err != nil && !errors.Is(err, exec.ErrWaitDelay): // a helper may leave an agent running
 		return auth.EmptyCredential, err
+	}
+	return parse(out)
+}
+
+func parse(out []byte) (auth.Credential, error) {
+	var answer struct{ Username, Secret string }
+	switch {
 	case json.Unmarshal(out, &answer) != nil || answer.Username == "" || answer.Secret == "":
 		return auth.EmptyCredential, errors.New("the output is not JSON with Username and Secret")
 	case answer.Username == "<token>": // the protocol's mark for an identity token
