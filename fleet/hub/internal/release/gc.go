@@ -12,6 +12,8 @@ import (
 
 const (
 	collectEvery = 6 * time.Hour
+	// collectFirst is short, or a hub whose leader changes more often than collectEvery would never collect.
+	collectFirst = 2 * time.Minute
 	// keepReleases is how many of the newest releases keep their bundles, so that undos are fast and patches small.
 	keepReleases = 20
 	// minBundleAge spares the bundles of a release that is being made.
@@ -21,13 +23,14 @@ const (
 // RunGC calls CollectBundles and CollectFetched periodically until ctx ends. Only the leader runs it.
 func (p *Publisher) RunGC(ctx context.Context, ready func()) error {
 	ready()
-	tick := time.NewTicker(collectEvery)
+	tick := time.NewTicker(collectFirst)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+			tick.Reset(collectEvery)
 		}
 		removed, err := p.CollectBundles(ctx, time.Now())
 		if err != nil && ctx.Err() == nil {
