@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/internal/daemon"
 	"github.com/atollhq/atoll/pkg/internal/ingress/accesslog"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
@@ -54,31 +54,6 @@ func removeTable(dir string) error {
 	return atomicfile.SyncDir(dir)
 }
 
-func openLog(dir, name string) (*os.File, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	rotateLog(dir, name)
-	return os.OpenFile(filepath.Join(dir, name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-}
-
-// rotateLog copies and truncates, because running proxies have the file open and may not open another. It truncates even
-// if the copy fails, since the likely cause is a full disk.
-func rotateLog(dir, name string) {
-	path := filepath.Join(dir, name)
-	if info, err := os.Stat(path); err != nil || info.Size() < maxLogBytes {
-		return
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return
-	}
-	defer func() { _ = file.Close() }()
-	if errors.Is(syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
-		return // a proxy is writing, and may hang; the next check tries again
-	}
-	if data, err := os.ReadFile(path); err == nil {
-		_ = os.WriteFile(path+".1", data, 0o600)
-	}
-	_ = os.Truncate(path, 0)
+func (c Config) logFile(name string) daemon.Log {
+	return daemon.Log{Path: filepath.Join(c.Dir, name), MaxBytes: maxLogBytes}
 }

@@ -5,14 +5,16 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
-	"syscall"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/pkg/internal/daemon"
 	"github.com/atollhq/atoll/pkg/internal/ingress/control"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
@@ -29,72 +31,53 @@ type process struct {
 }
 
 // start runs a new proxy, which has no routes and no sockets yet.
-func start(ctx context.Context, cfg Config) (*process, error) {
-	logFile, err := openLog(cfg.Dir, logName)
-	if err != nil {
-		return nil, err
-	}
-	defer logFile.Close()
+func start(ctx context.Context, cfg Config, log *slog.Logger) (p *process, err error) {
 	name := socketPrefix + rand.Text()[:8] + socketSuffix
 	cmd := exec.Command(cfg.Binary, name)
-	// The environment is empty because atoll's own contains tokens. The session keeps a terminal's signals away.
-	cmd.Dir, cmd.Env, cmd.Stderr = cfg.Dir, []string{}, logFile
+	cmd.Dir = cfg.Dir
 	// A disk without room for a new file must not keep the proxy from serving.
-	if accessLog, err := openLog(cfg.Dir, accessLogName); err != nil {
-		_, _ = fmt.Fprintln(logFile, "the next proxy has no access log:", err)
-	} else {
+	accessLog, accessErr := cfg.logFile(accessLogName).Open()
+	if accessErr == nil {
 		defer func() { _ = accessLog.Close() }()
 		cmd.Stdout = accessLog
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		return nil, err
+	err = daemon.Start(ctx, cmd, cfg.logFile(logName), cfg.ResponseTimeout, func() bool {
+		p, _, _ = attach(ctx, cfg, name) // fails until the proxy listens
+		return p != nil
+	})
+	if err != nil {
+		removeSocket(cfg.Dir, name)
+	} else if accessErr != nil {
+		log.Warn("ingress proxy has no access log", "err", accessErr)
 	}
-	defer cmd.Process.Release()
-	for deadline := time.Now().Add(cfg.ResponseTimeout); ; {
-		p, _, err := attach(ctx, cfg, name)
-		if err == nil {
-			return p, nil
-		}
-		if reap(cmd.Process.Pid) {
-			removeSocket(cfg.Dir, name)
-			return nil, fmt.Errorf("%s exited while starting", cfg.Binary)
-		}
-		if time.Now().After(deadline) || sleep(ctx, 5*time.Millisecond) != nil {
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-			removeSocket(cfg.Dir, name)
-			return nil, fmt.Errorf("%s did not start within %v", cfg.Binary, cfg.ResponseTimeout)
-		}
-	}
+	return p, err
 }
 
 // attach connects to the proxy behind a control socket, and returns the sockets that the proxy listens on. A proxy that
 // does not introduce itself is killed, because it would hold the ports for ever.
 func attach(ctx context.Context, cfg Config, socketName string) (*process, control.Sockets, error) {
-	conn, err := dialControl(cfg.Dir, socketName)
-	if err != nil {
-		return nil, nil, err
+	p := &process{
+		socketName: socketName, timeout: cfg.ResponseTimeout,
+		results: make(chan control.Result, 1), lost: make(chan struct{}),
 	}
-	handle, err := peer(conn)
+	var sockets control.Sockets
+	err := daemon.Attach(ctx, filepath.Join(cfg.Dir, socketName), p.timeout, func(conn *net.UnixConn) (err error) {
+		var hello control.Hello
+		if p.handle, err = peer(conn); err == nil {
+			hello, sockets, err = control.Receive[control.Hello](conn)
+		}
+		p.conn, p.binary = conn, hello.Binary
+		return err
+	})
 	if err != nil {
-		return nil, nil, errors.Join(err, conn.Close())
-	}
-	limited, cancel := context.WithTimeout(ctx, cfg.ResponseTimeout)
-	defer cancel()
-	stop := context.AfterFunc(limited, func() { _ = conn.Close() })
-	hello, sockets, err := control.Receive[control.Hello](conn)
-	if expired := !stop(); expired || err != nil {
-		if expired && ctx.Err() == nil {
-			_ = handle.Kill()
+		if p.handle != nil {
+			if errors.Is(err, daemon.ErrUnresponsive) {
+				_ = p.handle.Kill()
+			}
+			_ = p.handle.Release()
 		}
 		sockets.Close()
-		_ = conn.Close()
-		return nil, nil, errors.Join(limited.Err(), err, handle.Release())
-	}
-	p := &process{
-		handle: handle, binary: hello.Binary, socketName: socketName, conn: conn, timeout: cfg.ResponseTimeout,
-		results: make(chan control.Result, 1), lost: make(chan struct{}),
+		return nil, nil, err
 	}
 	go p.receive()
 	return p, sockets, nil
@@ -157,17 +140,9 @@ func (p *process) release() {
 	_ = p.handle.Release()
 }
 
-// reap collects a process that has exited, and reports false while the process is a running child of this one. Nothing
-// blocks in wait, because the proxy outlives Run. A proxy that an earlier atoll has started is reaped by init.
-func reap(pid int) bool {
-	got, err := unix.Wait4(pid, nil, unix.WNOHANG, nil)
-	return got == pid || errors.Is(err, unix.ECHILD)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
+// reap releases a proxy once it has exited. A proxy from before atoll re-executed itself is still a child, and nothing
+// else waits for it. Wait fails at once for a proxy that init has adopted.
+func (p *process) reap() {
+	_, _ = p.handle.Wait()
+	p.release()
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/control"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
@@ -27,7 +28,6 @@ type reconciler struct {
 	sockets    control.Sockets
 	current    *process   // runs cfg.Binary
 	outdated   []*process // serve until current has its routes
-	exiting    []int      // children that have not been reaped
 	lastStart  time.Time
 
 	table       *route.Table // the last one reconciled
@@ -42,7 +42,7 @@ func newReconciler(cfg Config, log *slog.Logger) *reconciler {
 
 // idle reports that nothing needs to be checked or retried.
 func (r *reconciler) idle() bool {
-	return r.table == nil || r.settled && r.current == nil && len(r.exiting) == 0
+	return r.table == nil || r.settled && r.current == nil
 }
 
 // proxyLost returns a channel that is closed when the current proxy ends.
@@ -58,10 +58,9 @@ func (r *reconciler) reconcile(ctx context.Context, table *route.Table) state {
 	if !r.discovered {
 		r.discover(ctx)
 	}
-	r.exiting = slices.DeleteFunc(r.exiting, reap)
 	if r.current != nil {
-		rotateLog(r.cfg.Dir, logName)
-		rotateLog(r.cfg.Dir, accessLogName)
+		r.cfg.logFile(logName).Rotate()
+		r.cfg.logFile(accessLogName).Rotate()
 		if _, err := r.current.update(ctx, nil, nil); err != nil {
 			r.discardCurrent(ctx, err)
 		}
@@ -192,11 +191,11 @@ func (r *reconciler) push(ctx context.Context, table route.Table) ([]route.Probl
 		return nil, err
 	}
 	if r.current == nil {
-		if err := sleep(ctx, restartInterval-time.Since(r.lastStart)); err != nil {
-			return nil, err
+		if !retry.Sleep(ctx, restartInterval-time.Since(r.lastStart)) {
+			return nil, ctx.Err()
 		}
 		r.lastStart = time.Now()
-		if r.current, err = start(ctx, r.cfg); err != nil {
+		if r.current, err = start(ctx, r.cfg, r.log); err != nil {
 			return nil, err
 		}
 		r.log.Info("ingress proxy started", "pid", r.current.handle.Pid)
@@ -224,11 +223,9 @@ func (r *reconciler) drainOutdated() {
 
 func (r *reconciler) stop(p *process, signal syscall.Signal) {
 	_ = p.handle.Signal(signal) // fails if the process has ended
-	if !reap(p.handle.Pid) {
-		r.exiting = append(r.exiting, p.handle.Pid)
-	}
 	removeSocket(r.cfg.Dir, p.socketName)
-	p.release()
+	_ = p.conn.Close()
+	go p.reap()
 }
 
 func (r *reconciler) store(data []byte, empty bool) error {

@@ -62,15 +62,5 @@ func controlSockets(dir string) (names []string) {
 	return names
 }
 
-// dialControl goes through /proc, because a socket's path is limited to 107 bytes and a data directory's path is not.
-func dialControl(dir, name string) (*net.UnixConn, error) {
-	directory, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	defer directory.Close()
-	return net.DialUnix("unix", nil, &net.UnixAddr{Name: fmt.Sprintf("/proc/self/fd/%d/%s", directory.Fd(), name)})
-}
-
 // removeSocket ignores errors, because a leftover only costs the next supervisor one refused connection.
 func removeSocket(dir, name string) { _ = os.Remove(filepath.Join(dir, name)) }

@@ -6,35 +6,25 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/internal/daemon"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 )
 
-// dial goes through /proc, because a socket's path is limited to 107 bytes and a data directory's path is not.
-func (s *Supervisor) dial(ctx context.Context) (*control.Conn, control.Hello, error) {
-	var hello control.Hello
-	dir, err := os.Open(s.cfg.Dir)
-	if err != nil {
-		return nil, hello, err
-	}
-	defer dir.Close()
-	socket, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), control.SocketName)})
-	if err != nil {
-		return nil, hello, fmt.Errorf("connect to the replicator: %w", err)
-	}
-	conn := control.NewConn(socket)
-	limited, cancel := context.WithTimeout(ctx, responseTimeout)
-	defer cancel()
-	stop := context.AfterFunc(limited, func() { _ = conn.Close() })
-	_, err = conn.Receive(&hello)
-	switch expired := !stop(); {
-	case expired && ctx.Err() == nil:
+func (s *Supervisor) dial(ctx context.Context) (conn *control.Conn, hello control.Hello, err error) {
+	socket := filepath.Join(s.cfg.Dir, control.SocketName)
+	err = daemon.Attach(ctx, socket, responseTimeout, func(c *net.UnixConn) error {
+		conn = control.NewConn(c)
+		_, err := conn.Receive(&hello)
+		return err
+	})
+	if errors.Is(err, daemon.ErrUnresponsive) {
 		return nil, hello, unresponsive()
-	case expired || err != nil:
-		conn.Release()
-		return nil, hello, fmt.Errorf("connect to the replicator: %w", errors.Join(ctx.Err(), err))
+	} else if err != nil {
+		return nil, hello, fmt.Errorf("connect to the replicator: %w", err)
 	}
 	return conn, hello, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
 )
@@ -128,7 +129,7 @@ func deviceOf(attachment string) (string, error) {
 // trimDaily gives the space of deleted files back to the nodes. The first round comes after an hour, for the sake of
 // nodes that are switched off every night.
 func (s *Supervisor) trimDaily(ctx context.Context) {
-	for sleep(ctx, time.Hour); ctx.Err() == nil; sleep(ctx, trimInterval) {
+	for delay := time.Hour; retry.Sleep(ctx, delay); delay = trimInterval {
 		mounts, err := s.Mounts()
 		trimmed := map[string]bool{}
 		for _, m := range mounts {

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/internal/daemon"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -22,25 +24,22 @@ const (
 
 	// responseTimeout is how long a replicator may take to start or to report before that is a problem.
 	responseTimeout = 6 * control.ReportInterval
-	// minRestartPause and maxRestartPause bound the wait before a replicator that keeps failing is started again.
-	minRestartPause = 100 * time.Millisecond
-	maxRestartPause = 10 * time.Second
 )
 
 // Run implements run.Component. It is ready at once. When ctx ends it leaves the replicator running, unless the machine
 // is shutting down.
 func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 	ready()
-	for pause := minRestartPause; ctx.Err() == nil; {
+	restarts := retry.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
+	for ctx.Err() == nil {
 		began := time.Now()
 		err := s.supervise(ctx)
 		if err == nil || time.Since(began) > time.Minute {
-			pause = minRestartPause
+			restarts.Reset()
 		}
 		if err != nil && ctx.Err() == nil {
-			s.publish(State{Problem: control.NewError(remedy.Wrap(err, "read %s", filepath.Join(s.cfg.Dir, logName)))})
-			sleep(ctx, pause)
-			pause = min(2*pause, maxRestartPause)
+			s.publish(State{Problem: control.NewError(remedy.Wrap(err, "read %s", s.logFile().Path))})
+			restarts.Wait(ctx)
 		}
 	}
 	s.stopIfShuttingDown(ctx)
@@ -85,67 +84,21 @@ func (s *Supervisor) needed(desired *control.Desired) bool {
 	return len(copies) > 0
 }
 
-func (s *Supervisor) start(ctx context.Context) (*control.Conn, control.Hello, error) {
-	logFile, err := s.openLog()
-	if err != nil {
-		return nil, control.Hello{}, fmt.Errorf("open the replicator's log: %w", err)
-	}
-	defer logFile.Close()
+func (s *Supervisor) start(ctx context.Context) (conn *control.Conn, hello control.Hello, err error) {
 	cmd := exec.Command(s.cfg.Binary)
-	// The environment is empty because atoll's own contains tokens. The session keeps a terminal's signals away.
 	// Package replicator says why it needs a mount namespace of its own, whose mounts Go makes private.
-	cmd.Dir, cmd.Env, cmd.Stderr = s.cfg.Dir, []string{}, logFile
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Unshareflags: syscall.CLONE_NEWNS}
-	if err := cmd.Start(); err != nil {
-		return nil, control.Hello{}, fmt.Errorf("start the replicator: %w", err)
+	cmd.Dir, cmd.SysProcAttr = s.cfg.Dir, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	listens := func() bool {
+		conn, hello, err = s.dial(ctx)
+		return !absent(err)
+	}
+	if err := daemon.Start(ctx, cmd, s.logFile(), responseTimeout, listens); err != nil {
+		return nil, hello, fmt.Errorf("start the replicator: %w", err)
 	}
 	s.log.Info("replicator started", "pid", cmd.Process.Pid)
-	// This goroutine outlives Run, as the process does.
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
-	for deadline := time.Now().Add(responseTimeout); ; {
-		conn, hello, err := s.dial(ctx)
-		if !absent(err) {
-			return conn, hello, err
-		}
-		if time.Now().After(deadline) {
-			_ = cmd.Process.Kill()
-			return nil, hello, fmt.Errorf("the replicator did not start within %v", responseTimeout)
-		}
-		select {
-		case <-ctx.Done():
-			return nil, hello, ctx.Err()
-		case <-exited:
-			return nil, hello, fmt.Errorf("the replicator ended while starting (%v)", cmd.ProcessState)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
+	return conn, hello, err
 }
 
-func (s *Supervisor) openLog() (*os.File, error) {
-	if err := os.MkdirAll(s.cfg.Dir, 0o700); err != nil {
-		return nil, err
-	}
-	s.rotateLog()
-	return os.OpenFile(filepath.Join(s.cfg.Dir, logName), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-}
-
-// rotateLog copies and truncates, because the replicator has the file as its standard error. It truncates even if the
-// copy fails, since the likely cause is a full disk.
-func (s *Supervisor) rotateLog() {
-	path := filepath.Join(s.cfg.Dir, logName)
-	if info, err := os.Stat(path); err != nil || info.Size() < maxLogBytes {
-		return
-	}
-	if data, err := os.ReadFile(path); err == nil {
-		_ = os.WriteFile(path+".1", data, 0o600)
-	}
-	_ = os.Truncate(path, 0)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
+func (s *Supervisor) logFile() daemon.Log {
+	return daemon.Log{Path: filepath.Join(s.cfg.Dir, logName), MaxBytes: maxLogBytes}
 }

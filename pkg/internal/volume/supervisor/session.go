@@ -50,7 +50,7 @@ func (s *Supervisor) session(ctx context.Context, conn *control.Conn, hello cont
 			} else if !open {
 				return errors.New("the replicator has ended unexpectedly")
 			}
-			s.rotateLog()
+			s.logFile().Rotate()
 			c.startSwaps(ctx, report.Swaps)
 			if stopping = stopping || c.stopIfDue(ctx, report.State); stopping {
 				s.publish(State{})

@@ -180,7 +180,7 @@ func TestProblemsHaveRemedies(t *testing.T) {
 	broken.binary = "/bin/false"
 	broken.start()
 	s.create(rand.Text(), 32<<20)
-	for n, want := range map[*node]string{busy: "is in use by another process", broken: "ended while starting"} {
+	for n, want := range map[*node]string{busy: "is in use by another process", broken: "exited while starting"} {
 		n.await(want, func(state supervisor.State) bool {
 			return state.Problem != nil && strings.Contains(state.Problem.Message, want) && state.Problem.Remedy != ""
 		})
