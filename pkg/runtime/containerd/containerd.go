@@ -25,6 +25,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/internal/daemon"
 )
 
 // Config is what the daemon needs from the node.
@@ -100,7 +101,8 @@ func (d *Daemon) runOnce(ctx context.Context, ready func(), request *chan struct
 	if _, err := atomicfile.WriteIfChanged(d.cfg.ConfigFile, toml, 0o600); err != nil {
 		return err
 	}
-	logFile, err := openLog(d.cfg.LogFile)
+	output := daemon.Log{Path: d.cfg.LogFile, MaxBytes: maxLog}
+	logFile, err := output.Open()
 	if err != nil {
 		return err
 	}
@@ -142,6 +144,8 @@ func (d *Daemon) runOnce(ctx context.Context, ready func(), request *chan struct
 			return fmt.Errorf("containerd ended: %w; its last words: %s", orNil(err), lastLine(d.cfg.LogFile))
 		case <-up:
 			up, restarts = nil, d.restarts
+		case <-time.After(time.Minute):
+			output.Rotate()
 		case *request = <-restarts:
 		case <-ctx.Done():
 		}
@@ -202,17 +206,8 @@ func withoutPath(env []string) []string {
 	return out
 }
 
-// maxLog is the size in bytes at which a daemon log from earlier starts is set aside; one old file is kept.
+// maxLog is the size in bytes at which containerd's log is rotated; one old file is kept.
 const maxLog = 16 << 20
-
-func openLog(path string) (*os.File, error) {
-	if info, err := os.Stat(path); err == nil && info.Size() > maxLog {
-		if err := os.Rename(path, path+".1"); err != nil {
-			return nil, fmt.Errorf("rotate containerd's log: %w", err)
-		}
-	}
-	return os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-}
 
 // lastLine returns the end of a log for an error message, or "".
 func lastLine(path string) string {
