@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 )
 
@@ -33,7 +34,7 @@ func (s *Service) runRestores(ctx context.Context) {
 		if err := r.reconcile(ctx); err != nil {
 			s.cfg.Log.Debug("volumes are not restored now", "err", err)
 		}
-		if !sleep(ctx, pollEvery) {
+		if !retry.Sleep(ctx, pollEvery) {
 			return
 		}
 	}

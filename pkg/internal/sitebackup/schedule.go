@@ -10,6 +10,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
@@ -68,7 +69,7 @@ type roundResult struct {
 // runSchedule starts rounds and repeats unfinished ones while this server leads.
 func (s *Service) runSchedule(ctx context.Context) {
 	var record *scheduleRecord // nil until it is needed
-	var retry backoff
+	var attempts backoff
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
@@ -87,7 +88,7 @@ func (s *Service) runSchedule(ctx context.Context) {
 			}
 		}
 		if spec := s.cfg.Settings(); spec != nil && record != nil {
-			result = s.step(ctx, spec, record, &retry, requested != nil)
+			result = s.step(ctx, spec, record, &attempts, requested != nil)
 		}
 		if requested != nil {
 			requested <- result
@@ -100,7 +101,7 @@ func (s *Service) whileWanted(ctx context.Context, spec *settings.Backups) (want
 	wanted, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for sleep(wanted, pollEvery) {
+		for retry.Sleep(wanted, pollEvery) {
 			if now := s.cfg.Settings(); now == nil || now.Destination != spec.Destination {
 				cancel(errors.New("the backup was stopped by a change of spec.backups"))
 			}
@@ -110,7 +111,7 @@ func (s *Service) whileWanted(ctx context.Context, spec *settings.Backups) (want
 }
 
 // step makes an attempt if one is due.
-func (s *Service) step(ctx context.Context, spec *settings.Backups, record *scheduleRecord, retry *backoff, requested bool) roundResult {
+func (s *Service) step(ctx context.Context, spec *settings.Backups, record *scheduleRecord, attempts *backoff, requested bool) roundResult {
 	plan, err := newSchedule(spec, s.cfg.Site)
 	if err != nil {
 		return roundResult{err: err}
@@ -121,8 +122,8 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 	}
 	switch {
 	case requested || plan.due(record.Began, now):
-		record.Began, record.Saved, record.Done, *retry = now, nil, false, backoff{}
-	case record.Done || !retry.due():
+		record.Began, record.Saved, record.Done, *attempts = now, nil, false, backoff{}
+	case record.Done || !attempts.due():
 		return roundResult{}
 	}
 	kept, err := s.admitBackup(ctx)
@@ -139,7 +140,7 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 		record.Waiting = nil
 		return roundResult{err: context.Cause(wanted)}
 	}
-	retry.note(err)
+	attempts.note(err)
 	if problem := command.ProblemOf(err); problem != nil && (record.Problem == nil || *record.Problem != *problem) {
 		s.cfg.Log.Warn("backup failed", "err", err)
 	}

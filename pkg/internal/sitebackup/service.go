@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
@@ -162,26 +163,18 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 
 func (s *Service) awaitLead(ctx context.Context, leads bool) bool {
 	for s.cfg.Leads() != leads {
-		if !sleep(ctx, pollEvery) {
+		if !retry.Sleep(ctx, pollEvery) {
 			return false
 		}
 	}
 	return ctx.Err() == nil
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // backoff paces the attempts at work that has failed.
 type backoff struct {
-	pause  time.Duration
-	failed time.Time
+	pause    time.Duration
+	failed   time.Time
+	failures int
 }
 
 func (b *backoff) due() bool { return b.pause == 0 || time.Since(b.failed) >= b.pause }
@@ -191,5 +184,6 @@ func (b *backoff) note(err error) {
 		*b = backoff{}
 		return
 	}
-	b.pause, b.failed = min(max(2*b.pause, 10*time.Second), 30*time.Minute), time.Now()
+	b.pause, b.failed = retry.Delay(10*time.Second, 30*time.Minute, b.failures), time.Now()
+	b.failures++
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -76,7 +77,7 @@ func (s *Service) runRecovery(ctx context.Context) {
 			s.noteRecoveryProblem(ctx, err)
 		}
 		for idle := true; idle; idle = r != nil && !r.Reopen && !s.awaitsBackups(*r) {
-			if !sleep(ctx, pause) {
+			if !retry.Sleep(ctx, pause) {
 				return
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 )
 
@@ -59,7 +60,7 @@ func (s *viewServer) hold(w http.ResponseWriter, r *http.Request) {
 	for control := http.NewResponseController(w); ; {
 		err := control.SetWriteDeadline(time.Now().Add(viewTimeout))
 		_, writeErr := w.Write([]byte{0})
-		if errors.Join(err, writeErr, control.Flush()) != nil || !sleep(r.Context(), viewTimeout/4) {
+		if errors.Join(err, writeErr, control.Flush()) != nil || !retry.Sleep(r.Context(), viewTimeout/4) {
 			return
 		}
 	}
@@ -121,7 +122,7 @@ func (s *Service) onChange(ctx context.Context, v api.Volume, changed func()) (s
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for sleep(ctx, pollEvery) {
+		for retry.Sleep(ctx, pollEvery) {
 			volumes, _ := s.cfg.Volumes.List(ctx) // without a list, the timeout applies
 			if slices.ContainsFunc(volumes, func(now api.Volume) bool {
 				return now.ID == v.ID && (now.Owner != v.Owner || now.Lost || now.State == api.Filling || !now.Filled.Equal(v.Filled))
