@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // HookRun is a hook that a commit makes sites run.
@@ -121,7 +122,7 @@ func writeHookRuns(b *strings.Builder, app AppPlan) {
 		fmt.Fprintf(b, "\n%s runs hooks:\n", app.Name)
 	}
 	for _, event := range events {
-		where := "on " + plural(sites[event], "site")
+		where := "on " + prose.Count(sites[event], "site")
 		if event == wire.PreRollback || event == wire.PostRollback {
 			where = "on a site that rolls back"
 		}

@@ -221,7 +221,7 @@ func (costs *imageCosts) checkArchitectures(set *imageSet, i int) []string {
 	var warnings []string
 	for _, arch := range slices.Sorted(maps.Keys(lacking)) {
 		text := fmt.Sprintf("image %s is not built for linux/%s, which %s (%s) %s; it has %s", set.references[i], arch,
-			plural(len(lacking[arch]), "site"), someOf(lacking[arch]), prose.Pick(len(lacking[arch]), "runs", "run"),
+			prose.Count(len(lacking[arch]), "site"), someOf(lacking[arch]), prose.Pick(len(lacking[arch]), "runs", "run"),
 			cmp.Or(strings.Join(built, ", "), "no Linux image"))
 		warnings = append(warnings, repo.Finding{File: set.v.app.File, Text: text,
 			Try: "push an index with that architecture, or narrow the app's targets"}.String())
@@ -240,7 +240,7 @@ func (p Plan) uncountedImages() string {
 	if len(unknown) == 0 {
 		return ""
 	}
-	return ", plus " + plural(len(unknown), "image") + " of unknown size"
+	return ", plus " + prose.Count(len(unknown), "image") + " of unknown size"
 }
 
 // writeImages writes nothing for a rendering without a hub, which knows nothing about any image.
@@ -261,6 +261,6 @@ func writeImages(b *strings.Builder, images []ImagePlan) {
 	}
 	_ = tw.Flush() // into memory
 	if more := len(images) - maxListed; more > 0 {
-		fmt.Fprintf(b, "and %s more\n", plural(more, "image"))
+		fmt.Fprintf(b, "and %s more\n", prose.Count(more, "image"))
 	}
 }

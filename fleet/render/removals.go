@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/retention"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // Markers are annotations or labels that tell a site how to treat an object.
@@ -123,7 +124,7 @@ func (a AppPlan) writeRemovals(out io.Writer) {
 			case r.Held != "":
 				note = " (kept: " + r.Held + ")"
 			}
-			fmt.Fprintf(out, "  - %s on %s%s\n", r.Object, plural(r.Sites, "site"), note)
+			fmt.Fprintf(out, "  - %s on %s%s\n", r.Object, prose.Count(r.Sites, "site"), note)
 		}
 	}
 }

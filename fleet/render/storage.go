@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -151,7 +152,7 @@ func replicatedClaimProblems(o *object, at []string) (problems []storageProblem)
 	}
 	if request := spec.Resources.Requests.Storage(); request.CmpInt64(volumeapi.MaxSizeBytes) > 0 {
 		add(fmt.Sprintf("a replicated volume cannot have %s", request),
-			"request at most "+volumeapi.Size(volumeapi.MaxSizeBytes), "resources", "requests", "storage")
+			"request at most "+prose.Bytes(volumeapi.MaxSizeBytes), "resources", "requests", "storage")
 	}
 	return problems
 }

@@ -3,6 +3,8 @@ package rollout
 import (
 	"fmt"
 	"strings"
+
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // Stage is how far a site is with a release that it was assigned and has not activated.
@@ -105,5 +107,5 @@ func stagingText(c Counts) string {
 // postponedText explains a wave that waits only for postponed sites.
 func postponedText(wave string, n int) string {
 	return fmt.Sprintf("no site of %s can try the release: %s postponed (see atoll fleet why); "+
-		"it goes on when one activates the release, or when a person promotes it", wave, plural(n, "site"))
+		"it goes on when one activates the release, or when a person promotes it", wave, prose.Count(n, "site"))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/internal/volume/report"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -66,7 +67,7 @@ func printTable(out io.Writer, volumes []api.Volume) error {
 		if v.Mounted {
 			mounted = v.Owner
 		}
-		used := api.Size(v.UsedBytes)
+		used := prose.Bytes(v.UsedBytes)
 		if v.UsedPercent > 0 {
 			used += fmt.Sprintf(" (%d%%)", v.UsedPercent)
 		}
@@ -78,7 +79,7 @@ func printTable(out io.Writer, volumes []api.Volume) error {
 			}
 			copies = append(copies, text)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", name, v.Summary(), api.Size(v.SizeBytes), used, mounted, strings.Join(copies, ", "))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", name, v.Summary(), prose.Bytes(v.SizeBytes), used, mounted, strings.Join(copies, ", "))
 	}
 	for _, v := range volumes {
 		for _, p := range []*api.Problem{v.Problem, v.Shortage, v.ResizeFailure} {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -72,7 +73,7 @@ func CheckID(id string) error {
 // RoundSize returns the size of the volume that a request gets. Errors: ErrSize.
 func RoundSize(requestBytes int64) (int64, error) {
 	if requestBytes < 0 || requestBytes > MaxSizeBytes {
-		return 0, remedy.Wrap(Errorf(ErrSize, "a replicated volume cannot have %d bytes", requestBytes), "request at most %s", Size(MaxSizeBytes))
+		return 0, remedy.Wrap(Errorf(ErrSize, "a replicated volume cannot have %d bytes", requestBytes), "request at most %s", prose.Bytes(MaxSizeBytes))
 	}
 	const mib = 1 << 20
 	return max(MinSizeBytes, (requestBytes+mib-1)/mib*mib), nil
@@ -91,16 +92,4 @@ func ParseParameters(parameters map[string]string) (allowOneCopy bool, err error
 		}
 	}
 	return allowOneCopy, nil
-}
-
-// Size prints bytes for people, in the units of Kubernetes: 512Mi, 1.5Gi.
-func Size(bytes int64) string {
-	value, unit := float64(bytes), ""
-	for _, next := range []string{"Ki", "Mi", "Gi", "Ti"} {
-		if value < 1024 {
-			break
-		}
-		value, unit = value/1024, next
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
 }

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -122,7 +123,7 @@ func (p *pass) source(ctx context.Context, claim *corev1.PersistentVolumeClaim, 
 		return nil, remedy.Wrap(fmt.Errorf("a replicated volume cannot be filled from a %s", from.Kind),
 			"name a VolumeSnapshot or a replicated PersistentVolumeClaim as the data source")
 	case least > sizeBytes:
-		return nil, remedy.Wrap(fmt.Errorf("the claim asks for %s, and its source has %s", api.Size(sizeBytes), api.Size(least)),
+		return nil, remedy.Wrap(fmt.Errorf("the claim asks for %s, and its source has %s", prose.Bytes(sizeBytes), prose.Bytes(least)),
 			"create the claim again with a request of at least %d bytes", least)
 	}
 	return source, nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/placement"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
@@ -117,7 +118,7 @@ func (c *Controller) admit(ctx context.Context, spec api.Spec, owner string) (e 
 			return e, fmt.Errorf("find the source: %w", err)
 		}
 		if spec.SizeBytes != 0 && spec.SizeBytes < from.Record.Size && !spec.Snapshot {
-			return e, remedy.Wrap(api.Errorf(api.ErrSize, "the volume is to have %s, and its source has %s", api.Size(spec.SizeBytes), api.Size(from.Record.Size)),
+			return e, remedy.Wrap(api.Errorf(api.ErrSize, "the volume is to have %s, and its source has %s", prose.Bytes(spec.SizeBytes), prose.Bytes(from.Record.Size)),
 				"request at least %d bytes", from.Record.Size)
 		}
 		spec.SizeBytes, owner = max(spec.SizeBytes, from.Record.Size), from.Record.Owner

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/claims"
 	"github.com/atollhq/atoll/pkg/internal/volume/report"
@@ -95,7 +96,7 @@ func (c *Controller) Notes() (out []error) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(state.Volumes)) {
 		if own := state.Volumes[id].Copy; own != nil && orphaned(view, id) {
-			out = append(out, remedy.Wrap(fmt.Errorf("the copy %s (%s) belongs to no volume, as after a reset or a restore of the datastore", c.copyDir(id), api.Size(own.UsedBytes)),
+			out = append(out, remedy.Wrap(fmt.Errorf("the copy %s (%s) belongs to no volume, as after a reset or a restore of the datastore", c.copyDir(id), prose.Bytes(own.UsedBytes)),
 				"if nobody needs its data, run `atoll volume delete %s`", id))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/util/retry"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/internal/volume/claims"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -38,7 +39,7 @@ func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p pla
 		if err := m.stopApp(ctx, p); err != nil {
 			return err
 		}
-		m.Events.Eventf(p.Claim, corev1.EventTypeNormal, "Migrating", "copying %s to a replicated volume of %s", old.Spec.Local.Path, api.Size(volume.SizeBytes))
+		m.Events.Eventf(p.Claim, corev1.EventTypeNormal, "Migrating", "copying %s to a replicated volume of %s", old.Spec.Local.Path, prose.Bytes(volume.SizeBytes))
 		if err := m.Copy(ctx, old.Spec.Local.Path, dir); err != nil {
 			return failure{remedy.Wrap(fmt.Errorf("copy the directory: %w", err), "correct that and run `atoll volume migrate` again; the claim has its old volume")}
 		}

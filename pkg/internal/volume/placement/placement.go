@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -126,7 +127,7 @@ func CheckGrowth(r record.Record, servers Servers, sizeBytes int64) error {
 
 func noSpace(s Server, needBytes int64) error {
 	return remedy.Wrap(api.Errorf(api.ErrNoSpace, "server %s has room for %s more of replicated volumes, and %s are needed",
-		s.Name, api.Size(max(0, s.RoomBytes)), api.Size(needBytes)), "request less, delete volumes or snapshots, or free disk space on %s", s.Name)
+		s.Name, prose.Bytes(max(0, s.RoomBytes)), prose.Bytes(needBytes)), "request less, delete volumes or snapshots, or free disk space on %s", s.Name)
 }
 
 // Adjust is the owner's next step towards three copies on members, its own among them. current are the nodes whose

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
@@ -110,7 +111,7 @@ func TestRoomLeavesWhatVolumesMayStillTake(t *testing.T) {
 	view := catalog.View{Entries: []catalog.Entry{snapshot, s.entry}}
 	// 50 free, 6 for the kubelet, 3 that the volume can grow by, and on n1 the 1 that its snapshot will hold.
 	if n1, n2 := s.Nodes.RoomBytes("n1", view), s.Nodes.RoomBytes("n2", view); n1 != 40*gib || n2 != 41*gib {
-		t.Errorf("room is %s and %s", api.Size(n1), api.Size(n2))
+		t.Errorf("room is %s and %s", prose.Bytes(n1), prose.Bytes(n2))
 	}
 }
 
