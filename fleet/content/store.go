@@ -9,6 +9,7 @@
 package content
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,7 +19,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -78,9 +79,9 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-func (s *Store) path(d wire.Digest) string {
-	return filepath.Join(s.dir, blobFolder, d.Hex()[:2], d.Hex())
-}
+func blobKey(d wire.Digest) string { return blobFolder + "/" + d.Hex()[:2] + "/" + d.Hex() }
+
+func (s *Store) path(d wire.Digest) string { return filepath.Join(s.dir, blobKey(d)) }
 
 // Put keeps data and returns its digest. When it returns without error the blob survives a power cut.
 func (s *Store) Put(data []byte) (wire.Digest, error) {
@@ -98,46 +99,25 @@ func (s *Store) keep(d wire.Digest, data []byte) (wire.Digest, error) {
 	if info, err := s.Stat(d); err == nil && info.Size == int64(len(data)) {
 		return d, nil
 	}
-	folder := filepath.Dir(s.path(d))
-	switch err := os.Mkdir(folder, 0o700); {
-	case err == nil:
-		if err := atomicfile.SyncDir(filepath.Dir(folder)); err != nil {
-			return "", fmt.Errorf("keep blob %s: %w", d.Short(), err)
-		}
-	case !errors.Is(err, fs.ErrExist):
-		return "", fmt.Errorf("keep blob %s: %w", d.Short(), err)
-	}
-	if err := s.write(s.path(d), data); err != nil {
+	if err := s.write(blobKey(d), data); err != nil {
 		return "", remedy.Wrap(fmt.Errorf("keep blob %s: %w", d.Short(), err), "see that the disk of %s has room and is writable", s.dir)
 	}
 	return d, nil
 }
 
 // write is atomicfile.Write with its temporary file in a folder of its own, so that Walk never meets one.
-func (s *Store) write(path string, data []byte) (err error) {
+func (s *Store) write(key string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Join(s.dir, tempFolder), "put-*")
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err != nil {
-			_ = f.Close()
-			_ = os.Remove(f.Name())
-		}
-	}()
-	if _, err = f.Write(data); err != nil {
-		return err
+	if _, err = f.Write(data); err == nil {
+		err = objects.Dir(s.dir).Put(context.Background(), key, f)
 	}
-	if err = f.Sync(); err != nil {
-		return err
+	if err != nil {
+		_ = os.Remove(f.Name())
 	}
-	if err = f.Close(); err != nil {
-		return err
-	}
-	if err = os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return atomicfile.SyncDir(filepath.Dir(path))
+	return errors.Join(err, f.Close())
 }
 
 // Read returns a blob whose bytes were compared with its digest. Errors: ErrNotFound, ErrDamaged (the file is then set aside, so that it
@@ -224,25 +204,11 @@ func (s *Store) Delete(d wire.Digest) error {
 
 // Walk calls visit for each blob, in order of digests, until it returns an error. Foreign files are passed over.
 func (s *Store) Walk(visit func(Info) error) error {
-	return filepath.WalkDir(filepath.Join(s.dir, blobFolder), func(_ string, e fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // deleted while we walked
+	return objects.Dir(s.dir).Walk(context.Background(), blobFolder+"/", func(o objects.Info) error {
+		if d := wire.Digest("sha256:" + filepath.Base(o.Key)); d.Valid() {
+			return visit(Info{Digest: d, Size: o.Size, Stored: o.Modified})
 		}
-		if err != nil || e.IsDir() {
-			return err
-		}
-		d := wire.Digest("sha256:" + e.Name())
-		if !d.Valid() {
-			return nil
-		}
-		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		return visit(Info{Digest: d, Size: info.Size(), Stored: info.ModTime()})
+		return nil
 	})
 }
 

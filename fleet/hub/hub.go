@@ -33,8 +33,8 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
-	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/fleet/sites/nodeapi"
 	"github.com/atollhq/atoll/fleet/sites/siteapi"
@@ -97,7 +97,7 @@ type Hub struct {
 	addresses  []netip.Addr
 	listenPort uint16
 
-	imageBackend imagestore.Backend // nil: the data directory
+	imageBackend objects.Store // nil: the data directory
 
 	group *run.Group
 	api   *controlplane.Server

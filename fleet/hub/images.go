@@ -13,17 +13,17 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
-	"github.com/atollhq/atoll/fleet/hub/internal/imagestore/bucket"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // imageBackend returns nil for images in the data directory.
-func imageBackend(cfg Config) (imagestore.Backend, error) {
+func imageBackend(cfg Config) (objects.Store, error) {
 	if cfg.ImageBucket != "" {
-		return bucket.New(bucket.Config{URL: cfg.ImageBucket, Region: cfg.ImageBucketRegion, CredentialsFile: cfg.ImageBucketCredentials})
+		return objects.NewBucket(cfg.ImageBucket, cfg.ImageBucketRegion, cfg.ImageBucketCredentials)
 	}
 	if cfg.ImageBucketRegion != "" || cfg.ImageBucketCredentials != "" {
 		return nil, remedy.Wrap(errors.New("the image bucket has a region or credentials, but no address"), "add --image-bucket https://ENDPOINT/BUCKET/PREFIX")

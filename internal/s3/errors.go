@@ -29,8 +29,7 @@ func (b *Bucket) explain(err error) error {
 	}
 	said, ok := errors.AsType[minio.ErrorResponse](err)
 	if !ok {
-		return remedy.Wrap(fmt.Errorf("reach the bucket: %w", err),
-			"check %s, and that this machine reaches it; copies are made as soon as it does", address)
+		return remedy.Wrap(fmt.Errorf("reach the bucket: %w", err), "check %s, and that this machine reaches it", address)
 	}
 	err = fmt.Errorf("the bucket says %d %s: %s %s",
 		said.StatusCode, http.StatusText(said.StatusCode), said.Code, b.redact(said.Message))

@@ -1,6 +1,6 @@
 // Package s3 reads and writes objects under a prefix of an S3 bucket, with minio-go.
 //
-// Every upload carries a Content-MD5, which Object Lock requires, and a signed SHA-256. Large uploads resume. The only
+// Put sends a Content-MD5, which Object Lock requires, and a signed SHA-256, and resumes large uploads. The only
 // credentials are those that the caller supplies: neither the environment nor a metadata service is consulted.
 package s3
 
@@ -29,6 +29,8 @@ type Config struct {
 	Region string // empty: us-east-1
 	// VirtualHost sends requests to BUCKET.ENDPOINT instead of ENDPOINT/BUCKET. URL has the same form either way.
 	VirtualHost bool
+	// Discover lets minio-go choose the host name for the provider, and ask the storage for an empty Region.
+	Discover bool
 	// Keys is called for each request, so that keys can be replaced while atoll runs.
 	Keys      func() (Keys, error)
 	Transport http.RoundTripper // nil: minio-go's default
@@ -74,19 +76,34 @@ func New(cfg Config) (*Bucket, error) {
 	if cfg.VirtualHost {
 		options.BucketLookup = minio.BucketLookupDNS
 	}
+	if cfg.Discover {
+		options.Region, options.BucketLookup = cfg.Region, minio.BucketLookupAuto
+	}
 	core, err := minio.NewCore(u.Host, options)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", malformed, err)
 	}
 	// minio-go would send requests for Amazon S3 to the dual-stack endpoint, which a shop's firewall may not allow.
-	core.SetS3EnableDualstack(strings.Contains(u.Host, ".dualstack."))
+	core.SetS3EnableDualstack(cfg.Discover || strings.Contains(u.Host, ".dualstack."))
 	return &Bucket{cfg: cfg, core: core, bucket: bucket, prefix: prefix}, nil
 }
 
 // Get returns a whole object. Errors: fs.ErrNotExist.
 func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := b.core.GetObject(ctx, b.bucket, b.prefix+name, minio.GetObjectOptions{})
-	return body, b.explain(err)
+	body, _, err := b.Open(ctx, name)
+	return body, err
+}
+
+// Open is Get, and also returns the object's size.
+func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+	body, info, _, err := b.core.GetObject(ctx, b.bucket, b.prefix+name, minio.GetObjectOptions{})
+	return body, info.Size, b.explain(err)
+}
+
+// Stat describes an object. Errors: fs.ErrNotExist.
+func (b *Bucket) Stat(ctx context.Context, name string) (Object, error) {
+	info, err := b.core.StatObject(ctx, b.bucket, b.prefix+name, minio.StatObjectOptions{})
+	return Object{name, info.Size, info.LastModified}, b.explain(err)
 }
 
 // GetRange returns up to length bytes of an object from off on. A negative length means up to the end.
@@ -123,31 +140,38 @@ func (b *Bucket) getPart(ctx context.Context, name, byteRange string) (io.ReadCl
 
 // List returns the objects whose names start with prefix, at any depth.
 func (b *Bucket) List(ctx context.Context, prefix string) ([]Object, error) {
-	return b.list(ctx, minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true})
+	return b.list(ctx, prefix, true)
 }
 
 // ListDirectory returns the objects whose names start with prefix and have no slash after it, and the directories at
 // that level, whose names end in a slash.
 func (b *Bucket) ListDirectory(ctx context.Context, prefix string) ([]Object, error) {
-	return b.list(ctx, minio.ListObjectsOptions{Prefix: b.prefix + prefix})
+	return b.list(ctx, prefix, false)
 }
 
-func (b *Bucket) list(ctx context.Context, options minio.ListObjectsOptions) ([]Object, error) {
-	var objects []Object
+func (b *Bucket) list(ctx context.Context, prefix string, recursive bool) (objects []Object, _ error) {
+	if err := b.Walk(ctx, prefix, recursive, func(o Object) bool { objects = append(objects, o); return true }); err != nil {
+		return nil, err
+	}
+	return objects, nil
+}
+
+// Walk streams the entries of List, or of ListDirectory, until visit returns false.
+func (b *Bucket) Walk(ctx context.Context, prefix string, recursive bool, visit func(Object) bool) error {
+	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: recursive}
 	for info := range b.core.ListObjectsIter(ctx, b.bucket, options) {
 		if info.Err != nil {
-			return nil, b.explain(info.Err)
+			return b.explain(info.Err)
 		}
 		// Some storage lists empty directories as objects.
 		if strings.HasSuffix(info.Key, "/") && (options.Recursive || info.Key == options.Prefix) {
 			continue
 		}
-		objects = append(objects, Object{strings.TrimPrefix(info.Key, b.prefix), info.Size, info.LastModified})
+		if !visit(Object{strings.TrimPrefix(info.Key, b.prefix), info.Size, info.LastModified}) {
+			break
+		}
 	}
-	if err := ctx.Err(); err != nil { // a cancelled listing just ends, and must not pass for a complete one
-		return nil, err
-	}
-	return objects, nil
+	return ctx.Err() // a cancelled listing just ends, and must not pass for a complete one
 }
 
 // Delete removes an object. A missing object is no error.

@@ -98,7 +98,6 @@ func TestOnRealStorage(t *testing.T) {
 			for _, pair := range [][2]string{
 				{text(b.Get(ctx, "a")), "0123456789"},
 				{text(b.GetRange(ctx, "a", 2, 3)), "234"},
-				{text(b.GetRange(ctx, "a", 8, -1)), "89"},
 				{text(b.GetTail(ctx, "dir/large", 4)), "xend"},
 				{names(b.List(ctx, "")), "a,dir/empty,dir/large"},
 				{names(b.ListDirectory(ctx, "")), "a,dir/"},
@@ -152,7 +151,7 @@ func TestOnRealStorage(t *testing.T) {
 
 	t.Run("refusals", func(t *testing.T) {
 		for want, cfg := range map[string]s3.Config{
-			"make the bucket": {URL: endpoint + "/absent"},
+			"make the bucket": {URL: endpoint + "/absent", Discover: true},
 			"check the keys":  {URL: endpoint + "/plain", Keys: func() (s3.Keys, error) { return s3.Keys{ID: s3test.ID, Secret: "wrong"}, nil }},
 			"aws_access_key":  {URL: endpoint + "/plain", Keys: func() (s3.Keys, error) { return s3.ReadKeys(t.TempDir() + "/absent") }},
 		} {

@@ -38,6 +38,13 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.ReaderAt, size
 	return b.explain(err)
 }
 
+// PutParallel stores an object over a fast link. Unlike Put it never adopts an unfinished upload, so several writers
+// may store the same name at once.
+func (b *Bucket) PutParallel(ctx context.Context, name string, content io.ReaderAt, size int64) error {
+	_, err := b.core.Client.PutObject(ctx, b.bucket, b.prefix+name, io.NewSectionReader(content, 0, size), size, minio.PutObjectOptions{})
+	return b.explain(err)
+}
+
 // payload is the body of one request.
 type payload struct {
 	*io.SectionReader

@@ -25,6 +25,7 @@ import (
 	"github.com/opencontainers/image-spec/specs-go"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/internal/s3/s3test"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
@@ -222,24 +223,10 @@ func startDistribution(t *testing.T) (address string, stop func()) {
 	return address, startPeer(t, dir, nil, "docker-registry", "serve", write(t, config))
 }
 
-// startS3 runs SeaweedFS with one bucket, and returns the hub's flags for it.
+// startS3 runs SeaweedFS, and returns the hub's flags for a bucket.
 func startS3(t *testing.T) (flags []string) {
 	t.Helper()
-	const id, secret = "hub", "only-for-this-test"
-	s3 := porttest.Reserve(t)
-	args := []string{
-		"weed", "server", "-s3", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.volumeSizeLimitMB=128", "-volume.max=16",
-		"-master.telemetry=false", "-s3.port.iceberg=0", fmt.Sprintf("-s3.port=%d", s3.Port()),
-	}
-	for _, port := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
-		args = append(args, fmt.Sprintf("-%s=%d", port, porttest.Reserve(t).Port()))
-	}
-	startPeer(t, t.TempDir(), []string{"AWS_ACCESS_KEY_ID=" + id, "AWS_SECRET_ACCESS_KEY=" + secret}, args...)
-	bucket := "http://" + s3.String() + "/images"
-	eventually(t, 3*time.Minute, "the bucket", func() error {
-		return exec.CommandContext(t.Context(), "curl", "--fail", "--noproxy", "*", "--request", "PUT", bucket,
-			"--aws-sigv4", "aws:amz:us-east-1:s3", "--user", id+":"+secret).Run()
-	})
-	keys := write(t, "[default]\naws_access_key_id = "+id+"\naws_secret_access_key = "+secret+"\n")
-	return []string{"--image-bucket", bucket + "/hub", "--image-bucket-credentials", keys}
+	endpoint, _ := s3test.Start(t)
+	keys := write(t, "[default]\naws_access_key_id = "+s3test.ID+"\naws_secret_access_key = "+s3test.Secret+"\n")
+	return []string{"--image-bucket", endpoint + "/plain/hub", "--image-bucket-credentials", keys}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/atollhq/atoll/fleet/internal/objects"
 )
 
 const (
@@ -124,7 +126,7 @@ func (m *marks) addRoots(ctx context.Context) (lacking []digest.Digest, err erro
 // addRepositories marks tagged and recent manifests. It returns the keys that go if their manifest is not marked.
 func (m *marks) addRepositories(ctx context.Context, now time.Time) (keys []string, err error) {
 	var roots []digest.Digest
-	err = m.store.backend.Walk(ctx, repositoriesDir, func(o Object) error {
+	err = m.store.backend.Walk(ctx, repositoriesDir, func(o objects.Info) error {
 		switch elements := strings.Split(o.Key, "/"); {
 		case len(elements) == 4 && elements[2] == "tags":
 			d, err := m.store.readTag(ctx, o.Key)
@@ -154,7 +156,7 @@ func (m *marks) addCache(ctx context.Context, now time.Time) error {
 	if free, reserve, err := diskSpace(s.cfg.Dir); err == nil && s.cfg.Backend == nil && free < 2*reserve {
 		retention = Grace
 	}
-	return s.backend.Walk(ctx, cacheDir, func(o Object) error {
+	return s.backend.Walk(ctx, cacheDir, func(o objects.Info) error {
 		if now.Sub(o.Modified) >= retention {
 			return s.backend.Remove(ctx, o.Key)
 		}
@@ -226,8 +228,8 @@ func (s *Store) Collect(ctx context.Context, now time.Time) (Usage, error) {
 
 // sweepContent removes the old objects in a directory whose owner is not marked.
 func (m *marks) sweepContent(ctx context.Context, dir string, now time.Time, usage *Usage, owner func(key string) digest.Digest) error {
-	var unused []Object
-	err := m.store.backend.Walk(ctx, dir, func(o Object) error {
+	var unused []objects.Info
+	err := m.store.backend.Walk(ctx, dir, func(o objects.Info) error {
 		usage.Bytes += o.Size
 		if d := owner(o.Key); d.Validate() == nil && !m.used[d] && now.Sub(o.Modified) >= Grace {
 			unused = append(unused, o)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/atollhq/atoll/fleet/internal/objects"
 )
 
 // Tag describes a tag of one of the hub's own repositories.
@@ -37,7 +39,7 @@ func (s *Store) ListTags(ctx context.Context, name string) (tags []Tag, err erro
 	if _, err := released.addRoots(ctx); err != nil {
 		return nil, err
 	}
-	err = s.backend.Walk(ctx, dir, func(o Object) error {
+	err = s.backend.Walk(ctx, dir, func(o objects.Info) error {
 		elements := strings.Split(o.Key, "/")
 		if len(elements) != 4 || elements[2] != "tags" {
 			return nil

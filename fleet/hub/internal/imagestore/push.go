@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -142,7 +143,7 @@ func (r Repository) deleteManifest(ctx context.Context, d digest.Digest) error {
 			"delete its tags instead; the hub removes the image when no release names it any more")
 	}
 	var keys []string
-	err = s.backend.Walk(ctx, r.tagKey(""), func(o Object) error {
+	err = s.backend.Walk(ctx, r.tagKey(""), func(o objects.Info) error {
 		target, err := s.read(ctx, o.Key)
 		if digest.Digest(target) == d {
 			keys = append(keys, o.Key)

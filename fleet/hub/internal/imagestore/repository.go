@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -144,7 +145,7 @@ func (r Repository) Tags(ctx context.Context) ([]string, error) {
 		return r.fetchTags(ctx)
 	}
 	tags, exists := []string{}, false
-	err := r.store.backend.Walk(ctx, r.dir(), func(o Object) error {
+	err := r.store.backend.Walk(ctx, r.dir(), func(o objects.Info) error {
 		exists = true
 		if tag, ok := strings.CutPrefix(o.Key, r.tagKey("")); ok {
 			tags = append(tags, tag)
@@ -167,7 +168,7 @@ func (r Repository) Referrers(ctx context.Context, subject digest.Digest) ([]oci
 		return r.fetchReferrers(ctx, subject)
 	}
 	var found referrers
-	err := r.store.backend.Walk(ctx, r.referrersDir(subject), func(o Object) error {
+	err := r.store.backend.Walk(ctx, r.referrersDir(subject), func(o objects.Info) error {
 		d := lastDigest(o.Key)
 		if d.Validate() != nil {
 			return nil
@@ -210,7 +211,7 @@ func (s *Store) Repositories(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	names := []string{}
-	err := s.backend.Walk(ctx, repositoriesDir, func(o Object) error {
+	err := s.backend.Walk(ctx, repositoriesDir, func(o objects.Info) error {
 		name, _, _ := strings.Cut(strings.TrimPrefix(o.Key, repositoriesDir), "/")
 		if name = strings.ReplaceAll(name, "+", "/"); len(names) == 0 || names[len(names)-1] != name {
 			names = append(names, name)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -26,7 +27,7 @@ func (s *Store) spoolDir() string { return filepath.Join(s.cfg.Dir, "uploads") }
 type spoolFile struct{ file *os.File }
 
 func (s *Store) createSpool() (spoolFile, error) {
-	if err := makeDirs(s.spoolDir()); err != nil {
+	if err := objects.MakeDirs(s.spoolDir()); err != nil {
 		return spoolFile{}, noSpace(err)
 	}
 	file, err := os.CreateTemp(s.spoolDir(), "spool-")

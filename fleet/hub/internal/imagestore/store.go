@@ -16,6 +16,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/singleflight"
 
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -57,7 +58,7 @@ func blobKey(d digest.Digest) string    { return blobsDir + digestPath(d) }
 type Config struct {
 	// Dir holds unfinished uploads and downloads, and all content unless Backend is set. The first write creates it.
 	Dir     string
-	Backend Backend
+	Backend objects.Store
 	// Replicated means that other hubs serve the same sites. Without a Backend, the store then returns ErrNoStorage.
 	Replicated bool
 	// Names are the host[:port] under which references name the hub.
@@ -74,7 +75,7 @@ type Config struct {
 // one at a time may take pushes, resolve references for releases, and collect: the hub's leader.
 type Store struct {
 	cfg       Config
-	backend   Backend
+	backend   objects.Store
 	formatted atomic.Bool // the backend has a format that this binary reads
 	leases    leases
 	usage     atomic.Pointer[Usage]
@@ -103,7 +104,7 @@ func New(cfg Config) *Store {
 		downloads: map[digest.Digest]*download{}, uploading: map[string]bool{}, paused: map[string]time.Time{},
 	}
 	if s.backend == nil {
-		s.backend = directory(cfg.Dir)
+		s.backend = objects.Dir(cfg.Dir)
 	}
 	return s
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/atollhq/atoll/fleet/internal/objects"
 )
 
 // Errors that callers decide on. The returned errors wrap them, and carry a remedy.
@@ -32,11 +34,7 @@ var (
 
 // Blob is open content. Reads end when the context of the call that opened the blob ends. While a blob is still
 // arriving from its upstream, reads wait for their bytes, and the last byte is held back until the digest is verified.
-type Blob interface {
-	io.ReadSeekCloser
-	io.ReaderAt
-	Size() int64
-}
+type Blob = objects.Blob
 
 // Manifest is an image manifest or an index, in OCI's or Docker's format.
 type Manifest struct {

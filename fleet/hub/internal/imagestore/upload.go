@@ -15,6 +15,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -119,8 +120,8 @@ func (u *Upload) Close() {
 
 // RemoveAbandoned removes the uploads and downloads of this replica that have stood still for an hour.
 func (s *Store) RemoveAbandoned(ctx context.Context, now time.Time) error {
-	local := directory(s.cfg.Dir)
-	return local.Walk(ctx, "uploads/", func(o Object) error {
+	local := objects.Dir(s.cfg.Dir)
+	return local.Walk(ctx, "uploads/", func(o objects.Info) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if now.Sub(o.Modified) < abandonedAfter || s.uploading[filepath.Base(o.Key)] {

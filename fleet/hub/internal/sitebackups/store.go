@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -37,7 +37,7 @@ type Config struct {
 	// Dir holds the directory backups, and uploads in progress.
 	Dir string
 	// Bucket, if set, holds the objects instead of Dir.
-	Bucket imagestore.Backend
+	Bucket objects.Store
 	// Unavailable, if set, is the answer to every request.
 	Unavailable error
 	QuotaBytes  int64 // for each site
@@ -50,7 +50,7 @@ type Config struct {
 // Store serves the backups of all sites.
 type Store struct {
 	cfg     Config
-	objects imagestore.Backend
+	objects objects.Store
 	spool   string
 	tidy    sync.Once
 
@@ -70,7 +70,7 @@ type account struct {
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, objects: cfg.Bucket, spool: filepath.Join(cfg.Dir, root, ".incoming"), accounts: map[string]*account{}}
 	if s.objects == nil {
-		s.objects = imagestore.NewDirectory(cfg.Dir)
+		s.objects = objects.Dir(cfg.Dir)
 	}
 	if s.cfg.FreeBytes == nil {
 		s.cfg.FreeBytes = freeBytes
@@ -105,17 +105,17 @@ func (s *Store) withAccount(ctx context.Context, site string, use func(*account)
 
 // count walks a site's objects, and returns those with a prefix.
 func (s *Store) count(ctx context.Context, site, prefix string, a *account) ([]backup.Object, error) {
-	objects := []backup.Object{}
+	found := []backup.Object{}
 	a.counted, a.bytes, a.objects = false, 0, 0
-	err := s.objects.Walk(ctx, key(site, ""), func(o imagestore.Object) error {
+	err := s.objects.Walk(ctx, key(site, ""), func(o objects.Info) error {
 		a.bytes, a.objects = a.bytes+o.Size, a.objects+1
 		if name := strings.TrimPrefix(o.Key, key(site, "")); backup.ValidName(name) && strings.HasPrefix(name, prefix) {
-			objects = append(objects, backup.Object{Name: name, SizeBytes: o.Size})
+			found = append(found, backup.Object{Name: name, SizeBytes: o.Size})
 		}
 		return nil
 	})
 	a.counted = err == nil
-	return objects, err
+	return found, err
 }
 
 func (s *Store) list(ctx context.Context, site, prefix string) (objects []backup.Object, err error) {
