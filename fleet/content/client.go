@@ -5,14 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/download"
 )
 
 // Client fetches blobs into a store. A transfer that was cut, even by a power cut, goes on where it ended.
@@ -41,7 +40,7 @@ func (c *Client) Fetch(ctx context.Context, digest wire.Digest, size int64, have
 		}
 	}
 	err := c.fetch(ctx, digest, size, have)
-	if errors.Is(err, errWrongBytes) || errors.Is(err, errStale) {
+	if errors.Is(err, errWrongBytes) || errors.Is(err, download.ErrWrongRange) || errors.Is(err, download.ErrTooLong) {
 		// What was kept of an earlier try does not fit: once more, from the start, against nothing.
 		c.discard(digest)
 		err = c.fetch(ctx, digest, size, nil)
@@ -51,9 +50,6 @@ func (c *Client) Fetch(ctx context.Context, digest wire.Digest, size int64, have
 	}
 	return nil
 }
-
-// errStale means that the answer does not go on from what is kept.
-var errStale = errors.New("what was fetched earlier is of another answer")
 
 func (c *Client) partPath(d wire.Digest) string {
 	return filepath.Join(c.Store.dir, tempFolder, d.Hex()+".part")
@@ -85,23 +81,33 @@ func (c *Client) fetch(ctx context.Context, digest wire.Digest, size int64, have
 		return err
 	}
 	defer resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
-		held = 0
-		kept = partial{ETag: resp.Header.Get("ETag"), Coding: resp.Header.Get("Content-Encoding")}
-	case http.StatusPartialContent:
-		if resp.Header.Get("ETag") != kept.ETag || !strings.HasPrefix(resp.Header.Get("Content-Range"), "bytes "+strconv.FormatInt(held, 10)+"-") {
-			return errStale
+	switch status := resp.StatusCode; {
+	case status == http.StatusOK:
+		kept, held = partial{ETag: resp.Header.Get("ETag"), Coding: resp.Header.Get("Content-Encoding")}, 0
+		c.discard(digest) // first: bytes of one answer never stand beside the description of another
+		raw, err := json.Marshal(kept)
+		if err := errors.Join(err, os.WriteFile(c.partPath(digest)+".json", raw, 0o600)); err != nil {
+			return err
 		}
-	case http.StatusRequestedRangeNotSatisfiable:
-		return errStale
-	default:
+	case status != http.StatusPartialContent && status != http.StatusRequestedRangeNotSatisfiable:
 		return answerError(resp)
+	case resp.Header.Get("ETag") != kept.ETag:
+		return download.ErrWrongRange
 	}
-	if err := c.append(digest, kept, held, resp.Body, size); err != nil {
+	file, err := download.Open(c.partPath(digest), held)
+	if err != nil {
 		return err
 	}
-	return c.finish(digest, kept, size)
+	err = file.Append(resp, size+size/64+1024) // no coding makes the blob larger
+	if err == nil {
+		err = c.finish(digest, kept, size)
+	}
+	if err != nil {
+		return errors.Join(err, file.Close())
+	}
+	_ = file.Discard() // the blob is stored
+	c.discard(digest)
+	return nil
 }
 
 // resumable returns what is kept of an earlier transfer and how many bytes of it.
@@ -118,34 +124,6 @@ func (c *Client) resumable(d wire.Digest) (partial, int64) {
 	return p, info.Size()
 }
 
-// append writes the body behind the first held bytes of the part file. More than the blob could take in any coding is not read.
-func (c *Client) append(d wire.Digest, p partial, held int64, body io.Reader, size int64) (err error) {
-	if held == 0 {
-		raw, err := json.Marshal(p)
-		if err != nil {
-			return err
-		}
-		c.discard(d) // in this order: bytes of one answer never stand beside the description of another
-		if err := os.WriteFile(c.partPath(d)+".json", raw, 0o600); err != nil {
-			return err
-		}
-	}
-	f, err := os.OpenFile(c.partPath(d), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	limit := size + size/64 + 1024 - held
-	n, err := io.Copy(f, io.LimitReader(body, limit+1))
-	if err != nil {
-		return err
-	}
-	if n > limit {
-		return fmt.Errorf("%w: longer than %d bytes", errWrongBytes, size)
-	}
-	return nil
-}
-
 // finish turns the part file into the blob.
 func (c *Client) finish(digest wire.Digest, p partial, size int64) error {
 	body, err := os.ReadFile(c.partPath(digest))
@@ -157,11 +135,8 @@ func (c *Client) finish(digest wire.Digest, p partial, size int64) error {
 		// Whatever is wrong with it, more bytes will not mend it.
 		return fmt.Errorf("%w: %w", errWrongBytes, err)
 	}
-	if _, err := c.Store.Put(data); err != nil {
-		return err
-	}
-	c.discard(digest)
-	return nil
+	_, err = c.Store.Put(data)
+	return err
 }
 
 func (c *Client) present(have []wire.Digest) []wire.Digest {

@@ -8,7 +8,7 @@
 //
 //	HEX.blob, HEX.tar        the verified result, whole or from a delta
 //	HEX.delta-SHORT          a verified delta that is yet to be applied
-//	NAME.partial, .paused    the start of one of those downloads; see partial
+//	NAME.partial, .paused    the start of one of those downloads; see transfer.resume
 //	HEX.whole                empty; a delta has failed, so the blob is fetched whole
 package imagefetch
 
@@ -69,8 +69,8 @@ func (c *Client) Manifest(ctx context.Context, image, digest string) ([]byte, er
 		return nil, err
 	}
 	var data []byte
-	err = c.get(ctx, wire.PathImageManifest+path, "", func(_ *http.Response, body io.Reader) (err error) {
-		data, err = io.ReadAll(io.LimitReader(body, wire.MaxManifest))
+	err = c.get(ctx, wire.PathImageManifest+path, "", func(answer *http.Response) (err error) {
+		data, err = io.ReadAll(io.LimitReader(answer.Body, wire.MaxManifest))
 		return err
 	})
 	if err == nil && wire.DigestOf(data) != wire.Digest(digest) {
@@ -106,11 +106,11 @@ func (c *Client) fetch(ctx context.Context, req imagesource.Request) (imagesourc
 	if req.Progress == nil {
 		req.Progress = func(int64, int64) {}
 	}
-	whole := download{
+	whole := transfer{
 		path: wire.PathImageBlob + path, file: fileName(req, "blob"), digest: wire.Digest(req.Digest), size: req.Size,
 		progress: req.Progress,
 	}
-	if !whole.begun() {
+	if whole.stored() == 0 {
 		if result, ok, err := c.fetchAsDelta(ctx, req, path); ok || err != nil {
 			return result, err
 		}
@@ -122,7 +122,7 @@ func (c *Client) fetch(ctx context.Context, req imagesource.Request) (imagesourc
 }
 
 // downloadWhole retries one wrong digest at once, which may be the fault of the site's disk, and further ones hourly.
-func (c *Client) downloadWhole(ctx context.Context, d download) error {
+func (c *Client) downloadWhole(ctx context.Context, d transfer) error {
 	c.mu.Lock()
 	m := c.mismatches[string(d.digest)]
 	c.mu.Unlock()

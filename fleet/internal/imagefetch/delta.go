@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/layerdelta"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
+	"github.com/atollhq/atoll/internal/download"
 )
 
 // minDeltaBytes is the size of a layer below which a delta is not worth its requests.
@@ -42,7 +43,7 @@ func (c *Client) fetchAsDelta(ctx context.Context, req imagesource.Request, path
 	if err != nil || offer == nil {
 		return result, false, err
 	}
-	delta := download{
+	delta := transfer{
 		path: wire.PathImageDeltaData + path + "/" + string(offer.Digest), file: fileName(req, "delta-"+offer.Digest.Short()),
 		digest: offer.Digest, size: offer.Size, progress: req.Progress,
 	}
@@ -88,8 +89,8 @@ func chooseBase(layer imagesource.Layer, bases []imagesource.Base) (imagesource.
 // offer returns nil if the hub has no delta for the pair.
 func (c *Client) offer(ctx context.Context, path string) (offer *wire.DeltaOffer, err error) {
 	var data []byte
-	err = c.get(ctx, wire.PathImageDelta+path, "", func(_ *http.Response, body io.Reader) (err error) {
-		data, err = io.ReadAll(io.LimitReader(body, wire.MaxHello))
+	err = c.get(ctx, wire.PathImageDelta+path, "", func(answer *http.Response) (err error) {
+		data, err = io.ReadAll(io.LimitReader(answer.Body, wire.MaxHello))
 		return err
 	})
 	if status := statusOf(err); status == http.StatusNotFound || status == http.StatusServiceUnavailable {
@@ -116,12 +117,12 @@ func rebuild(ctx context.Context, req imagesource.Request, base imagesource.Base
 		return fmt.Errorf("open the base: %w", err)
 	}
 	defer func() { _ = held.Close() }()
-	scratch, err := openPartial(fileName(req, "base"), 0)
+	scratch, err := download.Open(fileName(req, "base"+partialSuffix), 0)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = scratch.file.Close() }()
-	if err := os.Remove(scratch.file.Name()); err != nil { // so that a crash leaves nothing behind
+	defer func() { _ = scratch.Discard() }()
+	if err := os.Remove(fileName(req, "base"+partialSuffix)); err != nil { // so that a crash leaves nothing behind
 		return err
 	}
 	plain, err := layerdelta.UnpackBase(ctx, held, offer.BaseSize, offer.BaseSize, scratch)
@@ -133,7 +134,7 @@ func rebuild(ctx context.Context, req imagesource.Request, base imagesource.Base
 		return err
 	}
 	defer func() { _ = delta.Close() }()
-	out, err := openPartial(fileName(req, "tar"), 0) // from the start: an interrupted rebuild costs no uplink bytes
+	out, err := download.Open(fileName(req, "tar"+partialSuffix), 0) // from the start: an interrupted rebuild costs no uplink bytes
 	if err != nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func rebuild(ctx context.Context, req imagesource.Request, base imagesource.Base
 		err = errors.New("the result does not match the layer's diffID")
 	}
 	if err != nil {
-		return errors.Join(err, out.discard())
+		return errors.Join(err, out.Discard())
 	}
-	return out.finish(out.name)
+	return out.CloseAs(fileName(req, "tar"))
 }

@@ -1,26 +1,33 @@
 package imagefetch
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
-	"strings"
+	"path/filepath"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/download"
+	"github.com/atollhq/atoll/pkg/atomicfile"
 )
 
 // rangeBytes is the size of one request. The round trip between two requests costs 3 % of the time on a distant site.
 const rangeBytes = 8 << 20
 
+const (
+	partialSuffix = ".partial"
+	pausedSuffix  = ".paused"
+)
+
 var errMismatch = errors.New("the download does not match its digest")
 
-// download is one blob or delta on its way into a file.
-type download struct {
+// transfer is one blob or delta on its way into a file.
+type transfer struct {
 	path     string // at the hub
 	file     string // exists only when complete and verified
 	digest   wire.Digest
@@ -29,7 +36,7 @@ type download struct {
 }
 
 // stored returns how many bytes earlier calls have left on disk.
-func (d download) stored() int64 {
+func (d transfer) stored() int64 {
 	for _, suffix := range []string{"", partialSuffix, pausedSuffix} {
 		if info, err := os.Stat(d.file + suffix); err == nil {
 			return info.Size()
@@ -38,44 +45,54 @@ func (d download) stored() int64 {
 	return 0
 }
 
-func (d download) begun() bool { return d.stored() > 0 }
+// resume opens the partial file. After a power cut, its end may hold zeros, so what follows the last sync is fetched
+// again. A download that stops in good order is synced and renamed to NAME.paused, and loses nothing: a slow uplink
+// that drops between any two syncs still makes progress.
+func (d transfer) resume() (*download.File, error) {
+	keep := d.size
+	if err := os.Rename(d.file+pausedSuffix, d.file+partialSuffix); errors.Is(err, fs.ErrNotExist) {
+		keep = max(0, min(d.stored(), d.size)-1) / download.SyncBytes * download.SyncBytes
+	} else if err != nil {
+		return nil, err
+	}
+	file, err := download.Open(d.file+partialSuffix, keep)
+	if err != nil {
+		return nil, err
+	}
+	// The directory is synced so that a file that has grown since cannot come back under the name of a paused one.
+	if err := atomicfile.SyncDir(filepath.Dir(d.file)); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
 
-func (c *Client) download(ctx context.Context, d download) error {
+func (c *Client) download(ctx context.Context, d transfer) error {
 	if info, err := os.Stat(d.file); err == nil && info.Size() == d.size {
 		d.progress(d.size, d.size)
 		return nil
 	}
-	p, err := openPartial(d.file, d.size)
+	file, err := d.resume()
 	if err != nil {
 		return err
 	}
-	p.wrote = func() { d.progress(p.size, d.size) }
-	p.wrote()
-	for p.size < d.size {
-		if err := c.downloadRange(ctx, d, p); err != nil {
-			return errors.Join(err, p.pause())
+	file.Progress = func(done int64) { d.progress(done, d.size) }
+	file.Progress(file.Size())
+	for file.Size() < d.size {
+		if err := c.downloadRange(ctx, d, file); err != nil {
+			return errors.Join(err, file.CloseAs(d.file+pausedSuffix))
 		}
 	}
-	// Hashing at the end checks what is on the disk, and an attempt on a bad uplink does not read gigabytes first.
-	hash := sha256.New()
-	if _, err := io.Copy(hash, io.NewSectionReader(p.file, 0, d.size)); err != nil {
-		return errors.Join(err, p.discard())
+	if sum, err := file.SHA256(); err != nil || sum != d.digest.Hex() {
+		return errors.Join(cmp.Or(err, errMismatch), file.Discard())
 	}
-	if hex.EncodeToString(hash.Sum(nil)) != d.digest.Hex() {
-		return errors.Join(errMismatch, p.discard())
-	}
-	return p.finish(d.file)
+	return file.CloseAs(d.file)
 }
 
-func (c *Client) downloadRange(ctx context.Context, d download, p *partial) error {
-	length := min(rangeBytes, d.size-p.size)
-	span := fmt.Sprintf("%d-%d", p.size, p.size+length-1)
-	return c.get(ctx, d.path, "bytes="+span, func(answer *http.Response, body io.Reader) error {
-		if got := answer.Header.Get("Content-Range"); !strings.HasPrefix(got, "bytes "+span+"/") {
-			return fmt.Errorf("asked the hub for bytes %s and got %.80q", span, got)
-		}
-		_, err := io.CopyN(p, body, length)
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+func (c *Client) downloadRange(ctx context.Context, d transfer, file *download.File) error {
+	end := min(file.Size()+rangeBytes, d.size)
+	return c.get(ctx, d.path, fmt.Sprintf("bytes=%d-%d", file.Size(), end-1), func(answer *http.Response) error {
+		err := file.Append(answer, end)
+		if err == nil && file.Size() < end || errors.Is(err, io.ErrUnexpectedEOF) {
 			return errors.New("the connection to the hub was interrupted")
 		}
 		return err

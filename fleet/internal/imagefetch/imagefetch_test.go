@@ -1,7 +1,6 @@
 package imagefetch
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -81,24 +80,15 @@ func TestBadOfferLeadsToTheWholeLayer(t *testing.T) {
 
 func TestWrongAnswersAreNotStored(t *testing.T) {
 	want := layer("right", 0, 5)
-	for name, hub := range map[string]http.HandlerFunc{
-		"other content": func(w http.ResponseWriter, r *http.Request) {
-			http.ServeContent(w, r, "", time.Time{}, strings.NewReader("wrong"))
-		},
-		"no range, and too much": func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(bytes.Repeat([]byte("right"), wire.MaxManifest))
-		},
-	} {
-		c, dir := clientOf(t, hub), t.TempDir()
-		if _, err := c.Manifest(t.Context(), want.Image, want.Manifest); err == nil {
-			t.Errorf("%s: accepted as a manifest", name)
-		}
-		if _, err := c.Fetch(t.Context(), imagesource.Request{Layer: want, Dir: dir}); err == nil {
-			t.Errorf("%s: accepted as a layer", name)
-		}
-		if d := (download{file: fileName(imagesource.Request{Layer: want, Dir: dir}, "blob")}); d.begun() {
-			t.Errorf("%s: %d bytes are kept", name, d.stored())
-		}
+	c := clientOf(t, func(w http.ResponseWriter, r *http.Request) {
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader("wrong"))
+	})
+	if _, err := c.Manifest(t.Context(), want.Image, want.Manifest); !errors.Is(err, errMismatch) {
+		t.Errorf("as a manifest: %v", err)
+	}
+	req := imagesource.Request{Layer: want, Dir: t.TempDir()}
+	if _, err := c.Fetch(t.Context(), req); !errors.Is(err, errMismatch) || (transfer{file: fileName(req, "blob")}).stored() > 0 {
+		t.Errorf("accepted or kept as a layer: %v", err)
 	}
 }
 

@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
+	"github.com/atollhq/atoll/internal/download"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -20,8 +22,6 @@ const (
 	patience = 30 * time.Minute
 	maxPause = time.Minute
 )
-
-var errStalled = errors.New("the hub has sent nothing for two minutes")
 
 // hubError is an answer other than a success.
 type hubError struct {
@@ -46,7 +46,7 @@ func statusOf(err error) int {
 }
 
 // get passes a successful answer to read. It repeats the request while the hub asks for that.
-func (c *Client) get(ctx context.Context, path, byteRange string, read func(*http.Response, io.Reader) error) error {
+func (c *Client) get(ctx context.Context, path, byteRange string, read func(*http.Response) error) error {
 	for began := time.Now(); ; {
 		err := c.getOnce(ctx, path, byteRange, read)
 		busy, ok := errors.AsType[*hubError](err)
@@ -54,29 +54,20 @@ func (c *Client) get(ctx context.Context, path, byteRange string, read func(*htt
 			return err
 		}
 		// The pause grows with the wait, so that thousands of waiting sites do not keep the hub busy.
-		select {
-		case <-time.After(min(max(busy.retryAfter, time.Second, time.Since(began)/4), maxPause)):
-		case <-ctx.Done():
+		pause := retry.Delay(max(time.Second, time.Since(began)/4), maxPause, 0)
+		if !retry.Sleep(ctx, max(pause, min(busy.retryAfter, maxPause))) {
 			return ctx.Err()
 		}
 	}
 }
 
-func (c *Client) getOnce(ctx context.Context, path, byteRange string, read func(*http.Response, io.Reader) error) (err error) {
+func (c *Client) getOnce(ctx context.Context, path, byteRange string, read func(*http.Response) error) error {
 	select {
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watchdog := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
-	defer func() {
-		if !watchdog.Stop() && err != nil {
-			err = errStalled
-		}
-	}()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, c.cfg.Base+path, nil)
 	if err != nil {
 		return err
@@ -84,23 +75,18 @@ func (c *Client) getOnce(ctx context.Context, path, byteRange string, read func(
 	if byteRange != "" {
 		r.Header.Set("Range", byteRange)
 	}
-	answer, err := c.cfg.HTTP.Do(r)
+	answer, err := download.Do(c.cfg.HTTP.Do, r, stallTimeout)
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		err = e.Err // the digests in the URL would fill the line that a status shows
+	}
 	if err != nil {
-		return fmt.Errorf("ask the hub: %w", withoutURL(err))
+		return fmt.Errorf("ask the hub: %w", err)
 	}
 	defer func() { _ = answer.Body.Close() }()
 	if answer.StatusCode/100 != 2 {
 		return readProblem(answer)
 	}
-	return read(answer, watchedReader{answer.Body, watchdog})
-}
-
-// withoutURL drops net/http's prefix, whose digests would fill the line that a status shows.
-func withoutURL(err error) error {
-	if cause := errors.Unwrap(err); cause != nil {
-		return cause
-	}
-	return err
+	return read(answer)
 }
 
 func readProblem(answer *http.Response) error {
@@ -114,18 +100,4 @@ func readProblem(answer *http.Response) error {
 		return remedy.Wrap(err, "%s", wire.OneLine(p.Remedy))
 	}
 	return err
-}
-
-// watchedReader restarts the stall timer whenever data arrives.
-type watchedReader struct {
-	body     io.Reader
-	watchdog *time.Timer
-}
-
-func (r watchedReader) Read(p []byte) (int, error) {
-	n, err := r.body.Read(p)
-	if n > 0 {
-		r.watchdog.Reset(stallTimeout)
-	}
-	return n, err
 }

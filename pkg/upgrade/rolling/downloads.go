@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"github.com/atollhq/atoll/internal/download"
 	"github.com/atollhq/atoll/pkg/upgrade"
 )
 
@@ -60,16 +61,18 @@ func (d Downloads) Put(sum string, from io.Reader) error {
 	if err := errors.Join(os.MkdirAll(d.Dir, 0o700), d.Room()); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(filepath.Join(d.Dir, sum+partSuffix), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	file, err := download.Open(filepath.Join(d.Dir, sum+partSuffix), 0)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(file, io.LimitReader(from, mostBytes))
-	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
+	if _, err := io.Copy(file, io.LimitReader(from, mostBytes)); err != nil {
+		return errors.Join(err, file.Close())
 	}
-	if got, err := upgrade.Sum(file.Name()); err != nil || got != sum {
-		return errors.Join(upgrade.ErrNotIt, err, os.Remove(file.Name()))
+	if got, err := file.SHA256(); err != nil || got != sum {
+		return errors.Join(upgrade.ErrNotIt, err, file.Discard())
+	}
+	if err := file.Close(); err != nil {
+		return err
 	}
 	return Shelf(d).finish(sum, sum)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/download"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/upgrade"
@@ -61,16 +62,12 @@ func (s Shelf) keep(names map[string]bool) error {
 var errOther = errors.New("the new version unpacks to another binary than was announced")
 
 func unpacked(path, sum string) (string, error) {
-	file, err := os.Open(path)
+	file, err := download.Open(path, mostBytes)
 	if err != nil {
 		return "", err
 	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return "", err
-	}
-	return upgrade.UnpacksTo(file, info.Size(), sum)
+	runs, err := upgrade.UnpacksTo(file, file.Size(), sum)
+	return runs, errors.Join(err, file.Close())
 }
 
 // mostBytes is more than any program has.
@@ -100,19 +97,20 @@ func (s Shelf) download(ctx context.Context, from Source, sum string) error {
 		return err
 	}
 	part := filepath.Join(s.Dir, sum+partSuffix)
-	file, err := os.OpenFile(part, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	file, err := download.Open(part, mostBytes)
 	if err != nil {
 		return err
 	}
-	held, err := file.Seek(0, io.SeekEnd)
-	resumed := held > 0
-	for more := err == nil; more; {
-		var got int64
-		got, err = from.more(ctx, held, file)
-		held += got
-		more = err != nil && got > 0 && ctx.Err() == nil // the line was cut in the middle
+	resumed := file.Size() > 0
+	for more := true; more; {
+		held := file.Size()
+		err = from.more(ctx, file)
+		more = err != nil && file.Size() > held && ctx.Err() == nil // the line was cut in the middle
 	}
-	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+	if errors.Is(err, download.ErrStalled) {
+		err = remedy.Wrap(err, "check that %s answers; the download resumes every minute", from.Name)
+	}
+	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}
 	now, err := upgrade.Sum(part)
@@ -138,53 +136,31 @@ func (s Shelf) finish(sum, name string) error {
 // silentWithin is how long a source may send nothing. What came is kept.
 const silentWithin = time.Minute
 
-var errSilent = fmt.Errorf("nothing has come for %s", silentWithin)
-
-// more appends what is missing after the first held bytes.
-func (s Source) more(ctx context.Context, held int64, to io.Writer) (got int64, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	silent := time.AfterFunc(silentWithin, func() { cancel(errSilent) })
-	defer silent.Stop()
-	defer func() {
-		if err != nil && errors.Is(context.Cause(ctx), errSilent) {
-			err = remedy.Wrap(fmt.Errorf("fetch the new version from %s: %w", s.Name, errSilent), "check that the source answers; the download resumes every minute")
-		}
-	}()
+// more appends what the file lacks.
+func (s Source) more(ctx context.Context, file *download.File) error {
 	part, want := "", http.StatusOK
-	if held > 0 {
-		part, want = fmt.Sprintf("bytes=%d-", held), http.StatusPartialContent
+	if file.Size() > 0 {
+		part, want = fmt.Sprintf("bytes=%d-", file.Size()), http.StatusPartialContent
 	}
 	answer, err := s.get(ctx, part)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer answer.Body.Close()
 	switch answer.StatusCode {
 	case want:
 	case http.StatusRequestedRangeNotSatisfiable: // all of it is here
-		return 0, nil
+		return nil
 	default:
-		return 0, s.refused(answer)
+		return s.refused(answer)
 	}
-	if got, err = io.Copy(to, io.LimitReader(heard{answer.Body, silent}, mostBytes-held)); err != nil {
-		return got, fmt.Errorf("fetch the new version: %w", err)
+	err = file.Append(answer, mostBytes)
+	if errors.Is(err, download.ErrTooLong) { // asking again would only load the uplink
+		return remedy.Wrap(fmt.Errorf("%w: %w", upgrade.ErrNotIt, err), "compare the address with that of the release")
+	} else if err != nil {
+		return fmt.Errorf("fetch the new version from %s: %w", s.Name, err)
 	}
-	return got, nil
-}
-
-// heard puts a timer off whenever something comes.
-type heard struct {
-	io.Reader
-	silent *time.Timer
-}
-
-func (h heard) Read(p []byte) (int, error) {
-	n, err := h.Reader.Read(p)
-	if n > 0 {
-		h.silent.Reset(silentWithin)
-	}
-	return n, err
+	return nil
 }
 
 // unpacksTo asks for the end of a file alone, which says what it unpacks to.
@@ -224,7 +200,7 @@ func (s Source) get(ctx context.Context, part string) (*http.Response, error) {
 	if part != "" {
 		r.Header.Set("Range", part)
 	}
-	answer, err := s.Client.Do(r)
+	answer, err := download.Do(s.Client.Do, r, silentWithin)
 	if err != nil {
 		return nil, fmt.Errorf("fetch the new version: %w", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/atollhq/atoll/internal/download"
 	"github.com/atollhq/atoll/pkg/upgrade"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
 )
@@ -97,7 +98,8 @@ func (s *stalls) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Header.Get("Range") != "" {
 		code = http.StatusPartialContent
 	}
-	return &http.Response{StatusCode: code, Body: io.NopCloser(io.MultiReader(strings.NewReader(now), until{r.Context()}))}, nil
+	header := http.Header{"Content-Range": {strings.Replace(r.Header.Get("Range"), "=", " ", 1) + "8/9"}}
+	return &http.Response{StatusCode: code, Header: header, Body: io.NopCloser(io.MultiReader(strings.NewReader(now), until{r.Context()}))}, nil
 }
 
 // until is silent until its request ends.
@@ -114,7 +116,7 @@ func TestSilentSource(t *testing.T) {
 		shelf := Shelf{Dir: t.TempDir(), Room: func() error { return nil }}
 		from := Source{Client: &http.Client{Transport: &stalls{[]string{"one", "two", ""}}}, URL: "http://shop.example/atoll", Name: "it"}
 		began := time.Now()
-		if err := shelf.fetch(t.Context(), from, "sum", "runs"); !errors.Is(err, errSilent) || time.Since(began) != 3*silentWithin {
+		if err := shelf.fetch(t.Context(), from, "sum", "runs"); !errors.Is(err, download.ErrStalled) || time.Since(began) != 3*silentWithin {
 			t.Errorf("after %s: %v", time.Since(began), err)
 		}
 		if got, err := os.ReadFile(filepath.Join(shelf.Dir, "sum"+partSuffix)); err != nil || string(got) != "onetwo" {
