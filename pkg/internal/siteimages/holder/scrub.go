@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
 
@@ -20,7 +21,7 @@ const (
 )
 
 func (h *Holder) scrubDaily(ctx context.Context) {
-	for pause := scrubAfter; sleep(ctx, pause); pause = scrubEvery {
+	for pause := scrubAfter; retry.Sleep(ctx, pause); pause = scrubEvery {
 		h.cfg.Store.ExpireDownloads()
 		h.Scrub(ctx)
 	}
@@ -83,7 +84,8 @@ func (h *Holder) Read(ctx context.Context, d digest.Digest, offset int64, w io.W
 	return err
 }
 
-// throttle discards bytes at scrubBytesPerSecond.
+// throttle discards bytes at scrubBytesPerSecond at most. Its pauses add to the time spent reading: a token bucket
+// would never pause on a disk that is slower than the rate, and would starve the datastore there.
 type throttle struct {
 	done <-chan struct{}
 	owed time.Duration
@@ -100,16 +102,6 @@ func (t *throttle) Write(p []byte) (int, error) {
 	case <-time.After(t.owed):
 		t.owed = 0
 		return len(p), nil
-	}
-}
-
-// sleep reports whether the time has passed before ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

@@ -1,6 +1,11 @@
 package ship
 
-import "time"
+import (
+	"math"
+	"time"
+
+	"golang.org/x/time/rate"
+)
 
 // What HTTP, the channel, TLS and TCP add on the uplink, in both directions, roughly.
 const (
@@ -10,22 +15,16 @@ const (
 
 // budget is a token bucket of bytes. A new leader starts with an hour's worth, and a quiet site saves up six hours' worth
 // for a backlog.
-type budget struct {
-	balance float64
-	at      time.Time
-}
+type budget struct{ bucket rate.Limiter }
 
 func (b *budget) take(cost, perDay int64, now time.Time) bool {
-	if b.at.IsZero() {
-		b.at = now.Add(-time.Hour)
+	since := now
+	if b.bucket.Burst() == 0 {
+		since = now.Add(-time.Hour)
 	}
-	capacity := float64(max(perDay/4, largestBatchBytes))
-	b.balance, b.at = min(capacity, b.balance+float64(perDay)*max(0, now.Sub(b.at).Hours())/24), now
-	if b.balance < float64(cost) {
-		return false
-	}
-	b.balance -= float64(cost)
-	return true
+	b.bucket.SetLimitAt(since, rate.Limit(perDay)/(24*60*60))
+	b.bucket.SetBurstAt(since, int(min(max(perDay/4, largestBatchBytes), math.MaxInt)))
+	return b.bucket.AllowN(now, int(cost))
 }
 
 // largestBatchBytes must fit into the bucket, or such a batch would block its queue for good.

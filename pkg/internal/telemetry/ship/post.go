@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/pace"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const (
 	postTimeout    = 10 * time.Minute // as long as the hub reads a request
 	maxAnswerBytes = 64 << 10
-	pieceBytes     = 4 << 10
+	unpacedBytes   = 4 << 10
 )
 
 // post returns one outcome for each batch.
@@ -26,8 +27,8 @@ func post(ctx context.Context, hub Hub, batches []telemetry.Batch) ([]telemetry.
 	defer cancel()
 	data := telemetry.EncodeRequest(batches)
 	var body io.Reader = bytes.NewReader(data)
-	if rate := hub.BytesPerSecond() / 2; rate > 0 && len(data) > pieceBytes { // leaves room for what begins meanwhile
-		body = &paced{from: body, perSecond: rate, done: ctx.Done()}
+	if rate := hub.BytesPerSecond() / 2; rate > 0 && len(data) > unpacedBytes { // leaves room for what begins meanwhile
+		body = new(pace.Limiter).Reader(ctx, io.NopCloser(body), func() int64 { return rate })
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, hub.URL, body)
 	if err != nil {
@@ -56,23 +57,4 @@ func post(ctx context.Context, hub Hub, batches []telemetry.Batch) ([]telemetry.
 	var problem struct{ Detail string }
 	_ = answer.Decode(&problem) // the status says enough
 	return nil, fmt.Errorf("the hub answers with status %d: %.300s", response.StatusCode, problem.Detail)
-}
-
-// paced waits for each piece before it returns the next.
-type paced struct {
-	from      io.Reader
-	perSecond int64
-	done      <-chan struct{}
-	owed      time.Duration
-}
-
-func (p *paced) Read(into []byte) (int, error) {
-	select {
-	case <-p.done:
-		return 0, context.Canceled
-	case <-time.After(p.owed):
-	}
-	n, err := p.from.Read(into[:min(len(into), pieceBytes)])
-	p.owed = time.Duration(n) * time.Second / time.Duration(p.perSecond)
-	return n, err
 }
