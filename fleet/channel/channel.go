@@ -9,7 +9,7 @@
 //     waits for a few frames and not for a file.
 //   - An idle channel is a ping of some 250 bytes as seldom as the path allows. The site learns how seldom: twice as often after a death
 //     that nobody announced, a little less often after each ping that went well.
-//   - An idle channel costs the hub no goroutine (lazymux.go, idle.go, poller.go), and a small request one packet each way (wsConn.Write).
+//   - An idle channel costs the hub one goroutine (lazymux.go), and a small request one packet each way (wsConn.Write).
 //   - Pokes, hellos and small reports need no stream where both sides know calls (calls.go).
 //   - Sites that lose the hub together come back spread over the time that the hub has named.
 //   - Nothing that a site sends makes the hub hold more than a few MiB for it: streams, their windows, headers and documents are bounded.

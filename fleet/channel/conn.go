@@ -341,9 +341,7 @@ func (s *stream) Close() error {
 // smallHijack gives the WebSocket small buffers: most connections are idle, and there are thousands.
 type smallHijack struct {
 	http.ResponseWriter
-	poller *poller
-	conn   net.Conn    // set by Hijack
-	idle   *idleWaiter // the same; may be nil
+	conn net.Conn // set by Hijack
 }
 
 const idleBufferBytes = 256
@@ -363,22 +361,13 @@ func (w *smallHijack) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if len(early) > 0 { // whoever takes over looks at what is buffered
 		_, _ = reader.Peek(min(len(early), idleBufferBytes))
 	}
-	w.idle = newIdleWaiter(w.poller, conn, reader)
-	return hijacked{conn, from, w.idle}, bufio.NewReadWriter(reader, bufio.NewWriterSize(conn, idleBufferBytes)), nil
+	return hijacked{conn, from}, bufio.NewReadWriter(reader, bufio.NewWriterSize(conn, idleBufferBytes)), nil
 }
 
 // hijacked reads on where the small reader has stopped.
 type hijacked struct {
 	net.Conn
 	from io.Reader
-	idle *idleWaiter // may be nil
 }
 
 func (h hijacked) Read(p []byte) (int, error) { return h.from.Read(p) }
-
-func (h hijacked) Close() error {
-	if h.idle != nil {
-		defer h.idle.closed()
-	}
-	return h.Conn.Close()
-}

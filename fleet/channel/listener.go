@@ -47,7 +47,6 @@ type Listener struct {
 	transport *http.Transport
 	muxConfig *yamux.Config
 	frames    sync.Pool // of *[]byte, for the few sessions that are receiving
-	poller    *poller   // may be nil
 	limiter   limiter
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -63,7 +62,6 @@ type session struct {
 	hello wire.Hello
 	conn  *wsConn
 	mux   lazyMux
-	idle  *idleWaiter // may be nil
 	since time.Time
 	gone  chan struct{} // closed when the end of the session has been told
 	once  sync.Once
@@ -88,10 +86,6 @@ func NewListener(cfg ListenerConfig) *Listener {
 	l.frames.New = func() any { return new(make([]byte, 4*pieceBytes)) }
 	l.transport = transport(l.open)
 	l.transport.ResponseHeaderTimeout = 0 // people follow logs in which nothing is written for hours, and headers come with the first line
-	var err error
-	if l.poller, err = newPoller(); err != nil {
-		cfg.Log.Warn("idle sites take more memory than they need", "err", err)
-	}
 	l.running.Go(l.sweep)
 	return l
 }
@@ -145,7 +139,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem(w, http.StatusConflict, fmt.Errorf("%w: %s, in epoch %d", ErrSuperseded, s.hello.Node, s.hello.Epoch))
 		return
 	}
-	small := &smallHijack{ResponseWriter: w, poller: l.poller}
+	small := &smallHijack{ResponseWriter: w}
 	ws, err := websocket.Accept(small, r, &websocket.AcceptOptions{Subprotocols: []string{callsProtocol}})
 	if err != nil {
 		l.cfg.Log.Debug("upgrade of a site failed", "site", site, "err", err)
@@ -161,7 +155,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// The connection shares this slice, and would keep 3 KiB of parsed certificates that nothing reads after an upgrade.
 		clear(r.TLS.PeerCertificates)
 	}
-	s := &session{site: site, hello: hello, idle: small.idle, since: time.Now(), gone: make(chan struct{})}
+	s := &session{site: site, hello: hello, since: time.Now(), gone: make(chan struct{})}
 	go l.start(s, ws) // return at once, so that the HTTP server releases its buffers
 }
 
@@ -234,18 +228,13 @@ func (l *Listener) start(s *session, ws *websocket.Conn) {
 		return
 	}
 	l.cfg.Changed(s.site, true, s.hello)
-	l.receive(s, false)
+	go l.receive(s) // on a new stack, because Changed may have grown this one
 }
 
-// receive reads from a site until the connection ends or has nothing more to read. The poller then waits for the
-// site, and calls receive again with readable set.
-func (l *Listener) receive(s *session, readable bool) {
+// receive reads from a site until the connection ends.
+func (l *Listener) receive(s *session) {
 	var err error
-	for ; err == nil; readable = false {
-		if !readable && s.idle != nil && s.conn.message == nil && s.idle.drained() {
-			s.idle.await(func() { l.receive(s, true) })
-			return
-		}
+	for err == nil {
 		err = s.mux.receive()
 	}
 	if errors.Is(err, errTooMany) {
@@ -306,9 +295,6 @@ func (l *Listener) leave(s *session) {
 // close tells the site why its session ends, and ends it.
 func (s *session) close(code websocket.StatusCode, reason string) {
 	s.once.Do(func() {
-		if s.idle != nil {
-			s.idle.stop()
-		}
 		_ = s.conn.ws.Close(code, reason[:min(len(reason), 120)])
 		s.mux.close()
 	})

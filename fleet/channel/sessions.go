@@ -167,9 +167,6 @@ func (l *Listener) Stop() {
 		_ = s.conn.Close()
 	}
 	l.running.Wait()
-	if l.poller != nil {
-		l.poller.close()
-	}
 	l.server.Close()
 	l.transport.CloseIdleConnections()
 }

@@ -236,7 +236,7 @@ func (b *bench) sizes(ctx context.Context) error {
 		if b.postgres != nil {
 			whose = fmt.Sprintf("replica %d:", i+1)
 		}
-		b.say(whose+" memory at the end (Pss); the most ever (resident), MiB", b.mark("600"), "%.0f; %.0f", now, most)
+		b.say(whose+" memory at the end (Pss); the most ever (resident), MiB", b.mark("750"), "%.0f; %.0f", now, most)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 const (
 	baseBytes          = 150 << 20
 	perSiteBytes       = 16 << 10 // every replica holds every site
-	perConnectionBytes = 12 << 10
+	perConnectionBytes = 24 << 10 // half of this is the reader's stack and the read buffers of TLS
 
 	// Between collections the heap may grow by these shares, whatever the budget says: little during a brief peak, and
 	// more if the hub keeps using that much.
