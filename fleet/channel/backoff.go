@@ -3,6 +3,8 @@ package channel
 import (
 	"math/rand/v2"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // backoff says when to try again. It is a pure function of what happened, and of chance.
@@ -29,9 +31,8 @@ func (b backoff) next(chance func() float64) time.Duration {
 	if b.refused {
 		bound = max(bound, retryRefused)
 	}
-	for range min(b.failures-patience, 20) {
-		bound = min(2*bound, retryMost)
-	}
+	// Sites must spread over the whole bound, and retry.Delay would spread them over a quarter.
+	bound = retry.Exact(bound, retryMost, b.failures-patience)
 	pause := time.Duration(chance() * float64(bound))
 	if b.failures > 1 || b.refused {
 		pause = max(pause, bound/4) // somebody who is refused again and again is not to hammer

@@ -22,6 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/balancer"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -312,11 +313,7 @@ func (c *Client) keepAlive(ctx context.Context, mux *yamux.Session, conn *wsConn
 	for {
 		pause := c.keepalive.Pause()
 		silent := time.Since(conn.lastHeard())
-		timer := time.NewTimer(max(pause-silent, time.Millisecond))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !retry.Sleep(ctx, max(pause-silent, time.Millisecond)) {
 			return
 		}
 		if silent = time.Since(conn.lastHeard()); silent < pause {

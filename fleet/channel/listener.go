@@ -15,6 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 	"github.com/hashicorp/yamux"
+	"golang.org/x/time/rate"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/proof"
@@ -47,7 +48,7 @@ type Listener struct {
 	transport *http.Transport
 	muxConfig *yamux.Config
 	frames    sync.Pool // of *[]byte, for the few sessions that are receiving
-	limiter   limiter
+	limiter   *rate.Limiter
 	stop      chan struct{}
 	running   sync.WaitGroup
 
@@ -81,7 +82,8 @@ func NewListener(cfg ListenerConfig) *Listener {
 	if cfg.Changed == nil {
 		cfg.Changed = func(string, bool, wire.Hello) {}
 	}
-	l := &Listener{cfg: cfg, server: NewServer(cfg.Log), stop: make(chan struct{}), sessions: map[string]*session{}, limiter: limiter{perSecond: float64(cfg.PerSecond)}}
+	l := &Listener{cfg: cfg, server: NewServer(cfg.Log), stop: make(chan struct{}), sessions: map[string]*session{}}
+	l.limiter = rate.NewLimiter(rate.Limit(cfg.PerSecond), cfg.PerSecond)
 	l.muxConfig = muxConfig(cfg.Log)
 	l.frames.New = func() any { return new(make([]byte, 4*pieceBytes)) }
 	l.transport = transport(l.open)
@@ -111,7 +113,7 @@ func (l *Listener) open(site string) (st *stream, err error) {
 
 // ServeHTTP upgrades a request of a site.
 func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !l.limiter.take(time.Now()) {
+	if !l.limiter.Allow() {
 		w.Header().Set("Retry-After", strconv.Itoa(1+rand.IntN(10)))
 		problem(w, http.StatusServiceUnavailable, errors.New("too many sites at once"))
 		return
@@ -338,28 +340,4 @@ func problem(w http.ResponseWriter, status int, err error) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(wire.Problem{Status: status, Detail: err.Error(), Remedy: remedy.Of(err)})
-}
-
-// limiter lets through a number of events a second, and up to a second's worth at once.
-type limiter struct {
-	mu        sync.Mutex
-	perSecond float64
-	left      float64
-	last      time.Time
-}
-
-func (l *limiter) take(now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.last.IsZero() {
-		l.left = l.perSecond
-	} else {
-		l.left = min(l.perSecond, l.left+now.Sub(l.last).Seconds()*l.perSecond)
-	}
-	l.last = now
-	if l.left < 1 {
-		return false
-	}
-	l.left--
-	return true
 }

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -62,9 +64,7 @@ func (t *transfers) run(via http.RoundTripper, r *http.Request) (*http.Response,
 // before the request and not within it, because the hub reserves memory for a body while it reads.
 func (t *transfers) runBehind(via http.RoundTripper, r *http.Request) (*http.Response, error) {
 	for left := min(time.Duration(r.ContentLength/trickleBytesPerSecond)*time.Second, longestTrickle); left > 0 && t.active(); left -= time.Second {
-		select {
-		case <-time.After(time.Second):
-		case <-r.Context().Done():
+		if !retry.Sleep(r.Context(), time.Second) {
 			_ = r.Body.Close() // as a RoundTripper must
 			return nil, context.Cause(r.Context())
 		}
