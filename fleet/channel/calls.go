@@ -31,11 +31,6 @@ const (
 	maxMessageBytes = frameBytes
 )
 
-// callable reports whether a path may be requested with a call.
-func callable(path string) bool {
-	return path == wire.PathHello || path == wire.PathReport || path == wire.PathPoke
-}
-
 // line is a request or a reply.
 type line struct {
 	id     uint32
@@ -96,7 +91,7 @@ type pendingCall struct {
 
 // callBody returns the body of a request that can be sent as a call. It leaves the request unread.
 func callBody(r *http.Request) (body []byte, ok bool) {
-	if r.Method != http.MethodPost || !callable(r.URL.Path) || r.URL.RawQuery != "" || r.Header.Get("Content-Encoding") != "" ||
+	if r.Method != http.MethodPost || !classOf(r.URL.Path).call || r.URL.RawQuery != "" || r.Header.Get("Content-Encoding") != "" ||
 		r.GetBody == nil || r.ContentLength <= 0 || r.ContentLength > maxCallBytes {
 		return nil, false
 	}

@@ -58,7 +58,7 @@ func (c *calls) endServing() {
 
 // handle runs the peer's handler. As in an HTTP server, a panic fails only its request.
 func (c *calls) handle(ctx context.Context, request line) (reply line) {
-	if !callable(request.path) {
+	if !classOf(request.path).call {
 		return line{status: http.StatusNotFound}
 	}
 	defer func() {

@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -364,20 +363,19 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 			return calls.roundTrip(r, body)
 		}
 	}
-	if isUpgraded(r.URL.Path) {
+	class := classOf(r.URL.Path)
+	switch {
+	case class.upgraded:
 		return c.roundTripUpgraded(r)
-	}
-	if limit, ok := coded[r.URL.Path]; ok {
-		return c.exchange(r, limit)
-	}
-	if strings.HasPrefix(r.URL.Path, wire.PathBackups) {
+	case class.codedBytes > 0:
+		return c.exchange(r, class.codedBytes)
+	case class.transfer == upload:
 		return c.transfers.run(c.uploads, r)
-	}
-	if r.URL.Path == wire.PathTelemetry {
+	case class.transfer == background:
 		return c.transfers.runBehind(c.uploads, r)
 	}
 	answer, err := c.transport.RoundTrip(r)
-	if err == nil && strings.HasPrefix(r.URL.Path, wire.PathBlobs) {
+	if err == nil && class.transfer == download {
 		answer.Body = c.transfers.watch(c.budgets.in.Reader(r.Context(), answer.Body))
 	}
 	return answer, err

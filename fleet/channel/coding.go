@@ -24,9 +24,6 @@ const (
 	envelopeType = "application/vnd.atoll.envelope+json"
 )
 
-// coded are the paths whose documents are whole and small enough to be held.
-var coded = map[string]int64{wire.PathHello: wire.MaxHello, wire.PathDesired: wire.MaxEnvelope, wire.PathReport: wire.MaxReport}
-
 var encoder = sync.OnceValues(func() (*zstd.Encoder, error) {
 	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(2), zstd.WithWindowSize(256<<10), zstd.WithLowerEncoderMem(true))
 })

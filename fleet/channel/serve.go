@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -104,11 +103,12 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 	st := r.Context().Value(streamKey{}).(*servedStream)
 	p := st.peer
 	w.Header()["Date"] = nil // nobody reads it, and it is paid for on many lines
-	if isUpgraded(r.URL.Path) {
+	class := classOf(r.URL.Path)
+	if class.upgraded {
 		serveUpgraded(w, r, st)
 		return
 	}
-	if strings.HasPrefix(r.URL.Path, wire.PathBlobs) || strings.HasPrefix(r.URL.Path, wire.PathBackups) {
+	if class.bulk {
 		st.bulk.Store(true)
 		select {
 		case p.bulk <- struct{}{}:
@@ -118,9 +118,9 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	st.last.Store(r.URL.Path == wire.PathPoke)
-	if limit, ok := coded[r.URL.Path]; ok {
+	if class.codedBytes > 0 {
 		defer st.last.Store(true)
-		serveCoded(w, r, limit, p.handler)
+		serveCoded(w, r, class.codedBytes, p.handler)
 		return
 	}
 	p.handler.ServeHTTP(w, r)

@@ -13,6 +13,54 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
+// class says how the channel carries the requests for a path. Each end looks the class up by itself, so a changed row
+// must still work against the older releases' row. The zero value is plain HTTP on a stream of its own.
+type class struct {
+	path string // with a trailing slash, a prefix
+
+	call       bool  // a small POST needs no stream (calls.go)
+	codedBytes int64 // if not 0, the documents are held in memory up to this size, and compressed (coding.go)
+
+	bulk     bool // the response yields to other frames, and only bulkAtOnce are served at once
+	transfer transferMode
+
+	upgraded bool // the stream outlives the handshake, and carries bytes both ways
+	paced    bool // the upgraded stream yields to other frames, and counts against the site's budgets
+	app      bool // the upgraded stream takes one of appStreams instead of an ordinary slot
+}
+
+// transferMode says how a site's long request shares the uplink (transfers.go).
+type transferMode int
+
+const (
+	download   transferMode = iota + 1 // the response counts against the site's budget
+	upload                             // the request yields to other frames
+	background                         // an upload that first waits for other transfers
+)
+
+// classes is searched in order.
+var classes = []class{
+	{path: wire.PathPoke, call: true},
+	{path: wire.PathHello, call: true, codedBytes: wire.MaxHello},
+	{path: wire.PathReport, call: true, codedBytes: wire.MaxReport},
+	{path: wire.PathDesired, codedBytes: wire.MaxEnvelope},
+	{path: wire.PathBlobs, bulk: true, transfer: download},
+	{path: wire.PathBackups, bulk: true, transfer: upload},
+	{path: wire.PathTelemetry, transfer: background},
+	{path: wire.PathStreams, upgraded: true, paced: true, app: true},
+	{path: wire.PathSessions + "tunnel", upgraded: true, paced: true},
+	{path: wire.PathSessions, upgraded: true}, // a shell's keystrokes should not wait behind a download
+}
+
+func classOf(path string) class {
+	for _, c := range classes {
+		if path == c.path || strings.HasSuffix(c.path, "/") && strings.HasPrefix(path, c.path) {
+			return c
+		}
+	}
+	return class{}
+}
+
 // A request below wire.PathStreams or wire.PathSessions is upgraded and may then last for hours. Such streams must not
 // take the slots, or the uplink, that control requests need.
 const (
@@ -21,15 +69,6 @@ const (
 	handshakes = streamsOfSite / 2
 	pacedBytes = 8 << 10
 )
-
-func isUpgraded(path string) bool {
-	return strings.HasPrefix(path, wire.PathStreams) || strings.HasPrefix(path, wire.PathSessions)
-}
-
-// isPaced leaves out shells, whose keystrokes should not wait behind a download.
-func isPaced(path string) bool {
-	return strings.HasPrefix(path, wire.PathStreams) || path == wire.PathSessions+"tunnel"
-}
 
 // budgets are a site's, for each direction. The hub has none: it sends as fast as the site reads.
 type budgets struct{ in, out Budget }
@@ -48,7 +87,7 @@ type upgrade struct {
 
 func (s *stream) markUpgraded(path string) {
 	u := &upgrade{closed: make(chan struct{})}
-	if isPaced(path) {
+	if classOf(path).paced {
 		u.budgets = s.conn.budgets
 		s.bulk.Store(true)
 	}
@@ -101,7 +140,7 @@ func (u *upgrade) pace(b *Budget, next *time.Time, p []byte, transfer func([]byt
 
 // serveUpgraded moves an app's stream from the peer's ordinary slots to those of its own kind.
 func serveUpgraded(w http.ResponseWriter, r *http.Request, st *servedStream) {
-	if p := st.peer; strings.HasPrefix(r.URL.Path, wire.PathStreams) {
+	if p := st.peer; classOf(r.URL.Path).app {
 		if p.appStreams.Add(1) > appStreams {
 			p.appStreams.Add(-1)
 			problem(w, http.StatusTooManyRequests, fmt.Errorf("the site has %d streams open already", appStreams))
@@ -148,7 +187,7 @@ func (l *Listener) Streams() http.RoundTripper { return listenerStreams{l} }
 type listenerStreams struct{ l *Listener }
 
 func (t listenerStreams) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !isUpgraded(r.URL.Path) {
+	if !classOf(r.URL.Path).upgraded {
 		return nil, errors.New("the path is not one of a stream")
 	}
 	// The site enforces its own limit. This one bounds what waits for a site that has stopped answering.
