@@ -14,6 +14,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	stdlog "log"
 	"log/slog"
 	"net"
 	"os"
@@ -58,6 +60,9 @@ func run(log *slog.Logger) error {
 	if len(os.Args) != 2 {
 		return errors.New("atoll starts this binary itself; usage: atoll-ingress CONTROL-SOCKET")
 	}
+	// http.Transport quotes there, without a rate limit, whatever a backend sends after a response, such as a body for
+	// HEAD. Those bytes may be a user's data.
+	stdlog.SetOutput(io.Discard)
 	debug.SetGCPercent(gcPercent)
 	debug.SetMemoryLimit(softMemoryLimitBytes)
 	// An idle atoll has coarse timers, and its children inherit them.

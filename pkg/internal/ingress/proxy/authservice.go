@@ -32,7 +32,7 @@ func (c *compiler) authService(auth *route.Auth) *authService {
 	spec, u := auth.External, c.upstream
 	return &authService{newBalancer([]route.Backend{spec.Service}, c.endpoint), sync.OnceValues(func() (http.RoundTripper, string) {
 		if spec.ServerName == "" {
-			return u.transport(spec.Service.Protocol, false, false)
+			return u.transport(spec.Service.Protocol, false)
 		}
 		// The shared pool is keyed by address and holds unverified connections. This one empties by its idle timeout.
 		t := u.https.Clone()

@@ -141,7 +141,9 @@ func TestRequestOnAConnectionToADeadNodeMovesToAnotherEndpoint(t *testing.T) {
 		check(t, err)
 		check(t, raw.Control(func(fd uintptr) { check(t, unplug(int(fd))) }))
 	}
-	f.serve(route.Rule{Timeouts: route.Timeouts{Read: route.NoTimeout}, Backends: to(address, echo(t, "app"))})
+	// A request that dialled the dead endpoint again would wait for longer than the test.
+	timeouts := route.Timeouts{Connect: time.Hour, Read: route.NoTimeout}
+	f.serve(route.Rule{Timeouts: timeouts, Backends: to(address, echo(t, "app"))})
 	for range 2 {
 		equal(t, "after the power cut", f.get("/").text, "app /")
 	}

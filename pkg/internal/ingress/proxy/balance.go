@@ -113,6 +113,8 @@ type endpoint struct {
 
 	down      atomic.Bool
 	nextProbe atomic.Pointer[time.Time] // nil while a probe runs
+
+	timedOut atomic.Pointer[time.Time] // when an established connection last found the peer dead
 }
 
 func newEndpoint(address netip.AddrPort) *endpoint {

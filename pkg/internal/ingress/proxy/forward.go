@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httputil"
 	"strings"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
@@ -35,9 +37,7 @@ func (x *exchange) forward() {
 		ctx, stop = context.WithTimeoutCause(ctx, d, errBackendTimeout)
 		defer stop()
 	}
-	if d := x.rule.Timeouts.Connect; d != 0 {
-		ctx = context.WithValue(ctx, connectTimeoutKey{}, d)
-	}
+	ctx = context.WithValue(ctx, dialOptionsKey{}, dialOptions{x.rule.Timeouts.Connect, time.Now()})
 	// An h2c upgrade would open a tunnel whose requests no rule sees. Ignoring it is allowed, and Java's client asks for it.
 	if strings.Contains(strings.ToLower(x.request.Header.Get("Upgrade")), "h2c") {
 		x.request.Header.Del("Upgrade")
@@ -120,7 +120,7 @@ func isForwardingHeader(name string) bool {
 
 // RoundTrip implements http.RoundTripper for the ReverseProxy: it tries endpoints until one answers.
 func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
-	transport, scheme := x.proxy.upstream.transport(x.backend.Protocol, out.Header["Upgrade"] != nil, x.repeatable())
+	transport, scheme := x.proxy.upstream.transport(x.backend.Protocol, out.Header["Upgrade"] != nil)
 	out.URL.Scheme, out.URL.Host = scheme, x.endpoint.address
 	var tried []*endpoint
 	for {
@@ -166,6 +166,14 @@ func (x *exchange) awaitBackend(complete bool) {
 }
 
 func (x *exchange) rewriteResponse(response *http.Response) error {
+	// http.Transport accepts both. The server would panic on the first, and ReverseProxy would leak the connection of
+	// the second.
+	switch status := response.StatusCode; {
+	case status < http.StatusContinue:
+		return fmt.Errorf("the backend answered with status %d", status)
+	case status == http.StatusSwitchingProtocols && response.Request.Header["Upgrade"] == nil:
+		return errors.New("the backend switched protocols although the request did not ask for it")
+	}
 	x.watchdog.enter(phaseResponse, 0)
 	h := response.Header
 	editHeaders(h, x.rule.ResponseHeaders)

@@ -39,25 +39,22 @@ type upstream struct {
 	log               *slog.Logger
 	errorLog          *log.Logger
 	http1, h2c, https *http.Transport
-	direct            directTransport
 	buffers           bufferPool
 	endpoints         atomic.Pointer[map[netip.AddrPort]*endpoint]
 }
 
-// connectTimeoutKey is the context key for a rule's own connect timeout.
-type connectTimeoutKey struct{}
+// dialOptions reach dial through the request's context, under dialOptionsKey.
+type dialOptions struct {
+	timeout time.Duration // the rule's own
+	began   time.Time     // of the request
+}
+
+type dialOptionsKey struct{}
 
 func newUpstream(logger *slog.Logger) *upstream {
 	u := &upstream{log: logger, errorLog: log.New(libraryLog{logger}, "", 0)}
 	u.setEndpoints(nil)
-	u.direct.dial = u.dial
-	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
-		conn, err := u.dial(ctx, address)
-		if err != nil {
-			return nil, err
-		}
-		return conn, nil
-	}
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return u.dial(ctx, address) }
 	transport := func(idle time.Duration) *http.Transport {
 		return &http.Transport{
 			DialContext: dial, Protocols: new(http.Protocols), DisableCompression: true,
@@ -76,14 +73,12 @@ func newUpstream(logger *slog.Logger) *upstream {
 	return u
 }
 
-func (u *upstream) transport(protocol route.Protocol, upgrade, repeatable bool) (t http.RoundTripper, scheme string) {
+func (u *upstream) transport(protocol route.Protocol, upgrade bool) (t http.RoundTripper, scheme string) {
 	switch {
 	case protocol == route.HTTPS:
 		return u.https, "https"
 	case protocol == route.H2C && !upgrade:
 		return u.h2c, "http"
-	case repeatable && !upgrade:
-		return &u.direct, "http"
 	}
 	return u.http1, "http"
 }
@@ -117,7 +112,6 @@ func (u *upstream) observed(address netip.AddrPort, err error) {
 }
 
 func (u *upstream) close() {
-	u.direct.closeIdle(0)
 	for _, t := range []*http.Transport{u.http1, u.h2c, u.https} {
 		t.CloseIdleConnections()
 	}
@@ -128,14 +122,19 @@ type connectError struct{ error }
 
 func (e connectError) Unwrap() error { return e.error }
 
-func (u *upstream) dial(ctx context.Context, address string) (*backendConn, error) {
+func (u *upstream) dial(ctx context.Context, address string) (net.Conn, error) {
 	remote, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil, err
 	}
-	own, _ := ctx.Value(connectTimeoutKey{}).(time.Duration)
+	options, forRequest := ctx.Value(dialOptionsKey{}).(dialOptions)
+	// When a reused connection times out, http.Transport repeats a GET at the same address. The request would wait for
+	// the dead node a second time before trying another endpoint.
+	if at := u.endpoint(remote).timedOut.Load(); forRequest && at != nil && at.After(options.began) {
+		return nil, connectError{syscall.ETIMEDOUT}
+	}
 	dialer := net.Dialer{
-		Timeout:         timeout(own, defaultConnectTimeout),
+		Timeout:         timeout(options.timeout, defaultConnectTimeout),
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3},
 	}
 	conn, err := dialer.DialTCP(ctx, "tcp", netip.AddrPort{}, remote)
@@ -185,6 +184,7 @@ func (c *backendConn) Write(p []byte) (int, error) {
 func (c *backendConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if err != nil && (errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, syscall.EHOSTUNREACH)) {
+		c.upstream.endpoint(c.remote).timedOut.Store(new(time.Now()))
 		c.upstream.observed(c.remote, err)
 	}
 	c.mu.Lock()

@@ -60,22 +60,25 @@ func TestBackendConnectionIsReusedAndReplacedWhenTheBackendClosesIt(t *testing.T
 
 func TestBytesAfterAResponseAreNotTheNextAnswer(t *testing.T) {
 	for _, late := range []bool{false, true} {
-		answered, sent := make(chan struct{}), make(chan struct{})
+		answered, dropped := make(chan struct{}), make(chan struct{})
 		conn := newFixture(t).serve(route.Rule{Backends: to(scripted(t, func(w io.Writer, conn, request int) bool {
 			if conn > 1 || request > 1 {
 				return writeText(w, okResponse("second"))
 			}
-			defer close(sent)
-			if !late {
-				return writeText(w, okResponse("first")+okResponse("stray"))
+			defer close(dropped)
+			if late {
+				writeText(w, okResponse("first"))
+				<-answered
+				writeText(w, okResponse("stray"))
+			} else {
+				writeText(w, okResponse("first")+okResponse("stray"))
 			}
-			writeText(w, okResponse("first"))
-			<-answered
-			return writeText(w, okResponse("stray"))
+			_, _ = io.Copy(io.Discard, w.(net.Conn)) // until the proxy closes the connection
+			return false
 		}))}).dial()
 		equal(t, "first answer", conn.request("GET /", "x").text, "first")
 		close(answered)
-		<-sent
+		<-dropped
 		equal(t, "second answer", conn.request("GET /", "x").text, "second")
 	}
 }
