@@ -52,12 +52,10 @@ func serveDisk(image, flushTime string) error {
 	if err != nil {
 		return err
 	}
-	// A real disk takes no processor time from the nodes. Untuned, the runtime's monitor threads of three simulated
-	// disks take a quarter of a core, and the disks delay each other.
-	scheduler := nodetest.NewReplicatorScheduler()
+	nodetest.NewReplicatorScheduler() // for its spare processors
 	go func() {
 		for range time.Tick(time.Second) {
-			scheduler.TuneThreads()
+			slowMonitor()
 		}
 	}()
 	file, err := os.OpenFile(image, os.O_RDWR, 0)
@@ -86,6 +84,25 @@ func serveDisk(image, flushTime string) error {
 	}()
 	server.Serve()
 	return nil
+}
+
+// slowMonitor gives coarse timers to the Go runtime's monitor, which is the second thread, and exact ones to the others.
+// A real disk takes no processor time from the nodes, but the monitors of three simulated disks would take a quarter of
+// a core. Errors only make the disks slower.
+func slowMonitor() {
+	dir, err := os.Open("/proc/self/task")
+	if err != nil {
+		return
+	}
+	threads, _ := dir.Readdirnames(0) // in the order of creation
+	_ = dir.Close()
+	for i, thread := range threads {
+		slack := time.Microsecond
+		if i == 1 {
+			slack = 5 * time.Millisecond
+		}
+		_ = os.WriteFile("/proc/"+thread+"/timerslack_ns", fmt.Append(nil, slack.Nanoseconds()), 0)
+	}
 }
 
 // disk is a FUSE file system whose root is one file. The host's page cache stands for the drive.

@@ -12,12 +12,9 @@ const (
 	// minProcessors is more than a node has cores, because a goroutine that waits in the kernel keeps its processor
 	// until the runtime's monitor thread takes it away. FUSE readers and flushes all wait there.
 	minProcessors = 12
-	// monitorSlack slows the monitor, which has little to do while processors are spare. It would otherwise wake every
-	// 20 µs during I/O, and cause half of the process's context switches and a third of its CPU time.
-	monitorSlack = 5 * time.Millisecond
-	// workerSlack is for the other threads, which sleep for 3 µs before they take work from each other. They would
-	// inherit coarse timers from the monitor, or from an idle atoll.
-	workerSlack = time.Microsecond
+	// timerSlack is the kernel's default. Threads sleep for 3 µs before they take work from each other, and would
+	// inherit coarse timers from an idle atoll.
+	timerSlack = 50 * time.Microsecond
 )
 
 // Scheduler remembers how many threads have been tuned.
@@ -37,17 +34,12 @@ func (s *Scheduler) TuneThreads() {
 		return
 	}
 	defer dir.Close()
-	// The kernel lists threads in the order of their creation, and the runtime creates its monitor first.
 	threads, _ := dir.Readdirnames(0)
 	if len(threads) == s.threads {
 		return
 	}
 	s.threads = len(threads)
-	for i, thread := range threads {
-		slack := workerSlack
-		if i == 1 {
-			slack = monitorSlack
-		}
-		_ = os.WriteFile("/proc/"+thread+"/timerslack_ns", strconv.AppendInt(nil, slack.Nanoseconds(), 10), 0)
+	for _, thread := range threads {
+		_ = os.WriteFile("/proc/"+thread+"/timerslack_ns", strconv.AppendInt(nil, timerSlack.Nanoseconds(), 10), 0)
 	}
 }
