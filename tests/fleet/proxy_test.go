@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -76,12 +75,9 @@ func proxyIn(t *testing.T, netns, address, user, password string) *atomic.Int64 
 	return &tunnels
 }
 
-// A box in a network that lets nothing out but by a proxy with a password, and that nobody has given a token: it waits at the hub, a person lets it in,
-// and it runs what is pushed, secrets too.
-func TestSiteBehindAProxy(t *testing.T) {
-	l := lab.New(t, lab.Options{Binary: binary(t), RestartAfter: time.Second, Images: []string{}})
-	h := hubInLab(t, l)
-	h.start()
+// enrolBehindAProxy starts a node without a token, on a LAN that lets nothing out but through a proxy with a password.
+// The node waits at the hub until an operator approves it as the named site.
+func enrolBehindAProxy(t *testing.T, l *lab.Lab, h *hubProcess, name string) {
 	site := l.Site(1)
 	n := site.Node(1)
 	host, _, err := net.SplitHostPort(h.address)
@@ -110,12 +106,13 @@ func TestSiteBehindAProxy(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
 	powerOn(ctx, t, n)
-	if conn, err := n.Dial(ctx, "tcp", h.address); err == nil {
+	dial, stop := context.WithTimeout(ctx, 2*time.Second) // the firewall drops packets, so no refusal ever comes
+	defer stop()
+	if conn, err := n.Dial(dial, "tcp", h.address); err == nil {
 		conn.Close()
 		t.Fatal("the box reaches the hub without the proxy")
 	}
 
-	const name = "store-0421"
 	var code string
 	eventually(t, 2*time.Minute, "a box in the waiting room", func() error {
 		out, err := h.ask("fleet", "site", "waiting", "-o", "json")
@@ -138,22 +135,6 @@ func TestSiteBehindAProxy(t *testing.T) {
 		return nil
 	})
 	h.atoll("fleet", "site", "approve", "--site", name, code)
-
-	const hidden = "correct-horse-battery-4711"
-	w := newWorktree(h, "ann")
-	w.commit("first", first())
-	path := filepath.Join(w.dir, "shop", "till.yaml")
-	manifest := "apiVersion: v1\nkind: Secret\nmetadata: {name: till, namespace: default}\nstringData: {password: " + hidden + "}\n"
-	if err := os.WriteFile(path, []byte(manifest), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	h.atoll("fleet", "secret", "encrypt", path)
-	w.commit("a secret", nil)
-	awaitActive(h, w.push(), 1)
-	out, err := onNode(t, n, "atoll", "kubectl", "get", "secret", "till", "-o", "jsonpath={.data.password}")
-	if text, decodeErr := base64.StdEncoding.DecodeString(out); err != nil || decodeErr != nil || string(text) != hidden {
-		t.Errorf("the secret on the site: %q, %v", out, errors.Join(err, decodeErr))
-	}
 	if tunnels.Load() == 0 {
 		t.Error("nothing went through the proxy")
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -117,8 +119,9 @@ func (s reconciledSite) explains(app string, parts ...string) {
 }
 
 // Releases that need more than server-side apply, as a client of the site sees them. The apps share the three pushes.
+// The site reaches its hub only through a proxy, which saves that scenario a lab of its own.
 func TestReconciliation(t *testing.T) {
-	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Servers: 1})
+	l := lab.New(t, lab.Options{Binary: binary(t), RestartAfter: time.Second})
 	h := hubInLab(t, l)
 	h.start()
 	s := reconciledSite{t, l.Site(1).Node(1), h, newWorktree(h, "ann")}
@@ -138,14 +141,14 @@ func TestReconciliation(t *testing.T) {
 	for _, name := range all {
 		files["apps/"+name+"/app.yaml"] = ""
 	}
+	const password = "correct-horse-battery-4711"
+	path := filepath.Join(s.repo.dir, "apps/nightly/secret.yaml")
+	s.repo.commit("the apps", files)
+	manifest := "apiVersion: v1\nkind: Secret\nmetadata: {name: nightly, namespace: default}\nstringData: {password: " + password + "}\n"
+	noError(t, os.WriteFile(path, []byte(manifest), 0o600))
+	h.atoll("fleet", "secret", "encrypt", path)
 	s.push("first", files, journal, till, photos, sales)
-	token := h.atoll("fleet", "token", "create", "--site", reconciledName, "--servers", "0")
-	if err := s.node.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	powerOn(ctx, t, s.node)
+	enrolBehindAProxy(t, l, h, reconciledName)
 	s.explains("", "it runs r-000001") // with a claim that no pod uses
 	for _, a := range []servedApp{photos, sales} {
 		s.answers(a.port, "/write?path=/data/x&data=kept", "ok")
@@ -169,6 +172,10 @@ func TestReconciliation(t *testing.T) {
 	s.answers(photos.nodePort, "/read?path=/data/x", "kept")
 	if size, err := onNode(t, s.node, "atoll", "kubectl", "get", "pvc", "photos", "-o", "jsonpath={.status.capacity.storage}"); err != nil || size != "20Mi" {
 		t.Errorf("the claim has %q, %v", size, err)
+	}
+	got, err := onNode(t, s.node, "atoll", "kubectl", "get", "secret", "nightly", "-o", "go-template={{base64decode .data.password}}")
+	if err != nil || got != password {
+		t.Errorf("the secret on the site: %q, %v", got, err)
 	}
 
 	// The fixes arrive, and a claim that may be deleted is recreated under its running pod.
