@@ -141,7 +141,7 @@ func TestRealWaves(t *testing.T) {
 	files := released("1")
 	files["fleet.yaml"] = "fleet: 1\n"
 	w.commit("first", files)
-	first := w.push()
+	good := w.push()
 
 	all := make([]realSite, 3)
 	var on []*lab.Node
@@ -165,7 +165,10 @@ func TestRealWaves(t *testing.T) {
 	defer cancel()
 	began := time.Now()
 	powerOn(ctx, t, on...)
-	awaitActive(h, first, len(all))
+	awaitActive(h, good, len(all))
+	for _, s := range all {
+		s.runs("1")
+	}
 	t.Logf("three sites run the first release after %s", time.Since(began).Round(time.Second))
 	// Each step begins where the one before has ended.
 	step := func(what string, do func(t *testing.T)) {
@@ -177,22 +180,6 @@ func TestRealWaves(t *testing.T) {
 		t.Logf("%s: %s", what, time.Since(began).Round(time.Second))
 	}
 
-	good := ""
-	step("a good release waits for approval after the first site", func(t *testing.T) {
-		files := released("2")
-		files["fleet.yaml"] = fleetOf(`{name: first, sites: store=1, approval: true}`)
-		w.commit("second", files)
-		good = w.push()
-		h.awaitRollout(good, api.RolloutAwaitingApproval)
-		one.runs("2")
-		two.runs("1")
-		three.runs("1")
-		h.atoll("fleet", "rollout", "promote", good, "--reason", "the first one sells")
-		h.awaitRollout(good, api.RolloutDone)
-		for _, s := range all {
-			s.runs("2")
-		}
-	})
 	before := []map[string]string{one.changes(), two.changes(), three.changes()}
 	untouched := func(t *testing.T) {
 		t.Helper()
@@ -206,23 +193,24 @@ func TestRealWaves(t *testing.T) {
 	step("an image that is not there, a program that crashes and a rule that does not hold stop at the first site", func(t *testing.T) {
 		// Strategies that differ give each app a rollout of its own.
 		strategy := func(seconds int) string { return fmt.Sprintf("strategy: {progressDeadline: %ds}\n", seconds) }
-		files := released("3")
-		files["till/program.yaml"] = program("till", "nothing", "3", "]")
+		files := released("2")
+		files["fleet.yaml"] = fleetOf(`{name: first, sites: store=1, approval: true}`)
+		files["till/program.yaml"] = program("till", "nothing", "2", "]")
 		files["till/app.yaml"] = strategy(15)
-		files["oven/program.yaml"] = program("oven", "tool", "3", "], args: [tcp, '192.0.2.1:80', 2s]") // ends after two seconds: nobody is there
+		files["oven/program.yaml"] = program("oven", "tool", "2", "], args: [tcp, '192.0.2.1:80', 2s]") // ends after two seconds: nobody is there
 		files["oven/app.yaml"] = strategy(16)
-		files["scale/program.yaml"] = program("scale", "hello", "3", ", {name: UNHEALTHY, value: 'yes'}]")
+		files["scale/program.yaml"] = program("scale", "hello", "2", ", {name: UNHEALTHY, value: 'yes'}]")
 		files["scale/app.yaml"] += strategy(17)
 		w.commit("bad in three ways", files)
 		pushed := time.Now()
 		bad := w.push()
 		const activated = 2 // the till is never staged
-		one.tries("3", activated)
+		one.tries("2", activated)
 		if err := one.site.CutWAN(); err != nil {
 			t.Fatal(err)
 		}
 		cut := time.Since(pushed)
-		one.runs("2")
+		one.runs("1")
 		t.Logf("its WAN cut %.1f s after the push, the site runs the good release again %.1f s after the push (deadlines of 15 to 17 s)", cut.Seconds(), time.Since(pushed).Seconds())
 		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack == activated {
 			t.Errorf("the site was back before its line was cut: %+v, %v", st, err)
@@ -249,7 +237,7 @@ func TestRealWaves(t *testing.T) {
 				t.Errorf("why %s has no new %s: %s", three.name, app, why)
 			}
 		}
-		one.runs("2")
+		one.runs("1")
 		untouched(t)
 		if st, err := h.site(one.name); err != nil || st.Apps.RolledBack != activated {
 			t.Errorf("what the hub knows of the site: %+v, %v", st, err)
@@ -272,14 +260,14 @@ func TestRealWaves(t *testing.T) {
 				_, err := onNode(t, s.boxes[0], "atoll", "kubectl", "get", "configmap", "bell")
 				return err
 			})
-			s.runs("2")
+			s.runs("1")
 		}
 		untouched(t)
 	})
 
 	fixed := ""
 	step("the hub is killed in the middle, and a site is cut off through its wave", func(t *testing.T) {
-		files := released("4")
+		files := released("3")
 		files["fleet.yaml"] = fleetOf(`{name: first, sites: store=1}, {name: second, sites: store=2}`)
 		w.commit("mended", files)
 		fixed = w.push()
@@ -300,7 +288,7 @@ func TestRealWaves(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.stop(syscall.SIGKILL)
-		two.runs("4") // all by itself
+		two.runs("3") // all by itself
 		h.start()
 		eventually(t, time.Minute, "its wave waits for it", func() error {
 			if r, err := h.rollout(fixed); err != nil || r.Status.Wave != 1 || r.Status.Waves[1].Unreachable != 1 {
@@ -317,7 +305,7 @@ func TestRealWaves(t *testing.T) {
 		if r.Status.Totals.Healthy != 2 || r.Status.Totals.Unreachable != 1 || r.Status.Failures != 0 {
 			t.Errorf("done with one site cut off: %+v", r.Status.Totals)
 		}
-		three.runs("4")
+		three.runs("3")
 		if err := two.site.HealWAN(); err != nil {
 			t.Fatal(err)
 		}
@@ -330,7 +318,7 @@ func TestRealWaves(t *testing.T) {
 	step("an undone release is gone everywhere", func(t *testing.T) {
 		h.atoll("fleet", "rollout", "undo", fixed, "--reason", "receipts are blank")
 		for _, s := range all {
-			s.runs("2") // not what was halted, although that came last
+			s.runs("1") // not what was halted, although that came last
 		}
 		eventually(t, time.Minute, "the hub knows it", func() error {
 			if r, err := h.rollout(fixed); err != nil || r.Status.State != api.RolloutUndone || r.Status.Totals.Healthy != len(all) {

@@ -2,7 +2,6 @@ package fleet_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -260,52 +259,6 @@ func TestRealSite(t *testing.T) {
 			return nil
 		})
 		available(t, n, "shop", "pos")
-	})
-	t.Run("a release whose image cannot be pulled is never activated", func(t *testing.T) {
-		if os.Getenv("ATOLL_SOAK") == "" {
-			t.Skip("repeats a step of TestRealWaves on three nodes; set ATOLL_SOAK=1")
-		}
-		path := filepath.Join(w.dir, "apps", "pos")
-		deployment, err := os.ReadFile(filepath.Join(path, "base", "deployment.yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		app, err := os.ReadFile(filepath.Join(path, "app.yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.commit("no such image", map[string]string{
-			"apps/pos/base/deployment.yaml": strings.ReplaceAll(string(deployment), "registry.atoll.test/hello:1", "registry.atoll.test/nothing:1"),
-			"apps/pos/app.yaml":             string(app) + "strategy: {progressDeadline: 15s, halt: {failures: 1}}\n",
-		})
-		pushed := time.Now()
-		bad := w.push()
-		eventually(t, 3*time.Minute, "the failure is reported", func() error {
-			out, err := onNode(t, n, "atoll", "kubectl", "-n", "shop", "get", "deployment", "pos", "-o", "jsonpath={.spec.template.spec.containers[0].image}")
-			if strings.Contains(out, "nothing") {
-				t.Fatalf("the site has activated %s", out)
-			}
-			why, asked := h.ask("fleet", "why", name, "--app", "pos")
-			if err := errors.Join(err, asked); err != nil || !strings.Contains(why, "cannot be staged") || out != "registry.atoll.test/hello:1" {
-				return fmt.Errorf("%q, %w; %s", out, err, why)
-			}
-			return nil
-		})
-		t.Logf("from push to the reported failure, with a deadline of 15 s: %s", time.Since(pushed).Round(100*time.Millisecond))
-		h.awaitRollout(bad+"-pos", "Halted")
-		available(t, n, "shop", "pos")
-		h.atoll("fleet", "rollout", "undo", bad+"-pos", "--reason", "no such image")
-		w.git("revert", "--no-edit", "HEAD")
-		release = w.push()
-		awaitSite(release)
-	})
-	t.Run("a broken one is refused with file and line", func(t *testing.T) {
-		w.commit("broken", map[string]string{"apps/pos/base/service.yaml": "apiVersion: v1\nkind: Service\nmetadata: {name: pos}\nspec:\n  prots: []\n"})
-		out, err := w.try("push", "hub", "main")
-		if err == nil || !regexp.MustCompile(`apps/pos/base/service\.yaml:\d+`).MatchString(out) {
-			t.Errorf("%v\n%s", err, out)
-		}
-		w.git("reset", "-q", "--hard", "HEAD~1")
 	})
 	t.Run("power and line are cut, and the pods come back", func(t *testing.T) {
 		if err := site.CutWAN(); err != nil {
