@@ -39,14 +39,12 @@ func TestLifecycle(t *testing.T) {
 	b := &box{site: &site{lab: l, n1: l.Site(1).Node(1)}, app: "shop"}
 	inOrder(t, b, []step[*box]{
 		{"an empty disk becomes a Ready node that runs an app", firstStart},
-		{"SIGTERM ends it within 20 s, pods run on and answer", stopLeavesPods},
-		{"a restart restarts no container", restartKeepsContainers},
+		{"SIGTERM ends it within 20 s, pods run on and answer, and the next start restarts none", stopLeavesPods},
 		{"a process that was paused goes on", paused},
 		{"--disable takes parts away, and gives them back; --kubelet-arg reaches the kubelet, --tls-san the certificate", settings},
 		{"a pod gets its image from a registry with a password and an authority of its own", privateRegistry},
 		{"killed at any instant, a start is all it needs", killedAtRandom},
-		{"after a power cut pods run again with their data", powerCut},
-		{"power cuts during the start do no harm", powerCutsDuringStart},
+		{"after a power cut pods run again with their data, also after more cuts during the start", powerCutsDuringStart},
 		{"a router that stays dead after a power cut keeps no pod from running", noAddress},
 		{"the network gives another address while it runs: atoll follows, pods run on", otherAddress},
 		{"the cable is out for a while: pods go on with the address of the box", cableOut},
@@ -201,18 +199,10 @@ func stopLeavesPods(t *testing.T, b *box) {
 		}
 	}
 	b.up(t)
-	wantSame(t, before, b.containers(t, 2))
-	b.wantApp(t, 2)
-}
-
-func restartKeepsContainers(t *testing.T, b *box) {
-	before := b.containers(t, 2)
-	began := time.Now()
-	restart(t, b.n1)
-	t.Logf("stopped, started and healthy %s later", time.Since(began).Round(10*time.Millisecond))
 	b.replicas(t, 3) // the controllers, the scheduler and the kubelet have seen the present
 	wantSame(t, before, b.containers(t, 3))
 	b.replicas(t, 2)
+	b.wantApp(t, 2)
 }
 
 // replicas scales the Deployment and waits for it: a check that everything from the API to the containers works.
@@ -382,17 +372,6 @@ func killedAtRandom(t *testing.T, b *box) {
 	healthy(t, b.n1)
 }
 
-func powerCut(t *testing.T, b *box) {
-	must(t, b.n1.Kill(within(t, 60*time.Second, "cutting the power")))
-	began := time.Now()
-	b.up(t)
-	b.wantApp(t, 2)
-	t.Logf("the app runs %s after power is back", time.Since(began).Round(10*time.Millisecond))
-	b.replicas(t, 3)
-	b.replicas(t, 2)
-	healthy(t, b.n1)
-}
-
 func powerCutsDuringStart(t *testing.T, b *box) {
 	random := seeded(t)
 	for i := range rounds(2, 100) {
@@ -405,6 +384,8 @@ func powerCutsDuringStart(t *testing.T, b *box) {
 	must(t, b.n1.Kill(within(t, 60*time.Second, "cutting the power")))
 	b.up(t)
 	b.wantApp(t, 2)
+	b.replicas(t, 3)
+	b.replicas(t, 2)
 	healthy(t, b.n1)
 }
 
