@@ -255,7 +255,9 @@ func (s *shop) longestPause(ctx context.Context, boxes []*lab.Node) (longest tim
 		_, err := n.Exec(attempt, "atoll", "kubectl", "annotate", "--overwrite", "namespace", "default", fmt.Sprintf("written=%d", i))
 		cancel()
 		if err == nil {
-			longest, last = max(longest, time.Since(last)), time.Now()
+			longest = max(longest, time.Since(last))
+			time.Sleep(250 * time.Millisecond) // kubectl in a tight loop takes a whole core from both labs
+			last = time.Now()
 		}
 	}
 	return max(longest, time.Since(last))
