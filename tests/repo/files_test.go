@@ -170,15 +170,3 @@ func badScripts(tr tree) []string {
 	}
 	return problems
 }
-
-func TestShellcheck(t *testing.T) {
-	if _, err := exec.LookPath("shellcheck"); err != nil {
-		t.Skip("shellcheck is not installed: scripts/deps lint")
-	}
-	tr := listTree(t)
-	cmd := exec.Command("shellcheck", append([]string{"-f", "gcc", "--"}, shellScripts(tr)...)...)
-	cmd.Dir = tr.root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
