@@ -49,7 +49,7 @@ func TestSnapshotsOfTheSiteBeforeStay(t *testing.T) {
 		m := maker(now, []byte("nothing"))
 		m.Now = nil
 		keep(t, snapshot.KeeperConfig{Maker: m, Schedule: schedule, Keep: 5}, snapshot.Place{Name: "share", Store: outside, SignerOf: outside.SignerOf})
-		time.Sleep(10 * 24 * time.Hour)
+		time.Sleep(4 * 24 * time.Hour) // more snapshots than are kept
 		infos, err := outside.List(t.Context())
 		if err != nil || len(infos) != 10 {
 			t.Errorf("there are %d snapshots, %v; want five of each site", len(infos), err)
