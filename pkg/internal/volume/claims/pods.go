@@ -27,18 +27,6 @@ func ClaimsOf(pod *corev1.Pod) (names []string) {
 	return names
 }
 
-// VolumesOf returns the replicated PersistentVolumes of a pod.
-func (o Objects) VolumesOf(pod *corev1.Pod) (volumes []*corev1.PersistentVolume) {
-	for _, name := range ClaimsOf(pod) {
-		if claim, err := o.Claims.PersistentVolumeClaims(pod.Namespace).Get(name); err == nil {
-			if pv := o.replicated(claim); pv != nil {
-				volumes = append(volumes, pv)
-			}
-		}
-	}
-	return volumes
-}
-
 // LocalNode names the node that holds a local-path volume; empty for other volumes.
 func LocalNode(pv *corev1.PersistentVolume) string {
 	if pv.Spec.Local == nil {
