@@ -48,6 +48,7 @@ import (
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Labels that the agent puts on what it applies.
@@ -253,7 +254,7 @@ func (a *Agent) follow(ctx context.Context) error {
 	}
 	cancel()
 	until := time.Now().Add(a.cfg.Pace.Mirror)
-	for time.Now().Before(until) && pace.Sleep(ctx, a.cfg.Pace.Leading) {
+	for time.Now().Before(until) && retry.Sleep(ctx, a.cfg.Pace.Leading) {
 		if _, leads := a.cfg.Leading(); leads {
 			break
 		}
@@ -329,7 +330,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		}
 	})
 	wg.Go(func() { a.tellOthers(ctx, talk) })
-	for pace.Sleep(ctx, a.cfg.Pace.Leading) {
+	for retry.Sleep(ctx, a.cfg.Pace.Leading) {
 		if now, ok := a.cfg.Leading(); !ok || now != term {
 			a.log.Info("this server no longer works for the hub", "epoch", epoch)
 			return

@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -32,7 +33,7 @@ func (a *Agent) publishFlags(ctx context.Context) {
 			_, err = a.cfg.KV.Put(attempt, keyNodeSettings+a.cfg.Node, data, -1)
 			cancel()
 		}
-		if err == nil || !pace.Sleep(ctx, a.cfg.Pace.Retry) {
+		if err == nil || !retry.Sleep(ctx, a.cfg.Pace.Retry) {
 			return
 		}
 		a.log.Debug("this server's settings are not published yet", "err", err)
@@ -49,7 +50,7 @@ type nodeSettings struct {
 
 func (s *nodeSettings) run(ctx context.Context) {
 	var before *wire.NodeSettings
-	for pause := s.cfg.Pace.Health; s.cfg.NodeFlags != nil && pace.Sleep(ctx, pause); pause = s.cfg.Pace.Mirror {
+	for pause := s.cfg.Pace.Health; s.cfg.NodeFlags != nil && retry.Sleep(ctx, pause); pause = s.cfg.Pace.Mirror {
 		if err := s.poll(ctx); err != nil {
 			s.cfg.Log.Debug("the servers' settings are not known", "err", err)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -101,14 +102,16 @@ func (r *recovery) start(ctx context.Context, site string, order wire.Order) tas
 	log.Info("recovery order")
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for pause := r.cfg.Pace.Retry; ; pause = min(2*pause, 12*r.cfg.Pace.Retry) {
+		backoff := retry.Backoff{First: r.cfg.Pace.Retry, Max: 12 * r.cfg.Pace.Retry}
+		for {
 			err := r.carryOut(ctx, site, order)
 			if err == nil || ctx.Err() != nil {
 				return
 			}
+			pause := backoff.Next()
 			log.Warn("recovery order not carried out", "err", err, "retry", pause)
 			r.orders.say(site, order, wire.OrderProgress{Failed: true, Text: message.Join(message.Shorten(err), remedy.Of(err))})
-			pace.Sleep(ctx, pause)
+			retry.Sleep(ctx, pause)
 		}
 	})
 	return task{order, func() { cancel(); wg.Wait() }}
@@ -158,7 +161,7 @@ func (r *recovery) stop(ctx context.Context, site string) error {
 		if stopped || err != nil {
 			return err
 		}
-		if !pace.Sleep(ctx, r.cfg.Pace.Health/3) {
+		if !retry.Sleep(ctx, r.cfg.Pace.Health/3) {
 			return ctx.Err()
 		}
 	}
@@ -175,7 +178,7 @@ func (r *recovery) keepStopped(ctx context.Context, site string) error {
 				return r.forget(ctx, site)
 			}
 		}
-		if !pace.Sleep(ctx, r.cfg.Pace.Probe) {
+		if !retry.Sleep(ctx, r.cfg.Pace.Probe) {
 			return nil
 		}
 	}
@@ -220,13 +223,13 @@ func (r *recovery) resume(ctx context.Context, site string) error {
 	if err := errors.Join(r.closeRepository(ctx, site), transfer.Resume(ctx, c, scope)); err != nil {
 		return err
 	}
-	pace.Sleep(ctx, r.cfg.Pace.Health/2) // admission reads quotas from a cache
+	retry.Sleep(ctx, r.cfg.Pace.Health/2) // admission reads quotas from a cache
 	return transfer.Wake(ctx, c, scope)
 }
 
 // watch reports on the apps of a worker until ctx ends.
 func (r *recovery) watch(ctx context.Context, site string, order wire.Order, w *worker.Worker) {
-	for pause := r.cfg.Pace.Health; pace.Sleep(ctx, pause); {
+	for pause := r.cfg.Pace.Health; retry.Sleep(ctx, pause); {
 		p := w.Progress()
 		if site == own && p.Done {
 			r.backUpArrived(ctx, order)

@@ -14,11 +14,11 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // repositoryName is per site, so that a new attempt replaces the key of the one before.
@@ -131,7 +131,7 @@ func (r *recovery) put(ctx context.Context, scope transfer.Scope, objects []*uns
 	}
 	for attempt := 1; ; attempt++ {
 		objects, reasons = transfer.Put(ctx, r.worker.Cluster().Client, scope, objects)
-		if len(objects) == 0 || attempt == 4 || !pace.Sleep(ctx, r.cfg.Pace.Health) {
+		if len(objects) == 0 || attempt == 4 || !retry.Sleep(ctx, r.cfg.Pace.Health) {
 			return reasons
 		}
 	}
@@ -164,7 +164,7 @@ func (r *recovery) restoreClaims(ctx context.Context, site string, order wire.Or
 		}
 		text := fmt.Sprintf("%d of %d volumes restored", len(filled), len(claims))
 		r.orders.say(site, order, wire.OrderProgress{Text: message.Join(text, r.filling(ctx), problem)})
-		if !pace.Sleep(ctx, r.cfg.Pace.Health/2) {
+		if !retry.Sleep(ctx, r.cfg.Pace.Health/2) {
 			return ctx.Err()
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -75,7 +76,7 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 		who = hostIdentity{who, site}
 	}
 	// The assignment tells which apps are gone. A site that gets none must not wait for ever.
-	for began := time.Now(); d.Assigned() == nil && time.Since(began) < r.cfg.Pace.Probe && pace.Sleep(ctx, r.cfg.Pace.Leading); {
+	for began := time.Now(); d.Assigned() == nil && time.Since(began) < r.cfg.Pace.Probe && retry.Sleep(ctx, r.cfg.Pace.Leading); {
 		continue
 	}
 	assigned := depot.ByName(d.Assigned())

@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/tradereport"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // talk is the conversation with the hub, while this server leads.
@@ -65,7 +66,7 @@ func (t *talk) run(ctx context.Context) {
 	stop := make(chan struct{})
 	go func() { // certificates that the hub takes for expired, whatever our clock says
 		defer close(stop)
-		for pace.Sleep(ctx, 5*time.Second) {
+		for retry.Sleep(ctx, 5*time.Second) {
 			if s := t.client.Status(); expired(&s) {
 				t.cfg.Identity.Renew()
 			}
@@ -120,7 +121,7 @@ func (t *talk) handler() http.Handler {
 
 // online is the life of one connection: say hello, fetch, report, and again when somebody has news.
 func (t *talk) online(ctx context.Context) {
-	pause := t.cfg.Pace.Retry
+	backoff := retry.Backoff{First: t.cfg.Pace.Retry, Max: 5 * time.Minute}
 	hello := true
 	if t.hold != (wire.Hold{}) {
 		t.reported = 0 // the hub may have started anew, and the hash of the states does not cover the hold
@@ -128,16 +129,17 @@ func (t *talk) online(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := t.round(ctx, hello)
 		if err != nil {
+			pause := backoff.Next()
 			if ctx.Err() == nil {
 				t.cfg.Log.Warn("exchange with the hub", "err", err, "retry", pause)
 			}
-			if !pace.Sleep(ctx, pause) {
+			if !retry.Sleep(ctx, pause) {
 				return
 			}
-			pause, hello = min(2*pause, 5*time.Minute), true
+			hello = true
 			continue
 		}
-		pause = t.cfg.Pace.Retry
+		backoff.Reset()
 		timer := time.NewTimer(t.cfg.Pace.Hello)
 		select {
 		case <-t.poked:
@@ -146,7 +148,7 @@ func (t *talk) online(ctx context.Context) {
 			hello = true
 		case <-t.states.Changed:
 			hello = false
-			pace.Sleep(ctx, t.cfg.Pace.Report) // what follows at once goes with it
+			retry.Sleep(ctx, t.cfg.Pace.Report) // what follows at once goes with it
 		case <-ctx.Done():
 		}
 		timer.Stop()

@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // The server that leads speaks for the site. When its own way to the hub is gone the others may still have theirs, and tell the hub so: to the
@@ -35,7 +36,7 @@ type line struct {
 // tellOthers writes down when the channel has been gone for a while, and when it is back.
 func (a *Agent) tellOthers(ctx context.Context, t *talk) {
 	var told line
-	for pace.Sleep(ctx, a.cfg.Pace.Mirror) {
+	for retry.Sleep(ctx, a.cfg.Pace.Mirror) {
 		s := t.client.Status()
 		now := line{Node: a.cfg.Node, Online: s.Online, Since: s.Since.UTC().Truncate(time.Second)}
 		if now.Online == told.Online && told.Node != "" || !now.Online && time.Since(s.Since) < a.cfg.Pace.Silent {

@@ -26,6 +26,7 @@ import (
 
 	getter "github.com/hashicorp/go-getter/v2"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -78,7 +79,7 @@ func (f *Fetcher) SetBehind(b Behind) { f.behind = b }
 // failure is an archive that could not be fetched.
 type failure struct {
 	err   error
-	pause time.Duration // until it is tried again
+	count int // consecutive failures
 	until time.Time
 }
 
@@ -157,8 +158,8 @@ func (f *Fetcher) FetchWithin(ctx context.Context, address, checksum string, max
 		delete(f.failed, key)
 		return files, nil
 	}
-	pause := min(max(2*last.pause, firstPause), mostPause)
-	f.failed[key] = failure{err, pause, time.Now().Add(pause)}
+	pause := retry.Delay(firstPause, mostPause, last.count)
+	f.failed[key] = failure{err, last.count + 1, time.Now().Add(pause)}
 	return nil, err
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -37,15 +38,6 @@ func (r *quorumRecovery) note(format string, args ...any) {
 	}
 }
 
-func (r *quorumRecovery) wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
-
 // inspect returns the state of the site, and changes nothing.
 func (r *quorumRecovery) inspect(ctx context.Context) (survivor.Report, error) {
 	request := r.session
@@ -58,7 +50,7 @@ func (r *quorumRecovery) inspect(ctx context.Context) (survivor.Report, error) {
 		if err == nil {
 			deadline = time.Now().Add(reachWithin)
 		}
-		if r.note("waiting for a server of %s to reach the hub", r.site); time.Now().After(deadline) || r.wait(ctx, recoveryRetry) != nil {
+		if r.note("waiting for a server of %s to reach the hub", r.site); time.Now().After(deadline) || !retry.Sleep(ctx, recoveryRetry) {
 			return report, remedy.Instead(errors.Join(err, ctx.Err()),
 				"a survivor reaches the hub only if it runs atoll and has a hub-allow; if no server is left, use `atoll fleet site restore`")
 		}
@@ -94,8 +86,8 @@ func (r *quorumRecovery) begin(ctx context.Context, before survivor.Report) (sur
 	}
 	r.note("%s restarts atoll, looks for the other servers and recovers; safe to interrupt", before.Node)
 	for {
-		if err := r.wait(ctx, recoveryRetry); err != nil {
-			return before, err
+		if !retry.Sleep(ctx, recoveryRetry) {
+			return before, ctx.Err()
 		}
 		switch report, err := r.step(ctx, survivor.Request{}); {
 		case unreachable(err), err == nil && report.Restarting:
@@ -147,8 +139,8 @@ func (r *quorumRecovery) settle(ctx context.Context, report survivor.Report) err
 			report = next
 		}
 		if err != nil || !report.Settled {
-			if err := r.wait(ctx, recoveryRetry); err != nil {
-				return err
+			if !retry.Sleep(ctx, recoveryRetry) {
+				return ctx.Err()
 			}
 		}
 	}
@@ -191,8 +183,8 @@ func (r *quorumRecovery) awaitTrade(ctx context.Context) error {
 		default:
 			r.note("waiting for the site's verdict")
 		}
-		if err := r.wait(ctx, time.Second); err != nil {
-			return err
+		if !retry.Sleep(ctx, time.Second) {
+			return ctx.Err()
 		}
 	}
 }

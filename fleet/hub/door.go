@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // door is the listener of the API server: a private one on loopback for the hub's calls to itself, and the public port, which opens when the
@@ -46,7 +47,7 @@ func (d *door) open() {
 const longestPause = time.Second // after an accept that failed
 
 func (d *door) accept(l net.Listener) {
-	var pause time.Duration
+	backoff := retry.Backoff{First: 5 * time.Millisecond, Max: longestPause}
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -54,15 +55,14 @@ func (d *door) accept(l net.Listener) {
 			return
 		}
 		if err != nil { // such as too many open files: there is room again when somebody leaves
-			pause = min(max(2*pause, 5*time.Millisecond), longestPause)
 			select {
-			case <-time.After(pause):
+			case <-time.After(backoff.Next()):
 				continue
 			case <-d.closed:
 				return
 			}
 		}
-		pause = 0
+		backoff.Reset()
 		select {
 		case d.conns <- conn:
 		case <-d.closed:

@@ -12,6 +12,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Bounds of intervals.
@@ -203,15 +205,11 @@ func (p *Puller) report(name string, s Status, failures int) {
 	}
 }
 
-// delay is the interval, doubled for each failure after the first up to an hour, and a fifth more or less by chance, which is from 0 to 1: sources
-// that were added together must not be asked together for ever.
+// delay is the interval, plus or minus a fifth by chance (0 to 1), so that sources that were added together drift
+// apart. After repeated failures the delay backs off, up to an hour.
 func delay(interval time.Duration, failures int, chance float64) time.Duration {
-	d := interval
-	for range failures - 1 {
-		if d *= 2; d > maxBackoff {
-			d = max(maxBackoff, interval)
-			break
-		}
+	if failures > 1 {
+		return retry.Delay(interval, max(maxBackoff, interval), failures-1)
 	}
-	return time.Duration(float64(d) * (0.8 + 0.4*chance))
+	return time.Duration(float64(interval) * (0.8 + 0.4*chance))
 }

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const rbacGroup = "rbac.authorization.k8s.io"
@@ -63,11 +64,14 @@ func Keep(ctx context.Context, config *rest.Config, most access.Role, verify tim
 	}
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
-	for pause := time.Second; ; {
+	backoff := retry.Backoff{First: time.Second, Max: 5 * time.Minute}
+	for {
 		wait := verify
 		if err := bind(ctx, client, most); err != nil {
 			log.Debug("roles of people of the hub are not set yet", "err", err)
-			wait, pause = pause, min(2*pause, 5*time.Minute)
+			wait = backoff.Next()
+		} else {
+			backoff.Reset()
 		}
 		select {
 		case <-ctx.Done():

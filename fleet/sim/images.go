@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/internal/imagefetch"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // StageImage has all sites fetch an image at once, with a real site's client, and returns when each has verified every
@@ -34,7 +35,7 @@ func (s *Sim) StageImage(ctx context.Context, image, dir string) error {
 				if err == nil {
 					return os.RemoveAll(own)
 				}
-				if errors.Is(err, imagesource.ErrNotFound) || !sleep(ctx, 3*time.Second) {
+				if errors.Is(err, imagesource.ErrNotFound) || !retry.Sleep(ctx, 3*time.Second) {
 					return fmt.Errorf("site %s: %w", t.name, err)
 				}
 			}

@@ -30,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Config is what a simulation needs.
@@ -165,7 +166,7 @@ func (s *Sim) enrol(ctx context.Context, name, token string) (enrol.Identity, er
 		if errors.Is(err, enrol.ErrRefused) || try == 10 || ctx.Err() != nil {
 			return id, err
 		}
-		if !sleep(ctx, time.Duration(1+try)*time.Second) {
+		if !retry.Sleep(ctx, time.Duration(1+try)*time.Second) {
 			return id, ctx.Err()
 		}
 	}
@@ -245,7 +246,7 @@ func (s *Sim) newSite(name string, id enrol.Identity) *site {
 
 // followed is the log of a container, in which something is written until nobody reads it any more.
 func followed(w http.ResponseWriter, r *http.Request) {
-	for sleep(r.Context(), 100*time.Millisecond) {
+	for retry.Sleep(r.Context(), 100*time.Millisecond) {
 		if _, err := io.WriteString(w, "a line\n"); err != nil {
 			return
 		}
@@ -271,7 +272,7 @@ func (t *site) online(ctx context.Context) {
 		err := t.round(ctx)
 		if err != nil && ctx.Err() == nil {
 			t.sim.note(err)
-			sleep(ctx, time.Duration(rand.Int64N(int64(5*time.Second))))
+			retry.Sleep(ctx, time.Duration(rand.Int64N(int64(5*time.Second))))
 			continue
 		}
 		select {
@@ -341,7 +342,7 @@ func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
 			t.sim.lastBad = p.last
 		}
 	})
-	if t.sim.cfg.Healthy > 0 && !sleep(ctx, time.Duration(rand.Int64N(int64(t.sim.cfg.Healthy)))) {
+	if t.sim.cfg.Healthy > 0 && !retry.Sleep(ctx, time.Duration(rand.Int64N(int64(t.sim.cfg.Healthy)))) {
 		return ctx.Err()
 	}
 	now := time.Now().UTC().Truncate(time.Second)
@@ -488,15 +489,4 @@ func (t *site) call(ctx context.Context, method, path string, body, answer any) 
 		return fmt.Errorf("%s: %s %s", path, response.Status, wire.OneLine(string(text)))
 	}
 	return wire.Decode(response.Body, wire.MaxEnvelope, answer)
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -25,6 +25,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -228,7 +229,7 @@ const (
 
 type failure struct {
 	err   error
-	pause time.Duration
+	count int
 	until time.Time
 }
 
@@ -260,6 +261,6 @@ func (b *backoff) record(name string, err error) {
 		delete(b.failed, name)
 		return
 	}
-	pause := min(max(2*b.failed[name].pause, firstPause), maxPause)
-	b.failed[name] = failure{err, pause, time.Now().Add(pause)}
+	count := b.failed[name].count
+	b.failed[name] = failure{err, count + 1, time.Now().Add(retry.Delay(firstPause, maxPause, count))}
 }

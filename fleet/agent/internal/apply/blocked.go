@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // blockedError says that an apply cannot go on until the cluster has finished something. The worker reports the reason
@@ -38,7 +38,7 @@ func AwaitBriefly(ctx context.Context, c *cluster.Cluster, objects []*unstructur
 			objects = objects[1:]
 		case time.Now().After(end):
 			return &blockedError{reason}
-		case !pace.Sleep(ctx, briefPoll):
+		case !retry.Sleep(ctx, briefPoll):
 			return ctx.Err()
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/agentpod"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/version"
@@ -59,7 +60,7 @@ func Run(ctx context.Context, cfg Config) error {
 		info, err := server.ServerVersion()
 		if err != nil {
 			cfg.Log.Info("waiting for the cluster's API", "err", err)
-			if sleep(ctx, 2*time.Second) {
+			if retry.Sleep(ctx, 2*time.Second) {
 				continue
 			}
 			return nil
@@ -71,7 +72,7 @@ func Run(ctx context.Context, cfg Config) error {
 		runCtx, stop := context.WithCancelCause(ctx)
 		g.Add(run.Func("version", func(ctx context.Context, ready func()) error {
 			ready()
-			for sleep(ctx, versionCheckEvery) {
+			for retry.Sleep(ctx, versionCheckEvery) {
 				if now, err := server.ServerVersion(); err == nil && now.GitVersion != info.GitVersion {
 					stop(errUpgraded)
 				}
@@ -146,14 +147,4 @@ func withTimeout(config *rest.Config, timeout time.Duration) *rest.Config {
 	config = rest.CopyConfig(config)
 	config.Timeout = timeout
 	return config
-}
-
-// sleep returns false when ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

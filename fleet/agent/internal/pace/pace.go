@@ -1,10 +1,7 @@
-// Package pace holds the intervals of the agent's loops, and how those loops sleep and wake one another.
+// Package pace holds the intervals of the agent's loops, and how those loops wake one another.
 package pace
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // Intervals is converted from agent.Pace, which documents the fields and sets their defaults.
 type Intervals struct {
@@ -13,18 +10,6 @@ type Intervals struct {
 
 // RequestTimeout limits one request to the hub, the datastore or the API.
 const RequestTimeout = 30 * time.Second
-
-// Sleep waits; false when ctx has ended.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // Poke wakes the loop that receives from c, and never blocks. c needs a buffer of one.
 func Poke(c chan struct{}) {

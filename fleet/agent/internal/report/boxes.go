@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Nodes are the nodes of the site as the site itself sees them. Whoever leads tells the hub about all: of a box that is dead its neighbours know
@@ -69,7 +70,7 @@ func (b *Nodes) Run(ctx context.Context) {
 	}
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
-	for pause := b.cfg.Pace.Usage / 10; pace.Sleep(ctx, pause); pause = b.cfg.Pace.Usage {
+	for pause := b.cfg.Pace.Usage / 10; retry.Sleep(ctx, pause); pause = b.cfg.Pace.Usage {
 		b.measure(ctx, client, pods)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 // PublishDisk keeps this server's diskAnnotation current until ctx ends.
 func PublishDisk(ctx context.Context, cfg Config) {
 	published := -1 // an earlier process may have left a value
-	for pace.Sleep(ctx, cfg.Pace.Usage/5) {
+	for retry.Sleep(ctx, cfg.Pace.Usage/5) {
 		var fs syscall.Statfs_t
 		if err := syscall.Statfs(cfg.Dir, &fs); err != nil {
 			cfg.Log.Debug("the disk's usage is not known", "err", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Storage keeps the hub informed of the site's volumes and backups. A changed state or shortage goes at once; other
@@ -39,7 +40,7 @@ func (s *Storage) Run(ctx context.Context) {
 	if s.cfg.Volumes == nil {
 		return
 	}
-	for pace.Sleep(ctx, s.cfg.Pace.Mirror) {
+	for retry.Sleep(ctx, s.cfg.Pace.Mirror) {
 		had := s.CurrentTicket()
 		if s.Poll(ctx); s.Unsent(ctx, false) != nil || !slices.Equal(had, s.CurrentTicket()) {
 			s.changed()
@@ -219,7 +220,7 @@ func (s *Storage) ReplaceMissingBackups(ctx context.Context) {
 		s.mu.Unlock()
 		s.changed()
 		// Requests that crossed the backup are dropped, and a hub that keeps asking cannot keep the uplink busy.
-		if !pace.Sleep(ctx, s.cfg.Pace.Usage) {
+		if !retry.Sleep(ctx, s.cfg.Pace.Usage) {
 			return
 		}
 		select {

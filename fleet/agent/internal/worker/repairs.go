@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // promptRepairs is how often an object is repaired without a pause. People stop before that; a controller does not.
@@ -33,7 +34,7 @@ func (h repairs) pause(r cluster.Ref, first time.Duration, now time.Time) time.D
 	if over < 0 {
 		return 0
 	}
-	return max(h[r].last.Add(first*time.Duration(min(1<<min(over, 16), retryMost))).Sub(now), 0)
+	return max(h[r].last.Add(retry.Exact(first, retryMost*first, over)).Sub(now), 0)
 }
 
 // expire forgets the objects that have needed no repair for twice the longest pause.

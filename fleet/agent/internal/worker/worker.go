@@ -29,6 +29,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Config is the part of agent.Config that a worker needs.
@@ -214,7 +215,8 @@ func (w *Worker) Run(ctx context.Context) {
 
 // begin gets ready to work: the API answers, the newest accepted release is here, apps with an inventory are known.
 func (w *Worker) begin(ctx context.Context) bool {
-	for pause := w.cfg.Pace.Retry; ; pause = min(2*pause, time.Minute) {
+	backoff := retry.Backoff{First: w.cfg.Pace.Retry, Max: time.Minute}
+	for {
 		err := w.prepare(ctx)
 		if err == nil {
 			close(w.begun)
@@ -224,7 +226,7 @@ func (w *Worker) begin(ctx context.Context) bool {
 		if ctx.Err() == nil {
 			w.log.Info("waiting for the site's API", "err", err)
 		}
-		if !pace.Sleep(ctx, pause) {
+		if !backoff.Wait(ctx) {
 			return false
 		}
 	}

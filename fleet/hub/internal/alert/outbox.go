@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -130,7 +131,7 @@ func (o *Outbox) Failed(rejected bool, now time.Time) {
 	if o.Failures == 0 {
 		o.FailingSince = now
 	}
-	o.RetryAt = now.Add(min(firstRetry<<min(o.Failures, 8), lastRetry))
+	o.RetryAt = now.Add(retry.Exact(firstRetry, lastRetry, o.Failures))
 	o.Failures++
 	if !rejected || len(o.Queue) == 0 {
 		return

@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -214,7 +215,7 @@ func (n *notifier) reconcile(ctx context.Context, name string) error {
 }
 
 func (n *notifier) poke(ctx context.Context, site string, generation int64) error {
-	ctx, cancel := context.WithTimeout(ctx, min(maxPokeTimeout, minPokeTimeout<<min(n.queue.NumRequeues(site), 10)))
+	ctx, cancel := context.WithTimeout(ctx, retry.Exact(minPokeTimeout, maxPokeTimeout, n.queue.NumRequeues(site)))
 	defer cancel()
 	return n.channel.Poke(ctx, site, generation)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -20,7 +21,7 @@ const (
 // RunCollector collects until ctx ends. It runs on the leader.
 func (s *Store) RunCollector(ctx context.Context, ready func()) error {
 	ready()
-	for wait := firstCollection; sleep(ctx, wait); wait = collectEvery {
+	for wait := firstCollection; retry.Sleep(ctx, wait); wait = collectEvery {
 		limited, cancel := context.WithTimeout(ctx, collectTimeout)
 		usage, err := s.Collect(limited, time.Now())
 		cancel()
@@ -44,20 +45,11 @@ func (s *Store) RunCleaner(ctx context.Context, ready func()) error {
 	if err := s.Check(ctx); err != nil && ctx.Err() == nil {
 		s.cfg.Log.Warn("the hub cannot store images", "err", err, "try", remedy.Of(err))
 	}
-	for wait := time.Duration(0); sleep(ctx, wait); wait = cleanEvery {
+	for wait := time.Duration(0); retry.Sleep(ctx, wait); wait = cleanEvery {
 		s.leases.expire(time.Now().Add(-Grace)) // for replicas that never collect; too old to matter to a running collection
 		if err := s.RemoveAbandoned(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("abandoned uploads were not removed", "err", err)
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

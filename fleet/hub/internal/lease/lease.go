@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -140,7 +141,7 @@ func (l *Lease) reacquire(ctx context.Context) bool {
 			return true
 		}
 		l.cfg.Log.Debug("no lease yet", "err", err)
-		if !sleep(ctx, l.interval()) {
+		if !retry.Sleep(ctx, l.interval()) {
 			return false
 		}
 	}
@@ -217,17 +218,7 @@ func (l *Lease) Lead(ctx context.Context, lead func(context.Context) error) erro
 func (l *Lease) settle(ctx context.Context) {
 	const steps = 10
 	for range steps {
-		sleep(ctx, l.interval()/steps)
-	}
-}
-
-// sleep reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
+		retry.Sleep(ctx, l.interval()/steps)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // A connection's application_name is one of these names, the lease's key and the replica's ID, joined by colons.
@@ -110,6 +112,6 @@ func (s *session) terminate(condition string, wait bool) (found int, err error) 
 		if found = max(found, left); left == 0 || !wait {
 			return found, nil
 		}
-		sleep(s.ctx, 20*time.Millisecond)
+		retry.Sleep(s.ctx, 20*time.Millisecond)
 	}
 }

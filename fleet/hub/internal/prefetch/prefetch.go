@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -145,7 +146,8 @@ func (f *Fetcher) update(change func()) {
 func (f *Fetcher) fetch(ctx context.Context, j *job, image pins.Image) {
 	slow := time.AfterFunc(mentionAfter, func() { f.update(func() { j.problem = cmp.Or(j.problem, downloading) }) })
 	defer slow.Stop()
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+	backoff := retry.Backoff{First: firstRetry, Max: lastRetry}
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -162,10 +164,8 @@ func (f *Fetcher) fetch(ctx context.Context, j *job, image pins.Image) {
 			problem += "; try: " + try
 		}
 		f.update(func() { j.problem = problem })
-		select {
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

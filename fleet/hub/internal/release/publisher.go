@@ -27,6 +27,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // settleFor is how long site changes are collected before they are acted on.
@@ -147,26 +148,23 @@ func (p *Publisher) Run(ctx context.Context, ready func()) error {
 	retries.Go(func() { p.retryImages(ctx) })
 	ready()
 	p.SitesChanged() // anything may have changed while this replica did not lead
-	retry := time.Second
+	backoff := retry.Backoff{First: time.Second, Max: time.Minute}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-p.wakes:
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, settleFor) {
 			return nil
-		case <-time.After(settleFor):
 		}
 		err := p.reconcile(ctx)
 		if err == nil || ctx.Err() != nil {
-			retry = time.Second
+			backoff.Reset()
 			continue
 		}
 		p.cfg.Log.Warn("sites are not told the newest release yet", "err", err)
-		time.AfterFunc(retry, func() { p.SitesChanged() })
-		retry = min(2*retry, time.Minute)
+		time.AfterFunc(backoff.Next(), func() { p.SitesChanged() })
 	}
 }
 

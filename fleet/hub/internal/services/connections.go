@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -79,7 +80,7 @@ func (c *connections) remove(conn *connection) {
 }
 
 func (c *connections) watch(ctx context.Context, site string, w *watched) {
-	for sleep(ctx, flow.ProbeEvery) {
+	for retry.Sleep(ctx, flow.ProbeEvery) {
 		if !c.isAlive(ctx, site) {
 			c.mu.Lock()
 			for conn := range w.open {

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -113,7 +114,7 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	defer cut(nil)
 	credentials := &http.Request{Header: http.Header{"Authorization": req.Header.Values("Authorization")}, TLS: req.TLS}
 	wg.Go(func() {
-		for sleep(ctx, recheckEvery) {
+		for retry.Sleep(ctx, recheckEvery) {
 			checkCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			if !r.cfg.StillValid(checkCtx, credentials) || !r.operates(who, target.Site) {
 				cut(errRevoked)
@@ -200,13 +201,4 @@ func (r *Relay) isAlive(ctx context.Context, site string) bool {
 	}
 	// A session that has ended has taken its connections along, so only silence matters here.
 	return ctx.Err() == nil || r.cfg.LastHeard(site).After(heard)
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
