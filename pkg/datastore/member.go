@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/datastore/etcdapi"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/lease"
@@ -300,7 +301,7 @@ func (m *member) remember(members []*etcdserverpb.Member) {
 // publish tells the group this member's name and client addresses, once and whenever they differ.
 func (m *member) publish(ctx context.Context, started func()) error {
 	started()
-	wait := 100 * time.Millisecond
+	backoff := retry.Backoff{First: 100 * time.Millisecond, Max: time.Minute}
 	for {
 		self := m.state.Identity().MemberID
 		members := m.state.Members()
@@ -313,12 +314,9 @@ func (m *member) publish(ctx context.Context, started func()) error {
 				m.log.Debug("name and addresses not told yet", "err", err)
 			}
 		} else if i >= 0 {
-			wait = time.Minute
+			backoff.First = backoff.Max // published, so only a rare check remains
 		}
-		select {
-		case <-time.After(wait):
-			wait = min(2*wait, time.Minute)
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return nil
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -105,7 +106,8 @@ func (s *Store) repair(ctx context.Context, cause error, within time.Duration) e
 	s.setRepairing(cause)
 	defer s.setRepairing(nil)
 	began := time.Now()
-	for wait := askPeerWithin; ; wait = min(2*wait, time.Minute) {
+	backoff := retry.Backoff{First: askPeerWithin, Max: time.Minute}
+	for {
 		why := cause
 		for _, m := range c.others() {
 			err := s.reinstall(ctx, c, m, max(oldest, 1))
@@ -123,12 +125,11 @@ func (s *Store) repair(ctx context.Context, cause error, within time.Duration) e
 			s.log.Warn("data not fetched, trying again", "from", fmt.Sprintf("%x", m.ID), "err", err)
 		}
 		s.setRepairing(why)
+		wait := backoff.Next()
 		if within > 0 && time.Since(began)+wait > within {
 			return fmt.Errorf("no other member has given its data within %s: %w", within, cause)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, wait) {
 			return ctx.Err()
 		}
 	}

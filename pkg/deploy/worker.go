@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -72,7 +73,7 @@ func (t attempt) retry() time.Duration {
 	if t.result.waits {
 		limit = lastWait
 	}
-	return min(firstRetry<<min(max(t.n-quickTries, 0), 12), limit)
+	return retry.Exact(firstRetry, limit, t.n-quickTries)
 }
 
 // worker does the work of Manifests in one goroutine.
@@ -180,7 +181,7 @@ func (w *worker) pass(ctx context.Context, now time.Time) time.Duration {
 // apiFailed is how long to leave the API server alone.
 func (w *worker) apiFailed(err error) time.Duration {
 	w.m.setAPI(err)
-	pause := min(firstRetry<<min(w.apiFails, 5), lastWait)
+	pause := retry.Delay(firstRetry, lastWait, w.apiFails)
 	w.apiFails++
 	return pause
 }

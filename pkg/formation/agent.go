@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -87,7 +87,8 @@ func (a *Agent) Join(ctx context.Context) (Cluster, error) {
 			enter = func(ctx context.Context) error { return a.keep(ctx, a.Addresses()) }
 		}
 	}
-	for pause := time.Second; ; pause = min(2*pause, 30*time.Second) {
+	backoff := retry.Backoff{First: time.Second, Max: 30 * time.Second}
+	for {
 		attempt, cancel := context.WithTimeout(ctx, time.Minute)
 		err := enter(attempt)
 		cancel()
@@ -99,14 +100,12 @@ func (a *Agent) Join(ctx context.Context) (Cluster, error) {
 			return Cluster{}, ctx.Err()
 		}
 		a.note(err)
-		wait := pause + rand.N(pause/2)
+		wait := backoff.Next()
 		var r *refusal
 		if errors.As(err, &r) {
 			wait = max(wait, r.after)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, wait) {
 			return Cluster{}, ctx.Err()
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -91,14 +93,14 @@ func (m *Mux) Run(ctx context.Context, ready func()) error {
 	ready()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	pause := time.Duration(0)
+	failures := 0
 	for {
 		conn, err := m.listener.Accept()
 		switch {
 		case err == nil:
-			if pause > 0 {
+			if failures > 0 {
 				m.log.Info("connections are accepted again")
-				pause = 0
+				failures = 0
 			}
 			wg.Go(func() { m.sort(conn) })
 		case ctx.Err() != nil:
@@ -106,14 +108,11 @@ func (m *Mux) Run(ctx context.Context, ready func()) error {
 		case errors.Is(err, net.ErrClosed):
 			return err
 		default: // no file descriptors or no memory: both pass
-			if pause == 0 {
+			if failures == 0 {
 				m.log.Warn("connections are not accepted", "err", err)
 			}
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-			}
+			retry.Sleep(ctx, retry.Delay(5*time.Millisecond, time.Second, failures))
+			failures++
 		}
 	}
 }

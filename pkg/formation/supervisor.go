@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -104,7 +105,8 @@ func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 
 // claimOwnName makes the name of this server its own. Until then handleJoin refuses the name, so nothing waits for this.
 func (s *Supervisor) claimOwnName(ctx context.Context) {
-	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
+	backoff := retry.Backoff{First: time.Second, Max: time.Minute}
+	for {
 		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := s.Passwords.Claim(attempt, s.NodeName, s.Password)
 		cancel()
@@ -121,9 +123,7 @@ func (s *Supervisor) claimOwnName(ctx context.Context) {
 			s.log.Warn("the password of this server is not the one that the site remembers", "err", err, "try", remedy.Of(err))
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}

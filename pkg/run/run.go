@@ -7,6 +7,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -192,12 +194,8 @@ func (g *Group) drive(ctx, groupCtx context.Context, h *Handle, log *slog.Logger
 			return
 		}
 	}
-	pause := g.Pause
-	if pause == 0 {
-		pause = time.Second
-	}
-	first := pause
-	for {
+	first := cmp.Or(g.Pause, time.Second)
+	for restarts := 0; ; restarts++ {
 		began := time.Now()
 		h.set(Starting, nil)
 		err := protect(ctx, h.c, func() { h.becomeReady(log, started) })
@@ -218,17 +216,15 @@ func (g *Group) drive(ctx, groupCtx context.Context, h *Handle, log *slog.Logger
 		}
 		steady := time.Since(began) > Steady
 		if steady {
-			pause = first
+			restarts = 0
 		}
+		pause := retry.Exact(first, max(first, time.Minute), restarts)
 		h.failed(err, steady)
 		log.Warn("component failed and is started again", "name", h.c.Name(), "err", err, "pause", pause)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, pause) {
 			h.set(Stopped, err)
 			return
 		}
-		pause = min(2*pause, time.Minute)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -98,8 +99,8 @@ type polled struct {
 type pollState struct {
 	asked  time.Time // with a monotonic reading
 	wait   time.Duration
-	retry  time.Duration // the current backoff; 0 after an answer
-	slowed bool          // the server has sent RATE
+	missed int  // queries since the last answer
+	slowed bool // the server has sent RATE
 	denied bool
 	sample Sample
 	err    error
@@ -125,7 +126,7 @@ func (p *polled) Ask(ctx context.Context) (Sample, error) {
 	var kiss KissError
 	switch errors.As(s.err, &kiss); {
 	case s.err == nil:
-		s.retry, s.wait = 0, p.interval
+		s.missed, s.wait = 0, p.interval
 	case kiss.Code == "DENY" || kiss.Code == "RSTR":
 		s.denied = true
 	case kiss.Code == "RATE":
@@ -135,8 +136,8 @@ func (p *polled) Ask(ctx context.Context) (Sample, error) {
 	case s.slowed:
 		s.wait = p.interval
 	default:
-		s.retry = min(max(2*s.retry, firstRetry), maxRetry)
-		s.wait = s.retry
+		s.wait = retry.Exact(firstRetry, maxRetry, s.missed) // jitter would undercut NTP's minimum poll interval
+		s.missed++
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -124,16 +125,14 @@ func (*Watcher) Name() string { return "timesync" }
 
 // Run implements run.Component.
 func (w *Watcher) Run(ctx context.Context, ready func()) error {
-	rounds, unknown := 0, soon
+	rounds := 0
 	for {
 		known := w.round(ctx)
 		ready()
-		pause := unknown
-		if rounds++; rounds >= manyRounds {
-			unknown = min(2*unknown, later/2)
-		}
+		rounds++
+		pause := retry.Exact(soon, later/2, rounds-manyRounds)
 		if known {
-			pause, unknown, rounds = later, soon, 0
+			pause, rounds = later, 0
 		}
 		w.pause(ctx, pause)
 		if ctx.Err() != nil {

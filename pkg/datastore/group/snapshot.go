@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
@@ -38,10 +39,10 @@ const (
 
 // outgoing is a snapshot on its way to another member.
 type outgoing struct {
-	from   uint64        // entries after this one will be wanted
-	until  uint64        // tick; 0 while it is made or sent. What is pinned for it is let go then
-	failed bool          // and Raft, which would ask for another one at once, hears of it at until
-	pause  time.Duration // the latest, as long as they fail
+	from   uint64 // entries after this one will be wanted
+	until  uint64 // tick; 0 while it is made or sent. What is pinned for it is let go then
+	failed bool   // and Raft, which would ask for another one at once, hears of it at until
+	tries  int    // consecutive failures
 }
 
 // snapshotMetadata tells Raft what a slow member could be given: the file is made when it is sent, and is not older.
@@ -57,7 +58,7 @@ func (g *Group) sendSnapshot(m raftpb.Message) {
 		if before.until == 0 || before.failed {
 			return // its end is reported to Raft, which then asks again if need be
 		}
-		out.pause = before.pause
+		out.tries = before.tries
 	}
 	g.sending[m.To] = out
 	path := filepath.Join(g.cfg.Dir, fmt.Sprintf("%s%x-%d", OutgoingPrefix, m.To, g.now))
@@ -98,10 +99,11 @@ func (g *Group) ReportSnapshot(id uint64, ok bool) {
 		case out == nil:
 		case ok:
 			// The member has to install it and then ask for what follows.
-			out.until, out.pause = g.now+g.installTicks(), 0
+			out.until, out.tries = g.now+g.installTicks(), 0
 		default:
-			out.pause = min(max(2*out.pause, firstPause), longestPause)
-			out.from, out.until, out.failed = math.MaxUint64, g.now+uint64(out.pause/g.cfg.Tick), true
+			pause := retry.Exact(firstPause, longestPause, out.tries)
+			out.tries++
+			out.from, out.until, out.failed = math.MaxUint64, g.now+uint64(pause/g.cfg.Tick), true
 			return
 		}
 		g.raw.ReportSnapshot(id, map[bool]raft.SnapshotStatus{true: raft.SnapshotFinish, false: raft.SnapshotFailure}[ok])

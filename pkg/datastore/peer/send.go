@@ -3,13 +3,14 @@ package peer
 import (
 	"bufio"
 	"context"
-	"math/rand/v2"
 	"net"
 	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -142,7 +143,7 @@ func (t *Transport) sendLoop(ctx context.Context, r *remote) {
 	id := r.target().ID
 	log := t.log.With("peer", formatID(id))
 	var batch []raftpb.Message
-	wait := firstRetry
+	backoff := retry.Backoff{First: firstRetry, Max: lastRetry}
 	down := false
 	for {
 		select {
@@ -155,7 +156,8 @@ func (t *Transport) sendLoop(ctx context.Context, r *remote) {
 			if down {
 				log.Info("datastore member reached again")
 			}
-			down, wait = false, firstRetry
+			down = false
+			backoff.Reset()
 			if r.connected(conn) {
 				batch, err = t.sendOver(ctx, conn, r, batch)
 			}
@@ -172,12 +174,9 @@ func (t *Transport) sendLoop(ctx context.Context, r *remote) {
 			down = true
 			log.Warn("datastore member not reached, trying again until it answers", "err", err)
 		}
-		select {
-		case <-time.After(wait/2 + rand.N(wait)):
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return
 		}
-		wait = min(2*wait, lastRetry)
 		r.nudge()
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Some switches and access points forward neither multicast nor broadcasts. A box that has lost the others there, because all of them came back with new addresses, still
@@ -22,18 +24,16 @@ const (
 
 // sweep works until ctx ends.
 func (l *LAN) sweep(ctx context.Context) {
-	pause := sweepPause
+	backoff := retry.Backoff{First: sweepPause, Max: sweepPauseMost}
 	for {
 		wait := lookEvery
 		if l.cfg.Search() {
 			l.callEach(ctx)
-			wait, pause = pause, min(2*pause, sweepPauseMost)
+			wait = backoff.Next()
 		} else {
-			pause = sweepPause
+			backoff.Reset()
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, wait) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -157,7 +158,7 @@ func (f *Failover) supervise(ctx context.Context, tick <-chan time.Time) {
 			f.choose(&s, s.configured)
 		case f.Link.Online():
 			f.linkUp(ctx, &s)
-		case len(routes) > 1 && time.Since(s.since) >= min(firstDwell<<min(s.tries/len(routes), 4), maxDwell)+jitter:
+		case len(routes) > 1 && time.Since(s.since) >= retry.Exact(firstDwell, maxDwell, s.tries/len(routes))+jitter:
 			s.tries++
 			f.choose(&s, routes[(slices.Index(routes, f.Route())+1)%len(routes)])
 		case f.lastDialled() != f.Route():

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Settings are the times after which something is done.
@@ -203,10 +205,7 @@ func (s Settings) nextDecision(nodes []Node) time.Duration {
 }
 
 func (s Settings) back(n Node) bool {
-	after := s.BackAfter
-	for range n.Relapses - 1 { // the first time is no relapse
-		after = min(2*after, s.BackMost)
-	}
+	after := retry.Exact(s.BackAfter, max(s.BackAfter, s.BackMost), n.Relapses-1) // the first time is no relapse
 	return n.Ready == "True" && n.ReadyFor >= after && n.Lease < s.Blind && n.LAN == 0
 }
 

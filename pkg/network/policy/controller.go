@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -160,11 +161,11 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 func (c *Controller) loop(ctx context.Context, table *Table) {
 	check := time.NewTicker(checkEvery)
 	defer check.Stop()
-	tidy, retry := time.NewTimer(2*linger), time.NewTimer(0)
+	tidy, again := time.NewTimer(2*linger), time.NewTimer(0)
 	defer tidy.Stop()
-	defer retry.Stop()
-	<-retry.C
-	pause := retryFirst
+	defer again.Stop()
+	<-again.C
+	backoff := retry.Backoff{First: retryFirst, Max: retryMost}
 	for {
 		select {
 		case <-ctx.Done():
@@ -182,7 +183,7 @@ func (c *Controller) loop(ctx context.Context, table *Table) {
 			if c.intact(ctx, table) {
 				continue
 			}
-		case <-retry.C:
+		case <-again.C:
 		case <-c.urgent:
 		case <-c.wake:
 			if !c.gather(ctx) {
@@ -193,12 +194,12 @@ func (c *Controller) loop(ctx context.Context, table *Table) {
 			if ctx.Err() != nil {
 				return
 			}
+			pause := backoff.Next()
 			c.log.Warn("network policies could not be written, the former ones stay in force", "err", err, "pause", pause)
-			retry.Reset(pause)
-			pause = min(2*pause, retryMost)
+			again.Reset(pause)
 			continue
 		}
-		pause = retryFirst
+		backoff.Reset()
 		tidy.Reset(2 * linger)
 	}
 }

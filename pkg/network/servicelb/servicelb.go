@@ -38,6 +38,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -109,26 +110,26 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	}
 	ready()
 	c.poke()
-	pause := retryFirst
-	retry := time.NewTimer(0)
-	defer retry.Stop()
+	backoff := retry.Backoff{First: retryFirst, Max: retryMost}
+	again := time.NewTimer(0)
+	defer again.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-retry.C:
+		case <-again.C:
 		case <-c.wake:
-			if !rest(ctx, settle) { // a burst of events costs one round
+			if !retry.Sleep(ctx, settle) { // a burst of events costs one round
 				return nil
 			}
 		}
 		if err := c.round(ctx, recorder); err != nil && ctx.Err() == nil {
+			pause := backoff.Next()
 			c.log.Log(ctx, levelOf(err), "status of a service could not be written", "err", err, "pause", pause)
-			retry.Reset(pause)
-			pause = min(2*pause, retryMost)
+			again.Reset(pause)
 			continue
 		}
-		pause = retryFirst
+		backoff.Reset()
 	}
 }
 
@@ -141,17 +142,6 @@ func levelOf(err error) slog.Level {
 		return slog.LevelDebug
 	}
 	return slog.LevelWarn
-}
-
-func rest(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // round decides for all Services and writes what differs. It goes on after an error, and returns the first.

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -18,7 +19,8 @@ func (h *Holder) learn(ctx context.Context) {
 	if h.cfg.Address.IsValid() {
 		return
 	}
-	pause := 200 * time.Millisecond
+	backoff := retry.Backoff{First: 200 * time.Millisecond, Max: memoryPause}
+	pause := backoff.Next()
 	for ctx.Err() == nil {
 		known := h.Status().Address
 		addr, err := h.remembered(ctx)
@@ -28,13 +30,11 @@ func (h *Holder) learn(ctx context.Context) {
 		if err == nil && addr.IsValid() && addr != known {
 			h.log.Info("the site's address is known", "address", addr)
 			h.known(addr)
-			pause = 200 * time.Millisecond
+			backoff.Reset()
+			pause = backoff.Next()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
-		pause = min(2*pause, memoryPause)
+		retry.Sleep(ctx, pause)
+		pause = backoff.Next()
 		if known.IsValid() {
 			pause = 10 * memoryPause
 		}

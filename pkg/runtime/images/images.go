@@ -30,6 +30,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/fsnotify/fsnotify"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -150,13 +151,13 @@ func (l *Loader) Run(ctx context.Context, ready func()) error {
 	left := l.scan(ctx, client, known, true)
 	late.Stop()
 	ready()
-	for pause := retryFirst; ; left = l.scan(ctx, client, known, false) {
+	backoff := retry.Backoff{First: retryFirst, Max: retryMost}
+	for ; ; left = l.scan(ctx, client, known, false) {
 		var again <-chan time.Time
 		if left {
-			again = time.After(pause)
-			pause = min(2*pause, retryMost)
+			again = time.After(backoff.Next())
 		} else {
-			pause = retryFirst
+			backoff.Reset()
 		}
 		select {
 		case <-ctx.Done():

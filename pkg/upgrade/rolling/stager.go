@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Stager adds the binaries of waiting ClusterVersions to what images stages. An upgrade then spends none of its window
@@ -78,17 +79,17 @@ func (s *stager) Run(ctx context.Context, source imagesource.Source, changed fun
 	var wg sync.WaitGroup
 	wg.Go(func() { s.images.Run(ctx, source, changed) })
 	var again <-chan time.Time
-	for pause := poll; ctx.Err() == nil; {
+	backoff := retry.Backoff{First: poll, Max: tryAgain}
+	for ctx.Err() == nil {
 		select {
 		case <-s.wake:
-			pause = poll
+			backoff.Reset()
 		case <-again:
-			pause = min(2*pause, tryAgain)
 		case <-ctx.Done():
 			continue
 		}
 		if s.reconcile(ctx, changed) {
-			again = time.After(pause)
+			again = time.After(backoff.Next())
 		}
 	}
 	wg.Wait()

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -32,7 +33,7 @@ func (c *Controller) leadLoop(ctx context.Context) {
 	defer poll.Stop()
 	var due time.Time // zero while this node does not lead
 	var vip netip.Addr
-	pause := pollEvery
+	backoff := retry.Backoff{First: pollEvery, Max: maxRetry}
 	for {
 		woken := false
 		select {
@@ -55,11 +56,13 @@ func (c *Controller) leadLoop(ctx context.Context) {
 		}
 		vip = c.cfg.VIP()
 		if err := c.write(ctx, p, vip); err != nil && ctx.Err() == nil {
+			pause := backoff.Next()
 			c.log.Log(ctx, levelOf(err), "status or certificates not written", "err", err, "pause", pause)
-			due, pause = time.Now().Add(pause), min(2*pause, maxRetry)
+			due = time.Now().Add(pause)
 			continue
 		}
-		due, pause = time.Now().Add(resyncEvery), pollEvery
+		due = time.Now().Add(resyncEvery)
+		backoff.Reset()
 	}
 }
 

@@ -29,6 +29,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 var resource = schema.GroupVersionResource{Group: settings.Group, Version: settings.Version, Resource: settings.Resource}
@@ -96,23 +97,24 @@ func (c *Controller) Run(ctx context.Context) error {
 	if !cache.WaitForCacheSync(ctx.Done(), c.Nodes.HasSynced) {
 		return nil
 	}
-	for pause := firstRetry; ; {
-		var retry <-chan time.Time
+	for failures := 0; ; {
+		var again <-chan time.Time
 		if err := c.reconcile(ctx); err != nil {
 			level := slog.LevelDebug
-			if pause < maxRetry && 2*pause >= maxRetry { // once for each lasting failure
+			if failures == 5 { // once for each lasting failure
 				level = slog.LevelWarn
 			}
 			c.Log.Log(ctx, level, "site settings not published", "err", err)
-			retry, pause = time.After(pause), min(2*pause, maxRetry)
+			again = time.After(retry.Delay(firstRetry, maxRetry, failures))
+			failures++
 		} else {
-			pause = firstRetry
+			failures = 0
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-retry:
+		case <-again:
 		}
 	}
 }

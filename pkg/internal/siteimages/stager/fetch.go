@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/imagesource"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -130,6 +131,6 @@ func (s *Stager) ended(attempt context.Context, key store.Key, f *fetch, err err
 	if f.permanent() {
 		most = retryRefused
 	}
-	f.notBefore = time.Now().Add(min(retryFirst<<min(f.failures, 10), most))
+	f.notBefore = time.Now().Add(retry.Delay(retryFirst, most, f.failures))
 	f.failures++
 }

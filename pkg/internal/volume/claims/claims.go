@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Volumes is the site's volumes.
@@ -53,13 +54,13 @@ type Reconciler struct {
 	Resolve api.Resolver
 	Log     *slog.Logger
 
-	retries map[types.UID]retry
+	retries map[types.UID]failure
 	classes classes
 }
 
-// retry is the state of an object whose last reconciliation failed.
-type retry struct {
-	pause   time.Duration
+// failure is the state of an object whose last reconciliation failed.
+type failure struct {
+	count   int
 	next    time.Time
 	version string // a change of the object ends the pause
 	message string
@@ -85,7 +86,7 @@ func (r *Reconciler) Reconcile(ctx context.Context) {
 	if time.Since(r.classes.since) > classLifetime {
 		r.classes = classes{client: r.Client, since: time.Now()}
 	}
-	p := pass{Reconciler: r, failed: map[types.UID]retry{}}
+	p := pass{Reconciler: r, failed: map[types.UID]failure{}}
 	for _, claim := range claims {
 		if claim.Spec.VolumeName == "" {
 			p.try(ctx, claim, "ProvisioningFailed", func(ctx context.Context) error { return p.provision(ctx, claim) })
@@ -111,7 +112,7 @@ func (r *Reconciler) Reconcile(ctx context.Context) {
 
 type pass struct {
 	*Reconciler
-	failed map[types.UID]retry
+	failed map[types.UID]failure
 }
 
 type object interface {
@@ -136,8 +137,8 @@ func (p *pass) try(ctx context.Context, o object, reason string, step func(conte
 		p.Events.Event(o, corev1.EventTypeWarning, reason, message)
 		last.message, last.said = message, time.Now()
 	}
-	last.pause = min(max(2*last.pause, firstPause), lastPause)
-	last.next, last.version = time.Now().Add(last.pause), o.GetResourceVersion()
+	last.next, last.version = time.Now().Add(retry.Delay(firstPause, lastPause, last.count)), o.GetResourceVersion()
+	last.count++
 	p.failed[o.GetUID()] = last
 }
 

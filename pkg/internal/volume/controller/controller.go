@@ -34,6 +34,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/claims"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
@@ -181,7 +182,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	ready()
 	for !c.marked.Load() && ctx.Err() == nil {
 		if c.marked.Store(c.markRestored(ctx) == nil); !c.marked.Load() {
-			pause(ctx, time.Second)
+			retry.Sleep(ctx, time.Second)
 		}
 	}
 	// Before the API is up: a mounted volume may be waiting for a swap.
@@ -209,16 +210,9 @@ func unlessEnded(ctx context.Context, err error) error {
 	return err
 }
 
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // ensureClass tries until it succeeds: the API may be without quorum.
 func (c *Controller) ensureClass(ctx context.Context) {
-	for ; ctx.Err() == nil; pause(ctx, interval) {
+	for ; ctx.Err() == nil; retry.Sleep(ctx, interval) {
 		within, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := claims.EnsureClass(within, c.cfg.Client, !c.cfg.WithoutClass)
 		if cancel(); err == nil {
@@ -289,7 +283,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 		workers.Go(func() {
 			for ctx.Err() == nil {
 				pass(ctx)
-				pause(ctx, 50*time.Millisecond) // a burst of changes makes one pass
+				retry.Sleep(ctx, 50*time.Millisecond) // a burst of changes makes one pass
 				select {
 				case <-ctx.Done():
 				case <-wake:
@@ -328,7 +322,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 // serveCSI registers the driver only on a node that can mount volumes, so that the scheduler avoids the others.
 func (c *Controller) serveCSI(ctx context.Context) error {
 	for c.setProblem("host", loop.CheckHost()) != nil {
-		if pause(ctx, 30*time.Second); ctx.Err() != nil {
+		if retry.Sleep(ctx, 30*time.Second); ctx.Err() != nil {
 			return nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 	"github.com/atollhq/atoll/pkg/internal/volume/supervisor"
@@ -102,7 +103,7 @@ func (c *Controller) whileOwner(ctx context.Context, e catalog.Entry) (context.C
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for pause(ctx, time.Second); ctx.Err() == nil; pause(ctx, time.Second) {
+		for retry.Sleep(ctx, time.Second); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
 			if now, _ := c.catalog.Cached().Find(e.ID); now.Record.ID != e.Record.ID || now.Record.Owner != c.cfg.Node {
 				cancel()
 			}
@@ -141,7 +142,7 @@ func (l *siteLoop) startFilling(ctx context.Context, e catalog.Entry, view catal
 		defer l.filling.Delete(e.Record.ID)
 		if err := work(); err != nil && ctx.Err() == nil && !errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrConflict) {
 			l.log.Warn("volume not filled, trying again", "volume", e.ID, "err", err)
-			pause(ctx, fillPause)
+			retry.Sleep(ctx, fillPause)
 		}
 	})
 }

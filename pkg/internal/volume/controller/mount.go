@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
@@ -98,7 +99,7 @@ func (c *Controller) updateOwned(ctx context.Context, e catalog.Entry, change fu
 
 // awaitOwnership makes this node the owner, marks the volume as mounted, and returns when its engine serves.
 func (c *Controller) awaitOwnership(ctx context.Context, id string) (e catalog.Entry, err error) {
-	for deadline := time.Now().Add(stagePatience); ; pause(ctx, stagePoll) {
+	for deadline := time.Now().Add(stagePatience); ; retry.Sleep(ctx, stagePoll) {
 		e, err = c.take(ctx, id)
 		if err == nil {
 			short, cancel := context.WithTimeout(ctx, 2*time.Second)

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/supervisor"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -60,7 +61,7 @@ func (c *Controller) withheld(ctx context.Context) func(id string) bool {
 // awaitContent waits until a volume has the content that pods are to see. It runs before the volume's lock is taken,
 // because unmounting and filling the volume need that lock.
 func (c *Controller) awaitContent(ctx context.Context, id string) error {
-	for deadline := time.Now().Add(stagePatience); ; pause(ctx, stagePoll) {
+	for deadline := time.Now().Add(stagePatience); ; retry.Sleep(ctx, stagePoll) {
 		var err error
 		if withheld := c.withheld(ctx); withheld != nil && withheld(id) {
 			err = remedy.Wrap(fmt.Errorf("volume %s waits for a backup to replace the survivor's copy", id), "wait; `atoll status` shows the progress")

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 )
 
@@ -43,7 +44,7 @@ func (e *Engine) serve(ctx context.Context, links map[string]*link) {
 		e.dropSlow()
 		if err != nil {
 			e.log.Debug("volume's record not changed", "err", err)
-			sleep(ctx, e.cfg.Timeout/16)
+			retry.Sleep(ctx, e.cfg.Timeout/16)
 			continue
 		}
 		select {

@@ -236,13 +236,3 @@ func (e *Engine) failure() error {
 func (e *Engine) writable() bool {
 	return e.opened && !slices.ContainsFunc(e.waited, (*link).ended)
 }
-
-// sleep reports whether ctx outlasted the pause.
-func sleep(ctx context.Context, pause time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(pause):
-		return true
-	}
-}

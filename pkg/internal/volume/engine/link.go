@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 	"github.com/atollhq/atoll/pkg/internal/volume/store"
@@ -68,7 +69,8 @@ func (e *Engine) attach(ctx context.Context, node string) (*link, error) {
 
 // follow keeps the copy on node up to date until ctx ends. It begins with l, unless that is nil.
 func (e *Engine) follow(ctx context.Context, node string, l *link) {
-	var pause, rest time.Duration
+	backoff := retry.Backoff{First: e.cfg.Timeout / 32}
+	rests := 0
 	for {
 		var err error
 		if l == nil {
@@ -87,19 +89,22 @@ func (e *Engine) follow(ctx context.Context, node string, l *link) {
 		}
 		e.copyFailed(node, err)
 		if errors.Is(err, peer.ErrSlow) {
-			rest = nextRest(rest, time.Since(began), e.cfg.Timeout)
-			e.restUnlessNeeded(ctx, rest)
+			if time.Since(began) > longestRest*e.cfg.Timeout {
+				rests = 0
+			}
+			e.restUnlessNeeded(ctx, retry.Exact(shortestRest*e.cfg.Timeout, longestRest*e.cfg.Timeout, rests))
+			rests++
 		}
 
 		// A full disk is tried less often, because a resync that just fits is followed by two changes of the record.
-		longest := e.cfg.Timeout / 2
+		backoff.Max = e.cfg.Timeout / 2
 		if errors.Is(err, store.ErrFull) {
-			longest = 4 * e.cfg.Timeout
+			backoff.Max = 4 * e.cfg.Timeout
 		}
 		if time.Since(began) > 4*e.cfg.Timeout {
-			pause = 0
+			backoff.Reset()
 		}
-		if pause = min(max(2*pause, e.cfg.Timeout/32), longest); !sleep(ctx, pause) {
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}

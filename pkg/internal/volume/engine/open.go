@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 )
@@ -33,7 +34,7 @@ func (e *Engine) open(ctx context.Context) map[string]*link {
 	for _, l := range links {
 		e.drop(l, nil)
 	}
-	sleep(ctx, e.cfg.Timeout/8)
+	retry.Sleep(ctx, e.cfg.Timeout/8)
 	return nil
 }
 

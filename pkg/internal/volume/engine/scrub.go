@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 	"github.com/atollhq/atoll/pkg/internal/volume/store"
 )
@@ -18,7 +19,7 @@ const (
 )
 
 func (e *Engine) scrubRegularly(ctx context.Context) {
-	for sleep(ctx, scrubCheck) {
+	for retry.Sleep(ctx, scrubCheck) {
 		// A scrub that a wrong clock has dated in the future does not put off the next.
 		if s := e.State(); s.Phase != Serving || time.Since(s.LastScrub).Abs() < scrubEvery {
 			continue

@@ -85,14 +85,6 @@ func (e *Engine) dropSlow() {
 	}
 }
 
-// nextRest returns how long to leave a slow copy alone, given the last rest and how long the copy has worked since.
-func nextRest(last, worked, timeout time.Duration) time.Duration {
-	if worked > longestRest*timeout {
-		last = 0
-	}
-	return min(max(2*last, shortestRest*timeout), longestRest*timeout)
-}
-
 // restUnlessNeeded ends early when a second copy is missing, because slow commits are better than none.
 func (e *Engine) restUnlessNeeded(ctx context.Context, rest time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, rest)

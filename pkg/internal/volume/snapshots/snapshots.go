@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -55,18 +56,16 @@ type Controller struct {
 // Run installs the CRDs and a default VolumeSnapshotClass where they are missing, and reconciles until ctx ends. Only
 // one server of a site may run it at a time.
 func (c *Controller) Run(ctx context.Context) {
-	for pause := time.Second; ; pause = min(2*pause, idlePause) {
+	for failures := 0; ; failures++ {
 		err := c.serve(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		if pause > 4*time.Second { // earlier failures are usually a change of leader
+		if failures > 2 { // earlier failures are usually a change of leader
 			c.Log.Warn("volume snapshots are not served", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, retry.Delay(time.Second, idlePause, failures)) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
@@ -92,18 +91,19 @@ func (c *Controller) serve(ctx context.Context) error {
 	if !cache.WaitForCacheSync(ctx.Done(), snapshots.HasSynced, contents.HasSynced) {
 		return context.Cause(ctx)
 	}
-	for pause := firstPause; ; {
+	backoff := retry.Backoff{First: firstPause, Max: lastPause}
+	for {
 		p := pass{Controller: c, foreign: foreign}
 		wait := idlePause
 		p.run(ctx, cached[snapshotv1.VolumeSnapshot](snapshots), cached[snapshotv1.VolumeSnapshotContent](contents))
 		if p.waiting {
-			wait, pause = pause, min(2*pause, lastPause)
+			wait = backoff.Next()
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-changed:
-			pause = firstPause
+			backoff.Reset()
 		case <-time.After(wait):
 		}
 	}
