@@ -1,4 +1,4 @@
-// Package prose formats counts, commits and long text for the fleet's messages.
+// Package prose formats counts, sizes, lists, commits and long text for messages.
 package prose
 
 import (
@@ -17,6 +17,18 @@ func Pick(n int, singular, plural string) string {
 		return singular
 	}
 	return plural
+}
+
+// List joins names as "a, b and c". Of more than five, four are named and the rest counted.
+func List(names []string) string {
+	const most = 5
+	switch n := len(names); {
+	case n > most:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), n-most+1)
+	case n > 1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
 }
 
 // ShortCommit abbreviates a commit hash.

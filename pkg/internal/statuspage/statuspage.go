@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -173,11 +174,11 @@ func reasonWords(r status.TradeReason) string {
 	case status.VolumeDegraded:
 		return "Some of the shop's data is not fully protected."
 	case status.AppStopped:
-		return "Not running: " + list(r.Names) + "."
+		return "Not running: " + prose.List(r.Names) + "."
 	case status.CheckFailed:
-		return "The test request " + list(r.Names) + " fails."
+		return "The test request " + prose.List(r.Names) + " fails."
 	case status.CheckUnsteady:
-		return "The test request " + list(r.Names) + " fails now and then."
+		return "The test request " + prose.List(r.Names) + " fails now and then."
 	case status.BackupFailing:
 		return "Backups do not work."
 	case status.NoApps:
@@ -222,7 +223,7 @@ func replace(f Facts, machines []Row) Statement {
 		return out
 	}
 	if dead := names(func(r Row) bool { return r.replace }); len(dead) > 0 {
-		return Statement{Tone: Bad, Text: "Yes: " + list(dead)}
+		return Statement{Tone: Bad, Text: "Yes: " + prose.List(dead)}
 	}
 	if f.Lacking == 1 {
 		return Statement{Tone: Bad, Text: "Yes: one machine is missing"}
@@ -230,23 +231,12 @@ func replace(f Facts, machines []Row) Statement {
 		return Statement{Tone: Bad, Text: fmt.Sprintf("Yes: %d machines are missing", f.Lacking)}
 	}
 	if suspect := names(func(r Row) bool { return r.Tone == Bad || r.Tone == Caution }); len(suspect) > 0 && f.Listed {
-		return Statement{Tone: Caution, Text: "Check " + list(suspect)}
+		return Statement{Tone: Caution, Text: "Check " + prose.List(suspect)}
 	}
 	if !f.Listed || len(names(func(r Row) bool { return r.Tone == Unsure })) > 0 {
 		return Statement{Tone: Unsure, Text: "Cannot tell"}
 	}
 	return Statement{Tone: Good, Text: "No"}
-}
-
-func list(names []string) string {
-	const most = 5
-	switch n := len(names); {
-	case n > most:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), n-most+1)
-	case n > 1:
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-	return strings.Join(names, "")
 }
 
 func span(d time.Duration) string {

@@ -8,11 +8,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -102,20 +102,20 @@ func (f Facts) serverReasons() []reason {
 		}
 	}
 	r := status.TradeReason{Cause: status.ServersMissing, Names: down}
-	count := fmt.Sprintf("%d of %d servers %s", len(working), f.ExpectedServers, choose(len(working), "works", "work"))
+	count := fmt.Sprintf("%d of %d servers %s", len(working), f.ExpectedServers, prose.Pick(len(working), "works", "work"))
 	switch {
 	case f.NoQuorum && 2*len(working) > len(f.Servers):
-		r.Cause, r.Text = status.NoQuorum, "no quorum: "+list(working)+" answer, but agree on no leader"
+		r.Cause, r.Text = status.NoQuorum, "no quorum: "+prose.List(working)+" answer, but agree on no leader"
 		r.Remedy = "if this lasts, check the switch and the servers' disks; `sudo atoll status` on each server says more"
 	case f.NoQuorum:
-		r.Cause, r.Text = status.NoQuorum, "no quorum: only "+list(working)+choose(len(working), " runs", " run")
-		r.Remedy = "check the power and the cables of " + list(down) + "; if they are lost for good, recover the quorum with " +
+		r.Cause, r.Text = status.NoQuorum, "no quorum: only "+prose.List(working)+prose.Pick(len(working), " runs", " run")
+		r.Remedy = "check the power and the cables of " + prose.List(down) + "; if they are lost for good, recover the quorum with " +
 			"`atoll fleet site recover`, or with `atoll member recover` on the survivor"
 	case len(working) >= f.ExpectedServers:
 		return nil
 	case len(down) > 0:
-		r.Text = count + ": " + list(down) + choose(len(down), " is down", " are down")
-		r.Remedy = "check the power and the cable of " + list(down) + ", and replace a machine that does not start"
+		r.Text = count + ": " + prose.List(down) + prose.Pick(len(down), " is down", " are down")
+		r.Remedy = "check the power and the cable of " + prose.List(down) + ", and replace a machine that does not start"
 	default:
 		r.Text = fmt.Sprintf("%s: the site lacks %d", count, f.ExpectedServers-len(working))
 		r.Remedy = "add servers with the token that `sudo atoll token site` prints; if fewer are intended, set spec.trade.servers in the SiteSettings"
@@ -171,9 +171,9 @@ func (f Facts) appReasons() (out []reason) {
 		for _, a := range down {
 			r.Names = append(r.Names, a.Name)
 		}
-		r.Text = list(r.Names) + choose(len(down), " is not running", " are not running")
+		r.Text = prose.List(r.Names) + prose.Pick(len(down), " is not running", " are not running")
 		if first.Why != "" {
-			r.Text += ": " + choose(len(down), "", first.Name+": ") + first.Why
+			r.Text += ": " + prose.Pick(len(down), "", first.Name+": ") + first.Why
 		}
 		r.Remedy = fmt.Sprintf("see `kubectl -n %s describe %s`; if a release caused this, undo the release", first.Namespace, first.Object)
 		out = append(out, reason{r, essential})
@@ -207,22 +207,4 @@ func (f Facts) backupReasons() []reason {
 	return []reason{{TradeReason: status.TradeReason{
 		Cause: status.BackupFailing, Text: "backups: " + f.Backups.Cause, Remedy: cmp.Or(f.Backups.Remedy, "see `sudo atoll backup list` on a server"),
 	}}}
-}
-
-func choose(n int, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
-}
-
-func list(names []string) string {
-	const most = 5
-	switch n := len(names); {
-	case n > most:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), n-most+1)
-	case n > 1:
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-	return strings.Join(names, "")
 }
