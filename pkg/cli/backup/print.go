@@ -8,7 +8,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 )
@@ -41,7 +40,7 @@ func (e Env) print(c *cli.Context, backups []command.Backup) error {
 			fmt.Fprintln(e.Err, b.Problem)
 		}
 		for _, p := range b.Parts {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), prose.Bytes(p.DataBytes), prose.Bytes(p.AddedBytes))
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), size(p.DataBytes), size(p.AddedBytes))
 		}
 	}
 	return table.Flush()
@@ -56,4 +55,14 @@ func partName(p command.Part) string {
 		return "app objects"
 	}
 	return p.Name
+}
+
+func size(bytes int64) string {
+	value, unit := float64(bytes)/1024, "KiB"
+	for _, larger := range []string{"MiB", "GiB"} {
+		if value >= 1024 {
+			value, unit = value/1024, larger
+		}
+	}
+	return fmt.Sprintf("%.1f %s", value, unit)
 }

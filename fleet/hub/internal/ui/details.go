@@ -13,7 +13,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/sites"
-	"github.com/atollhq/atoll/internal/prose"
 )
 
 // Site implements dashboard.Backend.
@@ -117,10 +116,10 @@ func (b *Backend) App(ctx context.Context, name string) (*dashboard.AppDetail, [
 func nodeView(n *api.SiteNode) dashboard.Node {
 	out := dashboard.Node{Name: n.Name, Ready: n.Ready, Role: n.Role, Since: timeView(n.Since), Pods: n.Pods, Version: n.Atoll}
 	if n.CPU > 0 {
-		out.CPU, out.Memory = cores(n.CPU), prose.Bytes(n.Memory)
+		out.CPU, out.Memory = cores(n.CPU), gibibytes(n.Memory)
 	}
 	if n.UsedMemory > 0 {
-		out.UsedCPU, out.UsedMemory = cores(n.UsedCPU), prose.Bytes(n.UsedMemory)
+		out.UsedCPU, out.UsedMemory = cores(n.UsedCPU), gibibytes(n.UsedMemory)
 	}
 	return out
 }
@@ -134,6 +133,8 @@ func timeView(t *metav1.Time) *time.Time {
 }
 
 func cores(thousandths int64) string { return fmt.Sprintf("%.3g", float64(thousandths)/1000) }
+
+func gibibytes(bytes int64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) }
 
 func variablesOf(o *api.Site) map[string]any {
 	out := make(map[string]any, len(o.Spec.Variables))
