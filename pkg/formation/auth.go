@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
-	"os"
-	"slices"
-	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/internal/peers/peercert"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -109,25 +107,24 @@ func nodeOf(r *http.Request, p pki.Paths, now time.Time, late bool) (string, err
 	if len(shown) == 0 {
 		return "", remedy.Wrap(fmt.Errorf("%w: none was shown", ErrCertificate), again)
 	}
-	authority, err := os.ReadFile(p.ClientCA.Cert)
+	policy, err := peercert.Clients(p.ClientCA.Cert)
 	if err != nil {
 		return "", err
 	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authority)
 	cert := shown[0]
 	if late && now.After(cert.NotAfter) {
 		now = cert.NotAfter
 	}
-	_, err = cert.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, CurrentTime: now})
+	policy.At = now
+	err = policy.Verify(shown)
 	var invalid x509.CertificateInvalidError
-	switch name, isNode := strings.CutPrefix(cert.Subject.CommonName, pki.UserNodePrefix); {
+	switch name, isNode := peercert.NodeName(cert, pki.UserNodePrefix, pki.GroupNodes); {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "", remedy.Wrap(fmt.Errorf("%w: it expired on %s, and by the clock of the server it is %s", ErrCertificate,
 			cert.NotAfter.Format(time.DateOnly), now.UTC().Format(time.DateOnly)), again)
 	case err != nil:
 		return "", remedy.Wrap(fmt.Errorf("%w: another site has signed it", ErrCertificate), again)
-	case !isNode || !slices.Contains(cert.Subject.Organization, pki.GroupNodes) || !pki.ValidNodeName(name):
+	case !isNode || !pki.ValidNodeName(name):
 		return "", remedy.Wrap(fmt.Errorf("%w: it is not that of a node", ErrCertificate), again)
 	default:
 		return name, nil

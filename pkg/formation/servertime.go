@@ -12,6 +12,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/internal/peers/peercert"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
@@ -57,8 +58,8 @@ func signedBy(authority *x509.Certificate, state tls.ConnectionState) error {
 	roots := x509.NewCertPool()
 	roots.AddCert(authority)
 	leaf := state.PeerCertificates[0] // TLS gives one at least
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: state.ServerName, CurrentTime: leaf.NotBefore.Add(time.Second)})
-	if err != nil {
+	policy := peercert.Policy{Roots: roots, Usage: x509.ExtKeyUsageServerAuth, DNSName: state.ServerName, At: leaf.NotBefore.Add(time.Second)}
+	if err := policy.Verify(state.PeerCertificates); err != nil {
 		return fmt.Errorf("%w: %w", ErrOtherSite, err)
 	}
 	return nil

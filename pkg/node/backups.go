@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/egress"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
@@ -68,7 +68,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 }
 
 // serveBackupPeers must be called before the server's listener runs, which is long before the service exists.
-func (n *Node) serveBackupPeers(box *formation.Box) {
+func (n *Node) serveBackupPeers() {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if service := n.backups.Load(); service != nil {
 			service.PeerHandler().ServeHTTP(w, r)
@@ -76,8 +76,8 @@ func (n *Node) serveBackupPeers(box *formation.Box) {
 			http.Error(w, "the server is still starting", http.StatusServiceUnavailable)
 		}
 	})
-	box.Handle(command.Path, true, handler)
-	box.Handle(command.Path+"/", true, handler)
+	n.peers.Handle(command.Path, peers.LANMembers, handler)
+	n.peers.Handle(command.Path+"/", peers.LANMembers, handler)
 }
 
 // backupCommand runs what `atoll backup` sends to the status socket.

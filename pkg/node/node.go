@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/settings/store"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/stager"
@@ -82,7 +83,7 @@ type Node struct {
 	backups  atomic.Pointer[sitebackup.Service] // of a server, once it belongs to a site
 	subnet   func() netip.Prefix                // of addr, once that is known
 
-	shipTelemetry func(ship.Hub) // set by addSiteImages
+	shipTelemetry func(ship.Hub) // set by addTelemetry
 
 	bundle *bundle.Bundle
 	// Our own parts reach the API with the identity that their work needs, and no more.
@@ -93,6 +94,7 @@ type Node struct {
 
 	kubeLog  process.Logging
 	health   health.Registry
+	peers    *peers.Network
 	support  *support.Service
 	sessions sessionState
 	verdict  verdict.Service
@@ -123,7 +125,13 @@ func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIP: n.vip.Get, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
 	n.settings = store.New(paths.SiteSettings, log)
 	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })
+	n.peers = peers.New(peers.Config{
+		Name: func() string { return n.cfg.NodeName }, Port: peers.Port, Members: n.knownServers,
+		NodeFile: paths.AgentClient, NodePrefix: pki.UserAgentPrefix, NodeGroup: pki.GroupAgents,
+		ServerFile: paths.Controller, ServerUser: pki.UserController, CAFile: paths.AgentClientCA,
+	})
 	n.support = n.newSupport()
+	n.support.Register()
 	return n
 }
 

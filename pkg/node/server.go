@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/members"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/kube/apiserver"
 	"github.com/atollhq/atoll/pkg/kube/controllers"
 	"github.com/atollhq/atoll/pkg/kube/election"
@@ -29,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/internal/verdict"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -72,11 +74,12 @@ func (n *Node) RunServer(ctx context.Context) error {
 	n.blank.Store(!site.box.Decided())
 	clock := n.timeWatch(site.box)
 	for pattern, handler := range backup.Routes(snapshot.Folder{Dir: n.cfg.SnapshotPath()}) {
-		site.box.Handle(pattern, true, handler)
+		n.peers.Handle(pattern, peers.LANMembers, handler)
 	}
-	site.box.Handle("GET "+volumeReportPath, true, http.HandlerFunc(n.serveVolumeReport))
-	n.serveBackupPeers(site.box)
-	n.addSupport(site, mux)
+	n.peers.Handle("GET "+volumeReportPath, peers.LANMembers, http.HandlerFunc(n.serveVolumeReport))
+	n.peers.Handle("GET "+verdict.PeerPath, peers.LANMembers, &n.verdict)
+	n.serveBackupPeers()
+	n.addStaffPage(site, mux)
 	if err := n.addSessions(ctx, site.box); err != nil {
 		return err
 	}
@@ -86,7 +89,8 @@ func (n *Node) RunServer(ctx context.Context) error {
 	}
 	n.group.Add(site.peers)
 	n.group.Add(clock)
-	n.upgrades.Offer(site.box, n.siteServers)
+	n.upgrades.Offer(n.peers, site.box, n.siteServers)
+	n.peers.UseLAN(site.box)
 	n.group.Add(n.upgrades.Component(n.trying))
 	// The rest can only be made when this box belongs to a site, so this part runs a group of its own.
 	n.group.Add(run.Func("server", func(ctx context.Context, ready func()) error {

@@ -17,9 +17,9 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/egress"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/sessions"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -51,7 +51,6 @@ type sessionState struct {
 
 	store   atomic.Pointer[datastore.Store]
 	volumes atomic.Pointer[volumeapi.Site]
-	nodes   sessions.NodeCache
 }
 
 func (n *Node) auditFile(name string) func(event string, facts ...any) {
@@ -75,7 +74,7 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		},
 	}
 	resolver := sessions.Resolver{
-		Node: n.cfg.NodeName, Address: n.addr, Nodes: &s.nodes,
+		Node: n.cfg.NodeName, Address: n.addr, Nodes: n.peers,
 		ClusterDNS: func() (string, netip.Addr) { return n.cfg.ClusterDomain, n.cfg.DNSAddress() },
 	}
 	if box != nil {
@@ -87,22 +86,13 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		Admit: admission.Admit, Reboot: sessions.RebootCommand,
 		Domain: func() string { return n.cfg.ClusterDomain }, Stopping: func() bool { return ctx.Err() != nil },
 		Shell:   func() (string, string) { return sessions.RootShell("/etc/passwd") },
-		Resolve: resolver.Resolve,
-		Route: func(ctx context.Context, name string) (http.RoundTripper, string, error) {
-			servers := n.knownServers(ctx)
-			client, url, err := n.support.Route(servers, name, sessions.PeerPath)
-			if err != nil || !n.support.OverLAN(client) && s.nodes.Get(name) == nil {
-				return nil, "", remedy.Wrap(fmt.Errorf("server %s knows no node %s", n.cfg.NodeName, name),
-					"check the name with `atoll fleet site show`")
-			}
-			return client.Transport, url, nil
-		},
+		Resolve: resolver.Resolve, Peers: n.peers,
 	})
 	n.group.Add(s.Service)
+	n.peers.Handle("POST "+sessions.PeerPath, peers.Servers, http.HandlerFunc(s.FromServer))
 	if box == nil {
 		return nil
 	}
-	box.Handle("POST "+sessions.PeerPath, true, http.HandlerFunc(s.FromServer))
 	if s.rescue != nil {
 		host := RescueHost{DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, Trade: n.verdict.Verdict, Leader: s.leader, Egress: n.egress, Log: n.log}
 		if len(n.cfg.HubAllow) > 0 && (n.cfg.HubReach == "admin" || n.cfg.HubReach == "operator") {

@@ -2,13 +2,12 @@ package node
 
 import (
 	"context"
-	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/atollhq/atoll/pkg/internal/sessions"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/holder"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/stager"
@@ -16,7 +15,6 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -37,18 +35,9 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 		all, _ := lister.List(labels.Everything()) // listers do not fail
 		return all
 	}
-	id := peer.Identity{
-		Name: n.cfg.NodeName, CAFile: n.paths.AgentClientCA, ServerUser: pki.UserController,
-		NodeFile: n.paths.AgentClient, NodePrefix: pki.UserAgentPrefix, NodeGroup: pki.GroupAgents,
-		Nodes: func() (members []peer.Node) {
-			for _, node := range nodes() {
-				members = append(members, peer.NodeOf(node))
-			}
-			return members
-		},
-	}
+	n.peers.UseNodes(nodes)
 	log := n.log.With("component", "staged-images")
-	neighbours, asServer := peer.NewClient(id, n.paths.AgentClient, peer.Port), peer.NewClient(id, n.paths.Controller, peer.Port)
+	neighbours, asServer := &peer.Client{Peers: n.peers, As: peers.PodNodes}, &peer.Client{Peers: n.peers, As: peers.PodServers}
 	local := holder.New(holder.Config{Store: images, Neighbours: neighbours, File: n.paths.StagedImages, Log: log})
 	n.stager = stager.New(stager.Config{
 		Self: n.cfg.NodeName, Nodes: nodes, Store: images, Neighbours: asServer, Log: log,
@@ -70,21 +59,9 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	n.trouble(local.Problems, n.stager.Problems)
 	n.advise(local.Notes)
 
-	calls, shipTelemetry := n.addTelemetry(g, asServer, id.Nodes) // it shares the port
-	n.shipTelemetry = shipTelemetry
-	calls = append(calls, n.supportCalls(asServer)...)
-	calls = append(calls, peer.HandlerCall(sessions.PeerPath, http.HandlerFunc(n.sessions.FromServer)))
-	n.sessions.nodes.Use(nodes)
-
+	peer.Register(n.peers, local.Library(), local)
 	holding := g.Add(local, run.Needs(configured), run.Restartable())
-	g.Add(run.Func("image-peers", func(ctx context.Context, ready func()) error {
-		ready() // the address comes with the pod network, whose own component reports any delay
-		l, err := peer.Listen(ctx, id)
-		if l == nil {
-			return err
-		}
-		return peer.Serve(ctx, l, id, local.Library(), local, calls...)
-	}), run.Needs(holding), run.Restartable())
+	g.Add(run.Func("image-peers", n.peers.Run), run.Needs(holding), run.Restartable())
 	return g.Add(run.Func("image-service", func(ctx context.Context, ready func()) error {
 		return local.ServeKubelet(ctx, layout.ImageSocket, ready)
 	}), run.Needs(holding), run.Restartable()), nil

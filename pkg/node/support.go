@@ -7,10 +7,8 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/statuspage"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
-	"github.com/atollhq/atoll/pkg/node/internal/verdict"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -24,7 +22,7 @@ const (
 func (n *Node) newSupport() *support.Service {
 	return support.New(support.Config{
 		Node: func() config.Config { return n.cfg }, Paths: n.paths, Environ: n.environ,
-		Settings: n.settings.Current, Egress: n.egress, Servers: n.knownServers,
+		Settings: n.settings.Current, Egress: n.egress, Peers: n.peers,
 		Report: func(ctx context.Context) status.Report { return n.report(ctx, time.Time{}) },
 		HubOnline: func() func() bool {
 			n.mu.Lock()
@@ -34,14 +32,8 @@ func (n *Node) newSupport() *support.Service {
 	})
 }
 
-// addSupport lets other servers ask this one, and adds the status page. The page needs nothing, so that it also
-// answers on a server that gets no further.
-func (n *Node) addSupport(site *siteServer, mux *formation.Mux) {
-	n.support.UseLAN(site.box.Transfers())
-	for path, handler := range n.support.PeerHandlers() {
-		site.box.Handle("POST "+path, true, handler)
-	}
-	site.box.Handle("GET "+verdict.PeerPath, true, &n.verdict)
+// addStaffPage adds the page for staff. The page needs nothing, so that a server that gets no further still shows it.
+func (n *Node) addStaffPage(site *siteServer, mux *formation.Mux) {
 	if n.cfg.Disabled(config.StatusPage) {
 		return
 	}
@@ -52,15 +44,6 @@ func (n *Node) addSupport(site *siteServer, mux *formation.Mux) {
 		ready()
 		return statuspage.Serve(ctx, listener, n.subnet(), facts)
 	}))
-}
-
-// supportCalls lets servers ask this node over the pod network, and this node ask others with client.
-func (n *Node) supportCalls(client *peer.Client) (calls []peer.Call) {
-	n.support.UsePodNetwork(client.HTTP())
-	for path, handler := range n.support.PeerHandlers() {
-		calls = append(calls, peer.HandlerCall(path, handler))
-	}
-	return calls
 }
 
 func (n *Node) serveDiagnosisCommands(mux *http.ServeMux) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/collect"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/node/internal/nodetelemetry"
@@ -17,8 +16,8 @@ import (
 )
 
 // addTelemetry adds the node's collector, which waits for nothing, so that a node without quorum is measured too. It
-// returns the calls by which the leader empties the spools, and a function that adds the shipper of a server with a hub.
-func (n *Node) addTelemetry(g *run.Group, asServer *peer.Client, nodes func() []peer.Node) ([]peer.Call, func(ship.Hub)) {
+// sets n.shipTelemetry, which adds the shipper of a server with a hub.
+func (n *Node) addTelemetry(g *run.Group) {
 	collector := collect.New(collect.Config{
 		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods",
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,
@@ -27,8 +26,9 @@ func (n *Node) addTelemetry(g *run.Group, asServer *peer.Client, nodes func() []
 	// Notes, because a receiver that is down must not make every site of a fleet look degraded.
 	n.advise(collector.Problems, ifAny(n.telemetryWithoutHub))
 	g.Add(collector, run.Restartable())
-	return nodetelemetry.Calls(collector), func(hub ship.Hub) {
-		spools := nodetelemetry.Spools{Self: n.cfg.NodeName, Local: collector, Client: asServer, Nodes: nodes}
+	spools := nodetelemetry.Spools{Local: collector, Peers: n.peers}
+	spools.Register()
+	n.shipTelemetry = func(hub ship.Hub) {
 		shipper := ship.New(ship.Config{Hub: hub, Settings: n.telemetrySettings, Now: time.Now, Nodes: spools.Alive, Source: spools.Source})
 		n.advise(shipper.Problems)
 		g.Add(shipper, run.Restartable())

@@ -4,6 +4,7 @@ import (
 	"os"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/run"
@@ -15,7 +16,7 @@ import (
 // nodes. It comes before everything that needs a roughly right clock, certificates above all.
 func (n *Node) timeWatch(box *formation.Box) run.Component {
 	keeper := n.keepTime(clocksync.Discovered(box), n.blank.Load)
-	box.Handle("GET "+timesync.Path, false, keeper.Handler())
+	n.peers.Handle("GET "+timesync.Path, peers.LANNodes, keeper.Handler())
 	return keeper
 }
 

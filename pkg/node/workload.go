@@ -22,6 +22,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 		g.Add(volumes, run.Needs(site), run.Restartable())
 	}
 	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
+	n.addTelemetry(g)
 	images, err := n.addSiteImages(g, configured)
 	if err != nil {
 		return err

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/stream"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -44,8 +45,7 @@ type Config struct {
 	Domain func() string
 	// Stopping reports whether atoll has been told to stop.
 	Stopping func() bool
-	// Route returns the way to PeerPath on another node.
-	Route func(ctx context.Context, node string) (rt http.RoundTripper, url string, err error)
+	Peers    *peers.Network
 	// Resolve returns the addresses of a node, a Service or a host.
 	Resolve func(ctx context.Context, name string) ([]netip.Addr, error)
 	// Admit decides whether the site can spare a node. release is called if the node does not reboot after all.
@@ -162,12 +162,13 @@ func (s *Service) checkReach(kind session.Kind) error {
 func (s *Service) route(w http.ResponseWriter, r *http.Request, request session.Request) (err error) {
 	pass := s.serve
 	if request.Node != "" && request.Node != s.cfg.Node {
-		rt, url, err := s.cfg.Route(r.Context(), request.Node)
-		if err != nil {
-			return refusal(http.StatusBadGateway, err)
+		to := s.cfg.Peers.Routes(r.Context()).Client(request.Node)
+		if !to.OverLAN && s.cfg.Peers.Node(request.Node) == nil {
+			return refusal(http.StatusBadGateway, remedy.Wrap(fmt.Errorf("server %s knows no node %s", s.cfg.Node, request.Node),
+				"check the name with `atoll fleet site show`"))
 		}
 		pass = func(w http.ResponseWriter, r *http.Request, request session.Request) error {
-			return s.relay(w, r, request, rt, url)
+			return s.relay(w, r, request, to)
 		}
 	}
 	if request.Kind != session.Reboot {
@@ -184,11 +185,11 @@ func (s *Service) route(w http.ResponseWriter, r *http.Request, request session.
 	return err
 }
 
-func (s *Service) relay(w http.ResponseWriter, r *http.Request, request session.Request, rt http.RoundTripper, url string) error {
+func (s *Service) relay(w http.ResponseWriter, r *http.Request, request session.Request, to peers.Client) error {
 	out := r.Clone(r.Context())
 	out.Method = http.MethodPost
 	maps.Copy(out.Header, request.Header())
-	err := stream.Relay(w, out, rt, url)
+	err := stream.Relay(w, out, to.HTTP.Transport, to.URL(PeerPath))
 	switch status := stream.StatusOf(err, 0); {
 	case err == nil:
 		return nil

@@ -6,38 +6,18 @@ import (
 	"net"
 	"net/netip"
 	"strings"
-	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 )
-
-// NodeCache finds Node objects in the informer's cache, which outlasts the API. The zero value knows no node.
-type NodeCache struct {
-	list atomic.Pointer[func() []*corev1.Node]
-}
-
-// Use sets the source of Node objects. Sessions start before the informers exist.
-func (c *NodeCache) Use(list func() []*corev1.Node) { c.list.Store(&list) }
-
-// Get returns the named node, or nil.
-func (c *NodeCache) Get(name string) *corev1.Node {
-	if list := c.list.Load(); list != nil {
-		for _, node := range (*list)() {
-			if node.Name == name {
-				return node
-			}
-		}
-	}
-	return nil
-}
 
 // Resolver resolves the targets of tunnels.
 type Resolver struct {
 	Node    string
 	Address netip.Addr
-	Nodes   *NodeCache
+	Nodes   *peers.Network
 	// Servers returns the other servers as stored on disk, and is nil on an agent.
 	Servers func() []formation.Place
 	// ClusterDNS is a function because an agent learns these values when it joins.
@@ -49,7 +29,7 @@ func (r Resolver) Resolve(ctx context.Context, name string) (addrs []netip.Addr,
 	if name == r.Node {
 		return []netip.Addr{r.Address}, nil
 	}
-	if node := r.Nodes.Get(name); node != nil {
+	if node := r.Nodes.Node(name); node != nil {
 		for _, a := range node.Status.Addresses {
 			if addr, err := netip.ParseAddr(a.Address); err == nil && a.Type == corev1.NodeInternalIP {
 				return []netip.Addr{addr}, nil

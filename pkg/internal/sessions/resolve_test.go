@@ -8,10 +8,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 )
 
 func TestResolvePrefersTheNodeObjectToTheStoredAddress(t *testing.T) {
-	r := Resolver{Node: "n1", Address: netip.MustParseAddr("192.0.2.1"), Nodes: new(NodeCache), Servers: func() []formation.Place {
+	r := Resolver{Node: "n1", Address: netip.MustParseAddr("192.0.2.1"), Nodes: peers.New(peers.Config{}), Servers: func() []formation.Place {
 		return []formation.Place{{Name: "n2", Places: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:6443")}}}
 	}}
 	check := func(name, want string) {
@@ -25,6 +26,6 @@ func TestResolvePrefersTheNodeObjectToTheStoredAddress(t *testing.T) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n2"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
 		{Type: corev1.NodeExternalIP, Address: "198.51.100.2"}, {Type: corev1.NodeInternalIP, Address: "192.0.2.20"},
 	}}}
-	r.Nodes.Use(func() []*corev1.Node { return []*corev1.Node{node} })
+	r.Nodes.UseNodes(func() []*corev1.Node { return []*corev1.Node{node} })
 	check("n2", "192.0.2.20")
 }

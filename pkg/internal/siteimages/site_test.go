@@ -37,6 +37,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/imagetest"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/holder"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/stager"
@@ -63,7 +64,6 @@ type site struct {
 
 type node struct {
 	name, dir string
-	id        peer.Identity
 	store     *store.Store
 	holder    *holder.Holder
 	kubelet   cri.ImageServiceClient // the service that the kubelet uses
@@ -121,10 +121,10 @@ func newSite(t *testing.T) *site {
 		})
 	}
 	for _, object := range s.objects {
-		s.nodes = append(s.nodes, s.startNode(binary, peer.NodeOf(object)))
+		s.nodes = append(s.nodes, s.startNode(binary, object))
 	}
 	leader := s.nodes[0]
-	asServer := peer.NewClient(leader.id, s.ca.issue(t, "server"), s.port)
+	asServer := s.client(leader.name, s.ca.issue(t, "server"))
 	s.stager = stager.New(stager.Config{
 		Self: leader.name, Nodes: s.list, Worker: asServer.Worker, Store: leader.store, Neighbours: asServer, Log: logOf(t, "stager"),
 		Credentials: func(_ string, secrets []corev1.Secret) (all []*cri.AuthConfig, _ error) {
@@ -165,7 +165,7 @@ func (s *site) change(t *testing.T, i int, edit func(*corev1.Node)) (undo func()
 	return undo
 }
 
-func (s *site) startNode(binary string, self peer.Node) *node {
+func (s *site) startNode(binary string, self *corev1.Node) *node {
 	t := s.t
 	dir, err := os.MkdirTemp("", "atoll") // the path of a socket is limited to 107 bytes
 	must(t, err)
@@ -194,27 +194,20 @@ ttrpc.address = "%[1]s/t.sock"
 		}
 	})
 
-	n := &node{name: self.Name, dir: dir, id: peer.Identity{
-		Name: self.Name, CAFile: s.ca.file, NodeFile: s.ca.issue(t, "node:"+self.Name, "nodes"),
-		NodePrefix: "node:", NodeGroup: "nodes", ServerUser: "server",
-		Nodes: func() (all []peer.Node) {
-			for _, object := range s.list() {
-				all = append(all, peer.NodeOf(object))
-			}
-			return all
-		},
-	}}
+	n := &node{name: self.Name, dir: dir}
 	n.store, err = store.New(store.Config{Socket: dir + "/c.sock", Snapshotter: "overlayfs", Root: dir, Downloads: dir + "/downloads", Node: n.name})
 	must(t, err)
 	t.Cleanup(func() { _ = n.store.Close() })
-	l, err := net.Listen("tcp", netip.AddrPortFrom(self.Address, s.port).String())
+	l, err := net.Listen("tcp", netip.AddrPortFrom(peers.Address(self), s.port).String())
 	must(t, err)
 	s.port = l.Addr().(*net.TCPAddr).AddrPort().Port()
+	client := s.client(n.name, s.ca.issue(t, "node:"+n.name, "nodes"))
 	n.holder = holder.New(holder.Config{
-		Store: n.store, Neighbours: peer.NewClient(n.id, n.id.NodeFile, s.port), File: dir + "/staged.json", Log: logOf(t, n.name),
+		Store: n.store, Neighbours: client, File: dir + "/staged.json", Log: logOf(t, n.name),
 	})
 	background(t, func(ctx context.Context) error { return n.holder.Run(ctx, func() {}) })
-	background(t, func(ctx context.Context) error { return peer.Serve(ctx, l, n.id, n.holder.Library(), n.holder) })
+	peer.Register(client.Peers, n.holder.Library(), n.holder)
+	background(t, func(ctx context.Context) error { return client.Peers.Serve(ctx, l) })
 	background(t, func(ctx context.Context) error { return n.holder.ServeKubelet(ctx, dir+"/cri.sock", func() {}) })
 	conn, err := grpc.NewClient("unix://"+dir+"/cri.sock", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
@@ -363,4 +356,14 @@ func (a *authority) sign(t *testing.T, template *x509.Certificate) string {
 	must(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
 		pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})...), 0o600))
 	return file
+}
+
+// client calls from a node with the certificate in file.
+func (s *site) client(node, file string) *peer.Client {
+	network := peers.New(peers.Config{
+		Name: func() string { return node }, Port: s.port, CAFile: s.ca.file,
+		NodeFile: file, NodePrefix: "node:", NodeGroup: "nodes", ServerUser: "server",
+	})
+	network.UseNodes(s.list)
+	return &peer.Client{Peers: network, As: peers.PodNodes}
 }

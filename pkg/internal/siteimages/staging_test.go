@@ -349,23 +349,21 @@ func strangers(t *testing.T, s *site) {
 	s.await(t, "v", complete)
 	name, _, err := store.ParseName(use.Reference)
 	must(t, err)
-	id := s.nodes[1].id
 	for _, row := range []struct {
 		name, file string
 		reads      bool
 	}{
-		{"a node", id.NodeFile, true},
+		{"a node", s.ca.issue(t, "node:n2", "nodes"), true},
 		{"a removed node", s.ca.issue(t, "node:n9", "nodes"), false},
 		{"a user with a node's name", s.ca.issue(t, "node:n2"), false},
 		{"a node of another site", newAuthority(t).issue(t, "node:n2", "nodes"), false},
 	} {
-		client := peer.NewClient(id, row.file, s.port)
+		client := s.client("n2", row.file)
 		if _, err := client.Lookup(t.Context(), name); (err == nil) != row.reads {
 			t.Errorf("%s reads: %v", row.name, err)
 		}
 		if _, err := client.Worker("n3").Assign(t.Context(), peer.Assignment{}); err == nil {
 			t.Errorf("%s may assign", row.name)
 		}
-		client.Close()
 	}
 }

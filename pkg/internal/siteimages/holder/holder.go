@@ -22,6 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -260,7 +261,7 @@ func (h *Holder) try(ctx context.Context, want peer.Image) {
 	next := attempt{State: peer.State{Ready: got.id != "", Missing: errors.Is(err, store.ErrMissing)}, tooFew: got.tooFew}
 	// That no neighbour has an image is no problem of this node: the leader fetches the image.
 	if miss := new(peer.Miss); err != nil && (!errors.As(err, &miss) || miss.Cause != nil) {
-		next.Problem = peer.ProblemOf(err)
+		next.Problem = peers.ProblemOf(err)
 	}
 	if err != nil && !next.Missing && !errors.Is(err, store.ErrNoSpace) {
 		next.pause = min(max(2*last.pause, pauseFirst), pauseMost)

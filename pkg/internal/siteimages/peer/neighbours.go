@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
 
@@ -30,7 +31,7 @@ type answer[T any] struct {
 // ask puts a question to all live neighbours at once, and yields the answers as they arrive.
 func ask[T any](ctx context.Context, c *Client, path string) iter.Seq[answer[T]] {
 	return func(yield func(answer[T]) bool) {
-		nodes := c.id.Nodes()
+		nodes := c.Peers.Nodes()
 		answers := make(chan answer[T], len(nodes))
 		var asking sync.WaitGroup
 		defer asking.Wait()
@@ -38,11 +39,11 @@ func ask[T any](ctx context.Context, c *Client, path string) iter.Seq[answer[T]]
 		defer cancel()
 		asked := 0
 		for _, n := range nodes {
-			if n.Name != c.id.Name && !n.Dead && n.Address.IsValid() {
+			if n.Name != c.Peers.Self() && !peers.Dead(n) && peers.Address(n).IsValid() {
 				asked++
 				asking.Go(func() {
 					a := answer[T]{node: n.Name}
-					a.err = c.call(ctx, n.Name, http.MethodGet, path, nil, &a.value)
+					a.err = c.to(n.Name).Call(ctx, http.MethodGet, path, nil, &a.value)
 					answers <- a
 				})
 			}
@@ -94,7 +95,7 @@ func (c *Client) Lookup(ctx context.Context, name store.Name) (store.Known, erro
 }
 
 func (c *Client) openBlob(ctx context.Context, node string, d digest.Digest, offset int64) (io.ReadCloser, error) {
-	return c.open(ctx, node, http.MethodGet, fmt.Sprintf("/v1/blobs/%s?offset=%d", d, offset), nil)
+	return c.to(node).Open(ctx, http.MethodGet, fmt.Sprintf("/v1/blobs/%s?offset=%d", d, offset), nil)
 }
 
 func holders(ctx context.Context, c *Client, d, diffID digest.Digest) iter.Seq[answer[store.Blob]] {
@@ -169,7 +170,7 @@ func (c *Client) TakeDownload(ctx context.Context, l store.Layer, into *store.St
 	if best.node == "" {
 		return nil
 	}
-	body, err := c.open(ctx, best.node, http.MethodPost, path+"/take", nil)
+	body, err := c.to(best.node).Open(ctx, http.MethodPost, path+"/take", nil)
 	if err != nil {
 		return err
 	}

@@ -1,46 +1,19 @@
 // Package peer is the protocol by which the nodes of a site hand images to each other, and by which the leader assigns
-// images to nodes: JSON over HTTP, with mutual TLS, on each node's address in the pod network.
+// images to nodes: JSON over HTTP, which package peers carries over the pod network.
 //
 // Every node may read. Only servers may assign, or ask for a pull.
 package peer
 
 import (
 	"context"
-	"errors"
 	"io"
-	"net/netip"
 
 	"github.com/opencontainers/go-digest"
-	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
-
-// Port is the TCP port of the protocol.
-const Port = 10268
-
-const maxMessageBytes = 4 << 20 // about 10,000 images or layers
-
-// Node is a member of the site.
-type Node struct {
-	Name    string
-	Address netip.Addr // in the pod network; invalid until the node has a pod range
-	Dead    bool       // the site has stopped hearing from the node
-}
-
-// NodeOf converts a Node object.
-func NodeOf(node *corev1.Node) Node {
-	n := Node{Name: node.Name}
-	if cidr, err := netip.ParsePrefix(node.Spec.PodCIDR); err == nil {
-		n.Address = cidr.Masked().Addr().Next()
-	}
-	for _, c := range node.Status.Conditions {
-		n.Dead = n.Dead || c.Type == corev1.NodeReady && c.Status == corev1.ConditionUnknown
-	}
-	return n
-}
 
 // Assignment is all that a node has to hold.
 type Assignment struct {
@@ -63,8 +36,8 @@ type State struct {
 	// Ready means that a pod can start from the image.
 	Ready bool `json:"ready,omitempty"`
 	// Missing means that some part has to come from outside the site. An image can be Ready although a blob is Missing.
-	Missing bool     `json:"missing,omitempty"`
-	Problem *Problem `json:"problem,omitempty"`
+	Missing bool           `json:"missing,omitempty"`
+	Problem *peers.Problem `json:"problem,omitempty"`
 }
 
 // States are the states of the assigned images.
@@ -78,10 +51,10 @@ type Pull struct {
 
 // pullEvent is one line of the answer to a Pull.
 type pullEvent struct {
-	DoneBytes  int64    `json:"doneBytes,omitempty"`
-	TotalBytes int64    `json:"totalBytes,omitempty"`
-	Ended      bool     `json:"ended,omitempty"`
-	Problem    *Problem `json:"problem,omitempty"`
+	DoneBytes  int64          `json:"doneBytes,omitempty"`
+	TotalBytes int64          `json:"totalBytes,omitempty"`
+	Ended      bool           `json:"ended,omitempty"`
+	Problem    *peers.Problem `json:"problem,omitempty"`
 }
 
 // Worker is what the leader asks of a node.
@@ -104,47 +77,3 @@ type Library interface {
 	DownloadOf(d digest.Digest) (store.Download, error)
 	GiveDownload(d digest.Digest, w io.Writer) error
 }
-
-// Problem is an error on its way to another node.
-type Problem struct {
-	Text   string `json:"text"`
-	Remedy string `json:"remedy,omitempty"`
-	Kind   string `json:"kind,omitempty"`
-}
-
-// kinds are the errors on which the receiver decides.
-func kinds() map[string]error {
-	return map[string]error{
-		"missing": store.ErrMissing, "unusable": store.ErrUnusable, "refused": store.ErrRefused, "space": store.ErrNoSpace,
-	}
-}
-
-// ProblemOf converts an error. It returns nil for nil.
-func ProblemOf(err error) *Problem {
-	if err == nil {
-		return nil
-	}
-	p := &Problem{Text: err.Error(), Remedy: remedy.Of(err)}
-	for kind, target := range kinds() {
-		if errors.Is(err, target) {
-			p.Kind = kind
-		}
-	}
-	return p
-}
-
-// Err is the inverse of ProblemOf.
-func (p *Problem) Err() error {
-	switch {
-	case p == nil:
-		return nil
-	case p.Remedy == "":
-		return remoteError(*p)
-	}
-	return remedy.Wrap(remoteError(*p), "%s", p.Remedy)
-}
-
-type remoteError Problem
-
-func (e remoteError) Error() string { return e.Text }
-func (e remoteError) Unwrap() error { return kinds()[e.Kind] }

@@ -2,88 +2,34 @@ package peer
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"io"
-	"log"
-	"net"
 	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
 
-// Serve answers other nodes on l until ctx ends.
-func Serve(ctx context.Context, l net.Listener, id Identity, library Library, worker Worker, calls ...Call) error {
-	s := &server{id: id, library: library, worker: worker}
-	mux := http.NewServeMux()
-	mux.Handle("GET /v1/images", s.allow(false, s.lookup))
-	mux.Handle("GET /v1/layers/{digest}/{diffID}", s.allow(false, s.encoding))
-	mux.Handle("GET /v1/blobs/{digest}", s.allow(false, s.blob))
-	mux.Handle("GET /v1/downloads/{digest}", s.allow(true, s.download))
-	mux.Handle("POST /v1/downloads/{digest}/take", s.allow(true, s.giveDownload))
-	mux.Handle("PUT /v1/assignment", s.allow(true, s.assign))
-	mux.Handle("POST /v1/room", s.allow(true, s.makeRoom))
-	mux.Handle("POST /v1/pulls", s.allow(true, s.pull))
-	for _, c := range calls {
-		mux.Handle("POST "+c.path, s.allow(true, c.handle))
-	}
-	web := &http.Server{
-		Handler: mux, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx },
-		ErrorLog:    log.New(io.Discard, "", 0), // any pod could fill the log with failed handshakes
-	}
-	defer context.AfterFunc(ctx, func() { _ = web.Close() })()
-	if err := web.Serve(tls.NewListener(l, id.serverTLS())); ctx.Err() == nil {
-		return err
-	}
-	return nil
+// Register serves images to other nodes.
+func Register(network *peers.Network, library Library, worker Worker) {
+	s := &server{library, worker}
+	network.Handle("GET /v1/images", peers.PodNodes, peers.HandlerFunc(s.lookup))
+	network.Handle("GET /v1/layers/{digest}/{diffID}", peers.PodNodes, peers.HandlerFunc(s.encoding))
+	network.Handle("GET /v1/blobs/{digest}", peers.PodNodes, peers.HandlerFunc(s.blob))
+	network.Handle("GET /v1/downloads/{digest}", peers.PodServers, peers.HandlerFunc(s.download))
+	network.Handle("POST /v1/downloads/{digest}/take", peers.PodServers, peers.HandlerFunc(s.giveDownload))
+	network.Handle("PUT /v1/assignment", peers.PodServers, peers.JSON(worker.Assign))
+	network.Handle("POST /v1/room", peers.PodServers, peers.JSON(s.makeRoom))
+	network.Handle("POST /v1/pulls", peers.PodServers, peers.HandlerFunc(s.pull))
 }
 
 type server struct {
-	id      Identity
 	library Library
 	worker  Worker
-}
-
-// allow checks the caller for each request, because a connection may outlive its node's membership. A handler returns
-// its answer, or nil if it has written one.
-func (s *server) allow(serversOnly bool, handle func(http.ResponseWriter, *http.Request) (any, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if c, err := s.id.callerOf(r.TLS.PeerCertificates[0]); err != nil || serversOnly && !c.server {
-			reply(w, http.StatusForbidden, Problem{Text: "the certificate does not allow this request"})
-			return
-		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxMessageBytes)
-		answer, err := handle(w, r)
-		switch {
-		case errors.Is(err, store.ErrMissing):
-			reply(w, http.StatusNotFound, ProblemOf(err))
-		case err != nil:
-			reply(w, http.StatusUnprocessableEntity, ProblemOf(err))
-		case answer != nil:
-			reply(w, http.StatusOK, answer)
-		}
-	})
-}
-
-func reply(w http.ResponseWriter, code int, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(v) // the caller asks again
-}
-
-// decode reads the whole body: only then does net/http notice a caller that goes away.
-func decode(r *http.Request, v any) error {
-	data, err := io.ReadAll(r.Body)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(data, v)
 }
 
 func (s *server) lookup(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -143,43 +89,31 @@ type impatientWriter struct{ w http.ResponseWriter }
 
 func (i impatientWriter) Write(p []byte) (int, error) {
 	control := http.NewResponseController(i.w)
-	if err := control.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
+	if err := control.SetWriteDeadline(time.Now().Add(peers.StallTimeout)); err != nil {
 		return 0, err
 	}
 	n, err := i.w.Write(p)
 	return n, errors.Join(err, control.Flush(), control.SetWriteDeadline(time.Time{}))
 }
 
-func (s *server) assign(_ http.ResponseWriter, r *http.Request) (any, error) {
-	var a Assignment
-	if err := decode(r, &a); err != nil {
-		return nil, err
-	}
-	return s.worker.Assign(r.Context(), a)
-}
-
-func (s *server) makeRoom(_ http.ResponseWriter, r *http.Request) (any, error) {
-	var d store.Demand
-	if err := decode(r, &d); err != nil {
-		return nil, err
-	}
+func (s *server) makeRoom(ctx context.Context, d store.Demand) (struct{}, error) {
 	for _, layers := range [][]store.Layer{d.Fetch, d.Unpack} {
 		for _, l := range layers {
 			if err := errors.Join(l.Digest.Validate(), l.DiffID.Validate()); err != nil {
-				return nil, err
+				return struct{}{}, err
 			}
 		}
 	}
-	return struct{}{}, s.worker.MakeRoom(r.Context(), d)
+	return struct{}{}, s.worker.MakeRoom(ctx, d)
 }
 
 func (s *server) pull(w http.ResponseWriter, r *http.Request) (any, error) {
 	var p Pull
-	if err := decode(r, &p); err != nil {
+	if err := peers.Decode(r.Body, &p); err != nil {
 		return nil, err
 	}
 	events := json.NewEncoder(impatientWriter{w}) // a failed write cancels the request's context
 	err := s.worker.Pull(r.Context(), p, func(done, total int64) { _ = events.Encode(pullEvent{DoneBytes: done, TotalBytes: total}) })
-	_ = events.Encode(pullEvent{Ended: true, Problem: ProblemOf(err)})
+	_ = events.Encode(pullEvent{Ended: true, Problem: peers.ProblemOf(err)})
 	return nil, nil
 }

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
@@ -50,7 +51,7 @@ type fetch struct {
 // counts reports whether staging waits for a node.
 func (v view) counts(node *corev1.Node, now time.Time) bool {
 	r := v.reports[node.Name]
-	return !peer.NodeOf(node).Dead && (r.err == nil || now.Sub(r.silentSince) < silenceLimit)
+	return !peers.Dead(node) && (r.err == nil || now.Sub(r.silentSince) < silenceLimit)
 }
 
 // progress assesses one set. kubeletMayPull says that the kubelet has credentials which the stager cannot use, so that

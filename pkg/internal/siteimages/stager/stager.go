@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -146,7 +147,7 @@ func (s *Stager) assign(ctx context.Context) {
 	reports := make([]report, len(nodes))
 	var calls sync.WaitGroup
 	for i, node := range nodes {
-		if peer.NodeOf(node).Dead {
+		if peers.Dead(node) {
 			continue
 		}
 		calls.Go(func() {
@@ -200,7 +201,7 @@ func (s *Stager) Problems() []error {
 		}
 		if r.err != nil && !s.view.counts(node, time.Now()) {
 			all = append(all, remedy.Wrap(fmt.Errorf("images are not staged on node %s: %w", node.Name, r.err),
-				"bring the node to this version of atoll, and let nodes reach each other on port %d of the pod network", peer.Port))
+				"bring the node to this version of atoll, and let nodes reach each other on port %d of the pod network", peers.Port))
 			continue
 		}
 		lacks := 0

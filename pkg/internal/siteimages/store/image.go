@@ -18,6 +18,7 @@ import (
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -31,9 +32,9 @@ const (
 
 var (
 	// ErrMissing means that neither this node nor the place that was asked has a blob.
-	ErrMissing = errors.New("no node of the site has it")
+	ErrMissing = peers.Sentinel(peers.KindMissing, "no node of the site has it")
 	// ErrUnusable means that the image cannot run on the architecture, or is no container image.
-	ErrUnusable = errors.New("the image is unusable")
+	ErrUnusable = peers.Sentinel("unusable", "the image is unusable")
 )
 
 // Name is a reference as containerd spells it: a full repository with either a tag or a digest.

@@ -14,11 +14,12 @@ import (
 	"google.golang.org/grpc/status"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // ErrRefused means that a registry has answered that the image does not exist, or not for these credentials.
-var ErrRefused = errors.New("the registry refuses it")
+var ErrRefused = peers.Sentinel("refused", "the registry refuses it")
 
 const watchEvery = 200 * time.Millisecond
 

@@ -13,11 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // ErrNoSpace means that an image does not fit on a node's disk.
-var ErrNoSpace = errors.New("too little disk space")
+var ErrNoSpace = peers.Sentinel("space", "too little disk space")
 
 const (
 	// evictionPercent is the free space and the free inodes below which the kubelet evicts pods.

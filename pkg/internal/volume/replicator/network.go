@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/internal/peers/peercert"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -86,7 +88,7 @@ func (n *network) serve(ctx context.Context, host *peer.Host) {
 		n.mu.Unlock()
 		n.setListenErr(nil)
 		listening.Go(func() {
-			for ; address != "" && serving.Err() == nil; sleep(serving, listenPause) {
+			for ; address != "" && serving.Err() == nil; retry.Sleep(serving, listenPause) {
 				if err := n.listen(serving, host, address); serving.Err() == nil {
 					n.setListenErr(err)
 				}
@@ -156,11 +158,8 @@ func verify(state tls.ConnectionState, authorities *x509.CertPool, peers map[str
 		return errors.New("the peer is not a replicator")
 	}
 	leaf := state.PeerCertificates[0]
-	options := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
-	for _, intermediate := range state.PeerCertificates[1:] {
-		options.Intermediates.AddCert(intermediate)
-	}
-	if _, err := leaf.Verify(options); err != nil {
+	policy := peercert.Policy{Roots: authorities, Usage: x509.ExtKeyUsageAny, Intermediates: true}
+	if err := policy.Verify(state.PeerCertificates); err != nil {
 		return err
 	}
 	for name, p := range peers {

@@ -4,11 +4,11 @@ package nodetelemetry
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/telemetry"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
-	"github.com/atollhq/atoll/pkg/internal/telemetry/collect"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
 )
 
@@ -26,28 +26,24 @@ func Settings(spec settings.Spec) (telemetry.Settings, bool) {
 	return telemetry.Settings{Interval: t.Interval(), SpoolBytes: t.SpoolLimit(), BytesPerDay: t.DailyBudget()}, true
 }
 
-// Calls returns the calls by which the leader empties this node's spools.
-func Calls(collector *collect.Collector) []peer.Call {
-	return []peer.Call{
-		peer.NewCall(pathNext, collector.Next),
-		peer.NewCall(pathSettle, func(ctx context.Context, r telemetry.Receipt) (struct{}, error) {
-			return struct{}{}, collector.Settle(ctx, r)
-		}),
-	}
-}
-
 // Spools locates the spools of a site's nodes for the shipper.
 type Spools struct {
-	Self   string
-	Local  ship.Source
-	Client *peer.Client // with a server's identity
-	Nodes  func() []peer.Node
+	Local ship.Source
+	Peers *peers.Network
+}
+
+// Register lets the leader empty this node's spools.
+func (s Spools) Register() {
+	s.Peers.Handle("POST "+pathNext, peers.PodServers, peers.JSON(s.Local.Next))
+	s.Peers.Handle("POST "+pathSettle, peers.PodServers, peers.JSON(func(ctx context.Context, r telemetry.Receipt) (struct{}, error) {
+		return struct{}{}, s.Local.Settle(ctx, r)
+	}))
 }
 
 // Alive is a ship.Config.Nodes.
 func (s Spools) Alive() (alive []string) {
-	for _, node := range s.Nodes() {
-		if !node.Dead {
+	for _, node := range s.Peers.Nodes() {
+		if !peers.Dead(node) {
 			alive = append(alive, node.Name)
 		}
 	}
@@ -56,23 +52,20 @@ func (s Spools) Alive() (alive []string) {
 
 // Source is a ship.Config.Source.
 func (s Spools) Source(node string) ship.Source {
-	if node == s.Self {
+	if node == s.Peers.Self() {
 		return s.Local
 	}
-	return remoteSpools{s.Client, node}
+	return remoteSpools{s.Peers.PodClient(node, peers.PodServers)}
 }
 
 // remoteSpools implements ship.Source for another node.
-type remoteSpools struct {
-	client *peer.Client
-	node   string
-}
+type remoteSpools struct{ client peers.Client }
 
 func (s remoteSpools) Next(ctx context.Context, stream telemetry.Stream) (batch *telemetry.Batch, err error) {
-	err = s.client.Call(ctx, s.node, pathNext, stream, &batch)
+	err = s.client.Call(ctx, http.MethodPost, pathNext, stream, &batch)
 	return batch, err
 }
 
 func (s remoteSpools) Settle(ctx context.Context, r telemetry.Receipt) error {
-	return s.client.Call(ctx, s.node, pathSettle, r, &struct{}{})
+	return s.client.Call(ctx, http.MethodPost, pathSettle, r, &struct{}{})
 }

@@ -73,8 +73,8 @@ func (s *Service) diagnoseSite(ctx context.Context, r diagnose.Request) (diagnos
 			others = append(others, name)
 		}
 	}
-	servers := s.cfg.Servers(ctx)
-	for _, server := range servers {
+	routes := s.cfg.Peers.Routes(ctx)
+	for _, server := range routes.Members {
 		add(server.Name)
 	}
 	nodes, listErr := s.listNodes(ctx)
@@ -84,11 +84,8 @@ func (s *Service) diagnoseSite(ctx context.Context, r diagnose.Request) (diagnos
 	r.MaxBytes = min(r.MaxBytes, diagnose.SiteBytes/int64(len(others)+1))
 	archive, err := collect.Site(ctx, others, func(ctx context.Context) (diagnose.Archive, error) { return s.diagnoseRunning(ctx, r) },
 		func(ctx context.Context, name string) (diagnose.Archive, error) {
-			client, address, err := s.Route(servers, name, peerDiagnosisPath)
-			if err != nil {
-				return diagnose.Archive{}, err
-			}
-			return diagnose.Fetch(ctx, client, address, diagnose.Request{MaxBytes: r.MaxBytes, NoPodLogs: r.NoPodLogs, NoCluster: true}, r.MaxBytes)
+			to, request := routes.Client(name), diagnose.Request{MaxBytes: r.MaxBytes, NoPodLogs: r.NoPodLogs, NoCluster: true}
+			return diagnose.Fetch(ctx, to.HTTP, to.URL(peerDiagnosisPath), request, r.MaxBytes)
 		})
 	if listErr != nil {
 		archive.Report.Nodes = append(archive.Report.Nodes, diagnose.Unanswered("(agents)", fmt.Errorf("list the nodes: %w", listErr)))

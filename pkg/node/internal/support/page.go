@@ -2,9 +2,6 @@ package support
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"sync"
@@ -30,17 +27,18 @@ func (s *Service) Facts(ctx context.Context, page Page) statuspage.Facts {
 	var facts trade.Facts
 	var assessing sync.WaitGroup
 	assessing.Go(func() { facts = page.Trade(ctx) })
-	servers := s.cfg.Servers(ctx)
+	routes := s.cfg.Peers.Routes(ctx)
 	source := statuspage.Source{
 		Site: page.Site, Node: s.cfg.Node().NodeName,
 		Probe: func(ctx context.Context, node *corev1.Node) statuspage.Reach {
 			return statuspage.Reach(collect.ReachKubelet(ctx, node))
 		},
-		Health: func(ctx context.Context, name string) (statuspage.Health, error) {
+		Health: func(ctx context.Context, name string) (health statuspage.Health, err error) {
 			if name == s.cfg.Node().NodeName {
 				return s.pageHealth(ctx), nil
 			}
-			return s.askHealth(ctx, servers, name)
+			err = routes.Client(name).Call(ctx, http.MethodPost, peerHealthPath, nil, &health)
+			return health, err
 		},
 	}
 	if api, err := readAPI(ctx, s.cfg.Paths.AdminKubeconfig); err == nil { // otherwise the site has not formed yet
@@ -66,25 +64,4 @@ func (s *Service) pageHealth(ctx context.Context) statuspage.Health {
 	return statuspage.Health{
 		Healthy: report.Healthy, DiskFailed: disk.Failed, DiskFull: disk.Full(), HubDown: leads && hubOnline != nil && !hubOnline(),
 	}
-}
-
-func (s *Service) askHealth(ctx context.Context, servers []status.Server, name string) (health statuspage.Health, err error) {
-	client, address, err := s.Route(servers, name, peerHealthPath)
-	if err != nil {
-		return health, err
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, nil)
-	if err != nil {
-		return health, err
-	}
-	response, err := client.Do(request)
-	if err != nil {
-		return health, err
-	}
-	defer func() { _ = response.Body.Close() }()
-	if response.StatusCode != http.StatusOK {
-		return health, fmt.Errorf("node %s answers %s", name, response.Status)
-	}
-	err = json.NewDecoder(io.LimitReader(response.Body, 4<<10)).Decode(&health)
-	return health, err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/formation"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -67,12 +68,12 @@ func (u *Upgrader) routes() map[string]http.Handler {
 // servers.
 func (u *Upgrader) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	u.mu.Lock()
-	peers := u.peers
+	box := u.peers
 	u.mu.Unlock()
 	node := strings.TrimSuffix(r.URL.Path, rolling.DownloadsSuffix)
 	route := rolling.Path + strings.TrimPrefix(r.URL.Path, node)
 	var to string
-	if n, err := fmt.Sscanf(node, rolling.Path+"/on/%64s", &to); n != 1 || err != nil || peers == nil || to == peers.Fingerprint() {
+	if n, err := fmt.Sscanf(node, rolling.Path+"/on/%64s", &to); n != 1 || err != nil || box == nil || to == box.Fingerprint() {
 		r.URL.Path = route
 		u.local.ServeHTTP(w, r)
 		return
@@ -85,9 +86,9 @@ func (u *Upgrader) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithDeadline(r.Context(), until)
 	defer cancel()
-	client := peers.Client()
+	client := box.Client()
 	if r.Method != http.MethodGet { // the peer writes about 200 MB before it responds
-		client = peers.Transfers()
+		client = box.Transfers()
 		defer client.CloseIdleConnections()
 	}
 	peer := &url.URL{Scheme: "https", Host: to, Path: route, RawQuery: r.URL.RawQuery}
@@ -101,13 +102,13 @@ func (u *Upgrader) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Offer lets the other servers of the site upgrade this one. servers lists those that make up the quorum.
-func (u *Upgrader) Offer(peers *formation.Box, servers func(context.Context) ([]status.Server, error)) {
+func (u *Upgrader) Offer(network *peers.Network, box *formation.Box, servers func(context.Context) ([]status.Server, error)) {
 	for pattern, handler := range u.routes() {
-		peers.Handle(pattern, true, handler)
+		network.Handle(pattern, peers.LANMembers, handler)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.peers, u.servers = peers, servers
+	u.peers, u.servers = box, servers
 }
 
 // checkPeers returns nil if all other servers are healthy and not upgrading. With two of three down the site loses
