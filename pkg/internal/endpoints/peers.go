@@ -17,6 +17,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Port is the TCP port, on a node's address in the pod network, at which the node reports its pods to other nodes.
@@ -139,7 +141,7 @@ func (v *View) serveReports(ctx context.Context) {
 			return
 		}
 		v.noteListener(err)
-		if !sleep(ctx, 10*time.Second) {
+		if !retry.Sleep(ctx, 10*time.Second) {
 			return
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/internal/peers"
@@ -69,7 +70,7 @@ type Holder struct {
 // attempt is the outcome of the last attempt at an image.
 type attempt struct {
 	peer.State
-	pause     time.Duration
+	failures  int
 	notBefore time.Time
 	// tooFew is a number of spare bytes that has proved too small, although the estimate fitted.
 	tooFew int64
@@ -264,8 +265,8 @@ func (h *Holder) try(ctx context.Context, want peer.Image) {
 		next.Problem = peers.ProblemOf(err)
 	}
 	if err != nil && !next.Missing && !errors.Is(err, store.ErrNoSpace) {
-		next.pause = min(max(2*last.pause, pauseFirst), pauseMost)
-		next.notBefore = time.Now().Add(next.pause)
+		next.failures = last.failures + 1
+		next.notBefore = time.Now().Add(retry.Delay(pauseFirst, pauseMost, last.failures))
 	}
 	if next.Problem != nil && last.Problem == nil {
 		h.cfg.Log.Warn("image not staged", "image", want.Name, "err", err)

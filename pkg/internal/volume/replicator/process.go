@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/tuning"
 )
@@ -64,7 +65,7 @@ func Main(binary string, log *slog.Logger) error {
 		defer close(closed)
 		run(ctx, cancel, socket, process{dir: dir, binary: binary, unprotected: unprotected}, log)
 	}()
-	for ; ctx.Err() == nil; sleep(ctx, control.ReportInterval) {
+	for ; ctx.Err() == nil; retry.Sleep(ctx, control.ReportInterval) {
 		scheduler.TuneThreads()
 		// Without its socket, as after atoll was uninstalled, nothing could stop this process or change a record for
 		// it.

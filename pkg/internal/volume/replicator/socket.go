@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/device"
 )
@@ -23,7 +24,7 @@ func (r *replicator) accept(ctx context.Context, socket *net.UnixListener) {
 			r.workers.Go(func() { r.serve(ctx, control.NewConn(conn)) })
 		} else if ctx.Err() == nil {
 			r.log.Warn("cannot accept a control connection", "err", err)
-			sleep(ctx, time.Second)
+			retry.Sleep(ctx, time.Second)
 		}
 	}
 }
@@ -102,7 +103,7 @@ func (r *replicator) report(ctx context.Context, conn *control.Conn) {
 	defer conn.Close()
 	for conn.Send(control.Report{State: r.state(), Swaps: r.swaps.list()}, nil) == nil {
 		// A resync changes the state many times a second.
-		sleep(ctx, 5*time.Millisecond)
+		retry.Sleep(ctx, 5*time.Millisecond)
 		select {
 		case <-ctx.Done():
 			return

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
@@ -71,7 +72,7 @@ func (v *volume) run(ctx context.Context) {
 			v.engine = nil
 			v.mu.Unlock()
 			v.notify()
-			sleep(ctx, enginePause)
+			retry.Sleep(ctx, enginePause)
 		case <-v.wake:
 		case <-time.After(control.ReportInterval):
 		}
@@ -219,11 +220,4 @@ func (v *volume) describeCopy(problem error) *control.Copy {
 	}
 	used, _ := v.copy.Usage() // a copy that fails is reopened in the next round
 	return &control.Copy{Open: true, SizeBytes: v.copy.Size(), UsedBytes: used, Marks: peer.MarksOf(v.copy.Meta())}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
