@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
+	"github.com/atollhq/atoll/internal/download"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -75,42 +77,24 @@ func (c Client) Open(ctx context.Context, method, path string, in any) (io.ReadC
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	watched := &watchedBody{cancel: cancel, timer: time.AfterFunc(StallTimeout, cancel), ReadCloser: http.NoBody}
 	req, err := http.NewRequestWithContext(ctx, method, c.URL(path), bytes.NewReader(body))
 	if err != nil {
-		return nil, errors.Join(err, watched.Close())
+		return nil, err
 	}
-	resp, err := c.HTTP.Do(req)
+	resp, err := download.Do(c.HTTP.Do, req, StallTimeout)
+	if failed := new(url.Error); errors.As(err, &failed) {
+		err = failed.Err // the URL means nothing to a reader
+	}
 	if err != nil {
-		_ = watched.Close()
-		return nil, fmt.Errorf("reach node %s: %w", c.node, errors.Unwrap(err)) // without the URL
+		return nil, fmt.Errorf("reach node %s: %w", c.node, err)
 	}
-	watched.ReadCloser = resp.Body
 	if resp.StatusCode == http.StatusOK {
-		return watched, nil
+		return resp.Body, nil
 	}
-	defer func() { _ = watched.Close() }()
+	defer func() { _ = resp.Body.Close() }()
 	var p Problem
-	if Decode(watched, &p) != nil || p.Text == "" {
+	if Decode(resp.Body, &p) != nil || p.Text == "" {
 		return nil, fmt.Errorf("node %s answers %s", c.node, resp.Status)
 	}
 	return nil, p.Err()
-}
-
-type watchedBody struct {
-	io.ReadCloser
-	timer  *time.Timer
-	cancel func()
-}
-
-func (w *watchedBody) Read(p []byte) (int, error) {
-	w.timer.Reset(StallTimeout)
-	return w.ReadCloser.Read(p)
-}
-
-func (w *watchedBody) Close() error {
-	w.timer.Stop()
-	defer w.cancel()
-	return w.ReadCloser.Close()
 }
