@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/util/workqueue"
 
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/run"
@@ -22,28 +23,29 @@ func RevokeDeleted(factory informers.SharedInformerFactory, client kubernetes.In
 	informer := factory.Core().V1().Nodes().Informer() // must be requested before the factory starts
 	return run.Func("put-out", func(ctx context.Context, ready func()) error {
 		secrets := formation.NewSecrets(client.CoreV1())
+		type deletion struct{ node, revision string }
+		queue := workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[deletion](time.Second, time.Minute))
+		defer queue.ShutDown()
+		defer context.AfterFunc(ctx, queue.ShutDown)()
 		watch, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{DeleteFunc: func(o any) {
 			gone, ok := o.(*corev1.Node) // otherwise a tombstone, which lacks the revision of the deletion
-			if !ok || gone.Labels[ServerLabel] != "" {
-				return
-			}
-			for pause := time.Second; ; pause = min(2*pause, time.Minute) {
-				err := secrets.PutOut(ctx, gone.Name, gone.ResourceVersion)
-				if err == nil || ctx.Err() != nil {
-					return
-				}
-				log.Warn("an agent that was deleted may still renew its certificates", "node", gone.Name, "err", err)
-				select {
-				case <-time.After(pause):
-				case <-ctx.Done():
-				}
+			if ok && gone.Labels[ServerLabel] == "" {
+				queue.Add(deletion{gone.Name, gone.ResourceVersion})
 			}
 		}})
 		if err != nil {
 			return err
 		}
 		ready()
-		<-ctx.Done()
+		for gone, stop := queue.Get(); !stop; gone, stop = queue.Get() {
+			if err := secrets.PutOut(ctx, gone.node, gone.revision); err != nil && ctx.Err() == nil {
+				log.Warn("an agent that was deleted may still renew its certificates", "node", gone.node, "err", err)
+				queue.AddRateLimited(gone)
+			} else {
+				queue.Forget(gone)
+			}
+			queue.Done(gone)
+		}
 		return informer.RemoveEventHandler(watch)
 	})
 }
