@@ -17,11 +17,7 @@ type Authorizer struct {
 	Source string
 }
 
-var (
-	readVerbs = []string{"get", "list", "watch"}
-	// readable are kinds of the fleet that whoever sees a site may see.
-	readable = []string{"apps", "releases", "rollouts", "cohorts", "windows"}
-)
+var readVerbs = []string{"get", "list", "watch"}
 
 // Authorize implements authorizer.Authorizer.
 func (a Authorizer) Authorize(_ context.Context, q authorizer.Attributes) (authorizer.Decision, string, error) {
@@ -83,9 +79,9 @@ func (a Authorizer) fleet(scope Scope, q authorizer.Attributes, read bool) (auth
 		return allow(true)
 	case resource == "images" && givesGit(scope, read): // whoever replaces an image decides what sites run, as by a push
 		return allow(true)
-	case resource == "receivers": // a receiver gets alerts about any site, and its URL may be a credential
+	case api.KindFor(resource).Access == api.AccessFleetAdmins:
 		return rbacIf(scope.Everywhere(Administer))
-	case read && slices.Contains(readable, resource):
+	case read && api.KindFor(resource).Access == api.AccessViewers:
 		return allow(scope.Anywhere(View))
 	case read:
 		return authorizer.DecisionNoOpinion, "", nil

@@ -3,11 +3,9 @@ package api_test
 import (
 	"encoding/json"
 	"io/fs"
-	"strings"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -58,10 +56,6 @@ func (f field) unexplained(path string) (names []string) {
 
 // Every kind of the scheme but Site has a definition that is shipped, and the other way round.
 func TestKindsAndDefinitions(t *testing.T) {
-	scheme := runtime.NewScheme()
-	if err := api.AddToScheme(scheme); err != nil {
-		t.Fatal(err)
-	}
 	shipped := map[string]bool{}
 	files, err := fs.Glob(manifests.Hub, "hub/*.yaml")
 	if err != nil {
@@ -75,7 +69,7 @@ func TestKindsAndDefinitions(t *testing.T) {
 		var crd struct {
 			Spec struct {
 				Group    string
-				Names    struct{ Kind string }
+				Names    struct{ Kind, Plural string }
 				Versions []struct {
 					Name   string
 					Schema struct{ OpenAPIV3Schema field }
@@ -91,20 +85,15 @@ func TestKindsAndDefinitions(t *testing.T) {
 		for _, path := range crd.Spec.Versions[0].Schema.OpenAPIV3Schema.unexplained(crd.Spec.Names.Kind) {
 			t.Errorf("kubectl explain says nothing about %s: add a comment to the field, then go generate ./fleet/api", path)
 		}
+		if row := api.KindFor(crd.Spec.Names.Plural); row.Access == api.AccessCustom || row.Name() != crd.Spec.Names.Kind {
+			t.Errorf("%s has a CRD: add a row for %q, with its access, to the table in register.go", crd.Spec.Names.Kind, crd.Spec.Names.Plural)
+		}
 		shipped[crd.Spec.Names.Kind] = true
 	}
-	for kind := range scheme.KnownTypes(api.GroupVersion) {
-		list, isList := strings.CutSuffix(kind, "List")
-		if !isList {
-			continue
+	for _, k := range api.Kinds() {
+		if k.Resource.Group == api.GroupName && !shipped[k.Name()] {
+			t.Errorf("no definition of %s is shipped: go generate ./fleet/api", k.Name())
 		}
-		if !shipped[list] {
-			t.Errorf("no definition of %s is shipped: go generate ./fleet/api", list)
-		}
-		delete(shipped, list)
-	}
-	for kind := range shipped {
-		t.Errorf("a definition of %s is shipped, but there is no such type", kind)
 	}
 }
 

@@ -166,6 +166,7 @@ func TestKindsHaveRules(t *testing.T) {
 		{"interval", "Source", "sources", map[string]any{"type": "Git", "url": "https://x", "interval": "daily"}, "an interval is a time"},
 		{"operator", "Cohort", "cohorts", map[string]any{"selector": map[string]any{"matchExpressions": []any{map[string]any{"key": "a", "operator": "In"}}}}, "In or NotIn with values"},
 		{"label", "Cohort", "cohorts", map[string]any{"selector": map[string]any{"matchLabels": map[string]any{"a b": "c"}}}, "spec.selector.matchLabels"},
+		{"deadline", "Rollout", "rollouts", map[string]any{"release": "r", "progressDeadline": "soon"}, `invalid duration "soon"`},
 		{"wave", "Rollout", "rollouts", map[string]any{"release": "r", "waves": []any{map[string]any{"count": int64(1), "percent": int64(3)}}}, "a wave has a count or a percentage"},
 	} {
 		o := &unstructured.Unstructured{Object: map[string]any{

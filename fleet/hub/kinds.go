@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/manifests"
 )
 
@@ -101,10 +102,8 @@ func awaitEstablished(ctx context.Context, client *objects.Client, name string) 
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -127,11 +126,17 @@ func roles() []*unstructured.Unstructured {
 		return map[string]any{"rbac.authorization.k8s.io/aggregate-to-" + to: "true"}
 	}
 	inventory := api.InventoryVersion.Group
-	kinds := []any{"sources", "apps", "releases", "rollouts", "cohorts", "windows"}
+	var kinds []any
+	for _, k := range api.Kinds() {
+		if k.Access == api.AccessRoles || k.Access == api.AccessViewers {
+			kinds = append(kinds, k.Resource.Resource)
+		}
+	}
+	kinds = append(kinds, "sources/git", "images")
 	nodes, nodeMetrics := rule("", look, "nodes"), rule("metrics.k8s.io", look, "nodes") // sites are served as nodes too
 	return []*unstructured.Unstructured{
-		role("atoll-fleet-viewer", aggregate("view"), rule(api.GroupName, look, append(kinds, "sources/git", "images")...), rule(inventory, look, "sites", "sites/apps", "appreports"), nodes, nodeMetrics),
-		role("atoll-fleet-editor", aggregate("edit"), rule(api.GroupName, change, append(kinds, "sources/git", "images", "enroltokens")...), rule(inventory, change, "sites", "sites/apps", "sites/enrolment"), rule(inventory, look, "appreports"), nodes, nodeMetrics),
+		role("atoll-fleet-viewer", aggregate("view"), rule(api.GroupName, look, kinds...), rule(inventory, look, "sites", "sites/apps", "appreports"), nodes, nodeMetrics),
+		role("atoll-fleet-editor", aggregate("edit"), rule(api.GroupName, change, append(kinds, "enroltokens")...), rule(inventory, change, "sites", "sites/apps", "sites/enrolment"), rule(inventory, look, "appreports"), nodes, nodeMetrics),
 		role("atoll-fleet-admin", aggregate("admin"), rule(api.GroupName, []any{"*"}, "*"), rule(inventory, []any{"*"}, "*"), nodes, nodeMetrics),
 	}
 }

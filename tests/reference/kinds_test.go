@@ -47,10 +47,12 @@ type definition struct {
 
 func kindsPage(t *testing.T) string {
 	types := siteapi.GetOpenAPIDefinitions(func(name string) spec.Ref { return spec.MustCreateRef(name) })
-	// The hub serves these two from SQL, so they have no CRD.
-	kinds := []kind{
-		{"Site", api.GroupVersion.String(), types[api.Site{}.OpenAPIModelName()].Schema},
-		{"AppReport", api.GroupVersion.String(), types[api.AppReport{}.OpenAPIModelName()].Schema},
+	var kinds []kind
+	for _, k := range api.Kinds() {
+		if version := k.Resource.GroupVersion(); version == api.InventoryVersion { // served from SQL, without a CRD
+			model := k.New().(interface{ OpenAPIModelName() string }).OpenAPIModelName()
+			kinds = append(kinds, kind{k.Name(), version.String(), types[model].Schema})
+		}
 	}
 	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml", "manifests/site-settings.yaml") {
 		var d definition

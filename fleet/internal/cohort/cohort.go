@@ -3,14 +3,13 @@ package cohort
 
 import (
 	"context"
-	"fmt"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
@@ -48,16 +47,12 @@ func (all Set) Of(site string, siteLabels map[string]string) (names []string) {
 
 // Read returns the cohorts that the hub would use for a release now.
 func Read(ctx context.Context, client dynamic.Interface) (Set, error) {
-	list, err := client.Resource(api.GroupVersion.WithResource("cohorts")).List(ctx, metav1.ListOptions{})
+	list, err := kinds.List[api.Cohort](ctx, client, metav1.ListOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("read the cohorts: %w", err)
+		return nil, err
 	}
 	var all Set
-	for i := range list.Items {
-		var c api.Cohort
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &c); err != nil {
-			return nil, fmt.Errorf("read cohort %s: %w", list.Items[i].GetName(), err)
-		}
+	for _, c := range list {
 		all = append(all, New(c.Name, c.Spec))
 	}
 	return all, nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 )
 
 // Alerts lists the firing alerts that the user may see.
@@ -18,7 +19,7 @@ func (c *Client) Alerts(ctx context.Context) (alertapi.List, error) {
 
 // Receivers lists the receivers.
 func (c *Client) Receivers(ctx context.Context) ([]api.Receiver, error) {
-	return list[api.Receiver](ctx, c, api.GroupVersion.WithResource("receivers"), metav1.ListOptions{})
+	return kinds.List[api.Receiver](ctx, c.objects, metav1.ListOptions{})
 }
 
 // TestReceiver has the hub send a test alert, and returns why the receiver did not accept it.

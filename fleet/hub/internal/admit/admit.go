@@ -10,6 +10,7 @@ import (
 	"reflect"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -24,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -62,7 +64,7 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 		if by = a.GetUserInfo().GetName(); by == user.APIServerUser {
 			by = ""
 		}
-		if given, kupdatedn := ctx.Value(hasReasonKey{}).(bool); kupdatedn && !given && by != "" {
+		if given, known := ctx.Value(hasReasonKey{}).(bool); known && !given && by != "" {
 			dropStaleReason(old, updated)
 		}
 	}
@@ -85,29 +87,49 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	return nil
 }
 
-// Validate implements admission.ValidationInterface. It checks a cohort's selector, which a CEL rule cannot, because
-// the number of keys and values has no limit. It also checks windows, their override, and receivers.
+// Validate implements admission.ValidationInterface. A user's object of any kind must decode into its Go type, which
+// the schema does not ensure: one stored object that does not would fail every list of its kind.
 func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admission.ObjectInterfaces) error {
-	switch a.GetResource() {
-	case rolloutstore.WindowResource:
-		return p.validateWindow(ctx, a)
-	case objects.Rollouts:
-		return p.mayOverride(a)
-	case objects.Receivers:
-		return p.validateReceiver(ctx, a)
-	}
-	o, ok := a.GetObject().(*unstructured.Unstructured)
-	if !ok || a.GetResource() != objects.Cohorts || a.GetSubresource() != "" {
+	kind := api.KindFor(a.GetResource().Resource)
+	if kind.Resource != a.GetResource() || a.GetUserInfo().GetName() == user.APIServerUser {
 		return nil
 	}
-	var c api.Cohort
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &c); err != nil {
-		return apierrors.NewBadRequest(err.Error())
+	if kind.Resource == objects.Windows && (isDeclared(a.GetOldObject()) || isDeclared(a.GetObject())) {
+		return forbidden(a, fmt.Errorf("the repository declares it: change it in %s and push", repo.FleetFile))
 	}
-	if errs := metavalidation.ValidateLabelSelector(&c.Spec.Selector, metavalidation.LabelSelectorValidationOptions{}, field.NewPath("spec", "selector")); len(errs) > 0 {
-		return apierrors.NewInvalid(a.GetKind().GroupKind(), c.Name, errs)
+	raw, ok := a.GetObject().(*unstructured.Unstructured)
+	if !ok { // a deletion, or a kind without a CRD
+		return nil
+	}
+	object := kind.New()
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(raw.Object, object); err != nil {
+		return apierrors.NewBadRequest(fmt.Sprintf("%v: see `kubectl explain %s`", err, kind.Resource.Resource))
+	}
+	if a.GetSubresource() != "" {
+		return nil
+	}
+	switch o := object.(type) {
+	case *api.Cohort:
+		if errs := checkSelector(&o.Spec.Selector); len(errs) > 0 {
+			return apierrors.NewInvalid(a.GetKind().GroupKind(), o.Name, errs)
+		}
+	case *api.Window:
+		return p.validateWindow(ctx, a, o)
+	case *api.Rollout:
+		return p.mayOverride(a)
+	case *api.Receiver:
+		return p.validateReceiver(ctx, a, o)
 	}
 	return nil
+}
+
+// checkSelector checks spec.selector, which a CEL rule cannot, because the number of keys and values has no limit.
+func checkSelector(selector *metav1.LabelSelector) field.ErrorList {
+	return metavalidation.ValidateLabelSelector(selector, metavalidation.LabelSelectorValidationOptions{}, field.NewPath("spec", "selector"))
+}
+
+func forbidden(a admission.Attributes, err error) error {
+	return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(), err)
 }
 
 // mayDelete protects the releases and rollouts that determine what sites run. Without them no push would be rolled out,

@@ -6,9 +6,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/admission"
@@ -22,17 +19,9 @@ import (
 const maxReceivers = 64
 
 // validateReceiver checks what the schema cannot, or only by quoting a URL that may be a credential.
-func (p *Plugin) validateReceiver(ctx context.Context, a admission.Attributes) error {
-	o, ok := a.GetObject().(*unstructured.Unstructured)
-	if !ok || a.GetSubresource() != "" {
-		return nil
-	}
-	var r api.Receiver
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &r); err != nil {
-		return apierrors.NewBadRequest(err.Error())
-	}
+func (p *Plugin) validateReceiver(ctx context.Context, a admission.Attributes, r *api.Receiver) error {
 	spec := field.NewPath("spec")
-	errs := metavalidation.ValidateLabelSelector(r.Spec.Selector, metavalidation.LabelSelectorValidationOptions{}, spec.Child("selector"))
+	errs := checkSelector(r.Spec.Selector)
 	if url := notify.SpecURL(&r.Spec); url != "" {
 		path := spec.Child("webhook", "url")
 		if r.Spec.Webhook == nil {
@@ -56,8 +45,7 @@ func (p *Plugin) validateReceiver(ctx context.Context, a admission.Attributes) e
 	}
 	all, err := p.Rollouts.Objects.Resource(objects.Receivers).List(ctx, metav1.ListOptions{})
 	if err == nil && len(all.Items) >= maxReceivers {
-		return apierrors.NewForbidden(a.GetResource().GroupResource(), r.Name,
-			fmt.Errorf("a hub has at most %d receivers: send to an Alertmanager, and route there", maxReceivers))
+		return forbidden(a, fmt.Errorf("a hub has at most %d receivers: send to an Alertmanager, and route there", maxReceivers))
 	}
 	return err
 }

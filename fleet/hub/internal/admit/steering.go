@@ -9,12 +9,12 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -39,8 +39,8 @@ func (p *Plugin) maySteer(ctx context.Context, scope access.Scope, old, updated 
 	if !onlySteers(old, updated) {
 		return fmt.Errorf("grants bind you to some sites: of a rollout you may change %v", steeringFields)
 	}
-	var r api.Rollout
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(updated.Object, &r); err != nil {
+	r, err := kinds.Decode[api.Rollout](updated)
+	if err != nil {
 		return err
 	}
 	// A rollout affects the sites that have its apps, or would get them from either of its releases. The catch-all
@@ -70,7 +70,7 @@ func (p *Plugin) maySteer(ctx context.Context, scope access.Scope, old, updated 
 		}
 	}
 	outside := false
-	err := p.Sites.EachSeat(ctx, nil, func(s *sites.Seat) {
+	err = p.Sites.EachSeat(ctx, nil, func(s *sites.Seat) {
 		if outside || scope.Allows(access.Operate, labels.Set(s.Labels)) {
 			return
 		}

@@ -9,11 +9,9 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/admission"
-	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/warning"
 
 	"github.com/atollhq/atoll/fleet/access"
@@ -23,30 +21,16 @@ import (
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
-// validateWindow checks what the schema cannot, and keeps users from changing a window that the repository declares.
-func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes) error {
-	if a.GetUserInfo().GetName() == user.APIServerUser { // the push has checked it
-		return nil
-	}
-	forbidden := func(err error) error {
-		return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(), err)
-	}
-	for _, object := range []runtime.Object{a.GetOldObject(), a.GetObject()} {
-		if o, ok := object.(*unstructured.Unstructured); ok && o.GetLabels()[api.LabelDeclared] != "" {
-			return forbidden(fmt.Errorf("the repository declares it: change it in %s and push", repo.FleetFile))
-		}
-	}
-	o, ok := a.GetObject().(*unstructured.Unstructured)
-	if !ok { // a deletion
-		return nil
-	}
-	var w api.Window
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &w); err != nil {
-		return apierrors.NewBadRequest(err.Error())
-	}
+func isDeclared(window runtime.Object) bool {
+	o, ok := window.(*unstructured.Unstructured)
+	return ok && o.GetLabels()[api.LabelDeclared] != ""
+}
+
+// validateWindow checks what the schema cannot.
+func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes, w *api.Window) error {
 	spec := field.NewPath("spec")
-	errs := metavalidation.ValidateLabelSelector(w.Spec.Selector, metavalidation.LabelSelectorValidationOptions{}, spec.Child("selector"))
-	if problem, try := repo.CheckWindow(&w); problem != "" {
+	errs := checkSelector(w.Spec.Selector)
+	if problem, try := repo.CheckWindow(w); problem != "" {
 		errs = append(errs, field.Invalid(spec, field.OmitValueType{}, problem+"; "+try))
 	}
 	if len(errs) > 0 {
@@ -57,7 +41,7 @@ func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes) err
 	for i, s := range known {
 		places[i] = rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone}
 	}
-	for _, text := range rulecheck.Window(&w, places, time.Now()) {
+	for _, text := range rulecheck.Window(w, places, time.Now()) {
 		warning.AddWarning(ctx, "", text)
 	}
 	if a.GetOperation() != admission.Create {
@@ -65,7 +49,7 @@ func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes) err
 	}
 	all, err := p.Rollouts.Windows(ctx)
 	if err == nil && len(all) >= wire.MaxWindows {
-		return forbidden(fmt.Errorf("a fleet has at most %d windows and freezes: delete those that have ended, or let one select several sites", wire.MaxWindows))
+		return forbidden(a, fmt.Errorf("a fleet has at most %d windows and freezes: delete those that have ended, or let one select several sites", wire.MaxWindows))
 	}
 	return err
 }
@@ -84,7 +68,7 @@ func (p *Plugin) mayOverride(a admission.Attributes) error {
 	set, reason := overrides(a.GetObject())
 	var err error
 	switch who := a.GetUserInfo(); {
-	case was || !set || who.GetName() == user.APIServerUser:
+	case was || !set:
 		return nil
 	case !p.Gate.Scope(who).Everywhere(access.Administer):
 		err = errors.New("overriding windows and freezes takes the admin role for all sites: ask an administrator to run `atoll fleet rollout override`")
@@ -93,5 +77,5 @@ func (p *Plugin) mayOverride(a admission.Attributes) error {
 	default:
 		return nil
 	}
-	return apierrors.NewForbidden(a.GetResource().GroupResource(), a.GetName(), err)
+	return forbidden(a, err)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -114,7 +115,7 @@ func (s *Service) serve(ctx context.Context) {
 			logged = err.Error()
 			s.cfg.Log.Warn("alerts are not evaluated", "err", err)
 		}
-		if !sleep(ctx, min(max(minPause, 20*time.Since(began)), maxPause)) {
+		if !retry.Sleep(ctx, min(max(minPause, 20*time.Since(began)), maxPause)) {
 			return
 		}
 	}
@@ -198,13 +199,4 @@ func (s *Service) List(ctx context.Context, sees func(labels map[string]string) 
 		list.Alerts = append(list.Alerts, v.Alert)
 	}
 	return list, nil
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

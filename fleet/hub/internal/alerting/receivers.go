@@ -5,13 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/dynamic/dynamicinformer"
-	"k8s.io/client-go/tools/cache"
-
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/controller"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -39,39 +35,22 @@ func (c *receiverCache) get() (all []*api.Receiver, known bool, changed <-chan s
 	return c.all, c.known, c.changed
 }
 
-func (c *receiverCache) fill(informer cache.SharedInformer) {
+func (c *receiverCache) set(all []*api.Receiver) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !informer.HasSynced() { // a partial list would look like deletions
-		return
-	}
-	c.all, c.known = nil, true
-	for _, o := range informer.GetStore().List() {
-		r := &api.Receiver{}
-		if u, ok := o.(*unstructured.Unstructured); ok && runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, r) == nil {
-			c.all = append(c.all, r)
-		}
-	}
+	c.all, c.known = all, true
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
 
 // Run follows the Receivers and pings sites until ctx ends. Every replica runs it.
 func (s *Service) Run(ctx context.Context, ready func()) error {
-	factory := dynamicinformer.NewDynamicSharedInformerFactory(s.cfg.Objects, 0)
-	informer := factory.ForResource(objects.Receivers).Informer()
-	fill := func(any) { s.receivers.fill(informer) }
-	if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: fill, DeleteFunc: fill, UpdateFunc: func(_, o any) { fill(o) }}); err != nil {
-		return err
-	}
-	factory.Start(ctx.Done())
-	defer factory.Shutdown()
-	if cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
-		fill(nil)
-		ready()
-		s.ping(ctx)
-	}
-	return nil
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() { s.ping(ctx) })
+	return controller.Follow[*api.Receiver, *api.ReceiverList](ctx, s.cfg.Objects.Config(), s.cfg.Log, ready, s.receivers.set)
 }
 
 // ping makes a short spec.network.mayBeAwayFor come true, at the price of traffic: a site that loses its power closes
@@ -105,6 +84,6 @@ func (s *Service) ping(ctx context.Context) {
 			}
 			pinged[site.Name] = last
 		}
-		sleep(ctx, pingScanEvery)
+		retry.Sleep(ctx, pingScanEvery)
 	}
 }

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/access"
@@ -17,7 +15,8 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/notify"
-	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -36,7 +35,8 @@ func (s *Service) Routes(mux *http.ServeMux, gate *auth.Gate, audit auth.Recorde
 		httpjson.Write(w, http.StatusOK, list)
 	})))
 	mux.Handle("POST /v1/receivers/{name}/test", toLeader(gate.Require("update", "receivers", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		receiver, err := s.receiver(r.Context(), r.PathValue("name"))
+		// The cache may not yet have a Receiver that was created a moment ago.
+		receiver, err := kinds.Get[api.Receiver](r.Context(), s.cfg.Objects, r.PathValue("name"))
 		switch {
 		case apierrors.IsNotFound(err):
 			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no receiver %q", r.PathValue("name")), "atoll fleet receiver list"))
@@ -52,16 +52,6 @@ func (s *Service) Routes(mux *http.ServeMux, gate *auth.Gate, audit auth.Recorde
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})))
-}
-
-// receiver asks the API, because the cache may not have a Receiver yet that was created a moment ago.
-func (s *Service) receiver(ctx context.Context, name string) (*api.Receiver, error) {
-	o, err := s.cfg.Objects.Resource(objects.Receivers).Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return nil, err
-	}
-	r := &api.Receiver{}
-	return r, runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, r)
 }
 
 // test sends a test alert past the queue, and hands the outcome to the Receiver's sender for the status.
@@ -82,7 +72,7 @@ func (s *Service) test(ctx context.Context, r *api.Receiver, user string) error 
 			one.tested.Store(&err)
 			return err
 		}
-		if time.Since(began) > 2*minPause || !sleep(ctx, 100*time.Millisecond) {
+		if time.Since(began) > 2*minPause || !retry.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}

@@ -112,7 +112,7 @@ func (s *sender) round(ctx context.Context, w work) {
 		s.stored.save(ctx, record)
 	}
 	if status := s.status(); ctx.Err() == nil && !objects.SameJSON(status, r.Status) {
-		err := s.cfg.Objects.ApplyStatus(ctx, objects.Receivers, "Receiver", r.Name, "alerts", status)
+		err := s.cfg.Objects.ApplyStatus(ctx, objects.Receivers, r.Name, "alerts", status)
 		if err != nil && !apierrors.IsNotFound(err) {
 			s.log.Debug("the receiver's status is behind", "err", err) // the next round tries again
 		}

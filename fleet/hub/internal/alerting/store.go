@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -39,7 +40,7 @@ type row struct {
 func load[T any](ctx context.Context, r *row, into *T) bool {
 	body, err := r.sites.Object(ctx, r.kind, r.name)
 	for err != nil && !errors.Is(err, sites.ErrNotFound) {
-		if !sleep(ctx, minPause) {
+		if !retry.Sleep(ctx, minPause) {
 			return false
 		}
 		body, err = r.sites.Object(ctx, r.kind, r.name)

@@ -46,7 +46,7 @@ func AuditWrites(next http.Handler, gate *Gate, record Recorder) http.Handler {
 		}
 		created, change := summarise(head)
 		name = cmp.Or(name, created)
-		if verb == "delete" || resource != "sites" && resource != "grants" { // a Source or a Receiver may hold a credential
+		if verb == "delete" || !api.KindFor(resource).AuditSpec {
 			change = ""
 		}
 		if resource == "sites" {

@@ -75,7 +75,8 @@ func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name stri
 	}
 	if !ok {
 		role := "atoll-fleet-editor"
-		if resource == "usertokens" || resource == "receivers" || verb == "administer" {
+		level := api.KindFor(resource).Access
+		if level == api.AccessAdminRole || level == api.AccessFleetAdmins || resource == "usertokens" || verb == "administer" {
 			role = "atoll-fleet-admin"
 		}
 		refusal := fmt.Errorf("%w: %s may not %s %s %s", ErrForbidden, who.GetName(), verb, resource, name)

@@ -19,12 +19,12 @@ import (
 	"sync"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -68,16 +68,12 @@ func New(cfg Config) *Catalog { return &Catalog{cfg: cfg, index: map[string]Entr
 
 // Load replaces the index with the Release objects.
 func (c *Catalog) Load(ctx context.Context) error {
-	list, err := c.cfg.Objects.Resource(objects.Releases).List(ctx, metav1.ListOptions{})
+	list, err := kinds.List[api.Release](ctx, c.cfg.Objects, metav1.ListOptions{})
 	if err != nil {
-		return fmt.Errorf("read the releases: %w", err)
+		return err
 	}
-	index := make(map[string]Entry, len(list.Items))
-	for i := range list.Items {
-		var rel api.Release
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &rel); err != nil {
-			return fmt.Errorf("read release %s: %w", list.Items[i].GetName(), err)
-		}
+	index := make(map[string]Entry, len(list))
+	for _, rel := range list {
 		index[rel.Name] = entryOf(&rel)
 	}
 	c.mu.Lock()

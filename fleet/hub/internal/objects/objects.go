@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -36,13 +37,12 @@ const (
 
 // The resources of the fleet's API group.
 var (
-	Sources  = api.GroupVersion.WithResource("sources")
-	Releases = api.GroupVersion.WithResource("releases")
-	Rollouts = api.GroupVersion.WithResource("rollouts")
-	Apps     = api.GroupVersion.WithResource("apps")
-	Cohorts  = api.GroupVersion.WithResource("cohorts")
-
-	Receivers = api.GroupVersion.WithResource("receivers")
+	Sources   = kinds.Of[*api.Source]().Resource
+	Releases  = kinds.Of[*api.Release]().Resource
+	Rollouts  = kinds.Of[*api.Rollout]().Resource
+	Apps      = kinds.Of[*api.App]().Resource
+	Windows   = kinds.Of[*api.Window]().Resource
+	Receivers = kinds.Of[*api.Receiver]().Resource
 )
 
 // Client calls the API server in this process with full rights. It may be created before the server starts, but not
@@ -65,6 +65,9 @@ func NewClient(loopback func() *rest.Config) *Client {
 func (c *Client) Resource(resource schema.GroupVersionResource) dynamic.NamespaceableResourceInterface {
 	return c.dynamic().Resource(resource)
 }
+
+// Config returns a copy of the client's configuration, for a controller.
+func (c *Client) Config() *rest.Config { return c.loopback() }
 
 // As returns a client that impersonates a user, so that the API authorizes and audits that user.
 func (c *Client) As(who user.Info) (dynamic.Interface, error) {
@@ -97,34 +100,26 @@ func (c *Client) SecretsOfType(ctx context.Context, secretType string) ([]corev1
 
 // Release reads a release. Errors: sites.ErrNotFound.
 func (c *Client) Release(ctx context.Context, name string) (*api.Release, error) {
-	o, err := c.Resource(Releases).Get(ctx, name, metav1.GetOptions{})
+	rel, err := kinds.Get[api.Release](ctx, c, name)
 	if apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("release %s: %w", name, sites.ErrNotFound)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("look at release %s: %w", name, err)
 	}
-	var rel api.Release
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &rel); err != nil {
-		return nil, fmt.Errorf("read release %s: %w", name, err)
-	}
-	return &rel, nil
+	return rel, nil
 }
 
 // Source reads a source and fills in its default branch.
 func (c *Client) Source(ctx context.Context, name string) (*api.Source, error) {
-	o, err := c.Resource(Sources).Get(ctx, name, metav1.GetOptions{})
+	s, err := kinds.Get[api.Source](ctx, c, name)
 	if err != nil {
 		return nil, fmt.Errorf("look at source %s: %w", name, err)
-	}
-	var s api.Source
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &s); err != nil {
-		return nil, fmt.Errorf("read source %s: %w", name, err)
 	}
 	if s.Spec.Branch == "" {
 		s.Spec.Branch = "main"
 	}
-	return &s, nil
+	return s, nil
 }
 
 // Create creates an object from one of the types in package api, without its status.
@@ -149,10 +144,13 @@ func (c *Client) Apply(ctx context.Context, resource schema.GroupVersionResource
 
 // ApplyStatus applies status, a struct with JSON tags. Each writer of a status has its own field manager, named
 // FieldManager-writer, so that one writer does not remove the fields of another.
-func (c *Client) ApplyStatus(ctx context.Context, resource schema.GroupVersionResource, kind, name, writer string, status any) error {
-	o := New(api.GroupVersion.String(), kind, name, map[string]any{"status": status})
+func (c *Client) ApplyStatus(ctx context.Context, resource schema.GroupVersionResource, name, writer string, status any) error {
+	o := New(api.GroupVersion.String(), api.KindFor(resource.Resource).Name(), name, map[string]any{"status": status})
 	_, err := c.Resource(resource).ApplyStatus(ctx, name, o, metav1.ApplyOptions{FieldManager: FieldManager + "-" + writer, Force: true})
-	return err
+	if err != nil {
+		return fmt.Errorf("write the status of %s %s: %w", o.GetKind(), name, err)
+	}
+	return nil
 }
 
 // Patch sends patch, a struct with JSON tags, as a merge patch.

@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
@@ -72,7 +71,7 @@ func (p *Publisher) writeApps(ctx context.Context, src *api.Source, rel *api.Rel
 		}
 	}
 	status := api.SourceStatus{State: "Ready", Commit: rel.Spec.Commit, Release: rel.Name, FetchedAt: new(metav1.Now())}
-	if err := errors.Join(append(errs, p.applyStatus(ctx, objects.Sources, "Source", src.Name, status))...); err != nil {
+	if err := errors.Join(append(errs, p.cfg.Objects.ApplyStatus(ctx, objects.Sources, src.Name, writer, status))...); err != nil {
 		return err
 	}
 	p.appsShown = rel.Name
@@ -90,7 +89,7 @@ func (p *Publisher) writeApp(ctx context.Context, src *api.Source, app *repo.App
 	if err := p.cfg.Objects.Apply(ctx, objects.Apps, object); err != nil {
 		return err
 	}
-	return p.applyStatus(ctx, objects.Apps, "App", app.Name, status)
+	return p.cfg.Objects.ApplyStatus(ctx, objects.Apps, app.Name, writer, status)
 }
 
 // reportFailure says in a source's status why its head is not released. The status still names the newest release.
@@ -99,16 +98,9 @@ func (p *Publisher) reportFailure(ctx context.Context, src *api.Source, cause er
 	status := api.SourceStatus{
 		State: "Failed", Message: prose.Truncate("not released: "+cause.Error(), 2000), Release: p.newest, Commit: p.newestCommit(),
 	}
-	if err := p.applyStatus(ctx, objects.Sources, "Source", src.Name, status); err != nil && ctx.Err() == nil {
+	if err := p.cfg.Objects.ApplyStatus(ctx, objects.Sources, src.Name, writer, status); err != nil && ctx.Err() == nil {
 		p.cfg.Log.Warn("the state of a source is not written", "source", src.Name, "err", err)
 	}
-}
-
-func (p *Publisher) applyStatus(ctx context.Context, resource schema.GroupVersionResource, kind, name string, status any) error {
-	if err := p.cfg.Objects.ApplyStatus(ctx, resource, kind, name, writer, status); err != nil {
-		return fmt.Errorf("write the status of %s %s: %w", kind, name, err)
-	}
-	return nil
 }
 
 var engines = map[repo.Engine]string{repo.Raw: "Raw", repo.Kustomize: "Kustomize", repo.Helm: "Helm"}

@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/internal/controller"
 )
 
 // minRecountInterval limits how often cohorts are counted, however many sites change.
@@ -25,7 +26,7 @@ func (p *Publisher) RecountCohorts() {
 
 // RunCohorts keeps the status of Cohort objects up to date until ctx ends. Only the leader runs it.
 func (p *Publisher) RunCohorts(ctx context.Context, ready func()) error {
-	ctl, err := objects.NewController[*api.Cohort, *api.CohortList](p.cfg.Objects, p.cfg.Log, "Cohort", objects.Cohorts.Resource)
+	ctl, err := controller.New[*api.Cohort, *api.CohortList](p.cfg.Objects.Config(), p.cfg.Log)
 	if err != nil {
 		return err
 	}

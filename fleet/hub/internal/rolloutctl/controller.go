@@ -24,6 +24,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -180,7 +181,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	}); err != nil {
 		return err
 	}
-	if _, err := factory.ForResource(rolloutstore.WindowResource).Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+	if _, err := factory.ForResource(objects.Windows).Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { c.Reload() }, UpdateFunc: func(_, _ any) { c.Reload() }, DeleteFunc: func(any) { c.Reload() },
 	}); err != nil {
 		return err
@@ -193,9 +194,9 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 		wg.Go(func() { c.images.Run(ctx) })
 	}
 	ready()
-	pause := minPause
+	backoff := retry.Backoff{First: 2 * minPause, Max: maxBackoff}
 	for {
-		began := time.Now()
+		began, pause := time.Now(), minPause
 		next, err := c.reconcile(ctx)
 		took := time.Since(began)
 		c.update(func() { c.reconciles.add(took) })
@@ -204,10 +205,10 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 			return nil
 		case err != nil:
 			c.cfg.Log.Warn("rollouts are behind", "err", err)
-			pause = min(2*pause, maxBackoff)
+			pause = backoff.Next()
 			next = time.Now().Add(pause)
 		default:
-			pause = minPause
+			backoff.Reset()
 		}
 		// Sites that could be assigned now must not wait for a long pause, in which the hub would run out of work.
 		if c.backlog {
@@ -228,7 +229,7 @@ func (c *Controller) loadCatalog(ctx context.Context) error {
 
 // await sleeps for pause, and then until it is woken or next arrives. It returns false when ctx ends.
 func (c *Controller) await(ctx context.Context, pause time.Duration, next time.Time) bool {
-	if !sleep(ctx, pause) {
+	if !retry.Sleep(ctx, pause) {
 		return false
 	}
 	wait := resyncEvery
@@ -246,17 +247,6 @@ func (c *Controller) await(ctx context.Context, pause time.Duration, next time.T
 	return true
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 func generationOf(o any) int64 {
 	if u, ok := o.(*unstructured.Unstructured); ok {
 		return u.GetGeneration()
@@ -269,7 +259,7 @@ func (c *Controller) watchSites(ctx context.Context) {
 	for ctx.Err() == nil {
 		changes, err := c.cfg.Sites.Watch(c.cfg.Sites.Seen())
 		if err != nil {
-			sleep(ctx, time.Second)
+			retry.Sleep(ctx, time.Second)
 			continue
 		}
 		c.Reload() // changes before the watch began are unknown

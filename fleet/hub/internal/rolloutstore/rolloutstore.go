@@ -10,13 +10,12 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/versioned"
@@ -33,17 +32,13 @@ type Store struct {
 
 // List returns the hub's rollouts as history.Arrange orders them, without their members.
 func (s *Store) List(ctx context.Context) ([]*history.Rollout, error) {
-	list, err := s.Objects.Resource(objects.Rollouts).List(ctx, metav1.ListOptions{})
+	list, err := kinds.List[api.Rollout](ctx, s.Objects, metav1.ListOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("read the rollouts: %w", err)
+		return nil, err
 	}
 	var rollouts []*history.Rollout
-	for i := range list.Items {
-		r, err := s.decode(&list.Items[i])
-		if err != nil {
-			return nil, err
-		}
-		if r != nil {
+	for _, o := range list {
+		if r := history.FromObject(&o, s.ReleaseExists); r != nil {
 			rollouts = append(rollouts, r)
 		}
 	}
@@ -52,22 +47,14 @@ func (s *Store) List(ctx context.Context) ([]*history.Rollout, error) {
 
 // Get returns one rollout without its members, or nil if the hub has created none of that name.
 func (s *Store) Get(ctx context.Context, name string) (*history.Rollout, error) {
-	o, err := s.Objects.Resource(objects.Rollouts).Get(ctx, name, metav1.GetOptions{})
+	o, err := kinds.Get[api.Rollout](ctx, s.Objects, name)
 	if apierrors.IsNotFound(err) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("look at rollout %s: %w", name, err)
 	}
-	return s.decode(o)
-}
-
-func (s *Store) decode(o *unstructured.Unstructured) (*history.Rollout, error) {
-	var object api.Rollout
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &object); err != nil {
-		return nil, fmt.Errorf("read rollout %s: %w", o.GetName(), err)
-	}
-	return history.FromObject(&object, s.ReleaseExists), nil
+	return history.FromObject(o, s.ReleaseExists), nil
 }
 
 // LoadMembers adds the membership row to a rollout. Without a row, the rollout has no members.

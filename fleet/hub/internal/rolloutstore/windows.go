@@ -11,24 +11,12 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 )
-
-// WindowResource is the resource of Window objects.
-var WindowResource = api.GroupVersion.WithResource("windows")
 
 // Windows returns all windows and freezes, including those that the repository declares.
 func (s *Store) Windows(ctx context.Context) ([]api.Window, error) {
-	list, err := s.Objects.Resource(WindowResource).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("read the windows: %w", err)
-	}
-	windows := make([]api.Window, len(list.Items))
-	for i := range list.Items {
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &windows[i]); err != nil {
-			return nil, fmt.Errorf("read window %s: %w", list.Items[i].GetName(), err)
-		}
-	}
-	return windows, nil
+	return kinds.List[api.Window](ctx, s.Objects, metav1.ListOptions{})
 }
 
 // DeclareWindows makes the declared Window objects equal to the repository's. It can be repeated after a crash.
@@ -52,7 +40,7 @@ func (s *Store) DeclareWindows(ctx context.Context, declared []api.Window) error
 		if stored[i].Labels[api.LabelDeclared] == "" || slices.ContainsFunc(declared, func(w api.Window) bool { return w.Name == name }) {
 			continue
 		}
-		if err := s.Objects.Resource(WindowResource).Delete(ctx, name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := s.Objects.Resource(objects.Windows).Delete(ctx, name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete window %s: %w", name, err)
 		}
 	}
@@ -65,7 +53,7 @@ func (s *Store) writeWindow(ctx context.Context, declared *api.Window, stored []
 	w.Labels = map[string]string{api.LabelDeclared: "true"}
 	i := slices.IndexFunc(stored, func(o api.Window) bool { return o.Name == w.Name })
 	if i < 0 {
-		return s.Objects.Create(ctx, WindowResource, w)
+		return s.Objects.Create(ctx, objects.Windows, w)
 	}
 	if stored[i].Labels[api.LabelDeclared] != "" && objects.SameJSON(stored[i].Spec, w.Spec) {
 		return nil
@@ -75,6 +63,6 @@ func (s *Store) writeWindow(ctx context.Context, declared *api.Window, stored []
 	if err != nil {
 		return err
 	}
-	_, err = s.Objects.Resource(WindowResource).Update(ctx, objects.New(w.APIVersion, w.Kind, w.Name, fields), metav1.UpdateOptions{FieldManager: objects.FieldManager})
+	_, err = s.Objects.Resource(objects.Windows).Update(ctx, objects.New(w.APIVersion, w.Kind, w.Name, fields), metav1.UpdateOptions{FieldManager: objects.FieldManager})
 	return err
 }

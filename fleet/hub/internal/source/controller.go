@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/controller"
 	"github.com/atollhq/atoll/fleet/pull"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -19,7 +20,7 @@ import (
 
 // Run reconciles Source objects until ctx ends: it creates hosted repositories and pulls remote ones.
 func (s *Sources) Run(ctx context.Context, ready func()) error {
-	ctl, err := objects.NewController[*api.Source, *api.SourceList](s.cfg.Objects, s.cfg.Log, "Source", objects.Sources.Resource)
+	ctl, err := controller.New[*api.Source, *api.SourceList](s.cfg.Objects.Config(), s.cfg.Log)
 	if err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func (s *Sources) report(name string, result pull.Status) {
 func (s *Sources) writeStatus(name string, status pullStatus) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second) // the pull's context may have expired
 	defer cancel()
-	err := s.cfg.Objects.ApplyStatus(ctx, objects.Sources, "Source", name, "pull", status)
+	err := s.cfg.Objects.ApplyStatus(ctx, objects.Sources, name, "pull", status)
 	if err != nil && !apierrors.IsNotFound(err) {
 		s.cfg.Log.Warn("the state of a source is not written", "source", name, "err", err)
 	}

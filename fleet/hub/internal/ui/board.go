@@ -7,13 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
@@ -21,7 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
-	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -30,38 +28,26 @@ const refreshEvery = 300 * time.Millisecond
 
 // board caches the rollouts, releases and apps that the dashboard shows.
 type board struct {
-	fleet *dashboard.Fleet
-	dirty atomic.Bool
-	ready atomic.Bool // the cache has been filled
-
-	mu       sync.Mutex
-	rollouts map[string]*api.Rollout
-	releases map[string]*api.Release
-	apps     map[string]*api.App
+	fleet     *dashboard.Fleet
+	dirty     atomic.Bool
+	informers atomic.Pointer[dynamicinformer.DynamicSharedInformerFactory] // nil until the cache has been filled
 }
 
-func newBoard(fleet *dashboard.Fleet) *board {
-	return &board{fleet: fleet, rollouts: map[string]*api.Rollout{}, releases: map[string]*api.Release{}, apps: map[string]*api.App{}}
-}
+func newBoard(fleet *dashboard.Fleet) *board { return &board{fleet: fleet} }
 
 // start fills the cache and keeps it current until ctx ends. stop waits for the informers to exit.
 func (b *board) start(ctx context.Context, apiClient dynamic.Interface) (stop func(), err error) {
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(apiClient, 0)
-	rollouts := factory.ForResource(objects.Rollouts).Informer()
-	releases := factory.ForResource(objects.Releases).Informer()
-	apps := factory.ForResource(objects.Apps).Informer()
-	if err := errors.Join(
-		follow(b, rollouts, b.rollouts), follow(b, releases, b.releases), follow(b, apps, b.apps),
-	); err != nil {
+	if err := errors.Join(follow[api.Rollout](b, factory), follow[api.Release](b, factory), follow[api.App](b, factory)); err != nil {
 		return nil, err
 	}
 	factory.Start(ctx.Done())
-	if !cache.WaitForCacheSync(ctx.Done(), rollouts.HasSynced, releases.HasSynced, apps.HasSynced) {
+	if factory.WaitForCacheSync(ctx.Done()); ctx.Err() != nil {
 		factory.Shutdown()
 		return nil, ctx.Err()
 	}
+	b.informers.Store(&factory)
 	b.publish()
-	b.ready.Store(true)
 	return factory.Shutdown, nil
 }
 
@@ -81,65 +67,55 @@ func (b *board) refresh(ctx context.Context) {
 	}
 }
 
-// follow mirrors an informer into a map.
-func follow[T any](b *board, informer cache.SharedIndexInformer, into map[string]*T) error {
-	put := func(o any) {
-		u, ok := o.(*unstructured.Unstructured)
-		if !ok {
-			return
-		}
-		one := new(T)
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, one); err != nil {
-			return // an object of a newer version cannot be shown
-		}
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		into[u.GetName()] = one
-		b.dirty.Store(true)
-	}
-	_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: put, UpdateFunc: func(_, o any) { put(o) },
-		DeleteFunc: func(o any) {
-			name, err := cache.DeletionHandlingMetaNamespaceKeyFunc(o)
-			if err != nil {
-				return
+// follow caches a kind as typed objects, and hides an object that does not decode. With such an object stored,
+// wrangler's cache would never sync, and the hub would not become ready.
+func follow[T any](b *board, factory dynamicinformer.DynamicSharedInformerFactory) error {
+	informer := factory.ForResource(kinds.Of[*T]().Resource).Informer()
+	mark := func(any) { b.dirty.Store(true) }
+	_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: mark, UpdateFunc: func(_, o any) { mark(o) }, DeleteFunc: mark})
+	return errors.Join(err, informer.SetTransform(func(o any) (any, error) {
+		if u, ok := o.(*unstructured.Unstructured); ok {
+			if typed, err := kinds.Decode[T](u); err == nil {
+				return typed, nil
 			}
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			delete(into, name)
-			b.dirty.Store(true)
-		},
-	})
-	return err
+		}
+		return o, nil
+	}))
+}
+
+// cached returns the objects of a followed kind by name.
+func cached[P metav1.Object](b *board) map[string]P {
+	all := map[string]P{}
+	if factory := b.informers.Load(); factory != nil {
+		for _, o := range (*factory).ForResource(kinds.Of[P]().Resource).Informer().GetStore().List() {
+			if typed, ok := o.(P); ok {
+				all[typed.GetName()] = typed
+			}
+		}
+	}
+	return all
+}
+
+func views[P metav1.Object, V any](b *board, view func(P) V) []V {
+	all := []V{}
+	for _, o := range cached[P](b) {
+		all = append(all, view(o))
+	}
+	return all
 }
 
 // publish hands the whole cache to the dashboard.
 func (b *board) publish() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	rollouts := make([]dashboard.Rollout, 0, len(b.rollouts))
-	for _, r := range b.rollouts {
-		rollouts = append(rollouts, rolloutView(r))
-	}
-	releases := make([]dashboard.Release, 0, len(b.releases))
-	for _, r := range b.releases {
-		releases = append(releases, releaseView(r))
-	}
-	apps := make([]dashboard.App, 0, len(b.apps))
-	for _, a := range b.apps {
-		apps = append(apps, appView(a))
-	}
-	b.fleet.SetBoard(rollouts, releases, apps)
+	b.fleet.SetBoard(views(b, rolloutView), views(b, releaseView), views(b, appView))
 }
 
 // release returns a release and its predecessor from the same source.
 func (b *board) release(name string) (rel, before *api.Release) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if rel = b.releases[name]; rel == nil {
+	releases := cached[*api.Release](b)
+	if rel = releases[name]; rel == nil {
 		return nil, nil
 	}
-	for _, r := range slices.SortedFunc(maps.Values(b.releases), func(a, b *api.Release) int { return cmp.Compare(b.Spec.Number, a.Spec.Number) }) {
+	for _, r := range slices.SortedFunc(maps.Values(releases), func(a, b *api.Release) int { return cmp.Compare(b.Spec.Number, a.Spec.Number) }) {
 		if r.Spec.Number < rel.Spec.Number && r.Spec.Source == rel.Spec.Source {
 			return rel, r
 		}
@@ -149,17 +125,11 @@ func (b *board) release(name string) (rel, before *api.Release) {
 
 // Rollouts returns the cached rollouts, which callers must not change. ok is false until they have been read.
 func (b *Backend) Rollouts() (all []*api.Rollout, ok bool) {
-	ok = b.board.ready.Load()
-	b.board.mu.Lock()
-	defer b.board.mu.Unlock()
-	return slices.Collect(maps.Values(b.board.rollouts)), ok
+	ok = b.board.informers.Load() != nil
+	return slices.Collect(maps.Values(cached[*api.Rollout](b.board))), ok
 }
 
-func (b *board) app(name string) *api.App {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.apps[name]
-}
+func (b *board) app(name string) *api.App { return cached[*api.App](b)[name] }
 
 func releaseView(r *api.Release) dashboard.Release {
 	out := dashboard.Release{

@@ -1,4 +1,5 @@
-package objects
+// Package controller runs wrangler controllers for the kinds in api.Kinds.
+package controller
 
 import (
 	"context"
@@ -12,9 +13,13 @@ import (
 	lasso "github.com/rancher/lasso/pkg/controller"
 	"github.com/rancher/wrangler/v3/pkg/generic"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 )
 
 const (
@@ -33,13 +38,15 @@ type Controller[T generic.RuntimeMetaObject, L runtime.Object] struct {
 	failed map[string]string // last error, by object name
 }
 
-// NewController returns a controller for one kind of the fleet's API group.
-func NewController[T generic.RuntimeMetaObject, L runtime.Object](c *Client, log *slog.Logger, kind, resource string) (*Controller[T, L], error) {
+// New returns a controller for the kind T.
+func New[T generic.RuntimeMetaObject, L runtime.Object](config *rest.Config, log *slog.Logger) (*Controller[T, L], error) {
+	row := kinds.Of[T]()
+	kind, resource := row.Name(), row.Resource.Resource
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		return nil, err
 	}
-	config := c.loopback()
+	config = rest.CopyConfig(config)
 	config.ContentType, config.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON // custom resources have no protobuf form
 	// Kind and resource are given, so no discovery is needed.
 	clients, err := lassoclient.NewSharedClientFactory(config, &lassoclient.SharedClientFactoryOptions{Scheme: scheme, Mapper: meta.NewDefaultRESTMapper(nil)})
@@ -48,7 +55,7 @@ func NewController[T generic.RuntimeMetaObject, L runtime.Object](c *Client, log
 	}
 	factory := lasso.NewSharedControllerFactory(lassocache.NewSharedCachedFactory(inProcess{clients}, &lassocache.SharedCacheFactoryOptions{DefaultResync: resyncEvery}), nil)
 	return &Controller[T, L]{
-		NonNamespacedController: generic.NewNonNamespacedController[T, L](api.GroupVersion.WithKind(kind), resource, factory),
+		NonNamespacedController: generic.NewNonNamespacedController[T, L](row.Resource.GroupVersion().WithKind(kind), resource, factory),
 		factory:                 factory, log: log.With("kind", kind), failed: map[string]string{},
 	}, nil
 }
@@ -71,7 +78,7 @@ func (c *Controller[T, L]) Run(ctx context.Context, handle func(ctx context.Cont
 		defer c.mu.Unlock()
 		clear(c.failed)
 	}()
-	c.OnChange(ctx, FieldManager, func(name string, o T) (T, error) {
+	c.OnChange(ctx, "atoll-hub", func(name string, o T) (T, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if ctx.Err() == nil {
@@ -96,4 +103,43 @@ func (c *Controller[T, L]) record(ctx context.Context, name string, err error) {
 	}
 	c.failed[name] = err.Error()
 	c.EnqueueAfter(name, retryAfter)
+}
+
+// Follow calls set with all objects of a kind, once the cache is complete and after changes, until ctx ends. ready
+// follows the first call. A burst of changes shares one call. set must not change the objects.
+func Follow[T generic.RuntimeMetaObject, L runtime.Object](ctx context.Context, config *rest.Config, log *slog.Logger, ready func(), set func([]T)) error {
+	c, err := New[T, L](config, log)
+	if err != nil {
+		return err
+	}
+	changed := make(chan struct{}, 1)
+	return c.Run(ctx, func(context.Context, string, T) error {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+		return nil
+	}, func() error {
+		ready := sync.OnceFunc(ready)
+		for last := sets.Set[string](nil); ctx.Err() == nil; {
+			all, err := c.Cache().List(labels.Everything())
+			if err != nil {
+				return err
+			}
+			versions := sets.New[string]()
+			for _, o := range all {
+				versions.Insert(o.GetResourceVersion())
+			}
+			if last == nil || !last.Equal(versions) { // a resync is no change: new grants end users' watches of sites
+				last = versions
+				set(all)
+				ready()
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+		return nil
+	})
 }
