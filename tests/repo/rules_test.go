@@ -29,6 +29,7 @@ func TestRules(t *testing.T) {
 		{"files are short", longFiles},
 		{"nothing happens before main", initFunctions},
 		{"package variables do not change", changingVariables},
+		{"waits and retries use internal/retry", privateRetries},
 		{"no machine in the text", machineNames},
 		{"replace only pins", forks},
 		{"modules are explained", unexplainedModules},
