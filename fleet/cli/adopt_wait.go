@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/adopt"
 	"github.com/atollhq/atoll/fleet/internal/agentpod"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -53,9 +54,7 @@ func (a *adoption) await(ctx context.Context, image hubapi.AgentImage) error {
 			shown = problem.Error()
 			fmt.Fprintf(a.s.Err, "%4.0f s  %s\n", waited.Seconds(), shown)
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -41,10 +42,8 @@ func loginByCode(ctx context.Context, s Streams, hub string, ca []byte) (string,
 	fmt.Fprintf(s.Err, "Open %s in a browser and enter the code %s\n", wire.OneLine(code.URL), wire.OneLine(code.Code))
 	deadline := time.Now().Add(time.Duration(code.ValidSeconds) * time.Second)
 	for time.Now().Before(deadline) {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, loginPollEvery) {
 			return "", ctx.Err()
-		case <-time.After(loginPollEvery):
 		}
 		grant, failed := h.LoginGrant(ctx, code)
 		if failed != nil && err == nil {

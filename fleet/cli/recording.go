@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -112,9 +113,7 @@ func play(ctx context.Context, w io.Writer, events []session.Event, paced bool) 
 			continue
 		}
 		if paced {
-			select {
-			case <-time.After(min(e.After-last, longestPause)):
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, min(e.After-last, longestPause)) {
 				return ctx.Err()
 			}
 		}

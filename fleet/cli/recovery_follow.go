@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -114,10 +115,7 @@ func (f *follower) follow(ctx context.Context, r hubapi.Recovery, timeout time.D
 			shown = line
 			fmt.Fprintf(f.log, "%s  %s\n", time.Now().Format(time.TimeOnly), line)
 		}
-		select {
-		case <-time.After(followEvery):
-		case <-ctx.Done():
-		}
+		retry.Sleep(ctx, followEvery)
 		if ctx.Err() != nil || timeout > 0 && time.Since(began) > timeout {
 			return r, remedy.Wrap(fmt.Errorf("the %s of %s is not done yet: %s", r.Kind, r.Site, shown), "it goes on; run the same command again to follow it")
 		}

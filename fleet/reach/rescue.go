@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/internal/tradereport"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -71,10 +72,8 @@ func (r *Rescue) serve(w http.ResponseWriter, request *http.Request) {
 // await returns true when a condition has held for a time, and false when ctx ends.
 func await(ctx context.Context, lasting time.Duration, holds func() bool) bool {
 	for since := time.Now(); time.Since(since) < lasting; {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, rescueCheckEvery) {
 			return false
-		case <-time.After(rescueCheckEvery):
 		}
 		if !holds() {
 			since = time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -77,10 +78,8 @@ func recoverByRestart(c *cli.Context, s Streams) error {
 	fmt.Fprint(s.Err, before.Contact.Describe(), survivor.BackupHint,
 		"atoll restarts and recovers this server. A remote shell ends now; `atoll status` shows the result.\n")
 	for deadline := time.Now().Add(restartWithin); time.Now().Before(deadline); {
-		select {
-		case <-c.Context.Done():
+		if !retry.Sleep(c.Context, time.Second) {
 			return c.Context.Err()
-		case <-time.After(time.Second):
 		}
 		switch now, err := askRecovery(c.Context, survivor.Request{}); {
 		case err != nil, now.Restarting:

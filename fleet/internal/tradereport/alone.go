@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -37,10 +38,8 @@ func SendAlone(ctx context.Context, hub channel.ClientConfig, leaderless func() 
 				sent, sentAt = now, time.Now()
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, aloneCheckEvery) {
 			return
-		case <-time.After(aloneCheckEvery):
 		}
 	}
 }

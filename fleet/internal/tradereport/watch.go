@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // rewordEvery limits the reports that change only the text, which may count minutes or bytes.
@@ -33,10 +34,8 @@ func (w *Watch) Run(ctx context.Context, ask func(context.Context) wire.Trade, e
 		if w.Unsent() != nil {
 			changed()
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, every) {
 			return
-		case <-time.After(every):
 		}
 	}
 }

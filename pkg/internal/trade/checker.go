@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -136,10 +138,8 @@ func (c *Checker) Run(ctx context.Context, ready func()) error {
 		if !declared {
 			pause = passingEvery / 2
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	_ "unsafe" // for go:linkname
 
 	"k8s.io/kubernetes/pkg/volume/csi/nodeinfomanager"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // csiNodeManager is the global of package csi that records drivers in this node's CSINode. Each Init of the plugin
@@ -21,10 +23,8 @@ const csiNodeRetry = 2 * time.Second
 // takes the CSINode for another node's: the registration of any driver deletes it and then fails for good.
 func initCSINode(ctx context.Context, manager nodeinfomanager.Interface) {
 	for manager.InitializeCSINodeWithAnnotation() != nil {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, csiNodeRetry) {
 			return
-		case <-time.After(csiNodeRetry):
 		}
 	}
 }

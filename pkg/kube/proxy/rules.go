@@ -8,6 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/kubernetes/pkg/proxy/healthcheck"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const rulesPoll = 50 * time.Millisecond
@@ -19,10 +21,8 @@ func AwaitRules(ctx context.Context, healthz string, after time.Time) {
 		if written, err := lastWritten(ctx, healthz); err != nil || written.After(after) {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, rulesPoll) {
 			return
-		case <-time.After(rulesPoll):
 		}
 	}
 }

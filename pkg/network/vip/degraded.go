@@ -3,6 +3,8 @@ package vip
 import (
 	"context"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Degraded lets a leader that is not Healthy hold the address while it still routes traffic to pods. Ingresses and
@@ -42,10 +44,8 @@ func (t *term) seekSuccessor(ctx context.Context) {
 // outdone reports whether all checks find a successor while this server leads in the given term and is unhealthy.
 func (h *Holder) outdone(ctx context.Context, term uint64) bool {
 	for range successorChecks {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, successorPause) {
 			return false
-		case <-time.After(successorPause):
 		}
 		if n, leading := h.cfg.Leadership.Term(); n != term || !leading || h.cfg.Healthy() || !h.cfg.Degraded.Successor(ctx) {
 			return false

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Gate says why no node may begin its upgrade now, or returns "". labels are those of the ClusterVersion.
@@ -68,9 +70,7 @@ func (g *gate) pass(ctx context.Context, step func() error) error {
 		}
 		for reason := g.reason(ctx); reason != ""; reason = g.reason(ctx) {
 			g.report(reason)
-			select {
-			case <-time.After(gateInterval):
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, gateInterval) {
 				return ctx.Err()
 			}
 		}

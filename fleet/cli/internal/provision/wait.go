@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/cli/internal/inventory"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -92,10 +93,7 @@ func (r *run) poll(ctx context.Context) {
 		if left == 0 || !time.Now().Before(deadline) {
 			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval):
-		}
+		retry.Sleep(ctx, pollInterval)
 	}
 }
 

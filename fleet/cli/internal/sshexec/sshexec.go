@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -173,10 +174,8 @@ func (a *authentication) explain(err error) error {
 // hour, which a NAT router and a dead uplink would otherwise turn into a hang.
 func (c *Client) keepAlive(ctx context.Context) error {
 	for {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, keepAliveInterval) {
 			return nil
-		case <-time.After(keepAliveInterval):
 		}
 		timer := time.AfterFunc(keepAliveTimeout, c.Close)
 		_, _, _ = c.conn.SendRequest("keepalive@openssh.com", true, nil) // a closed connection also ends the session

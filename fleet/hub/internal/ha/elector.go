@@ -28,6 +28,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/lease"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -103,10 +104,8 @@ func (e *Elector) Lead(ctx context.Context, tasks []Task) error {
 		if !errors.Is(err, lease.ErrLost) { // the lease logs its own loss
 			e.cfg.Log.Warn("this hub does not lead", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, campaignAgainAfter) {
 			return nil
-		case <-time.After(campaignAgainAfter):
 		}
 	}
 }

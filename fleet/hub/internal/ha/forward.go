@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/lease"
 	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -72,10 +73,8 @@ func (f *Forwarder) ToLeader(next http.Handler) http.Handler {
 					remedy.Wrap(errNoLeader, "try again in some seconds; /readyz of each replica says what is wrong"))
 				return
 			}
-			select {
-			case <-r.Context().Done():
+			if !retry.Sleep(r.Context(), retryEvery) {
 				return
-			case <-time.After(retryEvery):
 			}
 		}
 	})

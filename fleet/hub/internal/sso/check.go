@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -75,10 +76,8 @@ func (s *Service) Check(ctx context.Context, token string) (who Identity, id str
 				return Identity{}, "", err
 			}
 		case wait:
-			select {
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, busyPoll) {
 				return Identity{}, "", ctx.Err()
-			case <-time.After(busyPoll):
 			}
 		}
 	}

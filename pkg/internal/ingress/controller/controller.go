@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
@@ -161,10 +162,8 @@ func (c *Controller) translateLoop(ctx context.Context) {
 		c.latest.Store(p)
 		c.announce.wake()
 		c.lead.wake()
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, settle) {
 			return
-		case <-time.After(settle):
 		}
 		select {
 		case <-ctx.Done():

@@ -19,6 +19,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -234,10 +236,8 @@ func (s *Store) Publish(ctx context.Context, h Hold, img Image, names ...Name) e
 	defer cancel()
 	for _, name := range names {
 		for s.status(ctx, name).GetId() != id {
-			select {
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, 20*time.Millisecond) {
 				return fmt.Errorf("wait until containerd lists image %s: %w", name, ctx.Err())
-			case <-time.After(20 * time.Millisecond):
 			}
 		}
 	}

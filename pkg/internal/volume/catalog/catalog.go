@@ -22,6 +22,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 )
@@ -106,10 +107,8 @@ func New(client *clientv3.Client, confirm func(context.Context) error, changed f
 func (c *Catalog) Run(ctx context.Context) {
 	for {
 		c.follow(ctx)
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Second) {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

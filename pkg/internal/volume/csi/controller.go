@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // defaultSizeBytes is for a request that names neither a size nor a source.
@@ -129,10 +130,8 @@ func (c controller) CreateVolume(ctx context.Context, r *spec.CreateVolumeReques
 func (c controller) createFilled(ctx context.Context, s api.Spec) (api.Volume, error) {
 	v, err := c.volumes.Create(ctx, s)
 	for err == nil && v.State == api.Filling {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 200*time.Millisecond) {
 			return v, fmt.Errorf("volume %s is still being filled: %w", s.ID, ctx.Err())
-		case <-time.After(200 * time.Millisecond):
 		}
 		v, err = c.volumes.Get(ctx, s.ID)
 	}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -52,10 +54,7 @@ func (h *Host) Serve(ctx context.Context, listener net.Listener) error {
 			return err
 		default: // such as a lack of file descriptors, which must not end the sessions that work
 			h.log.Warn("cannot accept a volume connection", "err", err)
-			select {
-			case <-inner.Done():
-			case <-time.After(time.Second):
-			}
+			retry.Sleep(inner, time.Second)
 		}
 	}
 }

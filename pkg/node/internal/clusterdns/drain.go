@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -70,10 +71,7 @@ func (d Drain) drain(ctx context.Context) error {
 		if err := d.store(ctx, own); err != nil {
 			return fmt.Errorf("withdraw the DNS endpoint: %w", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(propagation):
-		}
+		retry.Sleep(ctx, propagation)
 		// The local rules matter most: nothing updates them until the next process runs.
 		d.AwaitRules(ctx, sent)
 	}

@@ -16,6 +16,7 @@ import (
 	metaapply "k8s.io/client-go/applyconfigurations/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -52,10 +53,7 @@ func Disabled(client kubernetes.Interface, nodeName string, log *slog.Logger) ru
 				break
 			}
 			log.Debug("cannot withdraw the DNS endpoint yet", "err", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
+			retry.Sleep(ctx, time.Second)
 		}
 		<-ctx.Done()
 		return nil

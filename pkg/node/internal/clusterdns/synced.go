@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -29,10 +31,8 @@ func AwaitSynced(ctx context.Context, server netip.AddrPort, domain string) {
 		if failure, ok := errors.AsType[*net.DNSError](err); !ok || failure.IsNotFound {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, syncPoll) {
 			return
-		case <-time.After(syncPoll):
 		}
 	}
 }

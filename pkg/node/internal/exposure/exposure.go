@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/controller"
 	"github.com/atollhq/atoll/pkg/internal/ingress/ingresses"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
@@ -61,10 +62,7 @@ func (i Ingress) Disabled(log *slog.Logger) run.Component {
 		ready()
 		for err := withdraw(ctx); err != nil && ctx.Err() == nil; err = withdraw(ctx) {
 			log.Debug("ingress addresses not withdrawn yet", "err", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(2 * time.Second):
-			}
+			retry.Sleep(ctx, 2*time.Second)
 		}
 		<-ctx.Done()
 		return nil

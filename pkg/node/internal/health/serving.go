@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -32,10 +33,8 @@ func AwaitRouting(ctx context.Context, components func() []run.Status) {
 	for slices.ContainsFunc(components(), func(c run.Status) bool {
 		return (c.Name == "kube-proxy" || c.Name == "dns") && c.State != run.Ready
 	}) {
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, routingPoll) {
 			return
-		case <-time.After(routingPoll):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -86,10 +87,8 @@ func (c Cleanup) Component() run.Component {
 				break
 			}
 			c.Log.Debug("nodes of before are not forgotten yet", "err", err)
-			select {
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, 2*time.Second) {
 				return nil
-			case <-time.After(2 * time.Second):
 			}
 		}
 		<-ctx.Done()

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -31,10 +32,7 @@ func AwaitReady(ctx context.Context, client kubernetes.Interface, name string) {
 		if err == nil && Ready(node) {
 			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
+		retry.Sleep(ctx, 100*time.Millisecond)
 	}
 }
 
@@ -81,10 +79,8 @@ func claimNode(ctx context.Context, client kubernetes.Interface, name, fingerpri
 		if err == nil || apierrors.IsNotFound(err) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return err
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }
@@ -115,9 +111,6 @@ func Mark(ctx context.Context, client kubernetes.Interface, name string, m Metad
 			return
 		}
 		log.Debug("cannot mark the node yet", "err", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(500 * time.Millisecond):
-		}
+		retry.Sleep(ctx, 500*time.Millisecond)
 	}
 }

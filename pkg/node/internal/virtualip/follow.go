@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -98,10 +99,7 @@ func (a *Address) follow(ctx context.Context, hold func(context.Context, string)
 			g.Go(func() error { return hold(chosen, choice) })
 		}
 		for chosen.Err() == nil && a.choice() == choice {
-			select {
-			case <-chosen.Done():
-			case <-time.After(followEvery):
-			}
+			retry.Sleep(chosen, followEvery)
 		}
 		stop()
 		if err := g.Wait(); err != nil {
