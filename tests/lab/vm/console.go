@@ -41,7 +41,7 @@ func (c *console) take(line string) {
 		return
 	}
 	switch {
-	case line == markBegin:
+	case strings.HasSuffix(line, markBegin): // UEFI leaves escape sequences on the line
 		c.begun = true
 	case c.begun && !c.ended && c.to != nil && c.writeFailed == nil:
 		_, c.writeFailed = io.WriteString(c.to, line+"\n")

@@ -3,6 +3,7 @@ package vm
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,14 +15,8 @@ import (
 // debianPackages is what a small Debian has beyond its essential packages and apt.
 const debianPackages = "systemd-sysv,udev,dbus,libpam-systemd,kmod,iproute2,ca-certificates"
 
-// debianFiles make it a box that runs a Machine's script. Its one link has an address and a way out that leads nowhere.
+// debianFiles make it a box that runs a Machine's script.
 var debianFiles = map[string]string{
-	"etc/hostname":                    "vm\n",
-	"etc/hosts":                       "127.0.0.1 localhost vm\n",
-	"etc/resolv.conf":                 "nameserver 10.0.0.1\n",
-	"etc/systemd/network/lan0.netdev": "[NetDev]\nName=lan0\nKind=dummy\n",
-	"etc/systemd/network/lan0.network": "[Match]\nName=lan0\n" +
-		"[Network]\nAddress=10.0.0.2/24\nGateway=10.0.0.1\n",
 	// Nothing but the script writes to the console.
 	"etc/systemd/system.conf.d/console.conf": "[Manager]\nShowStatus=no\n",
 	"etc/systemd/system/vm-script.service": "[Unit]\nDescription=the script that this machine was started for\nWants=network-online.target\nAfter=network-online.target systemd-logind.service\n" +
@@ -84,7 +79,9 @@ func (h Host) fillDebian(ctx context.Context, root string, m Machine) error {
 	if err := runIn(ctx, "/", "chroot", root, "depmod", version); err != nil {
 		return err
 	}
-	for name, text := range debianFiles {
+	files := m.debianNetwork()
+	maps.Copy(files, debianFiles)
+	for name, text := range files {
 		name = filepath.Join(root, name)
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 			return err

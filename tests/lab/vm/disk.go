@@ -17,7 +17,10 @@ const (
 )
 
 // diskModules are what the kernel needs before it sees its disk, in the order of loading. The rest is on the disk.
-var diskModules = []string{"virtio_ring", "virtio", "virtio_pci_legacy_dev", "virtio_pci_modern_dev", "virtio_pci", "virtio_blk"}
+var diskModules = []string{
+	"virtio_ring", "virtio", "virtio_pci_legacy_dev", "virtio_pci_modern_dev", "virtio_pci", "virtio_blk",
+	"crc16", "crc32c_generic", "mbcache", "jbd2", "ext4",
+}
 
 // firstInit runs in the initial RAM disk: it finds the real disk.
 const firstInit = `#!/bin/busybox sh
@@ -42,7 +45,7 @@ mount -t tmpfs run /run
 mount -t tmpfs tmp /tmp
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 ip link set lo up
-hostname vm
+. /etc/network.sh
 echo ` + markBegin + `
 sh /script
 echo ` + markEnd + `$?
@@ -122,7 +125,7 @@ func (h Host) makeDisk(ctx context.Context, root string, m Machine) error {
 }
 
 // fillBusybox makes a root file system of the kernel's modules and busybox.
-func (h Host) fillBusybox(ctx context.Context, root string, _ Machine) error {
+func (h Host) fillBusybox(ctx context.Context, root string, m Machine) error {
 	for _, dir := range []string{"bin", "sbin", "usr/bin", "proc", "sys", "dev", "run", "tmp", "etc", "root", "var/lib", "lib"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
 			return err
@@ -131,14 +134,25 @@ func (h Host) fillBusybox(ctx context.Context, root string, _ Machine) error {
 	if err := h.installBusybox(ctx, root); err != nil {
 		return err
 	}
-	version, err := h.installModules(root)
-	if err != nil {
+	if _, err := h.installModules(root); err != nil {
 		return err
 	}
-	if err := runIn(ctx, "/", h.Busybox, "depmod", "-b", root, version); err != nil {
+	if err := h.indexModules(ctx, root); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(root, "etc/network.sh"), []byte(m.busyboxNetwork()), 0o644); err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(root, "sbin/init"), []byte(secondInit), 0o755)
+}
+
+// indexModules writes the index for modprobe, unless the modules below root came with one from the cache.
+func (h Host) indexModules(ctx context.Context, root string) error {
+	version := filepath.Base(h.Modules)
+	if _, err := os.Stat(filepath.Join(root, "lib/modules", version, "modules.dep")); err == nil {
+		return nil
+	}
+	return runIn(ctx, "/", h.Busybox, "depmod", "-b", root, version)
 }
 
 func (h Host) installModules(root string) (version string, err error) {

@@ -10,6 +10,7 @@ package vm
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,12 +20,27 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// kernelPackage is Debian's kernel for virtual machines: it depends on the package of the newest version.
-const kernelPackage = "linux-image-cloud-amd64"
+// flavour is one of Debian's kernels.
+type flavour struct {
+	pkg string // depends on the package of the newest version
+	dir string // in the cache
+}
+
+// unusedModules drive hardware that no machine here has. They are over half of the generic kernel, and every disk gets
+// a copy of the modules.
+var unusedModules = []string{
+	"sound", "drivers/media", "drivers/infiniband", "drivers/staging", "drivers/comedi", "drivers/iio",
+	"drivers/net/wireless", "drivers/net/ethernet",
+	"drivers/gpu/drm/amd", "drivers/gpu/drm/i915", "drivers/gpu/drm/nouveau", "drivers/gpu/drm/radeon",
+}
+
+// ErrEnded means that the machine was reset or switched itself off while its script ran.
+var ErrEnded = errors.New("the machine ended before its script did")
 
 // Host is what machines are made of.
 type Host struct {
@@ -37,6 +53,15 @@ type Host struct {
 
 // Prepare finds qemu and busybox, and fetches the kernel into dir unless it is there.
 func Prepare(ctx context.Context, dir string) (Host, error) {
+	return prepare(ctx, dir, flavour{"linux-image-cloud-amd64", "kernel"})
+}
+
+// PrepareGeneric is Prepare with the kernel for real hardware, which also has USB and hardware watchdogs.
+func PrepareGeneric(ctx context.Context, dir string) (Host, error) {
+	return prepare(ctx, dir, flavour{"linux-image-amd64", "kernel-generic"})
+}
+
+func prepare(ctx context.Context, dir string, kernel flavour) (Host, error) {
 	h := Host{Busybox: "/bin/busybox", Accel: accelerator()}
 	var err error
 	if h.QEMU, err = exec.LookPath("qemu-system-x86_64"); err != nil {
@@ -48,12 +73,12 @@ func Prepare(ctx context.Context, dir string) (Host, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return h, err
 	}
-	if !h.findKernel(dir) {
-		if err := fetchKernel(ctx, dir); err != nil {
-			return h, remedy.Wrap(fmt.Errorf("fetch Debian's kernel: %w", err), "check that apt-get download %s works", kernelPackage)
+	if !h.findKernel(filepath.Join(dir, kernel.dir)) {
+		if err := h.fetchKernel(ctx, dir, kernel); err != nil {
+			return h, remedy.Wrap(fmt.Errorf("fetch Debian's kernel: %w", err), "check that apt-get download %s works", kernel.pkg)
 		}
-		if !h.findKernel(dir) {
-			return h, fmt.Errorf("no kernel in the packages that %s depends on", kernelPackage)
+		if !h.findKernel(filepath.Join(dir, kernel.dir)) {
+			return h, fmt.Errorf("no kernel in the packages that %s depends on", kernel.pkg)
 		}
 	}
 	return h, nil
@@ -78,9 +103,9 @@ func accelerator() string {
 }
 
 func (h *Host) findKernel(dir string) bool {
-	kernels, _ := filepath.Glob(filepath.Join(dir, "kernel/boot/vmlinuz-*")) // the pattern is valid
+	kernels, _ := filepath.Glob(filepath.Join(dir, "boot/vmlinuz-*")) // the pattern is valid
 	for _, k := range kernels {
-		modules := filepath.Join(dir, "kernel/lib/modules", strings.TrimPrefix(filepath.Base(k), "vmlinuz-"))
+		modules := filepath.Join(dir, "lib/modules", strings.TrimPrefix(filepath.Base(k), "vmlinuz-"))
 		if _, err := os.Stat(modules); err == nil {
 			h.Kernel, h.Modules = k, modules
 			return true
@@ -90,8 +115,8 @@ func (h *Host) findKernel(dir string) bool {
 }
 
 // fetchKernel downloads the package and unpacks it. Nothing is installed.
-func fetchKernel(ctx context.Context, dir string) error {
-	out, err := exec.CommandContext(ctx, "apt-cache", "depends", kernelPackage).Output()
+func (h Host) fetchKernel(ctx context.Context, dir string, kernel flavour) error {
+	out, err := exec.CommandContext(ctx, "apt-cache", "depends", kernel.pkg).Output()
 	if err != nil {
 		return fmt.Errorf("ask for the newest kernel: %w", err)
 	}
@@ -119,7 +144,18 @@ func fetchKernel(ctx context.Context, dir string) error {
 	if err := runIn(ctx, temp, "dpkg", "-x", packages[0], "kernel"); err != nil {
 		return err
 	}
-	return os.Rename(filepath.Join(temp, "kernel"), filepath.Join(dir, "kernel"))
+	if !h.findKernel(filepath.Join(temp, "kernel")) {
+		return fmt.Errorf("%s contains no kernel", name)
+	}
+	for _, unused := range unusedModules {
+		if err := os.RemoveAll(filepath.Join(h.Modules, "kernel", unused)); err != nil {
+			return err
+		}
+	}
+	if err := h.indexModules(ctx, filepath.Join(temp, "kernel")); err != nil {
+		return err
+	}
+	return os.Rename(filepath.Join(temp, "kernel"), filepath.Join(dir, kernel.dir))
 }
 
 // Machine is one virtual machine to run.
@@ -132,6 +168,21 @@ type Machine struct {
 	MemoryMB int               // default 4096
 	CPUs     int               // default 2
 	Output   io.Writer         // what the script writes
+
+	Hostname string    // default "vm"; like Files and the NIC's address, it is written when Disk is made
+	Firmware Firmware  // default BIOS
+	TPM      bool      // a TPM 2.0, emulated by swtpm
+	State    string    // directory that keeps the TPM and the UEFI variables between runs; default: both are new
+	Devices  []Device  // further hardware
+	NIC      *NIC      // default: no network
+	Monitor  string    // where QEMU creates the socket for the function Monitor
+	Console  io.Writer // everything on the serial line, including the output of the firmware and the kernel
+
+	// BootDevices lets the firmware boot from Devices. The machine then has no Script and no Disk, and Run returns 0
+	// when the machine reboots or switches itself off.
+	BootDevices bool
+
+	input *os.File // for the serial line
 }
 
 // Run boots the machine, runs the script and returns its exit code. When ctx ends, the machine loses power.
@@ -149,35 +200,52 @@ func (h Host) Run(ctx context.Context, m Machine) (code int, err error) {
 			*p = value
 		}
 	}
-	initrd := filepath.Join(work, "initrd.gz")
-	if err := h.packInitrd(ctx, work, initrd, m.Script); err != nil {
-		return 0, fmt.Errorf("pack start-up files: %w", err)
-	}
-	if _, err := os.Stat(m.Disk); errors.Is(err, os.ErrNotExist) {
-		if err := h.makeDisk(ctx, filepath.Join(work, "root"), m); err != nil {
-			return 0, fmt.Errorf("make disk: %w", err)
-		}
-	}
+	m.Hostname, m.State = cmp.Or(m.Hostname, "vm"), cmp.Or(m.State, work)
 	cpu := "max"
 	if h.Accel == "tcg" {
 		cpu += ",-aes" // emulated, these instructions are slower than the ciphers that programs use without them
 	}
 	cmd := exec.CommandContext(ctx, h.QEMU,
 		"-accel", h.Accel, "-cpu", cpu, "-smp", strconv.Itoa(m.CPUs), "-m", strconv.Itoa(m.MemoryMB),
-		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-nic", "none",
-		"-kernel", h.Kernel, "-initrd", initrd, "-append", "console=ttyS0 panic=1 quiet",
-		"-drive", "format=raw,if=virtio,file="+m.Disk)
+		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-nic", "none")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a killed test leaves no machine behind
+	if !m.BootDevices {
+		initrd := filepath.Join(work, "initrd.gz")
+		if err := h.packInitrd(ctx, work, initrd, m.Script); err != nil {
+			return 0, fmt.Errorf("pack start-up files: %w", err)
+		}
+		if _, err := os.Stat(m.Disk); errors.Is(err, os.ErrNotExist) {
+			if err := h.makeDisk(ctx, filepath.Join(work, "root"), m); err != nil {
+				return 0, fmt.Errorf("make disk: %w", err)
+			}
+		}
+		// On a busy host the kernel's check of the emulated timer fails, and the kernel panics.
+		cmd.Args = append(cmd.Args, "-kernel", h.Kernel, "-initrd", initrd,
+			"-append", "console=ttyS0 panic=1 quiet net.ifnames=0 no_timer_check",
+			"-drive", "format=raw,if=virtio,file="+m.Disk)
+	}
+	hw := hardware{qemu: cmd}
+	defer hw.release()
+	if err := hw.attach(m, work); err != nil {
+		return 0, err
+	}
 	out := &console{to: m.Output}
 	var problems bytes.Buffer
 	cmd.Stdout, cmd.Stderr = out, &problems
+	if m.Console != nil {
+		cmd.Stdout = io.MultiWriter(out, m.Console)
+	}
+	if m.input != nil {
+		cmd.Stdin = m.input
+	}
 	err = cmd.Run()
 	switch {
 	case ctx.Err() != nil:
 		return 0, context.Cause(ctx)
 	case err != nil:
 		return 0, fmt.Errorf("run machine: %w: %s", err, problems.Bytes())
-	case !out.ended:
-		return 0, fmt.Errorf("the machine ended before its script did; its last words: %s", out.tail)
+	case !out.ended && !m.BootDevices:
+		return 0, fmt.Errorf("%w; its last words: %s", ErrEnded, out.tail)
 	}
 	return out.code, nil
 }
