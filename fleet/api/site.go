@@ -162,6 +162,16 @@ type SiteNode struct {
 	DiskPercent int `json:"diskPercent,omitempty"`
 	// DiskPressure is set while the kubelet evicts pods for lack of disk space.
 	DiskPressure bool `json:"diskPressure,omitempty"`
+	// Encryption is the mode of the node's disk encryption, tpm or peers. It is absent if atoll does not encrypt the disk.
+	Encryption string `json:"encryption,omitempty"`
+	// Locked is set while the node runs but cannot unlock its disk.
+	Locked bool `json:"locked,omitempty"`
+	// DiskID identifies a disk in mode peers when the node asks the hub for its key share.
+	DiskID string `json:"diskID,omitempty"`
+	// Kernel is the version of the running kernel. Older sites do not report it.
+	Kernel string `json:"kernel,omitempty"`
+	// RebootPending is set while an update of the host waits for a reboot.
+	RebootPending bool `json:"rebootPending,omitempty"`
 }
 
 // ReadyNodes counts the boxes that are ready.

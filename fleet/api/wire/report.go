@@ -64,6 +64,8 @@ type Report struct {
 	Storage *Storage `json:"storage,omitempty"`
 	// Trade is nil when the hub has the site's verdict already.
 	Trade *Trade `json:"trade,omitempty"`
+	// Retired are the site's latest retirements, or none if the hub has them already. A site may repeat them.
+	Retired []RetiredNode `json:"retired,omitempty"`
 }
 
 // Node is one box of a site as its neighbours see it.
@@ -84,6 +86,13 @@ type Node struct {
 	// DiskPercent is how full the data disk is, in bytes or inodes; 0 below 80, so that a site with room sends nothing.
 	DiskPercent  int  `json:"diskPercent,omitempty"`
 	DiskPressure bool `json:"diskPressure,omitempty"` // the kubelet evicts pods for lack of disk space
+
+	// These are described at api.SiteNode.
+	Encryption    string `json:"encryption,omitempty"`
+	Locked        bool   `json:"locked,omitempty"`
+	DiskID        string `json:"diskID,omitempty"`
+	Kernel        string `json:"kernel,omitempty"`
+	RebootPending bool   `json:"rebootPending,omitempty"`
 }
 
 // Received is the answer to a Report.
@@ -96,7 +105,7 @@ func (r *Report) Check() error {
 	if len(r.Apps) > MaxApps || len(r.Gone) > MaxApps || r.Generation < 0 {
 		return errors.New("report makes no sense")
 	}
-	if err := errors.Join(checkNodes(r.Nodes), r.Storage.check(), r.Trade.check()); err != nil {
+	if err := errors.Join(checkNodes(r.Nodes), checkRetired(r.Retired), r.Storage.check(), r.Trade.check()); err != nil {
 		return err
 	}
 	for i := range r.Apps {
@@ -147,6 +156,7 @@ func checkNodes(nodes []Node) error {
 		n := &nodes[i]
 		n.Kubelet, n.Atoll = clip(OneLine(n.Kubelet)), clip(OneLine(n.Atoll))
 		n.Arch, n.DiskPercent = clip(OneLine(n.Arch)), min(max(n.DiskPercent, 0), 100)
+		n.Encryption, n.DiskID, n.Kernel = clip(OneLine(n.Encryption)), OneLine(n.DiskID), clip(OneLine(n.Kernel))
 		negative := slices.Min([]int64{n.CPU, n.Memory, n.UsedCPU, n.UsedMemory, int64(n.Pods)}) < 0
 		if !ValidName(n.Name) || negative || (n.Role != "server" && n.Role != "agent") {
 			return fmt.Errorf("report: node %q makes no sense", clip(n.Name))

@@ -536,6 +536,41 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 							Format:      "",
 						},
 					},
+					"encryption": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Encryption is the mode of the node's disk encryption, tpm or peers. It is absent if atoll does not encrypt the disk.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"locked": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Locked is set while the node runs but cannot unlock its disk.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
+					"diskID": {
+						SchemaProps: spec.SchemaProps{
+							Description: "DiskID identifies a disk in mode peers when the node asks the hub for its key share.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"kernel": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Kernel is the version of the running kernel. Older sites do not report it.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"rebootPending": {
+						SchemaProps: spec.SchemaProps{
+							Description: "RebootPending is set while an update of the host waits for a reboot.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
 				},
 				Required: []string{"name", "ready"},
 			},
