@@ -114,13 +114,13 @@ etcd-snapshot-schedule-cron: "0 */5 * * *"
 etcd-snapshot-retention: 12
 etcd-s3: true
 etcd-s3-bucket: backups
-flannel-backend: wireguard-native
+flannel-backend: ipsec
 egress-selector-mode: agent
 `))
 	wantError(t, err, "config.yaml:1: cluster-init is not supported", "config.yaml:3: etcd-expose-metrics",
 		"config.yaml:6: etcd-s3 is", "config.yaml:7: etcd-s3-bucket", "config.yaml:9: egress-selector-mode")
-	_, err = config.Load(server(t, "flannel-backend: wireguard-native\n"))
-	wantError(t, err, "config.yaml:1: flannel-backend wireguard-native is not supported", "vxlan, host-gw")
+	_, err = config.Load(server(t, "flannel-backend: ipsec\n"))
+	wantError(t, err, "config.yaml:1: flannel-backend ipsec is not supported", "vxlan, host-gw")
 }
 
 // The example of the K3s documentation for several files, with the values that it promises.

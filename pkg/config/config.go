@@ -56,6 +56,9 @@ type Config struct {
 	DataDir          string `name:"data-dir,d" env:"ATOLL_DATA_DIR" group:"data" value:"DIR" help:"directory that holds all state"`
 	PreferBundledBin bool   `name:"prefer-bundled-bin" group:"data" help:"use the bundled mount and nft even if the host has its own"`
 
+	DiskEncryption string   `name:"disk-encryption" env:"ATOLL_DISK_ENCRYPTION" group:"data" value:"MODE" oneof:"off,tpm,peers" help:"encrypt a new node's data: tpm unlocks with the TPM, peers also needs another node or the hub"`
+	DiskRecipients []string `name:"disk-recipient" env:"ATOLL_DISK_RECIPIENT" group:"data" value:"KEY" split:"," help:"public key (age1...) whose owner can unlock the data without the TPM"`
+
 	Token          Secret   `name:"token,t" env:"ATOLL_TOKEN" group:"cluster" value:"TOKEN" help:"shared secret used to join the cluster; the first server generates one if none is given"`
 	TokenFile      string   `name:"token-file" env:"ATOLL_TOKEN_FILE" group:"cluster" value:"FILE" help:"file that holds the token"`
 	AgentToken     Secret   `name:"agent-token" env:"ATOLL_AGENT_TOKEN" group:"cluster" value:"TOKEN" for:"server" help:"shared secret that lets agents join, but not servers"`
@@ -101,7 +104,7 @@ type Config struct {
 	NodePortRange  PortRange    `name:"service-node-port-range" group:"network" value:"FIRST-LAST" for:"server" help:"ports for services of type NodePort"`
 	ClusterDNS     netip.Addr   `name:"cluster-dns" group:"network" value:"ADDRESS" for:"server" default:"the tenth address of service-cidr" help:"service address of the cluster's DNS"`
 	ClusterDomain  string       `name:"cluster-domain" group:"network" value:"DOMAIN" for:"server" help:"DNS domain of the cluster"`
-	FlannelBackend string       `name:"flannel-backend" group:"network" value:"NAME" for:"server" oneof:"vxlan,host-gw" help:"transport of pod traffic between nodes: vxlan or host-gw"`
+	FlannelBackend string       `name:"flannel-backend" group:"network" value:"NAME" for:"server" oneof:"vxlan,host-gw,wireguard-native" help:"transport of pod traffic between nodes: vxlan, host-gw, or wireguard-native to encrypt it"`
 	VIP            string       `name:"vip" group:"network" value:"ADDRESS" for:"server" help:"virtual IP on the LAN, always held by a live server: an unused address, or auto to pick one; the same on all servers"`
 
 	Kubeconfig      string   `name:"write-kubeconfig,o" env:"ATOLL_KUBECONFIG_OUTPUT" group:"client" value:"FILE" for:"server" help:"where to write the administrator's kubeconfig"`
@@ -145,6 +148,7 @@ func Default() Config {
 	return Config{
 		Role:              Server,
 		DataDir:           DefaultDataDir,
+		DiskEncryption:    "off",
 		PrivateRegistry:   DefaultRegistries,
 		Snapshotter:       "overlayfs",
 		BindAddress:       netip.IPv4Unspecified(),

@@ -209,7 +209,7 @@ func TestComplete(t *testing.T) {
 		{"start of a flag", config.Server, "", "--write-", []string{"--write-kubeconfig", "--write-kubeconfig-group", "--write-kubeconfig-mode"}},
 		{"not of the other role", config.Agent, "", "--write-", nil},
 		{"not what is unsupported", config.Server, "", "--etcd-s3-b", nil},
-		{"value after a flag", config.Server, "--flannel-backend", "", []string{"vxlan", "host-gw"}},
+		{"value after a flag", config.Server, "--flannel-backend", "", []string{"vxlan", "host-gw", "wireguard-native"}},
 		{"value after an equals sign", config.Server, "", "--pod-security=re", []string{"--pod-security=restricted"}},
 		{"switch", config.Server, "", "--audit=", []string{"--audit=true", "--audit=false"}},
 		{"parts", config.Server, "--disable", "s", []string{"servicelb", "status-page"}},

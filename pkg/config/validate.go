@@ -30,6 +30,7 @@ func (c Config) Validate() error {
 	v.components()
 	v.datastore()
 	v.hub()
+	v.disk()
 	return errors.Join(v.errs...)
 }
 
@@ -76,14 +77,13 @@ func (v *validator) words() {
 // refusedWord tells why a word that K3s takes is not one of ours.
 func refusedWord(setting, word string) (why string, ok bool) {
 	why, ok = map[string]string{
-		"flannel-backend none":             "another pod network cannot be put in place of the built-in one yet",
-		"flannel-backend wireguard-native": "atoll does not manage WireGuard keys; vxlan crosses routers, host-gw is for one LAN",
-		"flannel-backend wireguard":        "atoll does not manage WireGuard keys; vxlan crosses routers, host-gw is for one LAN",
-		"flannel-backend ipsec":            "K3s itself gave it up",
-		"snapshotter fuse-overlayfs":       "atoll runs as root and needs no FUSE",
-		"snapshotter stargz":               "lazy pulling needs a registry that is always in reach",
-		"snapshotter btrfs":                "it is not part of atoll; overlayfs works on btrfs",
-		"snapshotter zfs":                  "it is not part of atoll; overlayfs works on ZFS 2.2 and later",
+		"flannel-backend none":       "another pod network cannot be put in place of the built-in one yet",
+		"flannel-backend wireguard":  "K3s replaced it with wireguard-native",
+		"flannel-backend ipsec":      "K3s itself gave it up",
+		"snapshotter fuse-overlayfs": "atoll runs as root and needs no FUSE",
+		"snapshotter stargz":         "lazy pulling needs a registry that is always in reach",
+		"snapshotter btrfs":          "it is not part of atoll; overlayfs works on btrfs",
+		"snapshotter zfs":            "it is not part of atoll; overlayfs works on ZFS 2.2 and later",
 	}[setting+" "+word]
 	return why, ok
 }

@@ -147,6 +147,9 @@ func TestValidate(t *testing.T) {
 		}, "snapshot-s3 has keys in it"},
 		{"no bucket", func(c *config.Config) { c.SnapshotS3, c.SnapshotS3Keys = "https://s3.example/", "/etc/keys" }, "snapshot-s3 is not the address of a bucket"},
 		{"keys of a bucket somewhere", func(c *config.Config) { c.SnapshotS3, c.SnapshotS3Keys = "https://s3.example/backups", "keys" }, `"keys" is not an absolute path`},
+		{"disk encryption without an owner", func(c *config.Config) { c.DiskEncryption = "tpm" }, "needs disk-recipient"},
+		{"an owner without disk encryption", func(c *config.Config) { c.DiskRecipients = []string{"age1xyz"} }, "disk-encryption is off"},
+		{"a secret as the disk's owner", func(c *config.Config) { c.DiskEncryption, c.DiskRecipients = "peers", []string{"AGE-SECRET-KEY-1XYZ"} }, "not a public age key"},
 		{"a secret in place of a key", func(c *config.Config) { c.SnapshotRecipients = []string{"AGE-SECRET-KEY-1XYZ"} }, "snapshot-recipient is a secret key"},
 
 		{"disable one letter off", disable("corends"), `disable names "corends", which is not a component of atoll; the nearest is coredns`},
