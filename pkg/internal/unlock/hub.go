@@ -1,0 +1,140 @@
+package unlock
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/atollhq/atoll/internal/contract/diskkey"
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+const (
+	hubTimeout      = 8 * time.Second // peers are not asked meanwhile
+	hubRefreshEvery = 24 * time.Hour
+)
+
+// HubRoute is all that a locked server needs to reach its hub.
+type HubRoute struct {
+	URL   string   `json:"url"`
+	Site  string   `json:"site"`
+	Roots [][]byte `json:"roots"` // PEM; an empty entry stands for the system's CAs
+	Proxy string   `json:"proxy,omitempty"`
+}
+
+// HubClient returns the hub's answer to request, or the hub's ID if request is nil.
+type HubClient func(ctx context.Context, route HubRoute, request *diskkey.Request) ([]byte, error)
+
+type hubRecord struct {
+	Route    HubRoute   `json:"route"`
+	ID       diskkey.ID `json:"id"`
+	Envelope []byte     `json:"envelope"`
+}
+
+type hubState struct {
+	route   func() (HubRoute, bool) // under Disk.mu, as is problem
+	problem error
+
+	tried    HubRoute
+	next     time.Time // of the next call
+	failures int
+	refusal  error // of the last request for the share
+}
+
+func (h *hubState) backOff(limit time.Duration) {
+	h.next = time.Now().Add(retry.Delay(2*time.Second, limit, h.failures))
+	h.failures++
+}
+
+// UseHub makes the hub a helper in mode peers. route returns false until the site has enrolled.
+func (d *Disk) UseHub(route func() (HubRoute, bool)) { d.set(func() { d.hub.route = route }) }
+
+func (d *Disk) hubRecord() (h hubRecord, err error) {
+	text, err := d.seed.decrypt(d.record.Hub)
+	if err == nil {
+		err = json.Unmarshal(text, &h)
+	}
+	return h, err
+}
+
+func (d *Disk) askHub(ctx context.Context) (k key, err error) {
+	if d.hub.refusal == nil || time.Now().After(d.hub.next) {
+		k, d.hub.refusal = d.requestFromHub(ctx)
+		d.hub.backOff(20 * time.Second)
+	}
+	return k, d.hub.refusal
+}
+
+func (d *Disk) requestFromHub(ctx context.Context) (k key, err error) {
+	ctx, cancel := context.WithTimeout(ctx, hubTimeout)
+	defer cancel()
+	h, err := d.hubRecord()
+	if err != nil {
+		return k, err
+	}
+	request, open, err := d.identity.Ask(h.Envelope)
+	if err != nil {
+		return k, err
+	}
+	answer, err := d.Hub(ctx, h.Route, &request)
+	if err != nil {
+		return k, err
+	}
+	share, _ := open(answer) // join refuses an empty share
+	k, ok := d.seed.join(share)
+	if !ok {
+		return k, errors.New("the answer does not hold this disk's share")
+	}
+	return k, nil
+}
+
+// refreshHub returns the value for record.Hub. The stored route changes only to one that has worked.
+func (d *Disk) refreshHub(ctx context.Context) []byte {
+	var current func() (HubRoute, bool)
+	d.set(func() { current = d.hub.route })
+	if current == nil {
+		return nil
+	}
+	route, ok := current()
+	if !ok || reflect.DeepEqual(route, d.hub.tried) && time.Now().Before(d.hub.next) {
+		return d.record.Hub
+	}
+	d.hub.tried = route
+	stored, err := d.envelopeForHub(ctx, route)
+	var problem error
+	if err == nil {
+		d.hub.next, d.hub.failures = time.Now().Add(hubRefreshEvery), 0
+	} else {
+		d.hub.backOff(10 * time.Minute)
+		if stored = d.record.Hub; stored == nil {
+			problem = remedy.Wrap(fmt.Errorf("the hub cannot unlock this disk yet: %w", err), "check the uplink, and upgrade the hub if it is older than this node")
+		}
+	}
+	d.set(func() { d.hub.problem = problem })
+	return stored
+}
+
+func (d *Disk) envelopeForHub(ctx context.Context, route HubRoute) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, hubTimeout)
+	defer cancel()
+	id, err := d.Hub(ctx, route, nil)
+	if err != nil {
+		return nil, err
+	}
+	h := hubRecord{Route: route, ID: diskkey.ID(id)}
+	if old, err := d.hubRecord(); err == nil && old.ID == h.ID && reflect.DeepEqual(old.Route, route) {
+		return d.record.Hub, nil
+	}
+	if h.Envelope, err = d.identity.Envelope(h.ID, d.key.share()); err != nil {
+		return nil, err
+	}
+	text, err := json.Marshal(h)
+	if err != nil {
+		return nil, err
+	}
+	return d.seed.encrypt(text)
+}
