@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -29,11 +30,7 @@ func serverCommand(s Streams) *cli.Command {
 			return argument.Wrong(config.UsageError(config.Server, err))
 		},
 		Action: func(c *cli.Context) error {
-			n, err := loadNode(c, config.Server, s)
-			if err != nil {
-				return err
-			}
-			return explainStart(n.RunServer(c.Context), "start server")
+			return runNode(c, config.Server, s, (*node.Node).RunServer)
 		},
 	}
 }
@@ -49,11 +46,7 @@ func agentCommand(s Streams) *cli.Command {
 			return argument.Wrong(config.UsageError(config.Agent, err))
 		},
 		Action: func(c *cli.Context) error {
-			n, err := loadNode(c, config.Agent, s)
-			if err != nil {
-				return err
-			}
-			return explainStart(n.RunAgent(c.Context), "start agent")
+			return runNode(c, config.Agent, s, (*node.Node).RunAgent)
 		},
 	}
 }
@@ -65,13 +58,28 @@ func explainStart(err error, doing string) error {
 	return fmt.Errorf("%s: %w", doing, err)
 }
 
-func loadNode(c *cli.Context, role config.Role, s Streams) (*node.Node, error) {
-	loaded, err := config.Load(config.NewInput(c, role, os.Environ(), os.Hostname))
+func runNode(c *cli.Context, role config.Role, s Streams, run func(*node.Node, context.Context) error) error {
+	start := &diskStart{c: c, role: role, log: slog.New(slog.NewTextHandler(s.Err, nil))}
+	defer start.close()
+	n, err := loadNode(start, role, s)
+	if errors.Is(err, context.Canceled) { // stopped while locked
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return explainStart(run(n, c.Context), "start "+string(role))
+}
+
+func loadNode(start *diskStart, role config.Role, s Streams) (*node.Node, error) {
+	loaded, err := start.load()
 	if err != nil {
-		return nil, argument.Wrong(err)
+		return nil, err
 	}
 	if err := errors.Join(node.CheckArguments(loaded), checkTokens(role, loaded.Config)); err != nil {
 		return nil, argument.Wrong(err)
+	}
+	if err := start.create(loaded.Config); err != nil {
+		return nil, err
 	}
 	out, err := logOutput(loaded.Config, s.Err)
 	if err != nil {
@@ -87,6 +95,9 @@ func loadNode(c *cli.Context, role config.Role, s Streams) (*node.Node, error) {
 	}
 	log.Info("starting", "role", role, "version", version.Version, "node", loaded.Config.NodeName, "files", loaded.Files)
 	n := node.New(loaded.Config, version.BuiltAt(), log)
+	if err := start.attach(n, loaded.Config, log); err != nil {
+		return nil, err
+	}
 	if role == config.Server && loaded.Config.Hub != "" {
 		guest, rescue, err := hubGuest(loaded.Config)
 		if err != nil {

@@ -31,6 +31,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/sitebackup"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
+	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/internal/volume/controller"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/lean"
@@ -85,6 +86,7 @@ type Node struct {
 
 	shipTelemetry func(ship.Hub) // set by addTelemetry
 
+	disk   *unlock.Disk // nil without encryption
 	bundle *bundle.Bundle
 	// Our own parts reach the API with the identity that their work needs, and no more.
 	asKubelet, asAgent, asController kubernetes.Interface

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/members"
+	"github.com/atollhq/atoll/pkg/node/internal/diskpeers"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
@@ -33,6 +34,9 @@ func (n *Node) readiness(g *run.Group, began time.Time, box string) run.Componen
 			n.log.Warn("cannot tell the init system that the node is ready", "err", err)
 		}
 		annotations := map[string]string{rolling.VersionAnnotation: version.Version}
+		if n.disk == nil {
+			diskpeers.Disown(ctx, n.asKubelet, n.cfg.NodeName, annotations)
+		}
 		if n.cfg.Role == config.Server {
 			annotations[members.BoxAnnotation] = box
 			labels := map[string]string{registration.ServerLabel: "true"} // no kubelet may set that label

@@ -15,6 +15,7 @@ import (
 
 // addWorkload adds what every node needs to run pods. api is ready when the API answers, site when it also knows the rights of our parts.
 func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle) error {
+	n.addDiskKeys(g)
 	n.addNetwork(g, api, site, unpacked)
 	if !n.cfg.Disabled(config.LocalStorage) {
 		volumes := storage.New(storage.Config{Client: n.asAgent, NodeName: n.cfg.NodeName, Folder: n.cfg.StoragePath()}, n.log)

@@ -90,6 +90,8 @@ type Slot struct {
 	Own func() (string, error)
 	// Write writes the record; nil: atomicfile.Write.
 	Write func(path string, data []byte, perm fs.FileMode) error
+	// Accept, if set, may refuse a binary that is being staged. An ErrNotIt makes the refusal final.
+	Accept func(ctx context.Context, file string) error
 }
 
 const nextSuffix = ".next"
@@ -181,6 +183,11 @@ func (s Slot) Stage(ctx context.Context, from io.Reader, want string) (p Program
 	}
 	if want != "" && p.Sum != want {
 		return p, fmt.Errorf("%w: it was changed on its way", ErrNotIt)
+	}
+	if s.Accept != nil {
+		if err := s.Accept(ctx, file.Name()); err != nil {
+			return p, err
+		}
 	}
 	if err := os.Rename(file.Name(), s.staged()); err != nil {
 		return p, fmt.Errorf("keep the new binary: %w", err)

@@ -3,12 +3,15 @@ package statuspage
 import (
 	"context"
 	"encoding/json"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/internal/contract/diskkey"
 )
 
 // LocationAnnotation, on a Node, says where the machine stands.
@@ -95,6 +98,9 @@ func examine(ctx context.Context, s Source, node *corev1.Node, now time.Time) Ma
 	case <-time.After(probeAfter):
 	}
 	if m.Health == nil {
+		if addr, err := netip.ParseAddr(m.Address); err == nil && node.Annotations[diskkey.ModeAnnotation] != "" {
+			m.Locked = diskkey.Locked(ctx, addr)
+		}
 		m.Reach = s.Probe(ctx, node)
 		select {
 		case m.Health = <-answered:

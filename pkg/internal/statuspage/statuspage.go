@@ -42,6 +42,7 @@ type Machine struct {
 	Name, Address, Location string
 	Health                  *Health // nil if the node did not say
 	Reach                   Reach
+	Locked                  bool          // the node waits for the key of its disk
 	Ready                   bool          // according to the API, which is out of date without quorum
 	NotReadyFor             time.Duration // likewise
 }
@@ -191,6 +192,9 @@ func machineRow(m Machine, noQuorum bool) Row {
 	row := Row{Name: m.Name, Where: strings.Trim(m.Location+", "+m.Address, ", ")}
 	const restart = "If this has not changed in ten minutes, switch it off and on again. If that does not help, call support."
 	switch h := m.Health; {
+	case m.Locked:
+		row.Statement = Statement{Bad, "Its disk is locked",
+			"Switch on the other machines and check the network cables. If it is still locked after five minutes, call support."}
 	case h != nil && h.DiskFailed:
 		row.Statement, row.replace = Statement{Bad, "Its disk has failed", "Ask support for a replacement."}, true
 	case h != nil && h.DiskFull:

@@ -79,7 +79,8 @@ func New(dataDir string, failure func() string) (*Upgrader, error) {
 	u := &Upgrader{
 		slot: upgrade.Slot{
 			Dir: filepath.Join(dataDir, "upgrade"), Exe: upgrade.ExeOf(exe), Running: OwnBinary, // the file may have been replaced
-			Own: sync.OnceValues(func() (string, error) { return upgrade.Sum(OwnBinary) }),
+			Own:    sync.OnceValues(func() (string, error) { return upgrade.Sum(OwnBinary) }),
+			Accept: canUnlock(dataDir),
 		},
 		failure: failure, diskFailure: func() string { return health.FirstFailure(health.DiskProblems(dataDir)) }, restart: make(chan struct{}), local: http.NewServeMux(),
 	}
