@@ -10,6 +10,7 @@
 # empty value removes one. Nothing is replaced until the new binary is downloaded, verified and has printed its version.
 #
 #   ATOLL_*, CONTAINERD_*, *_proxy  saved in the service's environment, readable by root only; ATOLL_URL makes the node an agent
+#   ATOLL_DISK_ENCRYPTION           tpm or peers: encrypt a new node before any token is written; needs ATOLL_DISK_RECIPIENT
 #   INSTALL_ATOLL_URL               HTTP or HTTPS directory that holds atoll-linux-ARCH and sha256sum-ARCH.txt
 #   INSTALL_ATOLL_VERSION           subdirectory of INSTALL_ATOLL_URL to download from; not saved
 #   INSTALL_ATOLL_LOCAL_FILE        install this file and download nothing; verified if sha256sum-ARCH.txt is next to it
@@ -229,10 +230,28 @@ is_saved() {
 # check_environment sets env_text, and sees to it that an agent can join.
 check_environment() {
     env_text=$(environment) || exit 1
+    ! is_locked || return 0
     case $role:$env_text$newline$args$(cat "$etc/config.yaml" "$etc"/config.yaml.d/*.yaml 2>/dev/null) in
     server:* | hub:* | *ATOLL_TOKEN* | *token*) ;;
     *) fatal "an agent needs the token of its server" "set ATOLL_TOKEN (on a server: sudo atoll token agent) and run this again" ;;
     esac
+}
+
+# encrypts tells whether this node is encrypted, or is about to be.
+encrypts() {
+    [ "$role" != hub ] || return 1
+    [ ! -e "$etc/encrypted-data-dir" ] || return 0
+    {
+        printf '%s\n' "$env_text"
+        printf '%s\n' "$args" | tr '\n' ' '
+        echo
+        sed 's/#.*//' "$etc/config.yaml" "$etc"/config.yaml.d/*.yaml 2>/dev/null || true
+    } | grep -E "(^ATOLL_DISK_ENCRYPTION|^disk-encryption| --?disk-encryption)[=: ]" | grep -qivE "disk[-_]encryption[=:\"' ]+off"
+}
+
+# is_locked tells whether the settings of an earlier installation are encrypted and cannot be read now.
+is_locked() {
+    [ -z "$root" ] && [ -e "$etc/encrypted-data-dir" ] && ! grep -q '\.vault/host/etc/atoll ' /proc/self/mountinfo
 }
 
 save_settings() {
@@ -264,6 +283,7 @@ check_machine() {
     env_file=/etc/$binary/$service.env
     if [ "$init" = systemd ]; then
         env_file=$systemd_dir/$service.service.env
+        ! encrypts || env_file=/etc/atoll/$service.service.env   # atoll reads it after unlocking
         check_folder "$root$systemd_dir"
     elif [ "$init" = openrc ]; then
         check_folder "$root/etc/init.d"
@@ -471,6 +491,30 @@ unpack() {
 
 # ----------------------------------------------------------------------------------------------------------- install
 
+# encrypt_disk ARGS... encrypts /etc/atoll and the data before any token is written. An image has no TPM yet, so there
+# the first start does it.
+encrypt_disk() {
+    if [ -n "$root" ] || ! encrypts; then return 0; fi
+    ed_binary=$work/atoll
+    [ -e "$ed_binary" ] || ed_binary=$bin_dir/atoll
+    ed_rc=0
+    "$ed_binary" disk check >/dev/null 2>&1 || ed_rc=$?
+    [ $ed_rc != 2 ] || fatal "this version of atoll cannot unlock an encrypted disk; nothing was changed" "install a newer version"
+    if is_locked; then
+        ed_out=$("$ed_binary" disk init 2>&1) || ! is_locked || fatal "$(cause_of "$ed_out")" "$(remedy_of "$ed_out" "see atoll status")"
+        read_settings "$@"
+        check_environment
+        check_machine
+    fi
+    set --
+    while IFS= read -r ed_arg; do set -- "$@" "$ed_arg"; done <<EOF
+$args
+EOF
+    shift
+    "$ed_binary" disk init "$@" || exit 1
+    say "the data and the settings are encrypted"
+}
+
 install_binary() {
     [ -e "$work/atoll" ] || return 0
     # A link to the hub's binary is replaced: the node upgrades its own file.
@@ -611,6 +655,9 @@ EOF
 install_service() {
     # The new file must be complete before the old one goes: it holds what was kept.
     printf '%s\n' "$env_text" | sed '/^$/d' | write_file "$root$env_file" 0600
+    if encrypts && [ -n "$saved_env_file" ] && [ "$saved_env_file" != "$env_file" ]; then
+        shred -u "$root$saved_env_file" 2>/dev/null || rm -f "$root$saved_env_file"
+    fi
     if [ "$init:$role" = systemd:hub ]; then
         hub_unit | write_file "$root$systemd_dir/$service.service" 0644
     elif [ "$init" = systemd ]; then
@@ -740,7 +787,7 @@ fatal() { printf 'Error: %s\nTry:   %s\n' "\$1" "\$2" >&2; exit "\${3:-1}"; }
 
 # data_folder prints where the node keeps its state: from the flags, the configuration, the environment of its service, or the default.
 data_folder() {
-    df_dir=\$data_flag
+    df_dir=\$(cat /etc/atoll/encrypted-data-dir 2>/dev/null) || df_dir=\$data_flag
     [ -n "\$df_dir" ] || df_dir=\$(cat /etc/atoll/config.yaml /etc/atoll/config.yaml.d/*.yaml 2>/dev/null | sed -n 's/^data-dir: *//p' | tail -n 1 | tr -d "\"'")
     [ -n "\$df_dir" ] || df_dir=\$(cat "/etc/default/\$service" "/etc/sysconfig/\$service" "\$env_file" 2>/dev/null |
         sed -n '/^ATOLL_DATA_DIR=/{ s/^[^=]*=//; s/^"\(.*\)"\$/\1/; s/\\\\\(.\)/\1/g; /./p; }' | tail -n 1)
@@ -872,7 +919,7 @@ clean_network() {
         say "no nft found: packet rules stay until the next boot"
     fi
     if command -v ip >/dev/null 2>&1; then
-        for cn_link in /sys/class/net/flannel.1 /sys/class/net/flannel-v6.1 /sys/class/net/atoll*; do
+        for cn_link in /sys/class/net/flannel.1 /sys/class/net/flannel-v6.1 /sys/class/net/flannel-wg /sys/class/net/atoll*; do
             [ ! -e "$cn_link" ] || ip link delete "${cn_link##*/}"
         done
         cn_pods=$(sed -n 's/^FLANNEL_NETWORK=//p' /run/flannel/subnet.env /run/atoll/flannel/subnet.env 2>/dev/null | head -n 1)
@@ -967,6 +1014,14 @@ remove_service() {
 remove_data() {
     left=$(mounts_below "$data" /var/lib/kubelet /run/atoll)
     [ -z "$left" ] || fatal "still mounted: $(echo "$left" | tr '\n' ' ')" "unmount it (umount PATH), then run $0 again; the data was not touched"
+    if [ -d "$data.vault" ]; then
+        [ ! -e "$data.vault/keys.json" ] || "$bin_dir/atoll" disk destroy --yes --data-dir "$data" >/dev/null ||
+            say "the disk's keys are deleted, but not destroyed: clear the TPM in the firmware's setup"
+        for dir in /var/lib/kubelet /var/log/pods /var/log/containers /etc/atoll; do
+            ! grep -q "\.vault/host$dir " /proc/self/mountinfo || umount -l "$dir"
+        done
+        rm -rf "$data.vault"
+    fi
     for dir in "$data" /var/lib/kubelet; do
         [ ! -e "$dir" ] || { find "$dir" -mindepth 1 -maxdepth 1 -exec rm -rf {} +; rmdir "$dir" 2>/dev/null || say "$dir is empty now, but stays: it is a mount"; }
     done
@@ -1047,6 +1102,7 @@ main() {
     trap 'rm -rf "$work"' EXIT
     trap 'exit 130' INT TERM HUP
     obtain_binary
+    encrypt_disk "$@"
     # First what undoes an installation, last what would make the init system start it.
     if [ "$role" = hub ]; then
         hub_uninstall_script | write_file "$root$bin_dir/atoll-hub-uninstall.sh" 0755
