@@ -102,13 +102,14 @@ func preferReporting(corrected []*discoveryv1.EndpointSlice, services map[cache.
 
 // withoutDeadNodes marks the endpoints that nodes publish for themselves, those of cluster DNS, as not ready while the
 // node is not Ready. No controller does that, and a dead node cannot. This node's own endpoint always stays.
+// A deleted Node counts as not Ready, because its slice remains until the garbage collector has run.
 func withoutDeadNodes(all []*discoveryv1.EndpointSlice, nodes []*corev1.Node, self string) []*discoveryv1.EndpointSlice {
 	for i, slice := range all {
 		if slice.Labels[discoveryv1.LabelManagedBy] != "atoll" || len(slice.Endpoints) != 1 {
 			continue
 		}
 		name := nodeOf(slice.Endpoints[0], nil)
-		if name != self && slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return n.Name == name && !nodeReady(n) }) {
+		if name != "" && name != self && !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return n.Name == name && nodeReady(n) }) {
 			all[i] = slice.DeepCopy()
 			setConditions(&all[i].Endpoints[0], false, false)
 		}

@@ -148,6 +148,9 @@ func TestDNSAvoidsNodesThatAreNotReady(t *testing.T) {
 	if got := readyEndpoints(withoutDeadNodes(slices.Clone(all), s.nodes, "n1")); got != addrA {
 		t.Errorf("ready are %q", got)
 	}
+	if got := readyEndpoints(withoutDeadNodes(slices.Clone(all), s.nodes[:1], "n1")); got != addrA {
+		t.Errorf("with the Node n2 deleted, ready are %q", got)
+	}
 	s.nodes[1].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	if got := readyEndpoints(withoutDeadNodes(all, s.nodes, "n1")); got != addrA+" "+addrB {
 		t.Errorf("with n2 Ready, ready are %q", got)
