@@ -63,7 +63,11 @@ func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folde
 		return err
 	}
 	return printAs(s, output, result.Plan, func(w io.Writer) error {
-		_, err := fmt.Fprint(w, result.Plan)
+		text := result.Plan.String()
+		if result.Plan.Sites == 0 { // an empty table alone reads as if the apps had not been found
+			text += "\nNo problems found. The repository declares no site; a push also counts the sites that were added at the hub.\n"
+		}
+		_, err := fmt.Fprint(w, text)
 		return err
 	})
 }

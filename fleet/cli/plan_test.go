@@ -58,6 +58,19 @@ func TestFleetPlan(t *testing.T) {
 	}
 }
 
+func TestPlanWithoutSites(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "fleet")
+	var out bytes.Buffer
+	for _, command := range []string{"init", "plan"} {
+		if code := cli.Main(t.Context(), cli.Streams{Out: &out, Err: &out}, []string{"atoll", "fleet", command, dir}); code != 0 {
+			t.Fatalf("%s: exit %d\n%s", command, code, &out)
+		}
+	}
+	if !strings.Contains(out.String(), "No problems found. The repository declares no site") {
+		t.Errorf("the empty plan is not explained:\n%s", &out)
+	}
+}
+
 func TestPlanOfOneSite(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
