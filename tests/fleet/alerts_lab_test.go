@@ -19,6 +19,14 @@ import (
 // webhookBesideHub makes a webhook in the network of a lab's hub, and its Receiver.
 func webhookBesideHub(t *testing.T, l *lab.Lab, h *hubProcess) *webhook {
 	t.Helper()
+	hook := webhookInLab(t, l)
+	h.kubectl("create", "-f", receiverFile(t, "hook", "{webhook: {url: '"+hook.url+"'}}"))
+	return hook
+}
+
+// webhookInLab makes a webhook at the far end of a lab's uplinks.
+func webhookInLab(t *testing.T, l *lab.Lab) *webhook {
+	t.Helper()
 	address, err := l.World()
 	noError(t, err)
 	pid, err := l.WorldPID()
@@ -36,9 +44,7 @@ func webhookBesideHub(t *testing.T, l *lab.Lab, h *hubProcess) *webhook {
 		return err
 	})
 	noError(t, g.Wait())
-	hook := newWebhook(t, listener)
-	h.kubectl("create", "-f", receiverFile(t, "hook", "{webhook: {url: '"+hook.url+"'}}"))
-	return hook
+	return newWebhook(t, listener)
 }
 
 // fillDisk fills a node's disk to a percentage.

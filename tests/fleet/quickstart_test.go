@@ -25,6 +25,27 @@ const (
 	quickStartCheckout = "/src/atoll"
 )
 
+// labSudo resets HOME and KUBECONFIG as the real sudo does, so that root does not see the user's login.
+const labSudo = "#!/lab/bin/sh\nexec env -u KUBECONFIG HOME=/ \"$@\"\n"
+
+// readersRCService stands for OpenRC on a machine with two services, each named like its binary.
+const readersRCService = `#!/lab/bin/sh
+case $2 in
+restart)
+	. "/etc/init.d/$1"
+	supervisor=/run/$1.supervisor
+	eval "set -- $command_args"
+	while :; do "$command" "$@" >>"$output_log" 2>&1; sleep 1; done </dev/null >/dev/null 2>&1 &
+	echo $! >"$supervisor"
+	;;
+stop)
+	kill $(cat "/run/$1.supervisor") $(pidof "$1")
+	while pidof "$1"; do sleep 1; done
+	;;
+status) pidof "$1" ;;
+esac
+`
+
 var shellBlock = regexp.MustCompile("(?ms)^ *```sh\n(.*?)^ *```$")
 
 // TestQuickStart runs the quick start's commands, as the page has them, on a blank lab node. The node then runs a hub
@@ -60,9 +81,13 @@ func TestQuickStart(t *testing.T) {
 	// The page's next steps, as its user and without sudo.
 	const next = `set -eu -o pipefail; export HOME=/home
 printf 'apiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {password: x}\n' | atoll fleet secret encrypt -
-atoll fleet site add --label region=south --timezone UTC shop1`
+atoll fleet site add --label region=south --timezone UTC shop1
+atoll fleet token create --group south --uses 5
+KUBECONFIG=~/.config/atoll/hub.kubeconfig kubectl label site shop1 store=0421
+atoll fleet kubeconfig --site demo >~/demo.yaml
+kubectl --kubeconfig ~/demo.yaml get secrets`
 	if out, err := node.Exec(ctx, "sh", "-c", next); err != nil || !strings.Contains(out, "ENC[") {
-		t.Errorf("the page's user cannot encrypt a Secret and add a site: %v\n%s", err, out)
+		t.Errorf("the page's user cannot take the next steps: %v\n%s", err, out)
 	}
 }
 
@@ -116,10 +141,8 @@ func prepareReadersMachine(t *testing.T, node *lab.Node) {
 	for path, content := range map[string]string{
 		quickStartCheckout + "/scripts/install.sh": string(installer),
 		"/home/.gitconfig":                         "[user]\nname = ann\nemail = ann@example.com\n",
-		// Like the real sudo, this one changes HOME, so that root does not see the user's login.
-		"/usr/bin/sudo": "#!/lab/bin/sh\nexec env HOME=/ \"$@\"\n",
-		// Two services run on this node, each named like its binary.
-		"/usr/sbin/rc-service": strings.Replace(openrc, "pidof atoll", `pidof "$1"`, 1),
+		"/usr/bin/sudo":                            labSudo,
+		"/usr/sbin/rc-service":                     readersRCService,
 	} {
 		if err := node.WriteFile(path, []byte(content), 0o755); err != nil {
 			t.Fatal(err)

@@ -26,6 +26,7 @@ type sale struct {
 // salesLog posts a numbered sale every 0.2 s from the LAN, each on a new connection, and remembers every outcome.
 type salesLog struct {
 	netns, address string
+	reserved       int64        // the numbers up to this one are left to other tills
 	patience       atomic.Int64 // a time.Duration, after which a sale counts as refused
 
 	mu       sync.Mutex
@@ -56,7 +57,7 @@ func (l *salesLog) request(ctx context.Context, method, url string, config *tls.
 func (l *salesLog) run(ctx context.Context) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for number := int64(1); ; number++ {
+	for number := l.reserved + 1; ; number++ {
 		s := sale{number: number, began: time.Now()}
 		attempt, cancel := context.WithTimeout(ctx, time.Duration(l.patience.Load()))
 		answer, err := l.request(attempt, http.MethodPost, fmt.Sprintf("http://%s/sale/%d", l.address, number), nil)
