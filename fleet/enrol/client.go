@@ -42,17 +42,9 @@ type Request struct {
 
 // Enrol asks for a certificate of the identity's key. Waiting in the answer tells that a person has to approve it first.
 func (c Client) Enrol(ctx context.Context, id Identity, q Request) (wire.Enrolled, error) {
-	key, err := id.Signer()
+	csr, err := id.request()
 	if err != nil {
 		return wire.Enrolled{}, err
-	}
-	seal, err := id.Recipient()
-	if err != nil {
-		return wire.Enrolled{}, err
-	}
-	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: seal}}, key)
-	if err != nil {
-		return wire.Enrolled{}, fmt.Errorf("ask for a certificate: %w", err)
 	}
 	if c, err = c.pinned(ctx, q.Token); err != nil {
 		return wire.Enrolled{}, err
@@ -67,6 +59,23 @@ func (c Client) Enrol(ctx context.Context, id Identity, q Request) (wire.Enrolle
 		answer.Roots = c.Roots
 	}
 	return answer, c.check(id, answer)
+}
+
+// request returns the certificate request for an identity.
+func (i Identity) request() ([]byte, error) {
+	key, err := i.Signer()
+	if err != nil {
+		return nil, err
+	}
+	seal, err := i.Recipient()
+	if err != nil {
+		return nil, err
+	}
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: seal}}, key)
+	if err != nil {
+		return nil, fmt.Errorf("ask for a certificate: %w", err)
+	}
+	return csr, nil
 }
 
 // pinned fetches the authorities of a hub whose hash the token has. They are nobody's secret, and the hash says that they are the right ones.
@@ -162,6 +171,11 @@ func (c Client) call(ctx context.Context, method, path string, body any) (wire.E
 }
 
 func (c Client) callWith(ctx context.Context, trust *tls.Config, method, path string, body any) (answer wire.Enrolled, header http.Header, err error) {
+	header, err = c.exchange(ctx, trust, method, path, body, &answer)
+	return answer, header, err
+}
+
+func (c Client) exchange(ctx context.Context, trust *tls.Config, method, path string, body, answer any) (header http.Header, err error) {
 	proxy := c.Proxy
 	if proxy == nil {
 		proxy = http.ProxyFromEnvironment
@@ -171,12 +185,12 @@ func (c Client) callWith(ctx context.Context, trust *tls.Config, method, path st
 	var data []byte
 	if body != nil {
 		if data, err = json.Marshal(body); err != nil {
-			return answer, nil, err
+			return nil, err
 		}
 	}
 	r, err := http.NewRequestWithContext(ctx, method, c.URL+path, bytes.NewReader(data))
 	if err != nil {
-		return answer, nil, err
+		return nil, err
 	}
 	response, err := client.Do(r)
 	if err != nil {
@@ -184,13 +198,13 @@ func (c Client) callWith(ctx context.Context, trust *tls.Config, method, path st
 		if errors.As(err, &wrapped) {
 			err = wrapped.Err
 		}
-		return answer, nil, balancer.ExplainDial(err)
+		return nil, balancer.ExplainDial(err)
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return answer, nil, problemOf(response.StatusCode, response.Body)
+		return nil, problemOf(response.StatusCode, response.Body)
 	}
-	return answer, response.Header, wire.Decode(response.Body, maxAnswer, &answer)
+	return response.Header, wire.Decode(response.Body, maxAnswer, answer)
 }
 
 func problemOf(status int, body io.Reader) error {

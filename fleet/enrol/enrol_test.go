@@ -3,6 +3,7 @@ package enrol_test
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -49,9 +50,12 @@ func startHub(t testing.TB) *hub {
 	t.Cleanup(server.Close)
 	h.url = server.URL
 	h.roots = pemOf(server)
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	h.Service = enrol.NewService(enrol.Config{
 		Store: h.store, Authority: authority, Roots: h.roots, Now: h.now, Log: quiet,
-		Keys: func() []wire.PublicKey { return []wire.PublicKey{{ID: "k", Key: make([]byte, 32)}} },
+		Keys:       func() []wire.PublicKey { return []wire.PublicKey{{ID: "k", Key: key[ed25519.SeedSize:]}} },
+		SigningKey: func() ed25519.PrivateKey { return key },
+		CheckedIn:  func(context.Context, string, enrol.Site, enrol.Site) error { return nil },
 		Enrolled: func(_ context.Context, site string, _ bool, labels map[string]string) error {
 			h.mu.Lock()
 			defer h.mu.Unlock()

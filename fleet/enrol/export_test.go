@@ -9,3 +9,12 @@ func Tidy(ctx context.Context, s *Service, code, from string) error { return s.t
 
 // RenewAt is when a site with this identity asks for a new certificate.
 func (i Identity) RenewAt() time.Time { return i.renewAt() }
+
+// Step runs the keeper and the rekeyer once, without their backoff.
+func (r *Rekeyer) Step(ctx context.Context) error {
+	r.Keeper.step(ctx)
+	if r.busy {
+		r.next = time.Time{}
+	}
+	return r.reconcile(ctx)
+}

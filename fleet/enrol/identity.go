@@ -37,6 +37,10 @@ type Identity struct {
 	// FormerSeals are the Seal of earlier enrolments, newest first. The hub seals only the assigned release to a new key,
 	// and the site may still run another or have to roll back to one.
 	FormerSeals []string `json:"formerSeals,omitempty"`
+	// Rekey is the ID of the site's last rekey before these keys were made.
+	Rekey string `json:"rekey,omitempty"`
+	// Successor replaces these keys after a later rekey, once the hub has accepted it.
+	Successor *Identity `json:"successor,omitempty"`
 }
 
 const maxFormerSeals = 4

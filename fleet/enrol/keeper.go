@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -43,6 +44,8 @@ type KeeperConfig struct {
 	Hardware string
 	Now      func() time.Time
 	Log      *slog.Logger
+	// Rekey is nil where atoll does not manage the site's keys.
+	Rekey rekey.Site
 }
 
 // Keeper sees to it that a site has an identity and all its servers the same: made on one of them, shared through the datastore, certified by
@@ -54,6 +57,8 @@ type KeeperConfig struct {
 type Keeper struct {
 	cfg     KeeperConfig
 	wrapper wrapper
+
+	changing sync.Mutex // held from reading the shared identity to storing it, which a Rekeyer does too
 
 	mu      sync.Mutex
 	id      Identity
@@ -151,6 +156,8 @@ func (k *Keeper) Problem() error {
 
 // step brings disk, datastore and hub together once, and returns when to do so again.
 func (k *Keeper) step(ctx context.Context) time.Duration {
+	k.changing.Lock()
+	defer k.changing.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	pause, err := k.advance(ctx)
@@ -261,6 +268,9 @@ func (k *Keeper) take(id Identity) error {
 	}
 	k.mu.Lock()
 	changed := !k.have || !bytes.Equal(k.id.Certificate, id.Certificate) || !bytes.Equal(k.id.Key, id.Key)
+	if k.id.Rekey != id.Rekey {
+		k.problem = nil // of the former identity
+	}
 	k.id, k.have = id, true
 	k.mu.Unlock()
 	if changed {
@@ -281,6 +291,11 @@ func (k *Keeper) newKeys(ctx context.Context, id Identity, revision int64) (Iden
 		return id, revision, err
 	}
 	made.Roots = k.cfg.Client.Roots
+	if status, err := k.rekeyStatus(ctx); err != nil {
+		return id, revision, err
+	} else if status.Switched() {
+		made.Rekey = status.ID
+	}
 	if id.Enrolled() {
 		id.Next = &made
 	} else {
@@ -325,6 +340,10 @@ func (k *Keeper) enrol(ctx context.Context, id Identity, revision int64) (time.D
 
 // enrolAgain asks with a token that is new to the site, because the hub does not know it any more. lost is what the hub said.
 func (k *Keeper) enrolAgain(ctx context.Context, id Identity, revision int64, lost error) (pause time.Duration, err error) {
+	// A rekey changes the site token, and with it the token that is made from it. The hub does not know that one.
+	if status, err := k.rekeyStatus(ctx); err != nil || k.cfg.Made && id.predates(status) {
+		return refusedPause, err
+	}
 	if id.Next == nil {
 		if id, revision, err = k.newKeys(ctx, id, revision); err != nil {
 			return keepEarly, err

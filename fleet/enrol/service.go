@@ -2,6 +2,7 @@ package enrol
 
 import (
 	"context"
+	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/siterekey"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -36,6 +38,10 @@ type Config struct {
 	Revoked func(site, reason string)
 	Now     func() time.Time
 	Log     *slog.Logger
+
+	// SigningKey signs the answers to servers' check-ins, and CheckedIn is called after each is stored. Rekeys need both.
+	SigningKey func() ed25519.PrivateKey
+	CheckedIn  func(ctx context.Context, node string, before, after Site) error
 }
 
 // Service is the hub's side: the http.Handler of wire.PathEnrol, PathRenew and PathTrust, and what people do to sites.
@@ -82,6 +88,9 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer, err = s.enrol(r)
 	case r.URL.Path == wire.PathRenew && r.Method == http.MethodPost:
 		answer, err = s.renew(r)
+	case r.URL.Path == siterekey.Path && r.Method == http.MethodPost && s.cfg.SigningKey != nil && s.cfg.CheckedIn != nil:
+		s.serveCheckIn(w, r)
+		return
 	default:
 		http.NotFound(w, r)
 		return
@@ -201,7 +210,10 @@ func (s *Service) certify(ctx context.Context, site string, csr *x509.Certificat
 		if err := replaceable(*known, key, p); err != nil {
 			return err
 		}
-		*known = Site{Name: site, Key: key, Seal: csr.Subject.CommonName, Token: p.by, Enrolled: now, Renewed: now, NotAfter: notAfter}
+		if known.Key != key { // with the same key and its token, a thief could otherwise erase the node keys
+			known.Rekey = nil
+		}
+		*known = Site{Name: site, Key: key, Seal: csr.Subject.CommonName, Token: p.by, Enrolled: now, Renewed: now, NotAfter: notAfter, Rekey: known.Rekey}
 		return nil
 	})
 	if err != nil {
@@ -388,6 +400,8 @@ func current(site Site, cert *x509.Certificate) error {
 	switch {
 	case site.Key != KeyHashOf(cert):
 		return enrolAgain(fmt.Errorf("%w: site %s has another key now", ErrUnknown, site.Name), site.Name)
+	case site.Rekey.Open():
+		return remedy.Wrap(fmt.Errorf("%w for a rekey", ErrRevoked), "the remaining servers connect by themselves; `atoll fleet site show %s` has the progress", site.Name)
 	case !site.Revoked.IsZero():
 		return enrolAgain(fmt.Errorf("%w on %s: %s", ErrRevoked, site.Revoked.UTC().Format(time.DateTime), site.Reason), site.Name)
 	}
@@ -452,6 +466,10 @@ func (s *Service) Revoke(ctx context.Context, site, reason string, keepToken boo
 	err = s.cfg.Store.ChangeSite(ctx, site, func(known *Site) error {
 		if known.Revoked.IsZero() {
 			known.Revoked, known.Reason = s.cfg.Now().UTC(), wire.OneLine(reason)
+		}
+		if known.Rekey != nil { // an earlier order must not undo this revocation
+			known.Rekey = known.Rekey.Clone()
+			known.Rekey.Order = nil
 		}
 		return nil
 	})

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/atollhq/atoll/fleet/internal/siterekey"
 )
 
 // Site is what the hub remembers of the identity of a site.
@@ -21,6 +23,8 @@ type Site struct {
 	NotAfter time.Time `json:"notAfter"`
 	Revoked  time.Time `json:"revoked,omitzero"`
 	Reason   string    `json:"reason,omitempty"`
+	// Rekey has the node keys of the site's servers, and the latest rekey. It may be nil.
+	Rekey *siterekey.Record `json:"rekey,omitempty"`
 }
 
 // Waiting is a site without a token.
