@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/siterekey"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -30,7 +31,7 @@ func fleetSite(s Streams) *cli.Command {
 		Usage: "add, list, approve, revoke, restore and fail over sites",
 		Subcommands: []*cli.Command{
 			siteAdd(s), siteImport(s), siteList(s), siteShow(s), siteWaiting(s), siteApprove(s), siteRevoke(s), siteDelete(s),
-			siteRestore(s), siteFailover(s), siteFailback(s), siteBackups(s), siteDiagnose(s), siteReboot(s), siteRecover(s),
+			siteRestore(s), siteFailover(s), siteFailback(s), siteBackups(s), siteDiagnose(s), siteReboot(s), siteRecover(s), siteRekey(s),
 		},
 	}
 }
@@ -255,6 +256,8 @@ func joinPairs(m map[string]string) string {
 type siteDetails struct {
 	Site api.Site         `json:"site"`
 	Apps []wire.AppStatus `json:"apps"`
+
+	Rekey siterekey.Status `json:"rekey,omitzero"`
 }
 
 func siteShow(s Streams) *cli.Command {
@@ -281,11 +284,13 @@ func siteShow(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			d := siteDetails{*site, apps}
+			rekey, _ := h.Rekey(c.Context, name) // an older hub has no rekeys, nor has a site that has not enrolled
+			d := siteDetails{*site, apps, rekey}
 			return printAs(s, c.String("output"), d, func(w io.Writer) error {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
 				printVerdict(w, name, st.Verdict(time.Now()))
+				printRekey(w, rekey)
 				if st.Adopted {
 					fmt.Fprintf(w, "An adopted cluster: Kubernetes %s, agent %s\n", st.Kubernetes, st.Agent)
 				}
@@ -376,7 +381,7 @@ func siteRevoke(s Streams) *cli.Command {
 		Name:      "revoke",
 		Usage:     "revoke a site's key and disconnect the site, for example after a theft",
 		ArgsUsage: "NAME",
-		Description: "The site's apps keep running. To enrol the site again, create a new token for it.\n\n" +
+		Description: "The site's apps keep running. To readmit the site, run `atoll fleet site rekey`, or create a new token for it.\n\n" +
 			"If the site enrolled with a group token, that token is revoked too, because the nodes store it.\nEnrolled sites are unaffected; new sites that present the token wait for approval.\n\n" +
 			"Examples:\n\n   atoll fleet site revoke store-0421 --reason stolen --yes\n   atoll fleet site revoke store-0422 --reason rebuilt --keep-token --yes",
 		Flags: hubFlags(

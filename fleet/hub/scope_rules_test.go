@@ -29,7 +29,7 @@ var scopeRules = map[scopeRule][]string{
 	siteless: {
 		"GET /drainz", "GET /install.sh", "GET /ca.crt", "GET /bin/{name}", "GET /bin/atoll-agent.json", "GET /bin/atoll-agent.tar",
 		"GET /v2/atoll/fleet-agent/manifests/{name}", "GET /v2/atoll/fleet-agent/blobs/{name}", "/v2/",
-		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict",
+		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict", "POST /v1/rekey",
 		"/v1/webhooks/ > POST /v1/webhooks/fleet", "GET /v1/whoami", "POST /v1/sso/codes", "POST /v1/sso/token", "POST /v1/sso/logout",
 		"/ui/", "GET /ui", "GET /ui/{$} > GET /ui/", "GET /ui/assets/{name}", "GET /ui/rollouts", "GET /ui/rollouts/{name}",
 		"GET /ui/sites/{name}", "GET /ui/apps", "GET /ui/apps/{name}", "GET /ui/alerts", "GET /ui/audit", "GET /ui/enrolment",
@@ -58,7 +58,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v1/sites/{site}/apps", "GET /v1/fleet/why > GET /v1/fleet/why?site={site}", "GET /v1/sites/{site}/session",
 		"GET /v1/recordings/{id} > GET /v1/recordings/{recording}",
 		"GET /v1/sites/{site}/recovery", "POST /v1/sites/{site}/recovery", "DELETE /v1/sites/{site}/recovery",
-		"PUT /v1/sites/{site}/recovery/key", "POST /v1/sites/{site}/revoke",
+		"PUT /v1/sites/{site}/recovery/key", "POST /v1/sites/{site}/revoke", "GET /v1/sites/{site}/rekey", "POST /v1/sites/{site}/rekey",
 		"GET /v1/site-backups/{site}", "DELETE /v1/site-backups/{site}", "DELETE /v1/site-backups/{site}/{id}",
 		"/sites/ > GET /sites/{site}/k8s/api/v1/pods", "GET /v1/streams/services/ > GET /v1/streams/services/{site}/default/till/80",
 		"GET /ui/api/sites/{name} > GET /ui/api/sites/{site}", "GET /ui/api/audit > GET /ui/api/audit?site={site}",

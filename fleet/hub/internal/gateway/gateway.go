@@ -104,6 +104,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.enrol = enrol.NewService(enrol.Config{
 		Store: enrolStore{cfg.Sites}, Authority: ca, Keys: cfg.SigningKeys.Public, Roots: cfg.Roots, Nonces: nonces,
 		Enrolled: g.enrolled, Revoked: func(site, reason string) { g.channel.Close(site, reason) }, Log: cfg.Log,
+		SigningKey: cfg.SigningKeys.Current, CheckedIn: g.checkedIn,
 	})
 	g.channel = channel.NewListener(channel.ListenerConfig{
 		Authenticate: g.enrol.Authenticate, Handler: g.sessionHandler, Changed: g.sessionChanged, Nonces: nonces, Log: cfg.Log,
@@ -124,6 +125,7 @@ func (g *Gateway) Routes(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+pathReplica+"{channel}/{path...}", g.relayForReplica)
 	g.sessions.Routes(mux)
 	g.enrolRoutes(mux)
+	g.rekeyRoutes(mux)
 	mux.HandleFunc("GET /v1/secrets/recipient", g.recipient)
 }
 
