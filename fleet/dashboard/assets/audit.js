@@ -20,7 +20,7 @@ const phrases = {
   "site.create": "created", "site.update": "changed", "site.delete": "deleted", "site.approve": "approved the enrolment of", "site.enrol": "enrolled as",
   "site.revoke": "revoked", "site.restore": "began to restore", "site.failover": "began a failover of", "site.failback": "began a failback of",
   "site.rekey": "ordered a rekey of", "site.rekey.refused": "was refused a rekey of", "site.rekey.accept": "got a new identity as",
-  "site.rekey.done": "finished the rekey of", "site.node-key": "registered a server's key for",
+  "site.rekey.done": "finished the rekey of", "site.node-key": "registered a server's key for", "site.unlock": "unlocked a disk of",
   "object.create": "created", "object.update": "changed", "object.delete": "deleted", reach: "changed an object at", "reach.open": "opened a stream to",
   "enrol-token.create": "created an enrolment token", "enrol-token.delete": "deleted an enrolment token",
   "user-token.create": "created a user token", "user-token.delete": "deleted a user token",
