@@ -104,6 +104,8 @@ type shopOptions struct {
 	noChecks bool
 	// binary runs the hub and the nodes, in place of the binary under test.
 	binary string
+	// encrypt is the disk-encryption of the nodes.
+	encrypt string
 }
 
 // openShop returns when the till sells, and the site would survive the loss of any node.
@@ -111,6 +113,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	t.Helper()
 	began, image := time.Now(), databaseImage(t)
 	options := lab.Options{Binary: cmp.Or(o.binary, binary(t)), Nodes: 3, Servers: 3, RestartAfter: time.Second, Images: []string{}, DiskMB: 4000}
+	options.Encrypt = o.encrypt
 	if o.plainDisks {
 		options.DiskMB = 0
 	}

@@ -28,6 +28,11 @@ func (n *Node) create(lab record) error {
 		return fmt.Errorf("make node %s: %w", n.Name(), err)
 	}
 	r := nodeRecord{Version: recordVersion, Config: n.defaultConfig(lab)}
+	if mode := lab.Options.Encrypt; mode != "" {
+		if err := n.encrypt(&r.Config, mode); err != nil {
+			return err
+		}
+	}
 	if err := n.save(r); err != nil {
 		return err
 	}
@@ -72,7 +77,7 @@ func (n *Node) Blank(ctx context.Context) error {
 func (n *Node) newDisk(c Config) error {
 	fail := func(err error) error { return fmt.Errorf("make disk of %s: %w", n.Name(), err) }
 	temp := n.root() + ".new"
-	for _, path := range []string{n.root(), n.diskImage(), temp} {
+	for _, path := range []string{n.root(), n.diskImage(), n.tpmDir(), temp} {
 		if err := os.RemoveAll(path); err != nil {
 			return fail(err)
 		}
@@ -96,7 +101,7 @@ func (n *Node) newDisk(c Config) error {
 		return fail(err)
 	}
 	if c.DiskMB > 0 {
-		if err := n.makeImage(filepath.Join(temp, "var"), c.DiskMB); err != nil {
+		if err := n.makeImage(filepath.Join(temp, "var"), c); err != nil {
 			return fail(err)
 		}
 	}
@@ -121,10 +126,13 @@ func addFiles(dir string, files map[string]string) error {
 }
 
 // makeImage turns the folder var into an ext4 file system of its own, and empties the folder.
-func (n *Node) makeImage(varDir string, sizeMB int) error {
+func (n *Node) makeImage(varDir string, c Config) error {
 	image := n.diskImage()
 	// After an error it turns read-only, as Debian's installer and Ubuntu's images have it.
-	cmd := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", "-e", "remount-ro", "-d", varDir, image, fmt.Sprintf("%dM", sizeMB))
+	cmd := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", "-e", "remount-ro", "-d", varDir, image, fmt.Sprintf("%dM", c.DiskMB))
+	if c.TPM {
+		cmd.Args = append(cmd.Args, "-O", "encrypt")
+	}
 	cmd.Env = append(os.Environ(), "PATH=/usr/sbin:/sbin:"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(out))

@@ -40,6 +40,8 @@ type Options struct {
 
 	// DiskMB, when set, gives every node an ext4 file system of that size on /var, instead of a folder.
 	DiskMB int `json:"diskMB,omitempty"`
+	// Encrypt is the disk-encryption of all nodes, each of which then has a TPM. It needs DiskMB and swtpm.
+	Encrypt string `json:"encrypt,omitempty"`
 	// RestartAfter starts an atoll that ended by itself again after so long, as the installed service does. 0: it stays ended.
 	RestartAfter time.Duration `json:"restartAfter,omitempty"`
 
@@ -67,7 +69,7 @@ func (o *Options) complete() error {
 	if o.Log == nil {
 		o.Log = io.Discard
 	}
-	var problems []error
+	problems := []error{o.checkEncryption()}
 	if o.Sites < 0 || o.Sites > wiring.MaxSites {
 		problems = append(problems, fmt.Errorf("%d sites: must be 1 to %d", o.Sites, wiring.MaxSites))
 	}

@@ -36,6 +36,7 @@ type Config struct {
 	Files        map[string]string `json:"files,omitempty"`  // of a new disk
 	Images       []string          `json:"images,omitempty"` // of a new disk
 	DiskMB       int               `json:"diskMB,omitempty"` // of a new disk
+	TPM          bool              `json:"tpm,omitempty"`    // and a new disk can be encrypted
 	RestartAfter time.Duration     `json:"restartAfter,omitempty"`
 }
 

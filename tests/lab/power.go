@@ -62,6 +62,9 @@ func (n *Node) boot(ctx context.Context, r *nodeRecord) (err error) {
 	if err := lab.Tree.CreateGroup(n.group()); err != nil {
 		return err
 	}
+	if err := n.startTPM(ctx, lab, r); err != nil {
+		return err
+	}
 	b, err := n.startInit(lab)
 	if err != nil {
 		return err
@@ -105,6 +108,9 @@ func (n *Node) spec(lab record, r nodeRecord) machine.Spec {
 	}
 	if r.Config.DiskMB > 0 {
 		s.DataDisk = n.diskImage()
+	}
+	if r.Config.TPM {
+		s.TPM = n.tpmSocket()
 	}
 	return s
 }
@@ -310,7 +316,7 @@ func (n *Node) settleOff(ctx context.Context) error {
 				return fmt.Errorf("power %s off: %w", n.Name(), err)
 			}
 		}
-		return n.waitDiskFree(ctx, *r)
+		return errors.Join(r.stopTPM(ctx), n.waitDiskFree(ctx, *r))
 	})
 }
 

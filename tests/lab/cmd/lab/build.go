@@ -34,6 +34,7 @@ func buildCommands() []*cli.Command {
 				&cli.StringSliceFlag{Name: "image", Usage: "one more image archive to preload (repeat)"},
 				&cli.BoolFlag{Name: "no-images", Usage: "do not build and preload the test images"},
 				&cli.IntFlag{Name: "disk", Usage: "give every node a disk of so many MB; default: a folder, as large as the host's disk"},
+				&cli.BoolFlag{Name: "encrypt", Usage: "encrypt the disks and give every node a TPM; needs --disk and swtpm"},
 				&cli.DurationFlag{Name: "restart-after", Usage: "start an atoll that ends by itself again after so long; default: leave it"},
 				&cli.IntFlag{Name: "id", Usage: "number of the lab, 0 to 15; selects its addresses, 10.<77+id>.0.0/16"},
 				&cli.BoolFlag{Name: "no-start", Usage: "leave all nodes off"},
@@ -61,6 +62,9 @@ func up(c *cli.Context) error {
 		Dir: c.String("dir"), ID: c.Int("id"), Sites: c.Int("sites"), Nodes: c.Int("nodes"), Servers: c.Int("servers"),
 		Binary: c.String("binary"), ServerArgs: c.StringSlice("server-arg"), AgentArgs: c.StringSlice("agent-arg"),
 		Env: c.StringSlice("env"), DiskMB: c.Int("disk"), RestartAfter: c.Duration("restart-after"), Log: os.Stderr,
+	}
+	if c.Bool("encrypt") {
+		o.Encrypt = "tpm"
 	}
 	var err error
 	if o.Command, err = os.Executable(); err != nil {

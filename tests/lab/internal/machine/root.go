@@ -29,6 +29,12 @@ func enterRoot(s Spec) error {
 			return err
 		}
 	}
+	if s.TPM != "" {
+		device := filepath.Join(s.Root, "dev/tpmrm0")
+		if err := errors.Join(os.WriteFile(device, nil, 0o600), mount(s.TPM, device, "", unix.MS_BIND, "")); err != nil {
+			return err
+		}
+	}
 	tools := filepath.Join(s.Root, "lab/bin")
 	if err := mount(s.Tools, tools, "", unix.MS_BIND, ""); err != nil {
 		return err

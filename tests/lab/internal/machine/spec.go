@@ -28,6 +28,7 @@ type Spec struct {
 	Root     string `json:"root"`     // the node's persistent root folder on the host
 	DataDisk string `json:"dataDisk"` // image file with an ext4 file system that is mounted on /var; empty: /var is part of Root
 	ReadOnly bool   `json:"readOnly"` // /var is mounted read-only
+	TPM      string `json:"tpm"`      // socket of swtpm that appears as /dev/tpmrm0; empty for none
 	Tools    string `json:"tools"`    // folder that appears as /lab/bin
 	Delegate bool   `json:"delegate"` // the host has control groups v2 only: move processes out of the node's root group
 
