@@ -44,6 +44,7 @@ type Config struct {
 	KubeletDir  string
 	Snapshotter string // with "native" no overlay is needed
 	VXLAN       bool   // pod traffic between nodes goes through VXLAN
+	WireGuard   bool   // or through WireGuard
 	ResolvConf  string // the file that pods inherit; /etc/resolv.conf when empty
 	Ports       []Port
 	Built       time.Time // of this program: no clock is right that is before it
@@ -152,6 +153,7 @@ func checks() []check {
 		{"conntrack", advice, checkConntrack},
 		{"veth", required | asRoot, checkVeth},
 		{"vxlan", asRoot, checkVXLAN},
+		{"wireguard", required | asRoot, checkWireGuard},
 		{"bridge", asRoot, checkBridge},
 		{"ip-forwarding", required | asRoot, checkForwarding},
 		{"default-route", advice, checkDefaultRoute},

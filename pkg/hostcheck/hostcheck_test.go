@@ -240,6 +240,8 @@ func TestChecks(t *testing.T) {
 		{"kernel without veth", tries(hostcheck.TryLink, "veth", hostcheck.ErrUnknown), "veth", hostcheck.Fail, "cannot make links", "CONFIG_VETH", false},
 		{"veth not allowed", tries(hostcheck.TryLink, "veth", syscall.EPERM), "veth", hostcheck.Fail, "not permitted", "--privileged", false},
 		{"kernel without VXLAN", tries(hostcheck.TryLink, "vxlan", hostcheck.ErrUnknown), "vxlan", hostcheck.Warn, "does not have it", "host-gw", false},
+		{"kernel without WireGuard", also(tries(hostcheck.TryLink, "wireguard", hostcheck.ErrUnknown), config(func(c *hostcheck.Config) { c.WireGuard = true })),
+			"wireguard", hostcheck.Fail, "has no WireGuard", "CONFIG_WIREGUARD", false},
 		{"VXLAN broken", tries(hostcheck.TryLink, "vxlan", syscall.EINVAL), "vxlan", hostcheck.Warn, "invalid argument", "host-gw", false},
 		{"kernel without bridges", tries(hostcheck.TryLink, "bridge", hostcheck.ErrUnknown), "bridge", hostcheck.Note, "the kernel does not have it", "CONFIG_BRIDGE", false},
 		{"forwarding off", file("proc/sys/net/ipv4/ip_forward", "0"), "ip-forwarding", hostcheck.OK, "off, and can", "", false},

@@ -74,6 +74,20 @@ func checkVXLAN(ctx context.Context, m *machine) finding {
 	return ok("can be made")
 }
 
+func checkWireGuard(ctx context.Context, m *machine) finding {
+	if !m.WireGuard {
+		return finding{}
+	}
+	const try = "modprobe wireguard, boot a kernel with CONFIG_WIREGUARD, or remove flannel-backend from every server"
+	switch err := m.tryWith(ctx, []string{"wireguard"}, TryLink, "wireguard"); {
+	case missing(err):
+		return fail(try, "flannel-backend is wireguard-native, but this kernel has no WireGuard")
+	case err != nil:
+		return fail(try, "cannot create an interface: %v", err)
+	}
+	return ok("can be made")
+}
+
 func checkBridge(ctx context.Context, m *machine) finding {
 	if err := m.tryWith(ctx, []string{"bridge"}, TryLink, "bridge"); err != nil {
 		return note("modprobe bridge, or boot a kernel with CONFIG_BRIDGE, if you add a network of your own that uses one", "cannot be made; atoll's own network does without: %v", err)

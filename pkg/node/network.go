@@ -18,13 +18,11 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/masquerade"
-	"github.com/atollhq/atoll/pkg/network/overlay"
 	"github.com/atollhq/atoll/pkg/network/policy"
 	"github.com/atollhq/atoll/pkg/network/policy/cniplugin"
 	"github.com/atollhq/atoll/pkg/node/internal/exposure"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -38,15 +36,12 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	hooks := cni.RangeHooks{Changed: fmt.Errorf("%w: the node's pod range has changed", errAgain), KillPods: failover.Cgroups{}.KillAll}
 	network := cni.NewWithRangeHooks(cni.Config{
 		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.CNIConf, AddressDir: n.paths.CNIAddresses,
-		MTU: nodeip.MTU(n.addr, overlay.Header), Policy: policySocket, IPAM: layout.IPAMSocket,
+		MTU: n.podMTU(), Policy: policySocket, IPAM: layout.IPAMSocket,
 	}, hooks, n.log)
 	n.addAllocator(g)
 	n.addEndpoints(g, network)
 	addressed := g.Add(network, run.Needs(api), run.RestartableAfter(func(err error) bool { return !errors.Is(err, errAgain) }))
-	g.Add(overlay.New(overlay.Config{
-		Kubeconfig: n.paths.AgentKubeconfig, NodeName: n.cfg.NodeName, NodeIP: n.addr, Interface: n.cfg.FlannelIface,
-		ClusterCIDR: n.cfg.ClusterCIDR, Backend: n.cfg.FlannelBackend, ConfFile: n.paths.FlannelConf,
-	}, n.log), run.Needs(site, addressed), run.Restartable())
+	n.addOverlay(g, site, addressed)
 	g.Add(masquerade.New(masquerade.Config{
 		PodCIDRs: []netip.Prefix{n.cfg.ClusterCIDR}, ServiceCIDRs: []netip.Prefix{n.cfg.ServiceCIDR}, Log: n.log,
 	}), run.Needs(unpacked), run.Restartable())

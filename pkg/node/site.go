@@ -127,6 +127,7 @@ func ifAny(problem func() error) func() []error {
 func alike(cfg config.Config) map[string]string {
 	return map[string]string{
 		"vip": cfg.VIP, "cluster-cidr": cfg.ClusterCIDR.String(), "service-cidr": cfg.ServiceCIDR.String(), "cluster-domain": cfg.ClusterDomain,
+		"flannel-backend": cfg.FlannelBackend,
 	}
 }
 

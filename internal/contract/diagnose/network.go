@@ -106,7 +106,7 @@ func (p PodNetworkFacts) assess(peers PeerFacts) Check {
 			try("restart atoll, and keep NetworkManager and systemd-networkd away from atoll's interfaces")
 	case blocked != "":
 		return finding(Broken, "%s answers on the LAN, but not over the pod network", blocked).
-			try("allow the pod range and UDP 8472 in the firewalls of both nodes, and compare their routes in network.txt")
+			try("allow the pod range and UDP 8472 (51820 with WireGuard) in the firewalls of both nodes, and compare their routes in network.txt")
 	case unforwarded != "":
 		return finding(Broken, "%s answers over the pod network, but its pods do not", unforwarded).
 			try("let that node's firewall forward the pod range; ufw, Docker and an nftables chain with `policy drop` stop it")

@@ -68,6 +68,7 @@ func HostCheck(cfg config.Config, built time.Time) hostcheck.Config {
 	return hostcheck.Config{
 		DataDir: cfg.DataDir, KubeletDir: layout.KubeletDir, Snapshotter: cfg.Snapshotter, VXLAN: cfg.FlannelBackend == "vxlan",
 		ResolvConf: cfg.ResolvConf, Ports: ports, Built: built, APIPort: cfg.HTTPSPort, PodRange: cfg.ClusterCIDR,
+		WireGuard: cfg.FlannelBackend == "wireguard-native",
 	}
 }
 

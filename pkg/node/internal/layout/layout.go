@@ -65,7 +65,7 @@ type Paths struct {
 	CNIConf, CNIConfDir          string
 	CNIAddresses                 string // host-local's records of running sandboxes; under RunDir
 	PodAddresses                 string // the address reserved for each pod
-	FlannelConf                  string
+	FlannelConf, WireGuardKey    string
 	KubeletConfig, StaticPods    string
 	VolumePlugins                string
 	NodeID, NodeName             string
@@ -118,6 +118,7 @@ func New(data string) Paths {
 		PodAddresses:      agent("pod-addresses.json"),
 		CNIAddresses:      filepath.Join(RunDir, "cni"),
 		FlannelConf:       agent("etc", "flannel", "net-conf.json"),
+		WireGuardKey:      agent("wireguard.key"),
 		KubeletConfig:     agent("etc", "kubelet.yaml"),
 		StaticPods:        agent("pod-manifests"),
 		VolumePlugins:     agent("volume-plugins"),
