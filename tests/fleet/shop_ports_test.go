@@ -49,7 +49,7 @@ func (s *shop) compareSockets() {
 		}
 	}
 	for _, p := range table {
-		if !seen[p] && p.String() != "51820/udp" { // WireGuard excludes VXLAN; tests/lab/vm covers its port
+		if !seen[p] && p.First != 51820 && p.First != 10270 { // this shop has neither WireGuard nor encrypted disks
 			s.t.Errorf("pkg/internal/ports lists %s (%s), on which no node listens", p, p.Purpose)
 		}
 	}

@@ -77,6 +77,7 @@ func Table(api int) []Port {
 		udp(6443, All, Nodes, "Discovery by multicast, broadcast and probes of the subnet", "Joining needs a token"),
 		udp(8472, All, Nodes, "VXLAN for pod traffic to nodes in other subnets", "None"),
 		udp(51820, All, Nodes, "[WireGuard](docs/site/networking.md#encrypt-pod-traffic) in place of VXLAN, if turned on", "The nodes' keys"),
+		udp(10270, All, Nodes, "Unlocking encrypted disks, in mode `peers` and while locked", "Signed requests of the site's nodes"),
 		tcp(10250, All, PodsAndNodes, "kubelet", "TLS with a certificate or token"),
 		tcp(10269, NodeIP, Nodes, "[Replicated volumes](docs/site/replicated-volumes.md), on servers that hold a copy", "Mutual TLS"),
 		{"tcp", 10400, 10599, All, Pods, "Gateways and Ingresses whose own ports are taken, behind a cluster IP", routes},

@@ -45,7 +45,7 @@ func TestFirewallCommands(t *testing.T) {
 	f := ports.Firewall{APIPort: 7443, PodRange: netip.MustParsePrefix("172.20.0.0/16")}
 	for _, commands := range []string{f.UFW(), f.Firewalld()} {
 		got := strings.Join(regexp.MustCompile(`\d+/(tcp|udp)`).FindAllString(commands, -1), " ")
-		if got != "80/tcp 443/tcp 7443/tcp 6443/udp 8472/udp 51820/udp 10250/tcp 10269/tcp" || !strings.Contains(commands, "172.20.0.0/16") {
+		if got != "80/tcp 443/tcp 7443/tcp 6443/udp 8472/udp 51820/udp 10270/udp 10250/tcp 10269/tcp" || !strings.Contains(commands, "172.20.0.0/16") {
 			t.Errorf("got %s", commands)
 		}
 	}
