@@ -328,9 +328,10 @@ func (t *talk) report(ctx context.Context) error {
 			r.Hold = &review.Hold
 		}
 		r.Nodes = t.boxes.Unsent(t.all, time.Now())
+		r.Retired = t.boxes.UnsentRetired(t.all)
 		r.Storage = t.orders.storage.Unsent(ctx, t.all)
 		r.Trade = t.verdict.Unsent()
-		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes) == 0 && r.Storage == nil && r.Trade == nil && r.Generation == t.reported && review.Hold == t.hold {
+		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes)+len(r.Retired) == 0 && r.Storage == nil && r.Trade == nil && r.Generation == t.reported && review.Hold == t.hold {
 			return nil
 		}
 		var received wire.Received
@@ -339,6 +340,7 @@ func (t *talk) report(ctx context.Context) error {
 		}
 		t.states.Confirm(apps, gone)
 		t.boxes.Confirm(r.Nodes, time.Now())
+		t.boxes.ConfirmRetired(r.Retired)
 		t.orders.storage.Confirm(r.Storage)
 		t.verdict.Confirm(r.Trade)
 		t.reported, t.hold = r.Generation, review.Hold

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/contract/diskkey"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -36,6 +37,8 @@ type Nodes struct {
 	nodes map[string]wire.Node // as they are now
 	sent  []wire.Node          // that the hub has confirmed
 	at    time.Time            // when
+
+	retired, sentRetired []wire.RetiredNode
 }
 
 const usageSteps = 20 // of what a box has
@@ -70,6 +73,10 @@ func (b *Nodes) Run(ctx context.Context) {
 	}
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { b.watchRetired(ctx, client) })
+	watching.Go(func() { b.watchLocked(ctx, informer.GetStore()) })
 	for pause := b.cfg.Pace.Usage / 10; retry.Sleep(ctx, pause); pause = b.cfg.Pace.Usage {
 		b.measure(ctx, client, pods)
 	}
@@ -82,7 +89,9 @@ const versionAnnotation = "atoll.dev/version"
 func slim(o any) (any, error) {
 	if n, ok := o.(*corev1.Node); ok {
 		n.ManagedFields, n.Status.Images, n.Status.VolumesInUse = nil, nil, nil
-		maps.DeleteFunc(n.Annotations, func(key, _ string) bool { return key != versionAnnotation && key != diskAnnotation })
+		maps.DeleteFunc(n.Annotations, func(key, _ string) bool {
+			return key != versionAnnotation && key != diskAnnotation && key != diskkey.ModeAnnotation && key != diskkey.IDAnnotation
+		})
 	}
 	return o, nil
 }
@@ -97,6 +106,7 @@ func (b *Nodes) set(o any) {
 	defer b.mu.Unlock()
 	was, known := b.nodes[now.Name]
 	now.UsedCPU, now.UsedMemory, now.Pods = was.UsedCPU, was.UsedMemory, was.Pods
+	now.Locked = was.Locked && !now.Ready
 	b.nodes[now.Name] = now
 	if !known || now != was {
 		b.changed()
@@ -120,6 +130,7 @@ func NodeOf(n *corev1.Node) wire.Node {
 	box := wire.Node{
 		Name: n.Name, Role: "agent", CPU: n.Status.Allocatable.Cpu().MilliValue(), Memory: n.Status.Allocatable.Memory().Value(), Kubelet: n.Status.NodeInfo.KubeletVersion,
 		Atoll: n.Annotations[versionAnnotation], Since: n.CreationTimestamp.UTC(), Arch: n.Status.NodeInfo.Architecture,
+		Encryption: n.Annotations[diskkey.ModeAnnotation], DiskID: n.Annotations[diskkey.IDAnnotation], Kernel: n.Status.NodeInfo.KernelVersion,
 	}
 	box.DiskPercent, box.DiskPressure = diskOf(n)
 	if _, server := n.Labels["node-role.kubernetes.io/control-plane"]; server {
