@@ -30,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // A guest's apps have a worker, a depot and inventories of their own, so they take no part in the host's releases,
@@ -207,9 +208,7 @@ func (r *recovery) runGuest(ctx context.Context, order wire.Order) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { w.Run(ctx) })
-	select {
-	case <-w.Begun():
-	case <-ctx.Done():
+	if !loop.Wait(ctx, w.Begun()) {
 		return nil
 	}
 	r.setGuestImages(site, images.New(cfg.forImages(), d, w))

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -63,9 +64,7 @@ func (r *recovery) run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { r.orders.settings.run(ctx) })
 	wg.Go(func() { r.orders.storage.ReplaceMissingBackups(ctx) })
-	select {
-	case <-r.worker.Begun():
-	case <-ctx.Done():
+	if !loop.Wait(ctx, r.worker.Begun()) {
 		return
 	}
 	running := map[string]task{}
@@ -89,10 +88,7 @@ func (r *recovery) run(ctx context.Context) {
 				running[site] = r.start(ctx, site, order)
 			}
 		}
-		select {
-		case <-r.wake:
-		case <-ctx.Done():
-		}
+		loop.Wait(ctx, r.wake)
 	}
 }
 

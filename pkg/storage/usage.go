@@ -14,6 +14,7 @@ import (
 
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/contract/volume/api/claimstatus"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const usageEvery = 15 * time.Second
@@ -21,14 +22,7 @@ const usageEvery = 15 * time.Second
 // watchUsage keeps the condition claimstatus.DiskProblem of this node's claims current. The node's own disk alert names
 // no claim, and does not cover volumes on a second disk.
 func (v *Volumes) watchUsage(ctx context.Context, claims listers.PersistentVolumeClaimLister, volumes listers.PersistentVolumeLister) {
-	tick := time.NewTicker(usageEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range loop.Every(ctx, usageEvery) {
 		all, _ := claims.List(everything) // listing a cache does not fail
 		for _, claim := range all {
 			pv, err := volumes.Get(claim.Spec.VolumeName)

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -65,7 +67,7 @@ func (c *Client) Run(ctx context.Context) {
 		c.mu.Lock()
 		c.lastErr = err
 		c.mu.Unlock()
-		pause(ctx, retryPause)
+		retry.Sleep(ctx, retryPause)
 	}
 }
 
@@ -83,7 +85,7 @@ func (c *Client) runSession(ctx context.Context) error {
 			return err
 		}
 		for Pace(c.pace.Load()) != Hurried && ctx.Err() == nil {
-			pause(ctx, usualPause)
+			retry.Sleep(ctx, usualPause)
 			if Pace(c.pace.Load()) == Usual {
 				break
 			}
@@ -165,11 +167,4 @@ func (c *Client) query(ctx context.Context, sql string) ([]string, error) {
 	}
 	defer session.Close()
 	return session.Query(ctx, sql)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -155,10 +156,7 @@ func (o *operator) awaitShell(t *testing.T, d time.Duration, app, script, want s
 
 // pause spares the machine: each look starts atoll twice.
 func (*operator) pause(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(800 * time.Millisecond):
-	}
+	retry.Sleep(ctx, 800*time.Millisecond)
 }
 
 // write durably stores a word in an app's volume, under its own name.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
@@ -114,10 +115,7 @@ func Follow[T generic.RuntimeMetaObject, L runtime.Object](ctx context.Context, 
 	}
 	changed := make(chan struct{}, 1)
 	return c.Run(ctx, func(context.Context, string, T) error {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		loop.Wake(changed)
 		return nil
 	}, func() error {
 		ready := sync.OnceFunc(ready)
@@ -135,10 +133,7 @@ func Follow[T generic.RuntimeMetaObject, L runtime.Object](ctx context.Context, 
 				set(all)
 				ready()
 			}
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
+			loop.Wait(ctx, changed)
 		}
 		return nil
 	})

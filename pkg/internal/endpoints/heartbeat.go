@@ -7,6 +7,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -69,16 +70,9 @@ func (v *View) followLease(ctx context.Context, read chan<- struct{}) {
 		v.mu.Lock()
 		wait := v.heartbeat.note(lease, err, time.Now())
 		v.mu.Unlock()
-		signal(read)
+		loop.Wake(read)
 		if !retry.Sleep(ctx, wait) {
 			return
 		}
-	}
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

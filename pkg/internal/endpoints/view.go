@@ -27,6 +27,7 @@ import (
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/endpoints/internal/feed"
 )
 
@@ -126,9 +127,9 @@ func (v *View) Run(ctx context.Context, ready func()) error {
 		core.Services().Informer(), core.Nodes().Informer(), v.cfg.Factory.Discovery().V1().EndpointSlices().Informer(),
 	} {
 		_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-			AddFunc:    func(any) { signal(changed) },
-			UpdateFunc: func(any, any) { signal(changed) },
-			DeleteFunc: func(any) { signal(changed) },
+			AddFunc:    func(any) { loop.Wake(changed) },
+			UpdateFunc: func(any, any) { loop.Wake(changed) },
+			DeleteFunc: func(any) { loop.Wake(changed) },
 		})
 		if err != nil {
 			return fmt.Errorf("watch the stored state: %w", err)
@@ -169,11 +170,8 @@ func (v *View) probeWhileNeeded(ctx context.Context, leaseRead <-chan struct{}, 
 		if last != nil {
 			wake = nil
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, wake, next) {
 			return
-		case <-wake:
-		case <-next:
 		}
 		v.mu.Lock()
 		correcting := v.heartbeat.correcting(time.Now())

@@ -20,6 +20,7 @@ import (
 	discoveryinformers "k8s.io/client-go/informers/discovery/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -80,18 +81,12 @@ func (a *Allocator) Run(ctx context.Context, ready func()) error {
 	if !cache.WaitForCacheSync(ctx.Done(), a.synced...) {
 		return nil
 	}
-	tick := time.NewTicker(reconcileEvery)
-	defer tick.Stop()
-	for {
+	for range loop.NowAndEvery(ctx, reconcileEvery) {
 		if err := a.update(true, nil); err != nil {
 			a.log.Debug("reservations not reconciled", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
 	}
+	return nil
 }
 
 // Assign returns the address for a new sandbox of the pod with the kubelet's UID.

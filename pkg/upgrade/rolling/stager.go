@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -46,10 +47,7 @@ func (s *stager) Want(all []staging.Set) {
 	}
 	s.sets, s.progress = sets, map[staging.Binary]staging.Progress{}
 	s.interrupt()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(s.wake)
 }
 
 // Progress implements staging.Stager.

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/bench/gauge"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
@@ -124,9 +125,7 @@ func await(ctx context.Context, what string, every time.Duration, try func(conte
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, every) {
 			return fmt.Errorf("wait for %s: %w", what, err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -93,10 +94,7 @@ func (s *site) count(ctx context.Context, i *image, deliver deliverFunc, fault f
 }
 
 func (s *site) waitOutOutage(ctx context.Context) error {
-	select {
-	case <-time.After(outage):
-	case <-ctx.Done():
-	}
+	retry.Sleep(ctx, outage)
 	return s.HealWAN()
 }
 

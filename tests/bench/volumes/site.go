@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
 )
@@ -93,10 +94,8 @@ func await(ctx context.Context, check func(context.Context) error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return errors.Join(ctx.Err(), err)
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/activation"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -88,11 +89,7 @@ func (a *Activator) Run(ctx context.Context) {
 			pause = a.cfg.Pace.Health
 		}
 		timer := time.NewTimer(pause)
-		select {
-		case <-a.wake:
-		case <-timer.C:
-		case <-ctx.Done():
-		}
+		loop.WaitUntil(ctx, a.wake, timer.C)
 		timer.Stop()
 	}
 }

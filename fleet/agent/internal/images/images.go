@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -77,10 +78,7 @@ func (s *Sets) Run(ctx context.Context, source imagesource.Source, changed func(
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { s.cfg.Stager.Run(ctx, source, changed) })
-	select {
-	case <-s.worker.Begun():
-	case <-ctx.Done():
-	}
+	loop.Wait(ctx, s.worker.Begun())
 	for ctx.Err() == nil {
 		sets, err := s.Wanted(ctx)
 		if err == nil {
@@ -103,11 +101,7 @@ func (s *Sets) Run(ctx context.Context, source imagesource.Source, changed func(
 		s.mu.Unlock()
 		changed()
 		timer := time.NewTimer(pause)
-		select {
-		case <-s.worker.ReleasesChanged():
-		case <-timer.C:
-		case <-ctx.Done():
-		}
+		loop.WaitUntil(ctx, s.worker.ReleasesChanged(), timer.C)
 		timer.Stop()
 	}
 }

@@ -1,7 +1,11 @@
 // Package pace holds the intervals of the agent's loops, and how those loops wake one another.
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
+)
 
 // Intervals is converted from agent.Pace, which documents the fields and sets their defaults.
 type Intervals struct {
@@ -12,9 +16,4 @@ type Intervals struct {
 const RequestTimeout = 30 * time.Second
 
 // Poke wakes the loop that receives from c, and never blocks. c needs a buffer of one.
-func Poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func Poke(c chan struct{}) { loop.Wake(c) }

@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -205,9 +206,7 @@ func usageLevel(v wire.Volume) int64 {
 // schedule. The hub repeats its request until it has the backup.
 func (s *Storage) ReplaceMissingBackups(ctx context.Context) {
 	for s.cfg.Backups != nil {
-		select {
-		case <-s.Missing:
-		case <-ctx.Done():
+		if !loop.Wait(ctx, s.Missing) {
 			return
 		}
 		s.cfg.Log.Warn("the hub lacks this site's last backup, so a new one is made")

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -122,10 +123,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	s.text = append(s.text, p...)
 	if _, rest, found := bytes.Cut(s.text, s.marker); found {
 		s.text = rest
-		select {
-		case s.marked <- struct{}{}:
-		default:
-		}
+		loop.Wake(s.marked)
 	}
 	s.text = s.text[max(0, len(s.text)-maxOutputBytes):]
 	return len(p), nil

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -75,10 +76,7 @@ func (s *Service) Lead(ctx context.Context, ready func()) error {
 		case known:
 			s.prune(ctx, nil)
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		}
+		loop.Wait(ctx, changed)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/controller"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -61,10 +62,7 @@ func (s *Service) ping(ctx context.Context) {
 	var pinged map[string]time.Time
 	for ctx.Err() == nil {
 		if receivers, _, changed := s.receivers.get(); len(receivers) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-changed:
-			}
+			loop.Wait(ctx, changed)
 			continue
 		}
 		before, now := pinged, time.Now()

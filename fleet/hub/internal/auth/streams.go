@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/sso"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // streamCheckEvery is how often the token of an open request is checked again.
@@ -52,17 +53,10 @@ func (u *Tokens) Guard(next http.Handler) http.Handler {
 
 // awaitLoss returns when ctx ends or the token no longer stands for began. A database outage ends nothing.
 func (u *Tokens) awaitLoss(ctx context.Context, token string, began user.Info) {
-	tick := time.NewTicker(streamCheckEvery)
-	defer tick.Stop()
-	for {
+	for range loop.NowAndEvery(ctx, streamCheckEvery) {
 		now, err := u.user(ctx, token)
 		if errors.Is(err, sites.ErrBadToken) || err == nil && !covers(now, began) {
 			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

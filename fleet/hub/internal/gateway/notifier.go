@@ -167,10 +167,8 @@ func (n *notifier) throttle(ctx context.Context, name string) {
 		if !n.busy() {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 5*time.Millisecond) {
 			return
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -69,10 +70,7 @@ func newRescues(cfg Config, service *enrol.Service, nonces *proof.Nonces) *rescu
 		Handler: func(string, wire.Hello) http.Handler { return http.NotFoundHandler() },
 		Changed: func(name string, online bool, _ wire.Hello) {
 			cfg.Log.Info("rescue channel", "channel", name, "open", online)
-			select {
-			case r.changed <- struct{}{}:
-			default:
-			}
+			loop.Wake(r.changed)
 		},
 	})
 	return r
@@ -138,11 +136,8 @@ func (r *rescues) run(ctx context.Context) {
 			}
 			again = time.After(checkRescuesEvery)
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, r.changed, again) {
 			return
-		case <-r.changed:
-		case <-again:
 		}
 	}
 }

@@ -28,6 +28,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/lease"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -135,9 +136,7 @@ func (e *Elector) runTerm(ctx context.Context, tasks []Task) error {
 	}
 	g.Go(func() error {
 		for range tasks {
-			select {
-			case <-started:
-			case <-ctx.Done():
+			if !loop.Wait(ctx, started) {
 				return nil
 			}
 		}

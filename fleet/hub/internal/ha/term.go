@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -94,18 +95,11 @@ func (e *Elector) observedTerm() *observedTerm {
 // observeLeader follows the leader's row until ctx ends.
 func (e *Elector) observeLeader(ctx context.Context) {
 	defer e.observe(ctx, peer{})
-	tick := time.NewTicker(observeEvery)
-	defer tick.Stop()
-	for {
+	for range loop.NowAndEvery(ctx, observeEvery) {
 		if leader, err := e.readLeader(ctx); err == nil {
 			e.observe(ctx, leader)
 		} else if e.cfg.Lease.Check() != nil { // this replica would not learn of a change
 			e.observe(ctx, peer{})
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

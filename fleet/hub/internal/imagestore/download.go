@@ -9,6 +9,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"oras.land/oras-go/v2/registry/remote"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const maxDownloads = 16 // from all upstreams at one time; more wait
@@ -158,9 +160,7 @@ func (dl *download) await(ctx context.Context, ready func() bool) error {
 		if ok {
 			return err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !loop.Wait(ctx, changed) {
 			return ctx.Err()
 		}
 	}

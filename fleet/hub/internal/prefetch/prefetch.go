@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -66,10 +67,7 @@ func New(cfg Config) *Fetcher {
 
 // Wake asks for the releases to be read again.
 func (f *Fetcher) Wake() {
-	select {
-	case f.wakes <- struct{}{}:
-	default:
-	}
+	loop.Wake(f.wakes)
 }
 
 // Lacking returns how many images of a release the hub does not hold yet, and the reason for one of them. The reason
@@ -99,11 +97,8 @@ func (f *Fetcher) Run(ctx context.Context) {
 		if err := f.reconcile(ctx, running, &wg); err != nil && ctx.Err() == nil {
 			f.cfg.Log.Warn("the images of releases are not fetched ahead", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, f.wakes, time.After(checkEvery)) {
 			return
-		case <-f.wakes:
-		case <-time.After(checkEvery):
 		}
 	}
 }

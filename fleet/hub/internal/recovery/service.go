@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // Gateway is the hub's end of the sites' connections.
@@ -80,18 +81,12 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 	var auditing sync.WaitGroup
 	defer auditing.Wait()
 	auditing.Go(func() { s.runAudits(ctx) })
-	tick := time.NewTicker(reconcileEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for range loop.Every(ctx, reconcileEvery) {
 		if err := s.reconcile(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("recoveries are not reconciled", "err", err)
 		}
 	}
+	return nil
 }
 
 func (s *Service) reconcile(ctx context.Context) error {

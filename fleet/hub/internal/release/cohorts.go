@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/controller"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // minRecountInterval limits how often cohorts are counted, however many sites change.
@@ -18,10 +19,7 @@ const minRecountInterval = time.Second
 
 // RecountCohorts is called when a site is added, deleted or relabelled, or when there is a new release.
 func (p *Publisher) RecountCohorts() {
-	select {
-	case p.recounts <- struct{}{}:
-	default:
-	}
+	loop.Wake(p.recounts)
 }
 
 // RunCohorts keeps the status of Cohort objects up to date until ctx ends. Only the leader runs it.
@@ -48,10 +46,8 @@ func (p *Publisher) RunCohorts(ctx context.Context, ready func()) error {
 	return ctl.Run(ctx, write, func() error {
 		ready()
 		for {
-			select {
-			case <-ctx.Done():
+			if !loop.Wait(ctx, p.recounts) {
 				return nil
-			case <-p.recounts:
 			}
 			for _, name := range ctl.Informer().GetStore().ListKeys() {
 				ctl.EnqueueAfter(name, minRecountInterval) // a queued name is not added twice

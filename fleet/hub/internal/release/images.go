@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/signature"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -62,14 +63,7 @@ func (p *Publisher) ImageRoots(ctx context.Context) ([]digest.Digest, error) {
 
 // retryImages releases an app to the sites that wait for an image, once the image can be resolved.
 func (p *Publisher) retryImages(ctx context.Context) {
-	tick := time.NewTicker(retryImagesEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range loop.Every(ctx, retryImagesEvery) {
 		for _, entry := range p.cfg.Catalog.Recent(retryReleases) {
 			resolved, err := p.cfg.Pins.Retry(ctx, entry.Name)
 			if err != nil && ctx.Err() == nil {

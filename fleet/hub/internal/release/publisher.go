@@ -27,6 +27,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -109,10 +110,7 @@ func (p *Publisher) SitesChanged(names ...string) {
 
 // Wake asks for the source's head and the changed sites to be reconciled.
 func (p *Publisher) Wake() {
-	select {
-	case p.wakes <- struct{}{}:
-	default:
-	}
+	loop.Wake(p.wakes)
 }
 
 // takeChanged returns and clears the changed sites; nil means all.
@@ -149,12 +147,7 @@ func (p *Publisher) Run(ctx context.Context, ready func()) error {
 	ready()
 	p.SitesChanged() // anything may have changed while this replica did not lead
 	backoff := retry.Backoff{First: time.Second, Max: time.Minute}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-p.wakes:
-		}
+	for loop.Wait(ctx, p.wakes) {
 		if !retry.Sleep(ctx, settleFor) {
 			return nil
 		}
@@ -166,6 +159,7 @@ func (p *Publisher) Run(ctx context.Context, ready func()) error {
 		p.cfg.Log.Warn("sites are not told the newest release yet", "err", err)
 		time.AfterFunc(backoff.Next(), func() { p.SitesChanged() })
 	}
+	return nil
 }
 
 // load reads the releases and forgets what this replica knew when it last led.

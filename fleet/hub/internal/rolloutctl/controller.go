@@ -24,6 +24,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -114,10 +115,7 @@ func (c *Controller) Reload() {
 
 // Wake asks for a reconcile.
 func (c *Controller) Wake() {
-	select {
-	case c.wakes <- struct{}{}:
-	default:
-	}
+	loop.Wake(c.wakes)
 }
 
 // History returns a snapshot of the rollouts. It is empty until they are loaded.
@@ -238,11 +236,8 @@ func (c *Controller) await(ctx context.Context, pause time.Duration, next time.T
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	select {
-	case <-ctx.Done():
+	if !loop.WaitUntil(ctx, c.wakes, timer.C) {
 		return false
-	case <-c.wakes:
-	case <-timer.C:
 	}
 	return true
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/auditapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -74,10 +75,7 @@ func (t *Trail) Record(event, user string, facts ...any) {
 		t.dropped++
 	}
 	t.mu.Unlock()
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(t.wake)
 }
 
 // routine events change nothing, and a program can cause enough of them to push all others out.

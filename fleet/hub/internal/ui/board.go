@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -53,16 +54,9 @@ func (b *board) start(ctx context.Context, apiClient dynamic.Interface) (stop fu
 
 // refresh publishes changes until ctx ends.
 func (b *board) refresh(ctx context.Context) {
-	tick := time.NewTicker(refreshEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			if b.dirty.Swap(false) {
-				b.publish()
-			}
+	for range loop.Every(ctx, refreshEvery) {
+		if b.dirty.Swap(false) {
+			b.publish()
 		}
 	}
 }

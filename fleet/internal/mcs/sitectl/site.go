@@ -36,6 +36,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
@@ -108,14 +110,14 @@ func (s *Site) Run(ctx context.Context) error {
 	exportsChanged, importsChanged := make(chan struct{}, 1), make(chan struct{}, 1)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	v.inform(ctx, &wg, func() { poke(exportsChanged); poke(importsChanged) })
+	v.inform(ctx, &wg, func() { loop.Wake(exportsChanged); loop.Wake(importsChanged) })
 	s.view.Store(v)
 	if !cache.WaitForCacheSync(ctx.Done(), v.exports.HasSynced, v.imports.HasSynced, v.services.HasSynced, v.slices.HasSynced) {
 		return nil
 	}
 	// Two loops, so that a large import does not delay the end of an export.
 	wg.Go(func() { s.loop(ctx, exportsChanged, func() error { return s.reconcileExports(ctx, v) }) })
-	imports := newImporter(s, v, func() { poke(importsChanged) })
+	imports := newImporter(s, v, func() { loop.Wake(importsChanged) })
 	defer imports.close()
 	s.loop(ctx, importsChanged, func() error { return imports.reconcile(ctx) })
 	return nil
@@ -123,30 +125,17 @@ func (s *Site) Run(ctx context.Context) error {
 
 func (s *Site) loop(ctx context.Context, changed <-chan struct{}, reconcile func() error) {
 	for last := ""; ; {
-		var retry <-chan time.Time
+		var again <-chan time.Time
 		if err := reconcile(); err != nil && ctx.Err() == nil {
 			if err.Error() != last {
 				s.cfg.Log.Warn("services between sites not reconciled", "err", err)
 			}
-			last, retry = err.Error(), time.After(retryEvery)
+			last, again = err.Error(), time.After(retryEvery)
 		}
-		select {
-		case <-changed:
-		case <-retry:
-		case <-ctx.Done():
-		}
-		select {
-		case <-time.After(settle):
-		case <-ctx.Done():
+		loop.WaitUntil(ctx, changed, again)
+		if !retry.Sleep(ctx, settle) {
 			return
 		}
-	}
-}
-
-func poke(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
@@ -101,10 +102,7 @@ type plan struct {
 type signal chan struct{}
 
 func (s signal) wake() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	loop.Wake(s)
 }
 
 // New makes a Controller. It starts nothing.
@@ -165,10 +163,8 @@ func (c *Controller) translateLoop(ctx context.Context) {
 		if !retry.Sleep(ctx, settle) {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.Wait(ctx, c.translate) {
 			return
-		case <-c.translate:
 		}
 	}
 }

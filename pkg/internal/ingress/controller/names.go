@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
@@ -102,11 +103,8 @@ func (n *externalNames) run(ctx context.Context) {
 				pause = retryEvery
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, n.added, time.After(pause)) {
 			return
-		case <-n.added:
-		case <-time.After(pause):
 		}
 		n.refresh(ctx)
 	}

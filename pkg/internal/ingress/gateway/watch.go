@@ -20,6 +20,8 @@ import (
 	"k8s.io/client-go/metadata/metadatainformer"
 	"k8s.io/client-go/tools/cache"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // watchedKind is one of the kinds that the source reads.
@@ -61,10 +63,7 @@ func (s *Source) Run(ctx context.Context, synced, changed func()) error {
 	crds := newWatches(ctx, nil)
 	defer crds.stop()
 	crdStore := crds.add(s.metadataInformer(crdResource()), keepIdentity, func() {
-		select {
-		case crdChanged <- struct{}{}:
-		default:
-		}
+		loop.Wake(crdChanged)
 	})
 	if !cache.WaitForCacheSync(ctx.Done(), crds.hasSynced) {
 		return nil

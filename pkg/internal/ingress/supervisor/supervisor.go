@@ -26,6 +26,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
@@ -78,7 +79,7 @@ func (s *Supervisor) Apply(table route.Table) {
 	s.mu.Lock()
 	s.wanted = &table
 	s.mu.Unlock()
-	notify(s.applied)
+	loop.Wake(s.applied)
 }
 
 // Serving returns the sorted local ports on which a proxy with routes accepts requests.
@@ -151,13 +152,6 @@ func (s *Supervisor) publish(next state) {
 		}
 	}
 	if !slices.Equal(last.serving, next.serving) || !slices.Equal(last.problems, next.problems) {
-		notify(s.changed)
-	}
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		loop.Wake(s.changed)
 	}
 }

@@ -29,6 +29,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -69,10 +70,7 @@ func (c *Controller) SetUnusable(problem error) {
 func (c *Controller) Run(ctx context.Context) error {
 	changed := make(chan struct{}, 1)
 	trigger := func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		loop.Wake(changed)
 	}
 	c.mu.Lock()
 	c.trigger = trigger
@@ -110,11 +108,8 @@ func (c *Controller) Run(ctx context.Context) error {
 		} else {
 			failures = 0
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, changed, again) {
 			return nil
-		case <-changed:
-		case <-again:
 		}
 	}
 }

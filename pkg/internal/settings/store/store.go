@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -140,10 +141,8 @@ func (s *Store) fetch(ctx context.Context, client kubernetes.Interface) []byte {
 			s.log.Warn("starting without the site's settings", "err", err)
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return nil
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
@@ -96,19 +97,9 @@ func (h *Holder) Run(ctx context.Context, ready func()) error {
 		if pause := h.pass(ctx); pause > 0 {
 			again = time.After(pause)
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, h.wake, again) {
 			return nil
-		case <-h.wake:
-		case <-again:
 		}
-	}
-}
-
-func (h *Holder) poke() {
-	select {
-	case h.wake <- struct{}{}:
-	default:
 	}
 }
 
@@ -176,12 +167,8 @@ func (h *Holder) Assign(ctx context.Context, a peer.Assignment) (peer.States, er
 	idle, passed := !changed && h.settled(), h.nextPass
 	h.mu.Unlock()
 	if !idle {
-		h.poke()
-		select {
-		case <-passed:
-		case <-time.After(answerWithin):
-		case <-ctx.Done():
-		}
+		loop.Wake(h.wake)
+		loop.WaitUntil(ctx, passed, time.After(answerWithin))
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

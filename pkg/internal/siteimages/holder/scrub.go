@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
@@ -79,7 +80,7 @@ func (h *Holder) Read(ctx context.Context, d digest.Digest, offset int64, w io.W
 	err := h.cfg.Store.Read(ctx, d, offset, w)
 	if errors.Is(err, store.ErrCorrupt) {
 		h.cfg.Log.Warn("corrupt blob removed; it is copied again", "err", err)
-		h.poke()
+		loop.Wake(h.wake)
 	}
 	return err
 }

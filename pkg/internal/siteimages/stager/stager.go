@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
@@ -76,10 +77,7 @@ func (s *Stager) forget() {
 
 // Wake starts a round. The node calls it when a Node object has changed.
 func (s *Stager) Wake() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(s.wake)
 }
 
 // Want implements staging.Stager.
@@ -125,11 +123,8 @@ func (s *Stager) Run(ctx context.Context, source imagesource.Source, changed fun
 		} else if time.Since(lastChange) < busyFor {
 			pause = busyEvery
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, s.wake, time.After(pause)) {
 			return
-		case <-s.wake:
-		case <-time.After(pause):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -173,15 +174,9 @@ func (s *Store) Guard(ctx context.Context, write func(context.Context) error) er
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() {
-		for tick := time.NewTicker(checkEvery); ; {
-			select {
-			case <-ctx.Done():
-				tick.Stop()
-				return
-			case <-tick.C:
-				if s.Spare() == 0 {
-					cancel(ErrNoSpace)
-				}
+		for range loop.Every(ctx, checkEvery) {
+			if s.Spare() == 0 {
+				cancel(ErrNoSpace)
 			}
 		}
 	})

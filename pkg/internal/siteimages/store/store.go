@@ -21,6 +21,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // Arch is this node's architecture.
@@ -92,9 +94,7 @@ func (s *Store) Lock(ctx context.Context, key string) (unlock func(), err error)
 				close(released)
 			}, nil
 		}
-		select {
-		case <-released:
-		case <-ctx.Done():
+		if !loop.Wait(ctx, released) {
 			return nil, ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/podlogs"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/spool"
 )
@@ -58,10 +59,8 @@ func (c *Collector) Name() string { return "telemetry" }
 func (c *Collector) Run(ctx context.Context, ready func()) error {
 	ready()
 	defer c.Close()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
 	var scraped time.Time
-	for {
+	for range loop.NowAndEvery(ctx, pollEvery) {
 		if settings, on := c.cfg.Settings(); !on {
 			c.Close()
 		} else {
@@ -71,12 +70,8 @@ func (c *Collector) Run(ctx context.Context, ready func()) error {
 			}
 			c.ReadLogs()
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
 	}
+	return nil
 }
 
 // Close frees all memory and files. The collector can be used again.

@@ -22,6 +22,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
@@ -219,10 +220,8 @@ func (c *Catalog) await(ctx context.Context, revision int64) (View, error) {
 		if reached {
 			return view, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.Wait(ctx, moved) {
 			return View{}, fmt.Errorf("read the volumes from the datastore: %w", ctx.Err())
-		case <-moved:
 		}
 	}
 }

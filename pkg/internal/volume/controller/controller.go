@@ -34,12 +34,13 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/claims"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/csi"
-	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
+	loopdevice "github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
 	"github.com/atollhq/atoll/pkg/internal/volume/migrate"
 	"github.com/atollhq/atoll/pkg/internal/volume/report"
@@ -165,10 +166,7 @@ func (c *Controller) Marked() bool { return c.marked.Load() }
 
 func (c *Controller) wake() {
 	for _, signal := range []chan struct{}{c.wakeNode, c.wakeSite, c.wakeClaims, c.wakeMigration} {
-		select {
-		case signal <- struct{}{}:
-		default:
-		}
+		loop.Wake(signal)
 	}
 }
 
@@ -257,11 +255,8 @@ func (c *Controller) awaitNeed(ctx context.Context) error {
 		if err != nil || c.objects.Unbound() { // its class may be created later
 			retry = time.After(10 * interval)
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, c.wakeNode, retry) {
 			return ctx.Err()
-		case <-c.wakeNode:
-		case <-retry:
 		}
 	}
 }
@@ -284,11 +279,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 			for ctx.Err() == nil {
 				pass(ctx)
 				retry.Sleep(ctx, 50*time.Millisecond) // a burst of changes makes one pass
-				select {
-				case <-ctx.Done():
-				case <-wake:
-				case <-time.After(interval):
-				}
+				loop.WaitUntil(ctx, wake, time.After(interval))
 			}
 		})
 	}
@@ -321,7 +312,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 
 // serveCSI registers the driver only on a node that can mount volumes, so that the scheduler avoids the others.
 func (c *Controller) serveCSI(ctx context.Context) error {
-	for c.setProblem("host", loop.CheckHost()) != nil {
+	for c.setProblem("host", loopdevice.CheckHost()) != nil {
 		if retry.Sleep(ctx, 30*time.Second); ctx.Err() != nil {
 			return nil
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"sync"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // locks lets one operation at a time work on each volume of this node. The zero value is ready.
@@ -37,10 +39,8 @@ func (l *locks) lock(ctx context.Context, id string) (unlock func(), err error) 
 		if unlock != nil {
 			return unlock, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.Wait(ctx, released) {
 			return nil, fmt.Errorf("wait for another operation on volume %s: %w", id, ctx.Err())
-		case <-released:
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 )
@@ -47,10 +48,7 @@ func (e *Engine) serve(ctx context.Context, links map[string]*link) {
 			retry.Sleep(ctx, e.cfg.Timeout/16)
 			continue
 		}
-		select {
-		case <-ctx.Done():
-		case <-e.wake:
-		}
+		loop.Wait(ctx, e.wake)
 	}
 	for _, cancel := range followers {
 		cancel()

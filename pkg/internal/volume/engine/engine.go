@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 )
@@ -204,10 +205,7 @@ func (e *Engine) update(change func()) {
 // notify is called with mu held.
 func (e *Engine) notify() {
 	e.changed.Broadcast()
-	select {
-	case e.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(e.wake)
 	if e.cfg.Changed != nil {
 		e.cfg.Changed()
 	}

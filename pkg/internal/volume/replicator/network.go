@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/peers/peercert"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
@@ -53,7 +54,7 @@ func (n *network) apply(desired control.Desired) {
 		}
 	}
 	if address != n.address {
-		signal(n.moved)
+		loop.Wake(n.moved)
 	}
 	n.address, n.peers, n.credentialsErr = address, desired.Peers, nil
 	authorities := x509.NewCertPool()
@@ -94,10 +95,7 @@ func (n *network) serve(ctx context.Context, host *peer.Host) {
 				}
 			}
 		})
-		select {
-		case <-ctx.Done():
-		case <-n.moved:
-		}
+		loop.Wait(ctx, n.moved)
 		stop()
 		listening.Wait()
 	}

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
@@ -61,14 +62,7 @@ func run(ctx context.Context, stop func(), socket *net.UnixListener, p process, 
 	r.accept(ctx, socket)
 }
 
-func (r *replicator) notify() { signal(r.changed) }
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (r *replicator) notify() { loop.Wake(r.changed) }
 
 // apply takes a new desired state, and leaves the work to each volume's goroutine.
 func (r *replicator) apply(ctx context.Context, desired control.Desired) {
@@ -111,7 +105,7 @@ func (r *replicator) apply(ctx context.Context, desired control.Desired) {
 	}
 	for id, v := range r.volumes {
 		v.record, v.remove = records[id], slices.Contains(desired.Remove, id)
-		signal(v.wake)
+		loop.Wake(v.wake)
 	}
 }
 

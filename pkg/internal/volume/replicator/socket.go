@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/device"
@@ -104,11 +105,8 @@ func (r *replicator) report(ctx context.Context, conn *control.Conn) {
 	for conn.Send(control.Report{State: r.state(), Swaps: r.swaps.list()}, nil) == nil {
 		// A resync changes the state many times a second.
 		retry.Sleep(ctx, 5*time.Millisecond)
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, r.changed, time.After(control.ReportInterval)) {
 			return
-		case <-r.changed:
-		case <-time.After(control.ReportInterval):
 		}
 	}
 }
@@ -181,6 +179,6 @@ func (v *volume) serveDevice(connection int, e *running) {
 	v.mu.Lock()
 	e.attachment = ""
 	v.mu.Unlock()
-	signal(v.wake)
+	loop.Wake(v.wake)
 	v.notify()
 }

@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -154,10 +155,7 @@ func newInformer(client dynamic.ResourceInterface, changed chan<- struct{}, stop
 		},
 	}, &unstructured.Unstructured{}, 0, nil)
 	signal := func(any) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		loop.Wake(changed)
 	}
 	_, err := i.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: signal, DeleteFunc: signal, UpdateFunc: func(_, o any) { signal(o) },

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/daemon"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
@@ -53,10 +54,7 @@ func (s *Supervisor) supervise(ctx context.Context) error {
 		s.publish(State{Known: true, Problem: s.State().Problem})
 		if desired := s.latestDesired(); desired == nil || !s.needed(desired) {
 			s.publish(State{Known: true})
-			select {
-			case <-ctx.Done():
-			case <-s.applied:
-			}
+			loop.Wait(ctx, s.applied)
 			return nil
 		}
 		conn, hello, err = s.start(ctx)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -89,10 +90,8 @@ func (c *session) sendDesired(ctx context.Context) {
 		if desired := c.latestDesired(); desired != nil {
 			c.send(control.Update{Desired: desired})
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.Wait(ctx, c.applied) {
 			return
-		case <-c.applied:
 		}
 	}
 }

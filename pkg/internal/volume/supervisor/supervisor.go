@@ -18,6 +18,7 @@ import (
 	"reflect"
 	"sync"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
@@ -84,7 +85,7 @@ func (s *Supervisor) Apply(desired control.Desired) {
 	defer s.mu.Unlock()
 	if !reflect.DeepEqual(s.desired, &desired) {
 		s.desired = &desired
-		notify(s.applied)
+		loop.Wake(s.applied)
 	}
 }
 
@@ -107,10 +108,8 @@ func (s *Supervisor) Await(ctx context.Context, done func(State) bool) (State, e
 		if done(state) {
 			return state, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.Wait(ctx, next) {
 			return state, ctx.Err()
-		case <-next:
 		}
 	}
 }
@@ -133,12 +132,5 @@ func (s *Supervisor) publish(state State) {
 	s.state = state
 	close(s.next)
 	s.next = make(chan struct{})
-	notify(s.changed)
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	loop.Wake(s.changed)
 }

@@ -23,6 +23,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // Object is a Kubernetes object of a built-in kind.
@@ -97,9 +99,7 @@ func (f *Feed) stamp(object runtime.Object, version uint64) Object {
 }
 
 func (f *Feed) latest(ctx context.Context) (*snapshot, error) {
-	select {
-	case <-f.filled:
-	case <-ctx.Done():
+	if !loop.Wait(ctx, f.filled) {
 		return nil, ctx.Err()
 	}
 	f.mu.Lock()
