@@ -45,9 +45,6 @@ var (
 	ErrTooLarge = errors.New("size limit exceeded")
 )
 
-// Sizes are the lengths of the two plain tars, in bytes.
-type Sizes struct{ Base, Target int64 }
-
 // run says that length bytes at start in a piece equal those at baseOffset in the base.
 type run struct {
 	start, length int

@@ -120,8 +120,7 @@ type Spec struct {
 type Source struct {
 	// Volume is a volume or snapshot of this site. The site copies a frozen view of it without further help.
 	Volume string `json:"volume,omitempty"`
-	// Kind and Ref name content from outside, such as a backup. The Filler of that kind runs on the volume's owner. If
-	// the kind has no Filler, the volume waits for a call of Site.Fill.
+	// Kind and Ref name content from outside, such as a backup. The volume waits for a call of Site.Fill.
 	Kind string `json:"kind,omitempty"`
 	Ref  string `json:"ref,omitempty"`
 }
@@ -140,6 +139,7 @@ type Site interface {
 	Delete(ctx context.Context, id string) error
 	// Fill moves a Filling volume to this node, empties it and calls write. When write returns nil, the content is
 	// flushed and the volume may be mounted. After an error or a crash the volume is still Filling.
+	// Offsets and lengths are multiples of 4096, and what is not written reads as zeros.
 	Fill(ctx context.Context, id string, write func(ctx context.Context, to io.WriterAt) error) error
 	// Reset gives a volume whose data is lost new copies, which are empty or come from source, under the same ID and
 	// claim. Old copies that turn up later stay on their disks. Errors: ErrNotFound, ErrNoSpace, and ErrInUse while a
@@ -164,7 +164,3 @@ type Reference struct{ APIGroup, Kind, Name string }
 // a claim that is not its business. An error becomes an event on the claim, which stays Pending and is tried again.
 // Resolvers are asked in order, also for claims without a data source; the first source counts.
 type Resolver func(ctx context.Context, claim Claim) (source *Source, minSizeBytes int64, err error)
-
-// Filler writes the content that ref names into an empty volume. Offsets and lengths are multiples of 4096, and what is
-// not written reads as zeros. After an error, a restart or a change of owner it is called again on an emptied volume.
-type Filler func(ctx context.Context, ref string, to io.WriterAt) error

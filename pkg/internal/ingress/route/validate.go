@@ -1,7 +1,6 @@
 package route
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -28,15 +27,6 @@ func (h Host) Validate() error {
 		return fmt.Errorf("host %q is not a lower-case name, with or without a wildcard as its first label", h)
 	}
 	return nil
-}
-
-// Validate reports a certificate that the proxy would skip. The error never contains the key.
-func (c Certificate) Validate() error {
-	_, err := tls.X509KeyPair([]byte(c.CertPEM), []byte(c.KeyPEM))
-	for _, host := range c.Hosts {
-		err = errors.Join(err, host.Validate())
-	}
-	return err
 }
 
 // Validate reports everything that is wrong with a rule. The proxy answers 500 to the requests that match an invalid

@@ -109,7 +109,6 @@ type Controller struct {
 
 	mu        sync.Mutex
 	resolvers []api.Resolver
-	fillers   map[string]api.Filler
 	peers     report.Nodes         // the other servers' last reports
 	failures  map[string]error     // by record ID; see report.Volume
 	measured  map[string]api.Usage // by record ID
@@ -129,7 +128,7 @@ func New(cfg Config, log *slog.Logger) *Controller {
 			core.PersistentVolumeClaims().Informer(), core.PersistentVolumes().Informer(), core.Pods().Informer(), core.Nodes().Informer(),
 		},
 		wakeNode: make(chan struct{}, 1), wakeSite: make(chan struct{}, 1), wakeClaims: make(chan struct{}, 1), wakeMigration: make(chan struct{}, 1),
-		fillers: map[string]api.Filler{}, failures: map[string]error{}, problems: map[string]error{},
+		failures: map[string]error{}, problems: map[string]error{},
 	}
 	c.marked.Store(!cfg.Restored)
 	c.catalog = catalog.New(cfg.Datastore, cfg.Confirm, c.wake)
@@ -140,21 +139,11 @@ func New(cfg Config, log *slog.Logger) *Controller {
 // Name implements run.Component.
 func (*Controller) Name() string { return "volumes" }
 
-// Replicator gives access to the volumes that this node owns, by record ID. See also Freeze.
-func (c *Controller) Replicator() *supervisor.Supervisor { return c.replicator }
-
 // AddResolver adds a source of content for new claims.
 func (c *Controller) AddResolver(r api.Resolver) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.resolvers = append(c.resolvers, r)
-}
-
-// AddFiller lets the owners of volumes with this kind of source fill them.
-func (c *Controller) AddFiller(kind string, f api.Filler) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.fillers[kind] = f
 }
 
 // Active reports whether the site has had a replicated volume, or a claim for one, since this process began.

@@ -121,18 +121,8 @@ func (l *siteLoop) startFilling(ctx context.Context, e catalog.Entry, view catal
 	if !e.Filling() {
 		return
 	}
-	l.mu.Lock()
-	filler := l.fillers[e.Source.Kind]
-	l.mu.Unlock()
-	var work func() error
-	switch source, found := view.Find(e.Source.Volume); {
-	case found && source.Record.Owner == l.cfg.Node && !source.Filling():
-		work = func() error { return l.clone(ctx, e.ID, source) }
-	case filler != nil && e.Record.Owner == l.cfg.Node:
-		work = func() error {
-			return l.Fill(ctx, e.ID, func(ctx context.Context, to io.WriterAt) error { return filler(ctx, e.Source.Ref, to) })
-		}
-	default:
+	source, found := view.Find(e.Source.Volume)
+	if !found || source.Record.Owner != l.cfg.Node || source.Filling() {
 		return
 	}
 	if _, running := l.filling.LoadOrStore(e.Record.ID, true); running {
@@ -140,7 +130,7 @@ func (l *siteLoop) startFilling(ctx context.Context, e catalog.Entry, view catal
 	}
 	l.workers.Go(func() {
 		defer l.filling.Delete(e.Record.ID)
-		if err := work(); err != nil && ctx.Err() == nil && !errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrConflict) {
+		if err := l.clone(ctx, e.ID, source); err != nil && ctx.Err() == nil && !errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrConflict) {
 			l.log.Warn("volume not filled, trying again", "volume", e.ID, "err", err)
 			retry.Sleep(ctx, fillPause)
 		}

@@ -168,11 +168,6 @@ func (e *Engine) Update(r record.Record) {
 	}
 }
 
-// Wait returns once the volume has been opened, or why it will not be.
-func (e *Engine) Wait(ctx context.Context) error {
-	return e.await(ctx, func() bool { return e.served })
-}
-
 // Size returns the volume's size in bytes. It follows the record's once the copies have grown.
 func (e *Engine) Size() int64 { return e.size.Load() }
 
