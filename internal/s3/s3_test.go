@@ -17,17 +17,13 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/internal/s3/s3test"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func open(t *testing.T, cfg s3.Config) *s3.Bucket {
 	t.Helper()

@@ -14,22 +14,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 // pair returns the two ends of a stream that passes a Relay.
 func pair(t *testing.T) (dialled, accepted *Conn) {
 	conns := make(chan *Conn, 1)
-	far := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { conns <- must(Accept(w, r)) }))
+	far := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { conns <- checktest.Must(Accept(w, r)) }))
 	t.Cleanup(far.Close)
-	dialled = must(Dial(t.Context(), http.DefaultTransport, relayTo(t, far.URL), nil))
+	dialled = checktest.Must(Dial(t.Context(), http.DefaultTransport, relayTo(t, far.URL), nil))
 	accepted = <-conns
 	t.Cleanup(func() { dialled.Abort(nil); accepted.Abort(nil) })
 	return dialled, accepted
@@ -47,10 +41,10 @@ func relayTo(t *testing.T, address string) string {
 
 // joined returns a TCP connection that is joined to s.
 func joined(t *testing.T, s *Conn) *net.TCPConn {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer func() { _ = l.Close() }()
-	outer := must(net.Dial("tcp", l.Addr().String()))
-	inner := must(l.Accept())
+	outer := checktest.Must(net.Dial("tcp", l.Addr().String()))
+	inner := checktest.Must(l.Accept())
 	var wg sync.WaitGroup
 	wg.Go(func() { _, _, _ = Join(inner, s) })
 	t.Cleanup(func() { _ = outer.Close(); wg.Wait() })
@@ -61,16 +55,16 @@ func TestAnswerAfterHalfClose(t *testing.T) {
 	a, b := pair(t)
 	client, server := joined(t, a), joined(t, b)
 	data := make([]byte, 9*windowBytes+17)
-	must(rand.Read(data))
+	checktest.Must(rand.Read(data))
 	go func() {
-		must(server.Write(must(io.ReadAll(server))))
+		checktest.Must(server.Write(checktest.Must(io.ReadAll(server))))
 		_ = server.Close()
 	}()
-	must(client.Write(data))
+	checktest.Must(client.Write(data))
 	if err := client.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	if got := must(io.ReadAll(client)); !bytes.Equal(got, data) {
+	if got := checktest.Must(io.ReadAll(client)); !bytes.Equal(got, data) {
 		t.Fatalf("%d of %d bytes came back", len(got), len(data))
 	}
 }

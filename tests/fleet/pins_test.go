@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/imagetest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/images"
 )
@@ -107,13 +108,13 @@ func TestPushPinsImages(t *testing.T) {
 	w.commit("the fleet", map[string]string{"fleet.yaml": "fleet: 1\n", "till/app.yaml": "# no settings\n"})
 	refused("till/pod.yaml:5", "/till:1: the hub has no such image", "try: push the image to the hub first")
 
-	first := w.pushImage("till:1", "till", randomBytes(1, 300_000))
+	first := w.pushImage("till:1", "till", imagetest.Noise(1, 300_000))
 	pinned := push("a note", map[string]string{"README": "1"}, "at most 30", "KB to fetch for a site", "/till:1 till "+short(first))
 	if diff, _, _ := h.try("fleet", "diff", w.dir); strings.Contains(diff, "image:") {
 		t.Errorf("the digest shows as a difference:\n%s", diff)
 	}
 
-	second := w.pushImage("till:1", "till", randomBytes(2, 300_000))
+	second := w.pushImage("till:1", "till", imagetest.Noise(2, 300_000))
 	backup := filepath.Join(t.TempDir(), "hub.backup")
 	h.atoll("hub", "backup", "--data-dir", h.dir, "--to", backup)
 	h.stop(syscall.SIGTERM)
@@ -145,19 +146,19 @@ func TestPushPinsImages(t *testing.T) {
 		})
 	}
 	rendered := []string{"kubectl", "get", "--raw", "/v1/releases/newest/rendered?app=scale&site=" + site}
-	edited := w.pushImage("till:edited", "till", randomBytes(4, 1000))
+	edited := w.pushImage("till:edited", "till", imagetest.Noise(4, 1000))
 	edit("edited")
 	await("/till:edited@"+edited, rendered...)
 	if os.Getenv("ATOLL_SOAK") != "" { // the hub looks for a missing image once a minute
 		edit("late")
 		await("/till:late: the hub has no such image", "fleet", "why", site)
-		await("/till:late@"+w.pushImage("till:late", "till", randomBytes(5, 1000)), rendered...)
+		await("/till:late@"+w.pushImage("till:late", "till", imagetest.Noise(5, 1000)), rendered...)
 		await("2/2", "kubectl", "get", "site", site, "-o", "jsonpath={.status.apps.ready}/{.status.apps.total}")
 	}
 
 	h.kubectl("-n", "atoll-fleet", "create", "secret", "generic", "image-keys", "--type", "fleet.atoll.dev/image-keys",
 		"--from-file", "../../fleet/hub/internal/signature/testdata/cosign.pub")
-	w.pushImage("till:2", "till", randomBytes(3, 1000))
+	w.pushImage("till:2", "till", imagetest.Noise(3, 1000))
 	w.commit("an unsigned image", till("2"))
 	refused("has no signature by one of the hub's keys", "try: cosign sign")
 	if out, _, _ := h.try("kubectl", "auth", "can-i", "-n", "atoll-fleet", "delete", "secrets", "--as", "ann"); strings.TrimSpace(out) != "no" {

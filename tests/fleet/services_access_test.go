@@ -41,7 +41,7 @@ func TestServicesObeyGrantsAndHubReach(t *testing.T) {
 		open, err = connectThrough(t, proxy)
 		return err
 	})
-	succeed(t, open.Ping(t.Context()))
+	noError(t, open.Ping(t.Context()))
 	grant("hq")
 	eventually(t, time.Minute, "the end of the connection", func() error {
 		if open.Ping(t.Context()) == nil {
@@ -56,8 +56,8 @@ func TestServicesObeyGrantsAndHubReach(t *testing.T) {
 	t.Log("hub-reach at the shop overrules its export, its allow list and the hub's grants")
 	hub.atoll("fleet", "user", "grant", "bob", "--role", "admin", "--sessions", "shell,tunnel,reboot")
 	settings := "hub-reach: viewer\nhub-allow: [shell, reboot, 'localhost:6443']\n"
-	succeed(t, s.shop.WriteFile("/etc/atoll/config.yaml", []byte(settings), 0o600))
-	succeed(t, s.shop.Restart(t.Context()))
+	noError(t, s.shop.WriteFile("/etc/atoll/config.yaml", []byte(settings), 0o600))
+	noError(t, s.shop.Restart(t.Context()))
 	stock := s.addressOf("stock")
 	eventually(t, 2*time.Minute, "a refusal that names hub-reach", func() error {
 		if _, err := s.connect(stock); err == nil {
@@ -83,8 +83,8 @@ func (p *person) serviceProxy(t *testing.T) (address string, stop func() string)
 	var errs bytes.Buffer
 	cmd.Stderr = &errs
 	out, err := cmd.StdoutPipe()
-	succeed(t, err)
-	succeed(t, cmd.Start())
+	noError(t, err)
+	noError(t, cmd.Start())
 	stop = func() string { cancel(); _ = cmd.Wait(); return errs.String() }
 	t.Cleanup(func() { stop() })
 	line, err := bufio.NewReader(out).ReadString('\n')
@@ -98,7 +98,7 @@ func (p *person) serviceProxy(t *testing.T) (address string, stop func() string)
 func connectThrough(t *testing.T, proxy string) (*pgx.Conn, error) {
 	t.Helper()
 	cfg, err := pgx.ParseConfig("postgres://postgres@" + proxy + "/postgres?sslmode=disable&connect_timeout=20")
-	succeed(t, err)
+	noError(t, err)
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
 		if err != nil {

@@ -118,37 +118,30 @@ func newTwoSites(t *testing.T, replicas int) *twoSites {
 func databaseImage(t *testing.T) string {
 	t.Helper()
 	root, err := lab.Repository()
-	succeed(t, err)
+	noError(t, err)
 	image, err := database.BuildImage(t.Context(), filepath.Join(root, "out", "images"))
 	if errors.Is(err, database.ErrNotInstalled) {
 		t.Skip(err)
 	}
-	succeed(t, err)
+	noError(t, err)
 	return image
-}
-
-func succeed(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // databaseOnSocket returns a URL that also works in the lab's network namespaces.
 func databaseOnSocket(t *testing.T) string {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), fleetDatabase(t))
-	succeed(t, err)
+	noError(t, err)
 	var dir string
-	succeed(t, conn.QueryRow(t.Context(), "SHOW unix_socket_directories").Scan(&dir))
-	succeed(t, conn.Close(t.Context()))
+	noError(t, conn.QueryRow(t.Context(), "SHOW unix_socket_directories").Scan(&dir))
+	noError(t, conn.Close(t.Context()))
 	return fmt.Sprintf("postgres://atoll@/fleet?host=%s&port=%d", dir, conn.Config().Port)
 }
 
 func (s *twoSites) enrol(n *lab.Node, name string, h *hubProcess) {
 	s.t.Helper()
 	token := h.atoll("fleet", "token", "create", "--site", name, "--servers", "0", "--label", "name="+name)
-	succeed(s.t, n.Configure(func(c *lab.Config) { c.Args = []string{"--hub", h.url(), "--hub-token", token} }))
+	noError(s.t, n.Configure(func(c *lab.Config) { c.Args = []string{"--hub", h.url(), "--hub-token", token} }))
 }
 
 // pgbench repeats a statement from the pod at the head office.
@@ -188,7 +181,7 @@ func (s *twoSites) awaitReason(name, text string) {
 func (s *twoSites) addressOf(name string) string {
 	s.t.Helper()
 	ip, err := onNode(s.t, s.hq, "atoll", "kubectl", "get", "serviceimport", name, "-o", "jsonpath={.spec.ips[0]}")
-	succeed(s.t, err)
+	noError(s.t, err)
 	return net.JoinHostPort(ip, "5432")
 }
 
@@ -213,8 +206,8 @@ func (s *twoSites) forward(h *hubProcess, target string) (port string) {
 	cmd := exec.CommandContext(s.t.Context(), args[0], args[1:]...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
-	succeed(s.t, err)
-	succeed(s.t, cmd.Start())
+	noError(s.t, err)
+	noError(s.t, cmd.Start())
 	s.t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed it
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if errors.Is(err, io.EOF) {

@@ -52,7 +52,7 @@ func TestServicesFollowTheLeader(t *testing.T) {
 	token := h.atoll("fleet", "site", "add", "--servers", "0", "shop-7")
 	nodes := l.Site(1).Nodes()
 	for _, n := range nodes {
-		succeed(t, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }))
+		noError(t, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }))
 	}
 	lan := netip.PrefixFrom(nodes[0].Address(), 24).Masked().Addr()
 	w := newWorktree(h, "ann")
@@ -89,7 +89,7 @@ func TestServicesFollowTheLeader(t *testing.T) {
 	}
 	name := h.kubectl("get", "site", "shop-7", "-o", "jsonpath={.status.node}")
 	leader := slices.IndexFunc(nodes, func(n *lab.Node) bool { return n.Hostname() == name })
-	succeed(t, l.Kill(ctx, nodes[leader]))
+	noError(t, l.Kill(ctx, nodes[leader]))
 	cut := time.Now()
 	for _, n := range slices.Delete(nodes, leader, leader+1) {
 		fetchOn(n)

@@ -30,7 +30,7 @@ func TestServicesBetweenSites(t *testing.T) {
 
 	t.Log("the name without a site works too, also for many clients at once")
 	_, err := s.pgbench("stock.default.svc.clusterset.local", "SELECT 1", "-C", "-c", "20", "-t", "3")
-	succeed(t, err)
+	noError(t, err)
 
 	t.Log("a Service that is not exported is unreachable")
 	if _, err := s.connect(s.addressOf("private")); err == nil {
@@ -48,7 +48,7 @@ func TestServicesBetweenSites(t *testing.T) {
 
 	t.Log("the hub and the shop have audited the caller")
 	audit, err := os.ReadFile(filepath.Join(s.hubs[1].dir, "audit-fleet.log"))
-	succeed(t, err)
+	noError(t, err)
 	session := regexp.MustCompile(`"service.open","user":"site:hq".*"session":"(\w+)"`).FindSubmatch(audit)
 	if session == nil {
 		t.Fatalf("the hub's audit log:\n%s", audit)
@@ -65,8 +65,8 @@ func TestServicesBetweenSites(t *testing.T) {
 
 	t.Log("a silent cut fails new clients within 2 s, and open connections within a minute")
 	open, err := s.connect(stock)
-	succeed(t, err)
-	succeed(t, s.lab.Site(1).CutWAN())
+	noError(t, err)
+	noError(t, s.lab.Site(1).CutWAN())
 	cut := time.Now()
 	s.expectFastError(stock)
 	s.awaitReason("stock", "shop-7")
@@ -76,22 +76,22 @@ func TestServicesBetweenSites(t *testing.T) {
 		t.Fatalf("the open connection: %v", err)
 	}
 	t.Logf("the open connection failed %s after the cut", time.Since(cut).Round(time.Second))
-	succeed(t, s.lab.Site(1).HealWAN())
+	noError(t, s.lab.Site(1).HealWAN())
 	s.awaitQuery(stockAtShop)
 
 	t.Log("so does a cut of the client's own uplink")
-	succeed(t, s.lab.Site(2).CutWAN())
+	noError(t, s.lab.Site(2).CutWAN())
 	s.expectFastError(stock)
-	succeed(t, s.lab.Site(2).HealWAN())
+	noError(t, s.lab.Site(2).HealWAN())
 	s.awaitQuery(stockAtShop)
 
 	t.Log("the import keeps its address across a restart")
-	succeed(t, s.hq.Restart(t.Context()))
+	noError(t, s.hq.Restart(t.Context()))
 	s.awaitQuery(strings.TrimSuffix(stock, ":5432"))
 
 	t.Log("a push that withdraws the export ends open connections")
 	open, err = s.connect(stock)
-	succeed(t, err)
+	noError(t, err)
 	s.work.commit("not to the head office", map[string]string{"stock/export.yaml": fmt.Sprintf(stockExport, "shop-*")})
 	s.work.push()
 	eventually(t, 2*time.Minute, "the end of the connection", func() error {
@@ -145,12 +145,12 @@ func (s *twoSites) expectBudget(site, address string) {
 		s.hubs[0].kubectl("patch", "site", site, "--type", "merge", "-p", fmt.Sprintf(`{"spec":{"network":{"bytesPerSecond":%d}}}`, n))
 	}
 	conn, err := s.connect(address)
-	succeed(s.t, err)
+	noError(s.t, err)
 	download := func(done func(took time.Duration) bool) func() error {
 		return func() error {
 			began := time.Now()
 			_, err := conn.Exec(s.t.Context(), fmt.Sprintf("SELECT repeat('x', %d)", size))
-			succeed(s.t, err)
+			noError(s.t, err)
 			if took := time.Since(began); !done(took) {
 				return fmt.Errorf("%d bytes took %s", size, took)
 			}
@@ -176,9 +176,9 @@ func TestServicesBenchmark(t *testing.T) {
 		var ms []float64
 		for _, path := range [][]string{{s.shop.Address().String(), "30432"}, {stockAtShop, "5432"}} {
 			out, err := s.pgbench(path[0], statement, append(flags, "-p", path[1], "-T", "2")...)
-			succeed(t, err)
+			noError(t, err)
 			n, err := strconv.ParseFloat(average.FindStringSubmatch(out)[1], 64)
-			succeed(t, err)
+			noError(t, err)
 			ms = append(ms, n)
 		}
 		t.Logf("%-22s %-20s direct %9.3f ms   relayed %9.3f ms", link, name, ms[0], ms[1])
@@ -191,7 +191,7 @@ func TestServicesBenchmark(t *testing.T) {
 	all("unshaped")
 	uplink := lab.Quality{Delay: 10 * time.Millisecond, BitsPerSecond: 20_000_000}
 	for site := 1; site <= 2; site++ {
-		succeed(t, s.lab.Site(site).ShapeWAN(lab.Shape{To: uplink, From: uplink}))
+		noError(t, s.lab.Site(site).ShapeWAN(lab.Shape{To: uplink, From: uplink}))
 	}
 	s.awaitQuery(stockAtShop)
 	all("20 Mbit/s, 10 ms each")

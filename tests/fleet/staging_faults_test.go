@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/imagetest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
@@ -62,12 +63,7 @@ func newStagingSite(t *testing.T) *stagingSite {
 	return s
 }
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var noError = checktest.NoError
 
 // serveInWorld serves HTTP beyond the uplink, and returns the address.
 func serveInWorld(t *testing.T, l *lab.Lab, handler http.Handler) string {
@@ -166,7 +162,7 @@ const stagedTillPort = 8101
 // releaseTill pushes a version of the till that shares nothing with the others, and returns the size of its image.
 func (s *stagingSite) releaseTill(version byte, paddingBytes int) (sizeBytes int) {
 	repository := fmt.Sprintf("till%d:1", version)
-	s.work.pushImage(repository, "hello", slices.Concat(s.hello, randomBytes(version, paddingBytes)))
+	s.work.pushImage(repository, "hello", slices.Concat(s.hello, imagetest.Noise(version, paddingBytes)))
 	s.work.commit("a new till", map[string]string{
 		"fleet.yaml": "fleet: 1\n", "till/app.yaml": "namespace: default\n",
 		"till/till.yaml": fmt.Sprintf(stagedApp, "till", stagedTillPort, s.hub.address+"/"+repository, fmt.Sprint(version), ""),
@@ -242,7 +238,7 @@ func TestImageTransferFaults(t *testing.T) {
 	}
 	runStagingSteps(t, []stagingStep{
 		{"a program and an image volume that came as deltas run on a neighbour", func(t *testing.T) {
-			node, weights := s.others(s.leader(t))[0], randomBytes(9, 4e6)
+			node, weights := s.others(s.leader(t))[0], imagetest.Noise(9, 4e6)
 			for _, version := range []string{"1", "2"} {
 				copy(weights, version)
 				s.work.pushImage("vision:"+version, "hello", slices.Concat(s.hello, []byte(version)))

@@ -3,7 +3,6 @@ package fleet_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,16 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/imagetest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
 )
-
-// randomBytes returns data that does not compress, and is the same for the same seed.
-func randomBytes(seed byte, size int) []byte {
-	data := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{seed}).Read(data) // it never fails
-	return data
-}
 
 var counterBytes = regexp.MustCompile(`bytes (\d+)`)
 
@@ -136,13 +129,13 @@ func imagesTravel(t *testing.T, l *lab.Lab, h *hubProcess, siteName string) {
 		return name, crossed, planned * 1e6
 	}
 
-	padding := randomBytes(1, 30e6)
+	padding := imagetest.Noise(1, 30e6)
 	first, crossed, planned := release("1", padding)
 	if crossed < planned || crossed > planned*11/10 {
 		t.Errorf("three nodes took %d bytes from the uplink for an image of %d", crossed, planned)
 	}
 
-	copy(padding[10e6:], randomBytes(2, 1e6))
+	copy(padding[10e6:], imagetest.Noise(2, 1e6))
 	second, crossed, planned := release("2", padding)
 	if crossed > planned/10 {
 		t.Errorf("a change of 1 MB in a layer of %d bytes took %d from the uplink", planned, crossed)

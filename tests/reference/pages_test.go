@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 const root = "../.."
@@ -29,12 +31,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func read(t *testing.T, name string) string {
 	t.Helper()

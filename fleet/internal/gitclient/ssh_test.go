@@ -22,35 +22,29 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/atollhq/atoll/fleet/internal/gitclient"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 func newSigner(kind string) ssh.Signer {
 	var key crypto.Signer
 	switch kind {
 	case "rsa":
-		key = must(rsa.GenerateKey(rand.Reader, 2048))
+		key = checktest.Must(rsa.GenerateKey(rand.Reader, 2048))
 	case "ecdsa":
-		key = must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+		key = checktest.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	default:
 		key = ed25519.NewKeyFromSeed([]byte(rand.Text() + rand.Text())[:ed25519.SeedSize])
 	}
-	return must(ssh.NewSignerFromSigner(key))
+	return checktest.Must(ssh.NewSignerFromSigner(key))
 }
 
 func newIdentity() []byte {
-	return pem.EncodeToMemory(must(ssh.MarshalPrivateKey(must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), "")))
+	return pem.EncodeToMemory(checktest.Must(ssh.MarshalPrivateKey(checktest.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), "")))
 }
 
 func listen(t *testing.T, serve func(net.Conn)) string {
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	listener := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { _ = listener.Close() })
 	go func() {
 		for {
@@ -92,7 +86,7 @@ func echoHost(t *testing.T, keys ...ssh.Signer) string {
 }
 
 func open(t *testing.T, url, knownHosts string, handshake time.Duration) error {
-	endpoint := must(transport.NewEndpoint(url))
+	endpoint := checktest.Must(transport.NewEndpoint(url))
 	config, err := gitclient.SSH{Identity: newIdentity(), KnownHosts: []byte(knownHosts), Handshake: handshake}.Config(endpoint)
 	if err == nil {
 		_, err = gitclient.OpenSSH(t.Context(), endpoint, config)
@@ -111,7 +105,7 @@ func TestKnownHosts(t *testing.T) {
 		if err := cert.SignCert(rand.Reader, ca); err != nil {
 			t.Fatal(err)
 		}
-		return echoHost(t, ed, must(ssh.NewCertSigner(cert, ed)))
+		return echoHost(t, ed, checktest.Must(ssh.NewCertSigner(cert, ed)))
 	}
 	host := echoHost(t, rs, ec, ed)
 	name := knownhosts.Normalize(host)
@@ -172,7 +166,7 @@ func FuzzKnownHosts(f *testing.F) {
 	key := newSigner("ed25519")
 	f.Add(line("a,b", key) + line("@revoked *", key) + line("@cert-authority |1|c2FsdA==|aGFzaA==", key))
 	identity := newIdentity()
-	endpoint := must(transport.NewEndpoint("git@127.0.0.1:r"))
+	endpoint := checktest.Must(transport.NewEndpoint("git@127.0.0.1:r"))
 	unknown := newSigner("ecdsa").PublicKey()
 	f.Fuzz(func(t *testing.T, file string) {
 		config, err := gitclient.SSH{Identity: identity, KnownHosts: []byte(file)}.Config(endpoint)

@@ -15,16 +15,11 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/atollhq/atoll/fleet/internal/layerdelta"
+	"github.com/atollhq/atoll/internal/imagetest"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
 const mib = 1 << 20
-
-func random(seed byte, size int) []byte {
-	data := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{seed}).Read(data) // never fails
-	return data
-}
 
 func section(data []byte) *io.SectionReader {
 	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
@@ -56,7 +51,7 @@ func apply(t testing.TB, base, delta []byte, size int) ([]byte, error) {
 }
 
 func TestRoundTrip(t *testing.T) {
-	base := random(1, 9*mib+17)
+	base := imagetest.Noise(1, 9*mib+17)
 	for _, row := range []struct {
 		name         string
 		base, target []byte
@@ -65,11 +60,11 @@ func TestRoundTrip(t *testing.T) {
 		{"unchanged", base, base, 200},
 		{"5 % changed in blocks", base, edited(base, 80<<10, 4<<10), len(base) * 52 / 1000},
 		{"halves swapped, further than any window", base, slices.Concat(base[5*mib:], base[:5*mib]), 300},
-		{"an insertion shifts the rest", base, slices.Concat(base[:mib], random(2, 1001), base[mib:]), 1400},
+		{"an insertion shifts the rest", base, slices.Concat(base[:mib], imagetest.Noise(2, 1001), base[mib:]), 1400},
 		// As in a relinked binary: no run is long enough for a copy, so only the dictionary helps.
 		{"shifted, with a changed byte in every 200", base, edited(base[3*mib+5:], 200, 1), 6 * mib / 10},
 		{"a whole number of pieces", base, base[:4*mib], 100},
-		{"unrelated", base, random(3, 3*mib), 3*mib + 300},
+		{"unrelated", base, imagetest.Noise(3, 3*mib), 3*mib + 300},
 		{"zeros", make([]byte, 3*mib), make([]byte, 5*mib), 1000},
 		{"empty base", nil, base[:1000], 1100},
 		{"empty target", base, nil, 20},
@@ -88,7 +83,7 @@ func TestRoundTrip(t *testing.T) {
 
 // A site resumes a delta at whichever replica it reaches.
 func TestMakeIsDeterministic(t *testing.T) {
-	base := random(1, 3*mib)
+	base := imagetest.Noise(1, 3*mib)
 	target := edited(base, 700, 9)
 	if !bytes.Equal(makeDelta(t, base, target), makeDelta(t, base, target)) {
 		t.Error("two deltas of one pair differ")
@@ -96,15 +91,15 @@ func TestMakeIsDeterministic(t *testing.T) {
 }
 
 func TestMakeStopsAtTheLimit(t *testing.T) {
-	target := bytes.NewReader(random(2, 8*mib))
-	_, err := layerdelta.Make(t.Context(), io.Discard, section(random(1, mib)), target, mib)
+	target := bytes.NewReader(imagetest.Noise(2, 8*mib))
+	_, err := layerdelta.Make(t.Context(), io.Discard, section(imagetest.Noise(1, mib)), target, mib)
 	if !errors.Is(err, layerdelta.ErrTooLarge) || target.Len() < 6*mib {
 		t.Errorf("got %v with %d bytes unread, want ErrTooLarge after one piece", err, target.Len())
 	}
 }
 
 func smallPair() (base, target []byte) {
-	base = random(1, 8<<10)
+	base = imagetest.Noise(1, 8<<10)
 	return base, slices.Concat(base[4<<10:], edited(base[:2<<10], 300, 2), []byte("new"))
 }
 
@@ -140,7 +135,7 @@ func TestDamageIsDetected(t *testing.T) {
 	if _, err := apply(t, base, append(delta, 0), len(target)); !errors.Is(err, layerdelta.ErrCorrupt) {
 		t.Errorf("trailing byte: got %v", err)
 	}
-	if _, err := apply(t, random(2, len(base)), delta, len(target)); !errors.Is(err, layerdelta.ErrCorrupt) {
+	if _, err := apply(t, imagetest.Noise(2, len(base)), delta, len(target)); !errors.Is(err, layerdelta.ErrCorrupt) {
 		t.Errorf("another base: got %v", err)
 	}
 }
@@ -179,7 +174,7 @@ func TestUnpackBase(t *testing.T) {
 }
 
 func TestBadLayersYieldNoDelta(t *testing.T) {
-	whole := gzipped(t, random(1, 100<<10))
+	whole := gzipped(t, imagetest.Noise(1, 100<<10))
 	for name, row := range map[string]struct {
 		layer []byte
 		want  error
@@ -216,7 +211,7 @@ func FuzzApply(f *testing.F) {
 func FuzzRoundTrip(f *testing.F) {
 	f.Add(uint16(4000), uint16(3000), uint16(17), []byte("new"))
 	f.Fuzz(func(t *testing.T, a, b, size uint16, fresh []byte) {
-		base := slices.Concat(fresh, random(1, int(size)), fresh)
+		base := slices.Concat(fresh, imagetest.Noise(1, int(size)), fresh)
 		target := slices.Concat(base[min(int(a), len(base)):], fresh, base[:min(int(b), len(base))])
 		if got, err := apply(t, base, makeDelta(t, base, target), len(target)); err != nil || !bytes.Equal(got, target) {
 			t.Errorf("Apply does not yield the target: %v", err)

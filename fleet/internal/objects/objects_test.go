@@ -17,18 +17,14 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/objects"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/s3/s3test"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const secret = s3test.Secret
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func writeKeys(t *testing.T, file, id string) {
 	must(t, os.WriteFile(file, []byte("[other]\naws_access_key_id = other\n[default]\naws_access_key_id = "+id+"\naws_secret_access_key = "+secret+"\n"), 0o600))

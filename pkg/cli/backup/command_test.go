@@ -11,18 +11,14 @@ import (
 	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	contract "github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/cli/backup"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 // run returns all that the command prints, its error included.
 func run(t *testing.T, args ...string) string {

@@ -11,17 +11,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/daemon"
 )
 
 // The tests of the ingress and volume supervisors cover children that work, crash and survive a restart.
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func TestStartKillsAChildThatNeverListens(t *testing.T) {
 	r, w, err := os.Pipe()

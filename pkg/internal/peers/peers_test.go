@@ -2,52 +2,36 @@ package peers_test
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
-// certificates returns a file for each common name. The first is the CA.
-func certificates(t *testing.T, names ...string) (files []string) {
-	public, key, err := ed25519.GenerateKey(rand.Reader)
-	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	var ca *x509.Certificate
+// certificates returns the file of a CA, and then a file for each common name.
+func certificates(t *testing.T, names ...string) []string {
+	ca := certtest.NewCA()
+	files := []string{ca.File(t)}
 	for _, name := range names {
-		template := &x509.Certificate{
-			Subject: pkix.Name{CommonName: name, Organization: []string{"nodes"}}, NotAfter: time.Now().Add(time.Hour),
-			IsCA: ca == nil, BasicConstraintsValid: true,
-		}
+		template := x509.Certificate{Subject: pkix.Name{Organization: []string{"nodes"}}}
 		if name == "node:expired" {
 			template.NotAfter = time.Now().Add(-time.Minute)
 		}
-		if ca == nil {
-			ca = template
-		}
-		der, certErr := x509.CreateCertificate(rand.Reader, template, ca, public, key)
-		text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})...)
-		files = append(files, filepath.Join(t.TempDir(), "pair.pem"))
-		if err := errors.Join(err, keyErr, certErr, os.WriteFile(files[len(files)-1], text, 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		files = append(files, certtest.Issue(ca, name, template).File(t))
 	}
 	return files
 }
@@ -59,7 +43,7 @@ func (l lan) Handle(pattern string, membersOnly bool, _ http.Handler) { l[patter
 func (lan) Transfers() *http.Client                                   { return new(http.Client) }
 
 func TestCallersAndRoutes(t *testing.T) {
-	files := certificates(t, "ca", "node:n1", "server", "node:expired", "node:removed")
+	files := certificates(t, "node:n1", "server", "node:expired", "node:removed")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -4,12 +4,8 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -34,6 +30,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/atollhq/atoll/internal/certtest"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/imagetest"
@@ -69,12 +67,7 @@ type node struct {
 	kubelet   cri.ImageServiceClient // the service that the kubelet uses
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func eventually(t *testing.T, what string, check func() error) {
 	t.Helper()
@@ -322,40 +315,19 @@ func (h *hub) Fetch(ctx context.Context, req imagesource.Request) (imagesource.R
 // authority is a site's client CA.
 type authority struct {
 	file string
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
+	pair *certtest.Pair
 }
 
 func newAuthority(t *testing.T) *authority {
-	a := &authority{}
-	a.file = a.sign(t, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	})
-	return a
+	ca := certtest.NewCA()
+	return &authority{file: ca.File(t), pair: ca}
 }
 
 // issue returns a file with a client certificate and its key.
 func (a *authority) issue(t *testing.T, name string, groups ...string) string {
-	return a.sign(t, &x509.Certificate{
-		Subject: pkix.Name{CommonName: name, Organization: groups}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	})
-}
-
-func (a *authority) sign(t *testing.T, template *x509.Certificate) string {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
-	if a.cert == nil {
-		a.cert, a.key = template, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &key.PublicKey, a.key)
-	must(t, err)
-	private, err := x509.MarshalECPrivateKey(key)
-	must(t, err)
-	file := filepath.Join(t.TempDir(), "pair.pem")
-	must(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})...), 0o600))
-	return file
+	return certtest.Issue(a.pair, name, x509.Certificate{
+		Subject: pkix.Name{Organization: groups}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}).File(t)
 }
 
 // client calls from a node with the certificate in file.

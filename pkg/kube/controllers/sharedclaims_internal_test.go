@@ -23,15 +23,11 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/apis/config/latest"
 	frameworkruntime "k8s.io/kubernetes/pkg/scheduler/framework/runtime"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 // simulate starts the runtime's signal handling first: the scheduler uses it, and it cannot begin in a synctest bubble.
 func simulate(t *testing.T, test func(*testing.T)) {

@@ -2,12 +2,8 @@ package main
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
@@ -21,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/tests/lab"
 )
@@ -81,15 +78,12 @@ func (b *bench) startNode(ctx context.Context) (err error) {
 	if b.api, err = kubernetes.NewForConfig(config); err != nil {
 		return err
 	}
-	certificate, key, err := newKeyPair()
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(b.write("tls.crt", string(certificate)), b.write("tls.key", string(key))); err != nil {
+	pair := certtest.Issue(nil, "", x509.Certificate{DNSNames: []string{secureHost}})
+	if err := errors.Join(b.write("tls.crt", string(pair.CertPEM)), b.write("tls.key", string(pair.KeyPEM))); err != nil {
 		return err
 	}
 	encode := base64.StdEncoding.EncodeToString
-	objects := fmt.Sprintf(sharedObjects, backendPort, b.node.Address(), encode(certificate), encode(key))
+	objects := fmt.Sprintf(sharedObjects, backendPort, b.node.Address(), encode(pair.CertPEM), encode(pair.KeyPEM))
 	_, err = b.node.ExecInput(ctx, []byte(objects), "atoll", "kubectl", "apply", "-f", "-")
 	return err
 }
@@ -117,18 +111,6 @@ kind: IngressClass
 metadata: {name: peer-traefik}
 spec: {controller: traefik.io/ingress-controller}
 `
-
-func newKeyPair() (certificate, key []byte, err error) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, nil, err
-	}
-	template := &x509.Certificate{DNSNames: []string{secureHost}, NotAfter: time.Now().Add(time.Hour)}
-	certificate, certErr := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	key, keyErr := x509.MarshalPKCS8PrivateKey(private)
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), errors.Join(certErr, keyErr)
-}
 
 // write is atomic, because nginx may still be reading its configuration for the previous route.
 func (b *bench) write(name, content string) error {

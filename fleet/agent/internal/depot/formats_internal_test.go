@@ -17,16 +17,12 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/records/recordstest"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
 
-func mustSucceed(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var mustSucceed = checktest.NoError
 
 // releasedAgent returns the directory and the datastore values of an agent of the first release; see tests/compat.
 func releasedAgent(t *testing.T) (dir string, kv *recordstest.KV) {

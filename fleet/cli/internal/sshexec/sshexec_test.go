@@ -21,6 +21,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/atollhq/atoll/fleet/cli/internal/sshexec"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/config"
 )
 
@@ -33,16 +34,9 @@ const (
 	sudoDenies   = `echo 'admin is not in the sudoers file' >&2; exit 1`
 )
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 func newKey() ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
-	must(rand.Read(seed))
+	checktest.Must(rand.Read(seed))
 	return ed25519.NewKeyFromSeed(seed)
 }
 
@@ -61,7 +55,7 @@ func newServer(t *testing.T, sudo string) *server {
 			t.Fatal(err)
 		}
 	}
-	s := &server{ecdsaKey: must(ssh.NewSignerFromKey(must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))))}
+	s := &server{ecdsaKey: checktest.Must(ssh.NewSignerFromKey(checktest.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))))}
 	check := func(given string) (*ssh.Permissions, error) {
 		if s.passwords.Add(1); given != password {
 			return nil, errors.New("wrong password")
@@ -79,9 +73,9 @@ func newServer(t *testing.T, sudo string) *server {
 			return check(answers[0])
 		},
 	}
-	cfg.AddHostKey(must(ssh.NewSignerFromKey(newKey())))
+	cfg.AddHostKey(checktest.Must(ssh.NewSignerFromKey(newKey())))
 	cfg.AddHostKey(s.ecdsaKey)
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	listener := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { _ = listener.Close() })
 	go func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
@@ -110,7 +104,7 @@ func serve(conn net.Conn, cfg *ssh.ServerConfig, env []string) {
 		_ = request.Reply(true, nil)
 		cmd := exec.Command("sh", "-c", string(request.Payload[4:]))
 		cmd.Env, cmd.Stdout, cmd.Stderr = env, channel, channel.Stderr()
-		stdin := must(cmd.StdinPipe())
+		stdin := checktest.Must(cmd.StdinPipe())
 		go func() { _, _ = io.Copy(stdin, channel); _ = stdin.Close() }()
 		_ = cmd.Run()
 		_, _ = channel.SendRequest("exit-status", false, []byte{0, 0, 0, byte(cmd.ProcessState.ExitCode())})
@@ -120,7 +114,7 @@ func serve(conn net.Conn, cfg *ssh.ServerConfig, env []string) {
 
 func connect(t *testing.T, target sshexec.Target, file string, acceptNew bool) (*sshexec.Client, error) {
 	t.Helper()
-	client, err := sshexec.Connect(t.Context(), target, must(sshexec.OpenHostKeys(file, acceptNew)))
+	client, err := sshexec.Connect(t.Context(), target, checktest.Must(sshexec.OpenHostKeys(file, acceptNew)))
 	if err == nil {
 		t.Cleanup(client.Close)
 	}
@@ -186,8 +180,8 @@ func TestSudo(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			target := newServer(t, row.sudo).target
-			target.Password, target.Keys, target.KeysFirst = config.NewSecret(row.password), []ssh.Signer{must(ssh.NewSignerFromKey(newKey()))}, true
-			client := must(connect(t, target, filepath.Join(t.TempDir(), "known_hosts"), true))
+			target.Password, target.Keys, target.KeysFirst = config.NewSecret(row.password), []ssh.Signer{checktest.Must(ssh.NewSignerFromKey(newKey()))}, true
+			client := checktest.Must(connect(t, target, filepath.Join(t.TempDir(), "known_hosts"), true))
 			out, err := client.Run(t.Context(), "echo out; echo err >&2; exit 7")
 			wantError(t, err, row.want)
 			if err == nil && out != (sshexec.Output{Stdout: "out\n", Stderr: "err\n", ExitCode: 7}) {
@@ -198,7 +192,7 @@ func TestSudo(t *testing.T) {
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
-	client := must(connect(t, newServer(t, "cat >/dev/null").target, filepath.Join(t.TempDir(), "known_hosts"), true))
+	client := checktest.Must(connect(t, newServer(t, "cat >/dev/null").target, filepath.Join(t.TempDir(), "known_hosts"), true))
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, errors.New("too slow"))
 	defer cancel()
 	_, err := client.Run(ctx, "true")
@@ -207,14 +201,14 @@ func TestRunEndsWithItsContext(t *testing.T) {
 
 func TestKeyWithPassphrase(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(file, pem.EncodeToMemory(must(ssh.MarshalPrivateKeyWithPassphrase(newKey(), "", []byte("secret")))), 0o600); err != nil {
+	if err := os.WriteFile(file, pem.EncodeToMemory(checktest.Must(ssh.MarshalPrivateKeyWithPassphrase(newKey(), "", []byte("secret")))), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err := sshexec.NewKeyring(nil).Load(file)
 	wantError(t, err, "needs a passphrase")
 	asked := 0
 	keyring := sshexec.NewKeyring(func(string) ([]byte, error) { asked++; return []byte("secret"), nil })
-	if must(keyring.Load(file)) != must(keyring.Load(file)) || asked != 1 {
+	if checktest.Must(keyring.Load(file)) != checktest.Must(keyring.Load(file)) || asked != 1 {
 		t.Errorf("asked %d times", asked)
 	}
 }

@@ -20,18 +20,12 @@ import (
 	"oras.land/oras-go/v2/registry/remote"
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/checktest"
 )
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 func get(t *testing.T, url string) []byte {
 	t.Helper()
-	response := must(http.Get(url))
+	response := checktest.Must(http.Get(url))
 	data, err := io.ReadAll(response.Body)
 	if err = errors.Join(err, response.Body.Close()); err != nil {
 		t.Fatal(err)
@@ -49,10 +43,10 @@ func binaryIn(t *testing.T, source oras.ReadOnlyTarget, reference string) string
 	if err = errors.Join(err, json.Unmarshal(data, &manifest)); err != nil {
 		t.Fatal(err)
 	}
-	layer := must(content.FetchAll(t.Context(), source, manifest.Layers[0])) // verifies the digest
-	files := tar.NewReader(must(gzip.NewReader(strings.NewReader(string(layer)))))
-	must(files.Next())
-	return string(must(io.ReadAll(files)))
+	layer := checktest.Must(content.FetchAll(t.Context(), source, manifest.Layers[0])) // verifies the digest
+	files := tar.NewReader(checktest.Must(gzip.NewReader(strings.NewReader(string(layer)))))
+	checktest.Must(files.Next())
+	return string(checktest.Must(io.ReadAll(files)))
 }
 
 func TestAgentImage(t *testing.T) {
@@ -79,12 +73,12 @@ func TestAgentImage(t *testing.T) {
 	put("atoll-agent-linux-amd64", []byte("for amd64"))
 	put("atoll-agent-linux-arm64", []byte("for arm64"))
 	first := describe()
-	repository := must(remote.NewRepository(first.Reference))
+	repository := checktest.Must(remote.NewRepository(first.Reference))
 	repository.PlainHTTP = true
 	if got := binaryIn(t, repository, first.Reference); got != "for arm64" {
 		t.Errorf("the registry has %q", got)
 	}
-	archive := must(oci.NewFromTar(t.Context(), put("agent.tar", get(t, server.URL+hubapi.PathAgentArchive))))
+	archive := checktest.Must(oci.NewFromTar(t.Context(), put("agent.tar", get(t, server.URL+hubapi.PathAgentArchive))))
 	if got := binaryIn(t, archive, first.Reference); got != "for arm64" {
 		t.Errorf("the archive has %q", got)
 	}

@@ -9,11 +9,12 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
+	"github.com/atollhq/atoll/internal/imagetest"
 )
 
 // versions pushes two versions of an image, and assigns the second to the site "shop".
 func (h *hub) versions(size int) (v1, v2 image) {
-	v1 = h.push("1", random(1, size))
+	v1 = h.push("1", imagetest.Noise(1, size))
 	v2 = h.push("2", nextVersion(v1.plain, 2))
 	h.assign("shop", v2)
 	return v1, v2
@@ -22,7 +23,7 @@ func (h *hub) versions(size int) (v1, v2 image) {
 func TestDeltasFromACompressedAndAPlainBase(t *testing.T) {
 	h := startHub(t)
 	v1, v2 := h.versions(5 * mib)
-	unrelated := h.push("0", random(9, 2*mib))
+	unrelated := h.push("0", imagetest.Noise(9, 2*mib))
 	s := h.connect("shop")
 	s.fetch(s.request(v2, unrelated.heldAs(unrelated.blob), v1.heldAs(v1.blob)), v2, true)
 	s.expectReceived(0, v2.Size*6/100)
@@ -57,8 +58,8 @@ func TestDeltaIsMadeOnceForAllSitesAndReplicas(t *testing.T) {
 
 func TestDeltaResumesAtAReplicaThatMakesItAgain(t *testing.T) {
 	first, second := startHub(t), startHub(t)
-	v1 := first.push("1", random(1, 4*mib))
-	v2 := first.push("2", append(random(2, 2*mib), v1.plain[2*mib:]...))
+	v1 := first.push("1", imagetest.Noise(1, 4*mib))
+	v2 := first.push("2", append(imagetest.Noise(2, 2*mib), v1.plain[2*mib:]...))
 	second.push("1", v1.plain)
 	second.push("2", v2.plain)
 	first.assign("shop", v2)
@@ -90,13 +91,13 @@ func TestWholeLayerIsTheFallback(t *testing.T) {
 			check(h.t, os.Remove(filepath.Join(h.dir, "blobs/sha256", v1.Digest[len("sha256:"):])))
 		},
 		"the hub never had the base": func(h *hub, req *imagesource.Request, _, _ image) {
-			req.Bases[0] = startHub(h.t).push("1", random(8, mib)).heldAs(nil)
+			req.Bases[0] = startHub(h.t).push("1", imagetest.Noise(8, mib)).heldAs(nil)
 		},
 		"the hub cannot store the delta": func(h *hub, _ *imagesource.Request, _, _ image) {
 			check(h.t, os.WriteFile(filepath.Join(h.dir, "derived"), nil, 0o600))
 		},
 		"the delta would not be smaller": func(h *hub, req *imagesource.Request, _, _ image) {
-			unrelated := h.push("0", random(9, mib))
+			unrelated := h.push("0", imagetest.Noise(9, mib))
 			req.Bases[0] = unrelated.heldAs(unrelated.blob)
 		},
 	} {

@@ -4,18 +4,13 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	cryptorand "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"io"
 	"log/slog"
-	"math/big"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -26,7 +21,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
@@ -38,39 +32,16 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/internal/imagefetch"
 	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/internal/certtest"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 )
 
 const mib = 1 << 20
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
+var check = checktest.NoError
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
-func random(seed byte, size int) []byte {
-	data := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{seed}).Read(data) // never fails
-	return data
-}
+var eventually = checktest.Eventually
 
 // nextVersion replaces 5 % of data, in blocks.
 func nextVersion(data []byte, seed byte) []byte {
@@ -159,25 +130,25 @@ type image struct {
 
 func (h *hub) push(tag string, plain []byte) image {
 	var blob bytes.Buffer
-	w := must(gzip.NewWriterLevel(&blob, gzip.NoCompression)) // the data is random
-	must(w.Write(plain))
+	w := checktest.Must(gzip.NewWriterLevel(&blob, gzip.NoCompression)) // the data is random
+	checktest.Must(w.Write(plain))
 	check(h.t, w.Close())
 	describe := func(mediaType string, data []byte) ocispec.Descriptor {
 		return ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(data), Size: int64(len(data))}
 	}
-	config := must(json.Marshal(ocispec.Image{RootFS: ocispec.RootFS{DiffIDs: []digest.Digest{digest.FromBytes(plain)}}}))
+	config := checktest.Must(json.Marshal(ocispec.Image{RootFS: ocispec.RootFS{DiffIDs: []digest.Digest{digest.FromBytes(plain)}}}))
 	layer, v2 := describe(ocispec.MediaTypeImageLayerGzip, blob.Bytes()), specs.Versioned{SchemaVersion: 2}
-	manifest := must(json.Marshal(ocispec.Manifest{
+	manifest := checktest.Must(json.Marshal(ocispec.Manifest{
 		Versioned: v2, MediaType: ocispec.MediaTypeImageManifest,
 		Config: describe(ocispec.MediaTypeImageConfig, config), Layers: []ocispec.Descriptor{layer},
 	}))
 	entry := describe(ocispec.MediaTypeImageManifest, manifest)
-	index := must(json.Marshal(ocispec.Index{Versioned: v2, MediaType: ocispec.MediaTypeImageIndex, Manifests: []ocispec.Descriptor{entry}}))
+	index := checktest.Must(json.Marshal(ocispec.Index{Versioned: v2, MediaType: ocispec.MediaTypeImageIndex, Manifests: []ocispec.Descriptor{entry}}))
 	ctx := h.t.Context()
 	check(h.t, h.store.PutBlob(ctx, digest.FromBytes(config), bytes.NewReader(config)))
 	check(h.t, h.store.PutBlob(ctx, layer.Digest, bytes.NewReader(blob.Bytes())))
-	must(h.store.PutManifest(ctx, "till", entry.Digest.String(), ocispec.MediaTypeImageManifest, manifest))
-	must(h.store.PutManifest(ctx, "till", tag, ocispec.MediaTypeImageIndex, index))
+	checktest.Must(h.store.PutManifest(ctx, "till", entry.Digest.String(), ocispec.MediaTypeImageManifest, manifest))
+	checktest.Must(h.store.PutManifest(ctx, "till", tag, ocispec.MediaTypeImageIndex, index))
 	return image{reference: "hub.example/till:" + tag, plain: plain, blob: blob.Bytes(), Layer: imagesource.Layer{
 		Image: digest.FromBytes(index).String(), Manifest: entry.Digest.String(), Digest: layer.Digest.String(),
 		Size: layer.Size, DiffID: digest.FromBytes(plain).String(),
@@ -188,7 +159,7 @@ func (h *hub) push(tag string, plain []byte) image {
 func (h *hub) assign(site string, images ...image) {
 	d := &wire.Desired{Site: site}
 	for _, i := range images {
-		data := must(json.Marshal(wire.Bundle{Images: []wire.Image{{Reference: i.reference, Digest: wire.Digest(i.Image)}}}))
+		data := checktest.Must(json.Marshal(wire.Bundle{Images: []wire.Image{{Reference: i.reference, Digest: wire.Digest(i.Image)}}}))
 		h.bundles.Store(wire.DigestOf(data), data)
 		d.Apps = append(d.Apps, wire.App{Name: "till", Bundle: wire.DigestOf(data)})
 	}
@@ -215,16 +186,14 @@ type site struct {
 }
 
 func (h *hub) connect(name string) *site {
-	key := must(ecdsa.GenerateKey(elliptic.P256(), cryptorand.Reader))
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour)}
-	der := must(x509.CreateCertificate(cryptorand.Reader, template, template, key.Public(), key))
-	trust := must(proof.Trust(h.server.URL, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: h.server.Certificate().Raw})))
+	pair := certtest.Issue(nil, name, x509.Certificate{})
+	trust := checktest.Must(proof.Trust(h.server.URL, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: h.server.Certificate().Raw})))
 	log := slog.New(slog.DiscardHandler)
 	s := &site{t: h.t, dir: h.t.TempDir(), channel: channel.NewClient(channel.ClientConfig{
 		URL: h.server.URL, Log: log, Handler: http.NotFoundHandler(), Proxy: func(*http.Request) (*url.URL, error) { return nil, nil },
 		Hello: func() wire.Hello { return wire.Hello{Site: name, Node: "n1", Epoch: 1} },
 		Identity: func() (channel.Identity, error) {
-			return channel.Identity{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, TLS: trust}, nil
+			return channel.Identity{Certificate: checktest.Must(tls.X509KeyPair(pair.CertPEM, pair.KeyPEM)), TLS: trust}, nil
 		},
 	})}
 	s.http = &http.Client{Transport: s.channel}
@@ -263,11 +232,11 @@ func (s *site) fetch(req imagesource.Request, i image, plain bool) {
 	if result.Plain != plain || result.Digest != digest.FromBytes(want).String() || result.Size != int64(len(want)) {
 		s.t.Fatalf("got %+v, want plain = %v", result, plain)
 	}
-	if !bytes.Equal(must(os.ReadFile(result.Path)), want) {
+	if !bytes.Equal(checktest.Must(os.ReadFile(result.Path)), want) {
 		s.t.Fatal("the file is not the layer")
 	}
 	check(s.t, os.Remove(result.Path))
-	if left := must(os.ReadDir(req.Dir)); len(left) > 0 {
+	if left := checktest.Must(os.ReadDir(req.Dir)); len(left) > 0 {
 		s.t.Errorf("files are left: %v", left)
 	}
 }

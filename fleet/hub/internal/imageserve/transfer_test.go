@@ -18,7 +18,9 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
+	"github.com/atollhq/atoll/internal/imagetest"
 )
 
 func (s *site) expectReceived(least, most int64) {
@@ -30,7 +32,7 @@ func (s *site) expectReceived(least, most int64) {
 
 func TestWholeImage(t *testing.T) {
 	h := startHub(t)
-	till := h.push("1", random(1, 9*mib))
+	till := h.push("1", imagetest.Noise(1, 9*mib))
 	h.assign("shop", till)
 	s := h.connect("shop")
 	for _, d := range []string{till.Image, till.Manifest} {
@@ -50,7 +52,7 @@ func TestWholeImage(t *testing.T) {
 
 func TestAnotherSitesImageIsRefused(t *testing.T) {
 	h := startHub(t)
-	own, other := h.push("own", random(1, 1000)), h.push("other", random(2, 1000))
+	own, other := h.push("own", imagetest.Noise(1, 1000)), h.push("other", imagetest.Noise(2, 1000))
 	h.assign("shop", own)
 	h.assign("neighbour", other)
 	neighbour := h.connect("neighbour")
@@ -74,7 +76,7 @@ func TestAnotherSitesImageIsRefused(t *testing.T) {
 		"too many digests":                 {wire.PathImageDeltaData + chain(owned, owned, owned), 404},
 		"no digest":                        {wire.PathImageBlob + chain(own.Image, own.Manifest, "latest"), 404},
 	} {
-		answer := must(s.http.Get(channel.BaseURL + row.path))
+		answer := checktest.Must(s.http.Get(channel.BaseURL + row.path))
 		if check(t, answer.Body.Close()); answer.StatusCode != row.want {
 			t.Errorf("%s: got %s, want %d", name, answer.Status, row.want)
 		}
@@ -86,7 +88,7 @@ func TestAnotherSitesImageIsRefused(t *testing.T) {
 
 func TestDownloadStopsWhenTheReleaseIsTakenBack(t *testing.T) {
 	h := startHub(t)
-	till := h.push("1", random(1, 12*mib))
+	till := h.push("1", imagetest.Noise(1, 12*mib))
 	h.assign("shop", till)
 	s := h.connect("shop")
 	req := s.request(till)
@@ -103,7 +105,7 @@ func TestDownloadStopsWhenTheReleaseIsTakenBack(t *testing.T) {
 
 func TestUplinkCutsLoseOnlyWhatWasInFlight(t *testing.T) {
 	h := startHub(t)
-	till := h.push("1", random(1, 5*mib))
+	till := h.push("1", imagetest.Noise(1, 5*mib))
 	h.assign("shop", till)
 	s := h.connect("shop")
 	for _, offset := range []int64{mib / 2, mib, 3*mib + mib/2} {
@@ -115,7 +117,7 @@ func TestUplinkCutsLoseOnlyWhatWasInFlight(t *testing.T) {
 
 func TestPowerCutLosesOnlyWhatWasNotSynced(t *testing.T) {
 	h := startHub(t)
-	till := h.push("1", random(1, 9*mib))
+	till := h.push("1", imagetest.Noise(1, 9*mib))
 	h.assign("shop", till)
 	s := h.connect("shop")
 	// The disk after the cut: the file as it was named and sized while being written, with zeros after the last sync.
@@ -125,8 +127,8 @@ func TestPowerCutLosesOnlyWhatWasNotSynced(t *testing.T) {
 	defer powerOff()
 	before.Progress = func(done, _ int64) {
 		if done > 5*mib+mib/2 && ctx.Err() == nil {
-			name := must(os.ReadDir(before.Dir))[0].Name()
-			data := must(os.ReadFile(filepath.Join(before.Dir, name)))
+			name := checktest.Must(os.ReadDir(before.Dir))[0].Name()
+			data := checktest.Must(os.ReadFile(filepath.Join(before.Dir, name)))
 			clear(data[4*mib:])
 			check(t, os.WriteFile(filepath.Join(after.Dir, name), data, 0o600))
 			powerOff()
@@ -143,8 +145,8 @@ func TestPowerCutLosesOnlyWhatWasNotSynced(t *testing.T) {
 // damage changes a byte of each file of the hub's store that matches a pattern and is larger than a record.
 func (h *hub) damage(pattern string) {
 	damaged := 0
-	for _, file := range must(filepath.Glob(filepath.Join(h.dir, pattern))) {
-		if data := must(os.ReadFile(file)); len(data) > 1000 {
+	for _, file := range checktest.Must(filepath.Glob(filepath.Join(h.dir, pattern))) {
+		if data := checktest.Must(os.ReadFile(file)); len(data) > 1000 {
 			data[len(data)/2] ^= 1
 			check(h.t, os.WriteFile(file, data, 0o600))
 			damaged++
@@ -157,7 +159,7 @@ func (h *hub) damage(pattern string) {
 
 func TestDamagedLayerAtTheHubIsNotDownloadedForever(t *testing.T) {
 	h := startHub(t)
-	till := h.push("1", random(1, mib))
+	till := h.push("1", imagetest.Noise(1, mib))
 	h.assign("shop", till)
 	h.damage("blobs/sha256/" + wire.Digest(till.Digest).Hex())
 	s := h.connect("shop")
@@ -180,7 +182,7 @@ func TestUpstreamProblemsReachTheSite(t *testing.T) {
 				return &imagestore.Upstream{Client: upstream.Client(), PlainHTTP: true}, nil
 			}
 		})
-		till := h.push("1", random(1, 1000))
+		till := h.push("1", imagetest.Noise(1, 1000))
 		till.reference = upstream.Listener.Addr().String() + "/till:1"
 		check(t, os.Remove(filepath.Join(h.dir, "blobs/sha256", wire.Digest(till.Digest).Hex())))
 		h.assign("shop", till)
@@ -194,7 +196,7 @@ func TestUpstreamProblemsReachTheSite(t *testing.T) {
 
 func TestBudgetHoldsAndOtherTrafficPasses(t *testing.T) {
 	h := startHub(t)
-	first, second := h.push("1", random(1, mib)), h.push("2", random(2, mib))
+	first, second := h.push("1", imagetest.Noise(1, mib)), h.push("2", imagetest.Noise(2, mib))
 	h.assign("shop", first, second)
 	s := h.connect("shop")
 	s.channel.Obey(wire.Welcome{BytesPerSecond: 16 << 10})
@@ -213,8 +215,8 @@ func TestBudgetHoldsAndOtherTrafficPasses(t *testing.T) {
 	total := func() int64 { return stored[0].Load() + stored[1].Load() }
 	eventually(t, "the download runs", func() bool { return total() > 16<<10 })
 	for _, path := range []string{"/v1/control", wire.PathBlobs + "bundle"} {
-		answer := must(s.http.Get(channel.BaseURL + path))
-		must(io.Copy(io.Discard, answer.Body))
+		answer := checktest.Must(s.http.Get(channel.BaseURL + path))
+		checktest.Must(io.Copy(io.Discard, answer.Body))
 		check(t, answer.Body.Close())
 	}
 	if got := total(); got >= mib || float64(got) > time.Since(began).Seconds()*(16<<10) {
@@ -226,13 +228,13 @@ func TestBudgetHoldsAndOtherTrafficPasses(t *testing.T) {
 
 func TestBusyHubMakesSitesWait(t *testing.T) {
 	h := startHub(t, func(cfg *imageserve.Config, _ *imagestore.Config) { cfg.AtOnce = 1 })
-	till := h.push("1", random(1, mib))
+	till := h.push("1", imagetest.Noise(1, mib))
 	h.assign("slow", till)
 	h.assign("shop", till)
 	slow, s := h.connect("slow"), h.connect("shop")
 	path := channel.BaseURL + wire.PathImageBlob + till.Image + "/" + till.Manifest + "/" + till.Digest
-	unread := must(slow.http.Get(path))
-	answer := must(s.http.Get(path))
+	unread := checktest.Must(slow.http.Get(path))
+	answer := checktest.Must(s.http.Get(path))
 	if check(t, answer.Body.Close()); answer.StatusCode != http.StatusServiceUnavailable || answer.Header.Get("Retry-After") == "" {
 		t.Fatalf("got %s, want 503 with Retry-After", answer.Status)
 	}

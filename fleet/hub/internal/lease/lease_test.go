@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/lease"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -107,14 +108,7 @@ func await(t *testing.T, event <-chan struct{}, what string) {
 	}
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
-}
+var eventually = checktest.Eventually
 
 func TestALeaderThatIsCutOffIsReplacedAndFenced(t *testing.T) {
 	t.Parallel()

@@ -10,6 +10,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestFetchTakesThePlatformsOfNodes(t *testing.T) {
@@ -18,11 +19,11 @@ func TestFetchTakesThePlatformsOfNodes(t *testing.T) {
 	for _, arch := range []string{"amd64", "arm64", "s390x"} {
 		index.Manifests = append(index.Manifests, w.image(w.origin, "scale", arch, arch, "base", arch))
 	}
-	must(w.origin.PutManifest(ctx, "scale", "1", index.MediaType, must(json.Marshal(index))))
+	checktest.Must(w.origin.PutManifest(ctx, "scale", "1", index.MediaType, checktest.Must(json.Marshal(index))))
 	w.app("scale", "", "UPSTREAM/scale:1")
 	w.app("other", "", "unlisted.example/other:1")
 	w.push()
-	images := must(w.service.Images(ctx, w.release()))
+	images := checktest.Must(w.service.Images(ctx, w.release()))
 	if len(images) != 1 {
 		t.Fatalf("the release has pinned %v", images)
 	}
@@ -34,7 +35,7 @@ func TestFetchTakesThePlatformsOfNodes(t *testing.T) {
 		}
 	}
 	for _, child := range index.Manifests {
-		layer := must(w.origin.Manifest(ctx, images[0].Reference, child.Digest)).Layers[1]
+		layer := checktest.Must(w.origin.Manifest(ctx, images[0].Reference, child.Digest)).Layers[1]
 		if _, err := w.hub.KeepBlob(ctx, layer.Digest); (err != nil) != (child.Platform.Architecture == "s390x") {
 			t.Errorf("the layer for %s: %v", child.Platform.Architecture, err)
 		}

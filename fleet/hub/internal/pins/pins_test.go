@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestEveryEngineAndPlaceIsPinned(t *testing.T) {
@@ -43,7 +44,7 @@ spec: {containers: [{name: a, image: "hub.test/till:{{ .Values.tag }}"}]}`)
 		t.Errorf("a warning, or a pin of an image that the hub does not serve:\n%s", plan)
 	}
 	w.reproducible()
-	if roots := must(w.service.Digests(t.Context(), nil)); len(roots) != 1 || !roots[wire.Digest(d)] {
+	if roots := checktest.Must(w.service.Digests(t.Context(), nil)); len(roots) != 1 || !roots[wire.Digest(d)] {
 		t.Errorf("the roots of the assignments are %v", roots)
 	}
 }
@@ -69,7 +70,7 @@ func TestPlanCountsOnlyNewLayers(t *testing.T) {
 	w.addSite(render.Site{Name: "south", Architectures: []string{"arm64"}})
 	index := func(tag string, images ...ocispec.Descriptor) {
 		i := ocispec.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageIndex, Manifests: images}
-		must(w.origin.PutManifest(t.Context(), "till", tag, i.MediaType, must(json.Marshal(i))))
+		checktest.Must(w.origin.PutManifest(t.Context(), "till", tag, i.MediaType, checktest.Must(json.Marshal(i))))
 	}
 	index("1", w.image(w.origin, "till", "x", "amd64", "base", "a"), w.image(w.origin, "till", "x", "arm64", "armbase", "b"))
 	w.app("till", "", "UPSTREAM/till:1")
@@ -99,7 +100,7 @@ func TestMovedTagWaitsForRepin(t *testing.T) {
 	w.image(w.origin, "till", "1", "amd64", "c")
 	contains(t, w.push(), "0 of 1 site get")
 	contains(t, w.text("north", "till"), string(second))
-	if roots := must(w.service.Digests(t.Context(), []string{"r-1"})); !roots[first] || !roots[second] {
+	if roots := checktest.Must(w.service.Digests(t.Context(), []string{"r-1"})); !roots[first] || !roots[second] {
 		t.Errorf("roots: %v", roots)
 	}
 }
@@ -146,7 +147,7 @@ func TestRunningImagesStayAsWritten(t *testing.T) {
 			w.app("till", "", "UPSTREAM/till:1")
 			w.app("pos", "variables: {version: {type: string, default: '1'}}", "UPSTREAM/till:${version}")
 			if event == "hub upgraded" {
-				must(w.try(nil))
+				checktest.Must(w.try(nil))
 			} else {
 				w.listed.Store(false)
 				w.push()
@@ -185,11 +186,11 @@ func TestImageThroughSiteVariable(t *testing.T) {
 	// A site is edited after the push, and the missing image arrives.
 	four := w.image(w.hub, "till", "4", "amd64", "d").Digest.String()
 	w.sites[1].Variables["version"] = "4"
-	if must(w.service.Retry(t.Context(), w.release())) {
+	if checktest.Must(w.service.Retry(t.Context(), w.release())) {
 		t.Error("a missing image was resolved")
 	}
 	three := w.image(w.hub, "till", "3", "amd64", "c").Digest.String()
-	if !must(w.service.Retry(t.Context(), w.release())) {
+	if !checktest.Must(w.service.Retry(t.Context(), w.release())) {
 		t.Error("the image that arrived was not resolved")
 	}
 	w.assign(w.again(true))
@@ -252,7 +253,7 @@ func TestKeysBindEveryNewImage(t *testing.T) {
 	w.app("till", "", "hub.test/till:1")
 	w.app("db", "", "elsewhere.test/db:1")
 	w.push()
-	key := must(os.ReadFile("../signature/testdata/cosign.pub"))
+	key := checktest.Must(os.ReadFile("../signature/testdata/cosign.pub"))
 	if err := w.policy.Add(map[string][]byte{"a.pub": key, "unsigned": []byte("exempt.test")}); err != nil {
 		t.Fatal(err)
 	}

@@ -28,14 +28,8 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 )
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 // world is a hub's renderer, image store and database, with one upstream registry on loopback.
 type world struct {
@@ -79,7 +73,7 @@ func newWorld(t *testing.T) *world {
 			return &imagestore.Upstream{Client: server.Client(), PlainHTTP: true}, nil
 		},
 	})
-	store := must(sites.Open(t.Context(), sites.Config{Path: filepath.Join(t.TempDir(), "sites.db")}))
+	store := checktest.Must(sites.Open(t.Context(), sites.Config{Path: filepath.Join(t.TempDir(), "sites.db")}))
 	t.Cleanup(func() { w.hub.Close(); w.origin.Close(); _ = store.Close() })
 	w.service = &pins.Service{
 		Store: w.hub, Sites: store, Bundle: w.bundle,
@@ -97,7 +91,7 @@ func (w *world) bundle(d wire.Digest) ([]byte, error) {
 }
 
 func (w *world) addSite(s render.Site) {
-	must(w.service.Sites.Create(w.t.Context(), &api.Site{ObjectMeta: metav1.ObjectMeta{Name: s.Name}}))
+	checktest.Must(w.service.Sites.Create(w.t.Context(), &api.Site{ObjectMeta: metav1.ObjectMeta{Name: s.Name}}))
 	w.sites = append(w.sites, s)
 }
 
@@ -113,7 +107,7 @@ func (w *world) serveUpstream(rw http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if _, d, ok := strings.Cut(r.URL.Path, "/blobs/"); ok && w.servesLayers.Load() {
-		blob := must(w.origin.OpenBlob(r.Context(), w.upstream+"/any", digest.Digest(d)))
+		blob := checktest.Must(w.origin.OpenBlob(r.Context(), w.upstream+"/any", digest.Digest(d)))
 		defer func() { _ = blob.Close() }()
 		http.ServeContent(rw, r, "", time.Time{}, blob)
 		return
@@ -132,7 +126,7 @@ func (w *world) serveUpstream(rw http.ResponseWriter, r *http.Request) {
 	rw.Header().Set("Content-Type", found.MediaType)
 	rw.Header().Set("Docker-Content-Digest", found.Digest.String())
 	rw.Header().Set("Content-Length", fmt.Sprint(found.Size))
-	_, _ = rw.Write(must(w.origin.Manifest(r.Context(), reference, found.Digest)).Raw)
+	_, _ = rw.Write(checktest.Must(w.origin.Manifest(r.Context(), reference, found.Digest)).Raw)
 }
 
 // image stores an image with one layer for each text, of 100 KB per letter.
@@ -146,12 +140,12 @@ func (w *world) image(store *imagestore.Store, name, tag, arch string, layers ..
 	platform := ocispec.Platform{OS: "linux", Architecture: arch}
 	m := ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest,
-		Config: put(ocispec.MediaTypeImageConfig, must(json.Marshal(platform))),
+		Config: put(ocispec.MediaTypeImageConfig, checktest.Must(json.Marshal(platform))),
 	}
 	for _, text := range layers {
 		m.Layers = append(m.Layers, put(ocispec.MediaTypeImageLayer, bytes.Repeat([]byte(text), 100_000)))
 	}
-	stored := must(store.PutManifest(w.t.Context(), name, tag, m.MediaType, must(json.Marshal(m)))).Descriptor
+	stored := checktest.Must(store.PutManifest(w.t.Context(), name, tag, m.MediaType, checktest.Must(json.Marshal(m)))).Descriptor
 	stored.Platform = &platform
 	return stored
 }
@@ -213,7 +207,7 @@ func (w *world) assign(result *render.Result) {
 		}
 		rows = append(rows, row)
 	}
-	must(w.service.Sites.Assign(w.t.Context(), rows))
+	checktest.Must(w.service.Sites.Assign(w.t.Context(), rows))
 	w.last = result
 }
 

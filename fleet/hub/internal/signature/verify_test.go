@@ -18,17 +18,11 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func testdata(name ...string) []byte {
-	return must(os.ReadFile(filepath.Join("testdata", filepath.Join(name...))))
+	return checktest.Must(os.ReadFile(filepath.Join("testdata", filepath.Join(name...))))
 }
 
 func policyOf(t testing.TB, key []byte) *Policy {
@@ -47,7 +41,7 @@ func upload(t *testing.T, store *imagestore.Store, layout, tag string) {
 	if err := json.Unmarshal(testdata(layout, "index.json"), &index); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range must(os.ReadDir(filepath.Join("testdata", layout, "blobs/sha256"))) {
+	for _, file := range checktest.Must(os.ReadDir(filepath.Join("testdata", layout, "blobs/sha256"))) {
 		data := testdata(layout, "blobs/sha256", file.Name())
 		if err := store.PutBlob(t.Context(), digest.FromBytes(data), bytes.NewReader(data)); err != nil {
 			t.Fatal(err)
@@ -57,13 +51,13 @@ func upload(t *testing.T, store *imagestore.Store, layout, tag string) {
 	if tag == "" {
 		tag = m.Digest.String()
 	}
-	must(store.PutManifest(t.Context(), "till", tag, m.MediaType, testdata(layout, "blobs/sha256", m.Digest.Encoded())))
+	checktest.Must(store.PutManifest(t.Context(), "till", tag, m.MediaType, testdata(layout, "blobs/sha256", m.Digest.Encoded())))
 }
 
 func TestVerify(t *testing.T) {
 	signed, other := digest.Digest(strings.TrimSpace(string(testdata("image.digest")))), digest.FromString("other")
-	stranger := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-	strangerPEM := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: must(x509.MarshalPKIXPublicKey(stranger.Public()))})
+	stranger := checktest.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	strangerPEM := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: checktest.Must(x509.MarshalPKIXPublicKey(stranger.Public()))})
 	key := testdata("cosign.pub")
 	for _, row := range []struct {
 		name, layout, tag string
@@ -121,8 +115,8 @@ func TestPolicy(t *testing.T) {
 }
 
 func FuzzSigner(f *testing.F) {
-	for _, file := range must(filepath.Glob("testdata/*/blobs/sha256/*")) {
-		f.Add(must(os.ReadFile(file)), "")
+	for _, file := range checktest.Must(filepath.Glob("testdata/*/blobs/sha256/*")) {
+		f.Add(checktest.Must(os.ReadFile(file)), "")
 	}
 	policy := policyOf(f, testdata("cosign.pub"))
 	f.Fuzz(func(t *testing.T, payload []byte, annotation string) {

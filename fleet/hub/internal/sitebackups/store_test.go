@@ -17,6 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -47,12 +48,7 @@ func client(t *testing.T, store *sitebackups.Store, caller, site string) backup.
 	return backup.HubClient{Transport: server.Client().Transport, URL: server.URL + wire.PathBackups + site + "/"}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func TestObjects(t *testing.T) {
 	ctx, store := t.Context(), newStore(t, nil)

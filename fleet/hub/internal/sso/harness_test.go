@@ -23,6 +23,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 const testSecret = "secret-of-the-client"
@@ -58,17 +59,10 @@ func (w *world) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, now: time.Now(), claims: `"groups":["ops"]`}
-	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := checktest.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	published := &oidctest.Server{PublicKeys: []oidctest.PublicKey{{PublicKey: key.Public(), KeyID: "k", Algorithm: oidc.ES256}}, Algorithms: []string{oidc.ES256}}
 	mux := http.NewServeMux()
 	server := httptest.NewUnstartedServer(mux)
@@ -85,7 +79,7 @@ func newWorld(t *testing.T) *world {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.NewTextHandler(w, nil))
-	store := must(sites.Open(t.Context(), sites.Config{Path: filepath.Join(dir, "sites.db"), Log: log}))
+	store := checktest.Must(sites.Open(t.Context(), sites.Config{Path: filepath.Join(dir, "sites.db"), Log: log}))
 	t.Cleanup(func() {
 		_ = store.Close()
 		if text := w.log.String(); strings.Contains(text, testSecret) || strings.Contains(text, "refresh-") {
@@ -135,7 +129,7 @@ func (w *world) token(rw http.ResponseWriter, r *http.Request, key *ecdsa.Privat
 		refresh = ""
 	}
 	_, _ = fmt.Fprintf(rw, `{"access_token":"a","token_type":"Bearer","refresh_token":%q,"id_token":%q}`,
-		refresh, oidctest.SignIDToken(key, "k", oidc.ES256, string(must(json.Marshal(all)))))
+		refresh, oidctest.SignIDToken(key, "k", oidc.ES256, string(checktest.Must(json.Marshal(all)))))
 }
 
 // signIn plays the browser. Each step runs on a new Service, as on another replica. override replaces parameters of the
@@ -146,11 +140,11 @@ func (w *world) signIn(override url.Values) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	asked := must(url.Parse(address)).Query()
+	asked := checktest.Must(url.Parse(address)).Query()
 	w.set(func() {
 		w.nonce, w.challenge, w.prompt = asked.Get("nonce"), asked.Get("code_challenge"), asked.Get("prompt")
 	})
-	request.AddCookie(must(http.ParseSetCookie(response.Header().Get("Set-Cookie"))))
+	request.AddCookie(checktest.Must(http.ParseSetCookie(response.Header().Get("Set-Cookie"))))
 	query := url.Values{"state": {asked.Get("state")}, "code": {"the-code"}}
 	for name, value := range override {
 		query[name] = value

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/ssoapi"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -56,7 +57,7 @@ func TestFailedSignInsGiveCauseAndRemedy(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), row.cause) || !strings.Contains(remedy.Of(err), row.remedy) {
 				t.Errorf("%v\nTry: %s", err, remedy.Of(err))
 			}
-			if stored := must(New(w.cfg).List(t.Context())); len(stored) > 0 {
+			if stored := checktest.Must(New(w.cfg).List(t.Context())); len(stored) > 0 {
 				t.Errorf("a login was stored: %v", stored)
 			}
 		})
@@ -70,12 +71,12 @@ func TestProviderThatNeedsConsent(t *testing.T) {
 		t.Fatalf("prompt %q: %v\nTry: %s", w.prompt, err, remedy.Of(err))
 	}
 	w.cfg.Prompt = "consent"
-	w.want(must(w.signIn(nil)), "[sso:ops]")
+	w.want(checktest.Must(w.signIn(nil)), "[sso:ops]")
 }
 
 func TestRecheck(t *testing.T) {
 	w := newWorld(t)
-	token := must(w.signIn(nil))
+	token := checktest.Must(w.signIn(nil))
 	w.set(func() { w.claims = `"groups":"support"` })
 	w.pass(time.Minute)
 	w.want(token, "[sso:ops]")
@@ -97,14 +98,14 @@ func TestRecheck(t *testing.T) {
 	w.pass(time.Minute)
 	w.want(token, "[]")
 	w.want(token[:len(token)-1], ended)
-	for _, body := range must(w.cfg.Store.Objects(t.Context(), kindLogin)) {
-		if l := must(decode[login](body)); bytes.Contains(l.RefreshToken, []byte("refresh-")) || bytes.Contains(body, []byte(token)) {
+	for _, body := range checktest.Must(w.cfg.Store.Objects(t.Context(), kindLogin)) {
+		if l := checktest.Must(decode[login](body)); bytes.Contains(l.RefreshToken, []byte("refresh-")) || bytes.Contains(body, []byte(token)) {
 			t.Errorf("the database holds a secret: %s", body)
 		}
 	}
 	w.pass(24 * time.Hour)
 	w.want(token, ended)
-	if err := New(w.cfg).removeExpired(t.Context()); err != nil || len(must(w.cfg.Store.Objects(t.Context(), kindLogin))) > 0 {
+	if err := New(w.cfg).removeExpired(t.Context()); err != nil || len(checktest.Must(w.cfg.Store.Objects(t.Context(), kindLogin))) > 0 {
 		t.Errorf("the expired login stays: %v", err)
 	}
 }
@@ -125,7 +126,7 @@ func TestAFailedRecheckEndsOrSuspends(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(row.status, row.body), func(t *testing.T) {
 			w := newWorld(t)
-			token := must(w.signIn(nil))
+			token := checktest.Must(w.signIn(nil))
 			w.set(func() { w.failStatus, w.failBody = row.status, row.body })
 			want := [3]string{"[sso:ops]", "has not confirmed sso:ann@example.com", "[sso:ops]"}
 			if row.ends {
@@ -144,11 +145,11 @@ func TestAFailedRecheckEndsOrSuspends(t *testing.T) {
 
 func TestTerminal(t *testing.T) {
 	w := newWorld(t)
-	browser := must(w.signIn(nil))
+	browser := checktest.Must(w.signIn(nil))
 	post := func(path string, in, out any) int {
 		mux, response := http.NewServeMux(), httptest.NewRecorder()
 		New(w.cfg).Routes(mux)
-		mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(must(json.Marshal(in)))))
+		mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(checktest.Must(json.Marshal(in)))))
 		_ = json.Unmarshal(response.Body.Bytes(), out)
 		return response.Code
 	}

@@ -14,22 +14,16 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/internal/mcs/hubside"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/stream"
 )
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 func TestForwardShowsAMistakeAtOnceAndGoesOn(t *testing.T) {
 	printed, errs := io.Pipe()
 	side := &hubside.Side{Errors: errs, Dial: func(context.Context, flow.Target) (*stream.Conn, error) { return nil, errors.New("not exported") }}
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
 	go func() { _ = side.Forward(t.Context(), l, flow.Target{}) }()
-	if line := must(bufio.NewReader(printed).ReadString('\n')); !strings.Contains(line, "not exported") {
+	if line := checktest.Must(bufio.NewReader(printed).ReadString('\n')); !strings.Contains(line, "not exported") {
 		t.Error(line)
 	}
 	client, err := net.Dial("tcp", l.Addr().String())
@@ -44,7 +38,7 @@ func TestForwardShowsAMistakeAtOnceAndGoesOn(t *testing.T) {
 
 func TestConnectKeepsEarlyBytes(t *testing.T) {
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn := must(stream.Accept(w, r))
+		conn := checktest.Must(stream.Accept(w, r))
 		_, _ = io.Copy(conn, conn)
 		_ = conn.Close()
 	}))
@@ -52,13 +46,13 @@ func TestConnectKeepsEarlyBytes(t *testing.T) {
 	side := &hubside.Side{Errors: io.Discard, Dial: func(ctx context.Context, _ flow.Target) (*stream.Conn, error) {
 		return stream.Dial(ctx, http.DefaultTransport, echo.URL, nil)
 	}}
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
 	go func() { _ = side.Proxy(t.Context(), l) }()
-	client := must(net.Dial("tcp", l.Addr().String()))
+	client := checktest.Must(net.Dial("tcp", l.Addr().String()))
 	defer func() { _ = client.Close() }()
-	must(io.WriteString(client, "CONNECT hq.db.shop.svc.clusterset.local:5432 HTTP/1.1\r\nHost: x\r\n\r\nearly"))
+	checktest.Must(io.WriteString(client, "CONNECT hq.db.shop.svc.clusterset.local:5432 HTTP/1.1\r\nHost: x\r\n\r\nearly"))
 	const want = "HTTP/1.1 200 OK\r\n\r\nearly"
-	if got := must(io.ReadAll(io.LimitReader(client, int64(len(want))))); string(got) != want {
+	if got := checktest.Must(io.ReadAll(io.LimitReader(client, int64(len(want))))); string(got) != want {
 		t.Errorf("%q", got)
 	}
 }

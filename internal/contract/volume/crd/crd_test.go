@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 var update = flag.Bool("update", false, "rewrite *.yaml from the module in go.mod")
@@ -47,12 +49,7 @@ func TestCRDsMatchUpstream(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func stripDescriptions(node any) {
 	switch node := node.(type) {

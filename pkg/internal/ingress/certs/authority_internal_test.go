@@ -7,20 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
-)
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
+	"github.com/atollhq/atoll/internal/checktest"
+)
 
 func TestRenewal(t *testing.T) {
 	now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	ca, other := must(parseAuthority(must(newAuthority(now)), now)), must(parseAuthority(must(newAuthority(now)), now))
+	ca, other := checktest.Must(parseAuthority(checktest.Must(newAuthority(now)), now)), checktest.Must(parseAuthority(checktest.Must(newAuthority(now)), now))
 	one := subject{addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
-	cert := must(ca.issue(one, now))["tls.crt"]
+	cert := checktest.Must(ca.issue(one, now))["tls.crt"]
 	for name, row := range map[string]struct {
 		ca      *authority
 		subject subject
@@ -47,11 +42,11 @@ func TestOwnersCA(t *testing.T) {
 		c.Subject.CommonName = name
 		return c
 	}
-	root := must(parseAuthority(must(sign(template("root"), nil)), now))
-	data := must(sign(template("shop"), root))
-	ca := must(parseAuthority(data, now))
-	leaf := must(ca.issue(subject{host: "*.shop.test"}, now))
-	pair := must(tls.X509KeyPair(leaf["tls.crt"], leaf["tls.key"]))
+	root := checktest.Must(parseAuthority(checktest.Must(sign(template("root"), nil)), now))
+	data := checktest.Must(sign(template("shop"), root))
+	ca := checktest.Must(parseAuthority(data, now))
+	leaf := checktest.Must(ca.issue(subject{host: "*.shop.test"}, now))
+	pair := checktest.Must(tls.X509KeyPair(leaf["tls.crt"], leaf["tls.key"]))
 
 	options := x509.VerifyOptions{DNSName: "till.shop.test", Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
 	options.Roots.AddCert(root.cert)
@@ -69,7 +64,7 @@ func TestOwnersCA(t *testing.T) {
 
 func TestByteOrderMarksAreIgnored(t *testing.T) {
 	now := time.Now()
-	data := must(newAuthority(now))
+	data := checktest.Must(newAuthority(now))
 	for name, value := range data {
 		data[name] = append([]byte("\uFEFF"), value...)
 	}

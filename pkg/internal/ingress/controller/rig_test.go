@@ -28,6 +28,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/kubernetes/scheme"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/ingress/controller"
 	"github.com/atollhq/atoll/pkg/internal/ingress/ingresses"
 	"github.com/atollhq/atoll/pkg/internal/ingress/proxy"
@@ -297,9 +298,4 @@ func (r *rig) eventually(what string, check func() error) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError

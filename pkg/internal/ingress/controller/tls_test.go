@@ -1,36 +1,25 @@
 package controller_test
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/atollhq/atoll/internal/certtest"
 )
 
 // selfSigned returns a Secret with a new key pair for hosts, or with a CA if there are none, and the certificate.
-func selfSigned(t *testing.T, metadata string, hosts ...string) (secret string, cert []byte) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
-	template := &x509.Certificate{DNSNames: hosts, NotAfter: time.Now().Add(time.Hour), IsCA: len(hosts) == 0, BasicConstraintsValid: true}
-	template.Subject.CommonName = "test"
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	must(t, err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	must(t, err)
-	cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+func selfSigned(metadata string, hosts ...string) (secret string, cert []byte) {
+	pair := certtest.Issue(nil, "test", x509.Certificate{DNSNames: hosts, IsCA: len(hosts) == 0, BasicConstraintsValid: true})
 	encode := base64.StdEncoding.EncodeToString
 	return fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {%s}, data: {password: c2VjcmV0, tls.crt: %s, tls.key: %s}}`,
-		metadata, encode(cert), encode(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))), cert
+		metadata, encode(pair.CertPEM), encode(pair.KeyPEM)), pair.CertPEM
 }
 
 // verifies waits until a URL is served with a certificate that leads to root.
@@ -57,9 +46,9 @@ func (r *rig) readable() (all string) {
 func TestCertificatesFromSecrets(t *testing.T) {
 	r := newRig(t)
 	r.echo("app")
-	wild, wildCert := selfSigned(t, "name: wild", "*.shop.test")
-	till, tillCert := selfSigned(t, "name: till", "till.test")
-	rival, _ := selfSigned(t, "name: rival", "till.test")
+	wild, wildCert := selfSigned("name: wild", "*.shop.test")
+	till, tillCert := selfSigned("name: till", "till.test")
+	rival, _ := selfSigned("name: rival", "till.test")
 	r.apply(wild, till, rival,
 		ingress("wild", "", `tls: [{hosts: ["*.shop.test"], secretName: wild}]`, "a.shop.test Prefix / app"),
 		ingress("beside", "", "", "b.shop.test Prefix / app"),
@@ -72,7 +61,7 @@ func TestCertificatesFromSecrets(t *testing.T) {
 		t.Error("agents can read more of a Secret than its key pair")
 	}
 
-	till, tillCert = selfSigned(t, "name: till", "till.test")
+	till, tillCert = selfSigned("name: till", "till.test")
 	r.apply(till)
 	r.verifies("https://till.test/", tillCert)
 
@@ -119,7 +108,7 @@ func TestSiteCA(t *testing.T) {
 		}
 	}
 
-	own, root := selfSigned(t, "name: atoll-ingress-ca, namespace: kube-system")
+	own, root := selfSigned("name: atoll-ingress-ca, namespace: kube-system")
 	r.apply(own)
 	r.verifies("https://app.test/", root)
 

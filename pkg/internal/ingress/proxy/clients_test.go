@@ -22,7 +22,7 @@ func TestSlowHeaderGets408(t *testing.T) {
 	if _, err := f.dial().reader.ReadByte(); !errors.Is(err, io.EOF) {
 		t.Errorf("a silent connection ended with %v, want a close", err)
 	}
-	f.apply(route.Listener{TLS: &route.TLS{Certificates: []route.Certificate{certificate(t, "any", route.AnyHost)}}})
+	f.apply(route.Listener{TLS: &route.TLS{Certificates: []route.Certificate{certificate("any", route.AnyHost)}}})
 	conn, _, err := f.dialTLS("")
 	check(t, err)
 	equal(t, "HTTPS", conn.send(partial).receive().StatusCode, 408)

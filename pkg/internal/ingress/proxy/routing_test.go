@@ -200,9 +200,9 @@ func TestCertificatesFollowSNIAndReload(t *testing.T) {
 	apply := func(certificates ...route.Certificate) []route.Problem {
 		return f.apply(route.Listener{Hosts: hosts, TLS: &route.TLS{Certificates: certificates, StrictSNI: true}})
 	}
-	broken := certificate(t, "broken", "b.example")
-	broken.KeyPEM = certificate(t, "other").KeyPEM
-	problems := apply(certificate(t, "default", route.AnyHost), certificate(t, "wildcard", "*.example"), certificate(t, "a", "a.example"), broken)
+	broken := certificate("broken", "b.example")
+	broken.KeyPEM = certificate("other").KeyPEM
+	problems := apply(certificate("default", route.AnyHost), certificate("wildcard", "*.example"), certificate("a", "a.example"), broken)
 	equal(t, "problems", len(problems), 1)
 	for serverName, want := range map[string]string{"A.example": "a", "b.example": "wildcard", "c.b.example": "default", "": "default"} {
 		_, name, err := f.dialTLS(serverName)
@@ -213,7 +213,7 @@ func TestCertificatesFollowSNIAndReload(t *testing.T) {
 	check(t, err)
 	equal(t, "other host than the SNI", open.request("GET /", "b.example").StatusCode, 421)
 
-	apply(certificate(t, "renewed", "a.example"))
+	apply(certificate("renewed", "a.example"))
 	_, name, err := f.dialTLS("a.example")
 	check(t, err)
 	equal(t, "after the reload", name, "renewed")

@@ -2,13 +2,8 @@ package proxy_test
 
 import (
 	"bufio"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"log/slog"
@@ -19,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/certtest"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/ingress/proxy"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
@@ -178,25 +175,12 @@ func path(kind route.PathType, value string) route.Match {
 	return route.Match{Path: route.PathMatch{Type: kind, Value: value}}
 }
 
-func certificate(t *testing.T, name string, hosts ...route.Host) route.Certificate {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	check(t, err)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	check(t, err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	check(t, err)
-	return route.Certificate{Name: name, Hosts: hosts,
-		CertPEM: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})),
-		KeyPEM:  string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))}
+func certificate(name string, hosts ...route.Host) route.Certificate {
+	pair := certtest.Issue(nil, name, x509.Certificate{})
+	return route.Certificate{Name: name, Hosts: hosts, CertPEM: string(pair.CertPEM), KeyPEM: string(pair.KeyPEM)}
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = checktest.NoError
 
 func equal[T comparable](t *testing.T, what string, got, want T) {
 	t.Helper()
@@ -205,11 +189,4 @@ func equal[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
+var eventually = checktest.Eventually

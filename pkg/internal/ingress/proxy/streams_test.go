@@ -37,7 +37,7 @@ func TestGRPCOverTLS(t *testing.T) {
 	backends[0].Protocol = route.H2C
 	f := newFixture(t)
 	f.apply(route.Listener{
-		TLS:   &route.TLS{Certificates: []route.Certificate{certificate(t, "any", route.AnyHost)}},
+		TLS:   &route.TLS{Certificates: []route.Certificate{certificate("any", route.AnyHost)}},
 		Hosts: []route.VirtualHost{{Rules: []route.Rule{{Backends: backends}}}},
 	})
 

@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/backup"
 )
 
@@ -47,12 +48,7 @@ func TestFormat1StillOpens(t *testing.T) {
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func TestRetention(t *testing.T) {
 	var hourly []dated // three weeks, from a Monday

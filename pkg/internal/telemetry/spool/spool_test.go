@@ -6,16 +6,12 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/spool"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func open(t *testing.T, dir string) *spool.Spool {
 	t.Helper()

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/volume/device"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 )
@@ -65,12 +66,7 @@ type rig struct {
 	file    *os.File // the device, without the page cache
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = checktest.NoError
 
 func attach(t *testing.T) *rig {
 	t.Helper()

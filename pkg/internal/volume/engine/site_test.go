@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
@@ -89,12 +90,7 @@ func newSite(t testing.TB, size int64, allowAlone bool, placed ...string) *site 
 	return s
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func (s *site) powerOn(name string) {
 	n := s.nodes[name]

@@ -10,18 +10,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
 )
 
 const imageBytes = 160 << 20 // two block groups
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func newImage(t testing.TB) *os.File {
 	t.Helper()

@@ -21,17 +21,13 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/volume/claims"
 	"github.com/atollhq/atoll/pkg/internal/volume/migrate"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 // cluster is an API with Kubernetes' finalizers and binding, and with a crash before the nth request.
 type cluster struct {

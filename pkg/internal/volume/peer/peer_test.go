@@ -15,16 +15,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 	"github.com/atollhq/atoll/pkg/internal/volume/store"
 )
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 func newCopy(t testing.TB, dir string) *store.Copy {
 	c, err := store.Create(dir, store.Meta{Volume: "sales", Size: 1 << 20})

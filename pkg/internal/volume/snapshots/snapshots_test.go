@@ -18,6 +18,7 @@ import (
 	listers "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/contract/volume/crd"
 )
@@ -25,12 +26,7 @@ import (
 // These tests cover the refusals and guards. Upstream's storage suite (scripts/conformance-storage) and
 // TestVolumeSnapshots in tests/site run the controller on real nodes.
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 type volumes map[string]api.Volume
 

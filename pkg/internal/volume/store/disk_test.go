@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 const sector = 512
@@ -242,12 +244,7 @@ func (*simFile) WriteBehind() error { return nil }
 func (*simFile) Evict(_, _ int64)   {}
 func (*simFile) Close() error       { return nil }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 // filled returns blocks in which every byte is the same.
 func filled(blocks int, b byte) []byte { return bytes.Repeat([]byte{b}, blocks*BlockSize) }

@@ -2,11 +2,7 @@ package supervisor_test
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -21,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/certtest"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
@@ -100,7 +98,7 @@ func newSite(t *testing.T, nodes int) *site {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute) // an emulated processor needs minutes
 	t.Cleanup(cancel)
 	s := &site{T: t, ctx: ctx, peers: map[string]control.Peer{}, records: map[string]record.Record{}}
-	issue := newCA(t)
+	issue := newCA()
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		s.peers[name] = control.Peer{Address: porttest.Reserve(t).String(), CommonName: "server:" + name}
@@ -122,31 +120,15 @@ func newSite(t *testing.T, nodes int) *site {
 	return s
 }
 
-func newCA(t *testing.T) (issue func(commonName string) control.Credentials) {
-	_, caKey, _ := ed25519.GenerateKey(rand.Reader)
-	ca := &x509.Certificate{Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, NotAfter: time.Now().Add(time.Hour)}
-	sign := func(template *x509.Certificate, key ed25519.PrivateKey) []byte {
-		der, err := x509.CreateCertificate(rand.Reader, template, ca, key.Public(), caKey)
-		check(t, err)
-		return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	}
+func newCA() (issue func(commonName string) control.Credentials) {
+	ca := certtest.NewCA()
 	return func(commonName string) control.Credentials {
-		_, key, _ := ed25519.GenerateKey(rand.Reader)
-		der, err := x509.MarshalPKCS8PrivateKey(key)
-		check(t, err)
-		return control.Credentials{
-			CA: sign(ca, caKey), Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}),
-			Certificate: sign(&x509.Certificate{Subject: pkix.Name{CommonName: commonName}, NotAfter: ca.NotAfter}, key),
-		}
+		pair := certtest.Issue(ca, commonName, x509.Certificate{})
+		return control.Credentials{CA: ca.CertPEM, Certificate: pair.CertPEM, Key: pair.KeyPEM}
 	}
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = checktest.NoError
 
 // update changes the datastore and tells every node.
 func (s *site) update(change func()) {

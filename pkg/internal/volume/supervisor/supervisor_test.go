@@ -159,7 +159,7 @@ func TestForeignCertificatesAreRefused(t *testing.T) {
 	s := newSite(t, 3)
 	id := rand.Text()
 	s.update(func() {
-		foreign := newCA(t)("server:n2")
+		foreign := newCA()("server:n2")
 		foreign.CA = s.nodes[1].tls.CA
 		s.nodes[1].tls, s.nodes[2].tls = foreign, s.nodes[0].tls
 	})
