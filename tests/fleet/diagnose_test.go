@@ -13,15 +13,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
-
+	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -134,19 +131,8 @@ func resolverBesideHub(t *testing.T, l *lab.Lab) (mute *atomic.Bool) {
 	noError(t, err)
 	pid, err := l.WorldPID()
 	noError(t, err)
-	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", pid))
+	conn, err := netnstest.Open(netnstest.Of(pid), net.ListenPacket, "udp", net.JoinHostPort(address.String(), "53"))
 	noError(t, err)
-	defer func() { _ = namespace.Close() }()
-	var conn net.PacketConn
-	var g errgroup.Group
-	g.Go(func() (err error) {
-		runtime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
-		if err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err == nil {
-			conn, err = net.ListenPacket("udp", net.JoinHostPort(address.String(), "53"))
-		}
-		return err
-	})
-	noError(t, g.Wait())
 	t.Cleanup(func() { _ = conn.Close() })
 	mute = new(atomic.Bool)
 	go func() {

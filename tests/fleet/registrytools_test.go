@@ -38,30 +38,25 @@ type layout struct {
 func newLayout(t *testing.T, layerBytes int64) layout {
 	t.Helper()
 	l := layout{dir: t.TempDir()}
-	check := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	encode := func(v any) []byte {
 		data, err := json.Marshal(v)
-		check(err)
+		noError(t, err)
 		return data
 	}
-	check(os.MkdirAll(filepath.Join(l.dir, "blobs", "sha256"), 0o755))
+	noError(t, os.MkdirAll(filepath.Join(l.dir, "blobs", "sha256"), 0o755))
 	blob := func(mediaType string, data []byte) ocispec.Descriptor {
 		d := digest.FromBytes(data)
-		check(os.WriteFile(filepath.Join(l.dir, "blobs", "sha256", d.Encoded()), data, 0o644))
+		noError(t, os.WriteFile(filepath.Join(l.dir, "blobs", "sha256", d.Encoded()), data, 0o644))
 		return ocispec.Descriptor{MediaType: mediaType, Digest: d, Size: int64(len(data))}
 	}
 	var packed bytes.Buffer
 	zipper, err := gzip.NewWriterLevel(&packed, gzip.NoCompression)
-	check(err)
+	noError(t, err)
 	diffID := digest.Canonical.Digester()
 	files := tar.NewWriter(io.MultiWriter(zipper, diffID.Hash()))
-	check(files.WriteHeader(&tar.Header{Name: "data", Mode: 0o644, Size: layerBytes}))
+	noError(t, files.WriteHeader(&tar.Header{Name: "data", Mode: 0o644, Size: layerBytes}))
 	_, err = io.CopyN(files, rand.Reader, layerBytes)
-	check(errors.Join(err, files.Close(), zipper.Close()))
+	noError(t, errors.Join(err, files.Close(), zipper.Close()))
 	layer := blob(ocispec.MediaTypeImageLayerGzip, packed.Bytes())
 	config := blob(ocispec.MediaTypeImageConfig, encode(ocispec.Image{
 		Platform: ocispec.Platform{OS: "linux", Architecture: runtime.GOARCH},
@@ -71,8 +66,8 @@ func newLayout(t *testing.T, layerBytes int64) layout {
 	manifest := blob(ocispec.MediaTypeImageManifest, encode(ocispec.Manifest{
 		Versioned: version, MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: []ocispec.Descriptor{layer},
 	}))
-	check(os.WriteFile(filepath.Join(l.dir, "index.json"), encode(ocispec.Index{Versioned: version, Manifests: []ocispec.Descriptor{manifest}}), 0o644))
-	check(os.WriteFile(filepath.Join(l.dir, "oci-layout"), encode(ocispec.ImageLayout{Version: ocispec.ImageLayoutVersion}), 0o644))
+	noError(t, os.WriteFile(filepath.Join(l.dir, "index.json"), encode(ocispec.Index{Versioned: version, Manifests: []ocispec.Descriptor{manifest}}), 0o644))
+	noError(t, os.WriteFile(filepath.Join(l.dir, "oci-layout"), encode(ocispec.ImageLayout{Version: ocispec.ImageLayoutVersion}), 0o644))
 	l.manifest, l.layer = manifest.Digest, layer.Digest
 	return l
 }

@@ -19,9 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/atollhq/atoll/internal/stream"
+	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -34,22 +33,11 @@ func giveShell(t *testing.T, n *lab.Node) {
 	noError(t, n.WriteFile("/sbin/reboot", []byte("#!/lab/bin/sh\n/lab/bin/grep -q ^atoll-lab /proc/1/cmdline && kill -QUIT 1\n"), 0o755))
 }
 
-// listenerIn listens in the network of a process. The thread that has gone there does not come back.
-func listenerIn(t *testing.T, pid int, address string) (l net.Listener) {
+// listenerIn listens in the network namespace of a process.
+func listenerIn(t *testing.T, pid int, address string) net.Listener {
 	t.Helper()
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread()
-		f, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", pid))
-		if err == nil {
-			err = errors.Join(unix.Setns(int(f.Fd()), unix.CLONE_NEWNET), f.Close())
-		}
-		if err == nil {
-			l, err = net.Listen("tcp", address)
-		}
-		done <- err
-	}()
-	noError(t, <-done)
+	l, err := netnstest.Open(netnstest.Of(pid), net.Listen, "tcp", address)
+	noError(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }

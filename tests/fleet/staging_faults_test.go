@@ -9,14 +9,11 @@ import (
 	"net/netip"
 	"os"
 	"regexp"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/imagetest"
@@ -71,20 +68,7 @@ func serveInWorld(t *testing.T, l *lab.Lab, handler http.Handler) string {
 	noError(t, err)
 	pid, err := l.WorldPID()
 	noError(t, err)
-	netns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", pid))
-	noError(t, err)
-	defer netns.Close()
-	var listener net.Listener
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // the thread stays in the namespace, and ends with the goroutine
-		err := unix.Setns(int(netns.Fd()), unix.CLONE_NEWNET)
-		if err == nil {
-			listener, err = net.Listen("tcp", netip.AddrPortFrom(address, 0).String())
-		}
-		done <- err
-	}()
-	noError(t, <-done)
+	listener := listenerIn(t, pid, netip.AddrPortFrom(address, 0).String())
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }() // until Close
 	t.Cleanup(func() { _ = server.Close() })

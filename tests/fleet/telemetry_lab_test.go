@@ -10,16 +10,13 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
-
+	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
 )
@@ -76,19 +73,8 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: prometheus}]
 // receiversBesideHub starts a sink, and a Prometheus with the shipped configuration, in the network of a lab's hub.
 func receiversBesideHub(t *testing.T, h *hubProcess) (*telemetrytest.Prometheus, *telemetrytest.Sink) {
 	netns := strings.TrimPrefix(h.in[1], "--net=")
-	namespace, err := os.Open(netns)
+	listener, err := netnstest.Open(netns, net.Listen, "tcp", labSink)
 	noError(t, err)
-	defer func() { _ = namespace.Close() }()
-	var listener net.Listener
-	var g errgroup.Group
-	g.Go(func() (err error) {
-		runtime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
-		if err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err == nil {
-			listener, err = net.Listen("tcp", labSink)
-		}
-		return err
-	})
-	noError(t, g.Wait())
 	sink := &telemetrytest.Sink{}
 	server := &http.Server{Handler: sink, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }()

@@ -70,13 +70,6 @@ func (s windowSite) setWindow(opens time.Time) string {
 	return local.Format("15:04")
 }
 
-func (s windowSite) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-}
-
 func TestWindowsOnARealSite(t *testing.T) {
 	if os.Getenv("ATOLL_SOAK") == "" {
 		t.Skip("waits minutes for a window: set ATOLL_SOAK=1")
@@ -89,7 +82,7 @@ func TestWindowsOnARealSite(t *testing.T) {
 	defer cancel()
 	s.pushTill("1")
 	token := h.atoll("fleet", "site", "add", reconciledName, "--servers", "0", "--timezone", "Asia/Tokyo")
-	s.must(s.node.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }))
+	noError(s.t, s.node.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.url(), "--hub-token", token) }))
 	s.setWindow(time.Now().Add(3 * time.Hour))
 	powerOn(ctx, t, s.node)
 	s.tillHas("1")
@@ -113,29 +106,29 @@ func TestWindowsOnARealSite(t *testing.T) {
 	s.pushTill("3")
 	s.explains("till", local)
 	s.statusSays("waits for " + local + " local")
-	s.must(l.Site(1).CutWAN())
+	noError(s.t, l.Site(1).CutWAN())
 	time.Sleep(time.Until(opens) - 8*time.Second)
 	s.tillKeeps("2")
 	s.tillHas("3")
 	t.Logf("with the uplink cut, the till has the new version %s after the window opened", time.Since(opens).Round(time.Second))
-	s.must(l.Site(1).HealWAN())
-	s.must(s.node.Restart(ctx)) // spares the test the site's pause before it dials again
+	noError(s.t, l.Site(1).HealWAN())
+	noError(s.t, s.node.Restart(ctx)) // spares the test the site's pause before it dials again
 	s.explains("till", "it runs")
 
 	local = s.setWindow(time.Now().Add(3 * time.Hour))
 	s.pushTill("4")
 	s.statusSays("waits for " + local + " local")
-	s.must(l.Site(1).CutWAN())
-	s.must(s.node.Kill(ctx))
+	noError(s.t, l.Site(1).CutWAN())
+	noError(s.t, s.node.Kill(ctx))
 	powerOn(ctx, t, s.node)
-	s.must(s.node.ShiftClock(ctx, 8*24*time.Hour+4*time.Hour)) // into the window, a day after the approval has run out
+	noError(s.t, s.node.ShiftClock(ctx, 8*24*time.Hour+4*time.Hour)) // into the window, a day after the approval has run out
 	s.statusSays("the approval has expired")
 	s.tillKeeps("3")
 	t.Log("an expired approval has not activated")
 
-	s.must(l.Site(1).HealWAN())
-	s.must(s.node.SetBinary(firstrelease.Binary(t)))
-	s.must(s.node.Restart(ctx))
+	noError(s.t, l.Site(1).HealWAN())
+	noError(s.t, s.node.SetBinary(firstrelease.Binary(t)))
+	noError(s.t, s.node.Restart(ctx))
 	eventually(t, 3*time.Minute, "the first release connects", func() error {
 		if out, err := h.ask("kubectl", "get", "site", reconciledName, "-o", "jsonpath={.status.capability}"); err != nil || out != "" && out != "0" {
 			return fmt.Errorf("capability %q: %w", out, err)

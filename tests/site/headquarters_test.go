@@ -26,8 +26,8 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/net/dns/dnsmessage"
-	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -78,7 +78,7 @@ auth: {htpasswd: {realm: shops, path: htpasswd}}
 	h.registryAdmin = &http.Client{Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
 		DialContext: func(_ context.Context, network, address string) (net.Conn, error) {
-			return inNamespace(h.pid, func() (net.Conn, error) { return net.Dial(network, address) })
+			return netnstest.Open(netnstest.Of(h.pid), net.Dial, network, address)
 		},
 	}}
 	eventually(t, 30*time.Second, "the registry", func(ctx context.Context) error {
@@ -196,7 +196,7 @@ func (h *headquarters) push(t *testing.T, archive, repository string) {
 // serveUDP returns the address of a new server, and the count of its requests.
 func (h *headquarters) serveUDP(t *testing.T, answer func(request []byte) []byte) (string, *atomic.Int64) {
 	t.Helper()
-	conn, err := inNamespace(h.pid, func() (net.PacketConn, error) { return net.ListenPacket("udp", h.address.String()+":0") })
+	conn, err := netnstest.Open(netnstest.Of(h.pid), net.ListenPacket, "udp", h.address.String()+":0")
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	var requests atomic.Int64
@@ -248,23 +248,4 @@ func (h *headquarters) serveNTP(t *testing.T, kiss string) (string, *atomic.Int6
 		}
 		return answer
 	})
-}
-
-// inNamespace opens a socket in the network of a process.
-func inNamespace[T any](pid int, open func() (T, error)) (socket T, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
-		var namespace *os.File
-		if namespace, err = os.Open(fmt.Sprintf("/proc/%d/ns/net", pid)); err != nil {
-			return
-		}
-		defer namespace.Close()
-		if err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err == nil {
-			socket, err = open()
-		}
-	}()
-	<-done
-	return socket, err
 }

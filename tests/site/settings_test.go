@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/tests/lab"
 )
@@ -310,7 +311,7 @@ func (s settledSite) wantLANRefused(t *testing.T, n *lab.Node) {
 	must(t, inNetworkOf(t, router, "ip", "route", "add", cidr, "via", n.Address().String()).Run())
 	for server, want := range map[netip.Addr]string{n.Address(): "connection refused", gateway: "server misbehaving"} {
 		resolver := net.Resolver{PreferGo: true, Dial: func(_ context.Context, network, _ string) (net.Conn, error) {
-			return inNamespace(router, func() (net.Conn, error) { return net.Dial(network, server.String()+":53") })
+			return netnstest.Open(netnstest.Of(router), net.Dial, network, server.String()+":53")
 		}}
 		for _, name := range []string{"scale.store.test.", "printer.shop.test."} {
 			addrs, err := resolver.LookupHost(t.Context(), name)
