@@ -35,9 +35,7 @@ func machinesWithSSHD(ctx context.Context, t *testing.T, count int) (h *hubProce
 	h, nodes, key = hubInLab(t, l), l.Site(1).Nodes(), newSSHKey(t)
 	h.start()
 	router, err := l.Site(1).RouterPID()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	// As in a shop, nothing beyond the uplink can open a connection to the LAN. The host has a route of its own.
 	fromOutside{t, router}.nft("-f", write(t, `table ip shop {
 	chain inbound {
@@ -47,9 +45,7 @@ func machinesWithSSHD(ctx context.Context, t *testing.T, count int) (h *hubProce
 }
 `))
 	for _, n := range nodes {
-		if err := n.PowerOn(ctx); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, n.PowerOn(ctx))
 		blankBox(t, n, os.DevNull) // the machines learn the hub's CA over SSH
 		installSSHD(t, n, readText(t, key+".pub"))
 		t.Cleanup(func() {
@@ -84,18 +80,14 @@ func newSSHKey(t *testing.T) string {
 func readText(t *testing.T, path string) string {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return string(data)
 }
 
 func writeOnNode(t *testing.T, n *lab.Node, mode os.FileMode, files map[string]string) {
 	t.Helper()
 	for path, text := range files {
-		if err := n.WriteFile(path, []byte(text), mode); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, n.WriteFile(path, []byte(text), mode))
 	}
 }
 
@@ -104,9 +96,7 @@ func writeOnNode(t *testing.T, n *lab.Node, mode os.FileMode, files map[string]s
 func installSSHD(t *testing.T, n *lab.Node, publicKey string) {
 	t.Helper()
 	root, err := filepath.Abs(sshdPackages)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	glob := func(patterns ...string) (paths []string) {
 		for _, pattern := range patterns {
 			found, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid

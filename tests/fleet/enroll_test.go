@@ -56,9 +56,7 @@ func TestEnrollOverSSH(t *testing.T) {
 
 	process := func() string {
 		out, err := onNode(t, nodes[0], "sh", "-c", "pidof atoll | tr ' ' '\n' | sort -n | head -n 1; ls -i /etc/atoll /usr/local/bin")
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		return out
 	}
 	before := process()
@@ -75,13 +73,9 @@ func TestEnrollOverSSH(t *testing.T) {
 	via := []string{"--via", "store-7/n1", "--accept-new-host-keys"} // n1 may dial only the till
 	e.expect(ctx, csv+fmt.Sprintf("store-7,%s\n", nodes[1].Address()), via, 1, "Failed: site store-7 has already enrolled", "Failed: connect through store-7/n1")
 	token, err := onNode(t, nodes[0], "atoll", "token", "agent")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	file := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.WriteFile(file, []byte(token), 0o600))
 	e.expect(ctx, csv, append(via, "--site-token-file", file), 0, "Ready: installed as agent")
 	e.expect(ctx, csv, via, 0, "Ready: unchanged agent")
 	expectNodes(t, h, "n1=true n2=true n3=true till-1=true")
@@ -103,9 +97,7 @@ func TestEnrollOverSSH(t *testing.T) {
 			}
 			return err
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 	}
 	for place, text := range places {
 		for _, secret := range []string{adminPassword[:3] + `"`, "not-the-password", "atoll1.store-7", strings.Split(readText(t, key), "\n")[4]} {
@@ -162,16 +154,12 @@ func interruptWhileInstalling(ctx context.Context, t *testing.T, e *enroller, cs
 	if err == nil {
 		err = cmd.Start()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	eventually(t, time.Minute, "the installer on "+n.Name(), func() error {
 		_, err := n.ReadFile("/etc/atoll/install.lock")
 		return err
 	})
-	if err := cmd.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, cmd.Process.Signal(os.Interrupt))
 	out, _ := bufio.NewReader(stdout).ReadString(0) // to the end
 	if err := cmd.Wait(); err == nil || !strings.Contains(out, `"detail": "interrupted"`) {
 		t.Fatalf("after Ctrl-C: %v\n%s", err, out)

@@ -258,9 +258,7 @@ func (r *replicas) roles(t *testing.T) (leader, follower *hubProcess) {
 		h.awaitOwn()
 	}
 	var row string
-	if err := r.connect(t).QueryRow(t.Context(), `SELECT body FROM objects WHERE kind = 'lead'`).Scan(&row); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, r.connect(t).QueryRow(t.Context(), `SELECT body FROM objects WHERE kind = 'lead'`).Scan(&row))
 	if strings.Contains(row, r.hubs[0].listen+`"`) {
 		return r.hubs[0], r.hubs[1]
 	}
@@ -270,9 +268,7 @@ func (r *replicas) roles(t *testing.T) (leader, follower *hubProcess) {
 func (r *replicas) connect(t *testing.T) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), r.database)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
 }
@@ -314,9 +310,7 @@ func execIn(ctx context.Context, database, statement string) error {
 func freeze(t *testing.T, h *hubProcess) (resume func()) {
 	t.Helper()
 	process := h.cmd.Process
-	if err := process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, process.Signal(syscall.SIGSTOP))
 	resume = func() { _ = process.Signal(syscall.SIGCONT) } // fails only if the process has ended
 	t.Cleanup(resume)
 	return resume

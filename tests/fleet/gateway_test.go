@@ -49,15 +49,11 @@ func TestGatewayFromGit(t *testing.T) {
 	h.start()
 	server, till := l.Site(1).Node(1), l.Site(1).Node(2)
 	token := h.atoll("fleet", "token", "create", "--site", reconciledName, "--servers", "0")
-	if err := server.Configure(func(c *lab.Config) { c.Args = []string{"--hub", h.url(), "--hub-token", token} }); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, server.Configure(func(c *lab.Config) { c.Args = []string{"--hub", h.url(), "--hub-token", token} }))
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	powerOn(ctx, t, server)
-	if err := till.PowerOn(ctx); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, till.PowerOn(ctx))
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: till.Dial}}
 	defer client.CloseIdleConnections()
 

@@ -18,9 +18,7 @@ import (
 func startHAProxy(t *testing.T, root string, r *replicas) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/install/hub-ha.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	_, config, _ := strings.Cut(string(page), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	front := porttest.Reserve(t).String()
@@ -29,14 +27,10 @@ func startHAProxy(t *testing.T, root string, r *replicas) string {
 		t.Fatalf("the manual's addresses have changed:\n%s", config)
 	}
 	libraries, err := filepath.Glob(filepath.Join(root, "usr/lib/*-linux-gnu"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	cmd := exec.CommandContext(t.Context(), filepath.Join(root, "usr/sbin/haproxy"), "-db", "-n", "100", "-f", write(t, config+"\n"))
 	cmd.Env, cmd.Stderr = []string{"LD_LIBRARY_PATH=" + strings.Join(libraries, ":")}, t.Output()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test kills it
 	return front
 }

@@ -32,12 +32,8 @@ func TestChartsRenderAsHelmDoes(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			dir := t.TempDir()
 			for name, text := range (chartDrawer{rand.New(rand.NewPCG(seed, 0))}).repository() {
-				if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755); err != nil {
-					t.Fatal(err)
-				}
-				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755))
+				noError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 			}
 			want, got := helmTemplate(t, helm, dir), atollTemplate(t, dir)
 			if len(want) < 4 || !slices.Equal(got, want) {
@@ -50,9 +46,7 @@ func TestChartsRenderAsHelmDoes(t *testing.T) {
 func canonical(t *testing.T, objects []wire.Manifest) (texts []string) {
 	for _, o := range objects {
 		text, err := wire.Canonical(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		texts = append(texts, string(text))
 	}
 	slices.Sort(texts)
@@ -87,9 +81,7 @@ func atollTemplate(t *testing.T, dir string) []string {
 		t.Fatal(findings)
 	}
 	views, err := result.Views("oslo", "web")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	for _, h := range views[0].Hooks {
 		views[0].Objects = append(views[0].Objects, h.Object)
 	}

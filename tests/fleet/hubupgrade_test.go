@@ -82,13 +82,9 @@ func upgradeHub(t *testing.T, flags ...string) {
 func enrolWith(h *hubProcess, token string) {
 	h.t.Helper()
 	roots, err := os.ReadFile(h.caFile())
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	noError(h.t, err)
 	id, err := enrol.NewIdentity(h.url())
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	noError(h.t, err)
 	got, err := enrol.Client{URL: h.url(), Roots: roots}.Enrol(h.t.Context(), id, enrol.Request{Token: token})
 	if err != nil || got.Site != "late" {
 		h.t.Errorf("a token of the old hub enrols the site %q, %v", got.Site, err)
@@ -135,9 +131,7 @@ func signIn(h *hubProcess, user string) *http.Client {
 	token := h.atoll("fleet", "user", "create", user)
 	h.kubectl("create", "clusterrolebinding", user, "--clusterrole", "cluster-admin", "--user", user)
 	jar, err := cookiejar.New(nil)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	noError(h.t, err)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool(h.t, h.caFile())}, DisableKeepAlives: true}
 	client := &http.Client{Jar: jar, Timeout: time.Minute, Transport: bearer{token, transport}}
 	eventually(h.t, time.Minute, "signing in", func() error {

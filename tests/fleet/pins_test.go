@@ -50,16 +50,12 @@ func (w *worktree) pushArchive(repository, archive string) string {
 		}
 	}
 	remote, err := url.Parse(strings.TrimSpace(w.git("remote", "get-url", "hub")))
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	token, _ := remote.User.Password()
 	skopeo(token, "login", "--username", remote.User.Username(), "--password-stdin", w.h.address)
 	skopeo("", "copy", "--digestfile", filepath.Join(dir, "digest"), "oci-archive:"+archive, "docker://"+w.h.address+"/"+repository)
 	digest, err := os.ReadFile(filepath.Join(dir, "digest"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return string(digest)
 }
 

@@ -21,9 +21,7 @@ func TestRecordFixtures(t *testing.T) {
 	old, out := firstrelease.Binary(t), t.TempDir()
 	check := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 	}
 	run := func(input string, argv ...string) {
 		t.Helper()

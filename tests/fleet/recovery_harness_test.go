@@ -35,9 +35,7 @@ type chain struct {
 func keyFile(t *testing.T) (path, recipient string) {
 	t.Helper()
 	key, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return write(t, key.String()+"\n"), key.Recipient().String()
 }
 
@@ -46,16 +44,12 @@ func openChain(t *testing.T, l *lab.Lab) *chain {
 	c := &chain{t: t, hub: hubInLab(t, l)}
 	c.hub.start()
 	w := newWorktree(c.hub, "ann")
-	if err := os.CopyFS(w.dir, os.DirFS("../../manifests/examples/fleet")); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.CopyFS(w.dir, os.DirFS("../../manifests/examples/fleet")))
 	var recipient string
 	c.key, recipient = keyFile(t)
 	secret := filepath.Join(w.dir, "apps", "base", "terminal.yaml")
 	manifest := "apiVersion: v1\nkind: Secret\nmetadata: {name: terminal, namespace: shop}\nstringData: {pin: " + terminalPIN + "}\n"
-	if err := os.WriteFile(secret, []byte(manifest), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.WriteFile(secret, []byte(manifest), 0o600))
 	c.hub.atoll("fleet", "secret", "encrypt", secret)
 	w.commit("the example, with backups", map[string]string{
 		"apps/backups/app.yaml":      "{}\n",
@@ -69,16 +63,12 @@ func openChain(t *testing.T, l *lab.Lab) *chain {
 func (c *chain) install(token string, nodes ...*lab.Node) {
 	c.t.Helper()
 	ca, err := os.ReadFile(c.hub.caFile())
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	noError(c.t, err)
 	for _, n := range nodes {
 		err := n.Configure(func(config *lab.Config) {
 			config.Args = []string{"--token", token, "--hub", c.hub.url(), "--hub-ca-file", "/etc/atoll/hub-ca.crt"}
 		})
-		if err := cmp.Or(err, n.WriteFile("/etc/atoll/hub-ca.crt", ca, 0o600)); err != nil {
-			c.t.Fatal(err)
-		}
+		noError(c.t, cmp.Or(err, n.WriteFile("/etc/atoll/hub-ca.crt", ca, 0o600)))
 	}
 }
 
@@ -133,9 +123,7 @@ func (c *chain) refuses(want string, args ...string) {
 
 func (c *chain) burn(n *lab.Node) {
 	c.t.Helper()
-	if err := errors.Join(n.Kill(c.t.Context()), n.Blank(c.t.Context())); err != nil {
-		c.t.Fatal(err)
-	}
+	noError(c.t, errors.Join(n.Kill(c.t.Context()), n.Blank(c.t.Context())))
 }
 
 // tokenOf begins a recovery that waits for blank nodes, interrupts the command, and returns the nodes' token.

@@ -72,9 +72,7 @@ func TestSiteRestore(t *testing.T) {
 	expectMatch(t, c.recover("restore", "oslo"), "oslo runs its apps again")
 	till.expect("oslo bread, oslo milk, oslo cheese, oslo eggs")
 
-	if err := nodes[1].Kill(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, nodes[1].Kill(t.Context()))
 	t.Log(c.awaitShown("oslo", `shop/data-ledger-0 +degraded .*n2 (unreachable|stale)(.|\n)*Problem: volume shop/data-ledger-0`))
 }
 
@@ -146,9 +144,7 @@ func TestSiteFailover(t *testing.T) {
 	bergen.sell("fish")
 	c.on(a, "kubectl", "-n", "shop", "create", "configmap", "offers", "--from-literal", "today=bread")
 	c.backUp("oslo", a)
-	if err := a.Kill(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, a.Kill(t.Context()))
 	offer := func(n *lab.Node, namespace string) string {
 		return c.on(n, "kubectl", "-n", namespace, "get", "configmap", "offers", "-o", "jsonpath={.data.today}")
 	}
@@ -187,14 +183,10 @@ func TestSiteFailover(t *testing.T) {
 		}
 	})
 	step("the old site trades while it is cut off, and stops when it reaches the hub", func() {
-		if err := l.Site(1).CutWAN(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, l.Site(1).CutWAN())
 		powerOn(t.Context(), t, a)
 		oslo.sell("offline")
-		if err := l.Site(1).HealWAN(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, l.Site(1).HealWAN())
 		t.Log(c.awaitShown("oslo", `pos +waiting .* stopped: the apps of oslo run on bergen`))
 		eventually(t, 2*time.Minute, "no pods at oslo", func() error {
 			time.Sleep(2 * time.Second)
@@ -233,9 +225,7 @@ func TestSiteFailover(t *testing.T) {
 		c.awaitTrading("oslo")
 	})
 	audit, err := os.ReadFile(filepath.Join(c.hub.dir, "audit-fleet.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	expectMatch(t, string(audit), `"site.recovery.refused","user":"carol"`, `"site.failover".*"to":"bergen"`, `"site.failback".*"from":"bergen"`)
 }
 

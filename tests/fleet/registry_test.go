@@ -139,9 +139,7 @@ func TestRegistry(t *testing.T) {
 func leaveFree(t *testing.T, dir string, free int64) (giveBack func()) {
 	t.Helper()
 	filler, err := os.CreateTemp(dir, "filler")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	giveBack = sync.OnceFunc(func() {
 		if err := errors.Join(filler.Close(), os.Remove(filler.Name())); err != nil {
 			t.Error(err)
@@ -152,9 +150,7 @@ func leaveFree(t *testing.T, dir string, free int64) (giveBack func()) {
 	if err = syscall.Statfs(dir, &disk); err == nil {
 		err = syscall.Fallocate(int(filler.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-free)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return giveBack
 }
 

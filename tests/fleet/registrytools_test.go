@@ -134,9 +134,7 @@ func (u *registryUser) try(args ...string) (string, error) {
 func (u *registryUser) run(args ...string) string {
 	u.t.Helper()
 	out, err := u.try(args...)
-	if err != nil {
-		u.t.Fatal(err)
-	}
+	noError(u.t, err)
 	return out
 }
 
@@ -166,9 +164,7 @@ func (u *registryUser) pull(name string, l layout) error {
 
 func (u *registryUser) wantImage(name string, l layout) {
 	u.t.Helper()
-	if err := u.pull(name, l); err != nil {
-		u.t.Fatal(err)
-	}
+	noError(u.t, u.pull(name, l))
 }
 
 // request calls the registry without a tool, and returns the response with its body closed.
@@ -199,9 +195,7 @@ func startPeer(t *testing.T, dir string, env []string, args ...string) (stop fun
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 	cmd.Dir, cmd.Env = dir, env
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, cmd.Start())
 	stop = func() {
 		_ = cmd.Process.Kill() // fails if it has ended
 		_ = cmd.Wait()

@@ -49,9 +49,7 @@ func pushShopApps(w *worktree, more map[string]string) (release string) {
 	w.commit("the shop's apps", files)
 	secret := filepath.Join(w.dir, "till", "secret.yaml")
 	manifest := "apiVersion: v1\nkind: Secret\nmetadata: {name: till}\nstringData: {pin: " + tillPIN + "}\n"
-	if err := os.WriteFile(secret, []byte(manifest), 0o600); err != nil {
-		w.h.t.Fatal(err)
-	}
+	noError(w.h.t, os.WriteFile(secret, []byte(manifest), 0o600))
 	w.h.atoll("fleet", "secret", "encrypt", secret)
 	w.commit("the till's secret", nil)
 	return w.push()
@@ -93,9 +91,7 @@ func openReleasedShop(t *testing.T, h *hubProcess, nodes []*lab.Node, servers in
 		if i >= servers {
 			args = []string{"--token", h.atoll("token", "agent", s.siteToken)}
 		}
-		if err := n.Configure(func(c *lab.Config) { c.Args = args }); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, n.Configure(func(c *lab.Config) { c.Args = args }))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()

@@ -27,9 +27,7 @@ func TestSettingsFromGit(t *testing.T) {
 	const password = "proxy-pass-4711"
 	tunnels := proxyIn(t, strings.TrimPrefix(h.in[1], "--net="), host+":3128", "shop", password)
 	token := h.atoll("fleet", "token", "create", "--site", reconciledName, "--servers", "0")
-	if err := n.Configure(func(c *lab.Config) { c.Args = []string{"--hub", h.url(), "--hub-token", token} }); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, n.Configure(func(c *lab.Config) { c.Args = []string{"--hub", h.url(), "--hub-token", token} }))
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	powerOn(ctx, t, n)
@@ -68,9 +66,7 @@ func TestSettingsFromGit(t *testing.T) {
 	t.Log("the site moves to a proxy whose password comes encrypted")
 	secret := filepath.Join(w.dir, "settings", "proxy.yaml")
 	manifest := "apiVersion: v1\nkind: Secret\nmetadata: {name: proxy, namespace: kube-system}\nstringData: {username: shop, password: " + password + "}\n"
-	if err := os.WriteFile(secret, []byte(manifest), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.WriteFile(secret, []byte(manifest), 0o600))
 	h.atoll("fleet", "secret", "encrypt", secret)
 	commit(proxy(3128))
 	awaitActive(h, w.push(), 1)
@@ -82,9 +78,7 @@ func TestSettingsFromGit(t *testing.T) {
 		t.Fatal("nothing went through the proxy")
 	}
 	router, err := l.Site(1).RouterPID()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	fromOutside{t, router}.nft("-f", write(t, "table ip firewall { chain out { type filter hook forward priority 0; tcp dport 443 drop; }; }\n"))
 
 	t.Log("a wrong proxy does not block its own correction, not even after a reboot")
@@ -93,9 +87,7 @@ func TestSettingsFromGit(t *testing.T) {
 	const fallback = "connected with earlier ones"
 	status(fallback, true)
 	site.explains("settings", fallback)
-	if err := n.Kill(ctx); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, n.Kill(ctx))
 	powerOn(ctx, t, n)
 	status(fallback, true)
 	commit(proxy(3128))

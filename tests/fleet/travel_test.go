@@ -23,9 +23,7 @@ var counterBytes = regexp.MustCompile(`bytes (\d+)`)
 func (f fromOutside) received() int {
 	f.t.Helper()
 	n, err := strconv.Atoi(counterBytes.FindStringSubmatch(f.nft("list", "counter", "ip", "watch", "arrived"))[1])
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	noError(f.t, err)
 	return n
 }
 
@@ -33,17 +31,13 @@ func (f fromOutside) received() int {
 func helloBinary(t *testing.T) []byte {
 	t.Helper()
 	root, err := lab.Repository()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	dir := filepath.Join(root, "out", "images")
 	if _, err := images.Build(t.Context(), root, dir); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(filepath.Join(dir, "programs", "hello"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return data
 }
 
@@ -161,13 +155,9 @@ func imagesTravel(t *testing.T, l *lab.Lab, h *hubProcess, siteName string) {
 	if host.Address() == survivor.Address() {
 		survivor = site.Node(2)
 	}
-	if err := site.CutWAN(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, site.CutWAN())
 	died := time.Now()
-	if err := l.Kill(ctx, host); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, l.Kill(ctx, host))
 	answers(survivor, "1")
 	t.Logf("with the uplink cut, the till answered %s after its node died", time.Since(died).Round(100*time.Millisecond))
 }

@@ -24,13 +24,9 @@ type server struct {
 func openServer(t *testing.T, kv records.KV, dir string) server {
 	t.Helper()
 	store, err := content.Open(filepath.Join(dir, "blobs"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	d, err := Open(filepath.Join(dir, "releases"), store, kv, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return server{d, dir}
 }
 
@@ -47,15 +43,11 @@ func (s server) release(t *testing.T, generation int64, at time.Time, sizes ...i
 			data[j] = byte(chance.Uint32())
 		}
 		digest, err := s.Store.Put(data)
-		if err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, err)
 		d.Apps = append(d.Apps, wire.App{Name: fmt.Sprint("app", i), Bundle: digest, Size: int64(size)})
 	}
 	env, err := wire.SealDesired(d, releaseKey)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return env, d
 }
 
@@ -65,12 +57,8 @@ func TestReleasesAreOnAllServers(t *testing.T) {
 	began := time.Now()
 	for g := int64(1); g <= 6; g++ {
 		env, d := a.release(t, g, began.Add(time.Duration(g)*time.Second), 100, 1_500_000)
-		if err := a.Accept(t.Context(), env, d); err != nil {
-			t.Fatal(err)
-		}
-		if err := b.Mirror(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, a.Accept(t.Context(), env, d))
+		mustSucceed(t, b.Mirror(t.Context()))
 		if now := b.Current(); now == nil || now.Generation != g || b.whole(now) != nil {
 			t.Fatalf("the other server has %+v", now)
 		}
@@ -96,12 +84,8 @@ func TestOldReleasesAreNotTakenAgain(t *testing.T) {
 	began := time.Now()
 	first, one := s.release(t, 5, began, 10)
 	second, two := s.release(t, 6, began.Add(time.Minute), 20)
-	if err := s.Accept(t.Context(), first, one); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Accept(t.Context(), second, two); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, s.Accept(t.Context(), first, one))
+	mustSucceed(t, s.Accept(t.Context(), second, two))
 	if err := s.Accept(t.Context(), first, one); err == nil || s.Current().Generation != 6 {
 		t.Errorf("a release that somebody has kept and sends again: %v", err)
 	}
@@ -118,9 +102,7 @@ func TestCutAtEveryWrite(t *testing.T) {
 		a, b := openServer(t, kv, t.TempDir()), openServer(t, kv, t.TempDir())
 		began := time.Now()
 		env, d := a.release(t, 1, began, 1_000_000)
-		if err := a.Accept(t.Context(), env, d); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, a.Accept(t.Context(), env, d))
 		env, d = a.release(t, 2, began.Add(time.Second), 1_000_000, 50)
 		kv.Writes = writes
 		err := a.Accept(t.Context(), env, d)
@@ -148,17 +130,11 @@ func TestDamagedDiskFallsBackToTheReleaseBefore(t *testing.T) {
 	began := time.Now()
 	for g := int64(1); g <= 2; g++ {
 		env, d := s.release(t, g, began.Add(time.Duration(g)*time.Second), 100)
-		if err := s.Accept(t.Context(), env, d); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, s.Accept(t.Context(), env, d))
 	}
 	files, err := s.files()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(s.Depot.dir, files[1]), []byte("{torn"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
+	mustSucceed(t, os.WriteFile(filepath.Join(s.Depot.dir, files[1]), []byte("{torn"), 0o600))
 	again := openServer(t, kv, s.dir)
 	if now := again.Current(); now == nil || now.Generation != 1 {
 		t.Fatalf("has %+v", now)
