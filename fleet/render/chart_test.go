@@ -14,15 +14,10 @@ import (
 
 // chartRepo is a repository with one site and the app web, whose chart has one template. more are names and contents of files.
 func chartRepo(app, template string, more ...string) fstest.MapFS {
-	files := fstest.MapFS{}
-	all := append([]string{
-		"fleet.yaml", "fleet: 1", "sites/s.yaml", "site: oslo", "web/app.yaml", "path: chart\n" + app,
+	return repoOf(append([]string{
+		"sites/s.yaml", "site: oslo", "web/app.yaml", "path: chart\n" + app,
 		"web/chart/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0", "web/chart/templates/t.yaml", template,
-	}, more...)
-	for i := 0; i < len(all); i += 2 {
-		files[all[i]] = &fstest.MapFile{Data: []byte(all[i+1])}
-	}
-	return files
+	}, more...)...)
 }
 
 func rawRepo(app, manifest string, more ...string) fstest.MapFS {

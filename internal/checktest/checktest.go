@@ -2,6 +2,9 @@
 package checktest
 
 import (
+	"fmt"
+	"io"
+	"net/http"
 	"testing"
 	"time"
 )
@@ -30,4 +33,17 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 			t.Fatalf("not within a minute: %s", what)
 		}
 	}
+}
+
+// Body takes the results of an HTTP request, and reads and closes the body. A status other than 200 is an error.
+func Body(response *http.Response, err error) (string, error) {
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = response.Body.Close() }()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", response.Request.URL.Redacted(), response.Status, body)
+	}
+	return string(body), err
 }

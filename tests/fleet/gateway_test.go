@@ -3,13 +3,13 @@ package fleet_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -65,14 +65,9 @@ func TestGatewayFromGit(t *testing.T) {
 		})
 		awaitActive(h, w.push(), 1)
 		eventually(t, time.Minute, "an answer from "+backend, func() error {
-			response, err := client.Get("http://" + server.Address().String())
-			if err != nil {
-				return err
-			}
-			defer response.Body.Close()
-			body, err := io.ReadAll(response.Body)
-			if err == nil && !strings.Contains(string(body), "hello from "+backend+"-") {
-				return fmt.Errorf("%s: %s", response.Status, body)
+			body, err := checktest.Body(client.Get("http://" + server.Address().String()))
+			if err == nil && !strings.Contains(body, "hello from "+backend+"-") {
+				return fmt.Errorf("the answer is %q", body)
 			}
 			return err
 		})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"net/http"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/vishvananda/netns"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -330,16 +330,8 @@ func (c till) get(ctx context.Context, at netip.AddrPort, app, path string) (str
 		return "", err
 	}
 	request.Host = app + ".shop.test"
-	response, err := client.Do(request)
-	if err != nil {
-		return "", err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", request.URL, response.Status, body)
-	}
-	return strings.TrimSpace(string(body)), err
+	body, err := checktest.Body(client.Do(request))
+	return strings.TrimSpace(body), err
 }
 
 // setOrdersReady changes what the readiness probe of the orders pod on n finds, until that pod restarts.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -80,12 +80,8 @@ func awaitVersion(ctx context.Context, n *lab.Node, i *image) error {
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
 	url := "http://" + net.JoinHostPort(n.Address().String(), nodePort) + "/read?path=/version"
 	return await(ctx, "the app to answer with "+i.String(), 250*time.Millisecond, func(context.Context) error {
-		answer, err := client.Get(url)
-		if err != nil {
-			return err
-		}
-		body, err := io.ReadAll(answer.Body)
-		if err = errors.Join(err, answer.Body.Close()); err == nil && string(body) != i.String() {
+		body, err := checktest.Body(client.Get(url))
+		if err == nil && body != i.String() {
 			err = fmt.Errorf("it answers %q", body)
 		}
 		return err
