@@ -18,7 +18,7 @@ import (
 func (g *Gateway) newSessions() *sessions.Service {
 	return sessions.New(sessions.Config{
 		User: g.cfg.Gate.User, StillValid: g.cfg.StillValid, Rules: g.cfg.Gate.Rules(), Site: g.cfg.Sites.Remembered,
-		Dial: g.dialSession, Store: g.cfg.Sites, Audit: g.cfg.Audit, Log: g.cfg.Log,
+		Dial: g.dialSession, Store: g.cfg.Sites, Keys: g.cfg.SecretKeys, Audit: g.cfg.Audit, Log: g.cfg.Log,
 	})
 }
 

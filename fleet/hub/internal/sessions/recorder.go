@@ -9,14 +9,12 @@ import (
 
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/session"
-	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const (
-	kindRecording sites.Kind       = "recording"        // a session.Recording, by its ID
-	kindEvents    sites.Kind       = "recording-events" // a chunk, by chunkName
-	format        versioned.Format = 1
+	kindRecording sites.Kind = "recording"        // a storedInfo, by its ID
+	kindEvents    sites.Kind = "recording-events" // a storedChunk, by chunkName
 
 	maxRecordingBytes = 16 << 20
 	eventBytes        = 48 // what an event takes beside its data
@@ -35,10 +33,8 @@ type Store interface {
 	AppendObjects(ctx context.Context, kind sites.Kind, entries []sites.LogEntry) error
 	ChangeObject(ctx context.Context, kind sites.Kind, name string, change func(old []byte) ([]byte, error)) error
 	TrimObjects(ctx context.Context, kind sites.Kind, before string, keep int) error
-}
-
-type chunk struct {
-	Events []session.Event `json:"events"`
+	DeleteObject(ctx context.Context, kind sites.Kind, name string) error
+	Vacuum(ctx context.Context) error
 }
 
 func chunkName(id string, n int) string { return fmt.Sprintf("%s-%06d", id, n) }
@@ -46,16 +42,17 @@ func chunkName(id string, n int) string { return fmt.Sprintf("%s-%06d", id, n) }
 // recorder records one shell. A nil recorder records nothing.
 type recorder struct {
 	store Store
+	codec codec
 	info  session.Recording
 
 	mu                       sync.Mutex
-	pending                  chunk
+	pending                  []session.Event
 	pendingBytes, totalBytes int
 	chunks                   int
 }
 
-func startRecording(ctx context.Context, store Store, site string, r session.Request, began time.Time) (*recorder, error) {
-	rec := &recorder{store: store, info: session.Recording{
+func startRecording(ctx context.Context, store Store, c codec, site string, r session.Request, began time.Time) (*recorder, error) {
+	rec := &recorder{store: store, codec: c, info: session.Recording{
 		ID: r.ID, User: r.User, Site: site, Node: r.Node, Reason: r.Reason, Command: r.Command, Terminal: r.Terminal, Began: began.UTC(),
 	}}
 	return rec, rec.saveInfo(ctx)
@@ -73,7 +70,7 @@ func write(ctx context.Context, do func(context.Context) error) error {
 
 func (r *recorder) saveInfo(ctx context.Context) error {
 	return write(ctx, func(ctx context.Context) error {
-		return r.store.ChangeObject(ctx, kindRecording, r.info.ID, func([]byte) ([]byte, error) { return format.Marshal(r.info) })
+		return r.store.ChangeObject(ctx, kindRecording, r.info.ID, func([]byte) ([]byte, error) { return r.codec.encodeInfo(r.info) })
 	})
 }
 
@@ -88,7 +85,7 @@ func (r *recorder) add(ctx context.Context, m session.Message) error {
 	if r.totalBytes += size; r.totalBytes > maxRecordingBytes {
 		return errRecordingFull
 	}
-	r.pending.Events = append(r.pending.Events, session.Event{After: time.Since(r.info.Began), Message: m})
+	r.pending = append(r.pending, session.Event{After: time.Since(r.info.Began), Message: m})
 	if r.pendingBytes += size; r.pendingBytes < chunkBytes {
 		return nil
 	}
@@ -106,12 +103,13 @@ func (r *recorder) flushLocked(ctx context.Context) error {
 		return nil
 	}
 	return write(ctx, func(ctx context.Context) error {
-		body, err := format.Marshal(r.pending)
+		name := chunkName(r.info.ID, r.chunks)
+		body, err := r.codec.encodeChunk(name, r.pending)
 		if err == nil {
-			err = r.store.AppendObjects(ctx, kindEvents, []sites.LogEntry{{Name: chunkName(r.info.ID, r.chunks), Body: body}})
+			err = r.store.AppendObjects(ctx, kindEvents, []sites.LogEntry{{Name: name, Body: body}})
 		}
 		if err == nil {
-			r.pending, r.pendingBytes = chunk{}, 0
+			r.pending, r.pendingBytes = nil, 0
 			r.chunks++
 		}
 		return err

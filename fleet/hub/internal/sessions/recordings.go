@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -44,7 +45,7 @@ func (s *Service) mayReplay(who user.Info, r session.Recording) bool {
 		r.User == who.GetName() && s.cfg.Rules.AllowsSession(who, string(session.Shell), set)
 }
 
-func decode(name string, body []byte, into any) error {
+func decode(format versioned.Format, name string, body []byte, into any) error {
 	if err := format.Check("recording "+name, body); err != nil {
 		return err
 	}
@@ -68,7 +69,7 @@ func (s *Service) list(ctx context.Context, who user.Info, site, before string) 
 		}
 		for _, entry := range entries {
 			var info session.Recording
-			if err := decode(entry.Name, entry.Body, &info); err != nil {
+			if err := decode(infoFormat, entry.Name, entry.Body, &info); err != nil {
 				return nil, err
 			}
 			if before = entry.Name; site != "" && info.Site != site || !s.mayReplay(who, info) {
@@ -107,31 +108,40 @@ func (s *Service) transcript(ctx context.Context, who user.Info, id string) (t s
 	if err != nil {
 		return t, err
 	}
-	if err := decode(id, body, &t.Recording); err != nil {
+	var info storedInfo
+	if err := decode(infoFormat, id, body, &info); err != nil {
 		return t, err
 	}
-	if !s.mayReplay(who, t.Recording) {
+	if t.Recording = info.Recording; !s.mayReplay(who, t.Recording) {
 		return t, sites.ErrNotFound
 	}
+	c := codec{s.cfg.Keys}
+	if err := c.open(id, info.SealedCommand, &t.Command); err != nil {
+		return t, err
+	}
 	for n := 0; ; n++ {
-		var c chunk
+		var events []session.Event
 		body, err := s.cfg.Store.Object(ctx, kindEvents, chunkName(id, n))
 		if errors.Is(err, sites.ErrNotFound) {
 			return t, nil
 		}
 		if err == nil {
-			err = decode(id, body, &c)
+			events, err = c.decodeChunk(chunkName(id, n), body)
 		}
 		if err != nil {
 			return t, err
 		}
-		t.Events = append(t.Events, c.Events...)
+		t.Events = append(t.Events, events...)
 	}
 }
 
 // Prune deletes old recordings until ctx ends. Their number is not limited, or new shells could push out evidence.
 func (s *Service) Prune(ctx context.Context) {
 	for {
+		// Repeated, because an older replica may record during an upgrade.
+		if err := s.encryptOld(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Warn("recordings of an earlier release stay unencrypted for now", "err", err)
+		}
 		select {
 		case <-ctx.Done():
 			return

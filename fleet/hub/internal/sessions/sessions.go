@@ -1,8 +1,8 @@
 // Package sessions is the hub's end of shells, tunnels and reboots (internal/contract/session).
 //
 // The replica that a user calls authorizes, audits and records the session, whichever replica holds the site's channel.
-// Recordings are in the sites database, out of reach of root on the node. A shell that cannot be recorded does not start,
-// or ends.
+// Recordings are encrypted in the sites database, out of reach of root on the node. A shell that cannot be recorded
+// does not start, or ends.
 package sessions
 
 import (
@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -45,6 +46,7 @@ type Config struct {
 	Site       func(name string) (*api.Site, bool)
 	Dial       func(ctx context.Context, site string, r session.Request) (*stream.Conn, error)
 	Store      Store
+	Keys       *secrets.Keyring // encrypt recordings
 	Audit      func(event, user string, facts ...any)
 	Log        *slog.Logger
 }
@@ -193,7 +195,7 @@ func (s *Service) serveSession(w http.ResponseWriter, r *http.Request, who user.
 	defer node.Abort(stream.ErrBroken) // unless the session has ended otherwise
 	var rec *recorder
 	if request.Kind == session.Shell {
-		if rec, err = startRecording(ctx, s.cfg.Store, site, request, began); err != nil {
+		if rec, err = startRecording(ctx, s.cfg.Store, codec{s.cfg.Keys}, site, request, began); err != nil {
 			refuse(http.StatusServiceUnavailable, err)
 			return
 		}

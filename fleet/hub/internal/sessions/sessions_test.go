@@ -86,7 +86,7 @@ func TestWhatEndsAShell(t *testing.T) {
 					}
 					return stream.Dial(ctx, http.DefaultTransport, node.URL, nil)
 				},
-				Rules: rules, Store: store, Audit: func(string, string, ...any) {}, Log: slog.New(slog.DiscardHandler),
+				Rules: rules, Store: store, Keys: newKeys(t), Audit: func(string, string, ...any) {}, Log: slog.New(slog.DiscardHandler),
 			})
 			mux := http.NewServeMux()
 			s.Routes(mux)
