@@ -204,6 +204,7 @@ func siteList(s Streams) *cli.Command {
 		Flags: hubFlags(
 			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "label selector, such as region=south,!lab"},
 			&cli.StringFlag{Name: "phase", Usage: "only sites in this phase: Pending, Connected, Away (offline) or Revoked"},
+			&cli.BoolFlag{Name: "unencrypted", Usage: "only sites with nodes whose disks atoll does not encrypt, with the names of those nodes"},
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error {
@@ -214,6 +215,9 @@ func siteList(s Streams) *cli.Command {
 			list, err := h.Sites(c.Context, c.String("selector"), api.Phase(c.String("phase")))
 			if err != nil {
 				return err
+			}
+			if c.Bool("unencrypted") {
+				return printUnencrypted(s, c.String("output"), list)
 			}
 			return printAs(s, c.String("output"), list, func(w io.Writer) error {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -16,18 +17,21 @@ func printNodes(w io.Writer, status *api.SiteStatus) error {
 		return nil
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nNODE\tROLE\tREADY\tSINCE\tATOLL")
+	fmt.Fprintln(table, "\nNODE\tROLE\tREADY\tSINCE\tATOLL\tENCRYPTION")
 	for _, n := range status.Nodes {
 		ready, since := "no", "-"
 		if status.Phase != api.PhaseConnected {
 			ready = "unknown"
 		} else if n.Ready {
 			ready = "yes"
+		} else if n.Locked {
+			ready = "locked"
 		}
 		if n.Since != nil && status.Phase == api.PhaseConnected {
 			since = n.Since.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", wire.OneLine(n.Name), wire.OneLine(n.Role), ready, since, wire.OneLine(n.Atoll))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", wire.OneLine(n.Name), wire.OneLine(n.Role), ready, since, wire.OneLine(n.Atoll),
+			cmp.Or(wire.OneLine(n.Encryption), "none"))
 	}
 	return table.Flush()
 }

@@ -60,7 +60,9 @@ type Node struct {
 	UsedCPU    string     `json:"usedCPU,omitempty"`
 	UsedMemory string     `json:"usedMemory,omitempty"`
 	Pods       int        `json:"pods,omitempty"`
-	Version    string     `json:"version,omitempty"` // of atoll
+	Version    string     `json:"version,omitempty"`    // of atoll
+	Encryption string     `json:"encryption,omitempty"` // tpm or peers
+	Locked     bool       `json:"locked,omitempty"`
 }
 
 // SiteApp is an app of a site: what it is to run and what it does run.

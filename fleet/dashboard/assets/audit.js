@@ -25,6 +25,7 @@ const phrases = {
   "enrol-token.create": "created an enrolment token", "enrol-token.delete": "deleted an enrolment token",
   "user-token.create": "created a user token", "user-token.delete": "deleted a user token",
   "sso.login": "signed in", "sso.terminal": "logged in a terminal", "sso.refused": "was refused a sign-in", "sso.changed": "has other groups now",
+  "node.retire": "retired a node of",
   "session.open": "opened a session at", "session.close": "ended a session at", "session.replay": "replayed a shell of",
   "sso.logout": "signed out", "sso.ended": "was signed out by the provider", "audit.gap": "could not store some events; audit-fleet.log has them",
 };

@@ -93,7 +93,7 @@ function boxes(s) {
   }
   const up = s.nodes.filter((n) => n.ready).length;
   return h("section", { class: "panel", "aria-label": "Nodes" }, h("header", null, h("h2", null, "Nodes"), h("span", { class: "small quiet" }, `${s.phase === "Connected" ? "" : "last known "}${up} of ${s.nodes.length} up`)), h("ul", { class: "boxes" }, s.nodes.map((n) => h("li", { data: { key: n.name } },
-    h("span", { class: `light ${n.ready ? "up" : "down"}`, "aria-hidden": "true" }), h("div", null, h("b", null, n.name), h("span", { class: "small quiet" }, [n.role, `${n.ready ? "up" : "down"}${n.since ? ` for ${lasting(n.since)}` : ""}`, n.ready && n.pods ? plural(n.pods, "pod") : "", n.version ? `atoll ${n.version}` : ""].filter(Boolean).join(" · ")),
+    h("span", { class: `light ${n.ready ? "up" : "down"}`, "aria-hidden": "true" }), h("div", null, h("b", null, n.name), h("span", { class: "small quiet" }, [n.role, `${n.ready ? "up" : "down"}${n.since ? ` for ${lasting(n.since)}` : ""}`, n.ready && n.pods ? plural(n.pods, "pod") : "", n.version ? `atoll ${n.version}` : "", n.encryption ? `encrypted (${n.encryption})` : "not encrypted", n.locked ? "locked" : ""].filter(Boolean).join(" · ")),
       n.ready && n.cpu ? h("span", { class: "small quiet" }, [`${[n.usedCPU, n.cpu].filter(Boolean).join(" of ")} CPU`, `memory ${[n.usedMemory, n.memory].filter(Boolean).join(" of ")}`].join(" · ")) : null)))));
 }
 

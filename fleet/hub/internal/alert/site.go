@@ -146,6 +146,10 @@ func nodeDown(n *api.SiteNode, st *api.SiteStatus, now time.Time) Finding {
 		Key: Key{Type: alertapi.NodeDown, Subject: n.Name}, Critical: true, Since: timeOf(n.Since), Delay: startDelay,
 		Text: fmt.Sprintf("node %s is down (%d of %d nodes ready)", n.Name, st.ReadyNodes(), len(st.Nodes)),
 	}
+	if n.Locked {
+		f.Text += ": its encrypted disk is locked"
+		f.Remedy = "Run `sudo atoll status` on the node, which says what the unlock waits for."
+	}
 	var firstReady time.Time
 	for i := range st.Nodes {
 		if other := &st.Nodes[i]; other.Ready && (f.Delay == startDelay || timeOf(other.Since).Before(firstReady)) {

@@ -171,6 +171,9 @@ func (g *Gateway) report(w http.ResponseWriter, r *http.Request, site string) {
 	}
 	defer g.notifier.track(site)()
 	hash, err := g.cfg.Sites.Report(r.Context(), site, &report)
+	if err == nil {
+		err = g.auditRetired(r.Context(), site, report.Retired)
+	}
 	if err != nil {
 		g.writeSiteError(w, site, err)
 		return

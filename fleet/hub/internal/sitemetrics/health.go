@@ -4,6 +4,7 @@ package sitemetrics
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"fmt"
 	"io"
@@ -50,6 +51,18 @@ func families() []family {
 		{"node_ready", "1 if the node was ready in the site's last report.", func(s *api.Site, emit emit) {
 			for _, n := range s.Status.Nodes {
 				emit(oneIf(n.Ready), "node", n.Name)
+			}
+		}},
+		{"node_encrypted", "1 if atoll encrypts the node's data; mode is tpm, peers or none.", func(s *api.Site, emit emit) {
+			for _, n := range s.Status.Nodes {
+				emit(oneIf(n.Encryption != ""), "node", n.Name, "mode", cmp.Or(n.Encryption, "none"))
+			}
+		}},
+		{"node_locked", "1 if the encrypted node runs but cannot unlock its disk.", func(s *api.Site, emit emit) {
+			for _, n := range s.Status.Nodes {
+				if n.Encryption != "" {
+					emit(oneIf(n.Locked), "node", n.Name)
+				}
 			}
 		}},
 		{"volume_healthy", "1 if the replicated volume has all its copies.", func(s *api.Site, emit emit) {

@@ -115,6 +115,7 @@ func (b *Backend) App(ctx context.Context, name string) (*dashboard.AppDetail, [
 
 func nodeView(n *api.SiteNode) dashboard.Node {
 	out := dashboard.Node{Name: n.Name, Ready: n.Ready, Role: n.Role, Since: timeView(n.Since), Pods: n.Pods, Version: n.Atoll}
+	out.Encryption, out.Locked = n.Encryption, n.Locked
 	if n.CPU > 0 {
 		out.CPU, out.Memory = cores(n.CPU), gibibytes(n.Memory)
 	}
