@@ -244,6 +244,7 @@ func (p *parts) close() {
 func (h *Hub) routes(mux *http.ServeMux) {
 	p := h.parts
 	p.gateway.Routes(mux)
+	p.gateway.DiskShareRoutes(mux)
 	mux.HandleFunc("GET /drainz", h.serveDrain)
 	h.registryRoutes(mux)
 	h.siteBackupRoutes(mux)
