@@ -45,6 +45,8 @@ fact system "$(uname -s) $(uname -m)"
 
 if [ -S /run/k3s/containerd/containerd.sock ]; then
     fact obstacle k3s
+elif [ -e /etc/atoll/encrypted-data-dir ] && ! grep -q '\.vault/host/etc/atoll ' /proc/self/mountinfo; then
+    fact obstacle locked
 elif [ ! -e /etc/atoll/install.conf ] && [ -e /usr/bin/atoll ]; then
     fact obstacle package
 elif [ ! -d /run/systemd/system ] && ! have openrc-run; then

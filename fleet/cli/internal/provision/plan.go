@@ -278,6 +278,8 @@ func (f facts) checkInstallable(hub string) error {
 		return remedy.Wrap(errors.New("the machine runs K3s"), "keep the cluster with `atoll fleet adopt`, or uninstall K3s first")
 	case "package":
 		return remedy.Wrap(errors.New("atoll is installed from a package"), "set hub and token in /etc/atoll/config.yaml, or remove the package")
+	case "locked":
+		return remedy.Wrap(errors.New("the machine is a node whose encrypted disk is locked"), "run `sudo atoll status` there, or atoll-uninstall.sh to discard its data")
 	case "init":
 		return remedy.Wrap(errors.New("the machine runs neither systemd nor OpenRC"), "install this machine by hand")
 	case "downloader":
