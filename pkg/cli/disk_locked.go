@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	utilnet "k8s.io/apimachinery/pkg/util/net"
+
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/statuspage"
@@ -35,7 +37,7 @@ func awaitUnlock(ctx context.Context, disk *unlock.Disk, role config.Role, cause
 	report := func(context.Context) status.Report {
 		return status.Report{
 			Node: disk.Display().Node, Role: string(role), Version: version.Version, Since: began, Now: time.Now(),
-			Summary: "this node is locked", Problems: []status.Problem{*problem.Load()},
+			Address: routedAddress(), Summary: "this node is locked", Problems: []status.Problem{*problem.Load()},
 		}
 	}
 	refuse := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -63,6 +65,15 @@ func awaitUnlock(ctx context.Context, disk *unlock.Disk, role config.Role, cause
 		}
 	}
 	return nil
+}
+
+// routedAddress stands in for the node IP, which is on the locked disk. It is empty without a default route.
+func routedAddress() string {
+	addr, err := utilnet.ChooseHostInterface()
+	if err != nil {
+		return ""
+	}
+	return addr.String()
 }
 
 func serveLockedPage(ctx context.Context, display unlock.Display) error {

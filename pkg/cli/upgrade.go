@@ -11,12 +11,14 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -65,7 +67,9 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 	}
 	servers := u.Find(c.Context, report)
 	staged, err := u.Stage(c.Context, "")
-	if err != nil {
+	if err != nil && strings.Contains(err.Error(), unlock.ErrCannotUnlock.Error()) { // the node sends only the text
+		return remedy.Wrap(err, "%s", remedy.Of(unlock.ErrCannotUnlock))
+	} else if err != nil {
 		return remedy.Wrap(err, "use the file for this machine's processor, whole")
 	}
 	u.Say("the new version is " + staged.Version)

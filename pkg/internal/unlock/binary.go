@@ -9,7 +9,8 @@ import (
 )
 
 // ErrCannotUnlock is returned for a binary that would leave the node locked at its next boot.
-var ErrCannotUnlock = errors.New("that version cannot unlock this node's encrypted disk")
+var ErrCannotUnlock = remedy.Wrap(errors.New("that version cannot unlock this node's encrypted disk"),
+	"choose a newer version, or first replace the encrypted nodes by unencrypted ones")
 
 // CheckBinary asks another version of atoll whether it understands the vault. An upgrade's trial would not show that,
 // because the kernel keeps the key until the next boot. Errors: ErrCannotUnlock.
@@ -20,7 +21,7 @@ func (v Vault) CheckBinary(ctx context.Context, binary string) error {
 	err := exec.CommandContext(ctx, binary, "disk", "check", "--data-dir", v.DataDir).Run()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
-		return remedy.Wrap(ErrCannotUnlock, "choose a newer version, or first replace the encrypted nodes by unencrypted ones")
+		return ErrCannotUnlock
 	}
 	return err
 }

@@ -128,9 +128,9 @@ func TestLeaks(t *testing.T) {
 	m := newMachine(t, 1, "encrypt").install(ModeTPM)
 	m.put("/etc/atoll/token", "x")
 	m.put("/etc/default/atoll", "# ATOLL_TOKEN=example\nATOLL_TOKEN_FILE=/etc/atoll/token\n")
-	cfg := config.Config{TokenFile: m.Root + "/etc/atoll/token", Kubeconfig: m.Root + "/root/config"}
+	cfg := config.Config{TokenFile: m.Root + "/etc/atoll/token", Kubeconfig: m.Root + "/srv/config"}
 	must(t, errors.Join(m.Leaks(cfg)...))
-	m.put("/root/config", "x")
+	m.put("/srv/config", "x")
 	m.put("/etc/default/atoll", "ATOLL_TOKEN=\"abc\"\n")
 	wantError(t, errors.Join(m.Leaks(cfg)...), "write-kubeconfig")
 	wantError(t, errors.Join(m.Leaks(cfg)...), "holds a token")
