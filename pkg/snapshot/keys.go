@@ -122,7 +122,7 @@ func ShareKey(ctx context.Context, client *clientv3.Client, dataDir string) (Key
 		return mine, nil
 	}
 	kept := done.Responses[0].GetResponseRange().Kvs[0].Value
-	if bytes.Equal(kept, text) {
+	if succeeds(text, kept) { // during a rekey, the old key must not encrypt a snapshot of the new CAs
 		return mine, nil
 	}
 	if _, err := age.ParseIdentities(bytes.NewReader(kept)); err != nil {

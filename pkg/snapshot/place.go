@@ -163,7 +163,7 @@ func (k *Keeper) fetch(ctx context.Context, p Place, theirs, mine []Info, delete
 
 // signedHere are those of a place that this site has made. Of one whose signer cannot be read nobody knows that it may go.
 func (k *Keeper) signedHere(ctx context.Context, p Place, infos []Info, signers map[string]Signer) (out []Info) {
-	key, err := LoadKey(filepath.Join(k.cfg.Maker.DataDir, filepath.FromSlash(KeyFile)))
+	keys, err := LoadKeys(filepath.Join(k.cfg.Maker.DataDir, filepath.FromSlash(KeyFile)))
 	if err != nil {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (k *Keeper) signedHere(ctx context.Context, p Place, infos []Info, signers 
 				continue
 			}
 		}
-		if signers[i.Name] == key.Signer() {
+		if slices.ContainsFunc(keys, func(key Key) bool { return key.Signer() == signers[i.Name] }) {
 			out = append(out, i)
 		}
 	}

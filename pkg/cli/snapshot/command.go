@@ -287,6 +287,9 @@ func restoreCommand(s Streams, at Sockets) *cli.Command {
 				return err
 			}
 			printRestored(s, dir, res, len(signers) > 0)
+			if len(signers) > 0 && res.Signer != signers[0] {
+				fmt.Fprintln(s.Err, "This snapshot is older than a rekey, and brings back the replaced keys. Run `atoll site rekey` again.")
+			}
 			return nil
 		},
 	}
@@ -322,8 +325,10 @@ func restoreKeys(c *cli.Context, dir string) (ids []age.Identity, signers []snap
 		}
 		ids = append(ids, found...)
 		// A key of a site also says whose signature to expect; the key of an owner does not.
-		if k, err := snapshot.LoadKey(path); err == nil && path == own {
-			signers = append(signers, k.Signer())
+		if keys, err := snapshot.LoadKeys(path); err == nil && path == own {
+			for _, k := range keys {
+				signers = append(signers, k.Signer())
+			}
 		}
 	}
 	if len(ids) == 0 {
