@@ -41,6 +41,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 		SiteKey: func(ctx context.Context) (*age.X25519Identity, error) {
 			return backup.SiteKey(ctx, site.client, n.cfg.DataDir)
 		},
+		FormerKeys: func() ([]*age.X25519Identity, error) { return backup.FormerKeys(n.cfg.DataDir) },
 		Snapshot: func(ctx context.Context, recipients []age.Recipient) (*os.File, error) {
 			return backup.SnapshotFile(ctx, maker, recipients)
 		},

@@ -47,15 +47,16 @@ func (s *Service) doHere(ctx context.Context, r command.Request) (command.Respon
 	case r.Operation == command.Open:
 		contents, err := s.open(ctx, r)
 		return command.Response{Contents: &contents}, err
+	case r.Operation == command.List:
+		backups, err := s.list(ctx)
+		return command.Response{Backups: backups}, err
 	}
-	repo, err := s.ownRepository(ctx)
+	repo, err := s.repositoryWith(ctx, reference{backup: r.Backup, namespace: r.Namespace, claim: r.Claim})
 	if err != nil {
 		return command.Response{}, err
 	}
 	var backups []command.Backup
 	switch r.Operation {
-	case command.List:
-		err = repo.Walk(ctx, func(b repository.Backup, err error) bool { backups = append(backups, describe(b, err)); return true })
 	case command.Verify:
 		backups, err = verify(ctx, repo, r.Backup)
 	case command.Restore:
@@ -142,8 +143,12 @@ func (s *Service) restoreClaim(ctx context.Context, repo *openRepository, r comm
 	if err != nil {
 		return nil, err
 	}
+	key, err := s.key(ctx) // not the repository's, which a rekey may have replaced
+	if err != nil {
+		return nil, err
+	}
 	if r.To != "" {
-		err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, content.SizeBytes, annotations(repo.ticket.Key, ref, content.SizeBytes))
+		err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, content.SizeBytes, annotations(key, ref, content.SizeBytes))
 	} else if err = s.replaceContent(ctx, repo, ref, content); err == nil {
 		// After a recovery, this is a person's choice for the claim.
 		_, err = s.updateRecovery(ctx, func(r *survivor.Recovery) error { markRestored(r, ref.namespace+"/"+ref.claim); return nil })

@@ -129,10 +129,11 @@ func (s *Service) foreignRepository(ctx context.Context, plainTicket []byte) (*o
 	return &openRepository{repository.Open(backup.Retrying{Destination: dest}, ticket.Key, ""), ticket}, nil
 }
 
-// repositoryNamed returns an opened repository, or the site's own for "".
-func (s *Service) repositoryNamed(ctx context.Context, name string) (*openRepository, error) {
+// repositoryOf returns the opened repository that ref names, or else one of the site's own.
+func (s *Service) repositoryOf(ctx context.Context, ref reference) (*openRepository, error) {
+	name := ref.repository
 	if name == "" {
-		return s.ownRepository(ctx)
+		return s.repositoryWith(ctx, ref)
 	}
 	within, cancel := context.WithTimeout(ctx, kvTimeout)
 	defer cancel()

@@ -31,6 +31,8 @@ const (
 type scheduleRecord struct {
 	Location backup.Location `json:"location"`
 	Since    time.Time       `json:"since"` // when backups to Location began
+	// Rekeys counts the site's former keys. Each key has its own repository.
+	Rekeys int `json:"rekeys,omitempty"`
 
 	// Began is the start of the current round. A round is repeated for the streams not yet Saved until it is Done.
 	Began   time.Time    `json:"began,omitzero"`

@@ -137,7 +137,7 @@ func (r *restorer) replaceLost(ctx context.Context, v api.Volume) error {
 	if err != nil || schedule.Last[v.ID].After(r.record.SiteRestored) {
 		return err
 	}
-	repo, err := r.ownRepository(ctx)
+	repo, err := r.repositoryWith(ctx, reference{namespace: v.Namespace, claim: v.Claim})
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (r *restorer) replaceLost(ctx context.Context, v api.Volume) error {
 }
 
 func (r *restorer) fill(ctx context.Context, v api.Volume, ref reference) error {
-	repo, err := r.repositoryNamed(ctx, ref.repository)
+	repo, err := r.repositoryOf(ctx, ref)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (s *Service) runSchedule(ctx context.Context) {
 		}
 		result := roundResult{err: errOff()}
 		if spec := s.cfg.Settings(); spec != nil && record == nil {
-			loaded, err := load[scheduleRecord](ctx, s.cfg.KV, scheduleKey, false)
+			loaded, err := s.loadSchedule(ctx)
 			if result.err = err; err == nil {
 				record = &loaded
 			}
@@ -118,7 +118,7 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 	}
 	now := time.Now()
 	if at, err := s.location(spec); err == nil && at != record.Location || record.Since.IsZero() {
-		*record = scheduleRecord{Location: at, Since: now}
+		*record = scheduleRecord{Location: at, Since: now, Rekeys: record.Rekeys}
 	}
 	switch {
 	case requested || plan.due(record.Began, now):

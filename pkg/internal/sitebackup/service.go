@@ -64,6 +64,8 @@ type Config struct {
 	Settings func() *settings.Backups // nil while backups are off
 	Leads    func() bool
 	SiteKey  func(context.Context) (*age.X25519Identity, error)
+	// FormerKeys returns the site keys that rekeys have replaced, the newest first.
+	FormerKeys func() ([]*age.X25519Identity, error)
 	// Snapshot saves the site for these keys into a file that has no name any more.
 	Snapshot func(context.Context, []age.Recipient) (*os.File, error)
 	// Freeze works for the volumes that this node owns. The view lives until it is closed or the context ends.

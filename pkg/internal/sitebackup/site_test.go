@@ -38,6 +38,7 @@ type site struct {
 	mu        sync.Mutex
 	spec      *settings.Backups
 	leader    string
+	former    []*age.X25519Identity
 	kv        map[string][]byte
 	volumes   []*volume
 	unlisted  bool // the cache of volumes is empty
@@ -82,10 +83,11 @@ func newSite(t *testing.T, dir string, key *age.X25519Identity) *site {
 	for _, node := range []string{"n1", "n2"} {
 		service := sitebackup.New(sitebackup.Config{
 			Node: node, Site: "shop", CacheDir: t.TempDir(), RestoredMark: s.mark, RecoveredMark: s.mark + "-recovered", Reopen: s.reopen, Log: slog.New(slog.DiscardHandler),
-			Settings: func() *settings.Backups { defer s.lock()(); return s.spec },
-			Leads:    func() bool { defer s.lock()(); return s.leader == node },
-			SiteKey:  func(context.Context) (*age.X25519Identity, error) { return key, nil },
-			Snapshot: s.snapshot, Freeze: func(ctx context.Context, id string) (sitebackup.View, error) { return s.freeze(ctx, node, id) },
+			Settings:   func() *settings.Backups { defer s.lock()(); return s.spec },
+			Leads:      func() bool { defer s.lock()(); return s.leader == node },
+			SiteKey:    func(context.Context) (*age.X25519Identity, error) { defer s.lock()(); return s.key, nil },
+			FormerKeys: func() ([]*age.X25519Identity, error) { defer s.lock()(); return s.former, nil },
+			Snapshot:   s.snapshot, Freeze: func(ctx context.Context, id string) (sitebackup.View, error) { return s.freeze(ctx, node, id) },
 			Volumes: s, Claims: s, KV: s, Servers: servers{s, &http.Client{Transport: transport}},
 			Directories: []string{dir}, CheckDirectory: s.checkDirectory,
 		})
