@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
 	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
 	"github.com/atollhq/atoll/pkg/node/internal/join"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -20,6 +21,9 @@ import (
 func (n *Node) RunAgent(ctx context.Context) error {
 	began := time.Now()
 	if err := n.prepare(ctx, began); err != nil {
+		return err
+	}
+	if err := n.openKeys(); err != nil {
 		return err
 	}
 	if err := n.machine(); err != nil {
@@ -59,6 +63,9 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	if finder != nil {
 		n.group.Add(finder)
 	}
+	rekey, problems := n.rekey.Agent(func() []string { return apiservers.HostPorts(agent.Servers()) }, finder != nil)
+	n.trouble(problems)
+	n.group.Add(rekey)
 	// The rest can only be made when the cluster's facts are known, so this part runs a group of its own.
 	n.group.Add(run.Func("member", func(ctx context.Context, ready func()) error {
 		n.time.AwaitPlausible(ctx)

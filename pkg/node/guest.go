@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/egress"
@@ -51,6 +52,8 @@ type Host struct {
 	Audit func(event string, facts ...any)
 	// Trade says whether the site can trade, within a few seconds.
 	Trade func(context.Context) status.Trade
+	// Rekey replaces the site's keys.
+	Rekey rekey.Site
 	// Images puts images on the site's nodes.
 	Images staging.Stager
 	// Volumes are the site's replicated volumes; nil with an external datastore, as are the next three.
@@ -87,7 +90,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Trade: n.verdict.Verdict, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
-			OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
+			Rekey: &n.rekey, OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -42,6 +42,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/internal/rekeying"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/node/internal/verdict"
@@ -100,6 +101,7 @@ type Node struct {
 	support  *support.Service
 	sessions sessionState
 	verdict  verdict.Service
+	rekey    rekeying.Service
 
 	machine func() error // waits for what prepareMachine returns
 

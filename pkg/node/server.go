@@ -47,6 +47,9 @@ func (n *Node) RunServer(ctx context.Context) error {
 	if err := n.prepare(ctx, began); err != nil {
 		return err
 	}
+	if err := n.openKeys(); err != nil {
+		return err
+	}
 	site, err := n.openSite(ctx)
 	if err == nil && site.box.Decided() { // nobody else's authorities will come: make ours while the machine is checked
 		err = n.ensureFiles()
@@ -217,6 +220,9 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		}
 		n.addSnapshots(parts, site, plan, store)
 		n.addBackups(parts, site, plan, own)
+		if err := n.addRekey(parts, site, plan, store); err != nil {
+			return err
+		}
 		if err := n.addClusterVersion(parts, site, plan, own); err != nil {
 			return err
 		}

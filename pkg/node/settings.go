@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/pkg/internal/rekey"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/node/internal/runconfig"
@@ -22,6 +23,7 @@ func (n *Node) onSocket() http.Handler {
 	mux.Handle("POST "+survivor.Path, &n.sessions.recovery)
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)
 	mux.Handle("GET "+runconfig.Path, runconfig.Handler(n.cfg))
+	rekey.Serve(mux, &n.rekey)
 	return mux
 }
 

@@ -40,6 +40,10 @@ var leaves = []string{
 var neighbours = exceptions{
 	"pkg/internal/ingress/atoll-ingress -> pkg/internal/volume/replicator": "one binary serves both, to keep the download small",
 
+	"pkg/internal/rekey -> pkg/pki":                 "a rekey replaces the keys that this package defines",
+	"pkg/internal/rekey -> pkg/formation/sitetoken": "as above",
+	"pkg/internal/rekey -> pkg/snapshot":            "as above",
+
 	"pkg/internal/sessions -> pkg/formation":                  "without quorum, only the formation knows the servers' addresses",
 	"pkg/formation -> pkg/pki":                                "joining a site is being given certificates by its authorities",
 	"pkg/network/apiproxy -> pkg/pki":                         "its test wants the certificates that nodes have",

@@ -12,7 +12,8 @@ type Site interface {
 	// Plan checks that a rekey can work, and changes no key or member.
 	Plan(ctx context.Context, without []string) (Plan, error)
 	// Start records the request, after which the site finishes by itself. Repeating the latest ID only returns the
-	// status. Another ID is refused while a rekey makes progress, and replaces one that is stuck.
+	// status. Another ID is refused while a rekey makes progress, and replaces one that is stuck. Unlike Plan,
+	// Start accepts a name in Without that the site no longer has.
 	Start(ctx context.Context, r Request) (Status, error)
 	// Status returns the latest rekey as this server knows it, or the zero value. It needs no quorum.
 	Status(ctx context.Context) (Status, error)
@@ -49,9 +50,9 @@ const (
 	RemoveNodes    Step = "remove-nodes"
 	DistributeKeys Step = "distribute-keys"
 	RestartServers Step = "restart-servers"
-	RestartAgents  Step = "restart-agents"
 	PublishCAs     Step = "publish-cas"
 	RestartPods    Step = "restart-pods"
+	RestartAgents  Step = "restart-agents"
 	EncryptSecrets Step = "encrypt-secrets"
 	SaveSnapshot   Step = "save-snapshot"
 	Done           Step = "done"

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
+	"github.com/atollhq/atoll/pkg/internal/rekey"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -48,7 +49,7 @@ func (s Server) LoadSiteToken() (token sitetoken.Token, alone bool, err error) {
 		return token, false, fmt.Errorf("read the token of the site: %w", readErr)
 	}
 	if sitetoken.Is(given.Reveal()) {
-		if token, err = sitetoken.Parse(given.Reveal()); err != nil {
+		if token, err = s.currentSiteToken(given.Reveal()); err != nil {
 			return token, false, err
 		}
 		if readErr == nil && strings.TrimSpace(string(saved)) != token.Original().Full() {
@@ -75,6 +76,20 @@ func (s Server) LoadSiteToken() (token sitetoken.Token, alone bool, err error) {
 		return token, false, err
 	}
 	return token, true, s.saveSiteToken(token)
+}
+
+// currentSiteToken parses the configured token, and returns its successor if a rekey has replaced the token.
+func (s Server) currentSiteToken(text string) (sitetoken.Token, error) {
+	configured, err := sitetoken.Parse(text)
+	if err != nil {
+		return configured, err
+	}
+	current, err := rekey.CurrentToken(s.Config.DataDir, false, configured)
+	if err == nil && current.ID() != configured.ID() {
+		s.Note(remedy.Wrap(errors.New("the settings hold a site token that a rekey has replaced; this server uses the new one"),
+			"remove the token from the settings"))
+	}
+	return current, err
 }
 
 // replaceSiteToken lets a server that was started with the wrong token accept another. It fails if the server already

@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
+	"github.com/atollhq/atoll/pkg/internal/rekey"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 )
@@ -32,6 +33,9 @@ func FromToken(cfg config.Config, log *slog.Logger) (token pki.Token, finder *fo
 func newFinder(cfg config.Config, text string, log *slog.Logger) (*formation.Finder, error) {
 	token, err := sitetoken.Parse(text)
 	if err != nil {
+		return nil, err
+	}
+	if token, err = rekey.CurrentToken(cfg.DataDir, true, token); err != nil {
 		return nil, err
 	}
 	if !token.OfAgents() {
