@@ -12,14 +12,14 @@ const (
 	Port = 10270
 	// LockedQuestion is the datagram to which a node replies LockedYes or LockedNo.
 	LockedQuestion = "atoll: locked?"
-	// LockedYes means that the node waits for its key.
+	// LockedYes means that the kernel lacks the key, so the node runs no pods.
 	LockedYes = "yes"
 	// LockedNo means that the node has its key.
 	LockedNo = "no"
 )
 
 // Locked reports, within half a second, whether the node at addr says that its disk is locked. A locked node has no
-// credentials, so the answer is unauthenticated and only fit for display.
+// credentials, so the answer is as unauthenticated as ARP.
 func Locked(ctx context.Context, addr netip.Addr) bool {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()

@@ -1,6 +1,7 @@
 package unlock
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	hubTimeout      = 8 * time.Second // peers are not asked meanwhile
+	hubTimeout      = 15 * time.Second
 	hubRefreshEvery = 24 * time.Hour
 )
 
@@ -42,6 +43,7 @@ type hubState struct {
 	tried    HubRoute
 	next     time.Time // of the next call
 	failures int
+	pending  <-chan hubAnswer
 	refusal  error // of the last request for the share
 }
 
@@ -61,35 +63,56 @@ func (d *Disk) hubRecord() (h hubRecord, err error) {
 	return h, err
 }
 
-func (d *Disk) askHub(ctx context.Context) (k key, err error) {
-	if d.hub.refusal == nil || time.Now().After(d.hub.next) {
-		k, d.hub.refusal = d.requestFromHub(ctx)
-		d.hub.backOff(20 * time.Second)
-	}
-	return k, d.hub.refusal
+// hubAnswer is the outcome of a request for the share.
+type hubAnswer struct {
+	share []byte
+	err   error
 }
 
-func (d *Disk) requestFromHub(ctx context.Context) (k key, err error) {
-	ctx, cancel := context.WithTimeout(ctx, hubTimeout)
-	defer cancel()
+// askHub waits only briefly, and leaves a slow answer to a later call. After a power cut the uplink is usually the last
+// to return, and must not keep the node from asking its peers.
+func (d *Disk) askHub(ctx context.Context) (k key, err error) {
+	if d.hub.pending == nil {
+		if time.Now().Before(d.hub.next) {
+			return k, d.hub.refusal
+		}
+		if d.hub.pending, err = d.requestFromHub(ctx); err != nil {
+			return k, err
+		}
+	}
+	select {
+	case <-time.After(answerTimeout):
+		return k, cmp.Or(d.hub.refusal, errors.New("no answer yet"))
+	case answer := <-d.hub.pending:
+		d.hub.pending = nil
+		if k, ok := d.seed.join(answer.share); ok {
+			return k, nil
+		}
+		d.hub.refusal = cmp.Or(answer.err, errors.New("the answer does not hold this disk's share"))
+		d.hub.backOff(20 * time.Second)
+		return k, d.hub.refusal
+	}
+}
+
+// requestFromHub starts a call that ends within hubTimeout, whether or not anybody reads the result.
+func (d *Disk) requestFromHub(ctx context.Context) (<-chan hubAnswer, error) {
 	h, err := d.hubRecord()
 	if err != nil {
-		return k, err
+		return nil, err
 	}
 	request, open, err := d.identity.Ask(h.Envelope)
 	if err != nil {
-		return k, err
+		return nil, err
 	}
-	answer, err := d.Hub(ctx, h.Route, &request)
-	if err != nil {
-		return k, err
-	}
-	share, _ := open(answer) // join refuses an empty share
-	k, ok := d.seed.join(share)
-	if !ok {
-		return k, errors.New("the answer does not hold this disk's share")
-	}
-	return k, nil
+	result := make(chan hubAnswer, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, hubTimeout)
+		defer cancel()
+		answer, err := d.Hub(ctx, h.Route, &request)
+		share, _ := open(answer) // join refuses an empty share
+		result <- hubAnswer{share, err}
+	}()
+	return result, nil
 }
 
 // refreshHub returns the value for record.Hub. The stored route changes only to one that has worked.

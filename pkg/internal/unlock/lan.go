@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -101,7 +102,8 @@ func (d *Disk) receive(packet []byte) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if string(packet) == diskkey.LockedQuestion {
-		if d.unlocked {
+		// Failover moves the pods of a locked node. Pods outlive a restart of atoll, so the kernel's state counts.
+		if d.unlocked || exists(filepath.Join(d.hostDir(), "etc")) {
 			return []byte(diskkey.LockedNo)
 		}
 		return []byte(diskkey.LockedYes)

@@ -74,6 +74,9 @@ func TestOwnerRecovers(t *testing.T) {
 	wantError(t, m.UnlockAsOwner(strings.NewReader("nonsense")), "neither")
 	wantError(t, m.UnlockAsOwner(bytes.NewReader(key{1}.text())), "another disk")
 	must(t, m.UnlockAsOwner(strings.NewReader(m.owner.String())))
+	if diskkey.Locked(t.Context(), m.addr) {
+		t.Error("the node says that it is locked while the kernel has the key")
+	}
 	m.start(ModeTPM)
 	m.boot()
 	m.start(ModeTPM)
@@ -198,8 +201,13 @@ func TestHubHelps(t *testing.T) {
 	}
 	b.powerOff()
 	a.boot()
-	a.Hub = client
-	must(t, a.Unlock(t.Context()))
+	uplink := make(chan struct{})
+	a.Hub = func(ctx context.Context, route HubRoute, r *diskkey.Request) ([]byte, error) {
+		<-uplink
+		return client(ctx, route, r)
+	}
+	wantError(t, a.Unlock(t.Context()), "no answer yet")
+	close(uplink)
 	a.start(ModeTPM) // and back to the other mode
 	a.boot()
 	must(t, a.Unlock(t.Context()))
