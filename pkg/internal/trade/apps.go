@@ -21,6 +21,7 @@ const (
 	Unstated Need = iota
 	Needed
 	NotNeeded
+	Guest // of another site; see MarkGuests
 )
 
 // App is a workload that should be running.
@@ -96,6 +97,21 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 	}
 	return named(slices.DeleteFunc(apps, func(a App) bool { return strings.HasPrefix(a.Namespace, "kube-") }))
 }
+
+// MarkGuests marks the apps that a failover has brought from another site. They neither stop nor prove this site's
+// trade. The fleet agent gives each guest a namespace kube-system--SITE, and the same suffix to its other namespaces.
+func MarkGuests(apps []App, namespaces []corev1.Namespace) {
+	for _, namespace := range namespaces {
+		site, found := strings.CutPrefix(namespace.Name, metav1.NamespaceSystem+"--")
+		for i, app := range apps {
+			if found && app.mayTrade() && strings.HasSuffix(app.Namespace, "--"+site) {
+				apps[i].Need = Guest
+			}
+		}
+	}
+}
+
+func (a *App) mayTrade() bool { return a.Need == Unstated || a.Need == Needed }
 
 func newApp(kind, namespace, name, need string) App {
 	app := App{Name: name, Namespace: namespace, Object: strings.ToLower(kind) + "/" + name}

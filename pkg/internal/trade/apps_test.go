@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/pkg/internal/trade"
+	"github.com/atollhq/atoll/pkg/status"
 )
 
 func TestApps(t *testing.T) {
@@ -45,5 +46,15 @@ func TestApps(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
+	}
+}
+
+func TestGuestsDoNotDecideTheVerdict(t *testing.T) {
+	for ownRuns, want := range map[bool]status.TradeState{true: status.AtRisk, false: status.CannotTrade} {
+		apps := []trade.App{{Namespace: "shop--floor", Running: ownRuns}, {Namespace: "shop--s2", Need: trade.Needed, Running: !ownRuns}}
+		trade.MarkGuests(apps, []corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "kube-system--s2"}}})
+		if got := trade.Decide(trade.Facts{Apps: apps}); got.State != want {
+			t.Errorf("got %+v, want %s", got, want)
+		}
 	}
 }

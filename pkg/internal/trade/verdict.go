@@ -86,7 +86,7 @@ func (f Facts) doubt() (status.TradeReason, bool) {
 	if i := slices.IndexFunc(f.Checks, func(r Result) bool { return r.Outcome == Untried }); i >= 0 {
 		return status.TradeReason{Cause: status.NotAssessed, Text: "check " + f.Checks[i].Name + " has no result yet", Remedy: again}, true
 	}
-	if len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, func(a App) bool { return a.Need != NotNeeded }) {
+	if len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, func(a App) bool { return a.mayTrade() }) {
 		return status.TradeReason{Cause: status.NoApps, Text: "no app for trading is installed"}, true
 	}
 	return status.TradeReason{}, false
@@ -133,7 +133,7 @@ func (f Facts) blocked(app App) bool {
 // essential reports whether the site cannot trade without an app that is down. Without labels and checks, that is so
 // only when nothing is left that might do the trading.
 func (f Facts) essential(app App) bool {
-	works := func(a App) bool { return a.Need != NotNeeded && a.Running && !f.blocked(a) }
+	works := func(a App) bool { return a.mayTrade() && a.Running && !f.blocked(a) }
 	return app.Need == Needed || app.Need == Unstated && len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, works)
 }
 

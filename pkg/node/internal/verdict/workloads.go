@@ -33,11 +33,16 @@ func (m *member) listWorkloads(ctx context.Context, f *trade.Facts) {
 	if err == nil {
 		claims, err = m.Admin.CoreV1().PersistentVolumeClaims("").List(ctx, cached())
 	}
+	var namespaces *corev1.NamespaceList
+	if err == nil {
+		namespaces, err = m.Admin.CoreV1().Namespaces().List(ctx, cached())
+	}
 	if err != nil {
 		f.Unlisted = "the API does not answer on " + m.Node
 		return
 	}
 	f.Apps, f.Claims = trade.Apps(workloads, m.pods(), health.KnownFault), claims.Items
+	trade.MarkGuests(f.Apps, namespaces.Items)
 	if m.Volumes == nil {
 		return
 	}
