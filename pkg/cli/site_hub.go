@@ -96,7 +96,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		keeper, err := enrol.NewKeeper(enrol.KeeperConfig{
 			Client: hubClient, Token: text, Made: made, Site: name, Node: host.NodeName,
 			File: hubIdentityFile(host.DataDir), Shared: agent.Value{KV: kv, Key: "identity"}, Secret: []byte(host.SiteToken),
-			Leading: leading, Changed: func() { a.Retry() }, Log: log,
+			Leading: leading, Changed: func() { a.Retry() }, Rekey: host.Rekey, Log: log,
 		})
 		if err != nil {
 			return nil, nil, err
@@ -112,6 +112,11 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		if err != nil {
 			return nil, nil, err
 		}
+		rekeyer, err := hubRekeyer(host.DataDir, a, client)
+		if err != nil {
+			return nil, nil, err
+		}
+		rekeyer.Keeper, rekeyer.NoOrders = keeper, most < access.Admin
 		started.Store(a)
 		failover.Link = a
 		host.OfferNotes(a.Notes)
@@ -137,12 +142,14 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		}, a.Online)
 		troubles := func() []error {
 			out := append(failover.Problems(), a.Troubles()...)
-			if err := keeper.Problem(); err != nil {
-				out = append(out, fmt.Errorf("hub: %w", err))
+			for _, err := range []error{keeper.Problem(), rekeyer.Problem()} {
+				if err != nil {
+					out = append(out, fmt.Errorf("hub: %w", err))
+				}
 			}
 			return out
 		}
-		return []component.Component{keeper, a, failover}, troubles, nil
+		return []component.Component{keeper, rekeyer, a, failover}, troubles, nil
 	}, rescue, nil
 }
 
