@@ -116,6 +116,9 @@ func (r *Rekeyer) reconcile(ctx context.Context) error {
 	default:
 		successor = nil
 	}
+	if !k.cfg.Leading() { // a follower's status lags, and would make the steps run backwards
+		c.Progress = rekey.Status{}
+	}
 	if !r.due(c, successor, r.order != nil || id.predates(status) || status.Active() || r.Refused()) {
 		return nil
 	}

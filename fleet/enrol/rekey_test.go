@@ -4,6 +4,10 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,7 +22,6 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
 	"github.com/atollhq/atoll/internal/contract/rekey"
-	"github.com/atollhq/atoll/pkg/formation/identity"
 )
 
 // cluster is the datastore and the servers of a site, or of a thief. Its rekey takes a step in each round.
@@ -36,7 +39,8 @@ type cluster struct {
 type server struct {
 	*enrol.Rekeyer
 	name, dir string
-	key       identity.Identity
+	key       tls.Certificate
+	id        uint64
 }
 
 func must(t testing.TB, err error) {
@@ -73,10 +77,15 @@ func (c *cluster) remove(names ...string) {
 
 func (c *cluster) join(names ...string) {
 	for _, name := range names {
-		dir := c.t.TempDir()
-		key, err := identity.Make(dir)
+		key, err := newIdentity(c.t, c.hub).Signer()
 		must(c.t, err)
-		c.servers, c.members[key.MemberID()] = append(c.servers, &server{name: name, dir: dir, key: key}), name
+		der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, key.Public(), key)
+		must(c.t, err)
+		public, err := x509.MarshalPKIXPublicKey(key.Public())
+		must(c.t, err)
+		sum := sha256.Sum256(public)
+		s := &server{name: name, dir: c.t.TempDir(), key: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, id: binary.BigEndian.Uint64(sum[:])}
+		c.servers, c.members[s.id] = append(c.servers, s), name
 	}
 	c.restart()
 	c.run(1)
@@ -91,7 +100,7 @@ func (c *cluster) restart() {
 		})
 		must(c.t, err)
 		s.Rekeyer = &enrol.Rekeyer{
-			Keeper: keeper, NodeKey: s.key.Certificate, Refused: func() bool { return leads() && !c.connects() },
+			Keeper: keeper, NodeKey: s.key, Refused: func() bool { return leads() && !c.connects() },
 			Members: func(context.Context) (map[uint64]string, error) { return maps.Clone(c.members), nil },
 		}
 	}
@@ -117,7 +126,7 @@ func (c *cluster) run(rounds int) {
 func (c *cluster) steal() *cluster {
 	last := c.servers[len(c.servers)-1]
 	c.servers = c.servers[:len(c.servers)-1]
-	thief := &cluster{t: c.t, hub: c.hub, token: c.token, status: c.status, servers: []*server{last}, members: map[uint64]string{last.key.MemberID(): last.name}}
+	thief := &cluster{t: c.t, hub: c.hub, token: c.token, status: c.status, servers: []*server{last}, members: map[uint64]string{last.id: last.name}}
 	thief.restart()
 	return thief
 }

@@ -153,9 +153,10 @@ func (r *Record) Take(c Proven, now time.Time) (accepted bool, err error) {
 	}
 	r.put(s)
 	switch o := r.Order; {
+	case c.Progress.ID == "" && c.Refusal == "": // only the leader reports
 	case ordered:
 		o.Progress, o.Refusal = c.Progress, wire.OneLine(c.Refusal)
-	case o != nil && !r.Open() && o.Finished.IsZero() && c.Progress.ID != "":
+	case o != nil && !r.Open() && o.Finished.IsZero() && c.Refusal == "":
 		if o.Progress = c.Progress; !c.Progress.Active() {
 			o.Finished = now
 		}
