@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	corelisters "k8s.io/client-go/listers/core/v1"
 
+	"github.com/atollhq/atoll/internal/contract/diskkey"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/network/vip"
@@ -79,7 +81,7 @@ func probePace() vip.Pace {
 }
 
 // Answers probes a machine at the link layer. A machine that cannot be probed counts as alive: this machine, one in
-// another subnet, or any machine while the local interface fails.
+// another subnet, or any machine while the local interface fails. A locked node counts as dead.
 func (c Checker) Answers(ctx context.Context, addr netip.Addr) bool {
 	if addr == c.Address {
 		return true
@@ -93,7 +95,17 @@ func (c Checker) Answers(ctx context.Context, addr netip.Addr) bool {
 	if err != nil {
 		c.Log.Debug("a node was not asked on the LAN", "address", addr, "err", err)
 	}
-	return err != nil || yes
+	return err != nil || yes && !c.locked(ctx, addr)
+}
+
+// locked reports whether an encrypted node has booted without unlocking its disk. Such a node runs no pods, and may
+// answer on the LAN for days. Its answer is as unauthenticated as the link-layer probe.
+func (c Checker) locked(ctx context.Context, addr netip.Addr) bool {
+	nodes, _ := c.Nodes.List(labels.Everything()) // listers do not fail
+	address := corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: addr.String()}
+	return slices.ContainsFunc(nodes, func(n *corev1.Node) bool {
+		return n.Annotations[diskkey.ModeAnnotation] != "" && slices.Contains(n.Status.Addresses, address)
+	}) && diskkey.Locked(ctx, addr)
 }
 
 // Alone reports whether the other servers lack a majority without this one. Servers that are not Ready do not count,
