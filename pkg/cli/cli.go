@@ -85,9 +85,9 @@ func newApp(s Streams) *cli.App {
 	app.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return argument.Wrong(err) }
 	app.CommandNotFound = nil
 	app.Commands = []*cli.Command{
-		serverCommand(s), agentCommand(s),
+		unlessRetired(s, config.Server, serverCommand(s)), unlessRetired(s, config.Agent, agentCommand(s)), nodeCommand(s),
 		statusCommand(s), diagnoseCommand(s), holdCommand(s), resumeCommand(s), kubectlCommand(s), ctrCommand(),
-		tokenCommand(s), memberCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
+		tokenCommand(s), memberCommand(s), siteCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),
 		backup.Command(backup.Env{Out: s.Out, Err: s.Err, StatusSocket: node.StatusSocket, Bucket: node.BackupBucket}),
 		volumeCommand(s), diskCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),

@@ -7,6 +7,7 @@ import (
 	"os"
 	"syscall"
 
+	"github.com/atollhq/atoll/pkg/internal/retire"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -17,7 +18,7 @@ var errAgain = errors.New("starting again")
 // again is told how the node has ended. When that was only to start anew, this program takes the place of the process: it needs no init system for that,
 // and one that there is sees a service that runs on.
 func (n *Node) again(ctx context.Context, err error) error {
-	if !errors.Is(err, errAgain) || ctx.Err() != nil {
+	if _, retired := retire.Marked(n.cfg.DataDir); !errors.Is(err, errAgain) && !retired || ctx.Err() != nil {
 		return err
 	}
 	n.log.Warn("all components have stopped for a restart", "why", err)

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/sessions"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
+	"github.com/atollhq/atoll/pkg/node/internal/retirement"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -46,8 +47,9 @@ func (n *Node) InviteRescue(g RescueGuest) { n.sessions.rescue = g }
 // sessionState serves shells, tunnels and reboots through the hub. They start before all else, and use the rest once it is there.
 type sessionState struct {
 	*sessions.Service
-	rescue   RescueGuest
-	recovery recovery.Service
+	rescue     RescueGuest
+	recovery   recovery.Service
+	retirement retirement.Service
 
 	store   atomic.Pointer[datastore.Store]
 	volumes atomic.Pointer[volumeapi.Site]
@@ -89,6 +91,7 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		Resolve: resolver.Resolve, Peers: n.peers,
 	})
 	n.group.Add(s.Service)
+	n.group.Add(s.retirement.Component(retirement.Config{Node: n.cfg, Peers: n.peers, Admission: admission, Store: s.store.Load, Log: n.log}))
 	n.peers.Handle("POST "+sessions.PeerPath, peers.Servers, http.HandlerFunc(s.FromServer))
 	if box == nil {
 		return nil

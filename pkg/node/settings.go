@@ -19,6 +19,7 @@ func (n *Node) onSocket() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", n.upgrades)
 	n.serveDiagnosisCommands(mux)
+	n.sessions.retirement.Routes(mux)
 	mux.Handle("POST "+command.Path, command.Handler(n.backupCommand))
 	mux.Handle("POST "+survivor.Path, &n.sessions.recovery)
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)

@@ -211,14 +211,7 @@ func (v Commands) Reset(ctx context.Context, volumes []api.Volume) (err error) {
 
 // CheckRemoval refuses to remove a server that has the only current copy of a volume, or may have it.
 func CheckRemoval(volumes []api.Volume, node string) error {
-	var names []string
-	for _, v := range volumes {
-		placed := slices.ContainsFunc(v.Copies, func(c api.Copy) bool { return c.Node == node })
-		elsewhere := slices.ContainsFunc(v.Copies, func(c api.Copy) bool { return c.Node != node && c.State == api.Current })
-		if placed && !elsewhere && !v.Lost && v.State != api.Filling {
-			names = append(names, report.NameOf(v))
-		}
-	}
+	names := report.SoleCopies(volumes, node)
 	if len(names) == 0 {
 		return nil
 	}

@@ -1,0 +1,19 @@
+package report
+
+import (
+	"slices"
+
+	"github.com/atollhq/atoll/internal/contract/volume/api"
+)
+
+// SoleCopies names the volumes that have a copy on a node, and no current copy elsewhere.
+func SoleCopies(volumes []api.Volume, node string) (names []string) {
+	for _, v := range volumes {
+		placed := slices.ContainsFunc(v.Copies, func(c api.Copy) bool { return c.Node == node })
+		elsewhere := slices.ContainsFunc(v.Copies, func(c api.Copy) bool { return c.Node != node && c.State == api.Current })
+		if placed && !elsewhere && !v.Lost && v.State != api.Filling {
+			names = append(names, NameOf(v))
+		}
+	}
+	return names
+}
