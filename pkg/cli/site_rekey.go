@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -42,7 +43,7 @@ func siteCommand(s Streams) *cli.Command {
 			if c.Args().Present() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("unexpected argument %q", c.Args().First()), "name a lost node with --without"))
 			}
-			if c.Bool("status") && len(c.LocalFlagNames()) > 1 {
+			if c.Bool("status") && slices.ContainsFunc([]string{"without", "reason", "keep-ingress-ca", "yes"}, c.IsSet) {
 				return argument.Wrong(remedy.Wrap(errors.New("--status starts no rekey"), "give --status alone"))
 			}
 			if _, err := status.Ask(c.Context, node.StatusSocket); err != nil { // explains a stopped node and a missing sudo
