@@ -72,14 +72,17 @@ func (h Host) fillDebian(ctx context.Context, root string, m Machine) error {
 	if err := runIn(ctx, root, "tar", "-xf", m.Root); err != nil {
 		return err
 	}
-	version, err := h.installModules(root)
-	if err != nil {
-		return err
-	}
-	if err := runIn(ctx, "/", "chroot", root, "depmod", version); err != nil {
-		return err
+	if m.loader == "" {
+		version, err := h.installModules(root)
+		if err != nil {
+			return err
+		}
+		if err := runIn(ctx, "/", "chroot", root, "depmod", version); err != nil {
+			return err
+		}
 	}
 	files := m.debianNetwork()
+	files["script"] = m.Script
 	maps.Copy(files, debianFiles)
 	for name, text := range files {
 		name = filepath.Join(root, name)

@@ -154,3 +154,12 @@ func TestNetwork(t *testing.T) {
 	must(t, l.Site(1).CutWAN())
 	expect(t, g, "! "+connect, "")
 }
+
+func TestInstalledDebianHasAKernelUpdate(t *testing.T) {
+	h, root := prepareGeneric(t)
+	m, err := vm.InstalledDebian(t.Context(), filepath.Join(root, "out", "vm"))
+	must(t, err)
+	m.CPUs, m.MemoryMB, m.Console = 1, 1024, t.Output()
+	g := start(t, h, m)
+	expect(t, g, "ls /boot/vmlinuz-$(uname -r) && apt-get update && apt-get -s dist-upgrade", "Inst linux-image-")
+}

@@ -182,7 +182,8 @@ type Machine struct {
 	// when the machine reboots or switches itself off.
 	BootDevices bool
 
-	input *os.File // for the serial line
+	input  *os.File // for the serial line
+	loader string   // directory with a UEFI boot loader for the kernel on Disk; Script is then fixed when Disk is made
 }
 
 // Run boots the machine, runs the script and returns its exit code. When ctx ends, the machine loses power.
@@ -209,21 +210,11 @@ func (h Host) Run(ctx context.Context, m Machine) (code int, err error) {
 		"-accel", h.Accel, "-cpu", cpu, "-smp", strconv.Itoa(m.CPUs), "-m", strconv.Itoa(m.MemoryMB),
 		"-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio", "-nic", "none")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a killed test leaves no machine behind
-	if !m.BootDevices {
-		initrd := filepath.Join(work, "initrd.gz")
-		if err := h.packInitrd(ctx, work, initrd, m.Script); err != nil {
-			return 0, fmt.Errorf("pack start-up files: %w", err)
-		}
-		if _, err := os.Stat(m.Disk); errors.Is(err, os.ErrNotExist) {
-			if err := h.makeDisk(ctx, filepath.Join(work, "root"), m); err != nil {
-				return 0, fmt.Errorf("make disk: %w", err)
-			}
-		}
-		// On a busy host the kernel's check of the emulated timer fails, and the kernel panics.
-		cmd.Args = append(cmd.Args, "-kernel", h.Kernel, "-initrd", initrd,
-			"-append", "console=ttyS0 panic=1 quiet net.ifnames=0 no_timer_check",
-			"-drive", "format=raw,if=virtio,file="+m.Disk)
+	boot, err := h.bootArgs(ctx, work, m)
+	if err != nil {
+		return 0, err
 	}
+	cmd.Args = append(cmd.Args, boot...)
 	hw := hardware{qemu: cmd}
 	defer hw.release()
 	if err := hw.attach(m, work); err != nil {
@@ -248,6 +239,29 @@ func (h Host) Run(ctx context.Context, m Machine) (code int, err error) {
 		return 0, fmt.Errorf("%w; its last words: %s", ErrEnded, out.tail)
 	}
 	return out.code, nil
+}
+
+// bootArgs makes what the machine boots from, and returns QEMU's arguments for it.
+func (h Host) bootArgs(ctx context.Context, work string, m Machine) ([]string, error) {
+	if m.BootDevices {
+		return nil, nil
+	}
+	if _, err := os.Stat(m.Disk); errors.Is(err, os.ErrNotExist) {
+		if err := h.makeDisk(ctx, filepath.Join(work, "root"), m); err != nil {
+			return nil, fmt.Errorf("make disk: %w", err)
+		}
+	}
+	args := []string{"-drive", "format=raw,if=virtio,file=" + m.Disk}
+	if m.loader != "" {
+		return append(args, "-drive", "format=raw,if=virtio,readonly=on,file=fat:"+m.loader), nil
+	}
+	initrd := filepath.Join(work, "initrd.gz")
+	if err := h.packInitrd(ctx, work, initrd, m.Script); err != nil {
+		return nil, fmt.Errorf("pack start-up files: %w", err)
+	}
+	// On a busy host the kernel's check of the emulated timer fails, and the kernel panics.
+	return append(args, "-kernel", h.Kernel, "-initrd", initrd,
+		"-append", "console=ttyS0 panic=1 quiet net.ifnames=0 no_timer_check"), nil
 }
 
 func runIn(ctx context.Context, dir, program string, args ...string) error {
