@@ -175,7 +175,7 @@ func (r *quorumRecovery) awaitTrade(ctx context.Context) error {
 				r.say("Next: %s", verdict.Remedy)
 			}
 			return nil
-		case verdict.Current() && verdict.Cause == wire.CauseNoApps:
+		case runsNoApps(verdict):
 			r.say("%s has a quorum. It runs no apps.", r.site)
 			return nil
 		case verdict.Current() && verdict.Server == "":
