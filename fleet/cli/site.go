@@ -321,7 +321,7 @@ func siteShow(s Streams) *cli.Command {
 func siteWaiting(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "waiting",
-		Usage:       "list sites that wait for approval to enrol",
+		Usage:       "list the sites and spare machines that wait for approval",
 		Description: "Example:\n\n   atoll fleet site waiting",
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
@@ -335,47 +335,12 @@ func siteWaiting(s Streams) *cli.Command {
 			}
 			return printAs(s, c.String("output"), list, func(w io.Writer) error {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(tw, "CODE\tREQUESTED NAME\tNODE\tFROM\tSINCE\tAPPROVED AS\tNOTE")
+				fmt.Fprintln(tw, "CODE\tREQUESTED NAME\tNODE\tFROM\tSINCE\tAPPROVED AS\tNOTE\tHARDWARE")
 				for _, x := range list {
-					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Wish, x.Node, x.From, x.Since.Format(time.RFC3339), x.Site, x.Note)
+					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Wish, x.Node, x.From, x.Since.Format(time.RFC3339), x.Site, x.Note, x.Hardware)
 				}
 				return tw.Flush()
 			})
-		},
-	}
-}
-
-func siteApprove(s Streams) *cli.Command {
-	return &cli.Command{
-		Name:        "approve",
-		Usage:       "approve a waiting site; first compare the code with the one that its node shows",
-		ArgsUsage:   "CODE",
-		Description: "Example:\n\n   atoll fleet site approve --site store-0421 --label region=south abcd-efgh",
-		Flags: hubFlags(
-			&cli.StringFlag{Name: "site", Usage: "name to enrol the site under"},
-			&cli.StringSliceFlag{Name: "label", Usage: "site label, key=value; repeatable"},
-		),
-		Action: func(c *cli.Context) error {
-			code, err := oneArgument(c, "code")
-			if err != nil {
-				return err
-			}
-			if c.String("site") == "" {
-				return argument.Wrong(remedy.Wrap(errors.New("the site has no name"), "add --site NAME"))
-			}
-			labels, err := pairs(c.StringSlice("label"))
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
-			if err := h.Approve(c.Context, code, hubapi.Approval{Site: c.String("site"), Labels: labels}); err != nil {
-				return err
-			}
-			fmt.Fprintf(s.Err, "%s is approved and will enrol within seconds\n", c.String("site"))
-			return nil
 		},
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
+	"github.com/atollhq/atoll/internal/contract/spare"
 )
 
 // Site is what the hub remembers of the identity of a site.
@@ -44,6 +45,8 @@ type Waiting struct {
 	// Site is set by whoever approves.
 	Site string `json:"site,omitempty"`
 	By   string `json:"by,omitempty"`
+	// Spare is set for a blank machine, which waits for a site token instead of a certificate.
+	Spare *spare.Record `json:"spare,omitempty"`
 }
 
 // Store keeps all of it. Changes are atomic: change sees the present value (the zero value with only the name set where there is none) and

@@ -86,6 +86,7 @@ func newApp(s Streams) *cli.App {
 	app.CommandNotFound = nil
 	app.Commands = []*cli.Command{
 		unlessRetired(s, config.Server, serverCommand(s)), unlessRetired(s, config.Agent, agentCommand(s)), nodeCommand(s),
+		spareCommand(s),
 		statusCommand(s), diagnoseCommand(s), holdCommand(s), resumeCommand(s), kubectlCommand(s), ctrCommand(),
 		tokenCommand(s), memberCommand(s), siteCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),

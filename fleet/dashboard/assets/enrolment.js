@@ -10,7 +10,7 @@ import { drawn, errorBox, loading, status } from "./parts.js";
 /**
  * @typedef {Record<string, string>} Labels
  * @typedef {{id: string, wish: string, node: string, hardware?: string, from: string, since: string, seen: string,
- *   note?: string, labels?: Labels, site?: string, by?: string}} Waiting
+ *   note?: string, labels?: Labels, site?: string, by?: string, spare?: object}} Waiting
  * @typedef {{id: string, site?: string, labels?: Labels, maxUses: number, uses?: object[], created: string,
  *   expires?: string, ended?: string, endedBy?: string, by?: string, note?: string}} Token
  */
@@ -69,7 +69,7 @@ function room(all, changed) {
       h("td", { data: { label: "Address" } }, h("code", null, w.from)),
       h("td", { data: { label: "Waiting for" } }, lasting(w.since), h("div", { class: "quiet" }, `last seen ${ago(w.seen)}`)),
       h("td", { class: "num" }, w.site ? h("div", null, status("changing", `approved as ${w.site} by ${w.by}`),
-        h("div", { class: "quiet" }, "It enrols when it next asks, unless that name has another key.")) : null,
+        h("div", { class: "quiet" }, w.spare ? "The machine is installing its node." : "It enrols when it next asks, unless that name has another key.")) : null,
       h("button", { class: w.site ? "button" : "button main", type: "button", data: { act: "approve" }, on: { click: () => approve(w, changed) } }, w.site ? "Change" : "Approve"))))));
 }
 
@@ -101,6 +101,12 @@ function approve(w, changed) {
   const input = (id, placeholder) => /** @type {HTMLInputElement} */ (h("input", { class: "field", id, placeholder, autocomplete: "off", autocapitalize: "none", spellcheck: "false" }));
   // The name that the node suggests is not filled in: a stranger could suggest a declared site's name, and get its secrets.
   const name = input("site-name", "store-0421");
+  if (w.spare) {
+    ask("Approve this spare?", "Approve", "main", changed, () => send(`/v1/waiting/${encodeURIComponent(w.id)}/approve`, { method: "POST", body: { site: name.value.trim() } }),
+      h("p", { class: "quiet" }, "Approve only if the machine in the shop shows the code ", h("b", { class: "mono" }, w.id), ". The machine replaces the site's failed server, and receives all the site's keys."),
+      h("div", null, h("label", { class: "label", for: name.id }, "Site"), name));
+    return;
+  }
   const labels = input("site-labels", "region=south, format=small");
   ask("Approve this site?", "Approve", "main", changed, async () => {
     const entries = labels.value.split(/[\s,]+/).filter(Boolean).map((pair) => pair.split("="));

@@ -28,6 +28,9 @@ type MadeToken struct {
 type Approval struct {
 	Site   string            `json:"site"`
 	Labels map[string]string `json:"labels,omitempty"`
+	// Node and Grant are for spares. Without a Grant, the hub asks the site for one.
+	Node  string `json:"node,omitempty"`
+	Grant []byte `json:"grant,omitempty"`
 }
 
 // Revocation is the request of POST /v1/sites/NAME/revoke.

@@ -56,6 +56,7 @@ func (g *Gateway) enrolRoutes(mux *http.ServeMux) {
 	for _, path := range []string{"/v1/enrol", "/v1/renew", "/v1/trust"} {
 		mux.Handle(path, g.enrol)
 	}
+	g.spareRoutes(mux)
 	mux.HandleFunc("POST /v1/enrol-tokens", g.cfg.Gate.Require("create", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var request hubapi.NewToken
 		if err := httpjson.Read(r, &request); err != nil {
@@ -85,13 +86,16 @@ func (g *Gateway) enrolRoutes(mux *http.ServeMux) {
 		g.finish(w, err, "enrol-token.delete", who, "token", r.PathValue("id"))
 	}))
 	mux.HandleFunc("GET /v1/waiting", g.cfg.Gate.Require("get", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
-		waiting, err := enrolStore{g.cfg.Sites}.Waiting(r.Context())
+		waiting, err := g.waitingRoom(r.Context())
 		httpjson.WriteList(w, waiting, err)
 	}))
 	mux.HandleFunc("POST /v1/waiting/{code}/approve", g.cfg.Gate.Require("create", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var a hubapi.Approval
 		if err := httpjson.Read(r, &a); err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
+			return
+		}
+		if g.serveSpareApproval(w, r, who, a) {
 			return
 		}
 		err := g.enrol.Approve(r.Context(), r.PathValue("code"), a.Site, who.GetName(), a.Labels)
