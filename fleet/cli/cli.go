@@ -29,7 +29,7 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 			[]*cli.Command{fleetAlerts(s), fleetReceiver(s), fleetService(s)},
 			[]*cli.Command{fleetSSH(s), fleetTunnel(s), fleetRecording(s)},
 			[]*cli.Command{fleetAdopt(s), fleetLeave(s)},
-			[]*cli.Command{fleetInit(s), fleetEnroll(s)},
+			[]*cli.Command{fleetInit(s), fleetEnroll(s), fleetMedia(s)},
 			repositoryCommands(s),
 			[]*cli.Command{fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), fleetGitCredential(s), backup},
 		),

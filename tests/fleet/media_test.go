@@ -1,0 +1,167 @@
+package fleet_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/vm"
+)
+
+// shopPC is a virtual machine with Secure Boot, a TPM, no keyboard, and a stick that comes first in the boot order.
+type shopPC struct {
+	t             *testing.T
+	host          vm.Host
+	machine       vm.Machine
+	disk, console string
+	powerOff      func()
+}
+
+func newShopPC(t *testing.T, stick string) *shopPC {
+	t.Helper()
+	cache, err := filepath.Abs("../../out/vm")
+	noError(t, err)
+	host, err := vm.PrepareGeneric(t.Context(), cache)
+	noError(t, err)
+	dir := t.TempDir()
+	pc := &shopPC{t: t, host: host, disk: filepath.Join(dir, "ssd"), console: filepath.Join(dir, "console"), powerOff: func() {}}
+	noError(t, errors.Join(os.WriteFile(pc.disk, nil, 0o600), os.Truncate(pc.disk, 32<<30)))
+	devices := []vm.Device{vm.USBStick("stick", stick), vm.NVMe("ssd", pc.disk)}
+	for i, device := range devices {
+		device[len(device)-1] += fmt.Sprint(",bootindex=", i)
+	}
+	pc.machine = vm.Machine{CPUs: 1, Firmware: vm.SecureBoot, TPM: true, State: dir, BootDevices: true, Devices: devices}
+	t.Cleanup(func() { pc.powerOff() })
+	return pc
+}
+
+// powerCycle cuts the power, clears the screen, and runs the machine through its reboots.
+func (pc *shopPC) powerCycle() {
+	pc.powerOff()
+	console, err := os.Create(pc.console)
+	noError(pc.t, err)
+	ctx, cancel := context.WithCancel(pc.t.Context())
+	machine, off := pc.machine, make(chan struct{})
+	machine.Console, pc.powerOff = console, func() { cancel(); <-off }
+	go func() {
+		defer close(off)
+		for err == nil {
+			_, err = pc.host.Run(ctx, machine)
+		}
+		if err = errors.Join(err, console.Close()); ctx.Err() == nil {
+			pc.t.Error(err)
+		}
+	}()
+}
+
+func (pc *shopPC) awaitScreen(pattern string) (found []string) {
+	pc.t.Helper()
+	eventually(pc.t, 6*time.Minute, pattern, func() error {
+		screen := readText(pc.t, pc.console)
+		if found = regexp.MustCompile(pattern).FindStringSubmatch(screen); found == nil {
+			return fmt.Errorf("%q", tail(screen, 30))
+		}
+		return nil
+	})
+	pc.t.Logf("%s %q", time.Now().Format(time.TimeOnly), found[0])
+	return found
+}
+
+func buildStick(t *testing.T, h *hubProcess) string {
+	t.Helper()
+	stick := filepath.Join(t.TempDir(), "stick")
+	// On a busy host the kernel's check of the emulated timer fails.
+	argv := append(slices.Clone(h.in), binary(t), "fleet", "media", "--cache-dir", "../../out/media", "--kernel-args", "console=ttyS0 no_timer_check", stick)
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	cmd.Env = append(os.Environ(), "ATOLL_FLEET_KUBECONFIG="+h.kubeconfig())
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	noError(t, err)
+	return stick
+}
+
+// TestMediaProtectsDisks also fills the cache for the next test, whose lab cannot reach Debian's mirror.
+func TestMediaProtectsDisks(t *testing.T) {
+	soakOnly(t)
+	h := newHub(t, porttest.Reserve(t).String())
+	h.start()
+	pc := newShopPC(t, buildStick(t, h))
+	modified := func() time.Time {
+		info, err := os.Stat(pc.disk)
+		noError(t, err)
+		return info.ModTime()
+	}
+	runOnHost(t, "mke2fs", "-qF", pc.disk, "64M")
+	before := modified()
+	pc.powerCycle()
+	pc.awaitScreen("Nothing was changed. The disk /dev/nvme0n1 has data")
+	if pc.powerOff(); !modified().Equal(before) {
+		t.Error("the installer wrote to a disk with data")
+	}
+
+	noError(t, errors.Join(os.Truncate(pc.disk, 0), os.Truncate(pc.disk, 32<<30)))
+	pc.powerCycle()
+	eventually(t, 5*time.Minute, "the copy's beginning", func() error { return exec.Command("blkid", "-p", "-O", "257MiB", pc.disk).Run() })
+	pc.powerCycle()
+	pc.awaitScreen("Installing atoll")
+	code := pc.awaitScreen(`(Code: \S+)\s+No contact`)[1]
+
+	pc.powerCycle()
+	pc.awaitScreen("installed already. Starting from the disk")
+	pc.awaitScreen(code)
+
+	// Without a place in the boot order the disk is invisible to GRUB, as with a firmware's fast boot.
+	pc.powerOff()
+	pc.machine.Devices[1] = vm.NVMe("ssd", pc.disk)
+	pc.powerCycle()
+	pc.awaitScreen("installed on /dev/nvme0n1 already")
+	pc.awaitScreen(code)
+}
+
+func TestMediaToConnected(t *testing.T) {
+	soakOnly(t)
+	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Images: []string{}})
+	h := hubInLab(t, l)
+	h.start()
+	router, err := l.Site(1).RouterPID()
+	noError(t, err)
+	address := l.Site(1).Node(1).Address()
+	lan := address.As4()
+	argv := append(inNetworkOf(router), "busybox", "udhcpd", "-f", write(t, fmt.Sprintf(
+		"interface lan\nstart %s\nend %[1]s\nlease_file %s/leases\npidfile %[2]s/pid\nopt subnet 255.255.255.0\nopt router %d.%d.%d.1\n",
+		address, t.TempDir(), lan[0], lan[1], lan[2])))
+	dhcp := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	noError(t, dhcp.Start())
+	t.Cleanup(func() { _ = dhcp.Wait() }) // killed by the context
+
+	pc := newShopPC(t, buildStick(t, h))
+	pc.machine.NIC = &vm.NIC{RouterPID: router, Address: address}
+	began := time.Now()
+	pc.powerCycle()
+	code := pc.awaitScreen(codeOnScreen.String())[1]
+	_, recipient := keyFile(t)
+	h.atoll("fleet", "site", "approve", "--site", "new", "--servers", "1", "--hub-allow", "shell",
+		"--disk-encryption", "tpm", "--disk-recipient", recipient, code)
+	if shown := pc.awaitScreen(`(installed as server)|installation failed.*\n.*\n`); shown[1] == "" {
+		t.Fatal(shown[0])
+	}
+	awaitSiteFields(t, h, "new", "{.status.phase} {.status.nodes[*].ready}", "Connected true")
+	t.Logf("connected and ready %s after power-on", time.Since(began).Round(time.Second))
+
+	h.atoll("fleet", "user", "grant", "system:admin", "--sessions", "shell", "--role", "admin")
+	facts := h.atoll("fleet", "ssh", "--reason", "test", "new/node-"+code, "--",
+		"dmesg | grep secureboot; findmnt -no PARTLABEL /var; lsattr -dl /var/lib/atoll; systemctl is-system-running; atoll status; true")
+	t.Log(facts)
+	if !regexp.MustCompile(`(?s)Secure boot enabled.*atoll-data.*Encrypted`).MatchString(facts) {
+		t.Error("the machine lacks Secure Boot, or encrypted data on the data partition")
+	}
+}
