@@ -1115,6 +1115,7 @@ main() {
     install_links
     install_service
     save_settings
+    if [ -z "$root" ] && encrypts; then sync -f "$etc" 2>/dev/null || sync; fi   # the node cannot start without its settings
     start_service
 }
 
