@@ -18,7 +18,7 @@ type options struct {
 	atoll, doc        string
 	rounds, failovers int
 	duration, flush   time.Duration
-	busy              bool
+	busy, encryption  bool
 }
 
 func main() {
@@ -33,6 +33,7 @@ func main() {
 	flag.DurationVar(&o.duration, "duration", 4*time.Second, "length of a run of pgbench, in whole seconds")
 	flag.DurationVar(&o.flush, "flush", time.Millisecond, "flush time of the simulated disks; 0 leaves them out")
 	flag.BoolVar(&o.busy, "busy", false, "do not wait for a quiet machine")
+	flag.BoolVar(&o.encryption, "encryption", false, "instead, compare an encrypted site with an unencrypted one; needs swtpm")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := run(ctx, o)
@@ -56,6 +57,9 @@ func run(ctx context.Context, o options) error {
 		if err := gauge.AwaitQuiet(ctx); err != nil {
 			return err
 		}
+	}
+	if o.encryption {
+		return compareEncryption(ctx, o)
 	}
 	var r results
 	err := withSite(ctx, o.atoll, 0, func(s *site) error { return r.measureOnHostDisk(ctx, s, o) })

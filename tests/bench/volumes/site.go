@@ -31,7 +31,7 @@ func diskImage(n *lab.Node) string { return filepath.Join(filepath.Dir(n.LogFile
 
 // withSite starts a site, calls use and removes the site. The nodes' disks are simulated unless flush is 0.
 func withSite(ctx context.Context, atoll string, flush time.Duration, use func(*site) error) (err error) {
-	s, err := newSite(ctx, atoll)
+	s, err := newSite(ctx, atoll, "")
 	if err != nil {
 		return err
 	}
@@ -51,14 +51,14 @@ func withSite(ctx context.Context, atoll string, flush time.Duration, use func(*
 	return use(s)
 }
 
-func newSite(ctx context.Context, atoll string) (*site, error) {
+func newSite(ctx context.Context, atoll, encrypt string) (*site, error) {
 	image, err := database.BuildImage(ctx, "out/images")
 	if err != nil {
 		return nil, err
 	}
 	l, err := lab.Create(ctx, lab.Options{
-		Dir: "out/bench/volumes-lab", ID: lab.AnyID, Nodes: 3, Servers: 3, DiskMB: 12000, Images: []string{image},
-		Binary: atoll, Command: "out/bin/lab", RestartAfter: time.Second, Bound: true,
+		Dir: "out/bench/volumes-lab" + encrypt, ID: lab.AnyID, Nodes: 3, Servers: 3, DiskMB: 12000, Images: []string{image},
+		Binary: atoll, Command: "out/bin/lab", RestartAfter: time.Second, Bound: true, Encrypt: encrypt,
 	})
 	if err != nil {
 		return nil, err
