@@ -75,6 +75,8 @@ type Config struct {
 
 	HubAllow []string `name:"hub-allow" env:"ATOLL_HUB_ALLOW" group:"hub" value:"ENTRY" split:"," default:"nothing" help:"what users of the hub may do on this node: shell, reboot, recover (which shell includes), or HOST:PORT as the target of tunnels, such as 192.168.1.0/24:80"`
 
+	HostUpdateCommand string `name:"host-update-command" env:"ATOLL_HOST_UPDATE_COMMAND" group:"hub" value:"COMMAND" help:"lets the hub update and reboot this host: apt for the built-in script, or an absolute path with arguments"`
+
 	NodeName              string            `name:"node-name" env:"ATOLL_NODE_NAME" group:"node" value:"NAME" default:"the host name" help:"name of this node in the cluster"`
 	WithNodeID            bool              `name:"with-node-id" group:"node" help:"append a persistent id to the node name"`
 	NodeLabels            map[string]string `name:"node-label" group:"node" value:"KEY=VALUE" split:"," help:"label to register the node with"`

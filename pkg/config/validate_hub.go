@@ -2,6 +2,7 @@ package config
 
 import (
 	"net/url"
+	"strings"
 
 	"github.com/atollhq/atoll/internal/contract/session"
 )
@@ -9,6 +10,10 @@ import (
 func (v *validator) hub() {
 	if _, err := session.ParseAllowList(v.HubAllow); err != nil {
 		v.fail("hub-allow", "list shell, reboot, recover, and targets such as 192.168.1.50:80, 192.168.1.0/24:22, db.shop.svc:5432 or localhost:*", "hub-allow has the entry %v", err)
+	}
+	if c := v.HostUpdateCommand; c != "" && c != "apt" && (c[0] != '/' || strings.ContainsAny(c, "\"'`$&|;<>\n")) {
+		v.fail("host-update-command", "write apt, or put the commands into a script and give its absolute path",
+			"host-update-command must be an absolute path with plain arguments, because no shell reads it")
 	}
 	if v.Hub == "" {
 		for _, f := range []struct{ setting, value string }{

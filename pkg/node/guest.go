@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
@@ -52,6 +53,8 @@ type Host struct {
 	Audit func(event string, facts ...any)
 	// Trade says whether the site can trade, within a few seconds.
 	Trade func(context.Context) status.Trade
+	// HostUpdates returns the steps of host updates for one term as the leader.
+	HostUpdates func() (hosts.Step, error)
 	// Rekey replaces the site's keys.
 	Rekey rekey.Site
 	// Images puts images on the site's nodes.
@@ -91,6 +94,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Trade: n.verdict.Verdict, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
+			HostUpdates: n.sessions.hosts.Lead,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

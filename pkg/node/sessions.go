@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/sessions"
+	"github.com/atollhq/atoll/pkg/node/internal/hostupdates"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/retirement"
 	"github.com/atollhq/atoll/pkg/run"
@@ -47,6 +48,7 @@ func (n *Node) InviteRescue(g RescueGuest) { n.sessions.rescue = g }
 // sessionState serves shells, tunnels and reboots through the hub. They start before all else, and use the rest once it is there.
 type sessionState struct {
 	*sessions.Service
+	hosts      *hostupdates.Service
 	rescue     RescueGuest
 	recovery   recovery.Service
 	retirement retirement.Service
@@ -91,6 +93,8 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		Resolve: resolver.Resolve, Peers: n.peers,
 	})
 	n.group.Add(s.Service)
+	s.hosts = &hostupdates.Service{Peers: n.peers, Admission: admission, Trade: n.verdict.Verdict}
+	s.hosts.Register(n.cfg, n.log)
 	n.group.Add(s.retirement.Component(retirement.Config{Node: n.cfg, Peers: n.peers, Admission: admission, Store: s.store.Load, Log: n.log}))
 	n.peers.Handle("POST "+sessions.PeerPath, peers.Servers, http.HandlerFunc(s.FromServer))
 	if box == nil {

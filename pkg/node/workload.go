@@ -24,6 +24,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
 	n.addTelemetry(g)
+	g.Add(n.sessions.hosts.Publisher(n.asKubelet, n.cfg.NodeName), run.Needs(api), run.Restartable())
 	images, err := n.addSiteImages(g, configured)
 	if err != nil {
 		return err
