@@ -35,6 +35,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/agent/internal/activator"
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
+	"github.com/atollhq/atoll/fleet/agent/internal/hostupdate"
 	"github.com/atollhq/atoll/fleet/agent/internal/images"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
@@ -46,6 +47,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/imagefetch"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
@@ -115,6 +117,8 @@ type Config struct {
 	Backups volumeapi.Backups
 	// Trade returns the site's verdict. It is nil in an adopted cluster.
 	Trade func(context.Context) wire.Trade
+	// HostUpdates returns the steps of host updates for one term as the leader. It is nil in an adopted cluster.
+	HostUpdates func() (hosts.Step, error)
 	// Now is the site's clock, by which windows and holds are judged; nil is time.Now.
 	Now func() time.Time
 
@@ -323,6 +327,11 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { talk.orders.storage.Run(ctx) })
 	wg.Go(func() { talk.verdict.Run(ctx, a.cfg.Trade, a.cfg.Pace.Health, func() { pace.Poke(states.Changed) }) })
 	wg.Go(func() { recovery.run(ctx) })
+	wg.Go(func() {
+		talk.hosts.Run(ctx, hostupdate.Config{
+			Lead: a.cfg.HostUpdates, Gate: a.UpgradeGate, Reach: a.cfg.Reach, Changed: func() { pace.Poke(states.Changed) }, Log: a.log,
+		})
+	})
 	wg.Go(func() { talk.services.run(ctx) })
 	wg.Go(func() {
 		if err := reach.Keep(ctx, a.cfg.Kube, a.cfg.Reach, a.cfg.Pace.Verify, a.log); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/activator"
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
+	"github.com/atollhq/atoll/fleet/agent/internal/hostupdate"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
@@ -43,6 +44,7 @@ type talk struct {
 	activator *activator.Activator
 	orders    *orders
 	services  services
+	hosts     *hostupdate.Driver
 	verdict   tradereport.Watch
 
 	budget   atomic.Int64 // Welcome.BytesPerSecond
@@ -55,6 +57,7 @@ type talk struct {
 func newTalk(a *Agent, s *report.States, b *report.Nodes, epoch uint64) *talk {
 	t := &talk{cfg: a.cfg, depot: a.depot, store: a.store, states: s, boxes: b, reach: a.reach, epoch: epoch, poked: make(chan struct{}, 1)}
 	t.services = newServices(t)
+	t.hosts = hostupdate.New()
 	t.client = channel.NewClient(channel.ClientConfig{
 		URL: a.cfg.Hub, Identity: t.identity, Hello: t.hello, Proxy: a.cfg.Proxy, Handler: t.handler(), Online: t.online, Log: a.log,
 	})
@@ -122,6 +125,7 @@ func (t *talk) handler() http.Handler {
 // online is the life of one connection: say hello, fetch, report, and again when somebody has news.
 func (t *talk) online(ctx context.Context) {
 	backoff := retry.Backoff{First: t.cfg.Pace.Retry, Max: 5 * time.Minute}
+	defer t.hosts.SetOrder(nil)
 	hello := true
 	if t.hold != (wire.Hold{}) {
 		t.reported = 0 // the hub may have started anew, and the hash of the states does not cover the hold
@@ -164,6 +168,7 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 		t.greeted.Store(true)
 		t.verdict.Resend() // the hub takes it for old after each break of the connection
 		t.client.Obey(welcome)
+		t.hosts.SetOrder(welcome.HostUpdate)
 		t.budget.Store(welcome.BytesPerSecond)
 		t.all = t.all || welcome.Report
 		t.states.ShowKept(welcome.Kept)
@@ -331,7 +336,9 @@ func (t *talk) report(ctx context.Context) error {
 		r.Retired = t.boxes.UnsentRetired(t.all)
 		r.Storage = t.orders.storage.Unsent(ctx, t.all)
 		r.Trade = t.verdict.Unsent()
-		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes)+len(r.Retired) == 0 && r.Storage == nil && r.Trade == nil && r.Generation == t.reported && review.Hold == t.hold {
+		r.HostUpdate = t.hosts.Unsent()
+		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes)+len(r.Retired) == 0 && r.Storage == nil && r.Trade == nil &&
+			r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold {
 			return nil
 		}
 		var received wire.Received
@@ -343,6 +350,7 @@ func (t *talk) report(ctx context.Context) error {
 		t.boxes.ConfirmRetired(r.Retired)
 		t.orders.storage.Confirm(r.Storage)
 		t.verdict.Confirm(r.Trade)
+		t.hosts.Confirm(r.HostUpdate)
 		t.reported, t.hold = r.Generation, review.Hold
 		t.all = received.All && !r.All
 		if !t.all {

@@ -28,6 +28,7 @@ var kinds = []Kind{
 	{GroupVersion.WithResource("rollouts"), &Rollout{}, &RolloutList{}, AccessViewers, auditName},
 	{GroupVersion.WithResource("cohorts"), &Cohort{}, &CohortList{}, AccessViewers, auditName},
 	{GroupVersion.WithResource("windows"), &Window{}, &WindowList{}, AccessViewers, auditName},
+	{GroupVersion.WithResource("hostupdates"), &HostUpdate{}, &HostUpdateList{}, AccessRoles, auditSpec},
 	{GroupVersion.WithResource("grants"), &Grant{}, &GrantList{}, AccessAdminRole, auditSpec},
 	// A receiver gets alerts about any site, and its URL may be a credential.
 	{GroupVersion.WithResource("receivers"), &Receiver{}, &ReceiverList{}, AccessFleetAdmins, auditName},

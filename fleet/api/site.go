@@ -118,6 +118,8 @@ type SiteStatus struct {
 	Recovery *SiteRecovery `json:"recovery,omitempty"`
 	// Trade says whether the site can trade. Adopted clusters and sites below capability level 8 do not report it.
 	Trade *SiteTrade `json:"trade,omitempty"`
+	// HostUpdate is the last host update that was assigned to the site.
+	HostUpdate *SiteHostUpdate `json:"hostUpdate,omitempty"`
 }
 
 // SiteHold is a site's own request to postpone changes.

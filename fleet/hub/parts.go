@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/download"
 	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
+	"github.com/atollhq/atoll/fleet/hub/internal/hostupdate"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/memory"
@@ -67,6 +68,7 @@ type parts struct {
 	sources   *source.Sources
 	desired   *desired.Writer
 	rollouts  *rolloutctl.Controller
+	hosts     *hostupdate.Controller
 	releases  *release.Publisher
 	admission *admit.Plugin
 	why       *why.Service
@@ -168,6 +170,7 @@ func (h *Hub) wireReleases(p *parts) {
 	p.admission = &admit.Plugin{
 		Sites: h.sites, Catalog: cfg.Catalog, Rollouts: cfg.Rollouts, Gate: p.gate, Audit: p.audit.Record, Steered: p.rollouts.Wake,
 	}
+	p.hosts = &hostupdate.Controller{Objects: p.objects, Sites: h.sites, Catalog: cfg.Catalog, Log: h.log}
 	p.why = &why.Service{Sites: h.sites, Objects: p.objects, Catalog: cfg.Catalog, History: p.rollouts.History}
 }
 
@@ -282,6 +285,7 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 			return p.releases.Run(ctx, ready)
 		}},
 		{Name: "rollouts", Run: p.rollouts.Run},
+		{Name: "host-updates", Run: p.hosts.Run},
 		{Name: "sources", Run: p.sources.Run},
 		{Name: "cohorts", Run: p.releases.RunCohorts},
 		{Name: "counts", Run: p.counts.Run},

@@ -79,7 +79,7 @@ var scopeRules = map[scopeRule][]string{
 	opensAll: {
 		"/git/ > GET /git/fleet/info/refs?service=git-upload-pack", "/git/ > POST /git/fleet/git-upload-pack",
 		"GET /ui/api/releases/{name}/changes > GET /ui/api/releases/{release}/changes",
-		fleetAPI + "sources", fleetAPI + "sources/{name}/status",
+		fleetAPI + "sources", fleetAPI + "sources/{name}/status", fleetAPI + "hostupdates", fleetAPI + "hostupdates/{name}/status",
 		"GET /v1/images", "/v2/ > GET /v2/_catalog", "/v2/ > GET /v2/till/tags/list", "/v2/ > GET /v2/till/manifests/1",
 	},
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/hostorder"
 )
 
 // stateNumbers are how states are stored. Their order is not that of wire.States: numbers stay.
@@ -38,6 +39,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 		}
 		noteHold(&d.site.Status, r.Hold, s.now())
 		d.site.Status.TakeStorage(r)
+		d.site.Status.HostUpdate = hostorder.WithProgress(d.site.Status.HostUpdate, r.HostUpdate, s.now())
 		if r.Trade != nil && d.site.Status.Phase == api.PhaseConnected { // a report may be stored after its connection has ended
 			d.site.Status.TakeTrade(*r.Trade, "", s.now())
 		}

@@ -106,6 +106,8 @@ type shopOptions struct {
 	binary string
 	// encrypt is the disk-encryption of the nodes.
 	encrypt string
+	// beforeStart may add files to each of the first nodes.
+	beforeStart func(*lab.Node)
 }
 
 // openShop returns when the till sells, and the site would survive the loss of any node.
@@ -125,6 +127,11 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	s.hub.start()
 	s.token = s.hub.atoll("fleet", "site", "add", shopName, "--timezone", "UTC")
 	s.prepare(s.nodes...)
+	for _, n := range s.nodes {
+		if o.beforeStart != nil {
+			o.beforeStart(n)
+		}
+	}
 	s.start(s.nodes...)
 
 	s.hook, s.work = webhookBesideHub(t, l, s.hub), newWorktree(s.hub, "ann")

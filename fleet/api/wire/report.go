@@ -64,6 +64,8 @@ type Report struct {
 	Storage *Storage `json:"storage,omitempty"`
 	// Trade is nil when the hub has the site's verdict already.
 	Trade *Trade `json:"trade,omitempty"`
+	// HostUpdate is nil when the hub has the progress already.
+	HostUpdate *HostProgress `json:"hostUpdate,omitempty"`
 	// Retired are the site's latest retirements, or none if the hub has them already. A site may repeat them.
 	Retired []RetiredNode `json:"retired,omitempty"`
 }
@@ -118,6 +120,7 @@ func (r *Report) Check() error {
 		}
 		a.Text = OneLine(a.Text)
 	}
+	r.HostUpdate.trim()
 	if r.Hold != nil {
 		r.Hold.Reason = OneLine(r.Hold.Reason)
 	}

@@ -153,6 +153,8 @@ type Welcome struct {
 	Orders bool `json:"orders,omitempty"`
 	// Kept tells the site that the hub understands statuses for which AppStatus.Kept holds.
 	Kept bool `json:"kept,omitempty"`
+	// HostUpdate is set while the site may update its hosts.
+	HostUpdate *HostUpdate `json:"hostUpdate,omitempty"`
 }
 
 // Patch is a Desired and its bundles as their difference from those that a site has: its length follows what changes and the secrets, not the number of apps.

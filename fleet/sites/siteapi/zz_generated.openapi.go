@@ -14,24 +14,25 @@ import (
 // GetOpenAPIDefinitions describes the types.
 func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenAPIDefinition {
 	return map[string]common.OpenAPIDefinition{
-		api.AppCounts{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_AppCounts(ref),
-		api.AppReport{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_AppReport(ref),
-		api.AppReportList{}.OpenAPIModelName():    schema_atollhq_atoll_fleet_api_AppReportList(ref),
-		api.AppState{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_AppState(ref),
-		api.NetworkProfile{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
-		api.Site{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_Site(ref),
-		api.SiteHold{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteHold(ref),
-		api.SiteList{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteList(ref),
-		api.SiteNode{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteNode(ref),
-		api.SiteNodeSettings{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
-		api.SiteRecovery{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
-		api.SiteSpec{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteSpec(ref),
-		api.SiteStatus{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteStatus(ref),
-		api.SiteStorage{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteStorage(ref),
-		api.SiteTrade{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_SiteTrade(ref),
-		api.SiteVolume{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteVolume(ref),
-		api.SiteVolumeCopy{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
-		api.Value{}.OpenAPIModelName():            schema_atollhq_atoll_fleet_api_Value(ref),
+		api.AppCounts{}.OpenAPIModelName():                  schema_atollhq_atoll_fleet_api_AppCounts(ref),
+		api.AppReport{}.OpenAPIModelName():                  schema_atollhq_atoll_fleet_api_AppReport(ref),
+		api.AppReportList{}.OpenAPIModelName():              schema_atollhq_atoll_fleet_api_AppReportList(ref),
+		api.AppState{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_AppState(ref),
+		api.NetworkProfile{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
+		api.Site{}.OpenAPIModelName():                       schema_atollhq_atoll_fleet_api_Site(ref),
+		api.SiteHold{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteHold(ref),
+		"github.com/atollhq/atoll/fleet/api.SiteHostUpdate": schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref),
+		api.SiteList{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteList(ref),
+		api.SiteNode{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteNode(ref),
+		api.SiteNodeSettings{}.OpenAPIModelName():           schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
+		api.SiteRecovery{}.OpenAPIModelName():               schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
+		api.SiteSpec{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteSpec(ref),
+		api.SiteStatus{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteStatus(ref),
+		api.SiteStorage{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteStorage(ref),
+		api.SiteTrade{}.OpenAPIModelName():                  schema_atollhq_atoll_fleet_api_SiteTrade(ref),
+		api.SiteVolume{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteVolume(ref),
+		api.SiteVolumeCopy{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
+		api.Value{}.OpenAPIModelName():                      schema_atollhq_atoll_fleet_api_Value(ref),
 	}
 }
 
@@ -374,6 +375,72 @@ func schema_atollhq_atoll_fleet_api_SiteHold(ref common.ReferenceCallback) commo
 						},
 					},
 				},
+			},
+		},
+		Dependencies: []string{
+			metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteHostUpdate is the last host update that was assigned to a site.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"name": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Name of the HostUpdate.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"id": {
+						SchemaProps: spec.SchemaProps{
+							Description: "ID is the UID of the HostUpdate.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"allowDowntime": {
+						SchemaProps: spec.SchemaProps{
+							Description: "AllowDowntime is that of the HostUpdate.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
+					"withdrawn": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Withdrawn is set while the site must begin no further command or reboot.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
+					"state": {
+						SchemaProps: spec.SchemaProps{
+							Description: "State is what the site has reported: Updating, Postponed, Paused, Updated or Failed.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"message": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Message gives the current step, or the result.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"since": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Since is the time of the assignment, or of the last progress.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+				Required: []string{"name", "id"},
 			},
 		},
 		Dependencies: []string{
@@ -946,11 +1013,17 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Ref:         ref(api.SiteTrade{}.OpenAPIModelName()),
 						},
 					},
+					"hostUpdate": {
+						SchemaProps: spec.SchemaProps{
+							Description: "HostUpdate is the last host update that was assigned to the site.",
+							Ref:         ref("github.com/atollhq/atoll/fleet/api.SiteHostUpdate"),
+						},
+					},
 				},
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 

@@ -117,6 +117,8 @@ func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admissi
 		return p.validateWindow(ctx, a, o)
 	case *api.Rollout:
 		return p.mayOverride(a)
+	case *api.HostUpdate:
+		return validateHostUpdate(a, o)
 	case *api.Receiver:
 		return p.validateReceiver(ctx, a, o)
 	}

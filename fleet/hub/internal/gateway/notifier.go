@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -89,7 +90,7 @@ func (n *notifier) watch(ctx context.Context, changes *sites.Watcher) {
 		if e.Deleted {
 			n.events.Deleted()
 		}
-		if e.SpecChanged && !e.Created && !e.Deleted && n.channel.Online(name) {
+		if (e.SpecChanged || hostorder.Unheard(st.HostUpdate)) && !e.Created && !e.Deleted && n.channel.Online(name) {
 			n.edited.Store(name, true)
 			n.queue.Add(name)
 		}
@@ -200,7 +201,7 @@ func (n *notifier) reconcile(ctx context.Context, name string) error {
 	// If the row does not show this session, a poke makes the site say hello, which corrects the row.
 	st := row.Status
 	recorded := st.Phase == api.PhaseConnected && st.Hub == n.hubID
-	if recorded && !edited && (st.DesiredGeneration == st.Generation || n.wasNotified(name, st.DesiredGeneration)) {
+	if recorded && !edited && !hostorder.Unheard(st.HostUpdate) && (st.DesiredGeneration == st.Generation || n.wasNotified(name, st.DesiredGeneration)) {
 		return nil
 	}
 	err := n.poke(ctx, name, st.DesiredGeneration)

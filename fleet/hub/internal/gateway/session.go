@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -109,6 +110,7 @@ func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hel
 		ReconnectOver: 1 + g.cfg.Sites.CountRemembered()/reconnectPerSecond,
 		Orders:        row.Status.HasOrders(hello.Generation),
 		Kept:          true,
+		HostUpdate:    hostorder.Order(row.Status.HostUpdate),
 	}
 	in.reported = slices.DeleteFunc(in.reported, wire.AppStatus.Kept) // a patch is made from the apps of a release
 	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(in.reported) > 0 {
