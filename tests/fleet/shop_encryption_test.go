@@ -77,7 +77,7 @@ func (s *shop) plantMarkers(n *lab.Node) (all, readable []string) {
 func TestShopEncryption(t *testing.T) {
 	soakOnly(t)
 	s := openShop(t, shopOptions{})
-	first, second := s.nodes[0], s.nodes[1]
+	first := s.nodes[0]
 	if all, readable := s.plantMarkers(first); !slices.Equal(all, readable) {
 		t.Errorf("an unencrypted disk shows only %q of %q", readable, all)
 	}
@@ -96,6 +96,8 @@ func TestShopEncryption(t *testing.T) {
 		t.Errorf("an encrypted disk shows %q", readable)
 	}
 
+	second := s.databaseNode(first) // will stay locked, so the database has to move
+	first = s.others(second)[0]
 	s.kill(s.nodes...)
 	noError(t, s.site.CutWAN())
 	s.start(first)
@@ -109,7 +111,8 @@ func TestShopEncryption(t *testing.T) {
 	for _, n := range []*lab.Node{second, first} {
 		awaitNodeOutput(t, n, "wget -qO- http://127.0.0.1:6443/ | grep locked", "Its disk is locked")
 	}
-	s.awaitNodesAtHub("n2 locked", func(n api.SiteNode) bool { return n.Encryption == "tpm" && n.Locked == (n.Name == "n2") })
+	s.awaitNodesAtHub("the locked node", func(n api.SiteNode) bool { return n.Encryption == "tpm" && n.Locked == (n.Name == second.Hostname()) })
+	s.awaitSelling()
 	key, err := os.ReadFile(s.lab.OwnerKey())
 	noError(t, err)
 	_, err = second.ExecInput(t.Context(), key, "atoll", "disk", "unlock", "--identity", "-")
