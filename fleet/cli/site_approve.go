@@ -38,6 +38,7 @@ func siteApprove(s Streams) *cli.Command {
 			&cli.IntFlag{Name: "servers", Usage: "number of spares that form a new site: 1, 3 or 5", Value: 3},
 			&cli.StringFlag{Name: "vip", Usage: "virtual IP of a new site of spares: an unused address of the LAN, or auto"},
 			&cli.StringSliceFlag{Name: "hub-allow", Usage: "allow list of a new site of spares: shell, reboot or HOST:PORT; repeatable"},
+			&cli.BoolFlag{Name: "host-updates", Usage: "let the hub update and reboot the hosts of a new site of spares, with apt"},
 			&cli.StringFlag{Name: "disk-encryption", Usage: "encrypt the disks of a new site of spares: tpm or peers"},
 			&cli.StringSliceFlag{Name: "disk-recipient", Usage: "public key (age1...) whose owner can unlock those disks; repeatable"},
 			&cli.StringFlag{Name: "site-token-file", Usage: "give spares the token in this file, as printed by site add or site restore"},
@@ -46,7 +47,7 @@ func siteApprove(s Streams) *cli.Command {
 	}
 }
 
-var spareSettingFlags = []string{"vip", "hub-allow", "disk-encryption", "disk-recipient"}
+var spareSettingFlags = []string{"vip", "hub-allow", "host-updates", "disk-encryption", "disk-recipient"}
 
 func approveCodes(c *cli.Context, s Streams) error {
 	name := c.String("site")
@@ -211,6 +212,9 @@ func spareSettings(c *cli.Context, old *api.SiteNodeSettings) (map[string]string
 	flags := map[string]string{}
 	if settings != nil {
 		flags = settings.Flags
+	}
+	if c.Bool("host-updates") {
+		flags["host-update-command"] = "apt"
 	}
 	mode, recipients := c.String("disk-encryption"), c.StringSlice("disk-recipient")
 	if mode == "" && len(recipients) == 0 {

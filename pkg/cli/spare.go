@@ -76,5 +76,8 @@ func spareFlags(cfg config.Config) map[string]string {
 	}
 	flags, defaults := values(cfg), values(config.Default())
 	maps.DeleteFunc(flags, func(name, value string) bool { return value == defaults[name] })
+	if cfg.HostUpdateCommand == "apt" { // any other command is a file that the spare lacks
+		flags["host-update-command"] = cfg.HostUpdateCommand
+	}
 	return flags
 }

@@ -49,8 +49,9 @@ func TestShopTakesASpare(t *testing.T) {
 	soakOnly(t)
 	s := openShop(t, shopOptions{encrypt: "tpm"})
 	dead := s.databaseNode(s.nodes[0])
+	s.kill(dead)
+	s.awaitSelling() // first, because the site would take a spare at the same address for the dead machine
 	code := plugInSpare(t, s.hub, dead)
-	s.awaitSelling()
 	awaitAtHub := func(ready bool) {
 		eventually(t, 3*time.Minute, fmt.Sprint("the node's readiness being ", ready), func() error {
 			site, err := s.atHub()
@@ -111,13 +112,16 @@ func TestSparesFormANewSite(t *testing.T) {
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, Images: []string{}})
 	h := hubInLab(t, l)
 	h.start()
-	approve := []string{"fleet", "site", "approve", "--site", "new", "--label", "region=south", "--hub-allow", "reboot"}
+	approve := []string{"fleet", "site", "approve", "--site", "new", "--label", "region=south", "--hub-allow", "reboot", "--host-updates"}
 	for _, n := range l.Site(1).Nodes() {
 		approve = append(approve, plugInSpare(t, h, n))
 	}
 	h.atoll(approve...)
 	awaitSiteFields(t, h, "new", "{.status.phase} {.status.nodes[*].ready} {.metadata.labels.region} {.status.nodeSettings.flags.hub-allow}",
 		"Connected true true true south reboot")
+	if _, err := onNode(t, l.Site(1).Node(1), "grep", "host-update-command=apt", "/etc/init.d/atoll"); err != nil {
+		t.Error("host updates are off:", err)
+	}
 }
 
 func awaitSiteFields(t *testing.T, h *hubProcess, site, fields, want string) {

@@ -143,7 +143,7 @@ func placeFor(site *api.Site, wish, code string, others []enrol.Waiting) (string
 		wish = "node-" + code
 	default:
 		return "", remedy.Wrap(fmt.Errorf("site %s reports no failed server", site.Name),
-			"check the site's name, or switch off the old server and wait a minute; to add a standby server, give it a new name with --node")
+			"check the site's name, or switch off the old server and wait up to three minutes; to add a standby server, give it a new name with --node")
 	}
 	for _, w := range others {
 		if w.Spare != nil && w.Site == site.Name && w.Node == wish {
