@@ -177,6 +177,14 @@ func TestTheGateAndTheHubStopTheNextStep(t *testing.T) {
 	})
 }
 
+func TestASpareUnderTheSameNameIsUpdatedToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "n1", "n2", "n3")
+		s.on["reboot n3"] = func() { s.hosts["n3"] = &hostupdate.Status{Configured: true, Boot: "spare"} }
+		s.want(hosts.Updated, "3 nodes updated", first+", "+first+rest)
+	})
+}
+
 func TestASmallSiteNeedsConsentAndKeepsItsCordons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "n1")

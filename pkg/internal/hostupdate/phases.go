@@ -36,6 +36,8 @@ func (c *Coordinator) runPhase(ctx context.Context, r *record, nodes []corev1.No
 		r.fail("%s: %s", r.Node, host.Failure)
 	case r.Phase == command:
 		return c.command(ctx, r, host, open)
+	case !host.Done: // a spare has taken the node's name
+		r.Phase = command
 	case r.Phase == verify:
 		return c.verify(ctx, r, nodes)
 	case host.Boot != r.Boot: // a power cut will do
