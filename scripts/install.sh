@@ -563,6 +563,16 @@ unit_quote() {
     esac
 }
 
+# watchdog_command prints one line. The unit decides anew at each boot, because a permanent drop-in would override what
+# the owner later writes into system.conf, and systemd may have started before the watchdog's driver.
+watchdog_command() {
+    printf '%s ' 'grep -qs "^[[:space:]]*RuntimeWatchdogSec" /etc/systemd/system.conf /etc/systemd/system.conf.d/*.conf' \
+        '/run/systemd/system.conf.d/*.conf /usr/lib/systemd/system.conf.d/*.conf /usr/local/lib/systemd/system.conf.d/*.conf' \
+        '|| test -e /run/systemd/container || systemctl -q is-enabled watchdog.service 2>/dev/null' \
+        '|| { mkdir -p /run/systemd/system.conf.d && { echo "[Manager]"; echo RuntimeWatchdogSec=60; }' \
+        '>/run/systemd/system.conf.d/00-atoll.conf && systemctl daemon-reload; }'
+}
+
 systemd_unit() {
     cat <<EOF
 [Unit]
@@ -576,6 +586,8 @@ EnvironmentFile=-/etc/default/$service
 EnvironmentFile=-/etc/sysconfig/$service
 EnvironmentFile=-$env_file
 ExecStartPre=-/bin/sh -c 'for m in br_netfilter overlay nf_conntrack vxlan; do modprobe -q \$\$m; done'
+# systemd feeds the hardware watchdog from here on, whatever becomes of atoll, unless the host has its own setting.
+ExecStartPre=-/bin/sh -c '$(watchdog_command)'
 ExecStart=$bin_dir/atoll$(each_arg unit_quote)
 # Pods run on while the service restarts: only the main process is stopped.
 KillMode=process
@@ -997,6 +1009,8 @@ remove_service() {
         systemctl disable "$service" >/dev/null 2>&1
         systemctl reset-failed "$service" >/dev/null 2>&1
         rm -f "$systemd_dir/$service.service" "$env_file"
+        # A watchdog that cannot be stopped must be fed until the next boot.
+        grep -qsx 1 /sys/class/watchdog/*/nowayout || rm -f /run/systemd/system.conf.d/00-atoll.conf
         systemctl daemon-reload
         # The kubelet's word on how long it may hold up a shutdown.
         if rm /etc/systemd/logind.conf.d/99-kubelet.conf 2>/dev/null; then

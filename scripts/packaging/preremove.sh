@@ -11,5 +11,7 @@ ours() { systemctl cat "$1" 2>/dev/null | grep -q '^ExecStart=/usr/bin/atoll '; 
 if ours atoll-hub.service; then systemctl disable --now atoll-hub.service; fi
 if ours atoll.service; then
 	systemctl disable --now atoll.service
+	# A watchdog that cannot be stopped must be fed until the next boot.
+	grep -qsx 1 /sys/class/watchdog/*/nowayout || rm -f /run/systemd/system.conf.d/00-atoll.conf
 	if [ -d /run/atoll ] && [ ! -e /etc/atoll/install.conf ]; then /usr/bin/atoll-killall.sh; fi
 fi
