@@ -36,6 +36,7 @@ type Spec struct {
 	Backups                *Backups   `json:"backups,omitempty"`
 	Telemetry              *Telemetry `json:"telemetry,omitempty"`
 	Trade                  *Trade     `json:"trade,omitempty"`
+	UPS                    *UPS       `json:"ups,omitempty"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

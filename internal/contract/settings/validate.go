@@ -65,6 +65,7 @@ func (s Spec) Validate() []Problem {
 		s.Backups.validate(&ps)
 	}
 	s.Trade.validate(&ps)
+	s.UPS.validate(&ps)
 	return ps
 }
 

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 
 	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/types"
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 	cliflag "k8s.io/component-base/cli/flag"
 	"k8s.io/kubernetes/cmd/kubelet/app"
@@ -30,6 +31,8 @@ type Config struct {
 	UserArgs   []string     // --kubelet-arg; win over file and Args
 	// FeatureGates, as upstream's flag has them. On a server the API server has set the same before; on an agent nobody has.
 	FeatureGates string
+	// AwaitStart, if set, is called before a container of the pod starts, and may block until ctx ends.
+	AwaitStart func(ctx context.Context, pod types.UID)
 }
 
 // New returns the component. It is ready when its health endpoint answers.
@@ -54,6 +57,12 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 	deps, err := app.UnsecuredDependencies(ctx, server, utilfeature.DefaultFeatureGate)
 	if err != nil {
 		return fmt.Errorf("prepare: %w", err)
+	}
+	if k.cfg.AwaitStart != nil {
+		deps.OSInterface = startGate{deps.OSInterface, server.PodLogsDir, func(pod types.UID) error {
+			k.cfg.AwaitStart(ctx, pod)
+			return ctx.Err()
+		}}
 	}
 	if err := keepCSI(ctx, server.HostnameOverride, server.KubeConfig); err != nil {
 		return fmt.Errorf("prepare: %w", err)

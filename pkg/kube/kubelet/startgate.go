@@ -1,0 +1,28 @@
+package kubelet
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/kubernetes/pkg/kubelet/container"
+)
+
+// startGate delays the start of containers. The kubelet has no hook for that, but a pod's worker creates the container's
+// log directory through this dependency before each start. Waiting there, unlike failing, adds no restart backoff.
+type startGate struct {
+	container.OSInterface
+	podLogsDir string
+	await      func(pod types.UID) error
+}
+
+// MkdirAll waits if path is podLogsDir/NAMESPACE_POD_UID/CONTAINER.
+func (g startGate) MkdirAll(path string, perm os.FileMode) error {
+	if pod := filepath.Dir(path); filepath.Dir(pod) == filepath.Clean(g.podLogsDir) {
+		if err := g.await(types.UID(pod[strings.LastIndex(pod, "_")+1:])); err != nil {
+			return err
+		}
+	}
+	return g.OSInterface.MkdirAll(path, perm)
+}
