@@ -219,6 +219,13 @@ spec:
                       type: integer
                       format: int64
                       minimum: 1000
+                ups:
+                  description: The UPS that feeds the site's nodes. On battery, changes wait; on low battery, pods stop until mains power returns.
+                  type: object
+                  required: [server, name]
+                  properties:
+                    server: {description: "The host of NUT's upsd, which every node must reach, with an optional port. The default port is 3493.", type: string, maxLength: 260}
+                    name: {description: The name of the UPS in ups.conf., type: string, maxLength: 64}
                 trade:
                   description: What the site needs in order to trade.
                   type: object

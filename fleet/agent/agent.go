@@ -117,6 +117,8 @@ type Config struct {
 	Backups volumeapi.Backups
 	// Trade returns the site's verdict. It is nil in an adopted cluster.
 	Trade func(context.Context) wire.Trade
+	// PowerGate, if set, says why the site's power allows no change now, or returns "".
+	PowerGate func() string
 	// HostUpdates returns the steps of host updates for one term as the leader. It is nil in an adopted cluster.
 	HostUpdates func() (hosts.Step, error)
 	// Now is the site's clock, by which windows and holds are judged; nil is time.Now.
@@ -312,7 +314,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	}()
 	sets := images.New(a.cfg.forImages(), a.depot, work)
 	talk.activator = activator.New(activator.Config{
-		Progress: sets.Progress, Activated: work.Accepted,
+		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,
 		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
 		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log,
 	}, a.depot, states)

@@ -65,6 +65,11 @@ func (a *Agent) Notes() []error {
 
 // UpgradeGate says why no node may begin its upgrade now, or returns "". labels are those of the ClusterVersion.
 func (a *Agent) UpgradeGate(ctx context.Context, labels map[string]string) string {
+	if a.cfg.PowerGate != nil {
+		if reason := a.cfg.PowerGate(); reason != "" {
+			return reason
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	d, err := activator.UpgradeDecision(ctx, a.cfg.Now, a.depot, labels[LabelApp])

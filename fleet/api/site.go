@@ -164,6 +164,8 @@ type SiteNode struct {
 	DiskPercent int `json:"diskPercent,omitempty"`
 	// DiskPressure is set while the kubelet evicts pods for lack of disk space.
 	DiskPressure bool `json:"diskPressure,omitempty"`
+	// DiskFault says which signs of failure the node's disks or file systems show.
+	DiskFault string `json:"diskFault,omitempty"`
 	// Encryption is the mode of the node's disk encryption, tpm or peers. It is absent if atoll does not encrypt the disk.
 	Encryption string `json:"encryption,omitempty"`
 	// Locked is set while the node runs but cannot unlock its disk.

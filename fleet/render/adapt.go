@@ -57,7 +57,7 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsTelemetryLevel) {
 			v.requires = max(v.requires, wire.CapabilityTelemetry)
 		}
-		if slices.ContainsFunc(v.objects, needsTradeLevel) || slices.ContainsFunc(v.objects, setsVirtualIP) {
+		if slices.ContainsFunc(v.objects, needsTradeLevel) || slices.ContainsFunc(v.objects, setsVirtualIP) || slices.ContainsFunc(v.objects, setsUPS) {
 			v.requires = max(v.requires, wire.CapabilityTrade)
 		}
 		for _, f := range v.warnings {

@@ -17,6 +17,10 @@ func needsTradeLevel(o *object) bool {
 	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "trade"}) != nil
 }
 
+func setsUPS(o *object) bool {
+	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "ups"}) != nil
+}
+
 var credentialHeader = regexp.MustCompile(`(?i)(^|-)(authorization|api-?key|token|secret|password)$`)
 
 // warnOfTradeChecks finds valid checks that expose a credential, or that would fail at a site that can trade.

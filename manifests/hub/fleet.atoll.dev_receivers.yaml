@@ -80,6 +80,7 @@ spec:
                   - RolloutHalted
                   - RolloutAwaitingApproval
                   - DiskFilling
+                  - DiskFailing
                   - VolumeDegraded
                   - BackupOverdue
                   - CertificateOverdue

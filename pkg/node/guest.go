@@ -53,6 +53,8 @@ type Host struct {
 	Audit func(event string, facts ...any)
 	// Trade says whether the site can trade, within a few seconds.
 	Trade func(context.Context) status.Trade
+	// PowerGate says why the site's power allows no change now, or returns "".
+	PowerGate func() string
 	// HostUpdates returns the steps of host updates for one term as the leader.
 	HostUpdates func() (hosts.Step, error)
 	// Rekey replaces the site's keys.
@@ -92,7 +94,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			API: n.proxyURL(), APIAuthority: pki.PathsIn(n.cfg.DataDir).ServerCA.Cert, APICertificate: n.paths.Admin, VirtualIP: n.vip.Get,
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
-			Trade: n.verdict.Verdict, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
+			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead,
 			OfferUpgradeGate: func(gate rolling.Gate) {

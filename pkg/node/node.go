@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/siteimages/stager"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/internal/unlock"
+	"github.com/atollhq/atoll/pkg/internal/ups"
 	"github.com/atollhq/atoll/pkg/internal/volume/controller"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/lean"
@@ -101,6 +102,7 @@ type Node struct {
 	support  *support.Service
 	sessions sessionState
 	verdict  verdict.Service
+	ups      ups.Monitor
 	rekey    rekeying.Service
 
 	machine func() error // waits for what prepareMachine returns

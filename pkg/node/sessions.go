@@ -69,7 +69,7 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 	}
 	s := &n.sessions
 	admission := sessions.Admission{
-		API: func() (kubernetes.Interface, error) { return connect(n.paths.AdminKubeconfig) }, Servers: n.knownServers,
+		API: func() (kubernetes.Interface, error) { return connect(n.paths.AdminKubeconfig) }, Servers: n.knownServers, PowerGate: n.ups.Gate,
 		Volumes: func(ctx context.Context) ([]volumeapi.Volume, error) {
 			if volumes := s.volumes.Load(); volumes != nil {
 				return (*volumes).List(ctx)

@@ -13,7 +13,7 @@ func (n *Node) addTrade(g *run.Group, site *siteServer) error {
 		return err
 	}
 	s := verdict.Site{
-		Node: n.cfg.NodeName, Address: n.addr, Settings: n.settings.Current, VirtualIP: n.vip.Status, Log: n.log,
+		Node: n.cfg.NodeName, Address: n.addr, Settings: n.settings.Current, VirtualIP: n.vip.Status, Power: n.ups.State, Log: n.log,
 		Peers: site.box.Client(), TokenServers: site.token.Servers(), BeganAlone: n.paths.BeganAlone, HadPeers: n.paths.HadPeers,
 		Admin: admin, Core: n.informers.Core().V1(), CorrectPods: n.endpoints.CorrectPods,
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -54,7 +55,7 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 					return reason
 				}
 			}
-			return n.volumes.UpgradeGate(ctx)
+			return cmp.Or(n.ups.Gate(), n.volumes.UpgradeGate(ctx))
 		},
 		Online: func() bool {
 			n.mu.Lock()

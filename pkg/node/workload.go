@@ -7,6 +7,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
+	"github.com/atollhq/atoll/pkg/node/internal/hardware"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/run"
@@ -24,6 +25,10 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
 	n.addTelemetry(g)
+	hardware.Add(g, hardware.Config{
+		Node: n.cfg.NodeName, DataDir: n.cfg.DataDir, VolumeDirs: []string{n.paths.Volumes, n.cfg.StoragePath()}, UPS: &n.ups,
+		Settings: n.settings.Current, Nodes: n.informers.Core().V1().Nodes(), Client: n.asKubelet, Health: &n.health, Log: n.log,
+	})
 	g.Add(n.sessions.hosts.Publisher(n.asKubelet, n.cfg.NodeName), run.Needs(api), run.Restartable())
 	images, err := n.addSiteImages(g, configured)
 	if err != nil {
@@ -53,6 +58,7 @@ func (n *Node) kubelet() run.Component {
 		}
 		return kubelet.New(kubelet.Config{
 			ConfigFile: n.paths.KubeletConfig, Args: kubeargs.Kubelet(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
+			AwaitStart: n.ups.AwaitStart,
 		}, n.log).Run(ctx, ready)
 	})
 }

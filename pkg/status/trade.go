@@ -31,6 +31,10 @@ const (
 	VolumeDegraded    TradeCause = "VolumeDegraded"
 	CheckUnsteady     TradeCause = "CheckUnsteady"
 	BackupFailing     TradeCause = "BackupFailing"
+	OnBattery         TradeCause = "OnBattery"
+	LowBattery        TradeCause = "LowBattery"
+	UPSFault          TradeCause = "UPSFault"
+	DiskFailing       TradeCause = "DiskFailing"
 	NotAssessed       TradeCause = "NotAssessed"
 	NoApps            TradeCause = "NoApps"
 )

@@ -30,6 +30,7 @@ type Site struct {
 	// ScheduleError is why there is no Calendar although the site has a schedule.
 	ScheduleError error
 	Hold          *wire.Hold
+	Power         string    // why the site's power allows no change; empty on mains
 	Now           time.Time // by the site's own clock
 	// Skew is what has to be added to Now to get the hub's time, as far as the site knows.
 	Skew    time.Duration
@@ -100,6 +101,8 @@ func Permit(s Site, first bool) Decision {
 	switch {
 	case s.Hold.Active(s.Now):
 		return Decision{Reason: wire.WaitHold, Until: s.Hold.Until, Text: "held at the site: " + s.Hold.Reason}
+	case s.Power != "":
+		return Decision{Reason: wire.WaitHold, Text: s.Power}
 	case first:
 		return Decision{}
 	case s.ScheduleError != nil:

@@ -49,6 +49,7 @@ func TestDecide(t *testing.T) {
 		{"an override is staged first", func(_ *site, c *change) { c.Mark, c.Staged = wire.ActivateNow, false }, wire.WaitStaging, ""},
 		{"a new site", func(s *site, c *change) { noon(s); c.First, c.Mark = true, wire.ActivateQueued }, "", ""},
 		{"a new site on hold", func(s *site, c *change) { s.Hold, c.First = hold, true }, wire.WaitHold, "stocktaking"},
+		{"on battery", func(s *site, _ *change) { s.Power = "on battery" }, wire.WaitHold, "on battery"},
 		{"a hold that has run out", func(s *site, _ *change) { s.Hold = &wire.Hold{Until: s.Now} }, "", ""},
 		{"queued", func(_ *site, c *change) { c.Mark = wire.ActivateQueued }, wire.WaitQueued, ""},
 		{"queued and cut off", func(s *site, c *change) { s.Contact, c.Mark = activation.CutOff, wire.ActivateQueued }, "", ""},

@@ -15,6 +15,7 @@ const (
 	RolloutHalted           = "RolloutHalted"
 	RolloutAwaitingApproval = "RolloutAwaitingApproval"
 	DiskFilling             = "DiskFilling"
+	DiskFailing             = "DiskFailing"
 	VolumeDegraded          = "VolumeDegraded"
 	BackupOverdue           = "BackupOverdue"
 	CertificateOverdue      = "CertificateOverdue"

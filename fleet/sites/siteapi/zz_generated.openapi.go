@@ -603,6 +603,13 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 							Format:      "",
 						},
 					},
+					"diskFault": {
+						SchemaProps: spec.SchemaProps{
+							Description: "DiskFault says which signs of failure the node's disks or file systems show.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
 					"encryption": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Encryption is the mode of the node's disk encryption, tpm or peers. It is absent if atoll does not encrypt the disk.",

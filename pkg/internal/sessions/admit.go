@@ -33,12 +33,20 @@ type Admission struct {
 	API     func() (kubernetes.Interface, error)
 	Servers func(context.Context) []status.Server
 	Volumes func(context.Context) ([]volumeapi.Volume, error)
+	// PowerGate, if set, says why the site's power allows no reboot, or returns "".
+	PowerGate func() string
 }
 
 // Admit is a Config.Admit. A site that cannot be assessed cannot spare a node.
 func (a Admission) Admit(ctx context.Context, r session.Request) (notes []string, release func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, assessTimeout)
 	defer cancel()
+	if a.PowerGate != nil && !r.Force {
+		if reason := a.PowerGate(); reason != "" {
+			return nil, nil, remedy.Wrap(fmt.Errorf("node %s is not rebooted: %s", r.Node, reason),
+				"wait for mains power; --force reboots the node all the same")
+		}
+	}
 	var objections []string
 	release = func() {}
 	api, site, err := a.observe(ctx)

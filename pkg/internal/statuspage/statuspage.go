@@ -104,7 +104,14 @@ const replaceAfter = 15 * time.Minute
 func Decide(f Facts) View {
 	v := View{Site: f.Site, Node: f.Node, Time: f.Now.Format("15:04:05 MST"), Trade: trade(f)}
 	for _, m := range f.Machines {
-		v.Machines = append(v.Machines, machineRow(m, f.NoQuorum))
+		row := machineRow(m, f.NoQuorum)
+		diskFailing := func(r status.TradeReason) bool {
+			return r.Cause == status.DiskFailing && slices.Contains(r.Names, m.Name)
+		}
+		if row.Tone == Good && slices.ContainsFunc(f.Trade.Reasons, diskFailing) {
+			row.Statement = Statement{Caution, "Its disk may fail soon", "Leave it on, and call support."}
+		}
+		v.Machines = append(v.Machines, row)
 		if m.Health != nil && m.Health.HubDown {
 			v.Notices = append(v.Notices, "There is no connection to head office. The apps here keep running, but anything that "+
 				"needs the internet, such as card payments, may not work. Check the router.")
@@ -182,6 +189,14 @@ func reasonWords(r status.TradeReason) string {
 		return "The test request " + prose.List(r.Names) + " fails now and then."
 	case status.BackupFailing:
 		return "Backups do not work."
+	case status.OnBattery:
+		return "The power has failed, and the machines run on their battery. Check the fuse and the plug of the battery unit (UPS)."
+	case status.LowBattery:
+		return "The battery is nearly empty, so the apps were stopped to protect their data. They start by themselves when the power returns."
+	case status.UPSFault:
+		return "The battery unit (UPS) has a fault or does not answer."
+	case status.DiskFailing:
+		return "The disk of " + prose.List(r.Names) + " shows signs of failing."
 	case status.NoApps:
 		return "No app for trading is installed here yet."
 	}

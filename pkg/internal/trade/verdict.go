@@ -29,7 +29,8 @@ type Facts struct {
 	Claims   []corev1.PersistentVolumeClaim
 	Backups  *volumeapi.Problem
 	// Checks has an entry for each declared check.
-	Checks []Result
+	Checks   []Result
+	Hardware Hardware
 }
 
 // Server is a server that belongs to the site.
@@ -47,9 +48,9 @@ type reason struct {
 // Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
 func Decide(f Facts) status.Trade {
 	reasons := slices.Concat(f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons())
-	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	// A missing server explains a missing copy, and a lost quorum explains everything.
-	reasons = slices.Concat(f.serverReasons(), reasons, f.backupReasons())
+	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
+	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
 
 	verdict := status.Trade{State: status.CanTrade, Checks: len(f.Checks)}

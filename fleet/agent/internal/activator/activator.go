@@ -31,6 +31,7 @@ type Config struct {
 	Activated func(before *wire.Desired)        // is told of each new Depot.Current
 	Hello     func()                            // asks the hub again
 	Online    func() bool
+	PowerGate func() string // see activation.Site.Power; may be nil
 	Identity  releases.Identity
 	Now       func() time.Time
 	Pace      pace.Intervals
@@ -177,6 +178,9 @@ func (a *Activator) store(ctx context.Context, record *Record) error {
 func (a *Activator) site(record *Record, assigned *wire.Desired, hold *wire.Hold) activation.Site {
 	site := record.site(a.cfg.Now(), assigned, &a.calendar, hold)
 	site.Contact = a.Contact.state()
+	if a.cfg.PowerGate != nil {
+		site.Power = a.cfg.PowerGate()
+	}
 	return site
 }
 

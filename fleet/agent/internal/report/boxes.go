@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/internal/contract/diskkey"
+	"github.com/atollhq/atoll/internal/contract/fault"
 	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -91,7 +92,7 @@ func slim(o any) (any, error) {
 	if n, ok := o.(*corev1.Node); ok {
 		n.ManagedFields, n.Status.Images, n.Status.VolumesInUse = nil, nil, nil
 		maps.DeleteFunc(n.Annotations, func(key, _ string) bool {
-			return key != versionAnnotation && key != diskAnnotation && key != diskkey.ModeAnnotation && key != diskkey.IDAnnotation &&
+			return key != versionAnnotation && key != diskAnnotation && key != fault.Disk && key != diskkey.ModeAnnotation && key != diskkey.IDAnnotation &&
 				key != hosts.RebootAnnotation
 		})
 	}
@@ -136,6 +137,7 @@ func NodeOf(n *corev1.Node) wire.Node {
 	}
 	box.RebootPending = n.Annotations[hosts.RebootAnnotation] != ""
 	box.DiskPercent, box.DiskPressure = diskOf(n)
+	box.DiskFault = wire.OneLine(n.Annotations[fault.Disk])
 	if _, server := n.Labels["node-role.kubernetes.io/control-plane"]; server {
 		box.Role = "server"
 	}

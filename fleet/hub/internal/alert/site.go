@@ -123,6 +123,9 @@ func appendNodes(found []Finding, st *api.SiteStatus, now time.Time) []Finding {
 		if !n.Ready {
 			found = append(found, nodeDown(n, st, now))
 		}
+		if n.DiskFault != "" {
+			found = append(found, Finding{Key: Key{Type: alertapi.DiskFailing, Subject: n.Name}, Text: "on node " + n.Name + ", " + n.DiskFault})
+		}
 		if !n.DiskPressure && n.DiskPercent < diskWarningPercent {
 			continue
 		}

@@ -16,6 +16,8 @@ const (
 	atRiskDelay = 5 * time.Minute
 	// afterOutageDelay is below the time in which CannotTrade resolves, so that no all-clear comes in between.
 	afterOutageDelay = 10 * time.Second
+	// onBatteryDelay outlasts a UPS's self-test. A battery lasts only minutes.
+	onBatteryDelay = 15 * time.Second
 	// firstReleaseDelay lets a new site download and start its apps.
 	firstReleaseDelay = 15 * time.Minute
 )
@@ -38,6 +40,10 @@ func appendVerdict(found []Finding, site *api.Site, now time.Time) []Finding {
 	}
 	f := Finding{Key: Key{Type: alertapi.TradeAtRisk, Subject: t.Cause}, Cause: t.Cause, Since: timeOf(t.Since), Delay: atRiskDelay, Stale: !t.Current()}
 	switch {
+	case t.Cause == string(status.LowBattery):
+		f.Type, f.Critical, f.Delay = alertapi.CannotTrade, true, 0
+	case t.Cause == string(status.OnBattery):
+		f.Critical, f.Delay = true, onBatteryDelay
 	case state == wire.CannotTrade && st.Current == "" && t.Cause != wire.CauseNoQuorum:
 		f.Type, f.Critical, f.Delay = alertapi.CannotTrade, true, firstReleaseDelay
 	case state == wire.CannotTrade:

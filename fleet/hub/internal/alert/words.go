@@ -51,6 +51,8 @@ func summary(a *alertapi.Alert, scope Scope) string {
 			return "volumes are full or nearly full" + where
 		}
 		return fmt.Sprintf("%d disks are nearly full%s", a.Count, where)
+	case alertapi.DiskFailing:
+		return fmt.Sprintf("%d nodes have failing disks%s", a.Count, where)
 	case alertapi.VolumeDegraded:
 		return "volumes are degraded" + where
 	case alertapi.BackupOverdue:
@@ -113,6 +115,9 @@ func remedy(a *alertapi.Alert) string {
 			return "Raise the claim's storage request and push, or delete data. " + show + " lists the volumes."
 		}
 		return "Free space on the node: `sudo atoll status` there names the directory. Pods are evicted when less than 5% is free."
+	case alertapi.DiskFailing:
+		return "Replace the disk or the machine. For a temperature alone, have the fan checked; for a file system's errors alone, reboot the " +
+			"node first. " + show + " shows whether the volumes have other copies and backups."
 	case alertapi.VolumeDegraded:
 		return show + " shows which copy is missing. Bring its node back or replace the node; the copy then catches up by itself."
 	case alertapi.BackupOverdue:

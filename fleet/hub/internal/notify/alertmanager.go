@@ -88,7 +88,7 @@ func subjectLabel(alertType, subject string) string {
 		return "volume"
 	}
 	switch alertType {
-	case alertapi.NodeDown, alertapi.DiskFilling:
+	case alertapi.NodeDown, alertapi.DiskFilling, alertapi.DiskFailing:
 		return "node"
 	case alertapi.CannotTrade, alertapi.TradeAtRisk, alertapi.SiteLost:
 		return "cause"

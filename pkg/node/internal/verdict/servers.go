@@ -72,12 +72,16 @@ func (m *member) serverNodes() map[string]bool {
 	ready := map[string]bool{}
 	for _, node := range nodes {
 		if _, server := node.Labels[registration.ServerLabel]; server {
-			ready[node.Name] = slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-				return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-			})
+			ready[node.Name] = nodeReady(node)
 		}
 	}
 	return ready
+}
+
+func nodeReady(node *corev1.Node) bool {
+	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
 }
 
 func (m *member) askMembers(ctx context.Context) ([]trade.Server, [][]trade.Result) {

@@ -21,6 +21,7 @@ import (
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/internal/trade"
+	"github.com/atollhq/atoll/pkg/internal/ups"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -35,6 +36,7 @@ type Site struct {
 	Settings func() settings.Document
 	// VirtualIP returns nil if the site has none.
 	VirtualIP func() *status.Shared
+	Power     func() ups.State
 
 	// Store is nil with an external datastore.
 	Store *datastore.Store
@@ -85,7 +87,7 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatherWithin)
 	defer cancel()
-	var f trade.Facts
+	f := trade.Facts{Hardware: m.hardware()}
 	var listing sync.WaitGroup
 	listing.Go(func() { m.listWorkloads(ctx, &f) })
 	m.askServers(ctx, &f)
