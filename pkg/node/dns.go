@@ -20,13 +20,13 @@ import (
 // addDNS adds the cluster DNS server, which listens on the gateway address of the pod network.
 func (n *Node) addDNS(g *run.Group, network *cni.Network, site *run.Handle) {
 	if !n.cfg.Disabled(config.CoreDNS) {
-		g.Add(n.withView(n.dns(network), n.dnsKubeconfig(), layout.DNSViewKubeconfig), run.Needs(site), run.Restartable())
+		g.Add(n.withView(n.dns(g, network), n.dnsKubeconfig(), layout.DNSViewKubeconfig), run.Needs(site), run.Restartable())
 	} else {
 		g.Add(clusterdns.Disabled(n.asAgent, n.cfg.NodeName, n.log), run.Needs(site))
 	}
 }
 
-func (n *Node) dns(network *cni.Network) run.Component {
+func (n *Node) dns(g *run.Group, network *cni.Network) run.Component {
 	server := dns.New(dns.Config{
 		Listen: func(ctx context.Context) (netip.Addr, error) {
 			cidr, err := network.PodCIDR(ctx)
@@ -42,6 +42,7 @@ func (n *Node) dns(network *cni.Network) run.Component {
 		},
 		Publish: func(ctx context.Context, addr netip.Addr) error {
 			clusterdns.AwaitSynced(ctx, netip.AddrPortFrom(addr, 53), n.cfg.ClusterDomain)
+			clusterdns.AwaitOverlay(ctx, g.Status, n.peers.Nodes)
 			return clusterdns.Publish(ctx, n.asAgent, n.cfg.NodeName, addr)
 		},
 	}, n.log)

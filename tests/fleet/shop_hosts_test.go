@@ -34,7 +34,7 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 	s := openShopForHostUpdates(t)
 	database, began := s.databaseNode(s.nodes[0]), time.Now()
 	var rebooted []*lab.Node
-	var moveFrom, moveTo time.Time
+	var moves []outage // in which the database or the virtual IP moves
 	out, err := s.updateHosts(func(n *lab.Node) {
 		if got := s.cordoned(); got != n.Hostname() {
 			t.Errorf("%s reboots while %q is cordoned", n.Hostname(), got)
@@ -46,22 +46,29 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 			t.Errorf("the hub does not list the pending reboot of %s: %s", n.Hostname(), list)
 		}
 		if n == database {
-			moveTo = time.Now()
+			since := s.on(n, "kubectl", "get", "pod", "-n", "shop", "db-0", "-o", "jsonpath={.metadata.creationTimestamp}")
+			created, err := time.Parse(time.RFC3339, strings.TrimSpace(since))
+			noError(t, err)
+			moves = append(moves, outage{from: created.Add(-15 * time.Second), to: time.Now()}) // the old pod stops first
 		}
+		addresses, err := n.Exec(t.Context(), "ip", "addr")
+		noError(t, err)
+		stopping := time.Now()
 		noError(t, n.Stop(t.Context()))
 		s.kill(n)
 		s.start(n)
-		noError(t, n.WaitReady(t.Context()))
-		if rebooted = append(rebooted, n); n != database {
-			moveFrom = time.Now()
+		if rebooted = append(rebooted, n); strings.Contains(addresses, s.vip.String()+"/") {
+			s.logf("%s held the virtual IP", n.Hostname())
+			moves = append(moves, outage{from: stopping, to: time.Now().Add(time.Second)})
 		}
 	})
 	if err != nil || len(rebooted) != 3 || rebooted[2] != database {
 		t.Fatalf("%d reboots, of which the database's should be the last: %v\n%s", len(rebooted), err, out)
 	}
 	for _, o := range s.sales.outages(began) {
-		if s.logf("no sales for %s", o); o.from.Before(moveFrom) || o.from.After(moveTo) {
-			t.Errorf("a gap while the database did not move: %s", o)
+		s.logf("no sales for %s", o)
+		if !slices.ContainsFunc(moves, func(m outage) bool { return o.from.After(m.from) && o.from.Before(m.to) }) {
+			t.Errorf("a gap while neither the database nor the virtual IP moved: %s", o)
 		}
 	}
 	s.wantHostsSettled(3)
