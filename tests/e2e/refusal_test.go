@@ -370,6 +370,7 @@ func failedDisk(t *testing.T, d *fullDisk) {
 		}
 	}
 	must(t, d.n1.Kill(within(t, 60*time.Second, "cutting the power")))
+	must(t, d.n1.CheckDisk(within(t, 60*time.Second, "checking the disk")))
 	must(t, d.n1.Start(within(t, 30*time.Second, "starting")))
 	working(t, d.n1)
 	d.wantKept(t)
