@@ -119,9 +119,9 @@ func TestMediaProtectsDisks(t *testing.T) {
 	pc.awaitScreen("installed already. Starting from the disk")
 	pc.awaitScreen(code)
 
-	// Without a place in the boot order the disk is invisible to GRUB, as with a firmware's fast boot.
+	// GRUB misses the marker if a firmware's fast boot hides the disk. The installer must then notice by itself.
 	pc.powerOff()
-	pc.machine.Devices[1] = vm.NVMe("ssd", pc.disk)
+	runOnHost(t, "mdel", "-i", pc.disk+"@@1M", "::atoll-installed")
 	pc.powerCycle()
 	pc.awaitScreen("installed on /dev/nvme0n1 already")
 	pc.awaitScreen(code)
