@@ -60,6 +60,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsTradeLevel) || slices.ContainsFunc(v.objects, setsVirtualIP) || slices.ContainsFunc(v.objects, setsUPS) {
 			v.requires = max(v.requires, wire.CapabilityTrade)
 		}
+		if slices.ContainsFunc(v.objects, setsUplink) {
+			v.requires = max(v.requires, wire.CapabilityUplink)
+		}
 		for _, f := range v.warnings {
 			w.warn(f.String())
 		}

@@ -25,9 +25,11 @@ const (
 	CapabilityCarry = 7
 	// CapabilityTrade adds Report.Trade, spec.trade and the virtual IP in SiteSettings, and quorum recovery from the hub.
 	CapabilityTrade = 8
+	// CapabilityUplink adds spec.uplink in SiteSettings, and Report.Uplink.
+	CapabilityUplink = 9
 
 	// Capability is the level of this binary.
-	Capability = CapabilityTrade
+	Capability = CapabilityUplink
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,
