@@ -68,7 +68,7 @@ func newDebianNode(t *testing.T, servers string) *debianNode {
 func (d *debianNode) boot() {
 	d.t.Helper()
 	// The machine outlives the test's context, so that a failed test can read the journal.
-	ctx, cancel := lab.Within(30*time.Minute, "the machine")
+	ctx, cancel := lab.Within(time.Hour, "the machine")
 	guest, err := d.host.Start(ctx, d.machine)
 	if err != nil {
 		cancel()
@@ -106,7 +106,7 @@ func (d *debianNode) runInstaller(flags string) {
 
 func (d *debianNode) awaitOutput(script, pattern string) {
 	d.t.Helper()
-	eventually(d.t, 5*time.Minute, script+" with "+pattern, func() error {
+	eventually(d.t, 10*time.Minute, script+" with "+pattern, func() error {
 		out, err := d.guest.Exec(d.t.Context(), script)
 		if err != nil || !regexp.MustCompile(pattern).MatchString(out) {
 			time.Sleep(5 * time.Second) // each command takes seconds from the node
@@ -163,7 +163,7 @@ func (d *debianNode) failNVMe() {
 func (d *debianNode) updateKernel() {
 	before := d.sh("uname -r")
 	d.hubSays(regexp.QuoteMeta(before), "fleet", "host", "list")
-	ctx, cancel := context.WithTimeout(d.t.Context(), 20*time.Minute)
+	ctx, cancel := context.WithTimeout(d.t.Context(), 40*time.Minute)
 	defer cancel()
 	args := append(slices.Clone(d.hub.in), binary(d.t),
 		"fleet", "host", "update", "--site", shopName, "--allow-downtime", "--reason", "monthly patches", "--yes", "--wait")

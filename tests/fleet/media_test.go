@@ -65,7 +65,7 @@ func (pc *shopPC) powerCycle() {
 
 func (pc *shopPC) awaitScreen(pattern string) (found []string) {
 	pc.t.Helper()
-	eventually(pc.t, 6*time.Minute, pattern, func() error {
+	eventually(pc.t, 20*time.Minute, pattern, func() error {
 		screen := readText(pc.t, pc.console)
 		if found = regexp.MustCompile(pattern).FindStringSubmatch(screen); found == nil {
 			return fmt.Errorf("%q", tail(screen, 30))
@@ -80,7 +80,7 @@ func buildStick(t *testing.T, h *hubProcess) string {
 	t.Helper()
 	stick := filepath.Join(t.TempDir(), "stick")
 	// On a busy host the kernel's check of the emulated timer fails.
-	argv := append(slices.Clone(h.in), binary(t), "fleet", "media", "--cache-dir", "../../out/media", "--kernel-args", "console=ttyS0 no_timer_check", stick)
+	argv := append(slices.Clone(h.in), binary(t), "fleet", "media", "--cache-dir", "../../out/media", "--kernel-args", "console=ttyS0 no_timer_check tsc=reliable", stick)
 	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), "ATOLL_FLEET_KUBECONFIG="+h.kubeconfig())
 	out, err := cmd.CombinedOutput()

@@ -43,7 +43,7 @@ echo 'deb [trusted=yes] file:/srv/updates ./' >root/etc/apt/sources.list
 # The kernel's package points these two links at the newest kernel.
 cat >root/tmp/grub.cfg <<END
 search.file /etc/debian_version root
-linux /vmlinuz root=/dev/vda console=ttyS0 quiet net.ifnames=0 no_timer_check
+linux /vmlinuz root=/dev/vda console=ttyS0 quiet net.ifnames=0 no_timer_check tsc=reliable
 initrd /initrd.img
 boot
 END

@@ -204,7 +204,8 @@ func (h Host) Run(ctx context.Context, m Machine) (code int, err error) {
 	m.Hostname, m.State = cmp.Or(m.Hostname, "vm"), cmp.Or(m.State, work)
 	cpu := "max"
 	if h.Accel == "tcg" {
-		cpu += ",-aes" // emulated, these instructions are slower than the ciphers that programs use without them
+		cpu += ",-aes"  // emulated, these instructions are slower than the ciphers that programs use without them
+		cpu += ",-erms" // with this flag the kernel copies byte by byte, which triples the time of file I/O
 	}
 	cmd := exec.CommandContext(ctx, h.QEMU,
 		"-accel", h.Accel, "-cpu", cpu, "-smp", strconv.Itoa(m.CPUs), "-m", strconv.Itoa(m.MemoryMB),
@@ -261,7 +262,7 @@ func (h Host) bootArgs(ctx context.Context, work string, m Machine) ([]string, e
 	}
 	// On a busy host the kernel's check of the emulated timer fails, and the kernel panics.
 	return append(args, "-kernel", h.Kernel, "-initrd", initrd,
-		"-append", "console=ttyS0 panic=1 quiet net.ifnames=0 no_timer_check"), nil
+		"-append", "console=ttyS0 panic=1 quiet net.ifnames=0 no_timer_check tsc=reliable"), nil
 }
 
 func runIn(ctx context.Context, dir, program string, args ...string) error {
