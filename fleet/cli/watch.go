@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
 )
 
@@ -53,10 +54,8 @@ func watchStatus(ctx context.Context, s Streams, format string, ask func(context
 				fmt.Fprintf(s.Err, "the hub does not respond, trying again: %v\n", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, watchEvery) {
 			return ctx.Err()
-		case <-time.After(watchEvery):
 		}
 	}
 }

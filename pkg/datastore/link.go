@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/datastore/etcdapi"
 )
 
@@ -25,14 +26,8 @@ const (
 // quickly. Raft keeps a leader for as long as its heartbeats arrive, however late.
 func (m *member) watchLinks(ctx context.Context, started func()) error {
 	started()
-	tick := time.NewTicker(m.cfg.Election)
-	defer tick.Stop()
-	for slow := 0; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	slow := 0
+	for range loop.Every(ctx, m.cfg.Election) {
 		if slow++; !m.confirmsSlowly(ctx) {
 			slow = 0
 		}
@@ -41,6 +36,7 @@ func (m *member) watchLinks(ctx context.Context, started func()) error {
 			m.leaveSlowLink(ctx)
 		}
 	}
+	return nil
 }
 
 // confirmsSlowly is the cheap test: one extra heartbeat, on the leader only. With two voters both share the one link.

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -23,16 +24,10 @@ const (
 func NewIdle(log *slog.Logger) run.Component {
 	return run.Func("idle-memory", func(ctx context.Context, ready func()) error {
 		ready()
-		ticker := time.NewTicker(idleWindow)
-		defer ticker.Stop()
 		var state idleState
-		used, at := cpuTime(), time.Now()
-		for window := 1; ; window++ {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-ticker.C:
-			}
+		used, at, window := cpuTime(), time.Now(), 0
+		for range loop.Every(ctx, idleWindow) {
+			window++
 			next := state.after(float64(cpuTime()-used) / float64(time.Since(at)))
 			var err error
 			switch {
@@ -49,6 +44,7 @@ func NewIdle(log *slog.Logger) run.Component {
 			}
 			state, used, at = next, cpuTime(), time.Now()
 		}
+		return nil
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -122,10 +123,8 @@ func (f *Failover) Run(ctx context.Context, ready func()) error {
 		if f.Active() {
 			f.supervise(ctx, tick.C)
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, nil, tick.C) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }
@@ -164,10 +163,8 @@ func (f *Failover) supervise(ctx context.Context, tick <-chan time.Time) {
 		case f.lastDialled() != f.Route():
 			f.Link.Reconnect() // the link was busy with an earlier attempt and has not tried this route yet
 		}
-		select {
-		case <-ctx.Done():
+		if !loop.WaitUntil(ctx, nil, tick) {
 			return
-		case <-tick:
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // Restart keeps the address on its server while atoll restarts there. Moving the address would break every open
@@ -46,14 +48,7 @@ func (h *Holder) inherited(addr netip.Addr) bool {
 func (h *Holder) reclaim(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
-	ticker := time.NewTicker(reclaimPoll)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range loop.Every(ctx, reclaimPoll) {
 		status := h.Status()
 		if status.Takes > 0 {
 			return

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Survivor lets a server without quorum hold an IPv4 address for which nothing else on its LAN answers. The address
@@ -34,12 +36,7 @@ const (
 
 // survive holds the address whenever there is no leader and no other holder, until ctx ends.
 func (h *Holder) survive(ctx context.Context) {
-	for wait := survivorPoll; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(wait + rand.N(survivorPoll/4)): // two survivors must not probe in step
-		}
+	for wait := survivorPoll; retry.Sleep(ctx, wait+rand.N(survivorPoll/4)); { // two survivors must not probe in step
 		wait = survivorPoll
 		addr := h.Status().Address
 		if !addr.Is4() || h.asLeader.Load() || !h.cfg.Survivor.Leaderless() {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
@@ -19,10 +21,8 @@ type heartbeat struct {
 
 // Heartbeat reports this replica as alive until ctx ends.
 func (e *Elector) Heartbeat(ctx context.Context) error {
-	tick := time.NewTicker(heartbeatEvery)
-	defer tick.Stop()
 	var err error
-	for {
+	for range loop.NowAndEvery(ctx, heartbeatEvery) {
 		e.heartbeat.Store(&heartbeat{began: time.Now(), err: err})
 		err = e.cfg.Sites.ChangeObject(ctx, kindPeer, e.cfg.ID, func(old []byte) ([]byte, error) {
 			var p peer
@@ -35,15 +35,11 @@ func (e *Elector) Heartbeat(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			e.cfg.Log.Warn("the other hubs may take this one for dead", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-			leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-			defer cancel()
-			_ = e.cfg.Sites.DeleteObject(leaving, kindPeer, e.cfg.ID) // otherwise the missing heartbeat shows it
-			return nil
-		case <-tick.C:
-		}
 	}
+	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	_ = e.cfg.Sites.DeleteObject(leaving, kindPeer, e.cfg.ID) // otherwise the missing heartbeat shows it
+	return nil
 }
 
 // reapPeers marks the sites of dead replicas as away. Silence is measured by this replica's own clock.
@@ -53,15 +49,8 @@ func (e *Elector) reapPeers(ctx context.Context) error {
 		since time.Time
 	}
 	known := map[string]seen{}
-	tick := time.NewTicker(heartbeatEvery)
-	defer tick.Stop()
 	began, unregistered := time.Now(), true
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for range loop.Every(ctx, heartbeatEvery) {
 		bodies, err := e.cfg.Sites.Objects(ctx, kindPeer)
 		if err != nil {
 			continue // losing the database also loses the lock, which ends the term
@@ -88,6 +77,7 @@ func (e *Elector) reapPeers(ctx context.Context) error {
 			e.cfg.Log.Warn("a hub is dead", "id", p.ID, "sitesAway", n, "err", err)
 		}
 	}
+	return nil
 }
 
 // reapUnregistered marks sites as away whose hub never sent a heartbeat: a single hub that used this database before,

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // The budget covers the Go runtime's memory, and not the mapped pages of the binary.
@@ -63,21 +65,14 @@ func Govern(ctx context.Context, fleet func() Fleet) {
 	if ownLimit {
 		defer debug.SetMemoryLimit(ceiling)
 	}
-	tick := time.NewTicker(adjustEvery)
-	defer tick.Stop()
 	var used usage
-	for {
+	for range loop.NowAndEvery(ctx, adjustEvery) {
 		if read("/gc/gogc:percent") != maxGrowthPercent { // package lean sets its own after the first collection
 			debug.SetGCPercent(maxGrowthPercent)
 		}
 		if ownLimit {
 			used = readUsage().after(used)
 			debug.SetMemoryLimit(min(ceiling, limitFor(fleet(), used)))
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // The times of backups in a site's status are the site's word. The hub may have lost those backups: it was restored
@@ -45,16 +46,12 @@ func (last audit) due(now audit) bool {
 }
 
 func (s *Service) runAudits(ctx context.Context) {
-	tick := time.NewTicker(auditEvery)
-	defer tick.Stop()
-	for s.cfg.Repositories != nil {
+	if s.cfg.Repositories == nil {
+		return
+	}
+	for range loop.NowAndEvery(ctx, auditEvery) {
 		if err := s.auditBackups(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("the sites' backups are not verified", "err", err)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

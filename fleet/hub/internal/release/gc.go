@@ -8,6 +8,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
@@ -25,13 +26,8 @@ func (p *Publisher) RunGC(ctx context.Context, ready func()) error {
 	ready()
 	tick := time.NewTicker(collectFirst)
 	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			tick.Reset(collectEvery)
-		}
+	for loop.WaitUntil(ctx, nil, tick.C) {
+		tick.Reset(collectEvery)
 		removed, err := p.CollectBundles(ctx, time.Now())
 		if err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("bundles that nobody needs stay for now", "err", err)
@@ -47,6 +43,7 @@ func (p *Publisher) RunGC(ctx context.Context, ready func()) error {
 			p.cfg.Log.Info("unused charts and archives removed", "removed", removed)
 		}
 	}
+	return nil
 }
 
 // CollectBundles deletes the bundles that no site is assigned or runs and no recent release has, and returns their

@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -142,14 +143,13 @@ func (s *Service) Prune(ctx context.Context) {
 		if err := s.encryptOld(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("recordings of an earlier release stay unencrypted for now", "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Hour) {
 			return
-		case now := <-time.After(time.Hour):
-			for _, kind := range []sites.Kind{kindRecording, kindEvents} {
-				if err := s.cfg.Store.TrimObjects(ctx, kind, idAt(now.Add(-keepFor)), math.MaxInt32); err != nil && ctx.Err() == nil {
-					s.cfg.Log.Warn("old recordings stay in the database for now", "err", err)
-				}
+		}
+		now := time.Now()
+		for _, kind := range []sites.Kind{kindRecording, kindEvents} {
+			if err := s.cfg.Store.TrimObjects(ctx, kind, idAt(now.Add(-keepFor)), math.MaxInt32); err != nil && ctx.Err() == nil {
+				s.cfg.Log.Warn("old recordings stay in the database for now", "err", err)
 			}
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -112,9 +113,8 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 	ready()
 	var works bool
 	var reported string
-	tick := time.NewTicker(time.Minute)
-	defer tick.Stop()
-	for round := 0; ; round++ {
+	round := 0
+	for range loop.NowAndEvery(ctx, time.Minute) {
 		if !works {
 			err := s.provider.checkRegistration(ctx)
 			switch {
@@ -131,10 +131,7 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 				s.cfg.Log.Warn("expired logins stay in the database for now", "err", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+		round++
 	}
+	return nil
 }

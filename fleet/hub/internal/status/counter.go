@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 // Counting apps reads one row per site and app. A large fleet is counted less often, so that counting takes at most a
@@ -77,12 +78,7 @@ func (c *Counter) Run(ctx context.Context, ready func()) error {
 	tick := time.NewTicker(minInterval)
 	defer tick.Stop()
 	seen := int64(0)
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for loop.WaitUntil(ctx, nil, tick.C) {
 		if now := c.sites.Seen(); now != seen {
 			seen = now
 			c.Touch()
@@ -97,6 +93,7 @@ func (c *Counter) Run(ctx context.Context, ready func()) error {
 		}
 		tick.Reset(min(max(minInterval, 20*time.Since(began)), maxInterval))
 	}
+	return nil
 }
 
 func (c *Counter) write(ctx context.Context) error {

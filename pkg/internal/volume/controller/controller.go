@@ -288,12 +288,8 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 	})
 	repeat(c.wakeMigration, migrator.Reconcile)
 	workers.Go(func() {
-		for ctx.Err() == nil {
-			select {
-			case <-ctx.Done():
-			case <-c.replicator.Changed():
-				c.wake()
-			}
+		for ctx.Err() == nil && loop.Wait(ctx, c.replicator.Changed()) {
+			c.wake()
 		}
 	})
 	return c.serveCSI(ctx)

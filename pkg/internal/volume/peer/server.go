@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -185,14 +186,7 @@ func (s *server) reply(kind op, result []byte, failure error) error {
 }
 
 func (s *server) keepAlive(ctx context.Context, interval time.Duration) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range loop.Every(ctx, interval) {
 		if s.reply(opAlive, nil, nil) != nil {
 			return
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/status"
@@ -88,16 +89,12 @@ func (k *Keeper) AwaitSite(ctx context.Context) {
 func await(ctx context.Context, done func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for !done() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-tick.C:
+	for range loop.NowAndEvery(ctx, 200*time.Millisecond) {
+		if done() {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // Discovery knows the servers that a node has seen on the LAN.

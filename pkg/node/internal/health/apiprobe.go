@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
@@ -33,10 +35,8 @@ func (p *APIProbe) Healthy() bool { return p.healthy.Load() }
 // Run checks every second until ctx ends.
 func (p *APIProbe) Run(ctx context.Context, ready func()) error {
 	ready()
-	tick := time.NewTicker(probeInterval / 5)
-	defer tick.Stop()
 	var checked time.Time
-	for {
+	for range loop.NowAndEvery(ctx, probeInterval/5) {
 		switch led := p.Leads(); {
 		case !led:
 			checked = time.Time{}
@@ -44,12 +44,8 @@ func (p *APIProbe) Run(ctx context.Context, ready func()) error {
 			checked = time.Now()
 			p.healthy.Store(p.Check(ctx) == nil)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
 	}
+	return nil
 }
 
 // AnyReady reports whether some API server of the site is ready.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -28,14 +29,7 @@ func ClockWatch(now func() time.Time, every time.Duration) run.Component {
 		ready()
 		began := now().Round(0)
 		checked, wall, wasOutside := time.Now(), began, false
-		tick := time.NewTicker(every)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-tick.C:
-			}
+		for range loop.Every(ctx, every) {
 			expected := wall.Add(time.Since(checked))
 			checked, wall = time.Now(), now().Round(0)
 			if off := wall.Sub(expected); off.Abs() > maxJump {
@@ -48,5 +42,6 @@ func ClockWatch(now func() time.Time, every time.Duration) run.Component {
 			}
 			wasOutside = outside
 		}
+		return nil
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -108,18 +109,12 @@ func (t *Tracker) observe(last int) (v observation, err error) {
 // the process must restart with another address.
 func (t *Tracker) Watch(ctx context.Context) error {
 	var w watch
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for range loop.Every(ctx, pollInterval) {
 		if err := t.poll(&w); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // poll observes the addresses once and acts on the result. An error means that the process must restart.

@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/upgrade"
@@ -47,14 +48,7 @@ func (u *Upgrader) Follow(cfg FollowConfig, log *slog.Logger) run.Component {
 	f := &follower{upgrader: u, fetch: cfg.Fetch}
 	return run.Func("upgrade-wish", func(ctx context.Context, ready func()) error {
 		ready()
-		tick := time.NewTicker(pollInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-tick.C:
-			}
+		for range loop.Every(ctx, pollInterval) {
 			node, err := cfg.Nodes.Get(cfg.NodeName)
 			if err != nil {
 				continue // not known yet
@@ -69,6 +63,7 @@ func (u *Upgrader) Follow(cfg FollowConfig, log *slog.Logger) run.Component {
 				}
 			}
 		}
+		return nil
 	})
 }
 
