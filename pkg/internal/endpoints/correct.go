@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/atollhq/atoll/pkg/internal/peers"
 )
 
 // stored is what the informers hold. The objects are shared and must not be modified.
@@ -109,18 +111,12 @@ func withoutDeadNodes(all []*discoveryv1.EndpointSlice, nodes []*corev1.Node, se
 			continue
 		}
 		name := nodeOf(slice.Endpoints[0], nil)
-		if name != "" && name != self && !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return n.Name == name && nodeReady(n) }) {
+		if name != "" && name != self && !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return n.Name == name && peers.Ready(n) }) {
 			all[i] = slice.DeepCopy()
 			setConditions(&all[i].Endpoints[0], false, false)
 		}
 	}
 	return all
-}
-
-func nodeReady(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 func isAPI(slice *discoveryv1.EndpointSlice) bool {

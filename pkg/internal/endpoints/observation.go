@@ -120,8 +120,3 @@ func readyCondition(pod *corev1.Pod) *corev1.PodCondition {
 	}
 	return nil
 }
-
-func isReady(pod *corev1.Pod) bool {
-	c := readyCondition(pod)
-	return c != nil && c.Status == corev1.ConditionTrue
-}

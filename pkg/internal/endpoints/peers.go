@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/kubectl/pkg/util/podutils"
 
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -124,7 +125,7 @@ func (v *View) ownReport(ctx context.Context) *report {
 		var state podState
 		if pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
 			state.Address, _ = netip.ParseAddr(pod.Status.PodIP)
-			state.Ready = isReady(pod) && !slices.Contains(paused, pod.UID)
+			state.Ready = podutils.IsPodReady(pod) && !slices.Contains(paused, pod.UID)
 		}
 		r.Pods[pod.UID] = state
 	}

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/kubectl/pkg/util/podutils"
 
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -65,7 +66,7 @@ func (v *View) CorrectPods(pods []corev1.Pod) {
 	for i := range pods {
 		pod := &pods[i]
 		state, known := observed.pod(pod)
-		if !known || state.Ready == isReady(pod) {
+		if !known || state.Ready == podutils.IsPodReady(pod) {
 			continue
 		}
 		if readyCondition(pod) == nil {

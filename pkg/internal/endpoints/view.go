@@ -29,6 +29,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/endpoints/internal/feed"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 )
 
 // firstObservationWait bounds how long a node that starts without quorum withholds its first view.
@@ -225,7 +226,7 @@ func (o observation) aheadOf(nodes []*corev1.Node, stored []*discoveryv1.Endpoin
 			}
 		}
 	}
-	return slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return o[n.Name].failures > 0 && nodeReady(n) })
+	return slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return o[n.Name].failures > 0 && peers.Ready(n) })
 }
 
 // publish replaces the content of the feeds. A nil observation means that the stored state can be trusted.

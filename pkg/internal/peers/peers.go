@@ -9,7 +9,6 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
@@ -126,8 +125,16 @@ func Address(node *corev1.Node) netip.Addr {
 }
 
 // Dead reports whether the site has stopped hearing from a node.
-func Dead(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionUnknown
-	})
+func Dead(node *corev1.Node) bool { return readiness(node) == corev1.ConditionUnknown }
+
+// Ready reports whether a node's Ready condition is true.
+func Ready(node *corev1.Node) bool { return readiness(node) == corev1.ConditionTrue }
+
+func readiness(node *corev1.Node) corev1.ConditionStatus {
+	for _, c := range node.Status.Conditions {
+		if c.Type == corev1.NodeReady {
+			return c.Status
+		}
+	}
+	return ""
 }

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/kubectl/pkg/util/podutils"
 )
 
 // replacedWithin is how soon after a node's death a new pod counts as a replacement. The API does not link the two.
@@ -30,9 +31,7 @@ func describeDead(node *corev1.Node, pods []*corev1.Pod) string {
 		if owner == nil || owner.Kind == "DaemonSet" || owner.Kind == "Node" || finished {
 			continue
 		}
-		ready := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-		})
+		ready := podutils.IsPodReady(pod)
 		switch age := pod.CreationTimestamp.Sub(died); {
 		case pod.Spec.NodeName == node.Name, age >= 0 && !ready && pod.DeletionTimestamp == nil:
 			waiting = append(waiting, pod.Namespace+"/"+pod.Name)

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/kubectl/pkg/util/podutils"
 
 	"github.com/atollhq/atoll/internal/contract/diagnose"
 )
@@ -26,9 +27,7 @@ func probeTargets(ctx context.Context, n Node, pods []corev1.Pod) map[string][]n
 	targets := map[string][]netip.Addr{}
 	for _, pod := range pods {
 		guarded := slices.ContainsFunc(policies.Items, func(p metav1.PartialObjectMetadata) bool { return p.Namespace == pod.Namespace })
-		ready := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-		})
+		ready := podutils.IsPodReady(&pod)
 		address, err := netip.ParseAddr(pod.Status.PodIP)
 		if node := pod.Spec.NodeName; err == nil && ready && !guarded && !pod.Spec.HostNetwork && pod.DeletionTimestamp == nil &&
 			len(targets[node]) < podsProbed {

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 )
 
 // cluster is an indexed snapshot of the cached objects.
@@ -110,10 +111,10 @@ func (c *cluster) addresses() (all []netip.Addr) {
 
 // serving returns the nodes that serve on all the ports. It omits nodes that are not Ready, unless none is.
 func (c *cluster) serving(ports []uint16) (nodes []*corev1.Node) {
-	anyReady := slices.ContainsFunc(c.nodes, isReady)
+	anyReady := slices.ContainsFunc(c.nodes, peers.Ready)
 	for _, node := range c.nodes {
 		open := annotation.ParsePorts(node.Annotations)
-		if (isReady(node) || !anyReady) && !slices.ContainsFunc(ports, func(port uint16) bool { return !slices.Contains(open, port) }) {
+		if (peers.Ready(node) || !anyReady) && !slices.ContainsFunc(ports, func(port uint16) bool { return !slices.Contains(open, port) }) {
 			nodes = append(nodes, node)
 		}
 	}
@@ -127,12 +128,6 @@ func addressesOf(node *corev1.Node, kind corev1.NodeAddressType) (addresses []ne
 		}
 	}
 	return addresses
-}
-
-func isReady(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 // excluded reports whether a node's address stays out of status, as it does for LoadBalancer Services.

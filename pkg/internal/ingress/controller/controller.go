@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -241,6 +242,6 @@ func (c *Controller) watch() (synced []cache.InformerSynced, stop func(), err er
 func nodeChanged(before, after any) bool {
 	a, okA := before.(*corev1.Node)
 	b, okB := after.(*corev1.Node)
-	return !okA || !okB || isReady(a) != isReady(b) || excluded(a) != excluded(b) || !slices.Equal(a.Status.Addresses, b.Status.Addresses) ||
+	return !okA || !okB || peers.Ready(a) != peers.Ready(b) || excluded(a) != excluded(b) || !slices.Equal(a.Status.Addresses, b.Status.Addresses) ||
 		a.Annotations[annotation.NodePorts] != b.Annotations[annotation.NodePorts]
 }
