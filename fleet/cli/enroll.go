@@ -146,13 +146,8 @@ func printResults(w io.Writer, results []provision.Result) error {
 		fmt.Fprintln(tw)
 	}
 	for _, try := range remedies {
-		const most = 10
 		all := lines[try]
-		list := strings.Join(all[:min(len(all), most)], ", ")
-		if len(all) > most {
-			list += fmt.Sprintf(" and %d more", len(all)-most)
-		}
-		fmt.Fprintf(tw, "Try (%s %s): %s\n", prose.Pick(len(all), "line", "lines"), list, try)
+		fmt.Fprintf(tw, "Try (%s %s): %s\n", prose.Pick(len(all), "line", "lines"), prose.Some(all, 10), try)
 	}
 	return tw.Flush()
 }

@@ -31,6 +31,14 @@ func List(names []string) string {
 	return strings.Join(names, "")
 }
 
+// Some joins the first names as "a, b and 3 more", or all of them as "a, b" if there are no more than most.
+func Some(names []string, most int) string {
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
 // ShortCommit abbreviates a commit hash.
 func ShortCommit(commit string) string { return commit[:min(12, len(commit))] }
 

@@ -11,6 +11,8 @@ func TestProse(t *testing.T) {
 		{prose.Count(0, "site"), "0 sites"},
 		{prose.Count(1, "site"), "1 site"},
 		{prose.Count(2, "more site"), "2 more sites"},
+		{prose.Some([]string{"a", "b"}, 2), "a, b"},
+		{prose.Some([]string{"a", "b", "c"}, 2), "a, b and 1 more"},
 		{prose.ShortCommit("0123456789abcdef"), "0123456789ab"},
 		{prose.Bytes(1023), "1023"},
 		{prose.Bytes(512 << 20), "512Mi"},

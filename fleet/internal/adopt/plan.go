@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // Action is what the agent will do with an object.
@@ -142,7 +143,7 @@ func (s *Step) refused(live *unstructured.Unstructured, err error) {
 	}
 	why := "the cluster refuses the change"
 	if len(fields) > 0 {
-		why += " of " + someOf(fields)
+		why += " of " + prose.Some(fields, 3)
 	} else if s.object.GetKind() != "Secret" {
 		why += ": " + wire.OneLine(err.Error())
 	}
@@ -158,7 +159,7 @@ func (s *Step) compare(live, after *unstructured.Unstructured) {
 	if len(changed) == 0 {
 		return
 	}
-	s.Action, s.Notes = Change, append(s.Notes, "differs in "+someOf(changed))
+	s.Action, s.Notes = Change, append(s.Notes, "differs in "+prose.Some(changed, 3))
 	inTemplate := slices.ContainsFunc(changed, func(field string) bool { return strings.HasPrefix(field, "spec.template.") })
 	before, _, _ := unstructured.NestedInt64(live.Object, "spec", "replicas")
 	now, _, _ := unstructured.NestedInt64(after.Object, "spec", "replicas")
@@ -214,12 +215,4 @@ func marked(key, value string, objects ...*unstructured.Unstructured) bool {
 	return slices.ContainsFunc(objects, func(o *unstructured.Unstructured) bool {
 		return strings.EqualFold(o.GetAnnotations()[key], value) || strings.EqualFold(o.GetLabels()[key], value)
 	})
-}
-
-func someOf(names []string) string {
-	const most = 3
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }

@@ -2,13 +2,13 @@ package endpoints
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kubectl/pkg/util/podutils"
 
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -28,15 +28,15 @@ func (v *View) Problems() (problems []error) {
 		return problems
 	}
 	if nodes := v.observed.unreachable(); len(nodes) > 0 {
-		add(fmt.Errorf("this node sends no traffic to the pods of unreachable nodes: %s", some(nodes)),
+		add(fmt.Errorf("this node sends no traffic to the pods of unreachable nodes: %s", prose.Some(nodes, 10)),
 			"switch those nodes on and check their cables; their pods cannot move while nothing can be written")
 	}
 	if nodes := v.observed.names(func(s nodeState) bool { return s.stopped }); len(nodes) > 0 {
-		add(fmt.Errorf("these nodes are on but report no pods, so they get traffic only as a last resort: %s", some(nodes)),
+		add(fmt.Errorf("these nodes are on but report no pods, so they get traffic only as a last resort: %s", prose.Some(nodes, 10)),
 			"run `sudo atoll status` on them")
 	}
 	if len(v.unserved) > 0 {
-		add(fmt.Errorf("these Services have no ready pod that this node can reach: %s", some(v.unserved)),
+		add(fmt.Errorf("these Services have no ready pod that this node can reach: %s", prose.Some(v.unserved, 10)),
 			"bring the other nodes back, or recover quorum so that the pods can start here")
 	}
 	if v.kubeletErr != nil {
@@ -44,14 +44,6 @@ func (v *View) Problems() (problems []error) {
 			"wait for the kubelet to start, and do not turn off its feature gate PodsAPI")
 	}
 	return problems
-}
-
-func some(names []string) string {
-	const most = 10
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }
 
 // CorrectPods sets the Ready condition of stored pods, in place, to what this node observes. It changes nothing while

@@ -1,14 +1,14 @@
 package failover
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kubectl/pkg/util/podutils"
+
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // replacedWithin is how soon after a node's death a new pod counts as a replacement. The API does not link the two.
@@ -43,10 +43,8 @@ func describeDead(node *corev1.Node, pods []*corev1.Pod) string {
 	const most = 5
 	slices.Sort(waiting)
 	switch {
-	case len(waiting) > most:
-		return fmt.Sprintf("%s; pods that are not ready on any other node: %s and %d more", text, strings.Join(waiting[:most], ", "), len(waiting)-most)
 	case len(waiting) > 0:
-		return text + "; pods that are not ready on any other node: " + strings.Join(waiting, ", ")
+		return text + "; pods that are not ready on any other node: " + prose.Some(waiting, most)
 	case replaced:
 		return text + "; its pods run elsewhere"
 	}

@@ -2,15 +2,14 @@ package worker
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // A removed app keeps its inventory for as long as the site keeps some of its objects, and the removal is repeated from
@@ -73,9 +72,5 @@ func listRefs(refs []cluster.Ref) string {
 	}
 	slices.Sort(workloads)
 	slices.Sort(others)
-	names := slices.Concat(workloads, others)
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
+	return prose.Some(slices.Concat(workloads, others), most)
 }

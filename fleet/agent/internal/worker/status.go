@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // warningCheck lists what does not work among an app's objects now, and is no reason to fail a release. Each new text
@@ -58,10 +59,7 @@ func (s *appState) remark() string {
 	if len(s.alone) == 0 {
 		return note
 	}
-	text := fmt.Sprintf("left as they are (%s: ignore): %s", cluster.AnnotationDrift, strings.Join(s.alone[:min(3, len(s.alone))], ", "))
-	if more := len(s.alone) - 3; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
+	text := fmt.Sprintf("left as they are (%s: ignore): %s", cluster.AnnotationDrift, prose.Some(s.alone, 3))
 	return message.Join(note, text)
 }
 

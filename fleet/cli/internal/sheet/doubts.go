@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
+
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // maxListedLines keeps a note about a whole column readable.
@@ -81,16 +83,9 @@ func swallowsRow(cell string, delimiter rune, width, keyColumn int) bool {
 }
 
 func listLines(lines []int) string {
-	if len(lines) == 1 {
-		return fmt.Sprintf("line %d", lines[0])
-	}
 	var numbers []string
-	for _, line := range lines[:min(len(lines), maxListedLines)] {
+	for _, line := range lines {
 		numbers = append(numbers, strconv.Itoa(line))
 	}
-	text := "lines " + strings.Join(numbers, ", ")
-	if more := len(lines) - maxListedLines; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return prose.Pick(len(lines), "line ", "lines ") + prose.Some(numbers, maxListedLines)
 }
