@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/urfave/cli/v2"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
@@ -30,11 +31,34 @@ func loginFile() (string, error) {
 
 // connectHub finds the hub: --kubeconfig, the login, or a hub on this machine.
 func connectHub(c *cli.Context) (*hubclient.Client, error) {
-	path, err := hubFile(c)
+	config, err := hubConfig(c)
 	if err != nil {
 		return nil, err
 	}
-	return connectFile(path)
+	return hubclient.New(config)
+}
+
+// withHub returns the action of a command that has nothing to check before it contacts the hub.
+func withHub(act func(*cli.Context, *hubclient.Client) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		h, err := connectHub(c)
+		if err != nil {
+			return err
+		}
+		return act(c, h)
+	}
+}
+
+// withHubAndName is withHub for a command with one argument. The argument is checked first, so that a usage error
+// needs no hub.
+func withHubAndName(what string, act func(c *cli.Context, h *hubclient.Client, name string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		name, err := oneArgument(c, what)
+		if err != nil {
+			return err
+		}
+		return withHub(func(c *cli.Context, h *hubclient.Client) error { return act(c, h, name) })(c)
+	}
 }
 
 // hubFile is the kubeconfig of the hub.
@@ -60,10 +84,14 @@ func hubFile(c *cli.Context) (string, error) {
 	return filepath.Abs(path)
 }
 
-func connectFile(path string) (*hubclient.Client, error) {
+func hubConfig(c *cli.Context) (*rest.Config, error) {
+	path, err := hubFile(c)
+	if err != nil {
+		return nil, err
+	}
 	config, err := clientcmd.BuildConfigFromFlags("", path)
 	if err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("read %s: %w", path, err), "log in again with `atoll fleet login`")
 	}
-	return hubclient.New(config)
+	return config, nil
 }

@@ -45,7 +45,7 @@ func fleetKubeconfig(s Streams) *cli.Command {
 				return err
 			}
 			if chosen {
-				h, err := connectFile(path)
+				h, err := connectHub(c)
 				if err != nil {
 					return err
 				}
@@ -149,13 +149,9 @@ func fleetCredential(s Streams) *cli.Command {
 		Description: "Example:\n\n   atoll fleet credential --kubeconfig FILE",
 		Flags:       hubFlags(),
 		Action: func(c *cli.Context) error {
-			path, err := hubFile(c)
+			config, err := hubConfig(c)
 			if err != nil {
 				return err
-			}
-			config, err := clientcmd.BuildConfigFromFlags("", path)
-			if err != nil {
-				return remedy.Wrap(fmt.Errorf("read %s: %w", path, err), "log in again with `atoll fleet login`")
 			}
 			if err := rest.LoadTLSFiles(config); err != nil {
 				return err

@@ -14,7 +14,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
@@ -73,13 +72,9 @@ func fleetGitCredential(s Streams) *cli.Command {
 			if err != nil || operation != "get" { // git also sends store and erase, which a helper may ignore
 				return err
 			}
-			path, err := hubFile(c)
+			config, err := hubConfig(c)
 			if err != nil {
 				return err
-			}
-			config, err := clientcmd.BuildConfigFromFlags("", path)
-			if err != nil {
-				return remedy.Wrap(fmt.Errorf("read %s: %w", path, err), "log in again with `atoll fleet login`")
 			}
 			if token := strings.TrimSpace(config.BearerToken); token != "" && gitAsksFor(s.In, config.Host) {
 				_, err = fmt.Fprintf(s.Out, "username=atoll\npassword=%s\n", token)

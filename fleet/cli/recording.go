@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
@@ -77,15 +78,7 @@ func recordingReplay(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet recording replay 20270114-093015-5f3a9c01\n" +
 			"   atoll fleet recording replay --cast 20270114-093015-5f3a9c01 >shell.cast",
 		Flags: hubFlags(&cli.BoolFlag{Name: "cast", Usage: "write asciicast v2, which asciinema plays"}),
-		Action: func(c *cli.Context) error {
-			id, err := oneArgument(c, "recording")
-			if err != nil {
-				return err
-			}
-			hub, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("recording", func(c *cli.Context, hub *hubclient.Client, id string) error {
 			t, err := hub.Transcript(c.Context, id)
 			if err != nil {
 				return err
@@ -102,7 +95,7 @@ func recordingReplay(s Streams) *cli.Command {
 			}
 			fmt.Fprintf(s.Err, "\nEnded by: %s\n", cmp.Or(wire.OneLine(t.Outcome), "nothing yet; the shell is open, or its hub has crashed"))
 			return nil
-		},
+		}),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/imageapi"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -68,21 +69,13 @@ func registryDelete(s Streams) *cli.Command {
 		Description: "The hub keeps an image for as long as a release names it, and frees the space of other untagged images\n" +
 			"after six hours.\n\nExample:\n\n   atoll fleet registry delete shop/till:1.4",
 		Flags: hubFlags(),
-		Action: func(c *cli.Context) error {
-			image, err := oneArgument(c, "image")
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("image", func(c *cli.Context, h *hubclient.Client, image string) error {
 			if err := h.DeleteImage(c.Context, withoutHub(image, h.URL())); err != nil {
 				return err
 			}
 			fmt.Fprintln(s.Err, "deleted")
 			return nil
-		},
+		}),
 	}
 }
 

@@ -71,11 +71,7 @@ func rolloutList(s Streams) *cli.Command {
 		Usage:       "list rollouts, newest last",
 		Description: "Example:\n\n   atoll fleet rollout list",
 		Flags:       hubFlags(outputFlag(allFormats)),
-		Action: func(c *cli.Context) error {
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			list, err := h.Rollouts(c.Context, "")
 			if err != nil {
 				return err
@@ -91,7 +87,7 @@ func rolloutList(s Streams) *cli.Command {
 				}
 				return tw.Flush()
 			})
-		},
+		}),
 	}
 }
 
@@ -102,21 +98,13 @@ func rolloutShow(s Streams) *cli.Command {
 		ArgsUsage:   "NAME",
 		Description: "Examples:\n\n   atoll fleet rollout show r-000012\n   atoll fleet rollout show r-000012 -o json",
 		Flags:       hubFlags(outputFlag(allFormats)),
-		Action: func(c *cli.Context) error {
-			name, err := oneArgument(c, "rollout")
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, err := h.Rollout(c.Context, name)
 			if err != nil {
 				return err
 			}
 			return printAs(s, c.String("output"), r, func(w io.Writer) error { return printRollout(w, r) })
-		},
+		}),
 	}
 }
 
@@ -181,15 +169,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 		Description: "The change takes effect within seconds. The hub's audit log records the user and the reason.\nWithout --reason, the command prompts for one on a terminal.\n\n" +
 			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
 		Flags: hubFlags(append(more, &cli.StringFlag{Name: "reason", Aliases: []string{"m"}, Usage: "reason, saved in the rollout and the audit log"})...),
-		Action: func(c *cli.Context) error {
-			name, err := oneArgument(c, "rollout")
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, err := rolloutNow(c.Context, h, name)
 			if err != nil {
 				return err
@@ -206,7 +186,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			}
 			fmt.Fprintf(s.Out, "%s: %s\n", name, said)
 			return nil
-		},
+		}),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -30,15 +31,7 @@ func siteBackupsList(s Streams) *cli.Command {
 		Description: "A site starts a new repository whenever it is rebuilt on blank nodes. The site may have been deleted.\n\n" +
 			"Example:\n\n   atoll fleet site backups list store-0421",
 		Flags: hubFlags(outputFlag(allFormats)),
-		Action: func(c *cli.Context) error {
-			name, err := oneArgument(c, "site")
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("site", func(c *cli.Context, h *hubclient.Client, name string) error {
 			repositories, err := h.SiteBackups(c.Context, name)
 			if err != nil {
 				return err
@@ -55,7 +48,7 @@ func siteBackupsList(s Streams) *cli.Command {
 				}
 				return tw.Flush()
 			})
-		},
+		}),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/contract/diagnose"
 	"github.com/atollhq/atoll/internal/term"
 )
@@ -23,15 +24,7 @@ func siteDiagnose(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "to", Usage: "`FILE` for the archive, or - for standard output", DefaultText: "atoll-diagnose-NAME-TIME.tar.gz"},
 			&cli.BoolFlag{Name: "no-pod-logs", Usage: "leave out the logs of pods, which may hold customers' data"},
 		),
-		Action: func(c *cli.Context) error {
-			name, err := oneArgument(c, "site")
-			if err != nil {
-				return err
-			}
-			hub, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("site", func(c *cli.Context, hub *hubclient.Client, name string) error {
 			fmt.Fprintf(s.Err, "Checking the nodes of %s. This changes nothing and is safe to interrupt.\n", name)
 			archive, err := hub.Diagnose(c.Context, name, diagnose.Request{NoPodLogs: c.Bool("no-pod-logs")})
 			if err != nil {
@@ -44,6 +37,6 @@ func siteDiagnose(s Streams) *cli.Command {
 				return term.ErrProblems
 			}
 			return nil
-		},
+		}),
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -29,11 +30,7 @@ func fleetStatus(s Streams) *cli.Command {
 			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep updating until the rollouts of the newest release have ended"},
 			outputFlag(allFormats),
 		),
-		Action: func(c *cli.Context) error {
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			if c.Bool("watch") {
 				return watchStatus(c.Context, s, c.String("output"), h.Status)
 			}
@@ -42,7 +39,7 @@ func fleetStatus(s Streams) *cli.Command {
 				return err
 			}
 			return printAs(s, c.String("output"), st, func(w io.Writer) error { return printStatus(w, st) })
-		},
+		}),
 	}
 }
 
@@ -117,11 +114,7 @@ func fleetApp(s Streams) *cli.Command {
 				Usage:       "list apps",
 				Description: "Example:\n\n   atoll fleet app list",
 				Flags:       hubFlags(outputFlag(allFormats)),
-				Action: func(c *cli.Context) error {
-					h, err := connectHub(c)
-					if err != nil {
-						return err
-					}
+				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.Apps(c.Context)
 					if err != nil {
 						return err
@@ -135,7 +128,7 @@ func fleetApp(s Streams) *cli.Command {
 						}
 						return tw.Flush()
 					})
-				},
+				}),
 			},
 			{
 				Name:        "show",
@@ -146,15 +139,7 @@ func fleetApp(s Streams) *cli.Command {
 					&cli.StringSliceFlag{Name: "state", Usage: "only sites in this state: healthy, progressing, waiting, pending, held, rolledBack, degraded or failed"},
 					outputFlag(allFormats),
 				),
-				Action: func(c *cli.Context) error {
-					name, err := oneArgument(c, "app")
-					if err != nil {
-						return err
-					}
-					h, err := connectHub(c)
-					if err != nil {
-						return err
-					}
+				Action: withHubAndName("app", func(c *cli.Context, h *hubclient.Client, name string) error {
 					list, err := h.AppSites(c.Context, name, c.StringSlice("state"))
 					if err != nil {
 						return err
@@ -167,7 +152,7 @@ func fleetApp(s Streams) *cli.Command {
 						}
 						return tw.Flush()
 					})
-				},
+				}),
 			},
 		},
 	}
@@ -184,11 +169,7 @@ func fleetRelease(s Streams) *cli.Command {
 				Usage:       "list releases, newest last",
 				Description: "Example:\n\n   atoll fleet release list",
 				Flags:       hubFlags(outputFlag(allFormats)),
-				Action: func(c *cli.Context) error {
-					h, err := connectHub(c)
-					if err != nil {
-						return err
-					}
+				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.Releases(c.Context)
 					if err != nil {
 						return err
@@ -204,7 +185,7 @@ func fleetRelease(s Streams) *cli.Command {
 						}
 						return tw.Flush()
 					})
-				},
+				}),
 			},
 		},
 	}
@@ -217,21 +198,13 @@ func releaseShow(s Streams) *cli.Command {
 		ArgsUsage:   "NAME",
 		Description: "`atoll fleet diff NAME` shows what it changes.\n\nExample:\n\n   atoll fleet release show r-000012",
 		Flags:       hubFlags(outputFlag(allFormats)),
-		Action: func(c *cli.Context) error {
-			name, err := oneArgument(c, "release")
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("release", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, err := h.Release(c.Context, name)
 			if err != nil {
 				return err
 			}
 			return printAs(s, c.String("output"), r, func(w io.Writer) error { return printRelease(w, r) })
-		},
+		}),
 	}
 }
 

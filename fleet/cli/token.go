@@ -77,11 +77,7 @@ func fleetToken(s Streams) *cli.Command {
 				Usage:       "list tokens; the hub does not store their secrets",
 				Description: "Example:\n\n   atoll fleet token list",
 				Flags:       hubFlags(outputFlag(allFormats)),
-				Action: func(c *cli.Context) error {
-					h, err := connectHub(c)
-					if err != nil {
-						return err
-					}
+				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.EnrolTokens(c.Context)
 					if err != nil {
 						return err
@@ -94,7 +90,7 @@ func fleetToken(s Streams) *cli.Command {
 						}
 						return tw.Flush()
 					})
-				},
+				}),
 			},
 			deleteThing(s, "token", "delete a token; sites that enrolled with it stay enrolled", (*hubclient.Client).DeleteEnrolToken),
 		},
@@ -122,21 +118,13 @@ func deleteThing(s Streams, what, usage string, remove func(*hubclient.Client, c
 		ArgsUsage:   "ID",
 		Description: "Example:\n\n   atoll fleet " + what + " delete abcdefgh",
 		Flags:       hubFlags(),
-		Action: func(c *cli.Context) error {
-			id, err := oneArgument(c, "id")
-			if err != nil {
-				return err
-			}
-			h, err := connectHub(c)
-			if err != nil {
-				return err
-			}
+		Action: withHubAndName("id", func(c *cli.Context, h *hubclient.Client, id string) error {
 			if err := remove(h, c.Context, id); err != nil {
 				return err
 			}
 			fmt.Fprintln(s.Err, "deleted")
 			return nil
-		},
+		}),
 	}
 }
 
@@ -193,11 +181,7 @@ func fleetUser(s Streams) *cli.Command {
 				Usage:       "list user tokens",
 				Description: "Example:\n\n   atoll fleet user list",
 				Flags:       hubFlags(outputFlag(allFormats)),
-				Action: func(c *cli.Context) error {
-					h, err := connectHub(c)
-					if err != nil {
-						return err
-					}
+				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.UserTokens(c.Context)
 					if err != nil {
 						return err
@@ -210,7 +194,7 @@ func fleetUser(s Streams) *cli.Command {
 						}
 						return tw.Flush()
 					})
-				},
+				}),
 			},
 			userGrant(s),
 			deleteThing(s, "user", "delete a user token; it stops working within ten seconds", (*hubclient.Client).DeleteUserToken),
