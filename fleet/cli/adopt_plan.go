@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/adopt"
@@ -103,12 +102,10 @@ func printAdoptionPlan(w io.Writer, steps []adopt.Step) error {
 		_, err := fmt.Fprintln(w, "No app of the fleet is for this site, so the agent changes no object.")
 		return err
 	}
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "APP\tOBJECT\tACTION\tNOTE")
-	for _, s := range steps {
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\n", s.App, cmp.Or(s.Object, "-"), s.Action, cmp.Or(strings.Join(s.Notes, "; "), "-"))
-	}
-	if err := tw.Flush(); err != nil {
+	err := printTable(w, "APP\tOBJECT\tACTION\tNOTE", steps, func(s adopt.Step) []any {
+		return []any{s.App, cmp.Or(s.Object, "-"), s.Action, cmp.Or(strings.Join(s.Notes, "; "), "-")}
+	})
+	if err != nil {
 		return err
 	}
 	var parts []string
@@ -123,6 +120,6 @@ func printAdoptionPlan(w io.Writer, steps []adopt.Step) error {
 			parts = append(parts, fmt.Sprintf("%d %s", n, p.text))
 		}
 	}
-	_, err := fmt.Fprintf(w, "\nObjects: %s.\n", strings.Join(parts, ", "))
+	_, err = fmt.Fprintf(w, "\nObjects: %s.\n", strings.Join(parts, ", "))
 	return err
 }

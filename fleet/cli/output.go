@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
+	"strings"
+	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
@@ -38,6 +40,22 @@ func printAs(s Streams, format string, v any, table func(w io.Writer) error) err
 		return table(s.Out)
 	}
 	return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no output format %q", format), "use table, json or yaml"))
+}
+
+// printTable aligns one row for each item under a header, whose titles are separated by tabs.
+func printTable[T any](w io.Writer, header string, items []T, row func(T) []any) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, header)
+	for _, item := range items {
+		cells := row(item)
+		fmt.Fprintf(table, strings.Repeat("%v\t", len(cells)-1)+"%v\n", cells...)
+	}
+	return table.Flush()
+}
+
+// printList writes items in the format of --output.
+func printList[T any](c *cli.Context, s Streams, header string, items []T, row func(T) []any) error {
+	return printAs(s, c.String("output"), items, func(w io.Writer) error { return printTable(w, header, items, row) })
 }
 
 const allFormats = "table, json or yaml"

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 	"unicode/utf8"
 
@@ -53,17 +52,12 @@ func recordingList(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return printAs(s, c.String("output"), list, func(w io.Writer) error {
-				table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(table, "ID\tUSER\tNODE\tLASTED\tENDED BY\tREASON")
-				for _, r := range list {
-					lasted := "-"
-					if !r.Ended.IsZero() {
-						lasted = r.Ended.Sub(r.Began).Round(time.Second).String()
-					}
-					fmt.Fprintf(table, "%s\t%s\t%s/%s\t%s\t%s\t%s\n", r.ID, wire.OneLine(r.User), r.Site, r.Node, lasted, cmp.Or(wire.OneLine(r.Outcome), "-"), r.Reason)
+			return printList(c, s, "ID\tUSER\tNODE\tLASTED\tENDED BY\tREASON", list, func(r session.Recording) []any {
+				lasted := "-"
+				if !r.Ended.IsZero() {
+					lasted = r.Ended.Sub(r.Began).Round(time.Second).String()
 				}
-				return table.Flush()
+				return []any{r.ID, wire.OneLine(r.User), fmt.Sprintf("%s/%s", r.Site, r.Node), lasted, cmp.Or(wire.OneLine(r.Outcome), "-"), r.Reason}
 			})
 		},
 	}

@@ -3,9 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -43,22 +41,15 @@ func registryList(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return printAs(s, c.String("output"), images, func(w io.Writer) error { return printRegistryTags(w, images) })
+			return printList(c, s, "REPOSITORY\tTAG\tPUSHED\tRELEASED\tDIGEST", images, func(image imageapi.Image) []any {
+				released := "no"
+				if image.Released {
+					released = "yes"
+				}
+				return []any{image.Repository, image.Tag, image.Pushed.Format(time.RFC3339), released, image.Digest}
+			})
 		},
 	}
-}
-
-func printRegistryTags(w io.Writer, images []imageapi.Image) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "REPOSITORY\tTAG\tPUSHED\tRELEASED\tDIGEST")
-	for _, image := range images {
-		released := "no"
-		if image.Released {
-			released = "yes"
-		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", image.Repository, image.Tag, image.Pushed.Format(time.RFC3339), released, image.Digest)
-	}
-	return tw.Flush()
 }
 
 func registryDelete(s Streams) *cli.Command {

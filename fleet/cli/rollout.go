@@ -77,15 +77,9 @@ func rolloutList(s Streams) *cli.Command {
 				return err
 			}
 			slices.SortFunc(list, func(a, b api.Rollout) int { return cmp.Compare(a.Name, b.Name) })
-			return printAs(s, c.String("output"), list, func(w io.Writer) error {
-				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(tw, "ROLLOUT\tSTATE\tWAVE\tSITES\tHEALTHY\tFAILED\tMESSAGE")
-				for i := range list {
-					r := &list[i]
-					fmt.Fprintf(tw, "%s\t%s\t%d/%d\t%d\t%d\t%d\t%s\n", r.Name, r.Status.State, r.Status.Wave+1, max(len(r.Status.Waves), 1),
-						r.Status.Totals.Sites, r.Status.Totals.Healthy, r.Status.Failures, r.Status.Message)
-				}
-				return tw.Flush()
+			return printList(c, s, "ROLLOUT\tSTATE\tWAVE\tSITES\tHEALTHY\tFAILED\tMESSAGE", list, func(r api.Rollout) []any {
+				return []any{r.Name, r.Status.State, fmt.Sprintf("%d/%d", r.Status.Wave+1, max(len(r.Status.Waves), 1)),
+					r.Status.Totals.Sites, r.Status.Totals.Healthy, r.Status.Failures, r.Status.Message}
 			})
 		}),
 	}

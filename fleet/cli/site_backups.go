@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -41,12 +41,9 @@ func siteBackupsList(s Streams) *cli.Command {
 					_, err := fmt.Fprintf(s.Err, "The hub stores no backups of %s.\n", name)
 					return err
 				}
-				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(tw, "REPOSITORY\tBACKUPS\tNEWEST\tSIZE")
-				for _, r := range repositories {
-					fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", r.ID, r.Backups, ago(r.Newest), prose.Bytes(r.SizeBytes))
-				}
-				return tw.Flush()
+				return printTable(w, "REPOSITORY\tBACKUPS\tNEWEST\tSIZE", repositories, func(r backup.Summary) []any {
+					return []any{r.ID, r.Backups, ago(r.Newest), prose.Bytes(r.SizeBytes)}
+				})
 			})
 		}),
 	}

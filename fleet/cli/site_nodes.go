@@ -2,9 +2,7 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -16,9 +14,7 @@ func printNodes(w io.Writer, status *api.SiteStatus) error {
 	if len(status.Nodes) == 0 {
 		return nil
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nNODE\tROLE\tREADY\tSINCE\tATOLL\tENCRYPTION")
-	for _, n := range status.Nodes {
+	return printTable(w, "\nNODE\tROLE\tREADY\tSINCE\tATOLL\tENCRYPTION", status.Nodes, func(n api.SiteNode) []any {
 		ready, since := "no", "-"
 		if status.Phase != api.PhaseConnected {
 			ready = "unknown"
@@ -30,8 +26,7 @@ func printNodes(w io.Writer, status *api.SiteStatus) error {
 		if n.Since != nil && status.Phase == api.PhaseConnected {
 			since = n.Since.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", wire.OneLine(n.Name), wire.OneLine(n.Role), ready, since, wire.OneLine(n.Atoll),
-			cmp.Or(wire.OneLine(n.Encryption), "none"))
-	}
-	return table.Flush()
+		return []any{wire.OneLine(n.Name), wire.OneLine(n.Role), ready, since, wire.OneLine(n.Atoll),
+			cmp.Or(wire.OneLine(n.Encryption), "none")}
+	})
 }

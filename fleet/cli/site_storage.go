@@ -5,7 +5,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -68,9 +67,7 @@ func printStorage(w io.Writer, st *api.SiteStatus) error {
 	if st.Phase != api.PhaseConnected {
 		fmt.Fprintln(w, "Volumes as last reported:")
 	}
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "CLAIM\tSTATE\tSIZE\tUSED\tCOPIES\tLAST BACKUP")
-	for _, v := range s.Volumes {
+	err := printTable(w, "CLAIM\tSTATE\tSIZE\tUSED\tCOPIES\tLAST BACKUP", s.Volumes, func(v api.SiteVolume) []any {
 		var copies []string
 		for _, c := range v.Copies {
 			copies = append(copies, c.Node+" "+c.State)
@@ -79,10 +76,10 @@ func printStorage(w io.Writer, st *api.SiteStatus) error {
 		if v.LastBackup == nil && v.MissingBackup != nil {
 			last = "none"
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%d%%\t%s\t%s\n", v.Claim, v.State, prose.Bytes(v.SizeBytes), v.UsedPercent(),
-			strings.Join(copies, ", "), last)
-	}
-	if err := tw.Flush(); err != nil {
+		return []any{v.Claim, v.State, prose.Bytes(v.SizeBytes), fmt.Sprintf("%d%%", v.UsedPercent()),
+			strings.Join(copies, ", "), last}
+	})
+	if err != nil {
 		return err
 	}
 	if s.Omitted > 0 {

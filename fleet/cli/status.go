@@ -119,14 +119,8 @@ func fleetApp(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list, func(w io.Writer) error {
-						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-						fmt.Fprintln(tw, "APP\tENGINE\tRELEASE\tVARIANTS\tSITES\tREADY\tFAILED")
-						for i := range list {
-							a := &list[i]
-							fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%d\t%d\t%d\n", a.Name, a.Spec.Engine, a.Status.Release, len(a.Status.Variants), a.Status.Sites.Total, a.Status.Sites.Ready, a.Status.Sites.Failed)
-						}
-						return tw.Flush()
+					return printList(c, s, "APP\tENGINE\tRELEASE\tVARIANTS\tSITES\tREADY\tFAILED", list, func(a api.App) []any {
+						return []any{a.Name, a.Spec.Engine, a.Status.Release, len(a.Status.Variants), a.Status.Sites.Total, a.Status.Sites.Ready, a.Status.Sites.Failed}
 					})
 				}),
 			},
@@ -144,13 +138,8 @@ func fleetApp(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list, func(w io.Writer) error {
-						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-						fmt.Fprintln(tw, "SITE\tSTATE\tBUNDLE\tSINCE\tWHY")
-						for _, a := range list {
-							fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", a.Site, a.State, a.Bundle.Short(), a.Since.Format(time.RFC3339), a.Text)
-						}
-						return tw.Flush()
+					return printList(c, s, "SITE\tSTATE\tBUNDLE\tSINCE\tWHY", list, func(a sites.AppOnSite) []any {
+						return []any{a.Site, a.State, a.Bundle.Short(), a.Since.Format(time.RFC3339), a.Text}
 					})
 				}),
 			},
@@ -175,15 +164,9 @@ func fleetRelease(s Streams) *cli.Command {
 						return err
 					}
 					slices.SortFunc(list, func(a, b api.Release) int { return int(a.Spec.Number - b.Spec.Number) })
-					return printAs(s, c.String("output"), list, func(w io.Writer) error {
-						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-						fmt.Fprintln(tw, "RELEASE\tCOMMIT\tAUTHOR\tMESSAGE\tSITES\tACTIVE\tFAILED\tCREATED")
-						for i := range list {
-							r := &list[i]
-							fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Spec.ShortCommit, r.Spec.Author, r.Spec.Title,
-								r.Status.Sites, r.Status.Active, r.Status.Failed, r.CreationTimestamp.UTC().Format(time.RFC3339))
-						}
-						return tw.Flush()
+					return printList(c, s, "RELEASE\tCOMMIT\tAUTHOR\tMESSAGE\tSITES\tACTIVE\tFAILED\tCREATED", list, func(r api.Release) []any {
+						return []any{r.Name, r.Spec.ShortCommit, r.Spec.Author, r.Spec.Title,
+							r.Status.Sites, r.Status.Active, r.Status.Failed, r.CreationTimestamp.UTC().Format(time.RFC3339)}
 					})
 				}),
 			},

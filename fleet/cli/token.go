@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -13,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 func fleetToken(s Streams) *cli.Command {
@@ -82,13 +82,8 @@ func fleetToken(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list, func(w io.Writer) error {
-						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-						fmt.Fprintln(tw, "ID\tSITE\tLABELS\tUSED\tEXPIRES\tBY\tNOTE")
-						for _, t := range list {
-							fmt.Fprintf(tw, "%s\t%s\t%s\t%d/%d\t%s\t%s\t%s\n", t.ID, t.Site, joinPairs(t.Labels), len(t.Uses), t.MaxUses, endOf(t), t.By, t.Note)
-						}
-						return tw.Flush()
+					return printList(c, s, "ID\tSITE\tLABELS\tUSED\tEXPIRES\tBY\tNOTE", list, func(t enrol.Token) []any {
+						return []any{t.ID, t.Site, joinPairs(t.Labels), fmt.Sprintf("%d/%d", len(t.Uses), t.MaxUses), endOf(t), t.By, t.Note}
 					})
 				}),
 			},
@@ -186,13 +181,8 @@ func fleetUser(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), list, func(w io.Writer) error {
-						tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-						fmt.Fprintln(tw, "ID\tUSER\tGROUPS\tEXPIRES\tNOTE")
-						for _, t := range list {
-							fmt.Fprintf(tw, "%s\t%s\t%v\t%s\t%s\n", t.ID, t.User, t.Groups, orNever(t.Expires), t.Note)
-						}
-						return tw.Flush()
+					return printList(c, s, "ID\tUSER\tGROUPS\tEXPIRES\tNOTE", list, func(t sites.UserToken) []any {
+						return []any{t.ID, t.User, t.Groups, orNever(t.Expires), t.Note}
 					})
 				}),
 			},
