@@ -13,6 +13,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 	"sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -58,9 +59,8 @@ func (p *Plugin) audited(api http.Handler) http.Handler {
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		response := &statusWriter{ResponseWriter: w, status: http.StatusOK}
-		api.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), hasReasonKey{}, hasReason(r.Method, body))))
-		if response.status >= 300 { // a refused request changed nothing, and its user name may be forged
+		r = r.WithContext(context.WithValue(r.Context(), hasReasonKey{}, hasReason(r.Method, body)))
+		if !auth.Succeeds(api, w, r) { // a refused request changed nothing, and its user name may be forged
 			return
 		}
 		p.Steered()
@@ -112,17 +112,3 @@ func auditFacts(body []byte) []any {
 	}
 	return facts
 }
-
-type statusWriter struct {
-	http.ResponseWriter
-	status int
-}
-
-// WriteHeader implements http.ResponseWriter.
-func (w *statusWriter) WriteHeader(status int) {
-	w.status = status
-	w.ResponseWriter.WriteHeader(status)
-}
-
-// Unwrap lets http.ResponseController reach the underlying writer.
-func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

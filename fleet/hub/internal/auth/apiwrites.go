@@ -39,9 +39,7 @@ func AuditWrites(next http.Handler, gate *Gate, record Recorder) http.Handler {
 			io.Reader
 			io.Closer
 		}{io.MultiReader(bytes.NewReader(head), r.Body), r.Body}
-		response := &statusWriter{ResponseWriter: w}
-		next.ServeHTTP(response, r)
-		if response.status >= http.StatusMultipleChoices {
+		if !Succeeds(next, w, r) {
 			return
 		}
 		created, change := summarise(head)
@@ -86,6 +84,13 @@ func summarise(body []byte) (name, change string) {
 		Spec   json.RawMessage `json:"spec,omitempty"`
 	}{o.Metadata.Labels, o.Spec})
 	return o.Metadata.Name, prose.Truncate(string(text), 500)
+}
+
+// Succeeds serves a request and reports whether the handler accepted it, because only such a request is audited.
+func Succeeds(handler http.Handler, w http.ResponseWriter, r *http.Request) bool {
+	response := &statusWriter{ResponseWriter: w}
+	handler.ServeHTTP(response, r)
+	return response.status < http.StatusMultipleChoices
 }
 
 type statusWriter struct {
