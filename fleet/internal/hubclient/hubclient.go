@@ -69,7 +69,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return remedy.Wrap(fmt.Errorf("contact the hub: %w", err), "check that %s can be reached from here", c.host)
+		return c.unreachable(err)
 	}
 	defer func() { _ = response.Body.Close() }()
 	data, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
@@ -93,6 +93,10 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 		return fmt.Errorf("read the hub's answer: %w", err)
 	}
 	return nil
+}
+
+func (c *Client) unreachable(err error) error {
+	return remedy.Wrap(fmt.Errorf("contact the hub: %w", err), "check that %s can be reached from here", c.host)
 }
 
 func call[T any](ctx context.Context, c *Client, method, path string, in any) (T, error) {

@@ -9,7 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Installer returns the hub's install.sh, which has the hub's address and CA in it.
@@ -20,7 +19,7 @@ func (c *Client) Installer(ctx context.Context) (string, error) {
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return "", remedy.Wrap(fmt.Errorf("contact the hub: %w", err), "check that %s can be reached from here", c.host)
+		return "", c.unreachable(err)
 	}
 	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode != http.StatusOK {

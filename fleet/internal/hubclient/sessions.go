@@ -26,19 +26,24 @@ func (c *Client) OpenSession(ctx context.Context, site string, r session.Request
 	}
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	rt := cmp.Or(c.http.Transport, http.DefaultTransport)
-	conn, err := stream.Dial(ctx, rt, c.host+"/v1/sites/"+url.PathEscape(site)+"/session", r.Header())
+	conn, err := c.dial(ctx, "/v1/sites/"+url.PathEscape(site)+"/session", r.Header())
 	if err == nil {
 		conn.KeepAlive(session.PingEvery, session.PingTimeout)
-		return conn, nil
 	}
+	return conn, err
+}
+
+// dial opens a stream, and adds a remedy to the errors that the hub has not explained.
+func (c *Client) dial(ctx context.Context, path string, header http.Header) (*stream.Conn, error) {
+	conn, err := stream.Dial(ctx, cmp.Or(c.http.Transport, http.DefaultTransport), c.host+path, header)
 	switch refused := new(stream.RefusedError); {
+	case err == nil:
 	case !errors.As(err, &refused):
-		err = remedy.Wrap(fmt.Errorf("contact the hub: %w", err), "check that %s can be reached from here", c.host)
+		err = c.unreachable(err)
 	case refused.Detail == fmt.Sprintf("%d %s", refused.Status, http.StatusText(refused.Status)): // not the hub's own refusal
 		err = remedy.Wrap(fmt.Errorf("the hub answers %w", err), "upgrade the hub, and let proxies before it pass WebSockets")
 	}
-	return nil, err
+	return conn, err
 }
 
 // DialSite returns a TCP connection to r.Target, as dialled from r.Node or else from any server of the site.
