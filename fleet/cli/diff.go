@@ -174,15 +174,10 @@ type change struct {
 // compare lists the objects that differ, by app, variant and name. Variants are those of groups when no site is named.
 func compare(before, after []render.View, byVariant bool) []change {
 	old, now := byName(before, byVariant), byName(after, byVariant)
-	names := map[place]bool{}
-	for k := range old {
-		names[k] = true
-	}
-	for k := range now {
-		names[k] = true
-	}
+	both := maps.Clone(old)
+	maps.Copy(both, now)
 	out := []change{}
-	for _, k := range slices.SortedFunc(maps.Keys(names), func(a, b place) int {
+	for _, k := range slices.SortedFunc(maps.Keys(both), func(a, b place) int {
 		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.variant, b.variant), cmp.Compare(a.object, b.object))
 	}) {
 		a, b := old[k], now[k]
@@ -242,5 +237,5 @@ func lines(text string) []string {
 	if text == "" {
 		return nil
 	}
-	return strings.SplitAfter(strings.TrimSuffix(text, "\n")+"\n", "\n")[:strings.Count(strings.TrimSuffix(text, "\n"), "\n")+1]
+	return slices.Collect(strings.Lines(strings.TrimSuffix(text, "\n") + "\n"))
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -38,10 +39,7 @@ func fleetLock(s Streams) *cli.Command {
 			if c.Args().Len() > 1 {
 				return argument.Wrong(remedy.Wrap(errors.New("more than one directory"), "flags come before the directory: atoll fleet lock --update ."))
 			}
-			dir := c.Args().First()
-			if dir == "" {
-				dir = "."
-			}
+			dir := cmp.Or(c.Args().First(), ".")
 			if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("%s is not a directory", dir), "name the directory that holds fleet.yaml"))
 			}
@@ -79,10 +77,7 @@ func writeLock(file string, locked *render.Locked) (summary string, err error) {
 
 func printPins(w io.Writer, pins []render.PinChange) error {
 	for _, pin := range pins {
-		to := pin.Resolved
-		if to == "" {
-			to = pin.Digest
-		}
+		to := cmp.Or(pin.Resolved, pin.Digest)
 		if _, err := fmt.Fprintf(w, "%-8s %s -> %s\n", pin.Action, pin.Reference, to); err != nil {
 			return err
 		}

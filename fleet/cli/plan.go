@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +41,7 @@ func fleetPlan(s Streams) *cli.Command {
 			if c.Args().Len() > 1 {
 				return argument.Wrong(remedy.Wrap(errors.New("more than one folder"), "flags come before the folder: atoll fleet plan -o json ."))
 			}
-			folder := c.Args().First()
-			if folder == "" {
-				folder = "."
-			}
+			folder := cmp.Or(c.Args().First(), ".")
 			return planFolder(c.Context, s, localRenderer(c), folder, c.String("against"), c.String("output"))
 		},
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -74,10 +75,7 @@ func (i *Interface) Kept(addr netip.Addr) bool {
 	if err != nil {
 		return false
 	}
-	for _, a := range addrs {
-		if prefixOf(a) == netip.PrefixFrom(addr, addr.BitLen()) && uint32(a.ValidLft) != math.MaxUint32 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(addrs, func(a netlink.Addr) bool {
+		return prefixOf(a) == netip.PrefixFrom(addr, addr.BitLen()) && uint32(a.ValidLft) != math.MaxUint32
+	})
 }

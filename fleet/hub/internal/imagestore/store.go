@@ -2,6 +2,7 @@ package imagestore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,9 +97,7 @@ func New(cfg Config) *Store {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	if cfg.UpstreamTimeout == 0 {
-		cfg.UpstreamTimeout = 30 * time.Second
-	}
+	cfg.UpstreamTimeout = cmp.Or(cfg.UpstreamTimeout, 30*time.Second)
 	s := &Store{
 		cfg: cfg, backend: cfg.Backend, slots: make(chan struct{}, maxDownloads), closed: make(chan struct{}),
 		downloads: map[digest.Digest]*download{}, uploading: map[string]bool{}, paused: map[string]time.Time{},

@@ -15,6 +15,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,9 +61,7 @@ type Lease struct {
 
 // Acquire takes a lease. The process must make all its other connections with URL.
 func Acquire(ctx context.Context, cfg Config) (*Lease, error) {
-	if cfg.Duration == 0 {
-		cfg.Duration = Duration
-	}
+	cfg.Duration = cmp.Or(cfg.Duration, Duration)
 	l := &Lease{cfg: cfg, key: rand.Int64N(maxKey)}
 	var err error
 	if l.poolURL, err = withApplicationName(cfg.URL, fmt.Sprintf("%s:%d:%s", poolName, l.key, cfg.ID)); err != nil {

@@ -2,9 +2,11 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -116,9 +118,7 @@ func (c *Client) Source(ctx context.Context, name string) (*api.Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look at source %s: %w", name, err)
 	}
-	if s.Spec.Branch == "" {
-		s.Spec.Branch = "main"
-	}
+	s.Spec.Branch = cmp.Or(s.Spec.Branch, "main")
 	return s, nil
 }
 
@@ -177,9 +177,7 @@ func (c *Client) PatchStatus(ctx context.Context, resource schema.GroupVersionRe
 // New returns a cluster-scoped object with the given top-level fields.
 func New(apiVersion, kind, name string, fields map[string]any) *unstructured.Unstructured {
 	o := map[string]any{"apiVersion": apiVersion, "kind": kind, "metadata": map[string]any{"name": name}}
-	for k, v := range fields {
-		o[k] = v
-	}
+	maps.Copy(o, fields)
 	return &unstructured.Unstructured{Object: o}
 }
 

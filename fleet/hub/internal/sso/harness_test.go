@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -146,9 +147,7 @@ func (w *world) signIn(override url.Values) (string, error) {
 	})
 	request.AddCookie(checktest.Must(http.ParseSetCookie(response.Header().Get("Set-Cookie"))))
 	query := url.Values{"state": {asked.Get("state")}, "code": {"the-code"}}
-	for name, value := range override {
-		query[name] = value
-	}
+	maps.Copy(query, override)
 	return New(w.cfg).Finish(httptest.NewRecorder(), request, query)
 }
 

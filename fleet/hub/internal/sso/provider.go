@@ -90,8 +90,7 @@ func (s Settings) clientSecret() (string, error) {
 		return "", nil
 	}
 	data, err := os.ReadFile(s.ClientSecretFile)
-	var failed *os.PathError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*os.PathError](err); ok {
 		err = failed.Err // the path is left out, in case somebody passed the secret itself
 	}
 	secret := strings.TrimSpace(string(data))

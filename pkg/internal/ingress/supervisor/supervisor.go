@@ -65,9 +65,7 @@ type state struct {
 
 // New returns a supervisor that has not touched the disk yet.
 func New(cfg Config, log *slog.Logger) *Supervisor {
-	if cfg.ResponseTimeout == 0 {
-		cfg.ResponseTimeout = 30 * time.Second
-	}
+	cfg.ResponseTimeout = cmp.Or(cfg.ResponseTimeout, 30*time.Second)
 	return &Supervisor{cfg: cfg, log: log, applied: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
 }
 
