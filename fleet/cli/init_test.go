@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestInit(t *testing.T) {
@@ -20,16 +22,12 @@ func TestInit(t *testing.T) {
 	read := func(name string) string {
 		t.Helper()
 		data, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		return string(data)
 	}
 	write := func(name, text string) {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	expect(1, "has no fleet.yaml", "init", "--schemas", dir)
 	expect(2, "more than one", "init", dir, dir)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/cli"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestFleetPlan(t *testing.T) {
@@ -19,18 +20,12 @@ func TestFleetPlan(t *testing.T) {
 		return code, o.String(), e.String()
 	}
 	changed := t.TempDir()
-	if err := os.CopyFS(changed, os.DirFS(example)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.CopyFS(changed, os.DirFS(example)))
 	deployment := filepath.Join(changed, "apps", "pos", "base", "deployment.yaml")
 	text, err := os.ReadFile(deployment)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	write := func(from, to string) {
-		if err := os.WriteFile(deployment, []byte(strings.Replace(string(text), from, to, 1)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(deployment, []byte(strings.Replace(string(text), from, to, 1)), 0o600))
 	}
 	if code, out, errs := run(example); code != 0 || !strings.Contains(out, "3 of 3 sites get something new") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
@@ -75,12 +70,8 @@ func TestPlanOfOneSite(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
 		t.Helper()
-		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+		checktest.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	write("fleet.yaml", "fleet: 1\n")
 	write("sites/oslo.yaml", "site: oslo\n")

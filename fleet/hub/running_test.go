@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // announce makes the shop say hello as an old or as a current atoll.
@@ -19,9 +20,7 @@ func (s *shop) announce(old bool) {
 	s.mu.Lock()
 	s.old = old
 	s.mu.Unlock()
-	if err := s.ask(s.t.Context(), "POST", wire.PathHello, s.hello(), &wire.Welcome{}); err != nil {
-		s.t.Fatal(err)
-	}
+	checktest.NoError(s.t, s.ask(s.t.Context(), "POST", wire.PathHello, s.hello(), &wire.Welcome{}))
 }
 
 // awaitHeld waits until the shop has been assigned an app, held back or not.
@@ -83,9 +82,7 @@ func TestAPushChecksTheStepFromWhatSitesRun(t *testing.T) {
 	c.commit("2Gi", claim("2Gi"))
 	awaitRelease(t, "steps-a", c.release())
 	first, err := shared.hub.Sites().Apps(t.Context(), "steps-a")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	c.commit("3Gi", claim("3Gi"))
 	awaitRelease(t, "steps-a", c.release())
 	c.commit("back to 2Gi", claim("2Gi"))
@@ -116,9 +113,7 @@ func TestOtherSpellingsAndLinksAtTheHub(t *testing.T) {
 	shop := joinShop(t, "spelt-a", "spelt")
 	c := fleetClone(t, "solveig")
 	c.write(map[string]string{"spelt/app.yml": app, "spelt-shared/m.yaml": keptMap("spelt", "linked")})
-	if err := os.Symlink("../spelt-shared/m.yaml", filepath.Join(c.dir, "spelt/m.yaml")); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.Symlink("../spelt-shared/m.yaml", filepath.Join(c.dir, "spelt/m.yaml")))
 	c.commit("spelt", nil)
 	awaitRollout(t, c.release(), api.RolloutDone)
 	shop.runs("spelt", "linked")
@@ -144,9 +139,7 @@ func TestOtherSpellingsAndLinksAtTheHub(t *testing.T) {
 		}
 		return other
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if now := status(t, "spelt-a")["desiredGeneration"]; now != before {
 		t.Errorf("the site is assigned something new: generation %v, before %v", now, before)
 	}

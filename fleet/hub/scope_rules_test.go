@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/sso"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // A scopeRule is what a route does for a user whose grants cover only some sites.
@@ -118,16 +119,12 @@ func hubRoutes(t *testing.T) (routes map[string]bool, kubernetes []string) {
 	shared.hub.Routes(own)
 	new(sso.Service).Routes(logins)
 	pages, err := dashboard.New(dashboard.Config{SSO: new(sso.Service)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	routes = map[string]bool{"GET /metrics": true}
 	patternsIn(reflect.ValueOf([]*http.ServeMux{own, logins}), routes)
 	patternsIn(reflect.ValueOf(pages).Elem().FieldByName("mux"), routes)
 	_, groups, err := shared.kube.Discovery().ServerGroupsAndResources()
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	for _, group := range groups {
 		prefix := strings.Replace("GET /apis/"+group.GroupVersion+"/", "/apis/v1/", "/api/v1/", 1)
 		for _, r := range group.APIResources {

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/session"
 )
 
@@ -63,9 +64,7 @@ func openTwoRegions(t *testing.T, root *person) (f twoRegions) {
 		err := shared.hub.Sites().ChangeObject(t.Context(), "recording", recordingOf(s.name), func([]byte) ([]byte, error) {
 			return json.Marshal(session.Recording{ID: recordingOf(s.name), Site: s.name})
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 	}
 	f.release = c.release()
 	for _, name := range []string{otherSite, ownSite} {
@@ -80,9 +79,7 @@ func openTwoRegions(t *testing.T, root *person) (f twoRegions) {
 			s.Status.Nodes = []api.SiteNode{{Name: name + "-1", Ready: true, CPU: 1000, Memory: 1 << 30, UsedCPU: 1, UsedMemory: 1 << 20}}
 			return true, nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 	}
 	return f
 }
@@ -117,9 +114,7 @@ func (f twoRegions) ask(t *testing.T, p *person, line, site string) (code int, b
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, strings.TrimSpace(method), shared.url+"/"+path, strings.NewReader(payload))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	r.Header = session.Request{Kind: session.Shell, Node: "n1", Reason: "a test", For: time.Minute}.Header()
 	r.Header.Set("Authorization", "Bearer "+p.token.Token)
 	for i, own := 0, p.own(); i < len(own); i += 2 {
@@ -130,9 +125,7 @@ func (f twoRegions) ask(t *testing.T, p *person, line, site string) (code int, b
 		client = shared.nobody
 	}
 	answer, err := client.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	defer func() { _ = answer.Body.Close() }()
 	endless := strings.Contains(path, "watch=") || strings.HasPrefix(path, "ui/events")
 	var text strings.Builder

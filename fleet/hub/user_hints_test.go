@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/cli"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // fleetCommand runs `atoll fleet` with a user's token, and returns both output streams.
@@ -25,9 +26,7 @@ func fleetCommand(t *testing.T, p *person, line string) string {
 		AuthInfos: map[string]*clientcmdapi.AuthInfo{"user": {Token: p.token.Token}},
 		Contexts:  map[string]*clientcmdapi.Context{"hub": {Cluster: "hub", AuthInfo: "user"}}, CurrentContext: "hub",
 	}, path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	var out buffer
 	cli.Main(t.Context(), cli.Streams{In: strings.NewReader(""), Out: &out, Err: &out}, append(strings.Fields("atoll fleet "+line), "--kubeconfig", path))
 	return out.String()
@@ -83,9 +82,7 @@ func TestTheManualNamesTheCredentialForSecrets(t *testing.T) {
 	}
 	for _, page := range []string{"alerts", "images", "registry", "remote-sources"} {
 		text, err := os.ReadFile("../../docs/fleet/" + page + ".md")
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		for line := range strings.Lines(string(text)) {
 			if strings.Contains(line, " -n atoll-fleet ") && !strings.Contains(line, "admin.kubeconfig") {
 				t.Errorf("%s.md: needs admin.kubeconfig: %s", page, line)

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/internal/activation"
 	"github.com/atollhq/atoll/fleet/internal/window"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 var windowsResource = api.GroupVersion.WithResource("windows")
@@ -107,9 +108,7 @@ func createWindow(t *testing.T, name, spec string) error {
 	t.Helper()
 	o := &unstructured.Unstructured{}
 	text := fmt.Sprintf("{apiVersion: %s, kind: Window, metadata: {name: %s}, spec: %s}", api.GroupVersion, name, spec)
-	if err := yaml.Unmarshal([]byte(text), &o.Object); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, yaml.Unmarshal([]byte(text), &o.Object))
 	_, err := shared.objects.Resource(windowsResource).Create(t.Context(), o, metav1.CreateOptions{})
 	return err
 }
@@ -171,9 +170,7 @@ func TestWindows(t *testing.T) {
 	t.Log("A hold takes the release back, and a freeze from the API wins over the window that a new time zone opens.")
 	steer(t, second, map[string]any{"hold": true, "reason": "wait"})
 	current.awaitWhy("the hub has paused the rollout; it is not activated, because "+second+" is held", "version-1")
-	if err := createWindow(t, "stocktaking", "{kind: Freeze}"); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, createWindow(t, "stocktaking", "{kind: Freeze}"))
 	steer(t, second, map[string]any{"hold": false, "reason": "go on"})
 	current.awaitWhy("freeze stocktaking", "version-1")
 	patchSite(t, "win-new", `{"spec":{"timeZone":"UTC"}}`)
@@ -184,9 +181,7 @@ func TestWindows(t *testing.T) {
 	t.Log("A site on hold is shown as such, and does not keep the rollout from ending.")
 	current.change(func() { current.hold = &wire.Hold{Reason: "late opening"} })
 	current.awaitWhy("the site is on hold until somebody runs atoll resume there: late opening", "version-1")
-	if err := shared.objects.Resource(windowsResource).Delete(t.Context(), "stocktaking", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, shared.objects.Resource(windowsResource).Delete(t.Context(), "stocktaking", metav1.DeleteOptions{}))
 	older.awaitRunning("version-2")
 	awaitRollout(t, second, api.RolloutDone)
 	var fleet hub.Status

@@ -9,6 +9,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // sopsFiles were written by sops; fleet/render tests them with kustomize.
@@ -17,9 +18,7 @@ const sopsFiles = "../render/testdata/sops"
 func testKeyring(t testing.TB) *secrets.Keyring {
 	t.Helper()
 	k, err := secrets.LoadKeyring("testdata/key.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return k
 }
 
@@ -47,9 +46,7 @@ func TestFilesSavedByEditors(t *testing.T) {
 	k := testKeyring(t)
 	for _, name := range []string{"db.env", "key.bin", "login.json", "config.yaml"} {
 		data, err := os.ReadFile(filepath.Join(sopsFiles, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		want, err := generated(k, data)
 		if err != nil || !strings.Contains(want, "hunter2") {
 			t.Fatalf("%s: %q, %v", name, want, err)
@@ -73,9 +70,7 @@ func TestFilesSavedByEditors(t *testing.T) {
 
 func TestDamagedJSONIsNotReadAsYAML(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join(sopsFiles, "key.bin"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	damaged := strings.Replace(string(data), "\t}\n}", "\t},\n}", 1)
 	if got, err := generated(testKeyring(t), []byte(damaged)); err != nil || got != damaged {
 		t.Errorf("the file must stay ciphertext, which the checks refuse: %q, %v", got, err)

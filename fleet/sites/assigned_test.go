@@ -6,6 +6,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestAssignedAppsAreTheDesiredApps(t *testing.T) {
@@ -14,12 +15,12 @@ func TestAssignedAppsAreTheDesiredApps(t *testing.T) {
 		create(t, s, site("a"), site("plain"), site("unassigned"))
 		unfit := app("old", "1", nil)
 		unfit.Unfit = "needs an upgrade"
-		must(s.Assign(ctx, []sites.Assignment{
+		checktest.Must(s.Assign(ctx, []sites.Assignment{
 			{Site: "a", Release: "r-1", Apps: []wire.App{
 				app("web", "1", map[string]any{"shop": "A"}), unfit, app("pos", "1", map[string]any{"lanes": int64(3)}),
 			}},
 			{Site: "plain", Release: "r-1", Apps: []wire.App{app("pos", "1", nil)}},
-		}))(t)
+		}))
 		wantDigests, wantValues, err := s.DesiredApps(ctx)
 		if err != nil || wantValues["a"]["web"]["shop"] != "A" {
 			t.Fatal(wantValues, err)

@@ -13,17 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 )
-
-func must[T any](value T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return value
-	}
-}
 
 // changeAtRandom makes one change of any kind to one of a few sites.
 func changeAtRandom(t *testing.T, s *sites.Store, r *rand.Rand) error {
@@ -72,15 +63,13 @@ func changeAtRandom(t *testing.T, s *sites.Store, r *rand.Rand) error {
 func everything(t *testing.T, s *sites.Store) (all []any) {
 	t.Helper()
 	var names []string
-	if err := s.EachSeat(t.Context(), nil, func(seat *sites.Seat) { all, names = append(all, *seat), append(names, seat.Site) }); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, s.EachSeat(t.Context(), nil, func(seat *sites.Seat) { all, names = append(all, *seat), append(names, seat.Site) }))
 	for _, name := range names {
-		state := must(s.State(t.Context(), name))(t)
+		state := checktest.Must(s.State(t.Context(), name))
 		desired, err := state.Desired(t.Context())
 		all = append(all, state.Site.ResourceVersion, state.Site.Status.Apps, state.Apps(), desired, err)
 	}
-	return append(all, must(s.CountApps(t.Context()))(t))
+	return append(all, checktest.Must(s.CountApps(t.Context())))
 }
 
 // Whatever two processes have written at the same time, both answer as one does that has nothing cached.
@@ -104,9 +93,7 @@ func TestCachesAgreeWithTheDatabase(t *testing.T) {
 			wg.Wait()
 			fresh := open()
 			want := everything(t, fresh)
-			if err := fresh.Close(); err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, fresh.Close())
 			for i, s := range stores {
 				if got := everything(t, s); !reflect.DeepEqual(got, want) {
 					t.Fatalf("round %d, store %d:\n got %+v\nwant %+v", round, i, got, want)
@@ -122,9 +109,7 @@ func TestSealedSecretsGoWithTheirSite(t *testing.T) {
 		create(t, s, site("a"), site("b"))
 		sealed := func(name string) map[sites.SealedKey][]byte {
 			var got sites.Sealed
-			if err := must(s.State(ctx, name))(t).ReadSealed(ctx, &got); err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, checktest.Must(s.State(ctx, name)).ReadSealed(ctx, &got))
 			return got.Stored
 		}
 		err := errors.Join(
@@ -134,7 +119,7 @@ func TestSealedSecretsGoWithTheirSite(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(sealed("a"), want) || len(sealed("b")) != 0 {
 			t.Fatalf("a has %q, b has %q: %v", sealed("a"), sealed("b"), err)
 		}
-		must(s.Delete(ctx, "a", ""))(t)
+		checktest.Must(s.Delete(ctx, "a", ""))
 		create(t, s, site("a"))
 		if got := sealed("a"); len(got) != 0 {
 			t.Errorf("a new site of the same name has %q", got)
@@ -151,7 +136,7 @@ func TestWatchFromFarBehind(t *testing.T) {
 		create(t, s, site(fmt.Sprint("s", i)))
 		seen[fmt.Sprint("s", i)] = time.Time{}
 	}
-	from := must(s.List(ctx, nil, "", 0))(t).Version
+	from := checktest.Must(s.List(ctx, nil, "", 0)).Version
 	for round := range rounds {
 		for name := range seen {
 			seen[name] = time.Unix(int64(1+round), 0)
@@ -161,12 +146,10 @@ func TestWatchFromFarBehind(t *testing.T) {
 			err = s.Modify(ctx, "s1", func(o *api.Site) (bool, error) { o.Labels = map[string]string{"new": ""}; return true, nil })
 			delete(seen, "s0")
 		}
-		must(s.Current(ctx, nil))(t) // the feed has caught up
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.Must(s.Current(ctx, nil)) // the feed has caught up
+		checktest.NoError(t, err)
 	}
-	w := must(s.Watch(from))(t)
+	w := checktest.Must(s.Watch(from))
 	w.Stop()
 	events, relabelled, last := 0, false, map[string]int64{}
 	for e := range w.Events() {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func FuzzDecodePlain(f *testing.F) {
@@ -35,9 +36,7 @@ func FuzzVariables(f *testing.F) {
 			unfit: {"web": "!" + text}, "pos": {name: text, "n": number}, "tax": {name: text, "n": number}, "web": {name: true},
 		}} {
 			reference, err := json.Marshal(v)
-			if err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, err)
 			apps := []wire.App{{Name: "none"}, {Name: "pos"}, {Name: "tax"}, {Name: "web"}}
 			for i, a := range apps {
 				apps[i].Variables = v[a.Name]
@@ -47,9 +46,7 @@ func FuzzVariables(f *testing.F) {
 				t.Fatalf("got %s, want %s: %v", got, reference, err)
 			}
 			var want variables
-			if err := wire.Unmarshal(reference, &want); err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, wire.Unmarshal(reference, &want))
 			if got, err := decodeVariables(string(reference)); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("got %v, want %v: %v", got, want, err)
 			}

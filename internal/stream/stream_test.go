@@ -61,9 +61,7 @@ func TestAnswerAfterHalfClose(t *testing.T) {
 		_ = server.Close()
 	}()
 	checktest.Must(client.Write(data))
-	if err := client.CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, client.CloseWrite())
 	if got := checktest.Must(io.ReadAll(client)); !bytes.Equal(got, data) {
 		t.Fatalf("%d of %d bytes came back", len(got), len(data))
 	}

@@ -9,20 +9,17 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/snapshot"
 )
 
 func TestKeeperRemovesOnlyPartialFilesFromBeforeItsCreation(t *testing.T) {
 	m := maker(site(t), []byte("rows"))
 	old, current := filepath.Join(m.Folder.Dir, ".partial-old"), filepath.Join(m.Folder.Dir, ".partial-current")
-	if err := errors.Join(os.MkdirAll(m.Folder.Dir, 0o700), os.WriteFile(old, nil, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(os.MkdirAll(m.Folder.Dir, 0o700), os.WriteFile(old, nil, 0o600)))
 	synctest.Test(t, func(t *testing.T) {
 		k := snapshot.NewKeeper(snapshot.KeeperConfig{Maker: m, Leading: func() bool { return false }}, slog.New(slog.DiscardHandler))
-		if err := os.WriteFile(current, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(current, nil, 0o600))
 		go func() { _ = k.Run(t.Context(), func() {}) }()
 		synctest.Wait()
 	})

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestRelink(t *testing.T) {
@@ -36,9 +38,7 @@ func TestArrange(t *testing.T) {
 		"docs/a.png": {Data: []byte("pixels")},
 	}
 	files, err := arrange(repository)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if got := string(files["SUMMARY.md"]); !strings.HasSuffix(got, "\n# Part\n\n- [A](a.md)\n  - [B](b.md)\n") {
 		t.Errorf("the navigation is %q", got)
 	}
@@ -56,9 +56,7 @@ func TestArrange(t *testing.T) {
 func TestEveryPageIsInTheBook(t *testing.T) {
 	repository := os.DirFS("../..")
 	files, err := arrange(repository)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	err = fs.WalkDir(repository, "docs", func(name string, _ fs.DirEntry, err error) error {
 		// Apart from the index, a page with an upper-case name only forwards a link from a released binary.
 		if path.Ext(name) == ".md" && name == strings.ToLower(name) && files[bookPath(name)] == nil {
@@ -66,7 +64,5 @@ func TestEveryPageIsInTheBook(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 }

@@ -8,18 +8,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestCollect(t *testing.T) {
 	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	bundle := t.TempDir()
 	versions := filepath.Join(bundle, "VERSIONS")
-	if err := os.WriteFile(versions, []byte("libgmp10 2:6.2.1+dfsg1-1.1\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(versions, []byte("libgmp10 2:6.2.1+dfsg1-1.1\n"), 0o600))
 	got, err := collect(self, bundle)
 	goVersion := strings.TrimPrefix(runtime.Version(), "go")
 	want := []component{

@@ -19,6 +19,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 const (
@@ -26,12 +28,7 @@ const (
 	root   = "../.."
 )
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError
 
 // listed is a package as `go list` describes it.
 type listed struct {

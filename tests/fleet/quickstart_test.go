@@ -55,9 +55,7 @@ func TestQuickStart(t *testing.T) {
 	node := l.Site(1).Node(1)
 	ctx, cancel := lab.Within(8*time.Minute, "the quick start")
 	defer cancel()
-	if err := node.PowerOn(ctx); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, node.PowerOn(ctx))
 	prepareReadersMachine(t, node)
 
 	out, err := node.Exec(ctx, "sh", "-c", quickStartScript(t, node))
@@ -96,9 +94,7 @@ kubectl --kubeconfig ~/demo.yaml get secrets`
 func quickStartScript(t *testing.T, node *lab.Node) string {
 	t.Helper()
 	page, err := os.ReadFile(quickStartPage)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	blocks := shellBlock.FindAllStringSubmatch(string(page), -1)
 	if len(blocks) < 3 || blocks[0][1] != "make dist\n" || !strings.HasPrefix(blocks[1][1], "ADDRESS=") {
 		t.Fatalf("%s must begin with a block that builds and a block of values to edit", quickStartPage)
@@ -128,25 +124,19 @@ func prepareReadersMachine(t *testing.T, node *lab.Node) {
 		t.Fatal("git is missing: scripts/deps test")
 	}
 	helpers, err := exec.Command(git, "--exec-path").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	copyWithLibraries(t, node, git)
 	copyWithLibraries(t, node, filepath.Join(strings.TrimSpace(string(helpers)), "git-remote-https"))
 
 	installer, err := os.ReadFile("../../scripts/install.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	for path, content := range map[string]string{
 		quickStartCheckout + "/scripts/install.sh": string(installer),
 		"/home/.gitconfig":                         "[user]\nname = ann\nemail = ann@example.com\n",
 		"/usr/bin/sudo":                            labSudo,
 		"/usr/sbin/rc-service":                     readersRCService,
 	} {
-		if err := node.WriteFile(path, []byte(content), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, node.WriteFile(path, []byte(content), 0o755))
 	}
 }
 
@@ -163,12 +153,8 @@ func copyWithLibraries(t *testing.T, node *lab.Node, program string) {
 	}
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := node.WriteFile(path, data, 0o755); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
+		noError(t, node.WriteFile(path, data, 0o755))
 	}
 }
 
@@ -176,25 +162,19 @@ func copyWithLibraries(t *testing.T, node *lab.Node, program string) {
 func getFromRouter(ctx context.Context, t *testing.T, site *lab.Site, url string) string {
 	t.Helper()
 	pid, err := site.RouterPID()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	transport := &http.Transport{DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
 		return dialIn(fmt.Sprintf("/proc/%d/ns/net", pid), address)
 	}}
 	defer transport.CloseIdleConnections()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		t.Fatalf("request the app from the LAN: %v", err)
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return string(body)
 }

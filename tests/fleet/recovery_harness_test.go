@@ -149,9 +149,7 @@ func (c *chain) recover(args ...string) string {
 	cmd.Stdout = &result
 	progress, err := cmd.StderrPipe()
 	began := time.Now()
-	if err = cmp.Or(err, cmd.Start()); err != nil {
-		c.t.Fatal(err)
-	}
+	noError(c.t, cmp.Or(err, cmd.Start()))
 	for lines := bufio.NewScanner(progress); lines.Scan(); {
 		c.t.Log(lines.Text())
 	}

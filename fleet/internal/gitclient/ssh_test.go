@@ -102,9 +102,7 @@ func TestKnownHosts(t *testing.T) {
 	ed, ec, rs, ca, stranger := newSigner("ed25519"), newSigner("ecdsa"), newSigner("rsa"), newSigner("ed25519"), newSigner("ecdsa")
 	certified := func(principal string) string {
 		cert := &ssh.Certificate{Key: ed.PublicKey(), CertType: ssh.HostCert, ValidPrincipals: []string{principal}, ValidBefore: ssh.CertTimeInfinity}
-		if err := cert.SignCert(rand.Reader, ca); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, cert.SignCert(rand.Reader, ca))
 		return echoHost(t, ed, checktest.Must(ssh.NewCertSigner(cert, ed)))
 	}
 	host := echoHost(t, rs, ec, ed)

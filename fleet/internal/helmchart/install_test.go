@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func chartOf(templates ...string) *wire.Chart {
@@ -40,23 +41,17 @@ func (s *site) install(t *testing.T, c *wire.Chart) map[string]string {
 		return object, nil
 	}}
 	if s.record != nil {
-		if err := json.Unmarshal(s.record, &at.Record); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, json.Unmarshal(s.record, &at.Record))
 	}
 	out, record, err := helmchart.Install(t.Context(), c, at)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if s.record, err = json.Marshal(record); err != nil {
 		t.Fatal(err)
 	}
 	entries := map[string]string{}
 	for _, d := range out.Documents {
 		var o struct{ StringData map[string]string }
-		if err := json.Unmarshal(d.JSON, &o); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, json.Unmarshal(d.JSON, &o))
 		maps.Copy(entries, o.StringData)
 	}
 	return entries
@@ -126,9 +121,7 @@ func TestCertificates(t *testing.T) {
 		if err == nil {
 			_, err = pair.Leaf.Verify(x509.VerifyOptions{DNSName: host, Roots: roots})
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		return got
 	}
 	first := valid("db.shop")

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // stored is format 1 as repositories hold it.
@@ -36,9 +37,7 @@ files:
 
 func TestFormatIsStable(t *testing.T) {
 	lock, err := lockfile.Parse([]byte(stored))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	slices.Reverse(lock.Charts)
 	if got, err := lock.Encode(); err != nil || string(got) != stored {
 		t.Errorf("got %v\n%s", err, got)
@@ -69,9 +68,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		first, err := lock.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		if lock, err = lockfile.Parse(first); err != nil {
 			t.Fatal(err)
 		}

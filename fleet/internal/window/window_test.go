@@ -8,23 +8,20 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/window"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func calendar(t *testing.T, zone string, rules ...wire.Window) *window.Calendar {
 	t.Helper()
 	c, err := window.New(&wire.Schedule{TimeZone: zone, Windows: rules})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return c
 }
 
 func instant(t *testing.T, text string) time.Time {
 	t.Helper()
 	at, err := time.Parse("2006-01-02 15:04Z07:00", text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return at
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // The feed may lag behind the database when a client lists. The events that follow must still be relative to the list.
@@ -45,9 +46,7 @@ func TestWatchContinuesTheListWhenTheFeedLags(t *testing.T) {
 			create(t, other, "a", map[string]string{"k": "1"})
 
 			w, err := lagging.Watch(t.Context(), &row.options)
-			if err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, err)
 			defer w.Stop()
 			expect := func(want watch.EventType) {
 				t.Helper()
@@ -61,9 +60,7 @@ func TestWatchContinuesTheListWhenTheFeedLags(t *testing.T) {
 				}
 			}
 			expect(watch.Added)
-			if err := row.change(t, otherStore); err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, row.change(t, otherStore))
 			create(t, lagging, "b", nil) // wakes the feed
 			expect(row.want)
 		})

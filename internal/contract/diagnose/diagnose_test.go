@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	d "github.com/atollhq/atoll/internal/contract/diagnose"
 )
 
@@ -119,9 +120,7 @@ func archiveOf(node string, paths ...string) d.Archive {
 
 func encoded(t testing.TB, a d.Archive) []byte {
 	var out bytes.Buffer
-	if err := a.Write(&out); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, a.Write(&out))
 	return out.Bytes()
 }
 
@@ -136,9 +135,7 @@ func TestRead(t *testing.T) {
 	var link bytes.Buffer
 	compressed := gzip.NewWriter(&link)
 	files := tar.NewWriter(compressed)
-	if err := errors.Join(files.WriteHeader(&tar.Header{Name: "a", Typeflag: tar.TypeSymlink, Linkname: "b"}), files.Close(), compressed.Close()); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(files.WriteHeader(&tar.Header{Name: "a", Typeflag: tar.TypeSymlink, Linkname: "b"}), files.Close(), compressed.Close()))
 	newer := archiveOf("n1")
 	newer.Files = []d.File{{Path: "report.json", Data: []byte(`{"format":2}`)}}
 	for message, data := range map[string][]byte{
@@ -179,9 +176,7 @@ func TestDeliver(t *testing.T) {
 	if err := archiveOf("n1").Deliver(filepath.Join(file, "missing"), &out, &errOut); err == nil || !strings.HasPrefix(out.String(), "OK") {
 		t.Errorf("the summary must come although the file cannot be written: %v, %q", err, out.String())
 	}
-	if err := archiveOf("n1").Deliver(file, &out, &errOut); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, archiveOf("n1").Deliver(file, &out, &errOut))
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -60,9 +61,7 @@ func TestFiles(t *testing.T) {
 	}
 	const first = `{"format":1,"at":"2026-03-01T08:09:00Z","contact":{"node":"n2","quorum":"2026-03-01T08:02:00Z",` +
 		`"behind":[{"volume":"pv","claim":"shop/db","until":"2026-03-01T08:01:00Z"}]},"use":"backup","reopen":true}`
-	if err := os.WriteFile(path, []byte(first), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(path, []byte(first), 0o600))
 	r, err := survivor.Read[survivor.Recovery](path)
 	if err != nil || !r.Withholds("shop/db") || !r.Contact.Until("shop/db").Equal(at(1)) {
 		t.Fatalf("%+v, %v", r, err)
@@ -71,9 +70,7 @@ func TestFiles(t *testing.T) {
 	if again, _ := os.ReadFile(path); err != nil || string(again) != first {
 		t.Errorf("written as %s, %v", again, err)
 	}
-	if err := os.WriteFile(path, []byte(`{"format":2}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(path, []byte(`{"format":2}`), 0o600))
 	if _, err := survivor.Read[survivor.Recovery](path); !errors.Is(err, versioned.ErrNewer) {
 		t.Errorf("a newer format: %v", err)
 	}

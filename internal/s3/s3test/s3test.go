@@ -10,6 +10,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
@@ -36,14 +37,10 @@ func Start(t testing.TB) (endpoint string, admin *minio.Client) {
 		server.Args = append(server.Args, fmt.Sprintf("-%s=%d", port, porttest.Reserve(t).Port()))
 	}
 	server.Dir, server.Env = t.TempDir(), []string{"AWS_ACCESS_KEY_ID=" + ID, "AWS_SECRET_ACCESS_KEY=" + Secret}
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() }) // killed
 	admin, err = minio.New(address.String(), &minio.Options{Creds: credentials.NewStaticV4(ID, Secret, ""), Region: "us-east-1", MaxRetries: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(200 * time.Millisecond) {
 		if err = admin.MakeBucket(t.Context(), "plain", minio.MakeBucketOptions{}); err == nil || time.Now().After(deadline) {
 			break
@@ -52,8 +49,6 @@ func Start(t testing.TB) (endpoint string, admin *minio.Client) {
 	if err == nil {
 		err = admin.MakeBucket(t.Context(), "locked", minio.MakeBucketOptions{ObjectLocking: true})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return "http://" + address.String(), admin
 }

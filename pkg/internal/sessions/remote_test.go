@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/stream"
 )
@@ -20,9 +21,7 @@ import (
 // opener starts a service and returns a function that opens sessions as the hub would. No test runs a reboot command.
 func opener(t *testing.T, change func(*Config)) func(session.Request) (*stream.Conn, error) {
 	allow, err := session.ParseAllowList([]string{"shell", "reboot"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	cfg := Config{
 		Node: "n1", Allow: allow, Reach: "admin", Audit: func(string, ...any) {},
 		Stopping: func() bool { return false },
@@ -85,13 +84,9 @@ func TestSessions(t *testing.T) {
 
 func TestRevocationEndsAProcessThatReadsNoInput(t *testing.T) {
 	conn, err := opener(t, nil)(session.Request{Kind: session.Shell, Command: "echo $$; exec sleep 60"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	m, err := session.ReadMessage(conn)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	_ = conn.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
 	if err := session.NewSender(conn).Copy(session.Stdin, bytes.NewReader(make([]byte, 4<<20))); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("the input has not stalled: %v", err)
@@ -125,14 +120,10 @@ func TestAShellOutlivesAtoll(t *testing.T) {
 		if err == nil {
 			_, err = session.ReadMessage(conn)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		conn.Abort(stream.ErrBroken)
 		<-closed
-		if err := os.WriteFile(dir+"/stopped", nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(dir+"/stopped", nil, 0o600))
 		for until := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 			if _, err := os.Stat(dir + "/started"); err == nil {
 				break

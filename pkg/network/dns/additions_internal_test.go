@@ -15,6 +15,7 @@ import (
 	"github.com/coredns/caddy"
 	"github.com/coredns/coredns/core/dnsserver"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/corefile"
 )
 
@@ -36,9 +37,7 @@ func (n *node) start(t *testing.T, configMap map[string]string) string {
 	wanted, notes := sources(n.files, configMap)
 	chosen := choose(wanted, loadLastGood(n.state), n.state, func(p []parsed) error { return n.trial(t.Context(), n.state, p) })
 	instance, err := n.startTrial(n.state, chosen.parsed)
-	if err = errors.Join(err, saveLastGood(n.state, chosen.sources)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(err, saveLastGood(n.state, chosen.sources)))
 	t.Cleanup(func() { stop(instance) })
 	n.resolver = resolverOf(instance)
 	_, more := n.compose(0, corefile.Directive{}, chosen.parsed)
@@ -59,9 +58,7 @@ func (n *node) want(t *testing.T, name, want string) {
 // upstream starts a server that gives every name one address.
 func upstream(t *testing.T, answer string) string {
 	instance, err := start(".:0 {\nbind 127.0.0.1\ntemplate IN A {\nanswer \"{{ .Name }} 5 IN A " + answer + "\"\n}\n}\n")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	t.Cleanup(func() { stop(instance) })
 	return instance.Servers()[0].LocalAddr().String()
 }
@@ -76,9 +73,7 @@ func TestPrecedence(t *testing.T) {
 	n.want(t, "erp.hq.test", "10.0.0.2")
 	n.want(t, "scale.test", "10.0.0.3")
 
-	if err := os.WriteFile(filepath.Join(n.files, "b.server"), []byte("shop.test {\nbind 10.42.0.1\nforward . "+upstream(t, "10.0.0.4")+"\n}"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(filepath.Join(n.files, "b.server"), []byte("shop.test {\nbind 10.42.0.1\nforward . "+upstream(t, "10.0.0.4")+"\n}"), 0o600))
 	said := n.start(t, map[string]string{
 		"a.server":   "shop.test:53 lab.test:53 {\n hosts /etc/coredns/custom/lab.hosts\n}\nzone.test {\n file /etc/coredns/custom/zone.db\n reload\n}",
 		"lab.hosts":  "10.0.0.5 a.lab.test a.shop.test",
@@ -137,9 +132,7 @@ func TestOnlyClientsGetAnswers(t *testing.T) {
 	n.Hosts = []Host{{IP: "10.0.0.1", Names: []string{"till.test"}}}
 	n.start(t, map[string]string{"a.server": "a.test {\n acl {\n allow net *\n }\n hosts {\n 10.0.0.1 x.a.test\n }\n}"})
 	conn, err := n.resolver.Dial(t.Context(), "", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	defer conn.Close()
 	for source, want := range map[string]string{"127.0.0.3": "10.0.0.1", "127.0.0.4": "", "127.0.0.8": "", "127.0.0.9": "10.0.0.1"} {
 		n.resolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/corefile"
 )
 
@@ -13,15 +14,11 @@ func TestClustersetNames(t *testing.T) {
 	zone := filepath.Join(n.state, "cluster.zone")
 	records := probeZone + "db-clusterset.shop.svc 5 IN A 192.0.2.7\ndb-from-hq.shop.svc 5 IN A 192.0.2.8\ndb.shop.svc 5 IN A 192.0.2.9\n" +
 		"_sql._tcp.db-from-hq.shop.svc 5 IN SRV 0 100 5432 db-from-hq.shop.svc\n"
-	if err := os.WriteFile(zone, []byte(records), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(zone, []byte(records), 0o600))
 	run := func() {
 		text, _ := n.compose(0, corefile.Directive{Name: "file", Args: []string{zone, n.Domain}}, nil)
 		instance, err := start(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		t.Cleanup(func() { stop(instance) })
 		n.resolver = resolverOf(instance)
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // toPod is the end of a forwarded port in a pod's network: port 8080 is where the pod listens.
@@ -53,9 +54,7 @@ func TestHTTPRuleBehindAPolicy(t *testing.T) {
 	}))
 	defer pod.Close()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	_ = silent.Close()
 	port := silent.Addr().(*net.TCPAddr).Port
 
@@ -100,9 +99,7 @@ func TestHTTPRuleBehindAPolicy(t *testing.T) {
 	mapper.Add(discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"), meta.RESTScopeNamespace)
 	mapper.Add(discoveryv1.SchemeGroupVersion.WithKind("EndpointSliceList"), meta.RESTScopeNamespace)
 	web, err := client.New(cfg, client.Options{Mapper: mapper})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	c := &cluster.Cluster{Config: cfg, Client: web}
 	look := func() Verdict {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

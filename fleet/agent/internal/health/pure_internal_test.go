@@ -11,18 +11,15 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func parse(t *testing.T, text string) *unstructured.Unstructured {
 	t.Helper()
 	data, err := yaml.YAMLToJSON([]byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	var tree any
-	if err := wire.Unmarshal(data, &tree); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, wire.Unmarshal(data, &tree))
 	return &unstructured.Unstructured{Object: cluster.PlainNumbers(tree).(map[string]any)}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestStuckPods(t *testing.T) {
@@ -88,13 +89,9 @@ func TestRepairsBackOff(t *testing.T) {
 // A release that is still being retried when the next one arrives must not use that one's permissions.
 func TestOnlyARollbackBorrowsGuards(t *testing.T) {
 	store, err := content.Open(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	data, digest, err := wire.Bundle{App: "pos", Guards: wire.Guards{AllowDelete: []string{"StatefulSet"}}}.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if _, err := store.Put(data); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"helm.sh/helm/v4/pkg/chart/common/util"
 
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // place is a position in a file: the loader's name for it, and a function that builds a document with a value there.
@@ -34,9 +35,7 @@ func (p place) item() place {
 func (p place) findings(t *testing.T, value any, key string) repo.Findings {
 	t.Helper()
 	data, err := json.Marshal(p.document(value))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	files := fstest.MapFS{repo.FleetFile: {Data: []byte("fleet: 1\n")}}
 	files[p.file] = &fstest.MapFile{Data: data}
 	_, all := repo.Load(files)
@@ -90,18 +89,14 @@ func TestSchemasMatchTheLoader(t *testing.T) {
 func validate(t *testing.T, kind string, data []byte) error {
 	t.Helper()
 	files, err := schemaFiles()
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	docs, findings := repo.ParseYAML(kind, data)
 	if len(findings) > 0 {
 		t.Fatal(findings)
 	}
 	for _, d := range docs {
 		value, err := repo.Data(d.Root)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		if err := util.ValidateAgainstSingleSchema(value.(map[string]any), files[SchemaDir+"/"+kind+".schema.json"]); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/cli/internal/inventory"
 	"github.com/atollhq/atoll/fleet/cli/internal/siteimport"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func repository() fstest.MapFS {
@@ -22,14 +23,10 @@ func repository() fstest.MapFS {
 func build(t *testing.T, files fstest.MapFS, csv string) (siteimport.Result, []inventory.Problem) {
 	t.Helper()
 	file, err := inventory.Read(strings.NewReader(csv), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	sites, problems := file.Sites()
 	result, more, err := siteimport.Build(files, siteimport.DefaultFile, sites)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return result, append(problems, more...)
 }
 

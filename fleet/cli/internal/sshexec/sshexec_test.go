@@ -51,9 +51,7 @@ func newServer(t *testing.T, sudo string) *server {
 	t.Helper()
 	bin := t.TempDir()
 	for name, script := range map[string]string{"id": "echo 1000", "sudo": sudo} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 	}
 	s := &server{ecdsaKey: checktest.Must(ssh.NewSignerFromKey(checktest.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))))}
 	check := func(given string) (*ssh.Permissions, error) {
@@ -130,9 +128,7 @@ func wantError(t *testing.T, err error, text string) {
 
 func TestHostKeys(t *testing.T) {
 	first, second, file := newServer(t, ""), newServer(t, ""), filepath.Join(t.TempDir(), "known_hosts")
-	if err := os.WriteFile(file, []byte("# no line break at the end"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(file, []byte("# no line break at the end"), 0o600))
 	step := func(target sshexec.Target, acceptNew bool, want string) {
 		t.Helper()
 		_, err := connect(t, target, file, acceptNew)
@@ -201,9 +197,7 @@ func TestRunEndsWithItsContext(t *testing.T) {
 
 func TestKeyWithPassphrase(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(file, pem.EncodeToMemory(checktest.Must(ssh.MarshalPrivateKeyWithPassphrase(newKey(), "", []byte("secret")))), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(file, pem.EncodeToMemory(checktest.Must(ssh.MarshalPrivateKeyWithPassphrase(newKey(), "", []byte("secret")))), 0o600))
 	_, err := sshexec.NewKeyring(nil).Load(file)
 	wantError(t, err, "needs a passphrase")
 	asked := 0

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 )
 
@@ -16,22 +17,16 @@ import (
 func TestAuditLogIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	a, err := OpenAudit(filepath.Join(dir, "audit.log"), controlplane.Args{"audit-log-maxsize": "1", "audit-log-maxbackup": "2", "audit-log-maxage": "90"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	const events = 5000
 	for n := range events { // 5 MB
 		a.Record("test", "ann", "n", n, "text", strings.Repeat("x", 1000))
 	}
-	if err := a.Close(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, a.Close())
 	var kept []byte
 	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) { // rotation removes old files in the background
 		files, err := filepath.Glob(filepath.Join(dir, "*")) // the newest is the last: "audit-TIME.log" comes before "audit.log"
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		if len(files) == 3 {
 			for _, name := range files {
 				data, err := os.ReadFile(name)

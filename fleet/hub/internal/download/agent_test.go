@@ -27,9 +27,7 @@ func get(t *testing.T, url string) []byte {
 	t.Helper()
 	response := checktest.Must(http.Get(url))
 	data, err := io.ReadAll(response.Body)
-	if err = errors.Join(err, response.Body.Close()); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(err, response.Body.Close()))
 	return data
 }
 
@@ -40,9 +38,7 @@ func binaryIn(t *testing.T, source oras.ReadOnlyTarget, reference string) string
 	options.TargetPlatform = &ocispec.Platform{OS: "linux", Architecture: "arm64"}
 	_, data, err := oras.FetchBytes(t.Context(), source, reference, options)
 	var manifest ocispec.Manifest
-	if err = errors.Join(err, json.Unmarshal(data, &manifest)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(err, json.Unmarshal(data, &manifest)))
 	layer := checktest.Must(content.FetchAll(t.Context(), source, manifest.Layers[0])) // verifies the digest
 	files := tar.NewReader(checktest.Must(gzip.NewReader(strings.NewReader(string(layer)))))
 	checktest.Must(files.Next())
@@ -55,15 +51,11 @@ func TestAgentImage(t *testing.T) {
 	defer server.Close()
 	NewBinaries(dir).Routes(mux, Hub{URL: server.URL})
 	describe := func() (image hubapi.AgentImage) {
-		if err := json.Unmarshal(get(t, server.URL+hubapi.PathAgentImage), &image); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, json.Unmarshal(get(t, server.URL+hubapi.PathAgentImage), &image))
 		return image
 	}
 	put := func(name string, data []byte) string {
-		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 		return filepath.Join(dir, name)
 	}
 	if image := describe(); image.Reference != "" || !strings.Contains(image.Remedy, dir) || image.Hub != server.URL {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // A push that names a version of atoll which sites would not find is refused, unless they have it already.
@@ -17,12 +18,8 @@ func TestCheck(t *testing.T) {
 	var here string
 	for _, name := range []string{"atoll-linux-amd64", "v2/atoll-linux-amd64"} {
 		file := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(name), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		checktest.NoError(t, os.WriteFile(file, []byte(name), 0o600))
 		here = wire.DigestOf([]byte(name)).Hex()
 		if found, ok := b.ByChecksum(here); !ok || found != file {
 			t.Errorf("%s is found as %s", name, found)
@@ -45,9 +42,7 @@ func TestCheck(t *testing.T) {
 			"spec": map[string]any{"version": "v2", "programs": map[string]any{"amd64": row.binary}},
 		}}}
 		data, digest, err := bundle.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		before := map[string]map[string]wire.Digest{}
 		if row.had {
 			before["shop"] = map[string]wire.Digest{"atoll": digest}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 )
 
@@ -31,9 +32,7 @@ type replica struct {
 func newReplica(t *testing.T, database string) *replica {
 	t.Helper()
 	store, err := sites.Open(t.Context(), sites.Config{Postgres: database})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	t.Cleanup(func() { _ = store.Close() })
 	dir := t.TempDir()
 	h := &replica{Elector: NewElector(Config{Sites: store, DataDir: dir, GitDir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})}
@@ -48,12 +47,8 @@ func newReplica(t *testing.T, database string) *replica {
 			return nil
 		},
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := h.server.Create(repoName); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
+	checktest.NoError(t, h.server.Create(repoName))
 	web := httptest.NewServer(h.server)
 	t.Cleanup(web.Close)
 	h.url = web.URL + "/git/" + repoName
@@ -62,9 +57,7 @@ func newReplica(t *testing.T, database string) *replica {
 
 func (h *replica) lead(t *testing.T) {
 	t.Helper()
-	if err := h.takeOver(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, h.takeOver(t.Context()))
 }
 
 func runGit(t *testing.T, dir string, args ...string) (string, error) {
@@ -142,9 +135,7 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 			}
 		}
 		head, err := a.server.Head(repoName, git.DefaultBranch)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		return head
 	}
 	is := func(h *replica, want string) {
@@ -163,9 +154,7 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 	a.lead(t)
 	head := push()
 	for _, name := range a.shared(t) { // as if it had never been there
-		if err := a.cfg.Sites.DeleteFile(t.Context(), name); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, a.cfg.Sites.DeleteFile(t.Context(), name))
 	}
 	a.lead(t)
 	is(b, head)
@@ -180,9 +169,7 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 	}
 	long := time.Now().Add(-24 * time.Hour)
 	for _, mark := range marks {
-		if err := os.Chtimes(mark, long, long); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.Chtimes(mark, long, long))
 	}
 	push() // the old packs leave the directory after this one, and the database with the next
 	head = push()
@@ -195,8 +182,6 @@ func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
 func (h *replica) shared(t *testing.T) []string {
 	t.Helper()
 	names, err := h.cfg.Sites.FileNames(t.Context(), "git/")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return names
 }

@@ -40,9 +40,7 @@ func newServer(t *testing.T) *postgrestest.Server {
 func connect(t *testing.T, database string) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), database)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
 }
@@ -76,9 +74,7 @@ type candidate struct {
 func campaign(t *testing.T, database string) *candidate {
 	t.Helper()
 	held, err := lease.Acquire(t.Context(), config(database))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	finished := make(chan struct{})
 	c := &candidate{held, make(chan struct{}), make(chan struct{}), sync.OnceFunc(func() { close(finished) })}
 	var leading sync.WaitGroup
@@ -170,9 +166,7 @@ func TestBesideAReplicaWithoutLease(t *testing.T) {
 	released := connect(t, server.URL("postgres"))
 	takesLock := func() (got bool) {
 		t.Helper()
-		if err := released.QueryRow(t.Context(), `SELECT pg_try_advisory_lock($1)`, leadLock).Scan(&got); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, released.QueryRow(t.Context(), `SELECT pg_try_advisory_lock($1)`, leadLock).Scan(&got))
 		return got
 	}
 	if !takesLock() {

@@ -221,9 +221,7 @@ func TestAcceptedCommitWaitsForItsImages(t *testing.T) {
 	fleet, _ := repo.Load(w.files)
 	renderer := render.Renderer{Accepted: true, Images: w.service.Draft("")}
 	result, findings := renderer.Render(t.Context(), fleet, w.sites, render.Index{})
-	if err := findings.Err(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, findings.Err())
 	contains(t, result.Missing["till"], "/till:1", "unreachable")
 }
 
@@ -254,9 +252,7 @@ func TestKeysBindEveryNewImage(t *testing.T) {
 	w.app("db", "", "elsewhere.test/db:1")
 	w.push()
 	key := checktest.Must(os.ReadFile("../signature/testdata/cosign.pub"))
-	if err := w.policy.Add(map[string][]byte{"a.pub": key, "unsigned": []byte("exempt.test")}); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, w.policy.Add(map[string][]byte{"a.pub": key, "unsigned": []byte("exempt.test")}))
 	w.app("tool", "", "exempt.test/tool:1")
 	contains(t, w.push(), "released earlier, but has no signature", "signature not checked")
 

@@ -132,9 +132,7 @@ func (w *world) serveUpstream(rw http.ResponseWriter, r *http.Request) {
 // image stores an image with one layer for each text, of 100 KB per letter.
 func (w *world) image(store *imagestore.Store, name, tag, arch string, layers ...string) ocispec.Descriptor {
 	put := func(mediaType string, data []byte) ocispec.Descriptor {
-		if err := store.PutBlob(w.t.Context(), digest.FromBytes(data), bytes.NewReader(data)); err != nil {
-			w.t.Fatal(err)
-		}
+		checktest.NoError(w.t, store.PutBlob(w.t.Context(), digest.FromBytes(data), bytes.NewReader(data)))
 		return ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(data), Size: int64(len(data))}
 	}
 	platform := ocispec.Platform{OS: "linux", Architecture: arch}
@@ -187,9 +185,7 @@ func (w *world) try(images render.Images) (*render.Result, error) {
 	w.releases++
 	w.made[w.release()] = map[string]wire.Digest{}
 	if draft, ok := images.(*pins.Draft); ok {
-		if err := draft.Record(w.t.Context(), w.release()); err != nil {
-			w.t.Fatal(err)
-		}
+		checktest.NoError(w.t, draft.Record(w.t.Context(), w.release()))
 	}
 	w.assign(result)
 	return result, nil
@@ -215,9 +211,7 @@ func (w *world) assign(result *render.Result) {
 func (w *world) push() string {
 	w.t.Helper()
 	result, err := w.try(w.service.Draft(w.release()))
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	checktest.NoError(w.t, err)
 	return result.Plan.String()
 }
 
@@ -239,9 +233,7 @@ func (w *world) again(withBundles bool) *render.Result {
 	}
 	fleet, _ := repo.Load(w.files)
 	result, findings := r.Render(w.t.Context(), fleet, w.sites, render.Index{})
-	if err := findings.Err(); err != nil {
-		w.t.Fatal(err)
-	}
+	checktest.NoError(w.t, findings.Err())
 	return result
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // hub is a registry whose users are named by the verbs that they may use.
@@ -164,9 +165,7 @@ func TestLayersAreNotHeldInMemory(t *testing.T) {
 	const size = 32 << 20
 	h := newHub(t, imagestore.Config{})
 	d, err := digest.FromReader(io.LimitReader(zeros{}, size))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	location := h.want(http.StatusAccepted, "POST", "/v2/a/blobs/uploads/", "").Header().Get("Location")
@@ -189,14 +188,10 @@ func TestARefusalReachesAClientThatIsStillSending(t *testing.T) {
 	for range 20 {
 		for _, server := range []*httptest.Server{leader, front} {
 			r, err := http.NewRequestWithContext(t.Context(), "POST", server.URL+"/v2/a/blobs/uploads/?digest="+digest.FromString("").String(), zeros{})
-			if err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, err)
 			r.SetBasicAuth(allVerbs, "")
 			response, err := server.Client().Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, err)
 			body, err := io.ReadAll(response.Body)
 			if err = errors.Join(err, response.Body.Close()); err != nil || !strings.Contains(string(body), "--image-bucket") {
 				t.Fatalf("%s: %s, %v", response.Status, body, err)

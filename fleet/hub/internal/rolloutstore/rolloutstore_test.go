@@ -11,21 +11,18 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
 // A row that a newer hub wrote is neither misread nor overwritten. A row without a marker is read as format 1.
 func TestMembershipFormat(t *testing.T) {
 	rows, err := sites.Open(t.Context(), sites.Config{Path: filepath.Join(t.TempDir(), "sites.db")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	t.Cleanup(func() { _ = rows.Close() })
 	const newer = `{"format":2,"members":{}}`
 	for name, body := range map[string]string{"r-000001": `{"members":["a","b"],"waves":[1,1],"changed":["pos"]}`, "r-000002": newer} {
-		if err := rows.ChangeObject(t.Context(), sites.KindWaves, name, func([]byte) ([]byte, error) { return []byte(body), nil }); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, rows.ChangeObject(t.Context(), sites.KindWaves, name, func([]byte) ([]byte, error) { return []byte(body), nil }))
 	}
 	store := &rolloutstore.Store{Sites: rows}
 	old := &history.Rollout{Name: "r-000001"}

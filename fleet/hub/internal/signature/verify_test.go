@@ -28,9 +28,7 @@ func testdata(name ...string) []byte {
 func policyOf(t testing.TB, key []byte) *Policy {
 	t.Helper()
 	var p Policy
-	if err := p.Add(map[string][]byte{"cosign.pub": key}); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, p.Add(map[string][]byte{"cosign.pub": key}))
 	return &p
 }
 
@@ -38,14 +36,10 @@ func policyOf(t testing.TB, key []byte) *Policy {
 func upload(t *testing.T, store *imagestore.Store, layout, tag string) {
 	t.Helper()
 	var index ocispec.Index
-	if err := json.Unmarshal(testdata(layout, "index.json"), &index); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, json.Unmarshal(testdata(layout, "index.json"), &index))
 	for _, file := range checktest.Must(os.ReadDir(filepath.Join("testdata", layout, "blobs/sha256"))) {
 		data := testdata(layout, "blobs/sha256", file.Name())
-		if err := store.PutBlob(t.Context(), digest.FromBytes(data), bytes.NewReader(data)); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, store.PutBlob(t.Context(), digest.FromBytes(data), bytes.NewReader(data)))
 	}
 	m := index.Manifests[0]
 	if tag == "" {
@@ -92,9 +86,7 @@ func TestPolicy(t *testing.T) {
 	if p.Requires("nginx") {
 		t.Error("a policy without keys requires a signature")
 	}
-	if err := p.Add(map[string][]byte{"a.pub": key, "unsigned": []byte("docker.io/library/nginx\r\nquay.io/\n")}); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, p.Add(map[string][]byte{"a.pub": key, "unsigned": []byte("docker.io/library/nginx\r\nquay.io/\n")}))
 	for image, want := range map[string]bool{
 		"nginx:1": false, "quay.io/a/b:1": false, "nginx-evil:1": true, "quay.io.example/a": true, "hub.test/till": true, "A B": true,
 	} {

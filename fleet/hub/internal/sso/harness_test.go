@@ -76,9 +76,7 @@ func newWorld(t *testing.T) *world {
 
 	dir := t.TempDir()
 	secretFile := filepath.Join(dir, "secret")
-	if err := os.WriteFile(secretFile, []byte(testSecret), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(secretFile, []byte(testSecret), 0o600))
 	log := slog.New(slog.NewTextHandler(w, nil))
 	store := checktest.Must(sites.Open(t.Context(), sites.Config{Path: filepath.Join(dir, "sites.db"), Log: log}))
 	t.Cleanup(func() {

@@ -174,9 +174,7 @@ func TestTerminal(t *testing.T) {
 		t.Error("another terminal got the token")
 	}
 	token := poll(code).Token
-	if err := New(w.cfg).SignOut(t.Context(), browser); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, New(w.cfg).SignOut(t.Context(), browser))
 	w.pass(codeFor + time.Second)
 	w.want(browser, ended)
 	w.want(token, "[sso:ops]")
@@ -192,9 +190,7 @@ func TestTerminal(t *testing.T) {
 
 func TestValidate(t *testing.T) {
 	good := Settings{Issuer: "https://id.example/realms/a", ClientID: "hub", UsernameClaim: "email", Recheck: time.Minute, Lifetime: time.Hour}
-	if err := good.Validate(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, good.Validate())
 	for want, edit := range map[string]func(*Settings){
 		"not an HTTPS URL":         func(s *Settings) { s.Issuer = "http://id.example" },
 		"discovery document":       func(s *Settings) { s.Issuer += discoveryPath },

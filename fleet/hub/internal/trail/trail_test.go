@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/auditapi"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 )
 
@@ -22,9 +23,7 @@ func open(t *testing.T, cfg sites.Config) *Trail {
 	t.Helper()
 	cfg.Log = slog.New(slog.DiscardHandler)
 	store, err := sites.Open(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	t.Cleanup(func() { _ = store.Close() })
 	return New(store, cfg.Log)
 }
@@ -33,9 +32,7 @@ func open(t *testing.T, cfg sites.Config) *Trail {
 func stop(t *testing.T, trail *Trail) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := trail.Run(ctx, cancel); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, trail.Run(ctx, cancel))
 }
 
 func testTrail(t *testing.T, cfg sites.Config) {
@@ -51,9 +48,7 @@ func testTrail(t *testing.T, cfg sites.Config) {
 		q := auditapi.Query{Text: text, Limit: 2, Keep: func(*auditapi.Event) bool { return true }}
 		for {
 			page, err := trail.Search(t.Context(), q)
-			if err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, err)
 			for _, e := range page.Events {
 				all = append(all, e.User)
 			}
@@ -80,9 +75,7 @@ func TestAFullQueueLeavesACount(t *testing.T) {
 	for range maxQueued + 3 {
 		trail.Record("push", "ann")
 	}
-	if err := trail.flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, trail.flush(t.Context()))
 	page, err := trail.Search(t.Context(), auditapi.Query{Limit: 5, Keep: func(e *auditapi.Event) bool { return e.Event == "audit.gap" }})
 	if err != nil || len(page.Events) != 1 || page.Events[0].Facts["events"] != "3" || page.Continue == "" {
 		t.Errorf("%+v, %v", page, err)

@@ -23,6 +23,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func TestDecide(t *testing.T) {
@@ -77,9 +78,7 @@ func TestPortsKeepTheirSiteAcrossARestart(t *testing.T) {
 	before.listen(t.Context(), []*plan{p})
 	_, slice := before.derived(p, p.sources[0])
 	before.close()
-	if err := v.slices.GetStore().Add(slice); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, v.slices.GetStore().Add(slice))
 
 	p.sources = []mcs.Source{{Site: "new", Service: "db-from-new"}, p.sources[0]}
 	after := newImporter(site, v, nil)
@@ -97,9 +96,7 @@ func TestOnlyPodsAndNodesUseAnImport(t *testing.T) {
 	}))
 	defer api.Close()
 	v, err := newView(&rest.Config{Host: api.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	m := newImporter(New(Config{PodNetwork: netip.MustParsePrefix("10.42.0.0/16")}), v, nil)
 	for source, want := range map[string]bool{"10.42.3.4": true, "127.0.0.1": true, "192.0.2.11": true, "192.0.2.77": false} {
 		if m.isInside(t.Context(), netip.MustParseAddr(source)) != want {
@@ -119,9 +116,7 @@ func TestOneCallerCannotTakeAllConnections(t *testing.T) {
 		return err
 	}
 	for range flow.MaxPerCaller {
-		if err := add("greedy"); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, add("greedy"))
 	}
 	if greedy, other := add("greedy"), add("other"); greedy == nil || other != nil {
 		t.Errorf("greedy: %v, other: %v", greedy, other)
@@ -134,9 +129,7 @@ func TestConnectionsEndWhenTheHubIsSilent(t *testing.T) {
 		c := &connections{received: received.Load}
 		ctx, cut := context.WithCancelCause(t.Context())
 		conn := &connection{cut: cut}
-		if err := c.add(conn); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, c.add(conn))
 		defer c.remove(conn)
 		for range 10 { // the hub's probes
 			time.Sleep(2 * flow.ProbeEvery)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 )
 
@@ -31,15 +32,11 @@ auth_file = %s
 %s
 `, s.port, port, users, strings.Join(settings, "\n"))
 	for name, content := range map[string]string{config: text, users: `"atoll" ""` + "\n"} {
-		if err := os.WriteFile(name, []byte(content), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(name, []byte(content), 0o644))
 	}
 	bouncer := exec.Command(binary, config)
 	bouncer.SysProcAttr, bouncer.Dir = s.attr, s.dir
-	if err := bouncer.Start(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, bouncer.Start())
 	t.Cleanup(func() {
 		_ = bouncer.Process.Kill()
 		_ = bouncer.Wait()

@@ -9,15 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/diagnose/redact"
 )
 
 func put(t *testing.T, file, text string) string {
 	t.Helper()
-	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)))
 	return file
 }
 
@@ -27,9 +26,7 @@ func TestPodLogsKeepTheLimit(t *testing.T) {
 	for i := range 40 {
 		put(t, filepath.Join(dir, fmt.Sprintf("shop_pos-%d_uid/app/0.log", i)), strings.Repeat("login password=a\n", 5000)+"last\n")
 	}
-	if err := os.Symlink(put(t, filepath.Join(dir, "key"), "a key\n"), filepath.Join(dir, "shop_pos-0_uid/app/1.log")); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.Symlink(put(t, filepath.Join(dir, "key"), "a key\n"), filepath.Join(dir, "shop_pos-0_uid/app/1.log")))
 	b := &builder{redactor: new(redact.Redactor), room: limit}
 	b.addPodLogs(t.Context(), dir)
 	size := 0

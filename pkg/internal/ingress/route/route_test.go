@@ -8,27 +8,22 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
 // storedV1 uses every field of version 1. Nodes have such files on disk, so it must never be regenerated.
 func storedV1(t testing.TB) []byte {
 	data, err := os.ReadFile("testdata/v1.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	var compact bytes.Buffer
-	if err := json.Compact(&compact, data); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, json.Compact(&compact, data))
 	return compact.Bytes()
 }
 
 func TestVersion1KeepsItsForm(t *testing.T) {
 	table, err := route.Parse(storedV1(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if err := table.Listeners[0].Hosts[0].Rules[0].Validate(); err != nil {
 		t.Error(err)
 	}
@@ -100,9 +95,7 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 		first, err := route.Marshal(table)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		if _, err := route.Parse(first); err != nil {
 			t.Fatalf("%s does not parse: %v", first, err)
 		}

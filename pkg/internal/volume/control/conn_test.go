@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -17,16 +18,12 @@ import (
 func pair(t *testing.T) (a, b *control.Conn) {
 	t.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	var conns [2]*control.Conn
 	for i, fd := range fds {
 		file := os.NewFile(uintptr(fd), "socket")
 		conn, err := net.FileConn(file)
-		if err := errors.Join(err, file.Close()); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, errors.Join(err, file.Close()))
 		conns[i] = control.NewConn(conn.(*net.UnixConn))
 		t.Cleanup(conns[i].Release)
 	}
@@ -38,9 +35,7 @@ const write = "AVC1\x00\x00\x00\x23\x00\x00\x00\x04" + `{"operation":"write","of
 
 func TestMessageFormat(t *testing.T) {
 	a, b := pair(t)
-	if err := a.Send(control.Request{Operation: control.OpWrite, Offset: 4096}, []byte("data")); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, a.Send(control.Request{Operation: control.OpWrite, Offset: 4096}, []byte("data")))
 	a.Release()
 	var got bytes.Buffer
 	if _, err := got.ReadFrom(b.UnixConn); err != nil || got.String() != write {

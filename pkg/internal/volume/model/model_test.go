@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 // bounds are the parameters that volume.pml describes.
@@ -22,9 +24,7 @@ func (b bounds) environment() []string {
 
 func TestModel(t *testing.T) {
 	model, err := os.ReadFile("volume.pml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	verifier := compile(t, model)
 
 	safe := []bounds{
@@ -91,9 +91,7 @@ func compile(t *testing.T, model []byte) string {
 		}
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "volume.pml"), model, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(filepath.Join(dir, "volume.pml"), model, 0o600))
 	for _, line := range []string{"spin -a volume.pml", "gcc -O1 -w -DSAFETY -DNOREDUCE -DNOFAIR -DCOLLAPSE -DMEMLIM=2000 -o pan pan.c"} {
 		args := strings.Fields(line)
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
@@ -48,15 +49,11 @@ func TestSnapshotsOnAnotherServer(t *testing.T) {
 	dir, there := t.TempDir(), snapshot.Folder{Dir: filepath.Join(t.TempDir(), "copies")}
 	for _, name := range []string{"server/tls/server-ca.key", "server/cred/encryption-config.json"} {
 		file := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("key"), 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("key"), 0o600)))
 	}
 	here := snapshot.Folder{Dir: filepath.Join(dir, "snapshots")}
 	h, err := snapshot.Maker{DataDir: dir, Node: "n1", Program: "test", Datastore: content("objects"), Check: anything, Folder: here}.Save(t.Context(), "manual")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	mux := http.NewServeMux()
 	for pattern, handler := range backup.Routes(there) {
 		mux.Handle(pattern, handler)
@@ -85,9 +82,7 @@ func TestSnapshotsOnAnotherServer(t *testing.T) {
 	if _, err := remote.Get(t.Context(), h.Name); !errors.Is(err, snapshot.ErrNone) {
 		t.Errorf("fetching what is not there: %v", err)
 	}
-	if err := remote.Put(t.Context(), h.Name, bytes.NewReader(whole)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, remote.Put(t.Context(), h.Name, bytes.NewReader(whole)))
 	if got := names(); !slices.Equal(got, []string{h.Name}) {
 		t.Errorf("it has %v", got)
 	}
@@ -102,14 +97,10 @@ func TestSnapshotsOnAnotherServer(t *testing.T) {
 func read(t *testing.T, s snapshot.Store, name string) []byte {
 	t.Helper()
 	r, err := s.Get(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	defer r.Close()
 	data, err := io.ReadAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return data
 }
 
@@ -128,9 +119,7 @@ func TestBucketOfTheOwner(t *testing.T) {
 		caFile: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: storage.Certificate().Raw}),
 		keys:   []byte("aws_access_key_id = shop\naws_secret_access_key = topsecret\n"),
 	} {
-		if err := os.WriteFile(file, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, os.WriteFile(file, text, 0o600))
 	}
 	cfg := config.Default()
 	if plan, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} }); err != nil || plan.Bucket != nil {
@@ -138,9 +127,7 @@ func TestBucketOfTheOwner(t *testing.T) {
 	}
 	cfg.SnapshotS3, cfg.SnapshotS3Keys, cfg.SnapshotS3CAFile = storage.URL+"/backups/shop", keys, caFile
 	plan, err := backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} })
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	defer plan.Bucket.Client.CloseIdleConnections()
 	if infos, err := plan.Bucket.List(t.Context()); err != nil || len(infos) != 0 {
 		t.Errorf("it lists %v, %v", infos, err)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/timesync"
 )
@@ -66,9 +67,7 @@ func TestClockIsConfirmed(t *testing.T) {
 	}{{"NTP agrees with the clock", 0, false}, {"NTP agrees with the memory", 365 * 24 * time.Hour, true}} {
 		t.Run(row.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "time")
-			if err := os.WriteFile(file, []byte(time.Now().AddDate(1, 0, 0).UTC().Format(time.RFC3339)), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, os.WriteFile(file, []byte(time.Now().AddDate(1, 0, 0).UTC().Format(time.RFC3339)), 0o600))
 			never := func() bool { return false }
 			clock := &pki.Clock{Built: time.Now().Add(-time.Hour), File: file, Synchronised: never}
 			w := New(timesync.Config{
@@ -94,9 +93,7 @@ func TestClockStepped(t *testing.T) {
 	clock := &pki.Clock{
 		Built: time.Now().Add(-time.Hour), File: filepath.Join(t.TempDir(), "time"), Now: func() time.Time { return time.Now().Add(off) }, Synchronised: func() bool { return false },
 	}
-	if err := clock.Save(clock.Read()); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, clock.Save(clock.Read()))
 	k := New(timesync.Config{
 		Sources: func() []timesync.Source { return []timesync.Source{ntpSays(-off)} }, Now: clock.Now, Synchronised: clock.Synchronised,
 		Set: func(time.Time) error { off = 0; return nil },

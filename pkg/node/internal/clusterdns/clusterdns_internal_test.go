@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/settings"
 )
 
@@ -18,12 +19,8 @@ func TestWithdraw(t *testing.T) {
 	if err := withdraw(t.Context(), client, "n1"); err != nil {
 		t.Errorf("a node that never published: %v", err)
 	}
-	if err := Publish(t.Context(), client, "n1", netip.MustParseAddr("10.42.0.1")); err != nil {
-		t.Fatal(err)
-	}
-	if err := withdraw(t.Context(), client, "n1"); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, Publish(t.Context(), client, "n1", netip.MustParseAddr("10.42.0.1")))
+	checktest.NoError(t, withdraw(t.Context(), client, "n1"))
 	slice, err := client.DiscoveryV1().EndpointSlices("kube-system").Get(t.Context(), "kube-dns-n1", metav1.GetOptions{})
 	if err != nil || len(slice.Endpoints) != 0 {
 		t.Errorf("still there: %v, %v", slice.Endpoints, err)

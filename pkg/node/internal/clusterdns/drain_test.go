@@ -22,6 +22,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
 )
 
@@ -34,27 +35,21 @@ type dnsSite struct {
 func newDNSSite(t *testing.T, nodes ...string) dnsSite {
 	s := dnsSite{t, fake.NewClientset(), cache.NewIndexer(cache.MetaNamespaceKeyFunc, cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc})}
 	for _, name := range nodes {
-		if err := s.client.Tracker().Add(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, s.client.Tracker().Add(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
 		s.publish(name)
 	}
 	return s
 }
 
 func (s dnsSite) publish(node string) {
-	if err := clusterdns.Publish(s.t.Context(), s.client, node, netip.MustParseAddr("10.42.0.1")); err != nil {
-		s.t.Fatal(err)
-	}
+	checktest.NoError(s.t, clusterdns.Publish(s.t.Context(), s.client, node, netip.MustParseAddr("10.42.0.1")))
 	s.state(node)
 }
 
 // state returns a node's stored conditions, and brings them into the view.
 func (s dnsSite) state(node string) string {
 	slice, err := s.client.DiscoveryV1().EndpointSlices("kube-system").Get(s.t.Context(), "kube-dns-"+node, metav1.GetOptions{})
-	if err := errors.Join(err, s.view.Update(slice)); err != nil {
-		s.t.Fatal(err)
-	}
+	checktest.NoError(s.t, errors.Join(err, s.view.Update(slice)))
 	is := func(condition *bool) bool { return condition == nil || *condition }
 	c := slice.Endpoints[0].Conditions
 	if !slices.Equal(slice.Endpoints[0].Addresses, []string{"10.42.0.1"}) || slice.AddressType != discoveryv1.AddressTypeIPv4 {
@@ -76,9 +71,7 @@ func (s dnsSite) stop(node string) (seen []string) {
 			seen = append(seen, s.state(node))
 		},
 	}
-	if err := drain.Run(ctx, cancel); err != nil {
-		s.t.Fatal(err)
-	}
+	checktest.NoError(s.t, drain.Run(ctx, cancel))
 	return seen
 }
 
@@ -113,9 +106,7 @@ func TestStopWithoutQuorumDoesNotWait(t *testing.T) {
 func TestAwaitSyncedWaitsOutServerFailures(t *testing.T) {
 	const serverFailure, nameError, failures = 2, 3, 12
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	defer func() { _ = conn.Close() }()
 	var queries atomic.Int32
 	go func() {

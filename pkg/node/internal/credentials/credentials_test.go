@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
@@ -24,13 +25,9 @@ func TestConfiguredTokenWasRotated(t *testing.T) {
 	start := func(t *testing.T, s credentials.Server) (notes []string) {
 		t.Helper()
 		hash, err := pki.CAHash(s.Config.DataDir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		s.Note = func(err error) { notes = append(notes, err.Error()+" | "+remedy.Of(err)) }
-		if err := s.EnsureTokens(hash); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, s.EnsureTokens(hash))
 		return notes
 	}
 	dir := t.TempDir()
@@ -42,22 +39,16 @@ func TestConfiguredTokenWasRotated(t *testing.T) {
 		t.Errorf("at first: %q", notes)
 	}
 	next, err := pki.RotateToken(dir, pki.UserServer, first, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if notes := start(t, server(dir, first)); len(notes) != 2 || !strings.Contains(notes[0], "server token of before") || !strings.Contains(notes[1], old.Paths.AgentToken) {
 		t.Errorf("after the rotation: %q", notes)
 	}
 
 	// A server of the site on a new disk has the same old settings, and takes the rest over from the others.
 	shared, err := server(dir, first).Shared()
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	replaced := server(t.TempDir(), first)
-	if err := replaced.InstallShared(shared); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, replaced.InstallShared(shared))
 	if notes := start(t, replaced); len(notes) != 2 {
 		t.Errorf("on a new disk: %q", notes)
 	}

@@ -8,6 +8,7 @@ import (
 	kubeletv1beta1 "k8s.io/kubelet/config/v1beta1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -34,18 +35,12 @@ func TestLowSpaceSaysWhatComesNext(t *testing.T) {
 // The percentages on the status page are those at which the kubelet acts.
 func TestThresholdsMatchKubelet(t *testing.T) {
 	data, err := kubelet.Settings{}.File()
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	var c kubeletv1beta1.KubeletConfiguration
-	if err := yaml.Unmarshal(data, &c); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, yaml.Unmarshal(data, &c))
 	percent := func(s string) int64 {
 		n, err := strconv.ParseInt(strings.TrimSuffix(s, "%"), 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		return n
 	}
 	for _, disk := range []string{"nodefs.available", "imagefs.available"} {

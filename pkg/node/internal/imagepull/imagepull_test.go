@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
@@ -37,12 +38,8 @@ func (n *node) boot() {
 
 func (n *node) write(name, text string) {
 	path := filepath.Join(n.dir, name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		n.t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		n.t.Fatal(err)
-	}
+	checktest.NoError(n.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	checktest.NoError(n.t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func (n *node) want(name, text string) {

@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apiserver/pkg/util/compatibility"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
@@ -21,13 +22,9 @@ import (
 func load(t *testing.T, lines ...string) *config.Loaded {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "config.yaml")
-	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	l, err := config.Load(config.Input{Role: config.Server, File: file, Hostname: func() (string, error) { return "n1", nil }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	return l
 }
 
@@ -62,9 +59,7 @@ func TestArgumentsThatAreKnown(t *testing.T) {
 		t.Error(err)
 	}
 	registry := compatibility.DefaultComponentGlobalsRegistry
-	if err := registry.Set(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, registry.Set())
 	if gates := registry.FeatureGateFor("kube"); gates == nil || gates.Enabled(gate) {
 		t.Errorf("a flag that was only checked has switched %s on", gate)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 )
 
@@ -14,13 +15,9 @@ func TestEnsureHosts(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "hosts")
 	for _, step := range []struct{ before, want string }{{"", "127.0.0.1 localhost\n"}, {"10.0.0.1 router\n", "10.0.0.1 router\n"}} {
 		if step.before != "" {
-			if err := os.WriteFile(file, []byte(step.before), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			checktest.NoError(t, os.WriteFile(file, []byte(step.before), 0o600))
 		}
-		if err := machine.EnsureHosts(file); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, machine.EnsureHosts(file))
 		if got, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(got), step.want) {
 			t.Errorf("%q, %v, want %q", got, err, step.want)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 )
 
@@ -64,9 +65,7 @@ func TestNodeWaitsForHomeUplink(t *testing.T) {
 		}
 		return errors.Join(err, <-added)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 }
 
 // The LAN is down for a long time, the node moves to a modem, and the LAN comes back.
@@ -108,9 +107,7 @@ func TestANodeComesHome(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 }
 
 // A new kernel renames the interface, and a new router assigns another address.
@@ -131,9 +128,7 @@ func TestHomeByAnotherName(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 }
 
 // The addresses of container bridges and tunnels are not candidates.
@@ -148,7 +143,5 @@ func TestNoAddressOfAContainerNetwork(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 }

@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/state"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -315,9 +316,4 @@ func resume(t *testing.T, p layout.Paths) (notes []error) {
 	return notes
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = checktest.NoError

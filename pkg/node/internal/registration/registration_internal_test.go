@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
@@ -19,9 +20,7 @@ import (
 // The rows are consecutive starts of one node.
 func TestTheNodeKeepsItsName(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Dir(layout.New(dir).NodeName), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.MkdirAll(filepath.Dir(layout.New(dir).NodeName), 0o755))
 	for _, row := range []struct {
 		name        string
 		host, given string
@@ -46,9 +45,7 @@ func TestTheNodeKeepsItsName(t *testing.T) {
 		}
 		log := slog.New(slog.DiscardHandler)
 		name, err := ChooseName(l.Config, layout.New(dir), log)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		if name.Node != row.want || (name.Renamed != nil) != row.noted {
 			t.Errorf("%s: %s, note: %v", row.name, name.Node, name.Renamed)
 		}
@@ -88,9 +85,7 @@ func TestAServerKeepsTheNodeObjectOfItsName(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := (members.KubeNodes{Client: client, Log: slog.New(slog.DiscardHandler)}).Orphans(t.Context(), map[string]bool{"new-n2": true}); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, (members.KubeNodes{Client: client, Log: slog.New(slog.DiscardHandler)}).Orphans(t.Context(), map[string]bool{"new-n2": true}))
 	if _, err := client.CoreV1().Nodes().Get(t.Context(), "n2", metav1.GetOptions{}); err != nil {
 		t.Errorf("the node of a server: %v", err)
 	}

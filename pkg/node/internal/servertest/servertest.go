@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/identity"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
@@ -19,20 +20,13 @@ func Alone(t *testing.T, dir string, clusterID uint64) forming.Member {
 	t.Helper()
 	stateDir := filepath.Join(dir, "server", "box")
 	id, err := identity.Make(stateDir)
-	must(t, err)
+	checktest.NoError(t, err)
 	token, err := sitetoken.Generate("shop", 3, time.Time{})
-	must(t, err)
-	must(t, os.WriteFile(layout.New(dir).SiteToken, []byte(token.Full()), 0o600))
+	checktest.NoError(t, err)
+	checktest.NoError(t, os.WriteFile(layout.New(dir).SiteToken, []byte(token.Full()), 0o600))
 	member := forming.Member{Box: id.Fingerprint(), Name: "n1"}
 	record, err := json.Marshal(forming.Record{Box: member.Box, Round: 1, Vote: forming.Committed, Lived: true, Proposal: &forming.Proposal{ID: clusterID, Members: []forming.Member{member}}})
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(stateDir, "forming.json"), record, 0o600))
+	checktest.NoError(t, err)
+	checktest.NoError(t, os.WriteFile(filepath.Join(stateDir, "forming.json"), record, 0o600))
 	return member
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/upgrade"
 )
 
@@ -19,13 +20,9 @@ func TestAgentFollowsUpgradeRequests(t *testing.T) {
 	u := upgradable(t, "v1")
 	const now, next = "#!/bin/sh\necho atoll v1\n", "#!/bin/sh\necho atoll v2\n"
 	file := filepath.Join(t.TempDir(), "next")
-	if err := os.WriteFile(file, []byte(next), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(file, []byte(next), 0o755))
 	want, err := upgrade.Sum(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	offered, fetched := now, 0
 	f := &follower{upgrader: u, fetch: func(ctx context.Context, _ string, take func(context.Context, io.Reader) error) error {
 		fetched++
@@ -66,21 +63,15 @@ func TestAgentFollowsUpgradeRequests(t *testing.T) {
 	u = restarted(t, u)
 	f.upgrader = u
 	step("it is tried", want+" 2", "", false, 3)
-	if err := u.slot.Works(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, u.slot.Works())
 	step("it works", want+" 2", want+" 2 done", false, 3)
 	u.slot.Own = func() (string, error) { return "another", nil }
 	step("a person has put another version in place", want+" 2", "", false, 3)
 	u.slot.Own = nil
 
-	if err := os.WriteFile(file, []byte(next+"# broken"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(file, []byte(next+"# broken"), 0o755))
 	bad, err := upgrade.Sum(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	offered = next + "# broken"
 	step("another", bad+" 3", "", false, 4)
 	if _, err := u.slot.Starting(); err != nil {

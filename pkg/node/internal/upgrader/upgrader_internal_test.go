@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
@@ -35,13 +36,9 @@ func TestNodeIsUpgraded(t *testing.T) {
 	call := func(method, path, body string, answer any) int {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, server.URL+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		response, err := server.Client().Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, err)
 		defer response.Body.Close()
 		if response.StatusCode == http.StatusOK {
 			if err := json.NewDecoder(response.Body).Decode(answer); err != nil {
@@ -89,9 +86,7 @@ func upgraded(t *testing.T) *Upgrader {
 	if what, err := u.slot.Starting(); err != nil || what != upgrade.Become {
 		t.Fatalf("the start: %q, %v", what, err)
 	}
-	if err := u.slot.Works(); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, u.slot.Works())
 	return u
 }
 
@@ -102,9 +97,7 @@ func TestNodeGoesBackToTheVersionBefore(t *testing.T) {
 	if err != nil || now.Kept != now.From || now.Kept == now.Running {
 		t.Fatalf("it has %+v, %v", now, err)
 	}
-	if err := u.begin(t.Context(), now.Kept, ""); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, u.begin(t.Context(), now.Kept, ""))
 	if text, err := os.ReadFile(u.slot.Next()); err != nil || !strings.Contains(string(text), "atoll v1") {
 		t.Errorf("the binary to try is %q, %v", text, err)
 	}
@@ -114,12 +107,8 @@ func TestNodeGoesBackToTheVersionBefore(t *testing.T) {
 func TestVersionBeforeIsLost(t *testing.T) {
 	u := upgraded(t)
 	v1, err := os.ReadFile(u.slot.Previous())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(os.Remove(u.slot.Previous()), os.Link(u.slot.Exe, u.slot.Previous())); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
+	checktest.NoError(t, errors.Join(os.Remove(u.slot.Previous()), os.Link(u.slot.Exe, u.slot.Previous())))
 	now, err := u.status()
 	if err != nil || now.Kept == "" {
 		t.Fatalf("it has %+v, %v", now, err)
@@ -143,13 +132,9 @@ func TestVersionBeforeIsLost(t *testing.T) {
 func TestStartWithDamagedUpgradeRecord(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "upgrade", "record.json")
-	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("{"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("{"), 0o600)))
 	u, err := New(dir, func() string { return "" })
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	if onTrial, err := u.Start(t.Context(), slog.New(slog.DiscardHandler)); onTrial || err != nil {
 		t.Errorf("the start: %v, %v", onTrial, err)
 	}
@@ -241,9 +226,7 @@ func TestOneServerAtATime(t *testing.T) {
 		if now, err := u.status(); err != nil || now.State != upgrade.Trying {
 			continue
 		}
-		if err := u.slot.End(upgrade.Done, ""); err != nil {
-			t.Fatal(err)
-		}
+		checktest.NoError(t, u.slot.End(upgrade.Done, ""))
 		site[name] = restarted(t, u)
 	}
 	site["n3"].failure = func() string { return "the node is not Ready" }
@@ -258,13 +241,9 @@ func TestOneServerAtATime(t *testing.T) {
 func upgradable(t *testing.T, version string) *Upgrader {
 	t.Helper()
 	u, err := New(t.TempDir(), func() string { return "" })
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	u.slot.Exe, u.slot.Running, u.slot.Own = filepath.Join(t.TempDir(), "atoll"), "", nil
-	if err := os.WriteFile(u.slot.Exe, []byte("#!/bin/sh\necho atoll "+version+"\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, os.WriteFile(u.slot.Exe, []byte("#!/bin/sh\necho atoll "+version+"\n"), 0o755))
 	return u
 }
 
@@ -282,9 +261,7 @@ func begun(t *testing.T, u *Upgrader) {
 	if _, err := u.stage(t.Context(), strings.NewReader("#!/bin/sh\necho atoll v2\n"), ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := u.begin(t.Context(), "", ""); err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, u.begin(t.Context(), "", ""))
 }
 
 // fakeSite is a set of servers that reach each other by name.
@@ -318,9 +295,7 @@ func (n fakePeer) Transfers() *http.Client { return n.Client() }
 
 func TestAVersionThatHangsIsGivenUpBeforeItsPodsAre(t *testing.T) {
 	grace, err := time.ParseDuration(failover.Upstream().ControllerManager["node-monitor-grace-period"])
-	if err != nil {
-		t.Fatal(err)
-	}
+	checktest.NoError(t, err)
 	const lastLease, restart = 10 * time.Second, 30 * time.Second
 	if silent := lastLease + guardTimeout + restart; silent > grace {
 		t.Errorf("its node is silent for %s, and loses its pods after %s", silent, grace)
