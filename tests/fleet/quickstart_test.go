@@ -3,7 +3,6 @@ package fleet_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
 )
@@ -93,9 +93,7 @@ kubectl --kubeconfig ~/demo.yaml get secrets`
 // and the values that the reader is asked to edit are the lab's.
 func quickStartScript(t *testing.T, node *lab.Node) string {
 	t.Helper()
-	page, err := os.ReadFile(quickStartPage)
-	noError(t, err)
-	blocks := shellBlock.FindAllStringSubmatch(string(page), -1)
+	blocks := shellBlock.FindAllStringSubmatch(readText(t, quickStartPage), -1)
 	if len(blocks) < 3 || blocks[0][1] != "make dist\n" || !strings.HasPrefix(blocks[1][1], "ADDRESS=") {
 		t.Fatalf("%s must begin with a block that builds and a block of values to edit", quickStartPage)
 	}
@@ -128,16 +126,12 @@ func prepareReadersMachine(t *testing.T, node *lab.Node) {
 	copyWithLibraries(t, node, git)
 	copyWithLibraries(t, node, filepath.Join(strings.TrimSpace(string(helpers)), "git-remote-https"))
 
-	installer, err := os.ReadFile("../../scripts/install.sh")
-	noError(t, err)
-	for path, content := range map[string]string{
-		quickStartCheckout + "/scripts/install.sh": string(installer),
+	writeOnNode(t, node, 0o755, map[string]string{
+		quickStartCheckout + "/scripts/install.sh": readText(t, "../../scripts/install.sh"),
 		"/home/.gitconfig":                         "[user]\nname = ann\nemail = ann@example.com\n",
 		"/usr/bin/sudo":                            labSudo,
 		"/usr/sbin/rc-service":                     readersRCService,
-	} {
-		noError(t, node.WriteFile(path, []byte(content), 0o755))
-	}
+	})
 }
 
 // copyWithLibraries installs a program of this machine on a node, at the same path.
@@ -152,9 +146,7 @@ func copyWithLibraries(t *testing.T, node *lab.Node, program string) {
 		paths = append(paths, found[1])
 	}
 	for _, path := range paths {
-		data, err := os.ReadFile(path)
-		noError(t, err)
-		noError(t, node.WriteFile(path, data, 0o755))
+		writeOnNode(t, node, 0o755, map[string]string{path: readText(t, path)})
 	}
 }
 
@@ -169,12 +161,9 @@ func getFromRouter(ctx context.Context, t *testing.T, site *lab.Site, url string
 	defer transport.CloseIdleConnections()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	noError(t, err)
-	response, err := transport.RoundTrip(request)
+	body, err := checktest.Body((&http.Client{Transport: transport}).Do(request))
 	if err != nil {
 		t.Fatalf("request the app from the LAN: %v", err)
 	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	noError(t, err)
-	return string(body)
+	return body
 }

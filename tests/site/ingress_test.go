@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -17,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -126,12 +126,8 @@ func post(ctx context.Context, client *http.Client, url string) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", url, response.Status, body)
-	}
-	return response.Proto + " " + string(body), err
+	body, err := checktest.Body(response, nil)
+	return response.Proto + " " + body, err
 }
 
 func (s *ingressSite) awaitAnswer(t *testing.T, at netip.Addr, url, want string) (got string) {
