@@ -219,6 +219,32 @@ spec:
                       type: integer
                       format: int64
                       minimum: 1000
+                uplink:
+                  description: How the site recognises its metered backup link, on which it pauses downloads, backups and logs. An entry of a list may be empty, or hold several items separated by commas.
+                  type: object
+                  properties:
+                    meteredAddresses:
+                      description: The addresses or CIDR ranges from which the hub sees the site on its backup link.
+                      type: array
+                      maxItems: 256
+                      items: {type: string, maxLength: 1024}
+                    mainAddresses:
+                      description: The addresses or CIDR ranges from which the hub sees the site on its main link. If there are any, every other address is metered.
+                      type: array
+                      maxItems: 256
+                      items: {type: string, maxLength: 1024}
+                    meteredInterfaces:
+                      description: The nodes' metered interfaces, as names or patterns such as wwan*.
+                      type: array
+                      maxItems: 256
+                      items: {type: string, maxLength: 1024}
+                    allow:
+                      description: What continues on the backup link.
+                      type: object
+                      properties:
+                        images: {description: Downloads of images and atoll binaries., type: boolean}
+                        backups: {description: "Scheduled backups to the hub or a bucket, and copies of snapshots to a bucket.", type: boolean}
+                        logs: {description: Logs of pods., type: boolean}
                 ups:
                   description: The UPS that feeds the site's nodes. On battery, changes wait; on low battery, pods stop until mains power returns.
                   type: object

@@ -106,6 +106,8 @@ type SiteStatus struct {
 	Nodes []SiteNode `json:"nodes,omitempty"`
 	// Uplink says in words how the site's way to the hub is.
 	Uplink string `json:"uplink,omitempty"`
+	// Link says whether the site is on its metered backup link. It is absent without spec.uplink in the SiteSettings.
+	Link *SiteLink `json:"link,omitempty"`
 	// NodeSettings are the settings that blank nodes need to become this site. Older sites do not report them.
 	NodeSettings *SiteNodeSettings `json:"nodeSettings,omitempty"`
 	// Hold is set while the site postpones changes with atoll hold.

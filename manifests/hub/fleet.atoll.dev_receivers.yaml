@@ -83,6 +83,7 @@ spec:
                   - DiskFailing
                   - VolumeDegraded
                   - BackupOverdue
+                  - UplinkMetered
                   - CertificateOverdue
                   - ReceiverFailing
                   type: string

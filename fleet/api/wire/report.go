@@ -66,6 +66,8 @@ type Report struct {
 	Trade *Trade `json:"trade,omitempty"`
 	// HostUpdate is nil when the hub has the progress already.
 	HostUpdate *HostProgress `json:"hostUpdate,omitempty"`
+	// Uplink is in every report of a site with spec.uplink.
+	Uplink *Uplink `json:"uplink,omitempty"`
 	// Retired are the site's latest retirements, or none if the hub has them already. A site may repeat them.
 	Retired []RetiredNode `json:"retired,omitempty"`
 }
@@ -123,6 +125,7 @@ func (r *Report) Check() error {
 		a.Text = OneLine(a.Text)
 	}
 	r.HostUpdate.trim()
+	r.Uplink.trim()
 	if r.Hold != nil {
 		r.Hold.Reason = OneLine(r.Hold.Reason)
 	}

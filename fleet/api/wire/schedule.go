@@ -86,6 +86,8 @@ type Wait struct {
 	Until time.Time `json:"until,omitzero"`
 	// Running is the state of the release that runs meanwhile; empty when none does.
 	Running State `json:"running,omitempty"`
+	// Paused comes with WaitStaging while a download waits for the site's main link.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // Staged reports whether the app is completely staged and waits only for its activation.

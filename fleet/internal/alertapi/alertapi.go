@@ -18,6 +18,7 @@ const (
 	DiskFailing             = "DiskFailing"
 	VolumeDegraded          = "VolumeDegraded"
 	BackupOverdue           = "BackupOverdue"
+	UplinkMetered           = "UplinkMetered"
 	CertificateOverdue      = "CertificateOverdue"
 	ReceiverFailing         = "ReceiverFailing"
 	Test                    = "Test" // only sent on request

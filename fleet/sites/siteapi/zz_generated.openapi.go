@@ -22,6 +22,7 @@ func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenA
 		api.Site{}.OpenAPIModelName():                       schema_atollhq_atoll_fleet_api_Site(ref),
 		api.SiteHold{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteHold(ref),
 		"github.com/atollhq/atoll/fleet/api.SiteHostUpdate": schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref),
+		api.SiteLink{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteLink(ref),
 		api.SiteList{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteList(ref),
 		api.SiteNode{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteNode(ref),
 		api.SiteNodeSettings{}.OpenAPIModelName():           schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
@@ -441,6 +442,55 @@ func schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref common.ReferenceCallback)
 					},
 				},
 				Required: []string{"name", "id"},
+			},
+		},
+		Dependencies: []string{
+			metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteLink(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteLink is the link that a site last used to reach the hub.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"address": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Address is the site's address as the hub sees it.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"interface": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Interface is the outgoing interface of the node that connects to the hub.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"metered": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Metered is set while the site is on its backup link.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
+					"message": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Message says how the site recognised its backup link, and what is paused.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"since": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Since is when Metered last changed, by the hub's clock.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
 			},
 		},
 		Dependencies: []string{
@@ -984,6 +1034,12 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Format:      "",
 						},
 					},
+					"link": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Link says whether the site is on its metered backup link. It is absent without spec.uplink in the SiteSettings.",
+							Ref:         ref(api.SiteLink{}.OpenAPIModelName()),
+						},
+					},
 					"nodeSettings": {
 						SchemaProps: spec.SchemaProps{
 							Description: "NodeSettings are the settings that blank nodes need to become this site. Older sites do not report them.",
@@ -1030,7 +1086,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 

@@ -37,6 +37,7 @@ type Spec struct {
 	Telemetry              *Telemetry `json:"telemetry,omitempty"`
 	Trade                  *Trade     `json:"trade,omitempty"`
 	UPS                    *UPS       `json:"ups,omitempty"`
+	Uplink                 *Uplink    `json:"uplink,omitempty"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

@@ -66,6 +66,7 @@ func (s Spec) Validate() []Problem {
 	}
 	s.Trade.validate(&ps)
 	s.UPS.validate(&ps)
+	s.Uplink.validate(&ps)
 	return ps
 }
 
