@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
 	"time"
 
@@ -85,14 +86,26 @@ func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (
 			return conn, err
 		},
 	}
+	var used net.Conn
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { used = info.Conn }})
 	ws, answer, err := websocket.Dial(ctx, c.cfg.URL+cmp.Or(c.cfg.Path, wire.PathChannel), &websocket.DialOptions{
 		HTTPHeader: header, Subprotocols: []string{callsProtocol},
 		HTTPClient: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 	})
 	if err != nil {
 		transport.CloseIdleConnections()
+	} else if c.cfg.Dialed != nil {
+		c.cfg.Dialed(withoutTLS(used), answer.Header.Get(wire.HeaderAddress))
 	}
 	return ws, answer, err
+}
+
+// withoutTLS returns the connection below the TLS of the hub and that of a proxy.
+func withoutTLS(conn net.Conn) net.Conn {
+	if outer, ok := conn.(*tls.Conn); ok {
+		return withoutTLS(outer.NetConn())
+	}
+	return conn
 }
 
 // refusal makes an error of an answer that is no upgrade.

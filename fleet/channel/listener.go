@@ -141,6 +141,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem(w, http.StatusConflict, fmt.Errorf("%w: %s, in epoch %d", ErrSuperseded, s.hello.Node, s.hello.Epoch))
 		return
 	}
+	setAddress(w, r)
 	small := &smallHijack{ResponseWriter: w}
 	ws, err := websocket.Accept(small, r, &websocket.AcceptOptions{Subprotocols: []string{callsProtocol}})
 	if err != nil {

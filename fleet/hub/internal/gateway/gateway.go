@@ -119,6 +119,7 @@ func New(cfg Config) (*Gateway, error) {
 // Routes registers the routes of sites and of enrolment. The caller mounts Reach.
 func (g *Gateway) Routes(mux *http.ServeMux) {
 	mux.Handle(wire.PathChannel, g.channel)
+	mux.HandleFunc("GET "+wire.PathAddress, channel.ServeAddress)
 	mux.HandleFunc("POST "+wire.PathVouch, g.vouch)
 	mux.HandleFunc("POST "+wire.PathVerdict, g.serverVerdict)
 	mux.Handle(wire.PathRescue, g.rescues.listener)
