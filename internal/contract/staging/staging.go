@@ -42,6 +42,8 @@ type Set struct {
 	Role        Role
 	Images      []Image // a reference may occur more than once
 	Binaries    []Binary
+	// Paused sets get only what the site already has. Partial downloads are kept.
+	Paused bool
 }
 
 // Binary is a download of atoll that the bundle's ClusterVersion names. No field has been validated.
@@ -80,4 +82,6 @@ type Progress struct {
 	// Permanent means that Problem lies in the release: an image does not exist, its registry refuses the credentials,
 	// or it lacks a node's architecture.
 	Permanent bool
+	// Paused means that the set is paused and needs a download. That is no Problem.
+	Paused bool
 }

@@ -97,9 +97,17 @@ func (s *Service) runSchedule(ctx context.Context) {
 }
 
 // whileWanted ends when backups are turned off or sent elsewhere, which must stop an upload that would take days.
-func (s *Service) whileWanted(ctx context.Context, spec *settings.Backups) (wanted context.Context, stop func()) {
+// It also ends when paused is closed.
+func (s *Service) whileWanted(ctx context.Context, spec *settings.Backups, paused <-chan struct{}) (wanted context.Context, stop func()) {
 	wanted, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
+	watching.Go(func() {
+		select {
+		case <-paused:
+			cancel(errPaused)
+		case <-wanted.Done():
+		}
+	})
 	watching.Go(func() {
 		for retry.Sleep(wanted, pollEvery) {
 			if now := s.cfg.Settings(); now == nil || now.Destination != spec.Destination {
@@ -126,12 +134,18 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 	case record.Done || !attempts.due():
 		return roundResult{}
 	}
+	paused := s.pauseOf(spec, requested)
+	if isClosed(paused) {
+		s.notePause(ctx, record)
+		return roundResult{err: errPaused}
+	}
+	record.Waiting = nil
 	kept, err := s.admitBackup(ctx)
 	if err != nil {
 		return roundResult{err: err}
 	}
 	a := attempt{service: s, spec: spec, record: record, requested: requested, nextRound: plan.next(record.Began), pinned: kept}
-	wanted, stop := s.whileWanted(ctx, spec)
+	wanted, stop := s.whileWanted(ctx, spec, paused)
 	defer stop()
 	made, err := a.run(wanted)
 	if ctx.Err() != nil {

@@ -32,6 +32,7 @@ func TestSite(t *testing.T) {
 		{"a dead node does not block and is filled later", deadNode},
 		{"the leader relays what it cannot run", relay},
 		{"a new leader takes over a partial download", takeOver},
+		{"a paused set downloads nothing, and keeps its partial download", paused},
 		{"a corrupt layer is replaced", corruptLayer},
 		{"images that cannot be staged", unusable},
 		{"too little disk space", diskSpace},

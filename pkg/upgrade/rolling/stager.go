@@ -65,6 +65,7 @@ func (s *stager) Progress(app, bundle string) staging.Progress {
 			total.TotalBytes += p.TotalBytes
 			total.DoneBytes += cmp.Or(s.c.Downloads.size(b.SHA256+partSuffix), s.c.Downloads.size(b.SHA256))
 		}
+		total.Paused = total.Paused || p.Paused
 		if total.Complete = total.Complete && p.Complete; total.Problem == nil {
 			total.Problem, total.Permanent = p.Problem, p.Permanent
 		}
@@ -122,7 +123,7 @@ func (s *stager) reconcile(ctx context.Context, changed func()) (waits bool) {
 			if p := progress[b]; set.Role != staging.Staging || p.Complete || p.Permanent {
 				continue
 			}
-			if s.c.stageBinary(ctx, b, func(p staging.Progress) { note(b, p) }) {
+			if s.c.stageBinary(ctx, b, set.Paused, func(p staging.Progress) { note(b, p) }) {
 				here = append(here, b)
 			}
 		}

@@ -17,12 +17,16 @@ import (
 )
 
 // stageBinary reports whether this server has a binary now, or the site does not need it.
-func (c *Controller) stageBinary(ctx context.Context, b staging.Binary, note func(staging.Progress)) bool {
+func (c *Controller) stageBinary(ctx context.Context, b staging.Binary, paused bool, note func(staging.Progress)) bool {
 	if _, staged := c.Downloads.source(b.SHA256); staged || !validSum.MatchString(b.SHA256) {
 		return true // the API server refuses a malformed checksum, with a better message
 	}
 	var p staging.Progress
 	needed, err := c.needs(ctx, b)
+	if needed && paused {
+		note(staging.Progress{Paused: true})
+		return false
+	}
 	if needed {
 		err = c.downloadBinary(ctx, b, func(size int64) {
 			p.TotalBytes = size

@@ -65,4 +65,6 @@ type BackupHub struct {
 	Site func() string
 	// BytesPerSecond returns the site's uplink budget as last heard from the hub; 0 is no limit.
 	BytesPerSecond func() int64
+	// Paused, if set, returns a channel that is closed if a metered uplink pauses backups, or when it next does.
+	Paused func() <-chan struct{}
 }

@@ -37,7 +37,7 @@ func (s *Stager) startFetches(ctx context.Context, source imagesource.Source, fe
 	}
 	for key, o := range s.plan.origins {
 		lacking := s.view.lacking(key, o)
-		if len(lacking) == 0 {
+		if len(lacking) == 0 || s.paused(o) {
 			continue
 		}
 		if s.view.fetches[key] == nil {
@@ -64,7 +64,7 @@ func (s *Stager) startFetches(ctx context.Context, source imagesource.Source, fe
 			switch {
 			case o.hub:
 				err = s.fromHub(attempt, source, key, mustFit, s.meter(f))
-				if attempt.Err() != nil && ctx.Err() == nil {
+				if attempt.Err() != nil && ctx.Err() == nil && !s.planned(key) {
 					s.abandon(ctx, key)
 				}
 			case o.pull:
@@ -76,6 +76,13 @@ func (s *Stager) startFetches(ctx context.Context, source imagesource.Source, fe
 			s.ended(attempt, key, f, err)
 		})
 	}
+}
+
+// planned reports whether an image is still wanted, as a paused one is.
+func (s *Stager) planned(key store.Key) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.plan.origins[key] != nil
 }
 
 // meter returns the function to which one attempt reports its bytes.

@@ -91,6 +91,8 @@ func (v view) progress(set staging.Set, kubeletMayPull bool, now time.Time) stag
 			state := v.reports[node.Name].states[name]
 			switch own := state.Problem.Err(); {
 			case state.Ready, state.Missing && kubeletMayPull && errors.Is(f.err, store.ErrRefused):
+			case state.Missing && set.Paused && !f.permanent(): // the last attempt may have failed with the main link
+				p.Complete, p.Paused = false, true
 			case state.Missing && f.err != nil:
 				lack(img, f.err, f.permanent())
 			case errors.Is(own, store.ErrNoSpace): // which names the node

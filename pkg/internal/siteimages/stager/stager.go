@@ -85,6 +85,7 @@ func (s *Stager) Want(sets []staging.Set) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sets = &sets
+	s.stopPaused()
 	s.Wake()
 }
 

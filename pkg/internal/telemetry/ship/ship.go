@@ -39,6 +39,8 @@ type Hub struct {
 	Online func() bool
 	// BytesPerSecond is the site's budget for bulk transfers; 0 is no limit.
 	BytesPerSecond func() int64
+	// LogsPaused, if set, reports whether logs stay in the spools because the uplink is metered.
+	LogsPaused func() bool
 }
 
 // Config is what a Shipper needs.
@@ -147,6 +149,9 @@ func (s *Shipper) gather(ctx context.Context, r *round) (batches []telemetry.Bat
 	for size := 0; len(r.todo) > 0 && size < requestBytes && len(batches) < telemetry.MaxBatches; {
 		q := r.todo[0]
 		r.todo = r.todo[1:]
+		if paused := s.cfg.Hub.LogsPaused; q.stream == telemetry.PodLogs && paused != nil && paused() {
+			continue
+		}
 		nodeCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 		b, err := s.cfg.Source(q.node).Next(nodeCtx, q.stream)
 		cancel()

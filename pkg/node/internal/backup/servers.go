@@ -46,7 +46,9 @@ type Destinations struct {
 	Members     func(context.Context) ([]*etcdserverpb.Member, error)
 	Directories []string
 	Bucket      *snapshot.Bucket // nil if none is configured
-	Log         *slog.Logger
+	// Paused, if set, reports whether the bucket is left out because the uplink is metered.
+	Paused func() bool
+	Log    *slog.Logger
 }
 
 // List returns the other servers, then the configured directories and bucket.
@@ -66,7 +68,7 @@ func (d Destinations) List() (places []snapshot.Place) {
 		share := snapshot.Folder{Dir: dir, Share: true}
 		places = append(places, snapshot.Place{Name: dir, Store: share, SignerOf: share.SignerOf})
 	}
-	if d.Bucket != nil {
+	if d.Bucket != nil && (d.Paused == nil || !d.Paused()) {
 		places = append(places, snapshot.Place{Name: d.Bucket.Name(), Store: d.Bucket, SignerOf: d.Bucket.SignerOf})
 	}
 	return places
