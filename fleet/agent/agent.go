@@ -48,6 +48,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
@@ -119,6 +120,8 @@ type Config struct {
 	Trade func(context.Context) wire.Trade
 	// PowerGate, if set, says why the site's power allows no change now, or returns "".
 	PowerGate func() string
+	// Uplink returns spec.uplink of the SiteSettings, or nil. It may be nil.
+	Uplink func() *settings.Uplink
 	// HostUpdates returns the steps of host updates for one term as the leader. It is nil in an adopted cluster.
 	HostUpdates func() (hosts.Step, error)
 	// Now is the site's clock, by which windows and holds are judged; nil is time.Now.
@@ -203,6 +206,9 @@ func New(cfg Config) (*Agent, error) {
 	cfg.Pace.defaults()
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Uplink == nil {
+		cfg.Uplink = func() *settings.Uplink { return nil }
 	}
 	store, err := content.Open(filepath.Join(cfg.Dir, "blobs"))
 	if err != nil {
@@ -302,7 +308,8 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	states := report.NewStates()
 	work := worker.New(a.cfg.forWorker(), a.depot, states, epoch)
 	boxes := report.NewNodes(a.cfg.forReport(), func() { pace.Poke(states.Changed) })
-	talk := newTalk(a, states, boxes, epoch)
+	sets := images.New(a.cfg.forImages(), a.depot, work)
+	talk := newTalk(a, states, boxes, a.newUplink(ctx, sets, states), epoch)
 	recovery := newRecovery(a.cfg, work, talk)
 	a.mu.Lock()
 	a.channel, a.worker, a.talk = talk.client, work, talk
@@ -312,7 +319,6 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		a.channel, a.worker, a.talk = nil, nil, nil
 		a.mu.Unlock()
 	}()
-	sets := images.New(a.cfg.forImages(), a.depot, work)
 	talk.activator = activator.New(activator.Config{
 		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,
 		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
@@ -324,6 +330,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		sets.Run(ctx, source, talk.activator.Wake, recovery.guestImages)
 	})
 	wg.Go(func() { talk.run(ctx) })
+	wg.Go(func() { talk.uplink.Run(ctx) })
 	wg.Go(func() { work.Run(ctx) })
 	wg.Go(func() { boxes.Run(ctx) })
 	wg.Go(func() { talk.orders.storage.Run(ctx) })

@@ -42,7 +42,7 @@ func SetHold(ctx context.Context, kv KV, hold *wire.Hold) error {
 func (a *Agent) Notes() []error {
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
-	notes := recoveryNotes(ctx, a.cfg.KV)
+	notes := append(recoveryNotes(ctx, a.cfg.KV), uplinkNotes(ctx, a.cfg.KV)...)
 	if hold, _ := ReadHold(ctx, a.cfg.KV); hold.Active(a.cfg.Now()) {
 		until := "until somebody resumes"
 		if !hold.Until.IsZero() {

@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
+	"github.com/atollhq/atoll/fleet/agent/internal/uplink"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
@@ -46,20 +47,23 @@ type talk struct {
 	services  services
 	hosts     *hostupdate.Driver
 	verdict   tradereport.Watch
+	uplink    *uplink.Monitor
 
 	budget   atomic.Int64 // Welcome.BytesPerSecond
 	greeted  atomic.Bool  // the hub has answered a hello
 	all      bool         // the hub wants the states of all apps
 	reported int64        // generation that the hub knows to be accepted
 	hold     wire.Hold    // that the hub knows of
+	link     wire.Uplink  // as well
 }
 
-func newTalk(a *Agent, s *report.States, b *report.Nodes, epoch uint64) *talk {
+func newTalk(a *Agent, s *report.States, b *report.Nodes, link *uplink.Monitor, epoch uint64) *talk {
 	t := &talk{cfg: a.cfg, depot: a.depot, store: a.store, states: s, boxes: b, reach: a.reach, epoch: epoch, poked: make(chan struct{}, 1)}
 	t.services = newServices(t)
-	t.hosts = hostupdate.New()
+	t.hosts, t.uplink = hostupdate.New(), link
 	t.client = channel.NewClient(channel.ClientConfig{
 		URL: a.cfg.Hub, Identity: t.identity, Hello: t.hello, Proxy: a.cfg.Proxy, Handler: t.handler(), Online: t.online, Log: a.log,
+		Dialed: link.Dialed,
 	})
 	t.http = &http.Client{Transport: t.client}
 	return t
@@ -127,8 +131,8 @@ func (t *talk) online(ctx context.Context) {
 	backoff := retry.Backoff{First: t.cfg.Pace.Retry, Max: 5 * time.Minute}
 	defer t.hosts.SetOrder(nil)
 	hello := true
-	if t.hold != (wire.Hold{}) {
-		t.reported = 0 // the hub may have started anew, and the hash of the states does not cover the hold
+	if t.hold != (wire.Hold{}) || t.link != (wire.Uplink{}) {
+		t.reported = 0 // the hub may have started anew, and the hash of the states covers neither
 	}
 	for ctx.Err() == nil {
 		err := t.round(ctx, hello)
@@ -337,8 +341,10 @@ func (t *talk) report(ctx context.Context) error {
 		r.Storage = t.orders.storage.Unsent(ctx, t.all)
 		r.Trade = t.verdict.Unsent()
 		r.HostUpdate = t.hosts.Unsent()
+		link := t.uplink.State()
+		r.Uplink = link.Report()
 		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes)+len(r.Retired) == 0 && r.Storage == nil && r.Trade == nil &&
-			r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold {
+			r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold && link.Link == t.link {
 			return nil
 		}
 		var received wire.Received
@@ -351,7 +357,7 @@ func (t *talk) report(ctx context.Context) error {
 		t.orders.storage.Confirm(r.Storage)
 		t.verdict.Confirm(r.Trade)
 		t.hosts.Confirm(r.HostUpdate)
-		t.reported, t.hold = r.Generation, review.Hold
+		t.reported, t.hold, t.link = r.Generation, review.Hold, link.Link
 		t.all = received.All && !r.All
 		if !t.all {
 			return nil

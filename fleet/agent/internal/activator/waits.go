@@ -70,6 +70,9 @@ func waitStatus(c pendingChange, d activation.Decision) wire.AppStatus {
 		st.Text = "staged; " + d.Text
 	case c.progress.Permanent && c.progress.Problem != nil:
 		st.State, st.Text = wire.StateFailed, "cannot be staged: "+withRemedy(c.progress.Problem)
+	case c.progress.Paused:
+		st.Wait.Paused = true
+		st.Text = message.Join(pausedText(c.progress), withRemedy(c.progress.Problem))
 	default:
 		st.Text = message.Join(progressText(c.progress), withRemedy(c.progress.Problem))
 	}
@@ -87,6 +90,14 @@ func progressText(p staging.Progress) string {
 		return "downloaded, and being copied to the nodes"
 	}
 	return fmt.Sprintf("%d %% staged, %d MB to go", 100*p.DoneBytes/p.TotalBytes, (left+megabyte-1)/megabyte)
+}
+
+func pausedText(p staging.Progress) string {
+	text := "its download is paused while the site is on its backup link"
+	if p.DoneBytes < p.TotalBytes {
+		text += " (" + progressText(p) + ")"
+	}
+	return text
 }
 
 func withRemedy(err error) string {

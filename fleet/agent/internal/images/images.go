@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/agent/internal/activator"
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
@@ -47,6 +48,10 @@ type Sets struct {
 
 	mu      sync.Mutex
 	problem error // why the sets could not be worked out
+
+	wanting sync.Mutex     // held while the stager is told
+	wanted  *[]staging.Set // nil until the sets have been worked out
+	paused  bool
 }
 
 // New returns the sets of the releases in d.
@@ -94,7 +99,7 @@ func (s *Sets) Run(ctx context.Context, source imagesource.Source, changed func(
 			pause = s.cfg.Pace.Probe
 		}
 		if err == nil {
-			s.cfg.Stager.Want(sets)
+			s.want(sets)
 		}
 		s.mu.Lock()
 		s.problem = err
@@ -114,6 +119,7 @@ type wantedRelease struct {
 }
 
 // Wanted works out all sets, or none: the stager releases the images that no set names.
+// Set.Paused marks the sets that can wait for the main link.
 func (s *Sets) Wanted(ctx context.Context) ([]staging.Set, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.ApplyTimeout)
 	defer cancel()
@@ -137,6 +143,10 @@ func (s *Sets) Wanted(ctx context.Context) ([]staging.Set, error) {
 		}
 	}
 	s.listed = listed
+	record, _, err := activator.ReadRecord(ctx, s.depot.KV)
+	if err != nil {
+		return nil, err
+	}
 	var sets []staging.Set
 	for _, r := range releases {
 		key := r.app.Key()
@@ -144,7 +154,12 @@ func (s *Sets) Wanted(ctx context.Context) ([]staging.Set, error) {
 		if err != nil {
 			return nil, err
 		}
-		sets = append(sets, staging.Set{App: r.app.Name, Bundle: key, Role: r.role, Images: images, Binaries: listed[key].binariesToStage()})
+		// The site cannot trade without its current release, nor a new or restored site without its first one.
+		first := r.install && record.First[r.app.Name] != ""
+		urgent := r.role == staging.Current || r.role == staging.Staging && (first || r.app.Activation == wire.ActivateNow)
+		sets = append(sets, staging.Set{
+			App: r.app.Name, Bundle: key, Role: r.role, Images: images, Binaries: listed[key].binariesToStage(), Paused: !urgent,
+		})
 	}
 	return sets, nil
 }
