@@ -105,7 +105,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Reach: most, Log: log,
 			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
 			Volumes: host.Volumes, Backups: host.Backups, Diagnose: siteDiagnosis(), Sessions: sessionsAndSpares(cfg, host), Trade: wireTrade(host.Trade),
-			NodeFlags: reportedFlags(cfg), VirtualIP: host.VirtualIP, HostUpdates: host.HostUpdates,
+			NodeFlags: reportedFlags(cfg), VirtualIP: host.VirtualIP, HostUpdates: host.HostUpdates, Uplink: host.Uplink,
 			Services: siteServices(cfg, core.Nodes(), host.NodeName, host.Audit),
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
@@ -124,11 +124,11 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		if host.OfferBackupAttachment != nil {
 			host.OfferBackupAttachment(a.Attachment)
 			host.OfferBackupHub(volumeapi.BackupHub{
-				Transport: a, URL: channel.BaseURL + wire.PathBackups, BytesPerSecond: a.BytesPerSecond,
+				Transport: a, URL: channel.BaseURL + wire.PathBackups, BytesPerSecond: a.BytesPerSecond, Paused: a.BackupsPaused,
 				Site: func() string { id, _ := keeper.Identity(); return id.Site },
 			})
 		}
-		host.OfferTelemetryHub(ship.Hub{Transport: a, URL: channel.BaseURL + wire.PathTelemetry, Online: a.Online, BytesPerSecond: a.BytesPerSecond})
+		host.OfferTelemetryHub(ship.Hub{Transport: a, URL: channel.BaseURL + wire.PathTelemetry, Online: a.Online, BytesPerSecond: a.BytesPerSecond, LogsPaused: a.LogsPaused})
 		host.OfferTime(func(ctx context.Context) (time.Time, error) {
 			client := hubClient
 			id, _ := keeper.Identity()

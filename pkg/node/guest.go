@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/contract/rekey"
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/egress"
@@ -55,6 +56,8 @@ type Host struct {
 	Trade func(context.Context) status.Trade
 	// PowerGate says why the site's power allows no change now, or returns "".
 	PowerGate func() string
+	// Uplink returns spec.uplink of the SiteSettings, or nil.
+	Uplink func() *settings.Uplink
 	// HostUpdates returns the steps of host updates for one term as the leader.
 	HostUpdates func() (hosts.Step, error)
 	// Rekey replaces the site's keys.
@@ -96,7 +99,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
-			HostUpdates: n.sessions.hosts.Lead,
+			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink },
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -21,6 +21,7 @@ func (n *Node) snapshotMaker(site *siteServer, plan backup.Plan) snapshot.Maker 
 // addSnapshots adds what saves the site by schedule and keeps copies on all servers.
 func (n *Node) addSnapshots(g *run.Group, site *siteServer, plan backup.Plan, store *run.Handle) {
 	copies := backup.Destinations{Self: site.box, Members: site.members.Members, Directories: n.cfg.SnapshotCopies, Bucket: plan.Bucket, Log: n.log}
+	copies.Paused = func() bool { return n.backups.Load().UplinkPaused() }
 	keeper := snapshot.NewKeeper(snapshot.KeeperConfig{
 		Maker:    n.snapshotMaker(site, plan),
 		Schedule: plan.Schedule, Keep: n.cfg.SnapshotRetention, Leading: site.leads.Settled,
