@@ -26,6 +26,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -359,10 +360,8 @@ func (h *Hub) findURL(addr net.Addr) error {
 	if !bound.Addr().IsUnspecified() {
 		host = bound.Addr().Unmap().String()
 	}
-	h.url = &url.URL{Scheme: "https", Host: host}
-	if bound.Port() != 443 {
-		h.url.Host = net.JoinHostPort(host, strconv.Itoa(int(bound.Port())))
-	}
+	// JoinHostPort also puts an IPv6 address in brackets.
+	h.url = &url.URL{Scheme: "https", Host: strings.TrimSuffix(net.JoinHostPort(host, strconv.Itoa(int(bound.Port()))), ":443")}
 	return nil
 }
 

@@ -116,7 +116,7 @@ func network(resolvConf string) string {
 		names[i.Index] = i.Name
 		fmt.Fprintf(&out, "%s mtu %d %s %v\n", i.Name, i.MTU, i.Flags, addresses)
 	}
-	routes, routeErr := netlink.RouteList(nil, netlink.FAMILY_V4)
+	routes, routeErr := netlink.RouteList(nil, netlink.FAMILY_ALL)
 	out.WriteString("\n# Routes\n")
 	for _, r := range routes {
 		fmt.Fprintf(&out, "%v via %v dev %s metric %d\n", r.Dst, r.Gw, names[r.LinkIndex], r.Priority)
