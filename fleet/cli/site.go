@@ -182,7 +182,11 @@ func printToken(w, hints io.Writer, made addedSite) error {
 		where = "Run on each node of each site:"
 	}
 	fmt.Fprintln(hints, "The token is shown only once.", where)
-	fmt.Fprintf(hints, "\n   curl -fsSL --cacert hub-ca.crt %s/install.sh | sudo %s=%s %s\n\n", made.URL, variable, token, installerCall(made.Settings))
+	script := made.URL + "/install.sh"
+	if strings.Contains(script, "[") { // a shell takes an IPv6 address for a pattern, and zsh refuses one without a match
+		script = "'" + script + "'"
+	}
+	fmt.Fprintf(hints, "\n   curl -fsSL --cacert hub-ca.crt %s | sudo %s=%s %s\n\n", script, variable, token, installerCall(made.Settings))
 	printUnclear(hints, made.Settings)
 	if made.Site == "" {
 		fmt.Fprintf(hints, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on every node of that site.\n",
@@ -294,6 +298,7 @@ func siteShow(s Streams) *cli.Command {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
 				printVerdict(w, name, st.Verdict(time.Now()))
+				printLink(w, &st)
 				printRekey(w, rekey)
 				if st.Adopted {
 					fmt.Fprintf(w, "An adopted cluster: Kubernetes %s, agent %s\n", st.Kubernetes, st.Agent)

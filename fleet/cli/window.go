@@ -90,7 +90,7 @@ func span(from, to string) string {
 }
 
 func rolloutOverride(s Streams) *cli.Command {
-	const usage = "in an emergency, activate the release regardless of windows, freezes and sites' holds (admin only)"
+	const usage = "in an emergency, activate the release regardless of windows, freezes, sites' holds and metered uplinks (admin only)"
 	return rolloutSteer(s, "override", usage, func(r *api.Rollout, c *cli.Context) (hubapi.Steering, string, error) {
 		switch {
 		case c.Bool("end"):
@@ -106,6 +106,9 @@ func rolloutOverride(s Streams) *cli.Command {
 func printWaits(w io.Writer, st hubapi.Status) {
 	if st.Staging+st.Staged+st.OnHold > 0 {
 		fmt.Fprintf(w, "%s staging, %d staged and waiting, %d on hold\n", prose.Count(st.Staging, "site"), st.Staged, st.OnHold)
+	}
+	if n := st.Metered; n > 0 {
+		fmt.Fprintf(w, "%s on the backup link (see `atoll fleet alerts`)\n", prose.Count(n, "site"))
 	}
 	for _, hold := range st.Holds {
 		fmt.Fprintf(w, "%s is on hold: %s\n", hold.Site, hold.Message)

@@ -15,7 +15,7 @@ const (
 	Never                    // has never been there
 	Revoked                  // shut out
 	RolledBack               // reached, well with the last good release after a newer one has failed there
-	Short                    // reached, no app fails, but a node is down, a volume lacks a copy or a backup is overdue
+	Short                    // reached, no app fails, but a node is down, a volume lacks a copy, a backup is overdue or the main link is down
 	healths
 )
 
@@ -59,6 +59,8 @@ type Site struct {
 	Uplink           string
 	// Hold is the reason for which the site postpones changes, if it does.
 	Hold string
+	// Metered is set while the site is on its backup link.
+	Metered bool
 	// StorageProblem is what is wrong with the site's volumes or backups. VolumeDown is set if a volume takes no writes.
 	StorageProblem string
 	VolumeDown     bool
@@ -88,7 +90,7 @@ func (s *Site) Health(now time.Time) Health {
 		switch {
 		case verdict == answerNo, s.AppsFailed > 0, s.VolumeDown, s.Boxes > 0 && s.BoxesDown == s.Boxes:
 			return Failing
-		case verdict == answerRisk, s.BoxesDown > 0, s.StorageProblem != "":
+		case verdict == answerRisk, s.BoxesDown > 0, s.StorageProblem != "", s.Metered:
 			return Short
 		case s.RolledBack && s.Generation == s.DesiredGeneration:
 			return RolledBack
@@ -120,6 +122,8 @@ func (s *Site) trouble() string {
 		return Cause(v.Text, s.Name)
 	case s.BoxesDown == 0 && s.AppsFailed == 0 && s.StorageProblem != "":
 		return Cause(s.StorageProblem, s.Name)
+	case s.BoxesDown == 0 && s.AppsFailed == 0 && s.Metered:
+		return "on the backup link, which is metered"
 	case s.BoxesDown == 0:
 		return Cause(s.Message, s.Name)
 	case s.BoxesDown == s.Boxes:

@@ -39,6 +39,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 		}
 		noteHold(&d.site.Status, r.Hold, s.now())
 		d.site.Status.TakeStorage(r)
+		d.site.Status.TakeLink(r.Uplink, s.now())
 		d.site.Status.HostUpdate = hostorder.WithProgress(d.site.Status.HostUpdate, r.HostUpdate, s.now())
 		if r.Trade != nil && d.site.Status.Phase == api.PhaseConnected { // a report may be stored after its connection has ended
 			d.site.Status.TakeTrade(*r.Trade, "", s.now())
@@ -158,7 +159,7 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 			st.Message = a.Name + ": " + a.Text
 		}
 	}
-	st.Message = cmp.Or(st.Message, st.StorageProblem(), warning)
+	st.Message = cmp.Or(st.Message, st.StorageProblem(), st.BackupLink(), warning)
 	noteWaits(st, before, apps, t.now)
 	if release != "" && st.Generation == generation && settled {
 		st.Current = release

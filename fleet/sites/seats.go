@@ -58,6 +58,7 @@ type AppState struct {
 	Bundle, Wanted wire.Digest
 	State          wire.State
 	Wait           wire.WaitReason
+	Paused         bool // see wire.Wait
 }
 
 // ReleaseOf is the release that an app of the site was told to be at.
@@ -153,7 +154,7 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 		if a.Kept() { // for rollouts the app is gone
 			continue
 		}
-		seat.States = append(seat.States, AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason})
+		seat.States = append(seat.States, AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused})
 	}
 	if strings.HasPrefix(row.own, `{"":`) { // few have any
 		all, err := decodeVariables(row.own)

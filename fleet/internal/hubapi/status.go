@@ -32,6 +32,8 @@ type Status struct {
 	// OnHold counts the sites that postpone changes themselves. Holds lists the first few, with their reasons.
 	OnHold int       `json:"onHold,omitempty"`
 	Holds  []Trouble `json:"holds,omitempty"`
+	// Metered counts the connected sites that are on their backup link.
+	Metered int `json:"metered,omitempty"`
 	// Trade counts the enrolled sites by their verdict. It is absent while no site has sent one.
 	Trade map[wire.TradeState]int `json:"trade,omitempty"`
 }

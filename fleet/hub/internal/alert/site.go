@@ -20,6 +20,8 @@ const (
 	startDelay = 5 * time.Minute
 	// appDelay outlasts the move of a pod from a dead node.
 	appDelay = time.Minute
+	// meteredDelay outlasts the daily reconnect of a DSL line.
+	meteredDelay = time.Minute
 	// lostAfter applies to a site without spec.network.mayBeAwayFor.
 	lostAfter = 5 * time.Minute
 	// reconnectGrace exceeds the longest pause between a site's attempts to connect, and the time that a site takes to
@@ -74,6 +76,9 @@ func AppendSite(found []Finding, site Site, hubStarted, now time.Time) []Finding
 	found = appendApps(found, site.FailingApps)
 	found = appendVolumes(found, st.Storage)
 	found = appendBackups(found, st.Storage, now)
+	if text := st.BackupLink(); text != "" {
+		found = append(found, Finding{Key: Key{Type: alertapi.UplinkMetered}, Text: text, Since: timeOf(st.Link.Since), Delay: meteredDelay})
+	}
 	if expires := site.CertificateExpires; !expires.IsZero() && expires.Sub(now) < CertificateMargin {
 		found = append(found, Finding{
 			Key: Key{Type: alertapi.CertificateOverdue}, Text: "the site's certificate " + expiry(expires, now),

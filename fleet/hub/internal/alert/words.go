@@ -57,6 +57,8 @@ func summary(a *alertapi.Alert, scope Scope) string {
 		return "volumes are degraded" + where
 	case alertapi.BackupOverdue:
 		return "backups are overdue" + where
+	case alertapi.UplinkMetered:
+		return "the backup link is in use" + where
 	case alertapi.CertificateOverdue:
 		return "certificates were not renewed" + where
 	case alertapi.RolloutHalted:
@@ -122,6 +124,8 @@ func remedy(a *alertapi.Alert) string {
 		return show + " shows which copy is missing. Bring its node back or replace the node; the copy then catches up by itself."
 	case alertapi.BackupOverdue:
 		return show + " shows the last backups. Check that the site reaches the backup destination, and that the destination has room."
+	case alertapi.UplinkMetered:
+		return "Have the main link repaired; transfers then resume by themselves. " + show + " shows which releases wait, and the last backups."
 	case alertapi.CertificateOverdue:
 		if site == "" {
 			return "The hub renews its certificate by itself. Look for the error in its log, and check its clock and that its data directory is writable."

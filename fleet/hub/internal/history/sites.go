@@ -28,6 +28,7 @@ type Site struct {
 	requested  bool // returned by TakeUnassigned
 	stages     bool
 	edited     bool
+	paused     bool // a download waits for the main link
 	stale      bool // its terms have to be written
 	since      time.Time
 	assignedAt time.Time
@@ -55,7 +56,7 @@ func (h *History) Observe(s *sites.Seat) *Site {
 		reachable: connected, eligible: Eligible(s), empty: AssignmentOf(s).Empty(), unaccepted: !Accepted(s),
 		ahead: connected && Ahead(s), since: s.Since, assignedAt: s.ToldAt, rollouts: make([]progress, len(h.Active)),
 		stages: Stages(s), edited: s.Edited, beganAt: s.ActivatedAt, schedule: h.ScheduleOf(s), hold: s.Hold,
-		stale: !AssignmentOf(s).Empty() && !h.Terms(s).Equal(s.Terms),
+		paused: downloadPaused(s), stale: !AssignmentOf(s).Empty() && !h.Terms(s).Equal(s.Terms),
 	}
 	for i, r := range h.Active {
 		r = r.AsKnownTo(s)

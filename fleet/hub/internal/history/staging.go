@@ -43,6 +43,11 @@ func (h *History) stagingOf(s *sites.Seat, r *Rollout, assigned bool) staging {
 	}
 }
 
+// downloadPaused reports whether some app of a site waits for the site's main link.
+func downloadPaused(s *sites.Seat) bool {
+	return slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.Paused })
+}
+
 // gatedAt lists the rollout's apps that the hub keeps a site from activating.
 func (r *Rollout) gatedAt(s *sites.Seat) (apps []string) {
 	for app := range s.Terms.Gates {
@@ -88,7 +93,7 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 	if s.Accepted < s.Generation || !slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.Wait != "" }) {
 		return staging{}
 	}
-	var downloads, waits, depends, wrongClock bool
+	var downloads, paused, waits, depends, wrongClock bool
 	for _, st := range s.States {
 		if !r.Assesses(st.App) || s.Unfit[st.App] != "" {
 			continue
@@ -98,6 +103,7 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 			return staging{}
 		case st.Wait == wire.WaitStaging:
 			downloads = true
+			paused = paused || st.Paused && s.Terms.Gates[st.App].Activation != wire.ActivateNow
 		case st.Wait == wire.WaitDependency:
 			depends = true
 		case st.Wait == wire.WaitQueued, st.Wait == wire.WaitExpired: // for a moment, while the site asks the hub
@@ -111,8 +117,8 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 	// The rollout has no say in when the edit of a site is activated.
 	queue := !s.Edited && !r.Policy.Undo && !r.Spec.Override
 	switch {
-	case downloads:
-		return staging{stage: rollout.Staging, queue: queue, stuck: true}
+	case downloads: // an override gives a paused site another turn, whose terms let it download
+		return staging{stage: rollout.Staging, queue: queue, stuck: true, untold: paused && r.overrides() && !s.Edited}
 	case waits:
 		return staging{stage: rollout.Staged, queue: queue, untold: r.overrides() && !s.Edited, wrongClock: wrongClock}
 	case depends:
@@ -167,6 +173,8 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	case st.stuck && !p.givenAt.IsZero() && now.Sub(p.givenAt) > rollout.LongestWait:
 		in.Postponed = p.givenAt
 	case r.overrides():
+	case st.stuck && s.paused:
+		in.Postponed = s.assignedAt
 	case !openings.OpensWithin(s.schedule, rollout.LongestWait):
 		in.Postponed = now // however long a freeze lasts, no wave passes untried because of it
 	case s.hold != nil && s.hold.Since != nil:

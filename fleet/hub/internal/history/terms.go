@@ -187,7 +187,7 @@ func (h *History) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) 
 	t := h.currentTerms(s)
 	t.Jumps = h.jumpsAfter(s, a)
 	maps.DeleteFunc(t.Gates, func(app string, _ sites.Gate) bool { return r.Covers(app) })
-	if !queue && (!r.Policy.Undo && !r.Spec.Override || t.Schedule == nil && s.Hold == nil) {
+	if !queue && (!r.Policy.Undo && !r.Spec.Override || t.Schedule == nil && s.Hold == nil && !downloadPaused(s)) {
 		return &t
 	}
 	if r.Policy.Undo {

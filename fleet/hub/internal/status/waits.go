@@ -17,6 +17,9 @@ func countWaits(st *hubapi.Status, all []*api.Site) {
 		case apps.Staged > 0:
 			st.Staged++
 		}
+		if site.Status.Phase == api.PhaseConnected && site.Status.BackupLink() != "" {
+			st.Metered++
+		}
 		if hold := site.Status.Hold; hold != nil {
 			st.Holds = append(st.Holds, hubapi.Trouble{Site: site.Name, Message: hold.Reason})
 		}

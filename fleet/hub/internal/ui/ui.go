@@ -171,7 +171,7 @@ func siteView(o *api.Site) dashboard.Site {
 		Generation: st.Generation, DesiredGeneration: st.DesiredGeneration,
 		Apps: st.Apps.Total, AppsReady: st.Apps.Ready, AppsFailed: st.Apps.Failed - st.Apps.RolledBack, RolledBack: st.Apps.RolledBack > 0,
 		Message: st.Message, Pinned: o.Spec.Pin != "", Suspended: o.Spec.Suspend,
-		Boxes: len(st.Nodes), BoxesDown: len(st.Nodes) - st.ReadyNodes(), Uplink: st.Uplink, Hold: holdView(st.Hold),
+		Boxes: len(st.Nodes), BoxesDown: len(st.Nodes) - st.ReadyNodes(), Uplink: st.Uplink, Hold: holdView(st.Hold), Metered: st.BackupLink() != "",
 		StorageProblem: st.StorageProblem(), VolumeDown: volumeDown(st.Storage), Verdict: verdictView(o, time.Now()),
 	}
 	if st.Since != nil {

@@ -71,7 +71,7 @@ func (f *facts) explain(app string) hubapi.Why {
 		}
 		break
 	}
-	out.Why += f.warnings(app, out.Why) + f.kept(app) + f.hold()
+	out.Why += f.warnings(app, out.Why) + f.kept(app) + f.hold() + f.backupLink()
 	return out
 }
 

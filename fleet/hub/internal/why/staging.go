@@ -3,6 +3,7 @@ package why
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +45,18 @@ func (a *answer) closedWindow() string {
 		return "the site " + schedule.Describe(a.now) + "; its atoll is too old to stage a release before then"
 	}
 	return ""
+}
+
+// backupLink says on a line of its own that the site is on its backup link, or returns "".
+func (f *facts) backupLink() string {
+	text := f.object.Status.BackupLink()
+	if text == "" {
+		return ""
+	}
+	if slices.ContainsFunc(f.reported, func(a wire.AppStatus) bool { return a.Wait.Paused }) {
+		text += "; `atoll fleet rollout override` lets an urgent release download there"
+	}
+	return "\n" + text
 }
 
 // hold describes the site's own hold on a line of its own, or returns "".
