@@ -17,6 +17,9 @@ apt_get -o APT::Update::Error-Mode=any update || { sleep 30; apt_get -o APT::Upd
 apt_get --fix-broken --no-remove install
 # A new kernel is a new package. Nothing is removed.
 apt_get --with-new-pkgs upgrade
+# upgrade succeeds although it keeps packages back, such as a kernel whose recommended packages the mirror lacks. This
+# installs them, or fails if that would remove a package.
+apt_get --no-remove dist-upgrade
 apt_get clean
 
 # Debian writes this file only if unattended-upgrades is installed. A kernel can also change under its old name.
