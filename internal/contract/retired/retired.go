@@ -17,10 +17,9 @@ const (
 	Key       = "nodes.json"
 )
 
-const (
-	format   versioned.Format = 1
-	maxNodes                  = 100
-)
+const format versioned.Format = 1
+
+const maxNodes = 100
 
 // Keys says what became of a node's keys.
 type Keys string

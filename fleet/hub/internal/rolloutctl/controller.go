@@ -236,10 +236,7 @@ func (c *Controller) await(ctx context.Context, pause time.Duration, next time.T
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	if !loop.WaitUntil(ctx, c.wakes, timer.C) {
-		return false
-	}
-	return true
+	return loop.WaitUntil(ctx, c.wakes, timer.C)
 }
 
 func generationOf(o any) int64 {
