@@ -1031,7 +1031,7 @@ remove_data() {
     if [ -d "$data.vault" ]; then
         [ ! -e "$data.vault/keys.json" ] || "$bin_dir/atoll" disk destroy --yes --data-dir "$data" >/dev/null ||
             say "the disk's keys are deleted, but not destroyed: clear the TPM in the firmware's setup"
-        for dir in /var/lib/kubelet /var/log/pods /var/log/containers /etc/atoll; do
+        for dir in /var/lib/kubelet /var/lib/cni/results /var/log/pods /var/log/containers /etc/atoll; do
             ! grep -q "\.vault/host$dir " /proc/self/mountinfo || umount -l "$dir"
         done
         rm -rf "$data.vault"

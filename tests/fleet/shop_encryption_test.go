@@ -32,7 +32,7 @@ spec: {storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {r
 ---
 apiVersion: v1
 kind: Pod
-metadata: {name: marker}
+metadata: {name: marker, annotations: {m: annotation-%[1]s}}
 spec:
   nodeSelector: {kubernetes.io/hostname: %[2]s}
   terminationGracePeriodSeconds: 1
@@ -59,7 +59,7 @@ func (s *shop) plantMarkers(n *lab.Node) (all, readable []string) {
 	kubectl("create")
 	awaitNodeOutput(s.t, n, "atoll kubectl logs marker", "log-"+id)
 	markers := map[string]string{}
-	for _, name := range []string{"secret", "configmap", "local", "replicated", "empty", "tmp", "log"} {
+	for _, name := range []string{"secret", "configmap", "annotation", "local", "replicated", "empty", "tmp", "log"} {
 		markers[name] = name + "-" + id
 	}
 	for _, path := range []string{"/etc/atoll/kubeconfig.yaml", "/var/lib/atoll/server/site-token", "/var/lib/atoll/server/tls/server-ca.key"} {

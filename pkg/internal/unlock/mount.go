@@ -38,7 +38,8 @@ func (v Vault) mount(k key) error {
 			return err
 		}
 	}
-	for _, dir := range []string{"var/lib/kubelet", "var/log/pods", "var/log/containers", "etc/atoll"} {
+	// The CNI library caches each pod's annotations, and kubectl apply puts the whole spec into one of them.
+	for _, dir := range []string{"var/lib/kubelet", "var/lib/cni/results", "var/log/pods", "var/log/containers", "etc/atoll"} {
 		if err := v.cover(filepath.Join(v.Root, dir), filepath.Join(v.hostDir(), dir)); err != nil {
 			return fmt.Errorf("encrypt /%s: %w", dir, err)
 		}

@@ -26,7 +26,7 @@ func wantError(t *testing.T, err error, text string) {
 func TestRawDiskShowsNothing(t *testing.T) {
 	m := newMachine(t, 1, "encrypt")
 	before := []string{"/etc/atoll/config.yaml.d/token.yaml", "/var/lib/atoll/server/manifests/a.yaml"}
-	after := []string{"/etc/atoll/kubeconfig.yaml", "/var/lib/atoll/x", "/var/lib/kubelet/x", "/var/log/pods/x"}
+	after := []string{"/etc/atoll/kubeconfig.yaml", "/var/lib/atoll/x", "/var/lib/kubelet/x", "/var/lib/cni/results/x", "/var/log/pods/x"}
 	for _, path := range before {
 		m.put(path, "secret marker")
 	}
