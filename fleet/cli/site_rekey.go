@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
+	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -133,9 +135,14 @@ func tradesAgain(ctx context.Context, h rekeyHub, name string) (line string, ok 
 	if err != nil {
 		return err.Error(), false
 	}
+	waiting := unavailableClaims(site.Status.Storage)
 	switch verdict := site.Status.Verdict(time.Now()); {
 	case site.Status.Phase != api.PhaseConnected || !verdict.Current():
 		return "waiting for the site to connect", false
+	case len(waiting) > 0: // the verdict is only "at risk" while another app runs
+		return "waiting for unavailable volumes: " + prose.List(waiting), false
+	case verdict.State == wire.AtRisk:
+		return name + " is connected and trades, but is at risk: " + verdict.Text, true
 	case verdict.Trades():
 		return name + " is connected and trades", true
 	case verdict.Cause == wire.CauseNoApps:
@@ -143,6 +150,18 @@ func tradesAgain(ctx context.Context, h rekeyHub, name string) (line string, ok 
 	default:
 		return "waiting for the site to trade: " + verdict.Text, false
 	}
+}
+
+func unavailableClaims(storage *api.SiteStorage) (claims []string) {
+	if storage == nil {
+		return nil
+	}
+	for _, v := range storage.Volumes {
+		if v.State == string(volumeapi.Unavailable) {
+			claims = append(claims, v.Claim)
+		}
+	}
+	return claims
 }
 
 func printRekey(w io.Writer, st siterekey.Status) {
@@ -182,7 +201,7 @@ func printAfterRekey(w io.Writer, site string, o *siterekey.Order) {
 		members = append(members, m.Name)
 	}
 	list("These nodes have the new keys:", members...)
-	list("Left to do:", o.Progress.Todo...)
+	list("Left to do:", append(slices.Clone(o.Progress.Todo), "Back up the hub, because its earlier backups accept the old identity.")...)
 	if ca := o.Progress.IngressCA; ca != "" {
 		fmt.Fprintf(w, "\nThe tills need the new ingress CA, whose SHA-256 is %s. With the kubeconfig from `atoll fleet kubeconfig --site %s`:\n", wire.OneLine(ca), site)
 		fmt.Fprintln(w, `   kubectl -n atoll-ingress get secret site-ca -o 'jsonpath={.data.ca\.crt}' | base64 -d >site-ca.crt`)

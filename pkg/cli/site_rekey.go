@@ -127,5 +127,5 @@ func printRekeyResult(w io.Writer, result contract.Status) {
 	for _, task := range result.Todo {
 		fmt.Fprintln(w, "  - "+task)
 	}
-	fmt.Fprintln(w, "  - If the site has a hub, confirm its new hub identity with `atoll fleet site rekey`.")
+	fmt.Fprintln(w, "  - If the site has a hub and the rekey did not begin there, confirm its new hub identity with `atoll fleet site rekey`.")
 }
