@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/retire"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -23,6 +24,10 @@ const startPatience = time.Minute
 // that does not get any further.
 func (n *Node) statusPage(began time.Time) run.Component {
 	return status.New(StatusSocket, func(ctx context.Context) status.Report {
+		if r, leaving := retire.Status(n.cfg.DataDir); leaving {
+			r.Node, r.Role, r.Version, r.Since = n.cfg.NodeName, string(n.cfg.Role), version.Version, began
+			return r
+		}
 		var trade *status.Trade
 		var assessing sync.WaitGroup
 		if n.cfg.Role == config.Server { // beside the rest, since both wait for servers that are down

@@ -109,12 +109,18 @@ func TestLeaveAndWipe(t *testing.T) {
 	if _, left := Marked(dir); left || askErr != nil || destroyErr == nil {
 		t.Fatalf("after a question (%v) and a failure (%v), the node has left: %t", askErr, destroyErr, left)
 	}
+	if r, leaving := Status(dir); leaving {
+		t.Fatalf("a node that has not left reports %+v", r)
+	}
 	for range 2 {
 		_, err := Leave(dir, brokenTPM{}, true)
 		err = errors.Join(err, Wipe(config.Config{DataDir: dir, TokenFile: in("token")}, []string{in("env"), in("config.yaml"), in("absent")}))
 		if keys, _ := Marked(dir); err != nil || keys != retired.Deleted {
 			t.Fatalf("keys %q, %v", keys, err)
 		}
+	}
+	if r, leaving := Status(dir); !leaving || r.Healthy || !strings.Contains(r.Problems[0].Text, "not erasure") {
+		t.Errorf("a node that has left reports %+v", r)
 	}
 	for name, text := range files {
 		if got, err := os.ReadFile(in(name)); string(got) != text[1] {
