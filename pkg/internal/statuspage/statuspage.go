@@ -209,7 +209,7 @@ func machineRow(m Machine, noQuorum bool) Row {
 	switch h := m.Health; {
 	case m.Locked:
 		row.Statement = Statement{Bad, "Its disk is locked",
-			"Switch on the other machines and check the network cables. If it is still locked after five minutes, call support."}
+			"If other machines are off or unplugged, switch them on and plug them in. If it is still locked after five minutes, ask support to unlock it."}
 	case h != nil && h.DiskFailed:
 		row.Statement, row.replace = Statement{Bad, "Its disk has failed", "Ask support for a replacement."}, true
 	case h != nil && h.DiskFull:
