@@ -31,6 +31,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /drainz", "GET /install.sh", "GET /ca.crt", "GET /bin/{name}", "GET /bin/atoll-agent.json", "GET /bin/atoll-agent.tar",
 		"GET /v2/atoll/fleet-agent/manifests/{name}", "GET /v2/atoll/fleet-agent/blobs/{name}", "/v2/",
 		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict", "POST /v1/rekey",
+		"GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
 		"/v1/webhooks/ > POST /v1/webhooks/fleet", "GET /v1/whoami", "POST /v1/sso/codes", "POST /v1/sso/token", "POST /v1/sso/logout",
 		"/ui/", "GET /ui", "GET /ui/{$} > GET /ui/", "GET /ui/assets/{name}", "GET /ui/rollouts", "GET /ui/rollouts/{name}",
 		"GET /ui/sites/{name}", "GET /ui/apps", "GET /ui/apps/{name}", "GET /ui/alerts", "GET /ui/audit", "GET /ui/enrolment",
@@ -70,7 +71,7 @@ var scopeRules = map[scopeRule][]string{
 	},
 	refused: {
 		"GET /v1/releases/{release}/rendered > GET /v1/releases/newest/rendered?site=new&adopt=",
-		"POST /v1/enrol-tokens", "DELETE /v1/enrol-tokens/{id}", "GET /v1/waiting", "POST /v1/waiting/{code}/approve",
+		"POST /v1/enrol-tokens", "DELETE /v1/enrol-tokens/{id}", "GET /v1/waiting", "POST /v1/waiting/{code}/approve", "GET /v1/spares",
 		"POST /v1/user-tokens", "DELETE /v1/user-tokens/{id}", "POST /v1/receivers/{name}/test", "GET /v1/replica/{channel}/{path...}",
 		"/git/ > GET /git/fleet/info/refs?service=git-receive-pack", "/v2/ > POST /v2/till/blobs/uploads/", "DELETE /v1/images/{image...}",
 		"POST /ui/api/rollouts/{name} > POST /ui/api/rollouts/{release}", fleetAPI + "receivers", fleetAPI + "receivers/{name}/status",
