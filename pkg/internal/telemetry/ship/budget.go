@@ -15,15 +15,19 @@ const (
 
 // budget is a token bucket of bytes. A new leader starts with an hour's worth, and a quiet site saves up six hours' worth
 // for a backlog.
-type budget struct{ bucket rate.Limiter }
+type budget struct {
+	bucket rate.Limiter
+	at     time.Time
+}
 
 func (b *budget) take(cost, perDay int64, now time.Time) bool {
-	since := now
-	if b.bucket.Burst() == 0 {
-		since = now.Add(-time.Hour)
+	if b.at.IsZero() {
+		b.at = now.Add(-time.Hour)
 	}
-	b.bucket.SetLimitAt(since, rate.Limit(perDay)/(24*60*60))
-	b.bucket.SetBurstAt(since, int(min(max(perDay/4, largestBatchBytes), math.MaxInt)))
+	// As of the last call, so that a raised budget ships the backlog in this round and not in the next.
+	b.bucket.SetLimitAt(b.at, rate.Limit(perDay)/(24*60*60))
+	b.bucket.SetBurstAt(b.at, int(min(max(perDay/4, largestBatchBytes), math.MaxInt)))
+	b.at = now
 	return b.bucket.AllowN(now, int(cost))
 }
 
