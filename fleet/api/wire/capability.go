@@ -27,9 +27,11 @@ const (
 	CapabilityTrade = 8
 	// CapabilityUplink adds spec.uplink in SiteSettings, and Report.Uplink.
 	CapabilityUplink = 9
+	// CapabilityDevices adds Devices and DeviceModels, Report.Devices, and spec.mqtt and spec.deviceClasses in SiteSettings.
+	CapabilityDevices = 10
 
 	// Capability is the level of this binary.
-	Capability = CapabilityUplink
+	Capability = CapabilityDevices
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,
