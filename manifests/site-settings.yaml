@@ -245,6 +245,42 @@ spec:
                         images: {description: Downloads of images and atoll binaries., type: boolean}
                         backups: {description: "Scheduled backups to the hub or a bucket, and copies of snapshots to a bucket.", type: boolean}
                         logs: {description: Logs of pods., type: boolean}
+                mqtt:
+                  description: The site's MQTT broker, which must speak MQTT 5, and the topics that are forwarded to the hub.
+                  type: object
+                  required: [url]
+                  properties:
+                    url: {description: "Such as mqtts://192.168.1.10:8883, or mqtt:// without TLS. Every server must reach it.", type: string, maxLength: 300}
+                    serverName: {description: The name in the broker's certificate. The default is the host of the URL., type: string, maxLength: 253}
+                    secretRef:
+                      description: A Secret in kube-system with username and password, and with ca.crt unless the host trusts the broker's CA.
+                      type: object
+                      required: [name]
+                      properties:
+                        name: {type: string, maxLength: 253, pattern: '^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$'}
+                    forward:
+                      description: Forwards messages to the broker beside the hub.
+                      type: object
+                      required: [topics]
+                      properties:
+                        topics:
+                          description: "Topic filters, such as sales/# or fridges/+/door."
+                          type: array
+                          minItems: 1
+                          maxItems: 32
+                          items: {type: string, maxLength: 256}
+                        spoolBytes:
+                          description: The disk space on each server for messages that have not been sent. The default is 268435456 (256 MiB).
+                          type: integer
+                          format: int64
+                          minimum: 4194304
+                          maximum: 4294967296
+                        bytesPerDay:
+                          description: What the site may send in a day, after compression. The default is 200000000.
+                          type: integer
+                          format: int64
+                          minimum: 1000000
+                          maximum: 1000000000000
                 ups:
                   description: The UPS that feeds the site's nodes. On battery, changes wait; on low battery, pods stop until mains power returns.
                   type: object

@@ -38,6 +38,7 @@ type Resolved struct {
 	RegistryTLS  map[string]Certificates `json:"registryTLS,omitempty"`  // by host
 	ProxyAuth    Credentials             `json:"proxyAuth,omitzero"`
 	CheckHeaders map[string]Headers      `json:"checkHeaders,omitempty"` // by the name of the trade check
+	Broker       Broker                  `json:"broker,omitzero"`        // zero without Spec.MQTT
 }
 
 // Credentials are a user name with a password, base64 of both (Auth), or an identity token. The JSON names are those

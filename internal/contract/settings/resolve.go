@@ -38,6 +38,9 @@ func (s Spec) SecretNames() []string {
 			names = append(names, c.HeadersFrom.Name)
 		}
 	}
+	if s.MQTT != nil && s.MQTT.SecretRef != nil {
+		names = append(names, s.MQTT.SecretRef.Name)
+	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -93,6 +96,11 @@ func (s Spec) Resolve(cluster Cluster, secrets Secrets) (Resolved, []Problem) {
 			r.CheckHeaders[c.Name], err = secretHeaders(data)
 			return err
 		}, "trade", "checks", i, "headersFrom")
+	}
+	if m := s.MQTT; m != nil {
+		if r.Broker = (Broker{URL: m.URL, ServerName: m.ServerName}); m.SecretRef != nil {
+			use(*m.SecretRef, "username and password, ca.crt, or all three", r.Broker.readSecret, "mqtt", "secretRef")
+		}
 	}
 	return r, ps
 }

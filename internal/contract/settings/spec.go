@@ -38,6 +38,7 @@ type Spec struct {
 	Trade                  *Trade     `json:"trade,omitempty"`
 	UPS                    *UPS       `json:"ups,omitempty"`
 	Uplink                 *Uplink    `json:"uplink,omitempty"`
+	MQTT                   *MQTT      `json:"mqtt,omitempty"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

@@ -67,6 +67,7 @@ func (s Spec) Validate() []Problem {
 	s.Trade.validate(&ps)
 	s.UPS.validate(&ps)
 	s.Uplink.validate(&ps)
+	s.MQTT.validate(&ps)
 	return ps
 }
 
