@@ -26,10 +26,12 @@ const (
 	Streams // their number
 )
 
-func (s Stream) String() string { return [...]string{"node-metrics", "pod-metrics", "logs"}[s] }
+func (s Stream) String() string {
+	return [...]string{"node-metrics", "pod-metrics", "logs", "MQTT messages"}[s]
+}
 
 // Unit names what the stream counts.
-func (s Stream) Unit() string { return [...]string{"samples", "samples", "log lines"}[s] }
+func (s Stream) Unit() string { return [...]string{"samples", "samples", "log lines", "messages"}[s] }
 
 // Limits of a request.
 const (
@@ -47,7 +49,7 @@ type Batch struct {
 	Spool uint64 `json:"spool"`
 	// Last is the number of the last record.
 	Last uint64 `json:"last"`
-	// Data is the result of Compress, for EncodeSeries or EncodeLogs.
+	// Data is the result of Compress, for EncodeSeries, EncodeLogs or AppendMessage.
 	Data []byte `json:"data"`
 	// More says that the spool holds further records. It does not travel to the hub.
 	More bool `json:"more,omitempty"`
@@ -100,7 +102,7 @@ func DecodeRequest(data []byte) (batches []Batch, err error) {
 	}
 	for r.more() {
 		b := Batch{Node: r.text(), Stream: Stream(r.byte()), Spool: r.uvarint(), Last: r.uvarint(), Data: r.bytes()}
-		if b.Stream >= Streams || b.Node == "" || len(b.Node) > 253 || len(batches) == MaxBatches {
+		if b.Stream > MQTT || b.Node == "" || len(b.Node) > 253 || len(batches) == MaxBatches {
 			return nil, ErrMalformed
 		}
 		batches = append(batches, b)
