@@ -22,6 +22,7 @@ const (
 	// requestBytes is where a request takes no further batch.
 	requestBytes = 128 << 10
 	nodeTimeout  = 20 * time.Second
+	allStreams   = telemetry.MQTT + 1
 )
 
 // Source is the spools of one node.
@@ -52,13 +53,26 @@ type Config struct {
 	Nodes  func() []string
 	Source func(node string) Source
 	Now    func() time.Time
+	// MQTT makes the shipper send the stream of MQTT messages, instead of metrics and logs.
+	MQTT bool
+}
+
+// carries reports whether the shipper sends a stream.
+func (c Config) carries(stream telemetry.Stream) bool { return c.MQTT == (stream == telemetry.MQTT) }
+
+// section names the part of SiteSettings that holds the shipper's budget.
+func (c Config) section() string {
+	if c.MQTT {
+		return "spec.mqtt.forward"
+	}
+	return "spec.telemetry"
 }
 
 // Shipper is a run.Component.
 type Shipper struct {
 	cfg    Config
 	budget budget
-	pauses [telemetry.Streams]pause
+	pauses [allStreams]pause
 
 	mu       sync.Mutex
 	problems []error
@@ -128,7 +142,10 @@ func (s *Shipper) Send(ctx context.Context) {
 	nodes := s.cfg.Nodes()
 	// In a new order each time, so that one node cannot use up the budget of the others.
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	for stream := range telemetry.Streams {
+	for stream := range allStreams {
+		if !s.cfg.carries(stream) {
+			continue
+		}
 		if p := s.pauses[stream]; began.Before(p.until) {
 			r.problems = append(r.problems, p.err)
 			continue
@@ -171,7 +188,7 @@ func (s *Shipper) gather(ctx context.Context, r *round) (batches []telemetry.Bat
 			r.todo = nil // the rest has no higher priority, and would take what this batch is waiting for
 			r.problems = append(r.problems, remedy.Wrap(
 				fmt.Errorf("telemetry: the site's budget of %d bytes a day is used up, so %s wait in the spools", r.settings.BytesPerDay, q.stream),
-				"send less, or raise spec.telemetry.bytesPerDay of SiteSettings"))
+				"send less, or raise %s.bytesPerDay of SiteSettings", s.cfg.section()))
 			break
 		}
 		batches, size = append(batches, *b), size+len(b.Data)
@@ -192,8 +209,8 @@ func (s *Shipper) deliver(ctx context.Context, r *round, batches []telemetry.Bat
 		r.todo = nil
 		return
 	}
-	var wasted [telemetry.Streams]int
-	var causes [telemetry.Streams]error
+	var wasted [allStreams]int
+	var causes [allStreams]error
 	for i, b := range batches {
 		if err != nil || outcomes[i].Retry {
 			if wasted[b.Stream], causes[b.Stream] = wasted[b.Stream]+len(b.Data), err; err == nil {
@@ -211,7 +228,7 @@ func (s *Shipper) deliver(ctx context.Context, r *round, batches []telemetry.Bat
 			r.todo = append(r.todo, queue{b.Node, b.Stream})
 		}
 	}
-	for stream := range telemetry.Streams {
+	for stream := range allStreams {
 		if cause := causes[stream]; cause != nil {
 			p := &s.pauses[stream]
 			p.fail(s.cfg.Now(), wasted[stream], remedy.Wrap(fmt.Errorf("telemetry: %s wait in the spools: %w", stream, cause),

@@ -161,6 +161,13 @@ func (s *Spool) Append(r Record, limitBytes int64) error {
 	return nil
 }
 
+// CountRefused counts items as dropped that the writer has refused to append.
+func (s *Spool) CountRefused(items int) error {
+	next := s.state
+	next.Dropped.Refused += int64(items)
+	return s.commit(next)
+}
+
 // shrink drops an open offer as a whole, because the rest of it would look like a new batch to the hub.
 func (s *Spool) shrink(toBytes int64) error {
 	next, left := s.state, s.bytes
