@@ -19,22 +19,27 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// Telemetry says where the sites' metrics and logs go. Without a URL that signal stays in the sites' spools.
+// Telemetry says where the sites' metrics, logs and MQTT messages go. Without a URL that signal stays in the sites' spools.
 type Telemetry struct {
 	// MetricsURL takes Prometheus remote write 1.0, and LogsURL takes OTLP over HTTP.
 	MetricsURL, LogsURL string
 	// The files hold HTTP headers for those, one a line.
 	MetricsHeadersFile, LogsHeadersFile string
+	// MQTTURL is the broker for the messages that sites forward. The other fields are optional.
+	MQTTURL, MQTTUsername, MQTTPasswordFile, MQTTCAFile string
 }
 
 func (h *Hub) newRelay(t Telemetry) (*relay.Relay, error) {
 	toMetrics, metricsErr := relay.NewReceiver("metrics", t.MetricsURL, t.MetricsHeadersFile)
 	toLogs, logsErr := relay.NewReceiver("logs", t.LogsURL, t.LogsHeadersFile)
-	if err := errors.Join(metricsErr, logsErr); err != nil {
+	broker, brokerErr := relay.NewBroker(relay.BrokerFlags{
+		URL: t.MQTTURL, Username: t.MQTTUsername, PasswordFile: t.MQTTPasswordFile, CAFile: t.MQTTCAFile,
+	})
+	if err := errors.Join(metricsErr, logsErr, brokerErr); err != nil {
 		return nil, err
 	}
 	r := relay.New(relay.Config{
-		Metrics: toMetrics, Logs: toLogs, Marks: telemetryMarks{h.sites}, Now: time.Now, Log: h.log.With("component", "telemetry"),
+		Metrics: toMetrics, Logs: toLogs, Broker: broker, Marks: telemetryMarks{h.sites}, Now: time.Now, Log: h.log.With("component", "telemetry"),
 	})
 	return r, legacyregistry.CustomRegister(&relayCollector{relay: r})
 }
@@ -55,7 +60,7 @@ func (m telemetryMarks) Save(ctx context.Context, site string, data []byte) erro
 }
 
 var descTelemetry = describe("telemetry_total",
-	"Samples and log lines of sites, by result: forwarded, refused and so dropped, or postponed and so sent again.", "signal", "result")
+	"Samples, log lines and MQTT messages of sites, by result: forwarded, refused and so dropped, or postponed and so sent again.", "signal", "result")
 
 type relayCollector struct {
 	metrics.BaseStableCollector

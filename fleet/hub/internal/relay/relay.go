@@ -1,4 +1,5 @@
-// Package relay forwards the sites' metrics by Prometheus remote write 1.0, and their logs by OTLP over HTTP.
+// Package relay forwards the sites' metrics by Prometheus remote write 1.0, their logs by OTLP over HTTP, and their
+// MQTT messages to a broker.
 //
 // The relay queues nothing: a site's request waits for the receiver, and the site keeps what the receiver has not taken.
 // The site's name comes from the connection. internal/contract/telemetry/DESIGN.md describes the whole path.
@@ -35,12 +36,13 @@ const (
 // Config is what a Relay needs. A nil receiver leaves that signal in the sites' spools.
 type Config struct {
 	Metrics, Logs *Receiver
+	Broker        *Broker
 	Marks         MarkStore
 	Now           func() time.Time
 	Log           *slog.Logger
 }
 
-// Counts are samples or log lines since the hub started.
+// Counts are samples, log lines or messages since the hub started.
 type Counts struct{ Forwarded, Refused, Postponed int64 }
 
 type signal struct {
@@ -55,6 +57,7 @@ type signal struct {
 type Relay struct {
 	cfg           Config
 	metrics, logs signal
+	mqtt          signal
 	held          *semaphore.Weighted
 
 	mu    sync.Mutex
@@ -62,8 +65,9 @@ type Relay struct {
 }
 
 type siteState struct {
-	busy  sync.Mutex // one request at a time, so that a repeat cannot overtake the first attempt
-	marks marks
+	busy     sync.Mutex // one request at a time, so that a repeat cannot overtake the first attempt
+	marks    marks
+	progress progress // of the batch of MQTT messages that was last postponed
 }
 
 // New returns a relay. It runs no goroutine.
@@ -72,13 +76,14 @@ func New(cfg Config) *Relay {
 		cfg: cfg, held: semaphore.NewWeighted(heldBytes), sites: map[string]*siteState{},
 		metrics: signal{name: "metrics", flag: "--metrics-url", receiver: cfg.Metrics, slots: semaphore.NewWeighted(atOnce)},
 		logs:    signal{name: "logs", flag: "--logs-url", receiver: cfg.Logs, slots: semaphore.NewWeighted(atOnce)},
+		mqtt:    signal{name: "mqtt", slots: semaphore.NewWeighted(atOnce)},
 	}
 }
 
-// Counts returns the counts by signal: metrics and logs.
+// Counts returns the counts by signal: metrics, logs and mqtt.
 func (r *Relay) Counts() map[string]Counts {
 	all := map[string]Counts{}
-	for _, s := range []*signal{&r.metrics, &r.logs} {
+	for _, s := range []*signal{&r.metrics, &r.logs, &r.mqtt} {
 		all[s.name] = Counts{s.forwarded.Load(), s.refused.Load(), s.postponed.Load()}
 	}
 	return all
@@ -111,6 +116,9 @@ func (r *Relay) ServeSite(w http.ResponseWriter, request *http.Request, site str
 
 func (r *Relay) serve(request *http.Request, site string) ([]telemetry.Outcome, error) {
 	size, state := request.ContentLength, r.stateOf(site)
+	if request.URL.RawQuery == telemetry.QueryMQTT { // a slow receiver of logs must not hold messages back
+		state = r.stateOf(site + "?" + telemetry.QueryMQTT)
+	}
 	if size < 0 || size > telemetry.MaxRequestBytes {
 		return nil, fmt.Errorf("a request needs a length of at most %d bytes", telemetry.MaxRequestBytes)
 	}
@@ -141,8 +149,11 @@ func (r *Relay) forwardAll(ctx context.Context, site string, state *siteState, b
 	down := map[*signal]telemetry.Outcome{} // one timeout for each receiver is enough
 	for i, b := range batches {
 		s := &r.metrics
-		if b.Stream == telemetry.PodLogs {
+		switch b.Stream {
+		case telemetry.PodLogs:
 			s = &r.logs
+		case telemetry.MQTT:
+			s = &r.mqtt
 		}
 		if outcomes[i] = down[s]; !outcomes[i].Retry {
 			outcomes[i] = r.forwardOnce(ctx, site, state, s, b)
@@ -153,7 +164,7 @@ func (r *Relay) forwardAll(ctx context.Context, site string, state *siteState, b
 }
 
 // forwardOnce answers a repeated batch from its mark. Only the marks of logs are stored in the database, because
-// receivers of metrics ignore or refuse a sample that they have.
+// receivers of metrics ignore or refuse a sample that they have, and a repeated MQTT message has the same ID.
 func (r *Relay) forwardOnce(ctx context.Context, site string, state *siteState, s *signal, b telemetry.Batch) telemetry.Outcome {
 	if o, ok := state.marks.find(b); ok {
 		return o
@@ -169,7 +180,7 @@ func (r *Relay) forwardOnce(ctx context.Context, site string, state *siteState, 
 			return o
 		}
 	}
-	o, items := r.forward(ctx, site, s, b)
+	o, items := r.forward(ctx, site, state, s, b)
 	r.warn(s, site, o)
 	if o.Retry {
 		s.postponed.Add(int64(items))
@@ -187,8 +198,8 @@ func (r *Relay) forwardOnce(ctx context.Context, site string, state *siteState, 
 	return o
 }
 
-// forward returns the outcome and the number of samples or lines.
-func (r *Relay) forward(ctx context.Context, site string, s *signal, b telemetry.Batch) (_ telemetry.Outcome, items int) {
+// forward returns the outcome and the number of samples, lines or messages.
+func (r *Relay) forward(ctx context.Context, site string, state *siteState, s *signal, b telemetry.Batch) (_ telemetry.Outcome, items int) {
 	queued, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
 	// A request that is cut short might be stored all the same, so none begins without its full time.
@@ -199,6 +210,9 @@ func (r *Relay) forward(ctx context.Context, site string, s *signal, b telemetry
 		}, 0
 	}
 	defer s.slots.Release(1)
+	if s == &r.mqtt {
+		return r.publishAll(ctx, site, &state.progress, b)
+	}
 	encode := r.encodeMetrics
 	if s == &r.logs {
 		encode = r.encodeLogs
