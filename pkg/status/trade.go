@@ -35,6 +35,7 @@ const (
 	LowBattery        TradeCause = "LowBattery"
 	UPSFault          TradeCause = "UPSFault"
 	DiskFailing       TradeCause = "DiskFailing"
+	ForwardingFailing TradeCause = "ForwardingFailing"
 	NotAssessed       TradeCause = "NotAssessed"
 	NoApps            TradeCause = "NoApps"
 )

@@ -189,6 +189,8 @@ func reasonWords(r status.TradeReason) string {
 		return "The test request " + prose.List(r.Names) + " fails now and then."
 	case status.BackupFailing:
 		return "Backups do not work."
+	case status.ForwardingFailing:
+		return "Messages from the shop's devices do not all reach the head office."
 	case status.OnBattery:
 		return "The power has failed, and the machines run on their battery. Check the fuse and the plug of the battery unit (UPS)."
 	case status.LowBattery:

@@ -31,6 +31,8 @@ type Facts struct {
 	// Checks has an entry for each declared check.
 	Checks   []Result
 	Hardware Hardware
+	// ForwardingFaults holds each ForwardingFault by server.
+	ForwardingFaults map[string]string
 }
 
 // Server is a server that belongs to the site.
@@ -50,6 +52,7 @@ func Decide(f Facts) status.Trade {
 	reasons := slices.Concat(f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
+	reasons = append(reasons, f.forwardingReasons()...)
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
 

@@ -87,7 +87,7 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatherWithin)
 	defer cancel()
-	f := trade.Facts{Hardware: m.hardware()}
+	f := trade.Facts{Hardware: m.hardware(), ForwardingFaults: m.forwardingFaults()}
 	var listing sync.WaitGroup
 	listing.Go(func() { m.listWorkloads(ctx, &f) })
 	m.askServers(ctx, &f)
