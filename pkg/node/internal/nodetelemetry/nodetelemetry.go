@@ -30,12 +30,14 @@ func Settings(spec settings.Spec) (telemetry.Settings, bool) {
 type Spools struct {
 	Local ship.Source
 	Peers *peers.Network
+	// Route is appended to the paths, for spools other than the collector's.
+	Route string
 }
 
 // Register lets the leader empty this node's spools.
 func (s Spools) Register() {
-	s.Peers.Handle("POST "+pathNext, peers.PodServers, peers.JSON(s.Local.Next))
-	s.Peers.Handle("POST "+pathSettle, peers.PodServers, peers.JSON(func(ctx context.Context, r telemetry.Receipt) (struct{}, error) {
+	s.Peers.Handle("POST "+pathNext+s.Route, peers.PodServers, peers.JSON(s.Local.Next))
+	s.Peers.Handle("POST "+pathSettle+s.Route, peers.PodServers, peers.JSON(func(ctx context.Context, r telemetry.Receipt) (struct{}, error) {
 		return struct{}{}, s.Local.Settle(ctx, r)
 	}))
 }
@@ -55,17 +57,20 @@ func (s Spools) Source(node string) ship.Source {
 	if node == s.Peers.Self() {
 		return s.Local
 	}
-	return remoteSpools{s.Peers.PodClient(node, peers.PodServers)}
+	return remoteSpools{s.Peers.PodClient(node, peers.PodServers), s.Route}
 }
 
 // remoteSpools implements ship.Source for another node.
-type remoteSpools struct{ client peers.Client }
+type remoteSpools struct {
+	client peers.Client
+	route  string
+}
 
 func (s remoteSpools) Next(ctx context.Context, stream telemetry.Stream) (batch *telemetry.Batch, err error) {
-	err = s.client.Call(ctx, http.MethodPost, pathNext, stream, &batch)
+	err = s.client.Call(ctx, http.MethodPost, pathNext+s.route, stream, &batch)
 	return batch, err
 }
 
 func (s remoteSpools) Settle(ctx context.Context, r telemetry.Receipt) error {
-	return s.client.Call(ctx, http.MethodPost, pathSettle, r, &struct{}{})
+	return s.client.Call(ctx, http.MethodPost, pathSettle+s.route, r, &struct{}{})
 }
