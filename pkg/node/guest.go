@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
+	"github.com/atollhq/atoll/pkg/node/internal/nodemqtt"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
@@ -91,6 +92,10 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 	if backups := n.backups.Load(); backups != nil {
 		offers = Host{Backups: backups, OfferBackupAttachment: backups.UseAttacher, OfferBackupHub: backups.UseHub}
 	}
+	forwarder := nodemqtt.Add(g, nodemqtt.Config{
+		DataDir: n.cfg.DataDir, Settings: n.settings.Current, Leading: site.store.Leading, Peers: n.peers, Client: n.asKubelet, Health: &n.health, Log: n.log,
+	})
+	offerTelemetryHub := func(hub ship.Hub) { n.shipTelemetry(hub); forwarder.UseHub(hub) }
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,
@@ -98,7 +103,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Leads: site.store.Leading, Egress: n.egress, SettingsUnusable: site.settingsUnusable, OfferTime: n.upstream.UseHub, Log: n.log,
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
-			Rekey: &n.rekey, OfferTelemetryHub: n.shipTelemetry, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
+			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink },
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
