@@ -42,8 +42,8 @@ func (b Broker) Address() (address string, useTLS bool, err error) {
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), u.Scheme == "mqtts", nil
 }
 
-// topicFilter follows section 4.7 of MQTT 5, and refuses control characters.
-var topicFilter = regexp.MustCompile(`^((\+|[^/+#\pC]*)/)*(\+|#|[^/+#\pC]*)$`)
+// topicFilter follows section 4.7 of MQTT 5, but refuses control characters, and a * that was meant as a wildcard.
+var topicFilter = regexp.MustCompile(`^((\+|[^/+#*\pC]*)/)*(\+|#|[^/+#*\pC]*)$`)
 
 func (m *MQTT) validate(ps *problems) {
 	if m == nil {
@@ -57,7 +57,7 @@ func (m *MQTT) validate(ps *problems) {
 	for i, filter := range m.Forward.Topics {
 		if filter == "" || filter[0] == '$' || !topicFilter.MatchString(filter) {
 			ps.add(fmt.Sprintf("%q is not a topic filter that can be forwarded", filter),
-				"write it like sales/# or fridges/+/door, without a leading $", "mqtt", "forward", "topics", i)
+				"write it like sales/# or fridges/+/door, without * or a leading $", "mqtt", "forward", "topics", i)
 		}
 	}
 }

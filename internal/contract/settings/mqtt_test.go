@@ -36,7 +36,7 @@ func TestBrokerURLs(t *testing.T) {
 func TestTopicFilters(t *testing.T) {
 	for filter, valid := range map[string]bool{
 		"#": true, "+": true, "sales/#": true, "/a//+/b": true, "kühlung/tür 1": true, "a/$b": true,
-		"": false, "a#": false, "a/#/b": false, "a+/b": false, "$SYS/#": false, "$share/g/a": false, "a\n": false,
+		"": false, "a/*": false, "a#": false, "a/#/b": false, "a+/b": false, "$SYS/#": false, "$share/g/a": false, "a\n": false,
 	} {
 		spec := settings.Spec{MQTT: &settings.MQTT{URL: "mqtt://b", Forward: settings.MQTTForward{Topics: []string{filter}}}}
 		if problems := spec.Validate(); valid != (len(problems) == 0) {
