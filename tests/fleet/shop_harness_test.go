@@ -108,6 +108,8 @@ type shopOptions struct {
 	encrypt string
 	// beforeStart may add files to each of the first nodes.
 	beforeStart func(*lab.Node)
+	// beforeHub may add flags to the hub.
+	beforeHub func(*hubProcess)
 }
 
 // openShop returns when the till sells, and the site would survive the loss of any node.
@@ -124,6 +126,9 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	s.vip = s.nodes[0].Address().Prev().Prev()
 	s.key, s.recipient = keyFile(t)
 	s.hub.binary = o.binary
+	if o.beforeHub != nil {
+		o.beforeHub(s.hub)
+	}
 	s.hub.start()
 	s.token = s.hub.atoll("fleet", "site", "add", shopName, "--timezone", "UTC")
 	s.prepare(s.nodes...)

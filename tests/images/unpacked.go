@@ -1,0 +1,31 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+)
+
+// AddUnpacked adds a dynamically linked binary of Debian packages that were unpacked below dir, at its installed path.
+// libraryPath is the LD_LIBRARY_PATH with which the binary runs on this machine.
+func (r Root) AddUnpacked(ctx context.Context, dir, binary, libraryPath string) error {
+	ldd := exec.CommandContext(ctx, "ldd", dir+binary)
+	ldd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+libraryPath)
+	out, err := ldd.Output()
+	if err != nil {
+		return fmt.Errorf("list the libraries of %s: %w", binary, err)
+	}
+	paths := []string{dir + binary}
+	for _, match := range regexp.MustCompile(`(/\S+) \(0x`).FindAllSubmatch(out, -1) {
+		paths = append(paths, string(match[1]))
+	}
+	for _, path := range paths {
+		if r[strings.TrimPrefix(path, dir)], err = os.ReadFile(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
