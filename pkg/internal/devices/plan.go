@@ -1,0 +1,108 @@
+package devices
+
+import (
+	"fmt"
+	"math/big"
+	"net"
+	"strings"
+
+	"github.com/atollhq/atoll/internal/contract/device"
+)
+
+// plan is a Device joined with its model and checked. It never changes.
+type plan struct {
+	*object
+	modelObject *object           // nil if there is none
+	properties  []device.Property // with the device's own limits in place
+	// invalid says why the device is not driven at all. With a mistake in a desired value or a limit it is still read.
+	invalid  string
+	mistakes []string
+}
+
+func newPlan(o, model *object) *plan {
+	p := &plan{object: o, modelObject: model}
+	if p.invalid = invalid(o, model); p.invalid != "" {
+		return p
+	}
+	wrongLimits := map[string]bool{}
+	for _, problem := range o.spec.Check(model.model) {
+		if problem.Path[0] == "model" {
+			p.invalid = describe(problem)
+			return p
+		}
+		p.mistakes = append(p.mistakes, describe(problem))
+		wrongLimits[problem.Path[1]] = wrongLimits[problem.Path[1]] || problem.Path[0] == "limits"
+	}
+	for _, property := range model.model.Properties {
+		if limit, ok := o.spec.Limits[property.Name]; ok && !wrongLimits[property.Name] {
+			property.Limit = &limit
+		}
+		p.properties = append(p.properties, property)
+	}
+	return p
+}
+
+func invalid(o, model *object) string {
+	switch {
+	case o.err != nil:
+		return "spec: " + o.err.Error()
+	case model == nil:
+		return fmt.Sprintf("there is no DeviceModel %s; create one, or correct spec.model", o.spec.Model)
+	case model.err != nil:
+		return fmt.Sprintf("DeviceModel %s: %v", model.Name, model.err)
+	}
+	if problems := model.model.Validate(); len(problems) > 0 {
+		return "DeviceModel " + model.Name + ": " + describe(problems[0])
+	}
+	if problems := o.spec.Validate(); len(problems) > 0 {
+		return describe(problems[0])
+	}
+	return ""
+}
+
+func describe(p device.Problem) string {
+	return fmt.Sprintf("%s: %s; %s", strings.Join(append([]string{"spec"}, p.Path...), "."), p.Text, p.Remedy)
+}
+
+func (p *plan) serial() *device.Serial {
+	if p.spec.Modbus == nil {
+		return nil
+	}
+	return p.spec.Modbus.Serial
+}
+
+// endpoint names the connection of a valid device. Units behind one gateway or on one serial line share a connection,
+// since many gateways accept only one.
+func (p *plan) endpoint() string {
+	switch s := p.spec; {
+	case s.MQTT != nil:
+		return "mqtt"
+	case s.SNMP != nil:
+		return "snmp://" + p.Name
+	case p.serial() != nil:
+		return "rtu://" + p.serial().Port
+	}
+	return "tcp://" + net.JoinHostPort(splitAddress(p.spec.Modbus.Address, "502"))
+}
+
+func splitAddress(address, defaultPort string) (host, port string) {
+	if host, port, err := net.SplitHostPort(address); err == nil {
+		return host, port
+	}
+	return strings.Trim(address, "[]"), defaultPort
+}
+
+// scaled returns the property's value for a number from the device.
+func scaled(p device.Property, raw *big.Rat) string {
+	return device.Format(new(big.Rat).Mul(raw, p.Scale()))
+}
+
+// readBack returns the value that a device shows after raw was written. A float32 differs from what was asked for.
+func readBack(p device.Property, raw *big.Rat) string {
+	if p.Modbus != nil && p.Modbus.Holding != nil {
+		if stored, err := decodeWords(*p.Modbus, encodeWords(*p.Modbus, raw)); err == nil {
+			raw = stored
+		}
+	}
+	return scaled(p, raw)
+}
