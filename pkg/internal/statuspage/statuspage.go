@@ -1,9 +1,9 @@
 // Package statuspage is the page that a server shows to the shop's manager: can we trade, and which machine needs
 // replacing.
 //
-// The page is plain HTTP without a login, so it shows only the names of the site, its nodes and its apps, and the
-// nodes' LAN addresses. No error text reaches it. It needs neither the hub nor quorum. Nothing runs or is kept in the
-// background: a request gathers the facts, and the result is reused for a few seconds.
+// The page is plain HTTP without a login, so it shows only the names of the site, its nodes and its apps, the
+// nodes' LAN addresses and the devices' readings. No error text reaches it. It needs neither the hub nor quorum. Nothing
+// runs or is kept in the background: a request gathers the facts, and the result is reused for a few seconds.
 //
 // The words on the page are the manager's, so a node is a "machine" and the hub is "head office".
 package statuspage
@@ -63,6 +63,7 @@ type Facts struct {
 	Lacking    int // servers that the site should have, and that are not among Machines
 	Machines   []Machine
 	Apps       []App
+	Devices    []Device
 }
 
 // Tone selects a colour and a shape. The values are the dashboard's CSS classes.
@@ -94,6 +95,7 @@ type View struct {
 	Site, Node, Time string
 	Trade, Replace   Statement
 	Machines, Apps   []Row
+	Devices          []Row
 	Notices          []string
 }
 
@@ -103,6 +105,7 @@ const replaceAfter = 15 * time.Minute
 // Decide words the facts for the manager.
 func Decide(f Facts) View {
 	v := View{Site: f.Site, Node: f.Node, Time: f.Now.Format("15:04:05 MST"), Trade: trade(f)}
+	v.Devices, v.Notices = deviceRows(f.Devices)
 	for _, m := range f.Machines {
 		row := machineRow(m, f.NoQuorum)
 		diskFailing := func(r status.TradeReason) bool {
