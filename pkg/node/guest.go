@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/pkg/internal/devices"
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/node/internal/nodemqtt"
@@ -55,6 +56,8 @@ type Host struct {
 	Audit func(event string, facts ...any)
 	// Trade says whether the site can trade, within a few seconds.
 	Trade func(context.Context) status.Trade
+	// Devices returns the site's devices, those with problems first.
+	Devices func(context.Context) ([]devices.Twin, error)
 	// PowerGate says why the site's power allows no change now, or returns "".
 	PowerGate func() string
 	// Uplink returns spec.uplink of the SiteSettings, or nil.
@@ -104,7 +107,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Backups: offers.Backups, OfferBackupAttachment: offers.OfferBackupAttachment, OfferBackupHub: offers.OfferBackupHub,
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
-			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink },
+			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -45,6 +45,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/rekeying"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
+	"github.com/atollhq/atoll/pkg/node/internal/twins"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/node/internal/verdict"
 	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
@@ -103,6 +104,7 @@ type Node struct {
 	sessions sessionState
 	verdict  verdict.Service
 	ups      ups.Monitor
+	devices  twins.Service
 	rekey    rekeying.Service
 
 	machine func() error // waits for what prepareMachine returns
@@ -138,6 +140,7 @@ func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	})
 	n.support = n.newSupport()
 	n.support.Register()
+	n.devices.Register(n.peers)
 	return n
 }
 

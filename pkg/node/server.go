@@ -201,6 +201,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		return err
 	}
 	claimed := parts.Add(registration.Claim(n.asKubelet, n.cfg.NodeName, membership.Self.Box, n.log), run.Needs(api, loader)) // before the kubelet
+	n.devices.OnServer(site.store, site.leads, controller, n.externalDatastore())
 	if err := n.addWorkload(parts, unpacked, claimed, api, own); err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ func (n *Node) onSocket() http.Handler {
 	mux.Handle("POST "+survivor.Path, &n.sessions.recovery)
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)
 	mux.Handle("GET "+runconfig.Path, runconfig.Handler(n.cfg))
+	n.devices.Route(mux)
 	rekey.Serve(mux, &n.rekey)
 	return mux
 }

@@ -38,7 +38,7 @@ func (n *Node) addStaffPage(site *siteServer, mux *formation.Mux) {
 		return
 	}
 	listener := mux.Plain()
-	page := support.Page{Site: site.token.Site(), Trade: n.verdict.Facts}
+	page := support.Page{Site: site.token.Site(), Trade: n.verdict.Facts, Devices: n.devices.List}
 	facts := func(ctx context.Context) statuspage.Facts { return n.support.Facts(ctx, page) }
 	n.group.Add(run.Func("status-page", func(ctx context.Context, ready func()) error {
 		ready()

@@ -21,7 +21,7 @@ func (n *Node) addTelemetry(g *run.Group) {
 	collector := collect.New(collect.Config{
 		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods",
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,
-		Host: collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now()}.Metrics,
+		Host: n.devices.WithMetrics(collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now()}.Metrics),
 	})
 	// Notes, because a receiver that is down must not make every site of a fleet look degraded.
 	n.advise(collector.Problems, ifAny(n.telemetryWithoutHub))

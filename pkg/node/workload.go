@@ -36,7 +36,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	g.Add(n.kubelet(), run.Needs(api, loader, configured, images), run.Lingers())
 	n.addKubeProxy(g, api, unpacked)
-	return nil
+	return n.devices.Add(g, site, n.paths, n.settings.Current, &n.health, n.log)
 }
 
 func (n *Node) kubelet() run.Component {

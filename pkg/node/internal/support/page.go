@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/devices"
 	"github.com/atollhq/atoll/pkg/internal/diagnose/collect"
 	"github.com/atollhq/atoll/pkg/internal/statuspage"
 	"github.com/atollhq/atoll/pkg/internal/trade"
@@ -20,6 +21,8 @@ type Page struct {
 	Site string
 	// Trade returns the facts of the site's verdict.
 	Trade func(context.Context) trade.Facts
+	// Devices returns the site's devices.
+	Devices func(context.Context) ([]devices.Twin, error)
 }
 
 // Facts gathers what the status page shows.
@@ -27,6 +30,8 @@ func (s *Service) Facts(ctx context.Context, page Page) statuspage.Facts {
 	var facts trade.Facts
 	var assessing sync.WaitGroup
 	assessing.Go(func() { facts = page.Trade(ctx) })
+	var twins []devices.Twin
+	assessing.Go(func() { twins, _ = page.Devices(ctx) }) // fails only while the server starts, which the verdict says
 	routes := s.cfg.Peers.Routes(ctx)
 	source := statuspage.Source{
 		Site: page.Site, Node: s.cfg.Node().NodeName,
@@ -48,6 +53,7 @@ func (s *Service) Facts(ctx context.Context, page Page) statuspage.Facts {
 	shown := statuspage.Gather(ctx, source)
 	assessing.Wait()
 	shown.Trade, shown.NoQuorum, shown.Lacking = trade.Decide(facts), facts.NoQuorum, max(0, facts.ExpectedServers-len(facts.Servers))
+	shown.Devices = pageDevices(twins)
 	for _, app := range facts.Apps {
 		shown.Apps = append(shown.Apps, statuspage.App{Name: app.Name, Running: app.Running})
 	}
