@@ -70,6 +70,7 @@ func (w *work) checkSites(ctx context.Context) {
 	w.warnings = nil // the plan shows the first warnings only, and those about sites matter most
 	w.warnOfUnfit()
 	w.checkLineups()
+	w.checkDevices()
 	w.warnings = append(w.warnings, general...)
 }
 
