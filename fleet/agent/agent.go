@@ -118,6 +118,8 @@ type Config struct {
 	Backups volumeapi.Backups
 	// Trade returns the site's verdict. It is nil in an adopted cluster.
 	Trade func(context.Context) wire.Trade
+	// Devices returns the site's devices. It is nil in an adopted cluster.
+	Devices func(context.Context) (wire.Devices, error)
 	// PowerGate, if set, says why the site's power allows no change now, or returns "".
 	PowerGate func() string
 	// Uplink returns spec.uplink of the SiteSettings, or nil. It may be nil.
@@ -335,6 +337,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { boxes.Run(ctx) })
 	wg.Go(func() { talk.orders.storage.Run(ctx) })
 	wg.Go(func() { talk.verdict.Run(ctx, a.cfg.Trade, a.cfg.Pace.Health, func() { pace.Poke(states.Changed) }) })
+	wg.Go(func() { talk.devices.Run(ctx, a.cfg.Devices, a.cfg.Pace.Health, func() { pace.Poke(states.Changed) }) })
 	wg.Go(func() { recovery.run(ctx) })
 	wg.Go(func() {
 		talk.hosts.Run(ctx, hostupdate.Config{

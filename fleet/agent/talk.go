@@ -48,6 +48,7 @@ type talk struct {
 	hosts     *hostupdate.Driver
 	verdict   tradereport.Watch
 	uplink    *uplink.Monitor
+	devices   report.Devices
 
 	budget   atomic.Int64 // Welcome.BytesPerSecond
 	greeted  atomic.Bool  // the hub has answered a hello
@@ -171,6 +172,7 @@ func (t *talk) round(ctx context.Context, hello bool) error {
 		}
 		t.greeted.Store(true)
 		t.verdict.Resend() // the hub takes it for old after each break of the connection
+		t.devices.Resend()
 		t.client.Obey(welcome)
 		t.hosts.SetOrder(welcome.HostUpdate)
 		t.budget.Store(welcome.BytesPerSecond)
@@ -340,11 +342,12 @@ func (t *talk) report(ctx context.Context) error {
 		r.Retired = t.boxes.UnsentRetired(t.all)
 		r.Storage = t.orders.storage.Unsent(ctx, t.all)
 		r.Trade = t.verdict.Unsent()
+		r.Devices = t.devices.Unsent()
 		r.HostUpdate = t.hosts.Unsent()
 		link := t.uplink.State()
 		r.Uplink = link.Report()
 		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes)+len(r.Retired) == 0 && r.Storage == nil && r.Trade == nil &&
-			r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold && link.Link == t.link {
+			r.Devices == nil && r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold && link.Link == t.link {
 			return nil
 		}
 		var received wire.Received
@@ -356,6 +359,7 @@ func (t *talk) report(ctx context.Context) error {
 		t.boxes.ConfirmRetired(r.Retired)
 		t.orders.storage.Confirm(r.Storage)
 		t.verdict.Confirm(r.Trade)
+		t.devices.Confirm(r.Devices)
 		t.hosts.Confirm(r.HostUpdate)
 		t.reported, t.hold, t.link = r.Generation, review.Hold, link.Link
 		t.all = received.All && !r.All

@@ -116,6 +116,8 @@ type SiteStatus struct {
 	ActivatedAt *metav1.Time `json:"activatedAt,omitempty"`
 	// Storage is the site's replicated volumes and their backups; absent for a site without any.
 	Storage *SiteStorage `json:"storage,omitempty"`
+	// Devices is the site's fridges, meters and other devices; absent for a site without any.
+	Devices *SiteDevices `json:"devices,omitempty"`
 	// Recovery is set while the site takes part in a restore, a failover or a failback.
 	Recovery *SiteRecovery `json:"recovery,omitempty"`
 	// Trade says whether the site can trade. Adopted clusters and sites below capability level 8 do not report it.

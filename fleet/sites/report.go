@@ -40,6 +40,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 		noteHold(&d.site.Status, r.Hold, s.now())
 		d.site.Status.TakeStorage(r)
 		d.site.Status.TakeLink(r.Uplink, s.now())
+		d.site.Status.TakeDevices(r.Devices, s.now())
 		d.site.Status.HostUpdate = hostorder.WithProgress(d.site.Status.HostUpdate, r.HostUpdate, s.now())
 		if r.Trade != nil && d.site.Status.Phase == api.PhaseConnected { // a report may be stored after its connection has ended
 			d.site.Status.TakeTrade(*r.Trade, "", s.now())

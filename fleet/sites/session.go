@@ -35,6 +35,9 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			if st.Capability < wire.CapabilityTrade || st.Adopted { // after a downgrade the last verdict would stay for ever
 				st.Trade = nil
 			}
+			if st.Capability < wire.CapabilityDevices || st.Adopted { // and so would a device's alarm
+				st.Devices = nil
+			}
 			st.Uplink = uplink(st)
 		}
 		if rebuilt {

@@ -64,6 +64,8 @@ type Report struct {
 	Storage *Storage `json:"storage,omitempty"`
 	// Trade is nil when the hub has the site's verdict already.
 	Trade *Trade `json:"trade,omitempty"`
+	// Devices is nil when nothing has changed that is worth telling.
+	Devices *Devices `json:"devices,omitempty"`
 	// HostUpdate is nil when the hub has the progress already.
 	HostUpdate *HostProgress `json:"hostUpdate,omitempty"`
 	// Uplink is in every report of a site with spec.uplink.
@@ -111,7 +113,7 @@ func (r *Report) Check() error {
 	if len(r.Apps) > MaxApps || len(r.Gone) > MaxApps || r.Generation < 0 {
 		return errors.New("report makes no sense")
 	}
-	if err := errors.Join(checkNodes(r.Nodes), checkRetired(r.Retired), r.Storage.check(), r.Trade.check()); err != nil {
+	if err := errors.Join(checkNodes(r.Nodes), checkRetired(r.Retired), r.Storage.check(), r.Trade.check(), r.Devices.check()); err != nil {
 		return err
 	}
 	for i := range r.Apps {

@@ -20,6 +20,8 @@ func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenA
 		api.AppState{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_AppState(ref),
 		api.NetworkProfile{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
 		api.Site{}.OpenAPIModelName():                       schema_atollhq_atoll_fleet_api_Site(ref),
+		api.SiteDevice{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteDevice(ref),
+		api.SiteDevices{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteDevices(ref),
 		api.SiteHold{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteHold(ref),
 		"github.com/atollhq/atoll/fleet/api.SiteHostUpdate": schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref),
 		api.SiteLink{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteLink(ref),
@@ -346,6 +348,120 @@ func schema_atollhq_atoll_fleet_api_Site(ref common.ReferenceCallback) common.Op
 		},
 		Dependencies: []string{
 			api.SiteSpec{}.OpenAPIModelName(), api.SiteStatus{}.OpenAPIModelName(), metav1.ObjectMeta{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteDevice(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteDevice is one device.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"name": {
+						SchemaProps: spec.SchemaProps{
+							Default: "",
+							Type:    []string{"string"},
+							Format:  "",
+						},
+					},
+					"model": {
+						SchemaProps: spec.SchemaProps{
+							Type:   []string{"string"},
+							Format: "",
+						},
+					},
+					"state": {
+						SchemaProps: spec.SchemaProps{
+							Description: "State is OK, Starting, Alarm, Silent or Fault.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"readings": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Readings are the values in one line.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"alarm": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Alarm says which limits are exceeded.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"problem": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Problem says why the device is silent, or what else fails.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+				},
+				Required: []string{"name", "state"},
+			},
+		},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteDevices(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteDevices is a site's devices, as last reported.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"items": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Items are at most 64 devices, those with an alarm or a problem first.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: map[string]interface{}{},
+										Ref:     ref(api.SiteDevice{}.OpenAPIModelName()),
+									},
+								},
+							},
+						},
+					},
+					"total": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Total counts all of the site's devices.",
+							Default:     0,
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"alarms": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Alarms counts the devices that are beyond a limit.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"failing": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Failing counts the devices that have a problem.",
+							Type:        []string{"integer"},
+							Format:      "int32",
+						},
+					},
+					"reportedAt": {
+						SchemaProps: spec.SchemaProps{
+							Description: "ReportedAt is when the readings were reported, by the hub's clock.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+				Required: []string{"total"},
+			},
+		},
+		Dependencies: []string{
+			api.SiteDevice{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
@@ -1064,6 +1180,12 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Ref:         ref(api.SiteStorage{}.OpenAPIModelName()),
 						},
 					},
+					"devices": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Devices is the site's fridges, meters and other devices; absent for a site without any.",
+							Ref:         ref(api.SiteDevices{}.OpenAPIModelName()),
+						},
+					},
 					"recovery": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Recovery is set while the site takes part in a restore, a failover or a failback.",
@@ -1086,7 +1208,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
