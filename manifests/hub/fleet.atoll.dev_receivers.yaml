@@ -84,6 +84,8 @@ spec:
                   - VolumeDegraded
                   - BackupOverdue
                   - UplinkMetered
+                  - DeviceAlarm
+                  - DeviceFailing
                   - CertificateOverdue
                   - ReceiverFailing
                   type: string

@@ -19,6 +19,8 @@ const (
 	VolumeDegraded          = "VolumeDegraded"
 	BackupOverdue           = "BackupOverdue"
 	UplinkMetered           = "UplinkMetered"
+	DeviceAlarm             = "DeviceAlarm"
+	DeviceFailing           = "DeviceFailing"
 	CertificateOverdue      = "CertificateOverdue"
 	ReceiverFailing         = "ReceiverFailing"
 	Test                    = "Test" // only sent on request

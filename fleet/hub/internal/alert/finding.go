@@ -48,9 +48,9 @@ type Finding struct {
 
 // joinWindow is how long after an alert last grew a problem with the same cause still joins it. The hub notices silent
 // connections up to nine minutes apart, and the waves of a rollout take minutes too. A node that dies later than a
-// minute after others deserves its own alert, and so does a shop that stops trading.
+// minute after others deserves its own alert, and so does a shop that stops trading or whose fridge gets warm.
 func joinWindow(alertType string) time.Duration {
-	if alertType == alertapi.NodeDown || isVerdict(alertType) {
+	if alertType == alertapi.NodeDown || alertType == alertapi.DeviceAlarm || isVerdict(alertType) {
 		return time.Minute
 	}
 	return 10 * time.Minute

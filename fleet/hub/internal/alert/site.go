@@ -79,6 +79,7 @@ func AppendSite(found []Finding, site Site, hubStarted, now time.Time) []Finding
 	if text := st.BackupLink(); text != "" {
 		found = append(found, Finding{Key: Key{Type: alertapi.UplinkMetered}, Text: text, Since: timeOf(st.Link.Since), Delay: meteredDelay})
 	}
+	found = appendDevices(found, st.Devices)
 	if expires := site.CertificateExpires; !expires.IsZero() && expires.Sub(now) < CertificateMargin {
 		found = append(found, Finding{
 			Key: Key{Type: alertapi.CertificateOverdue}, Text: "the site's certificate " + expiry(expires, now),

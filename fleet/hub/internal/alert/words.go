@@ -59,6 +59,10 @@ func summary(a *alertapi.Alert, scope Scope) string {
 		return "backups are overdue" + where
 	case alertapi.UplinkMetered:
 		return "the backup link is in use" + where
+	case alertapi.DeviceAlarm:
+		return "devices are beyond a limit" + where
+	case alertapi.DeviceFailing:
+		return "devices are silent or failing" + where
 	case alertapi.CertificateOverdue:
 		return "certificates were not renewed" + where
 	case alertapi.RolloutHalted:
@@ -126,6 +130,10 @@ func remedy(a *alertapi.Alert) string {
 		return show + " shows the last backups. Check that the site reaches the backup destination, and that the destination has room."
 	case alertapi.UplinkMetered:
 		return "Have the main link repaired; transfers then resume by themselves. " + show + " shows which releases wait, and the last backups."
+	case alertapi.DeviceAlarm:
+		return "Have the shop check the device, and the goods that depend on it. " + show + " shows the readings."
+	case alertapi.DeviceFailing:
+		return "Have the device's power and cable checked; a silent device raises no alarm. " + show + " gives the cause."
 	case alertapi.CertificateOverdue:
 		if site == "" {
 			return "The hub renews its certificate by itself. Look for the error in its log, and check its clock and that its data directory is writable."

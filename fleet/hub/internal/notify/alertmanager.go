@@ -94,6 +94,8 @@ func subjectLabel(alertType, subject string) string {
 		return "cause"
 	case alertapi.AppFailing, alertapi.AppWarning:
 		return "app"
+	case alertapi.DeviceAlarm, alertapi.DeviceFailing:
+		return "device"
 	case alertapi.RolloutHalted, alertapi.RolloutAwaitingApproval:
 		return "rollout"
 	}
