@@ -271,7 +271,7 @@ type siteDetails struct {
 func siteShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
-		Usage:       "show the status of a site, its apps, nodes and volumes",
+		Usage:       "show the status of a site, its apps, nodes, devices and volumes",
 		ArgsUsage:   "NAME",
 		Description: "Example:\n\n   atoll fleet site show store-0421",
 		Flags:       hubFlags(outputFlag(allFormats)),
@@ -315,6 +315,9 @@ func siteShow(s Streams) *cli.Command {
 					return err
 				}
 				if err := printNodes(w, &st); err != nil {
+					return err
+				}
+				if err := printDevices(w, &st); err != nil {
 					return err
 				}
 				return printStorage(w, &st)

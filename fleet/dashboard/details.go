@@ -44,6 +44,7 @@ type SiteDetail struct {
 	Windows []string `json:"windows,omitempty"`
 
 	Storage *Storage `json:"storage,omitempty"`
+	Devices *Devices `json:"devices,omitempty"`
 	// Recovery describes the site's part in a restore or failover. Stopped is set while its apps are not to run there.
 	Recovery string `json:"recovery,omitempty"`
 	Stopped  bool   `json:"stopped,omitempty"`

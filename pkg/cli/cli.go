@@ -91,7 +91,7 @@ func newApp(s Streams) *cli.App {
 		tokenCommand(s), memberCommand(s), siteCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),
 		backup.Command(backup.Env{Out: s.Out, Err: s.Err, StatusSocket: node.StatusSocket, Bucket: node.BackupBucket}),
-		volumeCommand(s), diskCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
+		volumeCommand(s), diskCommand(s), deviceCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
 		hubCommand(s), fleetcli.Command(s, hubBackup(s)),
 		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), renderCommand(s),
 	}

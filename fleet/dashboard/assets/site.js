@@ -5,6 +5,7 @@ import { h, morph, icon } from "./dom.js";
 import { ago, healthWords, human, lasting, plural, short, when } from "./format.js";
 import { appLink, appStatus, empty, errorBox, loading, rolloutLink, status } from "./parts.js";
 import { inside } from "./reach.js";
+import { devices } from "./devices.js";
 import { volumes } from "./volumes.js";
 
 const answers = { yes: "Yes", risk: "Yes, but at risk", partly: "Partly", no: "No", unknown: "Unknown" };
@@ -46,7 +47,7 @@ export function site(root, app, { name }) {
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/" }, "Fleet"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, s.name)),
       h("div", { class: "page-head" }, h("div", null, h("h1", { class: "title" }, s.name), h("p", { class: "head-line" }, status(s.health, healthWords[s.health]), word(s), Object.entries(s.labels ?? {}).map(([k, v]) => h("a", { class: "chip", href: `/ui/?q=${encodeURIComponent(`${k}=${/\s/.test(v) ? `"${v}"` : v}`)}` }, `${k}=${v}`))))),
       h("div", { class: "board" },
-        h("div", { class: "stack" }, trade(s), apps(s), volumes(s.storage, s.phase === "Connected"), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
+        h("div", { class: "stack" }, trade(s), apps(s), devices(s.devices, s.phase === "Connected"), volumes(s.storage, s.phase === "Connected"), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
         h("div", { class: "side" }, boxes(s), facts(s))));
     if (s.reach && !reach) reach = inside(content.querySelector("[data-key=inside]"), s);
     reach?.update(s);

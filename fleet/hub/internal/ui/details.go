@@ -38,6 +38,7 @@ func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail,
 		Node: st.Node, Servers: st.Servers, Pin: o.Spec.Pin, Suspend: o.Spec.Suspend, Variables: variablesOf(o), Apps: siteApps(reported, desired),
 		Uplink: st.Uplink, Reach: true, Hold: holdView(st.Hold), Windows: windowsView(desired),
 		Storage: storageView(st.Storage), Recovery: recoveryView(st.Recovery), Stopped: st.Recovery.AppsStopped(), Verdict: verdictView(o, time.Now()),
+		Devices: devicesView(st.Devices),
 	}
 	for i := range st.Nodes {
 		d.Nodes = append(d.Nodes, nodeView(&st.Nodes[i]))
