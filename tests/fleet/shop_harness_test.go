@@ -106,6 +106,8 @@ type shopOptions struct {
 	binary string
 	// encrypt is the disk-encryption of the nodes.
 	encrypt string
+	// hubFlags are added to the hub's command line.
+	hubFlags []string
 	// beforeStart may add files to each of the first nodes.
 	beforeStart func(*lab.Node)
 	// beforeHub may add flags to the hub.
@@ -129,6 +131,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	if o.beforeHub != nil {
 		o.beforeHub(s.hub)
 	}
+	s.hub.flags = append(s.hub.flags, o.hubFlags...)
 	s.hub.start()
 	s.token = s.hub.atoll("fleet", "site", "add", shopName, "--timezone", "UTC")
 	s.prepare(s.nodes...)
