@@ -20,7 +20,7 @@ const kindsIntro = `# Kinds
 
 <!-- Generated from the CRDs in manifests/ and the types in fleet/api by scripts/reference. Do not edit. -->
 
-The hub serves the kinds of the group ` + "`fleet.atoll.dev`" + `. Each site serves ClusterVersion and SiteSettings. None of them is
+The hub serves the kinds of the group ` + "`fleet.atoll.dev`" + `. Each site serves ClusterVersion, SiteSettings, Device and DeviceModel. None of them is
 namespaced. ` + "`kubectl explain KIND`" + ` prints the same descriptions. The files of a fleet repository have
 [their own reference](repository.md).
 
@@ -54,11 +54,13 @@ func kindsPage(t *testing.T) string {
 			kinds = append(kinds, kind{k.Name(), version.String(), types[model].Schema})
 		}
 	}
-	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml", "manifests/site-settings.yaml") {
-		var d definition
-		must(t, yaml.Unmarshal([]byte(read(t, file)), &d))
-		for _, v := range d.Spec.Versions {
-			kinds = append(kinds, kind{d.Spec.Names.Kind, d.Spec.Group + "/" + v.Name, v.Schema.OpenAPIV3Schema})
+	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml", "manifests/site-settings.yaml", "manifests/devices.yaml") {
+		for document := range strings.SplitSeq(read(t, file), "\n---\n") {
+			var d definition
+			must(t, yaml.Unmarshal([]byte(document), &d))
+			for _, v := range d.Spec.Versions {
+				kinds = append(kinds, kind{d.Spec.Names.Kind, d.Spec.Group + "/" + v.Name, v.Schema.OpenAPIV3Schema})
+			}
 		}
 	}
 	slices.SortFunc(kinds, func(a, b kind) int { return cmp.Compare(a.name, b.name) })
