@@ -288,6 +288,66 @@ spec:
                   properties:
                     server: {description: "The host of NUT's upsd, which every node must reach, with an optional port. The default port is 3493.", type: string, maxLength: 260}
                     name: {description: The name of the UPS in ups.conf., type: string, maxLength: 64}
+                deviceClasses:
+                  description: USB devices, serial ports and GPUs that pods can claim. Each entry becomes a DeviceClass of the same name.
+                  type: array
+                  maxItems: 32
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [name]
+                  items:
+                    type: object
+                    required: [name]
+                    x-kubernetes-validations:
+                      - rule: "(has(self.usb) ? 1 : 0) + (has(self.serialPort) ? 1 : 0) + (has(self.gpu) ? 1 : 0) == 1"
+                        message: "needs exactly one of usb, serialPort and gpu; any GPU is gpu: {}"
+                    properties:
+                      name: {description: "The name in claims, and of the directory /dev/atoll/NAME in containers.", type: string, maxLength: 50, pattern: '^[a-z]([-a-z0-9]*[a-z0-9])?$'}
+                      node: {description: Limits the class to the node of this name., type: string, maxLength: 253, pattern: '^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$'}
+                      usb:
+                        description: USB devices by the IDs that lsusb prints. Hubs, disks and network adapters are refused.
+                        type: object
+                        required: [vendor, product]
+                        properties:
+                          vendor:
+                            description: Four hexadecimal digits, in quotes.
+                            type: string
+                            maxLength: 16
+                            x-kubernetes-validations:
+                              - {rule: "self.matches('^[0-9a-fA-F]{4}$')", message: 'must be four hexadecimal digits in quotes, such as "0403"'}
+                          product:
+                            description: Four hexadecimal digits, in quotes.
+                            type: string
+                            maxLength: 16
+                            x-kubernetes-validations:
+                              - {rule: "self.matches('^[0-9a-fA-F]{4}$')", message: 'must be four hexadecimal digits in quotes, such as "6001"'}
+                          serialNumber:
+                            description: Selects one of several devices of a model. Write it in quotes.
+                            type: string
+                            maxLength: 126
+                            x-kubernetes-validations:
+                              - {rule: "self.matches('^[!-~]([ -~]*[!-~])?$')", message: must be printable ASCII without surrounding spaces; leave the field out to select every device of the model}
+                      serialPort:
+                        description: A built-in serial port. Set node too, unless every node's port has the same equipment.
+                        type: object
+                        required: [path]
+                        properties:
+                          path:
+                            description: Such as /dev/ttyS1 or /dev/ttyAMA0.
+                            type: string
+                            maxLength: 32
+                            x-kubernetes-validations:
+                              - {rule: "self.matches('^/dev/tty[A-Za-z]+[0-9]+$')", message: must be a serial port such as /dev/ttyS1}
+                              - {rule: "!self.matches('^/dev/tty(USB|ACM)')", message: "is a USB adapter, whose number can change; select the adapter with usb"}
+                      gpu:
+                        description: The render nodes of GPUs, which pods share.
+                        type: object
+                        properties:
+                          vendor:
+                            description: The PCI vendor in quotes, such as "8086" for Intel or "1002" for AMD. The default is any vendor.
+                            type: string
+                            maxLength: 16
+                            x-kubernetes-validations:
+                              - {rule: "self.matches('^[0-9a-fA-F]{4}$')", message: 'must be four hexadecimal digits in quotes, such as "8086"'}
                 trade:
                   description: What the site needs in order to trade.
                   type: object

@@ -39,6 +39,8 @@ type Spec struct {
 	UPS                    *UPS       `json:"ups,omitempty"`
 	Uplink                 *Uplink    `json:"uplink,omitempty"`
 	MQTT                   *MQTT      `json:"mqtt,omitempty"`
+
+	DeviceClasses []DeviceClass `json:"deviceClasses,omitempty"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

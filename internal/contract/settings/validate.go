@@ -64,6 +64,7 @@ func (s Spec) Validate() []Problem {
 	if s.Backups != nil {
 		s.Backups.validate(&ps)
 	}
+	validateDeviceClasses(s.DeviceClasses, &ps)
 	s.Trade.validate(&ps)
 	s.UPS.validate(&ps)
 	s.Uplink.validate(&ps)
