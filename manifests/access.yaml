@@ -129,6 +129,9 @@ rules:
   # Fail-over: nodes that are silent are marked so, pods of dead ones go.
   - {apiGroups: [""], resources: [nodes/status, pods/status], verbs: [patch]}
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
+  # The device classes of the SiteSettings, and why a pod waits for a device.
+  - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [list, create, update, delete]}
+  - {apiGroups: [resource.k8s.io], resources: [resourceclaims, resourceslices], verbs: [list]}
   - {apiGroups: [atoll.dev], resources: [clusterversions], verbs: [get, list, watch]}
   - {apiGroups: [atoll.dev], resources: [clusterversions/status], verbs: [patch]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, watch]}

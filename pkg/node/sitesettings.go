@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/internal/settings/controller"
 	"github.com/atollhq/atoll/pkg/kube/election"
+	"github.com/atollhq/atoll/pkg/node/internal/hardware"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -53,11 +54,15 @@ func (n *Node) addSiteSettingsController(g *run.Group, site *siteServer, own *ru
 	site.settingsUnusable = func(error) {} // servers that all write the status would disagree about it
 	const name = "site-settings-controller"
 	var component run.Component = run.Func(name, func(ctx context.Context, ready func()) error { ready(); return c.Run(ctx) })
+	var follow election.FollowConfig
 	if !n.externalDatastore() { // otherwise there is no leader, and every server publishes the same
-		component = election.Follow(election.FollowConfig{Name: name, Leads: site.leads.Settled, Confirm: site.leads.Confirm}, c.Run, n.log)
+		follow = election.FollowConfig{Name: name, Leads: site.leads.Settled, Confirm: site.leads.Confirm}
+		component = election.Follow(follow, c.Run, n.log)
 		site.settingsUnusable = c.SetUnusable
 	}
 	g.Add(component, run.Needs(own), run.Restartable())
+	classes := hardware.Config{Settings: n.settings.Current, Client: n.asController, Health: &n.health, Log: n.log}
+	g.Add(hardware.DeviceClassController(classes, n.informers.Core().V1(), follow), run.Needs(own), run.Restartable())
 	return nil
 }
 

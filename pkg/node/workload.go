@@ -25,16 +25,18 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
 	n.addTelemetry(g)
-	hardware.Add(g, hardware.Config{
+	host := hardware.Config{
 		Node: n.cfg.NodeName, DataDir: n.cfg.DataDir, VolumeDirs: []string{n.paths.Volumes, n.cfg.StoragePath()}, UPS: &n.ups,
 		Settings: n.settings.Current, Nodes: n.informers.Core().V1().Nodes(), Client: n.asKubelet, Health: &n.health, Log: n.log,
-	})
+	}
+	hardware.Add(g, host)
+	devices := hardware.AddDeviceDriver(g, host, configured)
 	g.Add(n.sessions.hosts.Publisher(n.asKubelet, n.cfg.NodeName), run.Needs(api), run.Restartable())
 	images, err := n.addSiteImages(g, configured)
 	if err != nil {
 		return err
 	}
-	g.Add(n.kubelet(), run.Needs(api, loader, configured, images), run.Lingers())
+	g.Add(n.kubelet(), run.Needs(api, loader, configured, images, devices), run.Lingers())
 	n.addKubeProxy(g, api, unpacked)
 	return n.devices.Add(g, site, n.paths, n.settings.Current, &n.health, n.log)
 }
