@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/internal/contract/fault"
 )
 
 // PodTrouble says why the pods of a workload do not run; nothing when they do not say. The newest pod that has trouble counts: those of the release
@@ -104,6 +105,9 @@ func PullOf(p *corev1.Pod) string {
 func TroubleOf(p *corev1.Pod) string {
 	if p.DeletionTimestamp != nil {
 		return ""
+	}
+	if missing := fault.MissingDevice(p); missing != "" {
+		return missing
 	}
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		ended := c.State.Terminated

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
+	"github.com/atollhq/atoll/internal/contract/fault"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -100,6 +101,9 @@ func KnownFault(pod *corev1.Pod) string { return whyStuck(pod, time.Time{}) }
 
 // whyStuck returns why an unready pod does not become ready, or "" while it may still be starting.
 func whyStuck(pod *corev1.Pod, now time.Time) string {
+	if missing := fault.MissingDevice(pod); missing != "" {
+		return missing
+	}
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		waiting, ended := c.State.Waiting, c.State.Terminated
 		if waiting != nil && waiting.Reason == "CrashLoopBackOff" {
