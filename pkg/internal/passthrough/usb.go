@@ -76,6 +76,8 @@ func (s *scanner) usbNodes(link string) (nodes []deviceNode, servesHost bool) {
 		case name == "block", name == "scsi_host", name == "mmc_host", name == "net":
 			servesHost = true
 			return fs.SkipDir
+		case name == "power_supply": // reading a battery's uevent sends a request to the device
+			return fs.SkipDir
 		case name == "power", name == "capabilities", strings.HasPrefix(name, "ep_"): // many files and no node
 			return fs.SkipDir
 		}
