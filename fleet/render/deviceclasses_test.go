@@ -26,7 +26,7 @@ func TestDeviceClassesAreChecked(t *testing.T) {
 		{`{name: a, serialPort: {path: /dev/ttyUSB0}}`, "select the adapter with usb", "refused"},
 		{`{name: a, gpu: null}`, "exactly one of", "refused"},
 		{"{name: a, gpu: {}, " + ftdi + "}", "exactly one of", "refused"},
-		{"{name: a, gpu: {}}\n  - {name: a, " + ftdi + "}", "uplicate", "refused"},
+		{"{name: a, gpu: {}}\n  - {name: a, " + ftdi + "}", "the same name a", "refused"},
 		{"{name: a, " + ftdi + "}\n  - {name: b, " + ftdi + "}", "the same devices as class a", "refused"},
 	} {
 		files := repoOf("a/m.yaml", head+row.classes+"\n", "a/app.yaml", "variables:\n  serial: {type: string, required: true}\n",
