@@ -29,8 +29,8 @@ spec:
 ---
 `
 
-// deviceSite is a native server, and an agent in a virtual machine with QEMU's devices and Debian's drivers.
-type deviceSite struct {
+// usbSite is a native server, and an agent in a virtual machine with QEMU's devices and Debian's drivers.
+type usbSite struct {
 	t       *testing.T
 	server  *lab.Node
 	guest   *vm.Guest
@@ -43,7 +43,7 @@ func TestMachineDevices(t *testing.T) {
 		t.Skip("needs QEMU and takes minutes: set ATOLL_VM=1, or run scripts/soak vm")
 	}
 	const image = "registry.atoll.test/busybox:1"
-	s := startDeviceSite(t, busyboxArchive(t, image))
+	s := startUSBSite(t, busyboxArchive(t, image))
 	const read = `echo ready; while read -r line; do echo "read $line"; done </dev/atoll/%s/tty; busybox sleep 9999`
 	const open = `for f in /dev/atoll/%s/*; do true <>$f && echo -n "$f "; done; echo; busybox sleep 9999`
 	manifests := machineDeviceClasses
@@ -85,13 +85,13 @@ func TestMachineDevices(t *testing.T) {
 	s.sh("for i in `seq 30`; do ls /var/lib/kubelet/plugins_registry | grep devices || exit 0; sleep 1; done; exit 1")
 }
 
-func startDeviceSite(t *testing.T, archive string) *deviceSite {
+func startUSBSite(t *testing.T, archive string) *usbSite {
 	root, err := lab.Repository()
 	noError(t, err)
 	host, err := vm.PrepareGeneric(t.Context(), filepath.Join(root, "out", "vm"))
 	noError(t, err)
 	site := lab.New(t, lab.Options{Binary: binary(t), Nodes: 2, Images: []string{}}).Site(1)
-	s := &deviceSite{t: t, server: site.Node(1), sockets: t.TempDir()}
+	s := &usbSite{t: t, server: site.Node(1), sockets: t.TempDir()}
 	powerOn(t.Context(), t, s.server)
 	token, err := s.server.ReadFile("/var/lib/atoll/server/token")
 	noError(t, err)
@@ -125,7 +125,7 @@ atoll agent --server https://%s:6443 --token-file /etc/atoll/token >/var/atoll.l
 	return s
 }
 
-func (s *deviceSite) sh(script string) string {
+func (s *usbSite) sh(script string) string {
 	s.t.Helper()
 	out, err := s.guest.Exec(s.t.Context(), script)
 	s.t.Logf("n2# %.60s\n%s", script, out)
@@ -134,7 +134,7 @@ func (s *deviceSite) sh(script string) string {
 }
 
 // await repeats a command of atoll on the server until the output matches.
-func (s *deviceSite) await(command, pattern string) {
+func (s *usbSite) await(command, pattern string) {
 	s.t.Helper()
 	began := time.Now()
 	eventually(s.t, 5*time.Minute, command+" with "+pattern, func() error {
@@ -149,7 +149,7 @@ func (s *deviceSite) await(command, pattern string) {
 }
 
 // connect returns the far end of a serial line. A USB adapter is plugged in while its line is open.
-func (s *deviceSite) connect(name string) net.Conn {
+func (s *usbSite) connect(name string) net.Conn {
 	line, err := new(net.Dialer).DialContext(s.t.Context(), "unix", filepath.Join(s.sockets, name))
 	noError(s.t, err)
 	s.t.Cleanup(func() { _ = line.Close() })
@@ -157,7 +157,7 @@ func (s *deviceSite) connect(name string) net.Conn {
 }
 
 // wantRead repeats a text on a line until an app has read the text, since a port that nobody has open drops its input.
-func (s *deviceSite) wantRead(app string, line net.Conn, text string) {
+func (s *usbSite) wantRead(app string, line net.Conn, text string) {
 	s.t.Helper()
 	began := time.Now()
 	eventually(s.t, 5*time.Minute, app+" reading "+text, func() error {
