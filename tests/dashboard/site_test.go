@@ -66,6 +66,9 @@ func TestSite(t *testing.T) {
 		})
 	}
 	runs("1")
+	if _, err := n.ExecInput(ctx, []byte(serveFridges(t, l.Site(1))), "atoll", "kubectl", "apply", "-f", "-"); err != nil {
+		t.Fatal(err)
+	}
 
 	p := open(t, h.url, 1440, 900)
 	p.must(p.SignIn(h.url+"/ui/", ann))
@@ -74,6 +77,7 @@ func TestSite(t *testing.T) {
 	p.await(`document.querySelector(".boxes li")?.textContent.includes("n1server · up")`)
 	p.await(`document.querySelector("[aria-label=Pods] tbody")?.textContent.includes("Running")`)
 	p.await(`document.querySelector("[aria-label=Events] tbody")?.textContent.includes("Pod till-")`)
+	p.await(`/dairy.*alarm.*temperature 12.5 <i>°C.*drinks.*silent.*no answer/.test(document.querySelector("[aria-label=Devices] tbody")?.textContent)`)
 	p.shot("real-site")
 	p.click(`[data-pod^="till-"]`)
 	p.await(`document.querySelector(".log").textContent.includes("ready as till-")`)
