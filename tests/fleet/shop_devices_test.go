@@ -134,7 +134,13 @@ func (s *chilledShop) leaderIsCutOff() (old *lab.Node) {
 	driver := awaitLive(s.t, s.nodes[0], "fridge-1", "Alarm").Node
 	old = s.nodes[slices.IndexFunc(s.nodes, func(n *lab.Node) bool { return n.Hostname() == driver })]
 	rest := s.others(old)
-	s.scriptSays(old, fmt.Sprintf("ip route add blackhole %s && ip route add blackhole %s", rest[0].Address(), rest[1].Address()), "exit 0")
+	pid, err := old.FindProcess("atoll")
+	noError(s.t, err)
+	// Blocking the addresses of the other servers is not enough, because servers also find each other at new ones.
+	argv := append(inNetworkOf(pid), "nft", fmt.Sprintf("table inet cut { "+
+		"chain in { type filter hook input priority 0; ip saddr %[1]s accept; iifname eth0 drop; }; "+
+		"chain out { type filter hook output priority 0; ip daddr %[1]s accept; oifname eth0 drop; }; }", s.rack.address))
+	runOnHost(s.t, argv...)
 	cut := time.Now()
 	s.rack.setRegister(s.rack.address, "21", "4", "70")
 	s.rack.wantRegister(s.rack.address, "21", "4", "40")
