@@ -50,6 +50,7 @@ func newDebianNode(t *testing.T, servers string) *debianNode {
 	ssd := filepath.Join(dir, "ssd.img")
 	noError(t, os.WriteFile(ssd, make([]byte, 1<<20), 0o600))
 	m := &d.machine
+	m.CPUs = 1 // two emulated processors that share a core wait for each other, and the API server never starts
 	m.Hostname, m.NIC = "n1", &vm.NIC{RouterPID: router, Address: s.nodes[0].Address()}
 	m.Disk, m.DiskMB, m.State, m.Monitor = filepath.Join(dir, "disk.img"), 16384, dir, filepath.Join(dir, "monitor")
 	m.Devices, m.Files = []vm.Device{vm.NVMe("ssd", ssd), vm.Watchdog()}, map[string]string{"/hub-ca.crt": s.hub.caFile()}
