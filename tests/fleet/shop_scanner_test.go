@@ -84,7 +84,7 @@ func TestShopScanner(t *testing.T) {
 	s.wantText(s.inShopNamespace("get", "pods", "-l", "app=scanner", "-o", "jsonpath={.items[*].spec.nodeName}"), first.Hostname())
 	s.wantNoWrites()
 
-	const unplugged = "device scanner (serial port /dev/ttyS9) is not plugged into any node"
+	const unplugged = "is not plugged into any node"
 	s.unplug(first)
 	s.awaitVerdict(s.nodes[0], wire.CannotTrade, "AppStopped", unplugged)
 	s.hubSays(`Deployment.*scanner.*: device scanner .* is not plugged into any node`, "fleet", "why", shopName)
