@@ -34,6 +34,8 @@ func TestDevicesAreCheckedAtThePush(t *testing.T) {
 		{`setpoint: "4"`, `setpiont: "4"`, `has no property "setpiont"`},
 		{`setpoint: "4"`, `temperature: "4"`, "temperature is not writable"},
 		{`scale: "0.1"`, `scale: "0,1"`, "a/m.yaml:6: spec.properties[0].modbus.scale"},
+		{`holding: 20`, `holding: 0020`, "0020 has a leading zero"},
+		{`holding: 20`, `holding: 0020`, "refused"},
 		{`type: int16`, `type: short`, "a/m.yaml:6"},
 		{`holding: 20`, `register: 20`, "a/m.yaml:6"},
 		{`name: setpoint`, `name: temperature`, "a/m.yaml:7"},
@@ -46,7 +48,7 @@ func TestDevicesAreCheckedAtThePush(t *testing.T) {
 		}
 	}
 	old := []render.Site{{Name: "s", Capability: new(wire.CapabilityTrade)}}
-	expectText(t, "an old site", outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", fridgeModel), old, render.Index{}), "needs capability level 9")
+	expectText(t, "an old site", outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", fridgeModel), old, render.Index{}), "needs capability level 10")
 }
 
 func TestDevicesAreCheckedWithEachSitesVariables(t *testing.T) {

@@ -4,13 +4,16 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/contract/device"
 	"github.com/atollhq/atoll/internal/contract/settings"
 )
 
-// checkOctals finds numbers such as 010, which YAML reads as 8. SiteSettings has no field in which octal makes sense.
-// Other kinds get a warning, except for file modes, because kubectl accepts the same manifest.
+// checkOctals finds numbers such as 010, which YAML reads as 8. SiteSettings and the kinds of devices have no field
+// in which octal makes sense. Other kinds get a warning, except for file modes, because kubectl accepts the same
+// manifest.
 func (w *work) checkOctals(o *object) {
-	own, node := o.is(settings.Group, settings.Kind), o.node
+	own := o.is(settings.Group, settings.Kind) || o.is(settings.Group, device.Kind) || o.is(settings.Group, device.ModelKind)
+	node := o.node
 	if own && node == nil {
 		if docs, _ := repo.ParseYAML(o.file, []byte(o.rendered)); len(docs) == 1 {
 			node = docs[0].Root

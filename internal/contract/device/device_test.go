@@ -87,6 +87,10 @@ func TestValidateModel(t *testing.T) {
 		`modbus: {holding: 1}, maximum: ""`:             "properties.0.maximum",
 		`modbus: {holding: 1}, limit: {for: 1m}`:        "no bound",
 		`mqtt: {}, limit: {above: 8, for: ten}`:         "limit.for",
+		`mqtt: {}, maximum: 8, limit: {above: 8}`:       "never raise an alarm",
+		`mqtt: {}, minimum: 2, limit: {below: 1}`:       "never raise an alarm",
+		`mqtt: {}, maximum: 9, limit: {above: 8}`:       "",
+		`modbus: {holding: 1}, limit: {below: -25}`:     "needs negative readings",
 		`mqtt: {}, writable: true`:                      "commandTopic",
 	} {
 		wantProblem(t, property, parse[device.Model](t, "properties: [{name: p, "+property+"}]").Validate(), want)
@@ -106,6 +110,7 @@ func TestValidateDevice(t *testing.T) {
 		`mqtt: {topic: a}`:                                 "reads t by modbus",
 		`modbus: {address: a}, desired: {t: 1}`:            "desired.t: t is not writable",
 		`modbus: {address: a}, desired: {u: 1}`:            `desired.u: model m has no property "u"`,
+		`modbus: {address: a}, limits: {t: {above: -15}}`:  "limits.t: the limit needs negative readings",
 		`modbus: {address: a}, limits: {t: {above: warm}}`: "limits.t.above",
 	} {
 		spec := parse[device.Spec](t, "{model: m, "+fields+"}")

@@ -47,6 +47,23 @@ func (ps *problems) checkLimit(l Limit, path ...string) {
 	}
 }
 
+// checkReach finds a limit that no good reading of a valid property can exceed.
+func (ps *problems) checkReach(p Property, l Limit, path ...string) {
+	above, below := l.Above.Rat(), l.Below.Rat()
+	hidesAbove := above != nil && p.Maximum != "" && !Outside(above, p.Maximum, "")
+	hidesBelow := below != nil && p.Minimum != "" && !Outside(below, "", p.Minimum)
+	if !p.Writable && (hidesAbove || hidesBelow) {
+		ps.add("the limit can never raise an alarm, because a reading beyond minimum or maximum counts as a broken probe",
+			"widen minimum and maximum to what the probe can measure", path...)
+	}
+	if p.Modbus == nil || p.Scale().Sign() < 0 {
+		return
+	}
+	if _, signed, _ := p.Modbus.Layout(); !signed && (below != nil && below.Sign() <= 0 || above != nil && above.Sign() < 0) {
+		ps.add("the limit needs negative readings, which an unsigned register does not have", "set a signed type, such as int16", path...)
+	}
+}
+
 func count(set ...bool) int { return len(slices.DeleteFunc(set, func(is bool) bool { return !is })) }
 
 func (p Property) protocol() (name string, scale Number) {
@@ -70,6 +87,7 @@ func (m Model) Validate() []Problem {
 			ps.add(p.Name+" needs exactly one of modbus, snmp and mqtt", "say where the device has the value", at()...)
 			continue
 		}
+		before := len(ps)
 		ps.checkRange("minimum", p.Minimum, "maximum", p.Maximum, at()...)
 		if p.Limit != nil {
 			ps.checkLimit(*p.Limit, at("limit")...)
@@ -82,6 +100,9 @@ func (m Model) Validate() []Problem {
 		}
 		if p.Modbus != nil {
 			ps.checkRegister(*p.Modbus, p.Writable, at("modbus")...)
+		}
+		if p.Limit != nil && len(ps) == before {
+			ps.checkReach(p, *p.Limit, at("limit")...)
 		}
 	}
 	return ps
@@ -146,8 +167,9 @@ func (s Spec) Check(m Model) []Problem {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Limits)) {
-		if find("limits", name) >= 0 {
+		if i := find("limits", name); i >= 0 {
 			ps.checkLimit(s.Limits[name], "limits", name)
+			ps.checkReach(m.Properties[i], s.Limits[name], "limits", name)
 		}
 	}
 	return ps
