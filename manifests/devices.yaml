@@ -96,7 +96,7 @@ spec:
                             maxLength: 200
                             pattern: '^[^+#\x00-\x1f]+$'
                           field:
-                            description: The value's key in a JSON message, with dots between nested keys. When absent, the whole message is the value.
+                            description: The value's key in a JSON message, with dots between nested keys and indexes. When absent, the whole message is the value.
                             type: string
                             maxLength: 200
                           commandTopic:

@@ -73,14 +73,14 @@ func printDevices(w io.Writer, twins []devices.Twin) error {
 			table.WriteString(head + "\t-\t-\t-\t-\t\n")
 		}
 		for _, name := range slices.Sorted(maps.Keys(t.Reported)) {
-			r, age, desired := t.Reported[name], "-", ""
+			r, value, age, desired := t.Reported[name], "-", "-", ""
 			if !r.Time.IsZero() {
-				age = duration.HumanDuration(max(0, t.Time.Sub(r.Time)))
+				value, age = strings.TrimSpace(r.Value+" "+wire.OneLine(t.Units[name])), duration.HumanDuration(max(0, t.Time.Sub(r.Time)))
 			}
 			if d, ok := t.Desired[name]; ok {
 				desired = fmt.Sprintf("%s (%s)", wire.OneLine(d.Value), d.State)
 			}
-			table.WriteString(strings.Join([]string{head, name, cmp.Or(r.Value, "-"), string(r.Quality), age, desired}, "\t") + "\n")
+			table.WriteString(strings.Join([]string{head, name, value, string(r.Quality), age, desired}, "\t") + "\n")
 		}
 		if t.Summary() != "" {
 			problems.WriteString(t.Name + ": " + wire.OneLine(t.Summary()) + "\n")

@@ -119,7 +119,7 @@ func (d *modbusDriver) readAll(ctx context.Context, p *plan) (samples []sample, 
 			return nil, err
 		}
 	}
-	if err := d.client.SetUnitId(*cmp.Or(p.spec.Modbus.Unit, new(uint8(1)))); err != nil {
+	if err := d.client.SetUnitId(p.unit()); err != nil {
 		return nil, err
 	}
 	for _, property := range p.properties {
@@ -129,6 +129,8 @@ func (d *modbusDriver) readAll(ctx context.Context, p *plan) (samples []sample, 
 			return nil, ctx.Err()
 		case errors.Is(err, modbus.ErrGWPathUnavailable), errors.Is(err, modbus.ErrGWTargetFailedToRespond):
 			return samples, err
+		case errors.Is(err, modbus.ErrIllegalDataAddress):
+			samples = append(samples, sample{at: time.Now(), err: fmt.Errorf("%w (addresses count from 0, so 40021 is holding: 20)", err)})
 		case isException(err):
 			samples = append(samples, sample{at: time.Now(), err: err})
 		case err != nil:

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -95,20 +96,17 @@ func (d *mqttDriver) receive(topic string, payload []byte, at time.Time) {
 
 var errNoField = errors.New("the message lacks the field")
 
-// fieldOf returns a value from a JSON message, or the whole message without a field. Booleans become 1 and 0.
+// fieldOf returns a value from a JSON message, or the whole message without a field. Booleans, on and off become
+// 1 and 0.
 func fieldOf(payload []byte, field string) (string, error) {
 	if len(payload) > maxMessageBytes {
 		return "", errors.New("the message is larger than 64 KiB")
 	}
-	for key := range strings.SplitSeq(field, ".") {
-		if field == "" {
-			break
-		}
-		var object map[string]json.RawMessage
-		if json.Unmarshal(payload, &object) != nil {
-			return "", errors.New("the message is not a JSON object")
-		}
-		if payload = object[key]; payload == nil {
+	if field != "" && !json.Valid(payload) {
+		return "", errors.New("the message is not JSON")
+	}
+	for key := range strings.FieldsFuncSeq(field, func(r rune) bool { return strings.ContainsRune(".[]", r) }) {
+		if payload = member(payload, key); payload == nil {
 			return "", fmt.Errorf("%w %s", errNoField, field)
 		}
 	}
@@ -120,7 +118,20 @@ func fieldOf(payload []byte, field string) (string, error) {
 	if json.Unmarshal(payload, &quoted) == nil {
 		text = quoted
 	}
-	return cmp.Or(map[string]string{"true": "1", "false": "0"}[text], text), nil
+	return cmp.Or(map[string]string{"true": "1", "false": "0", "on": "1", "off": "0"}[strings.ToLower(text)], text), nil
+}
+
+// member returns the value of a key in a JSON object, or of an index in an array, or nil.
+func member(value []byte, key string) json.RawMessage {
+	var array []json.RawMessage
+	if i, err := strconv.ParseUint(key, 10, 16); err == nil && json.Unmarshal(value, &array) == nil && int(i) < len(array) {
+		return array[i]
+	}
+	var object map[string]json.RawMessage
+	if json.Unmarshal(value, &object) != nil {
+		return nil
+	}
+	return object[key]
 }
 
 func (d *mqttDriver) read(ctx context.Context, p *plan) (samples []sample, err error) {

@@ -1,6 +1,7 @@
 package devices
 
 import (
+	"cmp"
 	"fmt"
 	"math/big"
 	"net"
@@ -84,6 +85,37 @@ func (p *plan) endpoint() string {
 	}
 	return "tcp://" + net.JoinHostPort(splitAddress(p.spec.Modbus.Address, "502"))
 }
+
+// target is a register or a coil that can be written.
+type target struct {
+	endpoint, node string
+	unit           uint8
+	coil           bool
+	address        uint16
+}
+
+// claim adds the targets of a device's desired values to setters, unless another device has one. It returns that device.
+func (p *plan) claim(setters map[target]string) (rival string) {
+	var targets []target
+	for _, property := range p.properties {
+		if r := property.Modbus; r != nil && property.Writable && p.spec.Desired[property.Name] != "" {
+			t := target{endpoint: p.endpoint(), unit: p.unit(), coil: r.Coil != nil, address: *cmp.Or(r.Holding, r.Coil)}
+			if s := p.serial(); s != nil {
+				t.node = s.Node
+			}
+			if rival = setters[t]; rival != "" {
+				return rival
+			}
+			targets = append(targets, t)
+		}
+	}
+	for _, t := range targets {
+		setters[t] = p.Name
+	}
+	return ""
+}
+
+func (p *plan) unit() uint8 { return *cmp.Or(p.spec.Modbus.Unit, new(uint8(1))) }
 
 func splitAddress(address, defaultPort string) (host, port string) {
 	if host, port, err := net.SplitHostPort(address); err == nil {

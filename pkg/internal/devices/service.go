@@ -183,7 +183,8 @@ func sameDevice(a, b *plan) bool {
 	return a.UID == b.UID && reflect.DeepEqual(x, y)
 }
 
-// replan reuses the plans of unchanged objects. Beyond the site's limit, the newest devices are left out.
+// replan reuses the plans of unchanged objects. Beyond the site's limit the newest devices are left out, and so is the
+// newer of two that set one register.
 func (s *Service) replan(devices, models []*object) map[string]*plan {
 	byName := map[string]*object{}
 	for _, m := range models {
@@ -193,10 +194,14 @@ func (s *Service) replan(devices, models []*object) map[string]*plan {
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), strings.Compare(a.Name, b.Name))
 	})
 	plans, series := make(map[string]*plan, len(devices)), 0
+	setters := map[target]string{}
 	for _, o := range devices {
 		p, model := s.plans[o.Name], byName[o.spec.Model] // only this goroutine writes s.plans
 		if p == nil || p.object != o || p.modelObject != model || p.invalid != "" {
 			p = newPlan(o, model)
+		}
+		if rival := p.claim(setters); rival != "" {
+			p = &plan{object: o, invalid: "device " + rival + " sets the same register; correct the address or the unit, or remove one desired value"}
 		}
 		if series += len(p.properties) + 2; series > maxSeries {
 			p = &plan{object: o, invalid: fmt.Sprintf("the site's devices have more than %d properties, counting two more for each device; remove some", maxSeries)}

@@ -52,6 +52,8 @@ const (
 type Twin struct {
 	Name  string `json:"name"`
 	Model string `json:"model"`
+	// Units has the properties that have a unit.
+	Units map[string]string `json:"units,omitempty"`
 	Status
 }
 

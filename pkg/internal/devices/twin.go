@@ -158,6 +158,7 @@ func (t *twin) view(node string, now time.Time) Twin {
 	p := t.plan
 	s := Status{State: OK, Time: now.UTC().Truncate(time.Second), Node: node, Reported: map[string]Reading{}, Desired: t.desired()}
 	var values, alarms, faults []string
+	units := map[string]string{}
 	answers, overdue := false, now.Sub(t.started) >= p.staleAfter()
 	for name, r := range t.readings {
 		shown := r.Reading
@@ -180,6 +181,9 @@ func (t *twin) view(node string, now time.Time) Twin {
 		if shown.Alarm = shown.Alarm && property.Limit != nil; shown.Alarm {
 			alarms = append(alarms, alarmText(property, r.Value))
 		}
+		if property.Unit != "" {
+			units[property.Name] = property.Unit
+		}
 		s.Reported[property.Name], values = shown, append(values, valueText(property, shown))
 	}
 	faults = append(append(faults, p.mistakes...), t.writeFaults()...)
@@ -198,7 +202,7 @@ func (t *twin) view(node string, now time.Time) Twin {
 		s.State = Alarm
 	}
 	s.Problem, s.Readings = prose.Truncate(s.Problem, maxProblemBytes), prose.Truncate(strings.Join(values, ", "), maxProblemBytes)
-	return Twin{Name: p.Name, Model: p.spec.Model, Status: s}
+	return Twin{Name: p.Name, Model: p.spec.Model, Units: units, Status: s}
 }
 
 // valueText leaves a bad value out, because a line of values is read as the present.

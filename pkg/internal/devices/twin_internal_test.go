@@ -204,7 +204,9 @@ func TestWords(t *testing.T) {
 func TestFieldOf(t *testing.T) {
 	for _, row := range [][3]string{
 		{" 21.5\n", "", "21.5"}, {"open", "", "open"}, {`{"a": {"b": -4}}`, "a.b", "-4"}, {`{"a": "7"}`, "a", "7"}, {`{"a": true}`, "a", "1"},
-		{`{"a": null}`, "a", "the value is null"}, {`{}`, "a", "the message lacks the field a"}, {`4`, "a", "the message is not a JSON object"},
+		{`{"a": null}`, "a", "the value is null"}, {`{}`, "a", "the message lacks the field a"}, {`online`, "a", "the message is not JSON"},
+		{`{"a": [{"b": 1}, {"b": 2}]}`, "a.1.b", "2"}, {`{"a": [{"b": 1}]}`, "a[0].b", "1"}, {`{"a": [1]}`, "a.1", "the message lacks the field a.1"},
+		{`{"0": 5}`, "0", "5"}, {"off", "", "0"}, {`{"state": "ON"}`, "state", "1"},
 	} {
 		got, err := fieldOf([]byte(row[0]), row[1])
 		if err != nil {
@@ -264,4 +266,18 @@ func TestStatusWritesAreBounded(t *testing.T) {
 		twins[i].State = Silent
 	}
 	want("499", "498", "497", "496")
+}
+
+func TestOneDeviceSetsARegister(t *testing.T) {
+	b := newBench(t, "4", "atoll-fleet")
+	var all []*object
+	for i, address := range []string{"a", "a:502", "b"} {
+		u := fridge(t, address, "4", "atoll-fleet", b.now)
+		u.SetName(fmt.Sprint("fridge-", i))
+		all = append(all, b.object(u))
+	}
+	plans := New(Config{}).replan(all, []*object{b.model})
+	if got := plans["fridge-1"].invalid; !strings.Contains(got, "fridge-0 sets") || plans["fridge-0"].invalid+plans["fridge-2"].invalid != "" {
+		t.Errorf("the second device of one address has %q, or another has a fault too", got)
+	}
 }
