@@ -26,7 +26,9 @@ type SiteDevices struct {
 // SiteDevice is one device.
 // +k8s:openapi-gen=true
 type SiteDevice struct {
-	Name  string `json:"name"`
+	// Name is the name of the Device at the site.
+	Name string `json:"name"`
+	// Model is the name of the DeviceModel.
 	Model string `json:"model,omitempty"`
 	// State is OK, Starting, Alarm, Silent or Fault.
 	State string `json:"state"`

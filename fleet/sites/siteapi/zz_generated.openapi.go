@@ -360,15 +360,17 @@ func schema_atollhq_atoll_fleet_api_SiteDevice(ref common.ReferenceCallback) com
 				Properties: map[string]spec.Schema{
 					"name": {
 						SchemaProps: spec.SchemaProps{
-							Default: "",
-							Type:    []string{"string"},
-							Format:  "",
+							Description: "Name is the name of the Device at the site.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
 						},
 					},
 					"model": {
 						SchemaProps: spec.SchemaProps{
-							Type:   []string{"string"},
-							Format: "",
+							Description: "Model is the name of the DeviceModel.",
+							Type:        []string{"string"},
+							Format:      "",
 						},
 					},
 					"state": {
