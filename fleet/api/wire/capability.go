@@ -29,9 +29,11 @@ const (
 	CapabilityUplink = 9
 	// CapabilityDevices adds Devices and DeviceModels, Report.Devices, and spec.mqtt and spec.deviceClasses in SiteSettings.
 	CapabilityDevices = 10
+	// CapabilityRuns adds one-off runs, and metric rules with their figures in reports.
+	CapabilityRuns = 11
 
 	// Capability is the level of this binary.
-	Capability = CapabilityDevices
+	Capability = CapabilityRuns
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,
