@@ -265,12 +265,14 @@ func TestRealWaves(t *testing.T) {
 		untouched(t)
 	})
 
-	fixed := ""
+	files = released("3")
+	files["fleet.yaml"] = fleetOf(`{name: first, sites: store=1}, {name: second, sites: store=2}`)
+	w.commit("mended", files)
+	fixed := w.push()
 	step("the hub is killed in the middle, and a site is cut off through its wave", func(t *testing.T) {
-		files := released("3")
-		files["fleet.yaml"] = fleetOf(`{name: first, sites: store=1}, {name: second, sites: store=2}`)
-		w.commit("mended", files)
-		fixed = w.push()
+		if os.Getenv("ATOLL_SOAK") == "" {
+			t.Skip("waits for two minutes, and TestWaves shows it with simulated sites; set ATOLL_SOAK")
+		}
 		told := func(s realSite) (generation int64) {
 			t.Helper()
 			eventually(t, 2*time.Minute, s.name+" has accepted "+fixed, func() error {
@@ -316,6 +318,8 @@ func TestRealWaves(t *testing.T) {
 	})
 
 	step("an undone release is gone everywhere", func(t *testing.T) {
+		h.awaitRollout(fixed, api.RolloutDone)
+		three.runs("3")
 		h.atoll("fleet", "rollout", "undo", fixed, "--reason", "receipts are blank")
 		for _, s := range all {
 			s.runs("1") // not what was halted, although that came last

@@ -138,7 +138,7 @@ func powerOn(ctx context.Context, t *testing.T, boxes ...*lab.Node) {
 
 // The example fleet on a real site.
 func TestRealSite(t *testing.T) {
-	nodes := 3
+	nodes := 1 // TestShop and TestThreeBlankBoxes deliver to three
 	if n, err := strconv.Atoi(os.Getenv("ATOLL_FLEET_NODES")); err == nil {
 		nodes = n
 	}

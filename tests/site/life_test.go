@@ -46,7 +46,13 @@ func TestASiteLives(t *testing.T) {
 	if !t.Run("a box whose address goes away for a moment reaches the pods of the others again", func(t *testing.T) { flicker(t, all) }) {
 		return
 	}
+	upgradesInTheSoak := func(t *testing.T) {
+		if os.Getenv(envSoak) == "" {
+			t.Skipf("TestClusterVersion of tests/fleet rolls a good and a broken version; set %s to run this too", envSoak)
+		}
+	}
 	if !t.Run("a version that ends at once is tried by one box", func(t *testing.T) {
+		upgradesInTheSoak(t)
 		refuseVersion(t, s, badVersion(t, "no"), "it ended 3 times before it was healthy", 60*time.Second)
 	}) {
 		return
@@ -59,7 +65,10 @@ func TestASiteLives(t *testing.T) {
 	}) {
 		return
 	}
-	if !t.Run("another version rolls through the boxes", func(t *testing.T) { upgradeSite(t, s) }) {
+	if !t.Run("another version rolls through the boxes", func(t *testing.T) {
+		upgradesInTheSoak(t)
+		upgradeSite(t, s)
+	}) {
 		return
 	}
 	if !t.Run("a clock that is minutes away from those of the others is told", func(t *testing.T) { wrongClock(t, n3) }) {
