@@ -40,6 +40,8 @@ type Site struct {
 	Nodes int
 	// Adopted marks a cluster that atoll does not run.
 	Adopted bool
+	// NodeSizes are those of all its nodes, when they are known.
+	NodeSizes []NodeSize
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -181,6 +183,7 @@ type place struct {
 
 	architectures []string
 	nodes         int
+	nodeSizes     []NodeSize
 	adopted       bool
 }
 
@@ -223,7 +226,7 @@ func (w *work) allSites(given []Site) []*place {
 	byName := map[string]*place{}
 	for _, s := range given {
 		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability}
-		p.architectures, p.nodes, p.adopted = s.Architectures, s.Nodes, s.Adopted
+		p.architectures, p.nodes, p.nodeSizes, p.adopted = s.Architectures, s.Nodes, s.NodeSizes, s.Adopted
 		if w.fleet.Site(s.Name) == nil { // a declaration replaces them
 			p.own = make(map[string]repo.Given, len(s.Variables))
 			for name, v := range s.Variables {

@@ -69,6 +69,7 @@ func (w *work) checkSites(ctx context.Context) {
 	general := w.warnings
 	w.warnings = nil // the plan shows the first warnings only, and those about sites matter most
 	w.warnOfUnfit()
+	w.warnOfCapacity()
 	w.checkLineups()
 	w.checkDevices()
 	w.warnings = append(w.warnings, general...)

@@ -28,6 +28,7 @@ func TargetOf(s *api.Site) render.Site {
 		Capability: new(s.Status.AssumedCapability()), Nodes: len(s.Status.Nodes), Adopted: s.Status.Adopted,
 	}
 	for _, node := range s.Status.Nodes {
+		t.NodeSizes = append(t.NodeSizes, render.NodeSize{MilliCPU: node.CPU, MemoryBytes: node.Memory})
 		if node.Arch != "" && !slices.Contains(t.Architectures, node.Arch) {
 			t.Architectures = append(t.Architectures, node.Arch)
 		}

@@ -1,0 +1,217 @@
+package render
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/atollhq/atoll/internal/prose"
+)
+
+// NodeSize is what the pods of a node may request together.
+type NodeSize struct{ MilliCPU, MemoryBytes int64 }
+
+// dimension is a resource that the estimate covers.
+type dimension struct {
+	name   string
+	of     func(NodeSize) int64
+	format func(int64) string
+}
+
+func dimensions() [2]dimension {
+	return [2]dimension{
+		{"memory", func(n NodeSize) int64 { return n.MemoryBytes }, prose.Bytes},
+		{"CPU", func(n NodeSize) int64 { return n.MilliCPU }, func(milli int64) string { return strconv.FormatInt(milli, 10) + "m" }},
+	}
+}
+
+// shortage is a reason why pods cannot fit. The zero value is none.
+type shortage struct {
+	kind shortageKind
+	app  string
+	pod  int // in demand.pods, for tooLarge and tooMany
+}
+
+type shortageKind int
+
+const (
+	daemonsTooLarge shortageKind = iota + 1
+	tooLarge                     // a pod fits no node
+	tooMuch                      // the sum of all pods
+	tooMany                      // the sum fits, but the nodes cannot be divided into pods of that size
+)
+
+// shortageOn tests only conditions that every placement must meet, so it needs no search, and no better packing can
+// prove it wrong. nodes are sorted, the largest last.
+func (d *demand) shortageOn(nodes []int64) shortage {
+	switch {
+	case d.perNode > nodes[0]:
+		return shortage{kind: daemonsTooLarge, app: d.daemonApp}
+	case len(d.pods) > 0 && d.pods[0].amount > nodes[len(nodes)-1]-d.perNode:
+		return shortage{kind: tooLarge, app: d.pods[0].app}
+	case d.total > d.room(nodes, 1):
+		return shortage{kind: tooMuch, app: d.totalApp}
+	}
+	count := int64(0)
+	for i, p := range d.pods {
+		if count += p.replicas; count > d.room(nodes, p.amount) {
+			return shortage{kind: tooMany, app: p.app, pod: i}
+		}
+	}
+	return shortage{}
+}
+
+// room counts the pods of one size that fit beside the DaemonSets.
+func (d *demand) room(nodes []int64, amount int64) (pods int64) {
+	for _, size := range nodes {
+		pods += (size - d.perNode) / amount
+	}
+	return pods
+}
+
+func (d *demand) explain(s shortage, nodes []int64, dim dimension) string {
+	switch s.kind {
+	case daemonsTooLarge:
+		return fmt.Sprintf("DaemonSets request %s of %s on each node, and the smallest has %s", dim.format(d.perNode), dim.name, dim.format(nodes[0]))
+	case tooLarge:
+		return fmt.Sprintf("a pod of %s requests %s of %s, and no node has more than %s beside DaemonSets",
+			d.pods[0].workload, dim.format(d.pods[0].amount), dim.name, dim.format(nodes[len(nodes)-1]-d.perNode))
+	case tooMuch:
+		return fmt.Sprintf("all apps request %s of %s, this one the most, and there is %s on %s beside DaemonSets",
+			dim.format(d.total), dim.name, dim.format(d.room(nodes, 1)), prose.Count(len(nodes), "node"))
+	}
+	count, p := int64(0), d.pods[s.pod]
+	for _, larger := range d.pods[:s.pod+1] {
+		count += larger.replicas
+	}
+	return fmt.Sprintf("%d pods request %s of %s or more, those of %s among them, and there is room for %d on %s",
+		count, dim.format(p.amount), dim.name, p.workload, d.room(nodes, p.amount), prose.Count(len(nodes), "node"))
+}
+
+// shortfall is one warning.
+type shortfall struct {
+	app       string
+	afterLoss bool
+	dimension int
+}
+
+const capacityRemedy = "lower requests or replicas, or add nodes; the estimate leaves out Jobs, pods from outside the repository, " +
+	"affinity, taints and local volumes"
+
+// warnOfCapacity finds the sites whose apps do not fit their nodes, or would not after the loss of the largest node.
+func (w *work) warnOfCapacity() {
+	if w.renderer.Accepted {
+		return
+	}
+	demands, dims := newDemands(w), dimensions()
+	sites, examples := map[shortfall][]string{}, map[shortfall]string{}
+	var order []shortfall
+	var nodes []int64
+	for _, s := range w.sites {
+		if len(s.nodeSizes) == 0 || slices.ContainsFunc(s.nodeSizes, func(n NodeSize) bool { return n.MilliCPU <= 0 || n.MemoryBytes <= 0 }) {
+			continue
+		}
+		all := demands.at(s)
+		for i, dim := range dims {
+			nodes = nodes[:0]
+			for _, n := range s.nodeSizes {
+				nodes = append(nodes, min(dim.of(n), maxRequest))
+			}
+			slices.Sort(nodes)
+			left, short := nodes, all[i].shortageOn(nodes)
+			if short.kind == 0 && len(nodes) > 1 {
+				left = nodes[:len(nodes)-1]
+				short = all[i].shortageOn(left)
+			}
+			if short.kind == 0 {
+				continue
+			}
+			key := shortfall{short.app, len(left) < len(nodes), i}
+			if sites[key] == nil {
+				order, examples[key] = append(order, key), all[i].explain(short, left, dim)
+			}
+			sites[key] = append(sites[key], s.name)
+		}
+	}
+	for _, key := range order {
+		names, when := sites[key], "even with all nodes"
+		if key.afterLoss {
+			when = "after the loss of a node"
+		}
+		w.warn(fmt.Sprintf("app %s would not fit %s on %s (%s): at %s, %s\n  try: %s",
+			key.app, when, prose.Count(len(names), "site"), someOf(names), names[0], examples[key], capacityRemedy))
+	}
+}
+
+// demands computes the demand once for all sites with the same variants and the same values in requests and replicas.
+type demands struct {
+	w       *work
+	sizings map[*variant][]sizing
+	groups  map[variantValues][]podGroup
+	known   map[string]*[2]demand
+	key     []byte
+}
+
+type variantValues struct {
+	v      *variant
+	values string
+}
+
+func newDemands(w *work) *demands {
+	return &demands{w: w, sizings: map[*variant][]sizing{}, groups: map[variantValues][]podGroup{}, known: map[string]*[2]demand{}}
+}
+
+// appendValues appends what tells an app's requests at one site from those at another.
+func (d *demands) appendValues(key []byte, a *onSite) []byte {
+	sizings, known := d.sizings[a.v]
+	if !known {
+		sizings = sizingsOf(a.v)
+		d.sizings[a.v] = sizings
+	}
+	if a.unfit != nil {
+		return append(key, "unfit;"...)
+	}
+	for _, s := range sizings {
+		for _, name := range s.variables {
+			key = fmt.Appendf(key, "%v\x00", a.values[name])
+		}
+	}
+	return append(key, ';')
+}
+
+func (d *demands) at(s *place) *[2]demand {
+	d.key = append(d.key[:0], s.lineup...)
+	for _, a := range s.apps {
+		d.key = d.appendValues(d.key, a)
+	}
+	if known := d.known[string(d.key)]; known != nil {
+		return known
+	}
+	var groups []podGroup
+	for _, a := range s.apps {
+		if a.unfit == nil { // otherwise the site does not get this variant
+			groups = append(groups, d.groupsOf(a)...)
+		}
+	}
+	all := new([2]demand)
+	for i, dim := range dimensions() {
+		all[i] = demandOf(groups, dim.of)
+	}
+	d.known[string(d.key)] = all
+	return all
+}
+
+func (d *demands) groupsOf(a *onSite) []podGroup {
+	key := variantValues{a.v, string(d.appendValues(nil, a))}
+	groups, known := d.groups[key]
+	if !known {
+		values := d.w.valuesAt(a)
+		for _, s := range d.sizings[a.v] {
+			if g, ok := s.pods(a.v.app.Name, values); ok {
+				groups = append(groups, g)
+			}
+		}
+		d.groups[key] = groups
+	}
+	return groups
+}

@@ -1,0 +1,166 @@
+package render
+
+import (
+	"cmp"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	resourcehelper "k8s.io/component-helpers/resource"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/substitute"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+// Requests and replicas are capped so that their products and sums cannot overflow. No site is that large.
+const (
+	maxRequest  = 1 << 44
+	maxReplicas = 1 << 10
+)
+
+// sizing is a long-running workload, reduced to what decides its requests. Other variables, such as a shop's name in
+// its environment, would make every site's pods a case of their own.
+type sizing struct {
+	*object
+	tree      map[string]any // replicas and spec
+	variables []string       // that tree uses
+}
+
+// podGroup is the pods of one workload.
+type podGroup struct {
+	app, workload string
+	daemon        bool
+	replicas      int64
+	each          NodeSize
+}
+
+func sizingsOf(v *variant) (all []sizing) {
+	for _, o := range v.objects {
+		at, ok := podTemplateAt(o.id())
+		pod, _ := dryrun.At(o.data, append(at, "spec")).(map[string]any)
+		if !ok || pod == nil || o.id().Group == "batch" || o.kind() == "DaemonSet" && selectsNodes(pod) {
+			continue
+		}
+		spec := map[string]any{"resources": pod["resources"]}
+		for _, key := range []string{"containers", "initContainers"} {
+			containers, _ := pod[key].([]any)
+			var reduced []any
+			for _, c := range containers {
+				reduced = append(reduced, map[string]any{
+					"resources": dryrun.At(c, []string{"resources"}), "restartPolicy": dryrun.At(c, []string{"restartPolicy"}),
+				})
+			}
+			spec[key] = reduced
+		}
+		s := sizing{object: o, tree: map[string]any{"replicas": replicasOf(v, o), "spec": spec}}
+		for _, r := range substitute.References(s.tree) {
+			if !r.Escaped && !wire.Untouched(o.data) {
+				s.variables = append(s.variables, r.Name)
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// selectsNodes reports whether a pod is for some nodes only. Sites do not report the labels of their nodes.
+func selectsNodes(pod map[string]any) bool {
+	selector, _ := pod["nodeSelector"].(map[string]any)
+	for key := range selector {
+		if key != corev1.LabelOSStable {
+			return true
+		}
+	}
+	return dryrun.At(pod, []string{"affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution"}) != nil
+}
+
+// replicasOf prefers the minimum of an autoscaler in the same app. Nil means one.
+func replicasOf(v *variant, o *object) any {
+	for _, scaler := range v.objects {
+		if scaler.kind() == "HorizontalPodAutoscaler" && scaler.id().Namespace == o.id().Namespace &&
+			textAt(scaler.data, "spec", "scaleTargetRef", "kind") == o.kind() && textAt(scaler.data, "spec", "scaleTargetRef", "name") == o.id().Name {
+			return dryrun.At(scaler.data, []string{"spec", "minReplicas"})
+		}
+	}
+	return dryrun.At(o.data, []string{"spec", "replicas"})
+}
+
+// pods returns false for a workload that cannot be read, which the check of the object reports.
+func (s sizing) pods(app string, values map[string]any) (podGroup, bool) {
+	tree := s.tree
+	if len(s.variables) > 0 {
+		tree = withValues(tree, values)
+	}
+	read := struct {
+		Replicas int64
+		Spec     corev1.PodSpec
+	}{Replicas: 1}
+	if !convert(tree, &read) || read.Replicas <= 0 {
+		return podGroup{}, false
+	}
+	for _, containers := range [][]corev1.Container{read.Spec.Containers, read.Spec.InitContainers} {
+		for i := range containers {
+			defaultRequests(&containers[i].Resources)
+		}
+	}
+	requests := resourcehelper.PodRequests(&corev1.Pod{Spec: read.Spec}, resourcehelper.PodResourcesOptions{})
+	return podGroup{
+		app: app, workload: s.id().String(), daemon: s.kind() == "DaemonSet", replicas: min(read.Replicas, maxReplicas),
+		each: NodeSize{MilliCPU: capped(requests.Cpu(), resource.Milli), MemoryBytes: capped(requests.Memory(), 0)},
+	}, true
+}
+
+// defaultRequests does as the API server: a limit without a request is the request too.
+func defaultRequests(r *corev1.ResourceRequirements) {
+	for name, limit := range r.Limits {
+		if r.Requests == nil {
+			r.Requests = corev1.ResourceList{}
+		}
+		if _, set := r.Requests[name]; !set {
+			r.Requests[name] = limit
+		}
+	}
+}
+
+func capped(q *resource.Quantity, scale resource.Scale) int64 {
+	if q.Cmp(*resource.NewScaledQuantity(maxRequest, scale)) > 0 {
+		return maxRequest
+	}
+	return max(q.ScaledValue(scale), 0)
+}
+
+// demand is what the apps of a site request of one resource.
+type demand struct {
+	perNode   int64     // by DaemonSets
+	daemonApp string    // that has the largest of those
+	total     int64     // by all other pods
+	totalApp  string    // that requests most of that
+	pods      []request // those pods, the largest first
+}
+
+type request struct {
+	*podGroup
+	amount int64 // of one pod
+}
+
+func demandOf(groups []podGroup, amountOf func(NodeSize) int64) (d demand) {
+	byApp, largestDaemon := map[string]int64{}, int64(0)
+	for i := range groups {
+		switch g, amount := &groups[i], amountOf(groups[i].each); {
+		case amount == 0:
+		case g.daemon:
+			if d.perNode += amount; amount > largestDaemon {
+				largestDaemon, d.daemonApp = amount, g.app
+			}
+		default:
+			d.total += amount * g.replicas
+			d.pods = append(d.pods, request{g, amount})
+			if byApp[g.app] += amount * g.replicas; byApp[g.app] > byApp[d.totalApp] {
+				d.totalApp = g.app
+			}
+		}
+	}
+	slices.SortStableFunc(d.pods, func(a, b request) int { return cmp.Compare(b.amount, a.amount) })
+	return d
+}
