@@ -256,29 +256,11 @@ const maxListed = 50
 // String is the plan for a terminal of 80 columns or more.
 func (p Plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d of %s %s something new", p.SitesChanged, plural(p.Sites, "site"), prose.Pick(p.SitesChanged, "gets", "get"))
-	if p.Offline > 0 {
-		fmt.Fprintf(&b, ", %d of them when they are back", p.Offline)
-	}
-	if p.SitesChanged > 0 {
-		fmt.Fprintf(&b, "; at most %s to fetch for a site, %s for all", size(p.BytesPerSite), size(p.BytesTotal))
-		b.WriteString(p.uncountedImages())
-	}
-	b.WriteString("\n\n")
+	b.WriteString(p.headline() + "\n\n")
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "APP\tCHANGE\tSITES\tVARIANTS\tBYTES\tOBJECTS")
 	for _, a := range p.Apps {
-		bytes, objects := "-", "-"
-		if a.Changed > 0 {
-			bytes = size(a.Bytes)
-			objects = fmt.Sprintf("+%d ~%d -%d", len(a.Added), len(a.Altered), len(a.removals(false)))
-		}
-		sites := fmt.Sprint(a.Sites)
-		if a.Changed != a.Sites && a.Changed > 0 {
-			sites = fmt.Sprintf("%d of %d", a.Changed, a.Sites)
-		} else if a.Values > 0 && a.Values != a.Sites {
-			sites = fmt.Sprintf("%d of %d", a.Values, a.Sites)
-		}
+		sites, bytes, objects := a.cells()
 		fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", a.Name, a.Change, sites, len(a.Variants), bytes, objects)
 	}
 	_ = tw.Flush() // into memory
@@ -298,6 +280,36 @@ func (p Plan) String() string {
 		fmt.Fprintf(&b, "warning: %s\n", text)
 	}
 	return b.String()
+}
+
+// headline holds only figures, and no text from the repository.
+func (p Plan) headline() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%d of %s %s something new", p.SitesChanged, plural(p.Sites, "site"), prose.Pick(p.SitesChanged, "gets", "get"))
+	if p.Offline > 0 {
+		fmt.Fprintf(&b, ", %d of them when they are back", p.Offline)
+	}
+	if p.SitesChanged > 0 {
+		fmt.Fprintf(&b, "; at most %s to fetch for a site, %s for all", size(p.BytesPerSite), size(p.BytesTotal))
+		b.WriteString(p.uncountedImages())
+	}
+	return b.String()
+}
+
+// cells are the figures of an app in the plan's table.
+func (a AppPlan) cells() (sites, bytes, objects string) {
+	bytes, objects = "-", "-"
+	if a.Changed > 0 {
+		bytes = size(a.Bytes)
+		objects = fmt.Sprintf("+%d ~%d -%d", len(a.Added), len(a.Altered), len(a.removals(false)))
+	}
+	sites = fmt.Sprint(a.Sites)
+	if a.Changed != a.Sites && a.Changed > 0 {
+		sites = fmt.Sprintf("%d of %d", a.Changed, a.Sites)
+	} else if a.Values > 0 && a.Values != a.Sites {
+		sites = fmt.Sprintf("%d of %d", a.Values, a.Sites)
+	}
+	return sites, bytes, objects
 }
 
 func plural(n int, what string) string {
