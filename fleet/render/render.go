@@ -109,6 +109,9 @@ type Renderer struct {
 	Remote Remote
 	// Images pins image references to digests. Nil: they stay as written.
 	Images Images
+	// NewlyOutside is asked about an undeclared site that an app targets against its own require, and reports whether the
+	// newest release did not do so yet. The commit is then refused. Nil: such sites get a warning.
+	NewlyOutside func(app, site string, labels map[string]string) bool
 }
 
 // Render is Renderer.Render without archives.
@@ -136,6 +139,9 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	}
 	w.addLayoutFindings()
 	w.sites = w.allSites(sites)
+	if !r.Accepted {
+		w.checkRequire()
+	}
 	for _, app := range fleet.Apps {
 		if ctx.Err() != nil {
 			return nil, repo.Findings{{File: app.File, Text: "not rendered: " + ctx.Err().Error(), Try: "push again"}}

@@ -48,6 +48,9 @@ type App struct {
 	Images []ListedImage
 	// Repin asks, whenever it changes, for the digests that the app's tags have now.
 	Repin string
+	// Require selects the only sites at which the app may run. Nil: any site.
+	Require     labels.Selector
+	RequireLine int
 
 	DependsLine, HealthLine int
 }
@@ -124,6 +127,9 @@ func (t Target) Matches(siteLabels map[string]string, cohorts []string) bool {
 
 // Wants tells whether a site gets the app.
 func (a *App) Wants(siteLabels map[string]string, cohorts []string) bool {
+	if !a.Permits(siteLabels) {
+		return false
+	}
 	return len(a.Targets) == 0 || slices.ContainsFunc(a.Targets, func(t Target) bool { return t.Matches(siteLabels, cohorts) })
 }
 
@@ -146,7 +152,7 @@ func (l *loader) readApp(file string) {
 	a := &App{Dir: path.Dir(file), File: file, Namespace: l.defaults.namespace, Guards: l.defaults.guards, Strategy: l.fleet.Strategy, Variables: map[string]Variable{}}
 	a.Name = path.Base(a.Dir)
 	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "chart", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
-		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow", "images", "repin")
+		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow", "images", "repin", "require")
 	if f, ok := fields["name"]; ok {
 		a.Name = f.name()
 	}
@@ -189,6 +195,7 @@ func (l *loader) readApp(file string) {
 	l.readEngine(a, v, fields)
 	l.readAdaptation(a, fields)
 	readImages(a, fields)
+	l.readRequire(a, fields)
 	if f, ok := fields["overlays"]; ok {
 		for _, o := range f.list() {
 			l.readOverlay(a, o)

@@ -24,6 +24,7 @@ func appSchema() schema {
 		}, "repository", "name", "version"),
 		"release": name("Helm release name. The default is the app's name."),
 		"targets": list("Sites that get the app. Without targets, every site does.", object("A set of sites.", withTarget(properties{}))),
+		"require": matching("Label selector of the only sites at which the app may run, also in a failover.", `\S`),
 		"overlays": list("Changes for some sites. All matching overlays apply, in order.", object("An overlay.", withValues(withTarget(properties{
 			"name":    name("Name shown in the plan."),
 			"path":    text("kustomize: directory built instead of the app's path. raw: objects to add or replace."),

@@ -124,6 +124,8 @@ func untargeted(apps []*repo.App, s *sites.Seat, cohorts []string, app string) (
 			names = append(names, a.Name)
 		case a.Wants(s.Labels, cohorts):
 			return "", nil
+		case !a.Permits(s.Labels):
+			return fmt.Sprintf("the site does not get %s: the app requires %s, and the site has %s", app, a.Require, repo.ExcludingLabels(a.Require, s.Labels)), nil
 		default:
 			return fmt.Sprintf("the site does not get %s: no target of the app selects it", app), nil
 		}
