@@ -64,13 +64,21 @@ var fields = map[string]func(*api.Site) string{
 
 // Group returns the API group that serves the sites of a store, with its scheme. rules bound what people see and change; nil bounds nobody.
 func Group(store *sites.Store, rules *access.Rules) (*runtime.Scheme, *genericapiserver.APIGroupInfo, error) {
+	return CheckedGroup(store, rules, nil)
+}
+
+// EditCheck may refuse a change of an existing site, with an API error. It must not modify either site.
+type EditCheck func(ctx context.Context, old, updated *api.Site) error
+
+// CheckedGroup is Group with a further check of edits, which may be nil.
+func CheckedGroup(store *sites.Store, rules *access.Rules, check EditCheck) (*runtime.Scheme, *genericapiserver.APIGroupInfo, error) {
 	scheme, err := Scheme()
 	if err != nil {
 		return nil, nil, err
 	}
 	codecs := serializer.NewCodecFactory(scheme)
 	info := genericapiserver.NewDefaultAPIGroupInfo(api.InventoryVersion.Group, scheme, runtime.NewParameterCodec(scheme), codecs)
-	main := &storage{store: store, strategy: strategy{}, guard: guard{rules}}
+	main := &storage{store: store, strategy: strategy{}, guard: guard{rules}, check: check}
 	info.VersionedResourcesStorageMap[api.InventoryVersion.Version] = map[string]rest.Storage{
 		"sites":        main,
 		"sites/status": &statusStorage{main},

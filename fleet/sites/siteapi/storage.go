@@ -29,6 +29,7 @@ type storage struct {
 	store    *sites.Store
 	strategy strategy
 	guard    guard
+	check    EditCheck
 }
 
 var (
@@ -254,6 +255,11 @@ func (s *storage) update(ctx context.Context, name string, info rest.UpdatedObje
 		}
 		if err := s.guard.mayWrite(ctx, old, updated); err != nil {
 			return nil, false, err
+		}
+		if s.check != nil {
+			if err := s.check(ctx, old, updated); err != nil {
+				return nil, false, err
+			}
 		}
 		if onUpdate != nil {
 			if err := onUpdate(ctx, updated.DeepCopy(), old.DeepCopy()); err != nil {

@@ -38,6 +38,9 @@ func (g *Gateway) enrolled(ctx context.Context, name string, named bool, labels 
 		}
 		return markEnrolled(s)
 	}
+	if err := g.checkTokenLabels(ctx, name, labels); err != nil {
+		return err
+	}
 	err := g.cfg.Sites.Modify(ctx, name, declared)
 	if errors.Is(err, sites.ErrNotFound) {
 		fresh := objects.NewSite(name)

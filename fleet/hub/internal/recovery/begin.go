@@ -49,6 +49,9 @@ func (s *Service) begin(ctx context.Context, name, by string, q hubapi.NewRecove
 	}
 	r, err := s.draft(ctx, name, by, last, q)
 	if err == nil {
+		err = s.checkRequire(ctx, r)
+	}
+	if err == nil {
 		err = s.checkStored(ctx, r, q, r != last)
 	}
 	if err != nil || r == last {

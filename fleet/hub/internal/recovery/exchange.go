@@ -139,6 +139,9 @@ func (s *Service) guestDesired(ctx context.Context, host, guest string) (none wi
 		return none, err
 	}
 	d.Apps = slices.DeleteFunc(slices.Clone(d.Apps), func(a wire.App) bool { return slices.Contains(r.Skip, a.Name) })
+	if d.Apps, err = s.permittedAt(ctx, host, guest, d.Apps); err != nil {
+		return none, err
+	}
 	d.Schedule, d.Removals = nil, nil
 	keys, err := s.cfg.Gateway.Enrolled(ctx, host)
 	if err != nil {

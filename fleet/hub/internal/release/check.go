@@ -33,9 +33,35 @@ type checkedCommit struct {
 	targets  []render.Site // as they were at the check
 }
 
+// review is the outcome of a check.
+type review struct {
+	checkedCommit
+	summary *render.Plan // may be set although the commit is refused
+	rollout string       // changes of windows, and the waves
+}
+
 // Check renders a commit as if it were released now, and writes the plan to out or returns everything that is wrong.
 // With keep, it stores the bundles and keeps the rendering for Publish.
 func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
+	r, err := p.review(ctx, commit, tree, p.cfg.Strict, p.cfg.Pins)
+	if r.summary != nil {
+		fmt.Fprint(out, r.summary.String(), r.rollout)
+	}
+	if err != nil || !keep {
+		return err
+	}
+	if err := p.cfg.Catalog.StoreBundles(r.rendered); err != nil {
+		return errors.Join(errors.New("the commit is in order, but the hub cannot keep it"), err)
+	}
+	p.checkedMu.Lock()
+	defer p.checkedMu.Unlock()
+	r.fleet.Files = nil
+	p.checked = r.checkedCommit
+	return nil
+}
+
+// review runs all checks of a push. It stores nothing but what renderer and lookups fetch.
+func (p *Publisher) review(ctx context.Context, commit string, tree fs.FS, renderer render.Renderer, lookups *pins.Service) (review, error) {
 	var targets []render.Site
 	var previous render.Index
 	var reading errgroup.Group // beside the commit, which takes as long to load if it declares thousands of sites
@@ -45,53 +71,44 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 	})
 	fleet, findings := repo.Load(tree)
 	if err := reading.Wait(); err != nil {
-		return err
+		return review{}, err
 	}
 	if fleet == nil {
-		return findings.Err()
+		return review{}, findings.Err()
 	}
 	cohorts, err := cohort.Read(ctx, p.cfg.Objects)
 	if err != nil {
-		return err
+		return review{}, err
+	}
+	ofGuests, err := p.checkGuests(ctx, fleet)
+	if err != nil {
+		return review{}, err
 	}
 	if len(findings) > 0 { // as in render.Renderer.Check: nobody will see the plan
 		previous = render.Index{}
 	}
-	assigned, renderer := previous.Sites, p.cfg.Strict
-	images := p.cfg.Pins.Draft(p.Newest())
-	renderer.Cohorts, renderer.Images = cohorts.Of, images
+	assigned, newest := previous.Sites, p.Newest()
+	images := lookups.Draft(newest)
+	renderer.Cohorts, renderer.Images, renderer.NewlyOutside = cohorts.Of, images, p.newlyOutside(ctx, newest)
 	rendered, more := renderer.Render(ctx, fleet, targets, previous)
-	findings = append(findings, more...).Sorted()
-	if err := findings.Err(); err != nil {
-		return err
+	if err := slices.Concat(findings, ofGuests, more).Sorted().Err(); err != nil {
+		return review{}, err
 	}
 	if err := p.cfg.CheckBinaries(rendered, assigned); err != nil {
-		return err
+		return review{}, err
 	}
-	var windows strings.Builder
+	var text strings.Builder
 	// The release has no name yet, so the sites of partial waves will differ from this plan's, but not their number.
-	plan, err := p.checkRollouts(ctx, draft.Input{Seed: commit, Fleet: fleet, Rendered: rendered, Cohorts: cohorts}, &windows)
+	plan, err := p.checkRollouts(ctx, draft.Input{Seed: commit, Fleet: fleet, Rendered: rendered, Cohorts: cohorts}, &text)
 	if err != nil {
-		fmt.Fprint(out, rendered.Plan.String(), windows.String())
-		return err
+		return review{summary: &rendered.Plan, rollout: text.String()}, err
 	}
 	added := countNewSites(fleet, targets)
-	fmt.Fprint(out, plan.WithoutStopped(rendered.Plan, added).String(), windows.String())
-	plan.Print(out)
+	plan.Print(&text)
 	if added > 0 {
-		fmt.Fprintf(out, "\n%s: not enrolled yet, and not counted in this plan's waves\n", prose.Count(added, "new site"))
+		fmt.Fprintf(&text, "\n%s: not enrolled yet, and not counted in this plan's waves\n", prose.Count(added, "new site"))
 	}
-	if !keep {
-		return nil
-	}
-	if err := p.cfg.Catalog.StoreBundles(rendered); err != nil {
-		return errors.Join(errors.New("the commit is in order, but the hub cannot keep it"), err)
-	}
-	p.checkedMu.Lock()
-	defer p.checkedMu.Unlock()
-	fleet.Files = nil
-	p.checked = checkedCommit{commit, fleet, rendered, cohorts, images, targets}
-	return nil
+	return review{checkedCommit{commit, fleet, rendered, cohorts, images, targets}, new(plan.WithoutStopped(rendered.Plan, added)), text.String()}, nil
 }
 
 // checkRollouts drafts the rollouts of a commit, and lists the changes of windows to out.

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
+	"github.com/atollhq/atoll/fleet/hub/internal/residency"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
@@ -85,6 +86,9 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	if err != nil {
 		return err
 	}
+	if err := residency.Record(ctx, p.cfg.Sites, fleet); err != nil {
+		return err
+	}
 	if err := p.create(ctx, rel, cohorts, images); err != nil {
 		return err
 	}
@@ -125,6 +129,7 @@ func (p *Publisher) renderCommit(ctx context.Context, commit string, fleet *repo
 	renderer.Cohorts, renderer.Images = cohorts.Of, images
 	if source.IsArchive(commit) { // an archive is not pushed, so nothing has checked it yet
 		renderer.Accepted, renderer.Secrets = false, p.cfg.Strict.Secrets
+		renderer.NewlyOutside = p.newlyOutside(ctx, p.newest)
 	}
 	rendered, findings := renderer.Render(ctx, fleet, targets, render.Index{Bundle: p.cfg.Blobs.Read})
 	if err := findings.Err(); err != nil {
