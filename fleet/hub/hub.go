@@ -251,7 +251,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		Name: "hub", Dir: h.paths.datastore, Socket: h.paths.socket, Endpoint: h.db.url,
 	}, h.log.With("component", "datastore"))
 	data := h.group.Add(store)
-	scheme, info, err := siteapi.Group(h.sites, h.parts.gate.Rules())
+	scheme, info, err := siteapi.CheckedGroup(h.sites, h.parts.gate.Rules(), h.parts.admission.CheckSite)
 	if err != nil {
 		return err
 	}
