@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"oras.land/oras-go/v2/registry/remote/auth"
@@ -75,6 +76,8 @@ type Fetcher struct {
 	// turn is held during a download. Downloads are rare and can take much memory, so they run one at a time.
 	turn    chan struct{}
 	backoff *backoff // nil: every call tries the origin
+
+	downloaded *atomic.Int64 // bytes; nil unless the Fetcher is anonymous
 }
 
 // New returns a Fetcher. It opens nothing.
@@ -176,6 +179,9 @@ func (f *Fetcher) fetch(ctx context.Context, it item) ([]byte, error) {
 
 // keep stores verified content. The shared copy comes first: once the local one exists, nothing would retry it.
 func (f *Fetcher) keep(ctx context.Context, name string, data []byte) error {
+	if err := f.count(data); err != nil {
+		return err
+	}
 	if f.cfg.Shared != nil {
 		if err := f.cfg.Shared.Put(ctx, name, data); err != nil {
 			return fmt.Errorf("store a copy for the other hubs: %w", err)

@@ -161,7 +161,7 @@ func (t *policyTransport) prepare(r *http.Request) (*http.Transport, Host, error
 		roots.AppendCertsFromPEM(host.CA)
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
-	if t.publicOnly && !configured {
+	if (t.publicOnly || t.fetcher.isAnonymous()) && !configured {
 		err = t.fetcher.requirePublic(transport, r)
 	}
 	return transport, host, err

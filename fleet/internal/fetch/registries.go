@@ -81,6 +81,10 @@ func (r *Registries) Client(ctx context.Context, name string) (client *auth.Clie
 func (f *Fetcher) requirePublic(transport *http.Transport, r *http.Request) error {
 	refused := remedy.Wrap(fmt.Errorf("it sent the hub on to %s, which is not a configured host and has no public address", r.URL.Host),
 		"if that is the registry's token service or storage, configure host %s %s", r.URL.Host, f.cfg.HostsHint)
+	if f.isAnonymous() {
+		refused = remedy.Wrap(fmt.Errorf("%s is not a configured host and has no public address", r.URL.Host),
+			"configure host %s %s", r.URL.Host, f.cfg.HostsHint)
+	}
 	if addr, err := netip.ParseAddr(r.URL.Hostname()); err == nil && !isPublic(addr) {
 		return refused
 	}

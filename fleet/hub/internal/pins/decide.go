@@ -67,6 +67,10 @@ func (s *Service) decide(ctx context.Context, previous *record, requests []pinni
 		switch {
 		case err != nil:
 			return nil, err
+		case next.run != nil && !s.mayLookUp(q.Reference):
+			if decisions[i].Digest == "" {
+				decisions[i].note = "not looked up: this plan asks no registry"
+			}
 		case next.required:
 			required = append(required, next.run)
 		case next.run != nil:

@@ -28,7 +28,7 @@ func (s *Service) Inspect(ctx context.Context, images []wire.Image) map[wire.Dig
 	var jobs []func(context.Context)
 	seen := map[wire.Digest]bool{}
 	for _, image := range images {
-		if seen[image.Digest] {
+		if seen[image.Digest] || !s.mayLookUp(image.Reference) {
 			continue
 		}
 		seen[image.Digest] = true

@@ -38,7 +38,19 @@ type Service struct {
 	Policy func(context.Context) (*signature.Policy, error)
 	// LookupTimeout is how long a push waits for a new reference. The default is 20 seconds.
 	LookupTimeout time.Duration
+
+	hostedOnly bool // no upstream is asked
 }
+
+// WithoutUpstreams returns a service for untrusted references. It looks up only the images that were pushed to the hub,
+// because a request to an upstream carries the hub's credentials and fills its cache.
+func (s *Service) WithoutUpstreams() *Service {
+	restricted := *s
+	restricted.hostedOnly = true
+	return &restricted
+}
+
+func (s *Service) mayLookUp(reference string) bool { return !s.hostedOnly || s.Store.Hosts(reference) }
 
 type record struct {
 	Apps map[string]*appRecord `json:"apps"`

@@ -1,0 +1,24 @@
+package hubclient
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// Plan asks what a push of some files would do. The result has either findings or a plan.
+func (c *Client) Plan(ctx context.Context, request hubapi.NewPlan) (hubapi.Plan, error) {
+	patient, client := *c, *c.http
+	client.Timeout, patient.http = hubapi.PlanTimeout+Timeout, &client
+	plan, err := call[hubapi.Plan](ctx, &patient, http.MethodPost, "/v1/plan", request)
+	if err == nil && plan.Plan == nil && len(plan.Findings) == 0 {
+		err = errors.New("the hub's answer has neither a plan nor findings")
+	}
+	if err != nil && remedy.Of(err) == "" {
+		err = remedy.Wrap(err, "see the hub's log; a hub that is older than this client may only plan with `git push -o plan`")
+	}
+	return plan, err
+}
