@@ -75,7 +75,7 @@ var scopeRules = map[scopeRule][]string{
 		"POST /v1/user-tokens", "DELETE /v1/user-tokens/{id}", "POST /v1/receivers/{name}/test", "GET /v1/replica/{channel}/{path...}",
 		"/git/ > GET /git/fleet/info/refs?service=git-receive-pack", "/v2/ > POST /v2/till/blobs/uploads/", "DELETE /v1/images/{image...}",
 		"POST /ui/api/rollouts/{name} > POST /ui/api/rollouts/{release}", fleetAPI + "receivers", fleetAPI + "receivers/{name}/status",
-		"GET /metrics",
+		"GET /metrics", "POST /v1/plan",
 	},
 	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants"},
 	opensAll: {
