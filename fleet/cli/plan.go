@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -30,34 +32,69 @@ func fleetPlan(s Streams) *cli.Command {
 		Usage:     "check a fleet repository as the hub would, without pushing it",
 		ArgsUsage: "[DIR]",
 		Description: "Renders every app for every group of sites that the repository declares, and checks kinds, keys, variables and secrets. Every problem is listed with its file and\n" +
-			"line, and the exit code is then 3. `git push -o plan` asks the hub instead, which also knows the sites that are not in the repository.\n\n" +
-			"Examples:\n\n   atoll fleet plan .\n   atoll fleet plan --against ../fleet-before .\n   atoll fleet plan -o json manifests/examples/fleet",
-		Flags: []cli.Flag{
-			outputFlag("table, json or yaml"),
+			"line, and the exit code is then 3. With --hub the hub makes the plan, for all sites and against what they run. It changes nothing, decrypts nothing and\n" +
+			"uses none of its credentials, so the directory may hold an untrusted branch.\n\n" +
+			"Examples:\n\n   atoll fleet plan .\n   atoll fleet plan --against ../fleet-before .\n   atoll fleet plan -o json manifests/examples/fleet\n" +
+			"   atoll fleet plan --hub -o markdown . >plan.md",
+		Flags: hubFlags(
+			outputFlag("table, markdown, json or yaml"),
 			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, to show what changes"},
 			fetchFlag(),
-		},
+			&cli.BoolFlag{Name: "hub", Usage: "send the files to the hub that you are logged in to, and print its plan"},
+			&cli.BoolFlag{Name: "trusted", Usage: "with --hub: also check secrets and private sources, as a push does; needs the right to push"},
+		),
 		Action: func(c *cli.Context) error {
-			if c.Args().Len() > 1 {
-				return argument.Wrong(remedy.Wrap(errors.New("more than one folder"), "flags come before the folder: atoll fleet plan -o json ."))
+			if err := checkPlanArguments(c); err != nil {
+				return argument.Wrong(err)
 			}
 			folder := cmp.Or(c.Args().First(), ".")
+			if c.Bool("hub") {
+				return planAtHub(c, s, folder)
+			}
 			return planFolder(c.Context, s, localRenderer(c), folder, c.String("against"), c.String("output"))
 		},
 	}
 }
 
+func checkPlanArguments(c *cli.Context) error {
+	switch output := c.String("output"); {
+	case c.Args().Len() > 1:
+		return remedy.Wrap(errors.New("more than one folder"), "flags come before the folder: atoll fleet plan -o json .")
+	case !slices.Contains([]string{"table", "markdown", "json", "yaml"}, output):
+		return remedy.Wrap(fmt.Errorf("there is no output format %q", output), "use table, markdown, json or yaml")
+	case c.Bool("hub") && (c.IsSet("against") || c.IsSet("fetch")):
+		return remedy.Wrap(errors.New("--against and --fetch are for a local plan"), "leave them out: the hub compares with what sites run")
+	case c.Bool("trusted") && !c.Bool("hub"):
+		return remedy.Wrap(errors.New("--trusted is for the hub's plan"), "add --hub")
+	}
+	return nil
+}
+
+const localNote = "This plan was made without the hub. It knows only the declared sites, and not their nodes, cohorts or waves.\n" +
+	"Encrypted values and images are not checked."
+
 func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folder, against, output string) error {
 	previous := render.Index{}
 	if against != "" {
-		before, err := renderFolder(ctx, s, renderer, against, nil, render.Index{}, "table")
-		if err != nil {
+		before, findings, err := checkFolder(ctx, renderer, against, nil, render.Index{})
+		switch {
+		case err != nil:
 			return err
+		case len(findings) > 0 && output == "markdown":
+			return printRefusal(s, output, "the base of the comparison", against, findings)
+		case len(findings) > 0:
+			return printFindings(s, "table", against, findings)
 		}
 		previous = before.Index()
 	}
-	result, err := renderFolder(ctx, s, renderer, folder, nil, previous, output)
-	if err != nil {
+	result, findings, err := checkFolder(ctx, renderer, folder, nil, previous)
+	switch {
+	case err != nil:
+		return err
+	case len(findings) > 0:
+		return printRefusal(s, output, "the commit", folder, findings)
+	case output == "markdown":
+		_, err := fmt.Fprint(s.Out, result.Plan.Markdown("", localNote))
 		return err
 	}
 	return printAs(s, output, result.Plan, func(w io.Writer) error {
@@ -70,17 +107,44 @@ func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folde
 	})
 }
 
+// printRefusal is printFindings with Markdown too.
+func printRefusal(s Streams, output, subject, folder string, findings repo.Findings) error {
+	if output != "markdown" {
+		return printFindings(s, output, folder, findings)
+	}
+	if _, err := fmt.Fprint(s.Out, render.RefusalMarkdown(subject, findings)); err != nil {
+		return err
+	}
+	fmt.Fprintf(s.Err, "%s in %s\n", prose.Count(len(findings), "problem"), folder)
+	return term.ErrProblems
+}
+
 // renderFolder renders a folder for sites, and those that it declares, or prints what is wrong with it.
 func renderFolder(ctx context.Context, s Streams, renderer *render.Renderer, folder string, to []render.Site, previous render.Index, output string) (*render.Result, error) {
+	result, findings, err := checkFolder(ctx, renderer, folder, to, previous)
+	if len(findings) > 0 {
+		return nil, printFindings(s, output, folder, findings)
+	}
+	return result, err
+}
+
+func checkFolder(ctx context.Context, renderer *render.Renderer, folder string, to []render.Site, previous render.Index) (*render.Result, repo.Findings, error) {
+	files, err := openFolder(folder)
+	if err != nil {
+		return nil, nil, err
+	}
+	fleet, result, findings := renderer.Check(ctx, files, to, previous)
+	if len(findings) == 0 {
+		result.Plan.Warnings = append(windowWarnings(fleet, time.Now()), result.Plan.Warnings...)
+	}
+	return result, findings, nil
+}
+
+func openFolder(folder string) (fs.FS, error) {
 	if info, err := os.Stat(folder); err != nil || !info.IsDir() {
 		return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("%s is no folder", folder), "name the folder that holds fleet.yaml"))
 	}
-	fleet, result, findings := renderer.Check(ctx, os.DirFS(folder), to, previous)
-	if len(findings) == 0 {
-		result.Plan.Warnings = append(windowWarnings(fleet, time.Now()), result.Plan.Warnings...)
-		return result, nil
-	}
-	return nil, printFindings(s, output, folder, findings)
+	return os.DirFS(folder), nil
 }
 
 // printFindings returns the error that gives exit code 3.
