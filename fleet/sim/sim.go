@@ -50,6 +50,8 @@ type Config struct {
 	// Bad is a text that makes an app fail whose bundle or variables hold it; sites then go back to what was good.
 	Bad  string
 	Line Line
+	// Nodes are what each site reports of its nodes.
+	Nodes []wire.Node
 	// Event is told what happens, one line each.
 	Event func(name string, facts map[string]any)
 	Log   *slog.Logger
@@ -426,7 +428,7 @@ func (t *site) blob(ctx context.Context, a wire.App, have wire.Digest) error {
 // report sends what has changed, as a site does.
 func (t *site) report(ctx context.Context, all bool) error {
 	t.mu.Lock()
-	r := wire.Report{Epoch: 1, All: all, States: t.hash, Time: time.Now().UTC()}
+	r := wire.Report{Epoch: 1, All: all, States: t.hash, Nodes: t.sim.cfg.Nodes, Time: time.Now().UTC()}
 	now := t.apps
 	for _, a := range now {
 		if was, told := find(t.known, a.Name); all || !told || was.Bundle != a.Bundle || was.Wanted != a.Wanted || was.State != a.State || was.Text != a.Text {
