@@ -1,0 +1,266 @@
+package runsite_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/internal/runsite"
+	"github.com/atollhq/atoll/fleet/internal/runsite/memory"
+	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/stream"
+)
+
+// site is a datastore and an API server that outlive their leaders, and the hub's stream to the present one.
+type site struct {
+	t     *testing.T
+	key   ed25519.PrivateKey
+	kv    memory.KV
+	reach access.Role
+	ahead atomic.Int64 // of the clock
+
+	mu        sync.Mutex
+	pod       *corev1.Pod
+	createErr error
+	created   int
+	role      access.Role
+
+	depose   func()
+	conn     *stream.Conn
+	statuses chan *runapi.Status
+	ticket   string
+}
+
+func newSite(t *testing.T, reach access.Role) *site {
+	s := &site{t: t, key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), reach: reach, depose: func() {}}
+	t.Cleanup(func() { s.depose() })
+	s.elect()
+	s.await(runapi.Absent)
+	return s
+}
+
+func (s *site) now() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
+
+func (s *site) elect() {
+	s.depose()
+	runner := runsite.New(runsite.Config{
+		KV: &s.kv, Pods: s, Reach: s.reach, Poll: time.Millisecond, Now: s.now, Log: slog.New(slog.DiscardHandler),
+		Identity: func() (string, []wire.PublicKey) {
+			return "shop", []wire.PublicKey{wire.NamePublicKey(s.key.Public().(ed25519.PublicKey))}
+		},
+	})
+	ctx, cancel := context.WithCancel(s.t.Context())
+	server := httptest.NewServer(runner)
+	conn, statuses := checktest.Must(stream.Dial(ctx, server.Client().Transport, server.URL+runapi.Path+"id", nil)), make(chan *runapi.Status, 100)
+	var running sync.WaitGroup
+	running.Go(func() { runner.Run(ctx) })
+	running.Go(func() {
+		_ = runapi.Receive(conn, func(status *runapi.Status) error { statuses <- status; return nil }) // await misses the rest
+	})
+	s.conn, s.statuses, s.depose = conn, statuses, func() { cancel(); running.Wait(); server.Close() }
+}
+
+func (s *site) order(action runapi.Action, retries int) {
+	work := runapi.Work{Namespace: "shop", Retries: retries, OutputBytes: 8}
+	work.Template.Spec.Containers = []corev1.Container{{Name: "main"}}
+	order := &runapi.Order{Site: "shop", ID: "id", Ticket: s.ticket, Action: action, Name: "count", Role: "admin", Work: work}
+	checktest.NoError(s.t, runapi.Send(s.conn, checktest.Must(runapi.Seal(order, s.key))))
+}
+
+func (s *site) awaitStatus(what string, ok func(*runapi.Status) bool) *runapi.Status {
+	s.t.Helper()
+	for timeout := time.After(time.Minute); ; {
+		select {
+		case status := <-s.statuses:
+			if s.ticket = status.Ticket; ok(status) {
+				return status
+			}
+		case <-timeout:
+			s.t.Fatalf("the site does not report %s", what)
+		}
+	}
+}
+
+func (s *site) await(state runapi.State) *runapi.Status {
+	s.t.Helper()
+	return s.awaitStatus(string(state), func(status *runapi.Status) bool { return status.State == state })
+}
+
+func (s *site) awaitPod(attempt int) {
+	s.t.Helper()
+	s.awaitStatus("its pod", func(status *runapi.Status) bool { return status.Node != "" && status.Attempts == attempt })
+}
+
+func (s *site) with(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+func (s *site) setStatus(phase corev1.PodPhase, state corev1.ContainerState) {
+	s.with(func() {
+		s.pod.Status = corev1.PodStatus{Phase: phase, ContainerStatuses: []corev1.ContainerStatus{{Name: "main", State: state}}}
+	})
+}
+
+func exited(code int32) corev1.ContainerState {
+	return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: code}}
+}
+
+func (s *site) wantCreated(n int) {
+	s.t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.created != n {
+		s.t.Errorf("%d pods were created, want %d", s.created, n)
+	}
+}
+
+func (s *site) Create(ctx context.Context, _ *runapi.Order, role access.Role, pod *corev1.Pod, dryRun bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.role = role; dryRun || s.createErr != nil {
+		return s.createErr
+	}
+	if keys, err := s.kv.List(ctx, "run/"); len(keys) != 1 {
+		s.t.Errorf("a pod is created without a record: %v", err)
+	}
+	pod.UID, pod.Spec.NodeName, pod.CreationTimestamp = "uid", "n1", metav1.NewTime(s.now())
+	s.pod, s.created = pod, s.created+1
+	return nil
+}
+
+func (s *site) Get(_ context.Context, _, name string) (*corev1.Pod, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pod == nil || s.pod.Name != name {
+		return nil, apierrors.NewNotFound(corev1.Resource("pods"), name)
+	}
+	return s.pod.DeepCopy(), nil
+}
+
+func (s *site) Delete(context.Context, string, string) error {
+	s.with(func() { s.pod = nil })
+	return nil
+}
+
+func (s *site) Logs(context.Context, *corev1.Pod, string, int) (io.ReadCloser, error) {
+	return io.NopCloser(strings.NewReader("a long log\nthe end\n")), nil
+}
+
+func TestTheNextLeaderFollowsThePodAndTidiesUp(t *testing.T) {
+	s := newSite(t, access.Operator)
+	s.order(runapi.Prepare, 0)
+	s.await(runapi.Ready)
+	s.wantCreated(0)
+	s.order(runapi.Start, 0)
+	s.awaitPod(1)
+	first := s.ticket
+	s.elect()
+	if s.await(runapi.Running); s.ticket == first {
+		t.Error("the next leader has the same ticket")
+	}
+	s.order(runapi.Start, 0)
+	s.setStatus(corev1.PodFailed, exited(3))
+	status := s.await(runapi.Failed)
+	if want := (runapi.Output{Container: "main", Text: "the end\n", Truncated: true}); *status.ExitCode != 3 || status.Output[0] != want {
+		t.Errorf("the result is %+v", status)
+	}
+	if s.wantCreated(1); s.role != access.Operator {
+		t.Errorf("an admin's pod was created as %s, above the site's hub-reach", s.role)
+	}
+	s.depose()
+	s.ahead.Store(int64(31 * 24 * time.Hour))
+	for range 2 { // each term begins with a step
+		s.elect()
+		checktest.Eventually(t, "the pod's deletion", func() (gone bool) { s.with(func() { gone = s.pod == nil }); return gone })
+	}
+	checktest.Eventually(t, "an empty datastore", func() bool { return len(checktest.Must(s.kv.List(t.Context(), ""))) == 0 })
+}
+
+func TestAPodThatMayHaveRunIsNotCreatedAgain(t *testing.T) {
+	t.Run("the pod is deleted", func(t *testing.T) {
+		s := newSite(t, access.Admin)
+		s.order(runapi.Start, 0)
+		s.awaitPod(1)
+		s.with(func() { s.pod = nil })
+		s.await(runapi.Lost)
+		s.wantCreated(1)
+	})
+	t.Run("the leader changes between the record and the pod", func(t *testing.T) {
+		s := newSite(t, access.Admin)
+		s.with(func() { s.createErr = errors.New("no answer") })
+		s.order(runapi.Start, 0)
+		s.await(runapi.Running)
+		s.depose()
+		s.with(func() { s.createErr = nil })
+		s.elect()
+		s.await(runapi.Lost)
+		s.wantCreated(0)
+	})
+}
+
+func TestRetriesOnRequest(t *testing.T) {
+	s := newSite(t, access.Admin)
+	s.order(runapi.Start, 1)
+	s.awaitPod(1)
+	s.setStatus(corev1.PodFailed, exited(1))
+	s.awaitStatus("the retry", func(status *runapi.Status) bool { return strings.Contains(status.Message, "another follows") })
+	s.ahead.Store(int64(time.Minute))
+	s.awaitPod(2)
+	s.setStatus(corev1.PodFailed, exited(1))
+	s.await(runapi.Failed)
+	s.wantCreated(2)
+}
+
+func TestACancelledRunNeverStarts(t *testing.T) {
+	s := newSite(t, access.Admin)
+	s.order(runapi.Cancel, 0)
+	s.order(runapi.Start, 0)
+	s.await(runapi.NotStarted)
+	s.elect()
+	s.await(runapi.NotStarted)
+	s.wantCreated(0)
+}
+
+func TestAStuckPodFailsWithItsCause(t *testing.T) {
+	s := newSite(t, access.Admin)
+	s.order(runapi.Start, 0)
+	s.awaitPod(1)
+	s.setStatus(corev1.PodPending, corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}})
+	s.ahead.Store(int64(6 * time.Minute))
+	if status := s.await(runapi.Failed); status.Message != "the pod did not start: ImagePullBackOff" {
+		t.Error(status.Message)
+	}
+}
+
+func TestTheSiteMayRefuse(t *testing.T) {
+	s := newSite(t, access.Viewer)
+	s.order(runapi.Prepare, 0)
+	if status := s.await(runapi.Skipped); !strings.Contains(status.Message, "hub-reach") {
+		t.Error(status.Message)
+	}
+	s = newSite(t, access.Admin)
+	s.with(func() {
+		s.createErr = apierrors.NewForbidden(corev1.Resource("pods"), "count", errors.New("exceeded quota"))
+	})
+	s.order(runapi.Prepare, 0)
+	if status := s.await(runapi.Failed); !strings.Contains(status.Message, "exceeded quota") {
+		t.Error(status.Message)
+	}
+}
