@@ -107,11 +107,7 @@ func caller(r *http.Request, most access.Role) (name string, role access.Role, e
 	if !ok {
 		return "", access.None, errors.New("the hub does not say which role its user has")
 	}
-	// Names of the system mean something on the site that they do not mean on the hub.
-	if strings.HasPrefix(name, "system:") {
-		name = "hub:" + name
-	}
-	return name, min(role, most), nil
+	return nameAtSite(name), min(role, most), nil
 }
 
 // toAPI makes the request for the site's API server.
@@ -128,7 +124,7 @@ func toAPI(p *httputil.ProxyRequest, api *url.URL, token string) {
 		p.Out.Header.Set("Authorization", "Bearer "+token)
 	}
 	p.Out.Header["Impersonate-User"] = []string{who.name}
-	p.Out.Header["Impersonate-Group"] = []string{group, groupPrefix + who.role.String()}
+	p.Out.Header["Impersonate-Group"] = groupsOf(who.role)
 	p.Out.Header[extraSession] = []string{session}
 }
 
