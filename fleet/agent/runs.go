@@ -1,0 +1,21 @@
+package agent
+
+import (
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/runs"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/runsite"
+)
+
+// newRuns returns the runner of one-off runs for one term, and the images that it wants staged.
+func newRuns(cfg Config) (*runsite.Runner, *runs.Images) {
+	images := &runs.Images{Stager: cfg.Stager}
+	return runsite.New(runsite.Config{
+		KV: cfg.KV, Pods: runs.Pods{Kube: cfg.Kube}, Images: images, Reach: cfg.Reach, Poll: time.Second, Now: cfg.Now, Log: cfg.Log,
+		Identity: func() (string, []wire.PublicKey) {
+			id, _ := cfg.Identity.Identity()
+			return id.Site, id.Keys
+		},
+	}), images
+}
