@@ -329,8 +329,10 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { talk.activator.Run(ctx) })
 	wg.Go(func() {
 		source := imagefetch.New(imagefetch.Config{HTTP: talk.http, Base: channel.BaseURL, Log: a.log})
-		sets.Run(ctx, source, talk.activator.Wake, recovery.guestImages)
+		sets.Run(ctx, source, talk.activator.Wake, talk.runImages.With(recovery.guestImages))
 	})
+	talk.runImages.Changed = func() { pace.Poke(work.ReleasesChanged()) }
+	wg.Go(func() { talk.runs.Run(ctx) })
 	wg.Go(func() { talk.run(ctx) })
 	wg.Go(func() { talk.uplink.Run(ctx) })
 	wg.Go(func() { work.Run(ctx) })

@@ -18,12 +18,15 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
+	"github.com/atollhq/atoll/fleet/agent/internal/runs"
 	"github.com/atollhq/atoll/fleet/agent/internal/uplink"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/internal/runsite"
 	"github.com/atollhq/atoll/fleet/internal/tradereport"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/reach"
@@ -46,6 +49,8 @@ type talk struct {
 	orders    *orders
 	services  services
 	hosts     *hostupdate.Driver
+	runs      *runsite.Runner
+	runImages *runs.Images
 	verdict   tradereport.Watch
 	uplink    *uplink.Monitor
 	devices   report.Devices
@@ -61,6 +66,7 @@ type talk struct {
 func newTalk(a *Agent, s *report.States, b *report.Nodes, link *uplink.Monitor, epoch uint64) *talk {
 	t := &talk{cfg: a.cfg, depot: a.depot, store: a.store, states: s, boxes: b, reach: a.reach, epoch: epoch, poked: make(chan struct{}, 1)}
 	t.services = newServices(t)
+	t.runs, t.runImages = newRuns(a.cfg)
 	t.hosts, t.uplink = hostupdate.New(), link
 	t.client = channel.NewClient(channel.ClientConfig{
 		URL: a.cfg.Hub, Identity: t.identity, Hello: t.hello, Proxy: a.cfg.Proxy, Handler: t.handler(), Online: t.online, Log: a.log,
@@ -124,6 +130,7 @@ func (t *talk) handler() http.Handler {
 	mux.Handle(wire.PathReach+"/", t.reach)
 	mux.Handle(wire.PathSessions, reach.Sessions(t.cfg.Sessions))
 	mux.Handle(flow.Prefix, t.services)
+	mux.Handle(runapi.Path, t.runs)
 	return mux
 }
 
