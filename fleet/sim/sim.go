@@ -28,6 +28,7 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/internal/runapi"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/internal/retry"
@@ -146,6 +147,7 @@ func (s *Sim) Run(ctx context.Context) error {
 			s.mu.Lock()
 			s.sites = append(s.sites, t)
 			s.mu.Unlock()
+			defer t.takeRuns(ctx)()
 			t.run(ctx)
 		})
 	}
@@ -220,6 +222,8 @@ type site struct {
 	recent [][]wire.Digest        // the bundles of the last releases, which are on the disk
 	hangUp func()
 	mended chan struct{} // set while the line is cut
+
+	runs runs
 }
 
 func (s *Sim) newSite(name string, id enrol.Identity) *site {
@@ -233,6 +237,10 @@ func (s *Sim) newSite(name string, id enrol.Identity) *site {
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasPrefix(r.URL.Path, wire.PathReach) && r.URL.Query().Has("follow") {
 				followed(w, r)
+				return
+			}
+			if strings.HasPrefix(r.URL.Path, runapi.Path) {
+				t.runs.ServeHTTP(w, r)
 				return
 			}
 			_, _ = io.Copy(io.Discard, io.LimitReader(r.Body, wire.MaxHello))
