@@ -47,6 +47,11 @@ func (a *access) reference(ctx context.Context, site string, image digest.Digest
 			}
 		}
 	}
+	if a.cfg.Other != nil {
+		if reference, err := a.cfg.Other(ctx, site, image); reference != "" || err != nil {
+			return reference, err
+		}
+	}
 	if unreadable != nil {
 		return "", unreadable
 	}

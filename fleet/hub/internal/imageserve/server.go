@@ -1,6 +1,6 @@
 // Package imageserve sends images to sites over their channels, on every replica.
 //
-// A site gets only what the bundles of its desired state name. Every request is checked, and sites ask for layers in
+// A site gets only what its desired state and its runs name. Every request is checked, and sites ask for layers in
 // ranges, so a download stops soon after its release is taken back. Layers are streamed from the image store, to a
 // bounded number of sites at once. Deltas are made on first request, one at a time, and kept in the image store.
 package imageserve
@@ -39,7 +39,9 @@ const (
 // Config is what a Server needs.
 type Config struct {
 	// Desired returns a site's desired state, or nil if the site has none.
-	Desired    func(ctx context.Context, site string) (*wire.Desired, error)
+	Desired func(ctx context.Context, site string) (*wire.Desired, error)
+	// Other returns the reference of an image that a site may read outside its releases, or "". Other may be nil.
+	Other      func(ctx context.Context, site string, image digest.Digest) (string, error)
 	ReadBundle func(wire.Digest) ([]byte, error)
 	Images     imagestore.Reader
 	Derived    imagestore.Derived

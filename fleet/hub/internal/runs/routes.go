@@ -1,0 +1,226 @@
+package runs
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/runapi"
+)
+
+// outputPage is how many sites' output one answer has.
+const outputPage = 50
+
+// Routes registers the routes below /v1/runs.
+func (s *Service) Routes(mux *http.ServeMux, who func(*http.Request) (user.Info, error), toLeader func(http.Handler) http.Handler) {
+	for pattern, serve := range map[string]func(*http.Request, user.Info) (any, error){
+		"POST /v1/runs":               s.serveCreate,
+		"GET /v1/runs":                s.serveList,
+		"GET /v1/runs/{name}":         s.serveGet,
+		"GET /v1/runs/{name}/output":  s.serveOutput,
+		"POST /v1/runs/{name}/cancel": s.serveCancel,
+		"POST /v1/runs/{name}/resume": s.serveResume,
+	} {
+		mux.Handle(pattern, toLeader(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var answer any
+			caller, err := s.Authorize(r, who)
+			if err == nil {
+				answer, err = serve(r, caller)
+			}
+			if err != nil {
+				httpjson.WriteProblem(w, StatusOf(err), err)
+				return
+			}
+			httpjson.Write(w, http.StatusOK, answer)
+		})))
+	}
+}
+
+// Authorize admits a request of a user who has a role at some site, once the runs have been read.
+func (s *Service) Authorize(r *http.Request, who func(*http.Request) (user.Info, error)) (user.Info, error) {
+	caller, err := who(r)
+	switch {
+	case err != nil:
+		return nil, refuse(http.StatusUnauthorized, errors.New("the hub does not know you"), "log in: atoll fleet login")
+	case r.Header.Get("Impersonate-User") != "": // to ignore it would be to act with more rights than the caller meant to use
+		return nil, refuse(http.StatusForbidden, errors.New("nobody acts as somebody else at a site"), "leave out --as")
+	case !s.cfg.Scope(caller).Anywhere(access.View):
+		return nil, refuse(http.StatusForbidden, fmt.Errorf("%s has no role at any site", caller.GetName()), "ask an administrator for a grant")
+	}
+	return caller, s.await(r.Context())
+}
+
+// Allows checks a user's role at a site. A site that has been deleted needs that role at all sites.
+func (s *Service) Allows(scope access.Scope, verb, name string) bool {
+	if scope.Everywhere(verb) {
+		return true
+	}
+	site, ok := s.cfg.Sites.Remembered(name)
+	return ok && scope.Allows(verb, site.Labels)
+}
+
+// view is called with mu held. A run is visible if one of its sites is.
+func (s *Service) view(r *run, scope access.Scope, viewer string, withResults bool) (v runapi.Run, visible bool) {
+	now := time.Now()
+	v = runapi.Run{
+		Name: r.Name, Phase: r.phase(now), User: r.User, Namespace: r.Work.Namespace, Images: r.Images, AtOnce: r.AtOnce,
+		MaxFailures: r.MaxFailures, Created: r.Created, Expires: r.Expires, Finished: r.Finished, Counts: map[runapi.State]int{},
+	}
+	for _, m := range r.members {
+		site := s.site(r, m.Site)
+		if !scope.Everywhere(access.View) && (site == nil || !scope.Allows(access.View, site.Labels)) {
+			continue
+		}
+		p := r.progress(m, site, now)
+		if v.Counts[p.State]++; withResults {
+			v.Results = append(v.Results, runapi.Result{Site: m.Site, Progress: p, LastLine: m.LastLine})
+		}
+	}
+	if scope.Everywhere(access.View) || viewer == r.User { // both may name other sites
+		v.Reason, v.Selector = r.Reason, r.Selector
+	}
+	return v, len(v.Counts) > 0
+}
+
+// find answers for a run that the user may not see as for one that does not exist.
+func (s *Service) find(request *http.Request, who user.Info, withResults bool) (*run, runapi.Run, error) {
+	name, scope := request.PathValue("name"), s.cfg.Scope(who)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.runs, func(r *run) bool { return r.Name == name }); i >= 0 {
+		if v, visible := s.view(s.runs[i], scope, who.GetName(), withResults); visible {
+			return s.runs[i], v, nil
+		}
+	}
+	return nil, runapi.Run{}, refuse(http.StatusNotFound, errNoRun(name), "`atoll fleet run list` shows the runs")
+}
+
+func (s *Service) serveCreate(request *http.Request, who user.Info) (any, error) {
+	var q runapi.Request
+	if err := httpjson.Read(request, &q); err != nil {
+		return nil, &Error{http.StatusBadRequest, fmt.Errorf("read the run: %w", err)}
+	}
+	rec, t, err := checkRequest(&q, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	r, notes, err := s.create(request.Context(), who, rec, t, q.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v, _ := s.view(r, r.scope, who.GetName(), true)
+	v.Notes = append(notes, jobNotes(&q.Job)...)
+	return v, nil
+}
+
+// list is the answer of a route that lists.
+type list[T any] struct {
+	Items []T `json:"items"`
+}
+
+func (s *Service) serveList(_ *http.Request, who user.Info) (any, error) {
+	scope, all := s.cfg.Scope(who), list[runapi.Run]{Items: []runapi.Run{}}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.runs {
+		if v, visible := s.view(r, scope, who.GetName(), false); visible {
+			all.Items = append(all.Items, v)
+		}
+	}
+	return all, nil
+}
+
+func (s *Service) serveGet(request *http.Request, who user.Info) (any, error) {
+	_, v, err := s.find(request, who, request.URL.Query().Get("results") != "false")
+	return v, err
+}
+
+// serveOutput answers for one site, or for a page of the sites after a name that have a result.
+func (s *Service) serveOutput(request *http.Request, who user.Info) (any, error) {
+	r, v, err := s.find(request, who, true)
+	if err != nil {
+		return nil, err
+	}
+	site, after := request.URL.Query().Get("site"), request.URL.Query().Get("after")
+	if site != "" {
+		if v.Results = slices.DeleteFunc(v.Results, func(one runapi.Result) bool { return one.Site != site }); len(v.Results) == 0 {
+			return nil, refuse(http.StatusNotFound, fmt.Errorf("run %s has no site %q", v.Name, site), "`atoll fleet run show` lists its sites")
+		}
+	}
+	if after == "" {
+		s.cfg.Audit("run.output", who.GetName(), "run", v.Name, "site", site)
+	}
+	page := list[runapi.SiteOutput]{Items: []runapi.SiteOutput{}}
+	for _, one := range v.Results {
+		if one.Site <= after || one.Attempts == 0 || !one.State.Final() || len(page.Items) == outputPage {
+			continue
+		}
+		output, err := s.Output(request.Context(), r.id, one.Site)
+		if err != nil {
+			return nil, err
+		}
+		page.Items = append(page.Items, output)
+	}
+	return page, nil
+}
+
+// steer changes an unfinished run for its user, or for an operator of all its sites.
+func (s *Service) steer(request *http.Request, who user.Info, event string, edit func(*record) error, facts ...any) (any, error) {
+	r, v, err := s.find(request, who, false)
+	if err != nil {
+		return nil, err
+	}
+	scope := s.cfg.Scope(who)
+	err = s.change(request.Context(), r, func(rec *record) error {
+		if rec.User != who.GetName() && slices.ContainsFunc(rec.Sites, func(site string) bool { return !s.Allows(scope, access.Operate, site) }) {
+			return refuse(http.StatusForbidden, fmt.Errorf("%s is not an operator of all sites of run %s", who.GetName(), rec.Name), "ask "+rec.User+", or an administrator")
+		}
+		if !rec.Finished.IsZero() {
+			return refuse(http.StatusConflict, fmt.Errorf("run %s has ended", rec.Name), "`atoll fleet run show` has its results")
+		}
+		return edit(rec)
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.cfg.Audit(event, who.GetName(), append([]any{"run", v.Name}, facts...)...)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Without waiting for the controller, or the user would see a resumed run as halted.
+	r.halted = r.plan(func(name string) *api.Site { return s.site(r, name) }, time.Now()).halted
+	v, _ = s.view(r, scope, who.GetName(), false)
+	return v, nil
+}
+
+func (s *Service) serveCancel(request *http.Request, who user.Info) (any, error) {
+	return s.steer(request, who, "run.cancel", func(rec *record) error {
+		if rec.Cancelled.IsZero() {
+			rec.Cancelled = time.Now().UTC()
+		}
+		return nil
+	})
+}
+
+func (s *Service) serveResume(request *http.Request, who user.Info) (any, error) {
+	var q runapi.Resume
+	readErr := httpjson.Read(request, &q)
+	return s.steer(request, who, "run.resume", func(rec *record) error {
+		if readErr != nil || q.MaxFailures < 0 || q.MaxFailures > 0 && q.MaxFailures <= rec.MaxFailures {
+			return refuse(http.StatusBadRequest, fmt.Errorf("the failure limit of run %s is %d", rec.Name, rec.MaxFailures), "give a higher --max-failures, or 0 for no limit")
+		}
+		if why := rec.whyEnded(time.Now()); why != "" {
+			return refuse(http.StatusConflict, errors.New(why), "start another run on the sites that are left")
+		}
+		rec.MaxFailures = q.MaxFailures
+		return nil
+	}, "maxFailures", q.MaxFailures)
+}
