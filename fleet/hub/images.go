@@ -47,8 +47,12 @@ func (h *Hub) wireImages(p *parts) {
 			}
 			return &imagestore.Upstream{Client: client, PlainHTTP: plainHTTP}, nil
 		},
-		Roots: func(ctx context.Context) ([]digest.Digest, error) { return p.releases.ImageRoots(ctx) },
-		Log:   h.log.With("component", "images"),
+		Roots: func(ctx context.Context) ([]digest.Digest, error) {
+			released, err := p.releases.ImageRoots(ctx)
+			running, runsErr := p.runs.ImageRoots(ctx)
+			return append(released, running...), errors.Join(err, runsErr)
+		},
+		Log: h.log.With("component", "images"),
 	})
 	p.imageServer = imageserve.New(imageserve.Config{
 		Desired: func(ctx context.Context, site string) (*wire.Desired, error) {
@@ -57,6 +61,9 @@ func (h *Hub) wireImages(p *parts) {
 				return nil, nil
 			}
 			return d, err
+		},
+		Other: func(ctx context.Context, site string, image digest.Digest) (string, error) {
+			return p.runs.ImageReference(ctx, site, image)
 		},
 		ReadBundle: p.blobs.Read, Images: p.images, Derived: p.images, Scratch: p.images.Scratch,
 		Log: h.log.With("component", "image-transfer"),

@@ -8,6 +8,7 @@ import (
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/podapi"
 	"github.com/atollhq/atoll/fleet/sites/nodeapi"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 )
@@ -30,7 +31,7 @@ func (h *Hub) pictures(group *genericapiserver.APIGroupInfo) (*pictures, error) 
 		return nil, err
 	}
 	return &pictures{
-		core:    map[string]rest.Storage{"nodes": nodeapi.Nodes(cfg)},
+		core:    map[string]rest.Storage{"nodes": nodeapi.Nodes(cfg), "pods": podapi.Discovery()},
 		metrics: controlplane.Group{Scheme: scheme, Info: info, Definitions: nodeapi.Definitions},
 	}, nil
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/hub/internal/runs"
 	"github.com/atollhq/atoll/fleet/hub/internal/services"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
@@ -76,6 +77,7 @@ type parts struct {
 	gateway   *gateway.Gateway
 	services  *services.Relay
 	recovery  *recovery.Service
+	runs      *runs.Service
 	alerts    *alerting.Service
 	dashboard *ui.Backend
 }
@@ -107,6 +109,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	}
 	p.services = h.newServices(p)
 	p.recovery = h.newRecovery(p)
+	p.runs = h.newRuns(p)
 	p.alerts = h.newAlerts(p)
 	p.dashboard, err = ui.New(ui.Config{
 		Sites: h.sites, Objects: p.objects, Gate: p.gate, Tree: p.sources.Tree, Explain: p.why.Explainer,
@@ -252,6 +255,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	h.registryRoutes(mux)
 	h.siteBackupRoutes(mux)
 	h.siteMetricsRoutes(mux)
+	h.runRoutes(mux)
 	p.recovery.Routes(mux, p.gate, p.forward.ToLeader)
 	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
@@ -287,6 +291,7 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 		}},
 		{Name: "rollouts", Run: p.rollouts.Run},
 		{Name: "host-updates", Run: p.hosts.Run},
+		{Name: "runs", Run: p.runs.Run},
 		{Name: "sources", Run: p.sources.Run},
 		{Name: "cohorts", Run: p.releases.RunCohorts},
 		{Name: "counts", Run: p.counts.Run},

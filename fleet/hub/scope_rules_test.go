@@ -37,6 +37,8 @@ var scopeRules = map[scopeRule][]string{
 		"GET /ui/sites/{name}", "GET /ui/apps", "GET /ui/apps/{name}", "GET /ui/alerts", "GET /ui/audit", "GET /ui/enrolment",
 		"GET /ui/terminal", "GET /ui/sso/callback", "GET /ui/api/sso", "POST /ui/sso/begin", "POST /ui/sso/finish",
 		"POST /ui/api/terminal", "POST /ui/login", "POST /ui/logout", "GET /ui/api/session",
+		podsAPI + " > PUT " + podsAPI, podsAPI + "/ > PUT " + podsAPI + "/x",
+		"POST /v1/runs", "POST " + podsAPI, // the body names the sites; see TestRunsKeepToGrants
 	},
 	catalogue: {
 		"GET /ui/api/board",
@@ -54,6 +56,8 @@ var scopeRules = map[scopeRule][]string{
 		"GET /ui/events > GET /ui/events?after={position}",
 		sitesAPI + "sites", sitesAPI + "sites > " + sitesAPI + "sites?watch=true", sitesAPI + "appreports",
 		"GET /api/v1/nodes", "GET /api/v1/nodes > GET /api/v1/nodes?watch=true", nodeMetrics,
+		"GET /v1/runs", "GET /v1/runs/{name} > GET /v1/runs/everywhere", "GET /api/v1/pods", "GET /api/v1/pods > GET /api/v1/pods?watch=true",
+		"GET " + podsAPI + " > GET /api/v1/namespaces/default/pods",
 	},
 	perSite: {
 		"GET /v1/releases/{release}/rendered > GET /v1/releases/newest/rendered?site={site}",
@@ -68,6 +72,10 @@ var scopeRules = map[scopeRule][]string{
 		sitesAPI + "sites > DELETE /apis/inventory.atoll.dev/v1alpha1/sites/{site}",
 		sitesAPI + "sites/{name}/status > " + sitesAPI + "sites/{site}/status",
 		"GET /api/v1/nodes > GET /api/v1/nodes/{site}", nodeMetrics + " > " + nodeMetrics + "/{site}",
+		"GET /v1/runs/{name} > GET /v1/runs/{site}", "GET /v1/runs/{name}/output > GET /v1/runs/everywhere/output?site={site}",
+		"POST /v1/runs/{name}/cancel > POST /v1/runs/{site}/cancel", "POST /v1/runs/{name}/resume > POST /v1/runs/{site}/resume",
+		"GET " + podsAPI + "/{name} > GET " + podOfSite, "GET " + podsAPI + "/{name}/log > GET " + podOfSite + "/log",
+		"PATCH " + podsAPI + "/{name} > PATCH " + podOfSite, "DELETE " + podsAPI + "/{name} > DELETE " + podOfSite,
 	},
 	refused: {
 		"GET /v1/releases/{release}/rendered > GET /v1/releases/newest/rendered?site=new&adopt=",
@@ -90,6 +98,8 @@ const (
 	fleetAPI    = "GET /apis/fleet.atoll.dev/v1alpha1/"
 	sitesAPI    = "GET /apis/inventory.atoll.dev/v1alpha1/"
 	nodeMetrics = "GET /apis/metrics.k8s.io/v1beta1/nodes"
+	podsAPI     = "/api/v1/namespaces/{namespace}/pods"
+	podOfSite   = "/api/v1/namespaces/default/pods/{site}"
 )
 
 // patternsIn collects the patterns in a ServeMux, which has no method that lists them. If net/http changes its private
@@ -130,7 +140,7 @@ func hubRoutes(t *testing.T) (routes map[string]bool, kubernetes []string) {
 		prefix := strings.Replace("GET /apis/"+group.GroupVersion+"/", "/apis/v1/", "/api/v1/", 1)
 		for _, r := range group.APIResources {
 			switch route := prefix + strings.Replace(r.Name, "/", "/{name}/", 1); {
-			case strings.Contains(prefix, "atoll.dev/") || strings.HasPrefix(r.Name, "nodes"):
+			case strings.Contains(prefix, "atoll.dev/") || strings.HasPrefix(r.Name, "nodes") || r.Name == "pods":
 				routes[route] = true
 			case slices.Contains(r.Verbs, "list"):
 				kubernetes = append(kubernetes, route)

@@ -81,6 +81,7 @@ func openTwoRegions(t *testing.T, root *person) (f twoRegions) {
 		})
 		checktest.NoError(t, err)
 	}
+	addRuns(t, otherSite, ownSite)
 	return f
 }
 

@@ -26,6 +26,8 @@ const phrases = {
   "user-token.create": "created a user token", "user-token.delete": "deleted a user token",
   "sso.login": "signed in", "sso.terminal": "logged in a terminal", "sso.refused": "was refused a sign-in", "sso.changed": "has other groups now",
   "node.retire": "retired a node of",
+  "run.create": "started a run", "run.refused": "was refused a run", "run.cancel": "cancelled a run", "run.resume": "resumed a run",
+  "run.delete": "deleted a Pod at", "run.output": "read the output of a run", "run.end": "finished a run",
   "spare.approve": "approved a spare for", "spare.refused": "was refused a spare for", "spare.install": "was installed at",
   "session.open": "opened a session at", "session.close": "ended a session at", "session.replay": "replayed a shell of",
   "sso.logout": "signed out", "sso.ended": "was signed out by the provider", "audit.gap": "could not store some events; audit-fleet.log has them",

@@ -1,7 +1,7 @@
 // Package nodeapi shows sites as nodes: `kubectl get nodes` and `kubectl top nodes` on the hub list one Node for each site, with the sum of
 // what its boxes have and use, its conditions, labels and last word.
 //
-// They are read-only pictures, made out of what package sites holds in memory when somebody asks. Nothing can be scheduled there and nothing
+// They are read-only pictures, made out of what package sites holds in memory when somebody asks. A Pod on one is a one-off run, and nothing is
 // evicted; Front answers whoever tries to change one. Labels are the site's own.
 package nodeapi
 

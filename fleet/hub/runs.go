@@ -1,0 +1,37 @@
+package hub
+
+import (
+	"context"
+	"net/http"
+
+	"k8s.io/apiserver/pkg/authentication/user"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/pins"
+	"github.com/atollhq/atoll/fleet/hub/internal/podapi"
+	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/fleet/hub/internal/release"
+	"github.com/atollhq/atoll/fleet/hub/internal/runs"
+	"github.com/atollhq/atoll/fleet/internal/pinning"
+)
+
+// newRuns builds the coordinator of one-off runs. It needs the gateway.
+func (h *Hub) newRuns(p *parts) *runs.Service {
+	images := &pins.Service{Store: p.images, Sites: h.sites, Bundle: p.blobs.Read, Policy: release.SignaturePolicy(p.objects)}
+	return runs.New(runs.Config{
+		Sites: h.sites, Scope: p.gate.Scope, Dial: p.gateway.DialSite, Key: p.signingKeys.Current,
+		MayPull: func(ctx context.Context, who user.Info) bool {
+			return p.gate.May(ctx, who, registry.VerbPull, "images", "") == nil
+		},
+		Pin: func(ctx context.Context, requests []pinning.Request) ([]pinning.Pin, error) {
+			return images.Draft("").Pin(ctx, requests)
+		},
+		Audit: p.audit.Record, Log: h.log.With("component", "runs"),
+	})
+}
+
+func (h *Hub) runRoutes(mux *http.ServeMux) {
+	p := h.parts
+	p.runs.Routes(mux, p.gate.User, p.forward.ToLeader)
+	pods := &podapi.Server{Runs: p.runs, User: p.gate.User, Rules: p.gate.Rules(), Audit: p.audit.Record}
+	pods.Routes(mux, p.forward.ToLeader)
+}
