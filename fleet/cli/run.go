@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -164,5 +165,8 @@ func startRun(c *cli.Context, s Streams) error {
 		return showRun(c, s, h, run, false)
 	}
 	fmt.Fprintf(s.Err, "run %s is created, and continues if this command is interrupted\n", run.Name)
+	if c.Bool("detach") && c.String("output") == "table" { // so that the skipped sites stand out
+		run.Results = slices.DeleteFunc(run.Results, func(r runapi.Result) bool { return r.State == runapi.Queued })
+	}
 	return showRun(c, s, h, run, !c.Bool("detach"))
 }

@@ -154,3 +154,11 @@ func (*discovery) List(context.Context, *metainternal.ListOptions) (runtime.Obje
 func (*discovery) Create(context.Context, runtime.Object, rest.ValidateObjectFunc, *metav1.CreateOptions) (runtime.Object, error) {
 	return nil, errElsewhere
 }
+
+// Update puts PATCH into the OpenAPI document. kubectl concludes from that operation that the server validates fields,
+// and would otherwise list the CRDs, which few users may.
+func (*discovery) Update(context.Context, string, rest.UpdatedObjectInfo, rest.ValidateObjectFunc, rest.ValidateObjectUpdateFunc, bool,
+	*metav1.UpdateOptions,
+) (runtime.Object, bool, error) {
+	return nil, false, errElsewhere
+}

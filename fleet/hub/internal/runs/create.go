@@ -68,7 +68,7 @@ func checkRequest(q *runapi.Request, now time.Time) (rec record, t target, err e
 
 func jobNotes(job *batchv1.Job) (notes []string) {
 	if job.Spec.TTLSecondsAfterFinished != nil {
-		notes = append(notes, "spec.ttlSecondsAfterFinished has no effect: a site deletes the pod about 10 minutes after its end")
+		notes = append(notes, "spec.ttlSecondsAfterFinished has no effect: a site deletes the pod 5 to 15 minutes after its end")
 	}
 	return notes
 }
