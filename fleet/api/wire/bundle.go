@@ -50,13 +50,14 @@ type Progress struct {
 // PullMost is how long images may take to come, which no Deadline counts: 100 MB by a line of 120 kbit/s.
 const PullMost = 2 * time.Hour
 
-// HealthRule is one condition of an app's health. Exactly one of CEL, HTTP and Job is set; without rules the states of the objects decide.
+// HealthRule is one condition of an app's health. Exactly one of CEL, HTTP, Job and Metrics is set; without rules the states of the objects decide.
 type HealthRule struct {
 	Name    string        `json:"name"`
 	Timeout time.Duration `json:"timeout,omitempty"` // nanoseconds; how long it may take to become true after a change; 0 means 5 minutes
 	CEL     *CELRule      `json:"cel,omitempty"`
 	HTTP    *HTTPRule     `json:"http,omitempty"`
 	Job     *JobRule      `json:"job,omitempty"`
+	Metrics *MetricRule   `json:"metrics,omitempty"`
 }
 
 // CELRule looks at one object of the site with expressions over the variable "object".
@@ -142,13 +143,16 @@ func (b *Bundle) check() error {
 	}
 	for _, h := range b.Health {
 		set := 0
-		for _, is := range []bool{h.CEL != nil, h.HTTP != nil, h.Job != nil} {
+		for _, is := range []bool{h.CEL != nil, h.HTTP != nil, h.Job != nil, h.Metrics != nil} {
 			if is {
 				set++
 			}
 		}
 		if h.Name == "" || set != 1 {
-			return fmt.Errorf("health rule %q needs a name and one of cel, http, job", clip(h.Name))
+			return fmt.Errorf("health rule %q needs a name and one of cel, http, job, metrics", clip(h.Name))
+		}
+		if err := h.Metrics.check(); err != nil {
+			return fmt.Errorf("health rule %q: %w", clip(h.Name), err)
 		}
 	}
 	return cmp.Or(b.checkImages(), b.checkLifecycle())
