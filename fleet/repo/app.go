@@ -480,7 +480,7 @@ func readGuards(v value, g wire.Guards) wire.Guards {
 
 func readHealth(a *App, v value) wire.HealthRule {
 	var r wire.HealthRule
-	fields := v.fields("name", "timeout", "cel", "http", "job")
+	fields := v.fields("name", "timeout", "cel", "http", "job", "metrics")
 	if f, ok := fields["name"]; ok {
 		r.Name = f.name()
 	}
@@ -508,8 +508,12 @@ func readHealth(a *App, v value) wire.HealthRule {
 			r.Job.Namespace = n.name()
 		}
 	}
+	if f, ok := fields["metrics"]; ok {
+		kinds++
+		r.Metrics = readMetrics(a, r.Name, f)
+	}
 	if kinds != 1 {
-		v.finding("needs exactly one of cel, http and job", "write one rule for each")
+		v.finding("needs exactly one of cel, http, job and metrics", "write one rule for each")
 	}
 	return r
 }

@@ -85,7 +85,7 @@ func variable() schema {
 }
 
 func healthRule() schema {
-	return object("A health check with exactly one of cel, http and job.", properties{
+	return object("A health check with exactly one of cel, http, job and metrics.", properties{
 		"name":    name("Name shown in reports."),
 		"timeout": duration("How long the check may take to pass."),
 		"cel": object("Evaluate a CEL expression over one object.", properties{
@@ -107,5 +107,6 @@ func healthRule() schema {
 			"namespace": name("Namespace of the Job. The default is the app's."),
 			"name":      text("Name of the Job."),
 		}, "name"),
+		"metrics": metricRule(),
 	}, "name")
 }
