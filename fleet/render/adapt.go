@@ -66,6 +66,7 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsDevicesLevel) {
 			v.requires = max(v.requires, wire.CapabilityDevices)
 		}
+		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warn(f.String())
 		}

@@ -1,0 +1,34 @@
+package render_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render"
+)
+
+func TestMetricRules(t *testing.T) {
+	const pod = "{apiVersion: v1, kind: Pod, metadata: {name: till, labels: {app: till}}, spec: {containers: [{name: till, image: 'till:1'}]}}"
+	const ratio = `ratio: {bad: 'sales_total{result="refused"}', total: sales_total, max: 5%}`
+	const app = "strategy: {waves: [{count: 1}]}\nhealth:\n- name: sales\n  metrics:\n    pods: app=till\n    port: 8080\n    " + ratio + "\n"
+	sites := []render.Site{{Name: "new", Capability: new(wire.CapabilityRuns)}, {Name: "old", Capability: new(wire.CapabilityDevices)}}
+	for _, row := range [][]string{ // from, to, and what the push says
+		{"", "", "!refused", "!rule sales", "app till stays as it is on 1 site (old): the site needs an upgrade"},
+		{"8080", "metrics", "!refused"},
+		{ratio, "quantile: {histogram: sale_seconds, q: 95%, max: 0.5}", "!refused"},
+		{"waves: [{count: 1}]", "atOnce: 5", "!refused", "rule sales cannot halt a release: the strategy has no waves"},
+		{"}]}", "}], halt: {}}", "!refused", "the strategy has no halt rule"},
+		{"app=till", "app=til", "!refused", "selects no pod template of the app with app=til"},
+		{"app=till", "{app: till}", "refused", "is not a label selector"},
+		{"8080", "80800", "refused", "from 1 to 65535"},
+		{"5%", "5", "refused", "write it as 5% or 0.05"},
+		{"total: sales_total", "total: 'rate(sales_total[5m])'", "refused", "the site computes rates and sums"},
+		{ratio, "period: 1s", "refused", "needs exactly one of ratio and quantile", "from 10s"},
+		{ratio, "quantile: {histogram: sale_seconds_bucket, q: 95, max: 500ms}", "leave out _bucket", "0.95 or 95%", "0.5 for 500ms"},
+		{"}]}\nhealth:\n- name: sales\n  metrics:", "}], rollback: hold}\nhealth:\n- name: sales\n  metrics:\n    onBreach: rollback", "contradicts"},
+	} {
+		files := repoOf("till/app.yaml", strings.Replace(app, row[0], row[1], 1), "till/pod.yaml", pod)
+		expectText(t, row[1], outcomeOf(files, sites, render.Index{}), row[2:]...)
+	}
+}
