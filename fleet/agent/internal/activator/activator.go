@@ -275,7 +275,7 @@ func (a *Activator) facts(bundle wire.Digest) bundleFacts {
 func (a *Activator) healthy(name string) bool {
 	app, has := depot.ByName(a.active)[name]
 	st, _ := a.states.Of(name)
-	return !has || health.Works(st.State) && st.Bundle == app.Bundle
+	return !has || health.Serves(st) && st.Bundle == app.Bundle
 }
 
 func (a *Activator) commit(ctx context.Context, incoming *Assignment, assigned, running *wire.Desired, waits map[string]activation.Decision) (err error) {

@@ -78,6 +78,9 @@ func Check(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, rules []
 	}
 	f.Objects = append(f.Objects, addresses...)
 	for _, rule := range rules {
+		if rule.Metrics != nil { // package metrics judges these, once everything else is healthy
+			continue
+		}
 		f.rules, f.times = append(f.rules, ruleHealth(ctx, c, rule)), append(f.times, cmp.Or(rule.Timeout, most))
 	}
 	return f
@@ -304,3 +307,7 @@ func Deadline(p wire.Progress) time.Duration {
 
 // Works tells whether an app does what it should. Objects that a guard keeps are in nobody's way.
 func Works(s wire.State) bool { return s == wire.StateHealthy || s == wire.StateHeld }
+
+// Serves reports whether other apps may rely on an app. A breached metric rule is no reason to keep them waiting: the
+// app's objects and other rules are healthy, or the verdict would not be in its status.
+func Serves(st wire.AppStatus) bool { return Works(st.State) || st.Metrics() == wire.MetricsBreached }

@@ -26,6 +26,9 @@ type Trial struct {
 	// Previous is the good release before Good, without its secrets. Its bundle and images stay, so that an undo
 	// downloads nothing.
 	Previous *wire.App `json:"previous,omitempty"`
+	// Fallback is where a breach of a metric rule returns to, until Good has passed its rules. Before cannot serve for
+	// that: it is dropped at the deadline, and the events may come a night later.
+	Fallback *wire.App `json:"fallback,omitempty"`
 	// Restored is set while Good comes from a backup and no other release has been tried in this cluster.
 	Restored bool `json:"restored,omitempty"`
 
@@ -54,7 +57,7 @@ func (t *Trial) Write(ctx context.Context, kv KV, app string, epoch uint64) erro
 
 // Kept lists the good releases that a rollback or an undo may return to.
 func (t *Trial) Kept() (apps []wire.App) {
-	for _, a := range []*wire.App{t.Good, t.Before, t.Previous} {
+	for _, a := range []*wire.App{t.Good, t.Before, t.Previous, t.Fallback} {
 		if a != nil && a.Bundle.Valid() {
 			apps = append(apps, *a)
 		}

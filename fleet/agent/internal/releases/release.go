@@ -220,6 +220,8 @@ func guestRules(c *cluster.Cluster, rules []wire.HealthRule) (out []wire.HealthR
 	}
 	for _, rule := range rules {
 		switch {
+		case rule.Metrics != nil: // a guest takes no part in rollouts
+			continue
 		case rule.CEL != nil:
 			rule.CEL = new(*rule.CEL)
 			if !guest.Moves(wire.Manifest{"apiVersion": rule.CEL.APIVersion, "kind": rule.CEL.Kind}) {

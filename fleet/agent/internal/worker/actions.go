@@ -114,7 +114,7 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 		return nil, err
 	}
 	keep := []string{in.Key, l.Applied}
-	for _, a := range []*wire.App{s.trial.Good, s.trial.Before} {
+	for _, a := range []*wire.App{s.trial.Good, s.trial.Before, s.trial.Fallback} {
 		if a != nil {
 			keep = append(keep, a.Key())
 		}

@@ -35,7 +35,7 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 	}
 	in := &releases.Input{App: a, Key: key, Bundle: b, Hidden: hidden}
 	if s.done != key { // after a partial apply or a failed hook, a rollback has to take the last good release from the start
-		s.done, s.repairs, s.replaced = "", nil, nil
+		s.done, s.repairs, s.replaced, s.metricWarnings = "", nil, nil, nil
 	}
 	err = w.applyRelease(ctx, in, why, s)
 	return releases.Redacted(err, in.Hidden)

@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/apply"
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/agent/internal/metrics"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -80,6 +81,9 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 	}
 	if err == nil && uninstall != nil {
 		err = w.cfg.KV.Delete(ctx, records.KeyLifecycle+name)
+	}
+	if err == nil {
+		err = metrics.Forget(ctx, w.cfg.KV, name)
 	}
 	if err == nil {
 		err = w.forgetTrial(ctx, name)

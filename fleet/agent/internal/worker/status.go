@@ -45,7 +45,7 @@ func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) str
 		}
 		s.warnings[i] = found
 	}
-	all := slices.Concat(s.warnings...)
+	all := append(slices.Concat(s.warnings...), s.metricWarnings...)
 	text := secrets.Redact(message.Join(all...), s.hidden)
 	if len(all) > 1 {
 		text = fmt.Sprintf("%d problems: %s", len(all), text)
@@ -84,7 +84,7 @@ func (w *Worker) serves(name string) bool {
 	w.mu.Lock()
 	s := w.apps[name]
 	w.mu.Unlock()
-	return health.Works(st.State) || st.State == wire.StateRolledBack || st.State == wire.StateWaiting && s != nil && s.goodServes.Load()
+	return health.Serves(st) || st.State == wire.StateRolledBack || st.State == wire.StateWaiting && s != nil && s.goodServes.Load()
 }
 
 // stopped reports an app of a site whose apps are not to run, and leaves its objects alone.

@@ -39,6 +39,7 @@ func (w *Worker) passed(ctx context.Context, a wire.App, key string, s *appState
 		t.Before = t.Good
 	}
 	if t.Good != nil && t.Good.Key() != key {
+		t.Fallback = s.fallbackFor(a)
 		previous := *t.Good
 		previous.Secrets, t.Previous = nil, &previous
 	}

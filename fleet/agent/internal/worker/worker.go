@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/agent/internal/metrics"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
@@ -100,6 +101,9 @@ type appState struct {
 	repairs  repairs
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
+
+	meter          *metrics.Meter // nil until the app is healthy
+	metricWarnings []string
 
 	wasStopped bool        // by an order, at the last look
 	goodServes atomic.Bool // the wanted release waits for another app, and the good one is healthy meanwhile
@@ -418,6 +422,8 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if v.State != wire.StateHealthy {
 		w.replaceStuckPods(ctx, a.Name, s)
 		again = w.cfg.Pace.Health
+	} else if err == nil {
+		again, err = w.judgeMetrics(ctx, run, back, s, &st)
 	}
 	return st, again, err
 }
@@ -564,7 +570,7 @@ func (w *Worker) waitsFor(want *wire.Desired, b *wire.Bundle, restored bool) str
 		if restored && w.serves(on) {
 			continue
 		}
-		if st, _ := w.states.Of(on); !health.Works(st.State) || st.Bundle != want.Apps[i].Bundle {
+		if st, _ := w.states.Of(on); !health.Serves(st) || st.Bundle != want.Apps[i].Bundle {
 			return on
 		}
 	}

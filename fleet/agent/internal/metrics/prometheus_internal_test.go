@@ -1,0 +1,83 @@
+package metrics
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net"
+	"net/http/httptest"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+)
+
+// Prometheus and the rules scrape the same two instrumented servers.
+func TestSameFiguresAsPrometheus(t *testing.T) {
+	telemetrytest.Binary(t, "prometheus")
+	var targets []string
+	var histograms []*prometheus.HistogramVec
+	for range 2 {
+		registry := prometheus.NewRegistry()
+		h := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "sale_seconds"}, []string{"code"})
+		registry.MustRegister(h)
+		server := httptest.NewServer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+		t.Cleanup(server.Close)
+		targets, histograms = append(targets, server.Listener.Addr().String()), append(histograms, h)
+	}
+	rules := map[string]*rule{}
+	add := func(promQL string, spec *wire.MetricRule) {
+		spec.Path, spec.Period, spec.MinEvents = "/metrics", time.Second, 1
+		rules[promQL] = &rule{progress: &progress{}, query: checktest.Must(newQuery(spec))}
+	}
+	add(`sum(sale_seconds_count{code=~"5.."}) / sum(sale_seconds_count{code!="404"})`,
+		&wire.MetricRule{Ratio: &wire.MetricRatio{Bad: `sale_seconds_count{code=~"5.."}`, Total: `sale_seconds_count{code!="404"}`}})
+	for _, q := range []float64{0.001, 0.5, 0.9, 0.95, 0.9999} { // from the first bucket to beyond the last bound
+		add(fmt.Sprintf(`histogram_quantile(%g, sum by (le) (sale_seconds_bucket{code="200"}))`, q),
+			&wire.MetricRule{Quantile: &wire.MetricQuantile{Histogram: `sale_seconds{code="200"}`, Q: q}})
+	}
+	now := time.Now()
+	scrapeAll := func() {
+		now = now.Add(time.Second)
+		for _, r := range rules {
+			var readings []reading
+			for _, target := range targets {
+				pod := &corev1.Pod{}
+				pod.Status.PodIP, r.query.rule.Port, _ = net.SplitHostPort(target) // a listener's address has a port
+				samples, err := scrapePod(t.Context(), nil, r.query, pod)
+				readings = append(readings, reading{types.UID(target), true, samples, err})
+			}
+			r.observe(readings, nil, now)
+			checktest.NoError(t, r.problem)
+		}
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	scrapeAll()
+	for range 2 {
+		for range 1500 {
+			code := []string{"200", "200", "200", "200", "404", "500", "503"}[random.IntN(7)]
+			histograms[random.IntN(2)].WithLabelValues(code).Observe(math.Exp(2*random.NormFloat64() - 2))
+		}
+		scrapeAll()
+	}
+
+	free := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
+	checktest.NoError(t, free.Close())
+	p := telemetrytest.StartPrometheus(t, telemetrytest.Network{}, free.Addr().String(), fmt.Sprintf(
+		"scrape_configs: [{job_name: tills, scrape_interval: 1s, static_configs: [{targets: [%q, %q]}]}]\n", targets[0], targets[1]))
+	checktest.Eventually(t, "both targets", func() bool { return p.Value("sum(sale_seconds_count)", time.Now()) == "3000" })
+	for promQL, r := range rules {
+		want := checktest.Must(strconv.ParseFloat(p.Value(promQL, time.Now()), 64))
+		if t.Logf("%s: Prometheus %v, the rule %v", promQL, want, r.Last.Value); !(math.Abs(r.Last.Value-want) <= 1e-12*want) {
+			t.Error("they differ")
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package metrics
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// result is one finished period.
+type result struct {
+	Value    float64 `json:"value"`
+	Events   float64 `json:"events"`
+	Breached bool    `json:"breached,omitempty"`
+	// Unmatched means that no series matched the ratio's bad selector. Either nothing has ever failed, or a label's
+	// value is misspelt, and only a person can tell which.
+	Unmatched bool `json:"unmatched,omitempty"`
+}
+
+// progress is what the datastore keeps of one rule.
+type progress struct {
+	Name     string `json:"name"`
+	Measures string `json:"measures"` // figures of two releases are comparable only if this is equal
+
+	Open    tally         `json:"open"`
+	Elapsed time.Duration `json:"elapsed,omitempty"` // since the open period's first event
+	Passed  bool          `json:"passed,omitempty"`  // in some period of this release
+
+	Before *result `json:"before,omitempty"` // the previous release's last period
+	Last   *result `json:"last,omitempty"`
+	// Shown is the first period with Last's outcome. Reporting Last would cost every trading site a report per period.
+	Shown *result `json:"shown,omitempty"`
+}
+
+// rule measures one metric rule for one release.
+type rule struct {
+	*progress
+	query   query
+	invalid error         // from newQuery
+	timeout time.Duration // for which a problem is tolerated
+
+	// pods is nil before the first listing. A pod with nil counters was in that listing and has not answered yet: its
+	// first answer is only a baseline, since it may hold events of an earlier release, or ones that are counted already.
+	pods      map[types.UID]counters
+	scrapedAt time.Time
+	absent    string // why no event can be counted, although nothing need be wrong
+	problem   error
+	problemAt time.Time
+}
+
+// observe takes in a scrape, and reports whether progress has changed enough to be stored.
+func (r *rule) observe(readings []reading, err error, now time.Time) (changed bool) {
+	if r.Open.Events > 0 && !r.scrapedAt.IsZero() {
+		r.Elapsed += now.Sub(r.scrapedAt)
+	}
+	r.scrapedAt = now
+	events := r.Open.Events
+	var all model.Vector
+	if err == nil {
+		all, err = r.count(readings)
+	}
+	if r.problem == nil {
+		r.problemAt = now
+	}
+	// A period does not end during a problem: the pod that cannot be read may be the one that fails.
+	if r.problem = err; err != nil || r.Elapsed < r.query.rule.Period || r.Open.Events < float64(r.query.rule.MinEvents) {
+		return r.Open.Events != events && !r.Passed // later periods only warn, and are not worth a write per scrape
+	}
+	last := &result{Value: r.Open.value(r.query), Events: r.Open.Events}
+	last.Breached = last.Value > r.query.rule.Max
+	last.Unmatched = r.query.rule.Ratio != nil && r.Open.Bad == 0 &&
+		!slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.bad) })
+	if r.Shown == nil || r.Shown.Breached != last.Breached {
+		r.Shown = last
+	}
+	r.Last, r.Passed, r.Open, r.Elapsed = last, r.Passed || !last.Breached, tally{}, 0
+	return true
+}
+
+// count adds the pods' new events to the open period, and returns the samples of all pods.
+func (r *rule) count(readings []reading) (all model.Vector, err error) {
+	pods := make(map[types.UID]counters, len(readings))
+	for _, p := range readings {
+		before, known := r.pods[p.pod]
+		if !known && r.pods != nil { // created since the last listing, so all of its events are new
+			before = counters{}
+		}
+		pods[p.pod], all, err = before, append(all, p.samples...), cmp.Or(err, p.err)
+	}
+	r.pods = pods
+	if err := r.query.check(all); err != nil {
+		return nil, err
+	}
+	r.absent = "no pod with " + r.query.rule.Pods + " is ready"
+	for _, p := range readings {
+		if !p.serves || p.err != nil {
+			continue
+		}
+		if before := pods[p.pod]; before != nil {
+			r.Open.add(r.query, before, p.samples)
+		}
+		pods[p.pod], r.absent = countersOf(p.samples), ""
+	}
+	// Client libraries expose a labelled series only after its first event, so this is no error.
+	if r.absent == "" && !slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.total) }) {
+		r.absent = fmt.Sprintf("the pods expose no matching series of %s", r.query.total.Name)
+	}
+	return all, err
+}

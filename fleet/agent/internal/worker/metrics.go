@@ -1,0 +1,60 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/agent/internal/metrics"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// judgeMetrics adds the metric rules to the status of an app that is otherwise healthy. The release is the good one by
+// then, so waiting for events has no deadline and blocks no other app. back means that run is not the wanted release.
+func (w *Worker) judgeMetrics(ctx context.Context, run wire.App, back bool, s *appState, st *wire.AppStatus) (again time.Duration, err error) {
+	if s.meter == nil { // also for a release without rules, which ends the breach of the one before
+		if s.meter, err = metrics.Load(ctx, w.cfg.KV, run.Name); err != nil {
+			return 0, err
+		}
+	}
+	key, t := run.Key(), s.trial
+	s.meter.Follow(key, s.rules, health.Deadline(s.progress), time.Now())
+	again = s.meter.Scrape(ctx, w.c, w.cfg.Pace)
+	if err := s.meter.Save(ctx, w.cfg.KV, w.epoch); err != nil { // at worst the next leader measures again
+		w.log.Warn("figures of metric rules not stored", "app", run.Name, "err", err)
+	}
+	m := s.meter.Status(time.Now())
+	if s.metricWarnings = m.Warnings; back || m.Verdict == "" {
+		return again, nil
+	}
+	if m.RollBack && t.Fallback != nil && !s.progress.Hold {
+		t.Good, t.Before, t.Fallback = t.Fallback, nil, nil
+		return 0, w.goBack(ctx, run, key, wire.AppStatus{}.WithMetrics(m.Verdict, m.Figures).Text, s, st)
+	}
+	if m.RollBack {
+		m.Figures = message.Join(m.Figures, "the site has no earlier release to return to")
+	}
+	if *st = st.WithMetrics(m.Verdict, m.Figures); m.Failed {
+		st.State = wire.StateDegraded
+	}
+	if m.Settled && t.Fallback != nil {
+		t.Fallback = nil
+		return again, t.Write(ctx, w.cfg.KV, run.Name, w.epoch)
+	}
+	return again, nil
+}
+
+// fallbackFor returns Trial.Fallback for the time when a replaces the good release. A good release that has not passed
+// its own metric rules is no place to return to, so its fallback is inherited.
+func (s *appState) fallbackFor(a wire.App) *wire.App {
+	t := s.trial
+	to := cmp.Or(t.Fallback, t.Good)
+	enforced := slices.ContainsFunc(s.rules, func(r wire.HealthRule) bool { return r.Metrics.Enforced() })
+	if !enforced || to.Key() == a.Key() || len(to.Secrets)+len(t.Good.Secrets)+len(a.Secrets) > wire.MaxSecrets { // all are in one value
+		return nil
+	}
+	return to
+}
