@@ -18,6 +18,9 @@ func (l *look) message() string {
 		if l.cutOff() {
 			return fmt.Sprintf("%s: %s; it goes on when one is back, or when a person promotes it", wave, l.silence())
 		}
+		if l.awaitsEvents() {
+			return l.eventsText(wave)
+		}
 		if w.Postponed > 0 {
 			return postponedText(wave, w.Postponed)
 		}

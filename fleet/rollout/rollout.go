@@ -65,6 +65,11 @@ type Site struct {
 	Blocked bool
 	// Postponed is since when the site is not expected to activate soon. Like an offline site, it then blocks nothing.
 	Postponed time.Time
+
+	// Measuring is since when a healthy site has run the release without enough events for its metric rules.
+	Measuring time.Time
+	// Breached means that a healthy site breaches a metric rule, or cannot evaluate one.
+	Breached bool
 }
 
 // Wave is a step.
@@ -198,6 +203,8 @@ type look struct {
 	members  int
 	blocked  int // pending members that cannot activate now
 
+	unproven []unproven // by wave
+
 	out, queued []int
 	next        time.Time
 }
@@ -248,6 +255,7 @@ func (p Policy) patience(s *Site) time.Duration {
 func (l *look) count() {
 	n := len(l.p.Waves)
 	l.busy, l.lost, l.closed, l.given, l.had = make([]int, n), make([]int, n), make([]int, n), make([]heard, n), make([]heard, n)
+	l.unproven = make([]unproven, n)
 	for i := range l.st.Waves {
 		l.st.Waves[i].Counts = Counts{}
 	}
@@ -297,7 +305,7 @@ func (l *look) count() {
 
 func (l *look) countOne(s *Site, c *Counts, wave int) {
 	switch {
-	case l.countPending(s, c, wave):
+	case l.countPending(s, c, wave), l.countMetrics(s, c, wave):
 	case s.Told && s.Verdict == Healthy:
 		c.Healthy++
 	case s.tried() && s.Verdict == RolledBack:
@@ -436,7 +444,7 @@ func (l *look) judge() bool {
 	if h.FailedPercent > 0 {
 		// The wave by itself: a thousand shops that did well say nothing about those with other printers.
 		w := st.Waves[st.Wave]
-		over := w.pending() == 0 && l.busy[st.Wave] == 0
+		over := w.pending() == 0 && l.busy[st.Wave] == 0 && l.unproven[st.Wave].awaited == 0
 		most := percentOf(h, w.answered()-w.Forgiven, over)
 		at(st.Failures + most - (w.failures() - w.Forgiven))
 		at(st.Forgiven + percentOf(h, st.Totals.answered()-st.Forgiven, over))
@@ -507,6 +515,9 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 	}
 	if promoted {
 		return Done
+	}
+	if l.awaitsEvents() {
+		return Waiting
 	}
 	// That its shops are closed lets no wave pass untried. Those that are away for longer than that are not waited for, unless nobody else is there.
 	if answered == 0 && w.Sites > 0 && (l.closed[l.st.Wave] > 0 || l.st.Totals.answered()+l.st.Totals.pending() == 0) {

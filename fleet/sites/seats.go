@@ -59,6 +59,8 @@ type AppState struct {
 	State          wire.State
 	Wait           wire.WaitReason
 	Paused         bool // see wire.Wait
+	Metrics        wire.MetricsVerdict
+	Measuring      time.Time // with wire.MetricsPending: since when the app has been healthy
 }
 
 // ReleaseOf is the release that an app of the site was told to be at.
@@ -154,7 +156,11 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 		if a.Kept() { // for rollouts the app is gone
 			continue
 		}
-		seat.States = append(seat.States, AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused})
+		state := AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused}
+		if state.Metrics = a.Metrics(); state.Metrics == wire.MetricsPending {
+			state.Measuring = time.Unix(reported.since, 0).UTC()
+		}
+		seat.States = append(seat.States, state)
 	}
 	if strings.HasPrefix(row.own, `{"":`) { // few have any
 		all, err := decodeVariables(row.own)

@@ -10,7 +10,7 @@ const appHealth = { healthy: "healthy", progressing: "changing", waiting: "chang
 export const appStatus = (state) => status(appHealth[state] ?? "new", state === "rolledBack" ? "rolled back" : state);
 
 const stateHealth = { Waiting: "new", Running: "changing", Baking: "changing", AwaitingApproval: "away", Held: "away", Halted: "failing", Done: "healthy", Superseded: "new", Undone: "lost" };
-const stateWords = { AwaitingApproval: "waits for approval", Held: "on hold", Halted: "halted", Superseded: "superseded", Running: "under way", Baking: "baking", Waiting: "not begun", Done: "done", Undone: "undone" };
+const stateWords = { AwaitingApproval: "waits for approval", Held: "on hold", Halted: "halted", Superseded: "superseded", Running: "under way", Baking: "baking", Waiting: "waiting", Done: "done", Undone: "undone" };
 export const rolloutStatus = (r) => status(stateHealth[r.state] ?? "new", stateWords[r.state] ?? r.state);
 export const over = (r) => ["Done", "Superseded", "Undone"].includes(r.state);
 

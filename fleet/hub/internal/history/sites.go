@@ -47,6 +47,8 @@ type progress struct {
 	verdict   rollout.Verdict
 	staging   staging
 	givenAt   time.Time
+	measuring time.Time
+	breached  bool
 }
 
 // Observe summarises a site for the active rollouts.
@@ -65,6 +67,7 @@ func (h *History) Observe(s *sites.Seat) *Site {
 			assigned: assigned, busy: !assigned && r.busy(s), starting: r.starting(s), unrelated: !r.concerns(s),
 			verdict: r.Verdict(s), givenAt: r.givenAt(s), staging: h.stagingOf(s, r, assigned),
 		}
+		out.rollouts[i].measuring, out.rollouts[i].breached = r.metricsAt(s)
 	}
 	return out
 }
@@ -161,7 +164,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, in
 		input[n] = rollout.Site{
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: !s.eligible || s.ahead && p.assigned,
 			Told: p.assigned, ToldAt: s.assignedAt, Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
-			Unaffected: wave == rollout.Later && p.givenAt.IsZero(),
+			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached,
 		}
 		if p.assigned && s.beganAt.After(s.assignedAt) {
 			input[n].ToldAt = s.beganAt
