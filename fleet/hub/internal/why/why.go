@@ -57,7 +57,9 @@ func (s *Service) Handler(gate *auth.Gate) http.Handler {
 		case err != nil:
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		default:
-			httpjson.Write(w, http.StatusOK, f.explain(app))
+			answer := f.explain(app)
+			answer.Why += f.metrics(app, answer.Why)
+			httpjson.Write(w, http.StatusOK, answer)
 		}
 	})
 }
