@@ -120,6 +120,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		started.Store(a)
 		failover.Link = a
 		host.OfferNotes(a.Notes)
+		host.OfferBreaches(a.Breaches)
 		host.OfferUpgradeGate(a.UpgradeGate)
 		if host.OfferBackupAttachment != nil {
 			host.OfferBackupAttachment(a.Attachment)

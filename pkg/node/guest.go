@@ -46,6 +46,8 @@ type Host struct {
 	OfferTime func(now func(context.Context) (time.Time, error))
 	// OfferNotes takes what `atoll status` shows for information.
 	OfferNotes func(notes func() []error)
+	// OfferBreaches takes, for the verdict, the breached metric rules by app.
+	OfferBreaches func(func(context.Context) map[string][]string)
 	// OfferUpgradeGate takes what may postpone the site's ClusterVersion.
 	OfferUpgradeGate func(rolling.Gate)
 	// OfferTelemetryHub takes the hub as the destination of metrics and logs. Call it before the guest returns.
@@ -108,6 +110,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
+			OfferBreaches: n.verdict.UseBreaches,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -30,6 +30,7 @@ const (
 	ServersMissing    TradeCause = "ServersMissing"
 	VolumeDegraded    TradeCause = "VolumeDegraded"
 	CheckUnsteady     TradeCause = "CheckUnsteady"
+	MetricBreached    TradeCause = "MetricBreached"
 	BackupFailing     TradeCause = "BackupFailing"
 	OnBattery         TradeCause = "OnBattery"
 	LowBattery        TradeCause = "LowBattery"

@@ -190,6 +190,8 @@ func reasonWords(r status.TradeReason) string {
 		return "The test request " + prose.List(r.Names) + " fails."
 	case status.CheckUnsteady:
 		return "The test request " + prose.List(r.Names) + " fails now and then."
+	case status.MetricBreached:
+		return "Too many requests to " + prose.List(r.Names) + " fail or are slow."
 	case status.BackupFailing:
 		return "Backups do not work."
 	case status.ForwardingFailing:

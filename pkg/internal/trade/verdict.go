@@ -33,6 +33,8 @@ type Facts struct {
 	Hardware Hardware
 	// ForwardingFaults holds each ForwardingFault by server.
 	ForwardingFaults map[string]string
+	// Breaches holds, by app of the fleet, its breached metric rules with their figures.
+	Breaches map[string][]string
 }
 
 // Server is a server that belongs to the site.
@@ -49,7 +51,7 @@ type reason struct {
 
 // Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
 func Decide(f Facts) status.Trade {
-	reasons := slices.Concat(f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons())
+	reasons := slices.Concat(f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
 	reasons = append(reasons, f.forwardingReasons()...)

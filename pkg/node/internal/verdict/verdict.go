@@ -57,8 +57,15 @@ type Site struct {
 
 // Service answers for the site. The zero value says that the server is starting.
 type Service struct {
-	site atomic.Pointer[member]
+	site     atomic.Pointer[member]
+	breaches atomic.Pointer[Breaches]
 }
+
+// Breaches returns trade.Facts.Breaches.
+type Breaches = func(context.Context) map[string][]string
+
+// UseBreaches adds the fleet agent's metric rules to the verdict.
+func (s *Service) UseBreaches(read Breaches) { s.breaches.Store(&read) }
 
 // member is a Site with what the service keeps about it.
 type member struct {
@@ -90,6 +97,9 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	f := trade.Facts{Hardware: m.hardware(), ForwardingFaults: m.forwardingFaults()}
 	var listing sync.WaitGroup
 	listing.Go(func() { m.listWorkloads(ctx, &f) })
+	if read := s.breaches.Load(); read != nil {
+		listing.Go(func() { f.Breaches = (*read)(ctx) })
+	}
 	m.askServers(ctx, &f)
 	listing.Wait()
 	return f
