@@ -3,9 +3,10 @@
 //	POST /sale/N   records sale N; repeating it is harmless
 //	GET /sales     lists the numbers of all sales
 //	GET /healthz   asks the database
+//	GET /metrics   counts and times the sales; sale 0 is the trade check's
 //
-// TILL_VERSION names the release. One that ends in "crash" does not start, and one that ends in "wrong" passes its
-// probe and refuses every sale.
+// TILL_VERSION names the release. One that ends in "crash" does not start. One that ends in "wrong" passes its probe and
+// refuses every sale, and one that ends in "flaky" refuses every fifth.
 package main
 
 import (
@@ -22,6 +23,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 const createTable = "create table if not exists sales(n bigint primary key)"
@@ -60,13 +63,33 @@ func answer(work func(*http.Request) (string, error)) http.HandlerFunc {
 	}
 }
 
+// counted measures sales as an ordinary app does, whose series exist only after their first event.
+func counted(sell func(*http.Request) (string, error)) func(*http.Request) (string, error) {
+	sales := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "till_sales_total"}, []string{"source", "result"})
+	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "till_sale_seconds"}, []string{"source"})
+	prometheus.MustRegister(sales, seconds)
+	return func(r *http.Request) (string, error) {
+		source, result, began := "customer", "sold", time.Now()
+		if r.PathValue("n") == "0" {
+			source = "check"
+		}
+		text, err := sell(r)
+		if err != nil {
+			result = "refused"
+		}
+		sales.WithLabelValues(source, result).Inc()
+		seconds.WithLabelValues(source).Observe(time.Since(began).Seconds())
+		return text, err
+	}
+}
+
 func main() {
 	version := os.Getenv("TILL_VERSION")
 	if strings.HasSuffix(version, "crash") {
 		log.Fatal("this version cannot start")
 	}
 	mux := http.NewServeMux()
-	mux.Handle("POST /sale/{n}", answer(func(r *http.Request) (string, error) {
+	mux.Handle("POST /sale/{n}", answer(counted(func(r *http.Request) (string, error) {
 		n, err := strconv.ParseInt(r.PathValue("n"), 10, 64)
 		if err != nil {
 			return "", err
@@ -74,16 +97,23 @@ func main() {
 		if strings.HasSuffix(version, "wrong") {
 			return "", errors.New("this version refuses all sales")
 		}
+		if strings.HasSuffix(version, "flaky") && n%5 == 4 {
+			return "", errors.New("this version refuses every fifth sale")
+		}
 		// The update makes a repeated sale a write too, which is what a trade check has to try.
 		_, err = query(r.Context(), fmt.Sprintf("insert into sales values (%d) on conflict (n) do update set n = excluded.n", n))
 		return "sold by " + version, err
-	}))
+	})))
+	mux.Handle("GET /metrics", promhttp.Handler())
 	mux.Handle("GET /sales", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select n from sales") }))
 	mux.Handle("GET /healthz", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select 1") }))
 
 	server := &http.Server{Addr: ":8080", Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	stop, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer cancel()
+	// No other host reaches this port, as if a NetworkPolicy had closed it.
+	private := &http.Server{Addr: "127.0.0.1:9090", Handler: promhttp.Handler(), ReadHeaderTimeout: 10 * time.Second}
+	go func() { log.Fatal(private.ListenAndServe()) }()
 	go func() {
 		if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
 			log.Fatal(err)
