@@ -225,7 +225,15 @@ func (s *judgedShop) flakyTillHalts() {
 // flakyTillRollsBack must return to version 2: version 3 was healthy too, but has never passed.
 func (s *judgedShop) flakyTillRollsBack() {
 	s.pushJudged("4-flaky", wire.BreachRollback)
+	noError(s.t, s.site.CutWAN())
 	s.trade(50, "4-flaky", 10)
+	eventually(s.t, 2*time.Minute, "version 2 without the uplink", func() error {
+		if answer, err := s.post("0"); answer != "sold by 2" {
+			return errors.Join(err, errors.New(answer))
+		}
+		return nil
+	})
+	noError(s.t, s.site.HealWAN())
 	s.awaitTill(wire.StateRolledBack, `^rolled back: metrics breached: sales: 20 % of 50 events`)
 	s.trade(50, "2", 0)
 	s.awaitHubVerdict(wire.CanTrade, "", "its trade check passes")
