@@ -1,0 +1,1 @@
+create table prices(item text, cents int);

@@ -1,0 +1,121 @@
+package compose
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/consts"
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/sirupsen/logrus"
+
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// variables returns the values for interpolation. The shell is left out unless asked for, because whatever is
+// interpolated ends up in Git and at every site.
+func (t *translator) variables(dir string) (types.Mapping, error) {
+	values := types.Mapping{}
+	for _, name := range t.FromShell {
+		value, ok := t.Shell(name)
+		if name, _, assigned := strings.Cut(name, "="); !ok || assigned {
+			return nil, remedy.Wrap(fmt.Errorf("--env %s: the shell has no such variable", name),
+				"export %s, and pass only its name", name)
+		}
+		values[name] = value
+	}
+	files := t.EnvFiles
+	if info, err := os.Stat(filepath.Join(dir, ".env")); len(files) == 0 && err == nil && !info.IsDir() {
+		files = []string{filepath.Join(dir, ".env")}
+	}
+	for _, file := range files {
+		text, err := readLimited(file)
+		if err != nil {
+			return nil, err
+		}
+		if !isText(text) || bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
+			return nil, repo.Findings{{File: file, Text: "is not UTF-8 text with LF or CRLF line ends", Try: "save the file in that form"}}
+		}
+		t.documents = slices.Insert(t.documents, 0, document{name: file, text: text})
+	}
+	fromFiles, err := dotenv.GetEnvFromFile(values, files)
+	if err != nil {
+		return nil, repo.Findings{t.loadFinding(err)}
+	}
+	return values.Merge(fromFiles), nil
+}
+
+func (t *translator) substitute(text string, values template.Mapping) (string, error) {
+	return template.Substitute(text, func(name string) (string, bool) {
+		if name != consts.ComposeProjectName {
+			t.interpolated[name] = true
+		}
+		return values(name)
+	})
+}
+
+func setVariable(name string) string {
+	return fmt.Sprintf("set %[1]s in .env or an --env-file, or take it from your shell with --env %[1]s; write $$ for a literal $", name)
+}
+
+// warningHook collects what compose-go logs. An unset variable in an env file is reported in no other way.
+type warningHook struct{ messages []string }
+
+func (*warningHook) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
+
+func (h *warningHook) Fire(e *logrus.Entry) error {
+	h.messages = append(h.messages, e.Message)
+	return nil
+}
+
+func captureWarnings() (hook *warningHook, restore func()) {
+	log, hook := logrus.StandardLogger(), &warningHook{}
+	out, level, hooks := log.Out, log.GetLevel(), log.ReplaceHooks(logrus.LevelHooks{})
+	log.AddHook(hook)
+	log.SetOutput(io.Discard)
+	log.SetLevel(logrus.WarnLevel)
+	return hook, func() {
+		log.ReplaceHooks(hooks)
+		log.SetOutput(out)
+		log.SetLevel(level)
+	}
+}
+
+var unsetWarning = regexp.MustCompile(`^The "(\w+)" variable is not set`)
+
+// reportWarnings refuses unset variables, for which Docker Compose inserts nothing: an empty password would go to every site.
+func (t *translator) reportWarnings(messages []string) {
+	for _, message := range messages {
+		if match := unsetWarning.FindStringSubmatch(message); match != nil {
+			file, line := t.locateVariable(match[1])
+			t.refusals = append(t.refusals, repo.Finding{File: file, Line: line, Key: "${" + match[1] + "}", Text: "is not set", Try: setVariable(match[1])})
+		} else if strings.Contains(message, "`version` is obsolete") {
+			t.note("version", "left out: Compose ignores this key too")
+		} else {
+			t.note("Compose", message)
+		}
+	}
+}
+
+// parseRaw reads an env_file with `format: raw`, which compose-go leaves to its callers. Values are taken as they stand.
+func parseRaw(r io.Reader, _ string, values map[string]string, lookup func(string) (string, bool)) error {
+	text, err := io.ReadAll(r)
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\uFEFF")) {
+		name, value, set := strings.Cut(strings.TrimRight(strings.TrimLeft(line, " \t"), "\r\n"), "=")
+		if !set {
+			value, set = lookup(name)
+		}
+		if set && !strings.HasPrefix(name, "#") {
+			values[name] = value
+		}
+	}
+	return err
+}
