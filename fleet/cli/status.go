@@ -107,8 +107,9 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 func fleetApp(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "app",
-		Usage: "inspect apps",
+		Usage: "inspect apps, and import one from a Compose file",
 		Subcommands: []*cli.Command{
+			appImport(s),
 			{
 				Name:        "list",
 				Usage:       "list apps",
