@@ -221,12 +221,12 @@ func TestSmallChangesCostSmallUploads(t *testing.T) {
 	}
 	v.reads = 0
 	second := f.save(v)
-	if f.dest.up > 10*block+1000 || f.dest.puts != 2 || f.dest.down != 0 || v.reads != 10*block {
+	if f.dest.up > 10*block+1000 || f.dest.puts != 3 || f.dest.down != 0 || v.reads != 10*block {
 		t.Errorf("10 blocks cost %d bytes up in %d objects, %d down, %d read", f.dest.up, f.dest.puts, f.dest.down, v.reads)
 	}
 	f.newLeader()
 	f.save(v)
-	if f.dest.puts != 1 || f.dest.down > 4000*block/100 {
+	if f.dest.puts != 2 || f.dest.down > 4000*block/100 {
 		t.Errorf("without a cache, no change costs %d objects up and %d bytes down", f.dest.puts, f.dest.down)
 	}
 	f.expect(first.Name, before)

@@ -133,6 +133,9 @@ func (r *Round) Commit(ctx context.Context, b Backup) (Backup, error) {
 		return Backup{}, err
 	}
 	object := r.repo.key.seal(backup.ManifestPrefix+b.Name, nil, body)
+	if err := r.putInventory(ctx, b, len(object)); err != nil {
+		return Backup{}, err
+	}
 	if err := r.put(ctx, backup.ManifestPrefix+b.Name, object); err != nil {
 		return Backup{}, err
 	}
@@ -150,6 +153,9 @@ func (r *Round) Prune(ctx context.Context, keep Retention, pinned, streams []str
 				return err
 			}
 		}
+	}
+	if err := r.pruneInventories(ctx); err != nil {
+		return err
 	}
 	if err := r.load(ctx); err != nil {
 		return err
