@@ -18,8 +18,8 @@ import (
 func siteBackups(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "backups",
-		Usage:       "list and delete the volume backups that the hub stores for a site",
-		Subcommands: []*cli.Command{siteBackupsList(s), siteBackupsDelete(s)},
+		Usage:       "list, check and delete the volume backups that the hub stores for a site",
+		Subcommands: []*cli.Command{siteBackupsList(s), siteBackupsCheck(s), siteBackupsDelete(s)},
 	}
 }
 

@@ -168,6 +168,9 @@ func (r *quorumRecovery) preview(ctx context.Context, report survivor.Report) er
 	} else {
 		r.say("- a backup of %s is newer than the survivor's copy", survivor.Stamp(newer))
 	}
+	if !site.Status.Storage.MissingBackup().IsZero() {
+		r.say("- the last backup is damaged or missing at the hub: see `atoll fleet site backups check %s`", r.site)
+	}
 	if r.dryRun {
 		r.say("Nothing was changed.")
 		return nil

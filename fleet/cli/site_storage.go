@@ -91,5 +91,8 @@ func printStorage(w io.Writer, st *api.SiteStatus) error {
 	for _, problem := range s.Problems() {
 		fmt.Fprintf(w, "Problem: %s\n", problem)
 	}
+	if !s.MissingBackup().IsZero() && !strings.Contains(s.Problem, "the site makes a new one") { // another problem hides this one
+		fmt.Fprintln(w, "Problem: the last backup is missing or damaged at the hub; `atoll fleet site backups check` gives the cause")
+	}
 	return nil
 }

@@ -6,7 +6,7 @@ import "github.com/atollhq/atoll/fleet/hub/internal/recovery"
 func (h *Hub) newRecovery(p *parts) *recovery.Service {
 	return recovery.New(recovery.Config{
 		Sites: h.sites, Gateway: p.gateway, ReadBundle: p.blobs.Read, Leads: p.elector.Leads, Audit: p.audit.Record,
-		DeleteBackups: p.siteBackups.DeleteSite, Repositories: p.siteBackups.Repositories, HubID: h.id,
+		DeleteBackups: p.siteBackups.DeleteSite, Repositories: p.siteBackups.Repositories, Check: p.siteBackups.Check, HubID: h.id,
 		Log: h.log.With("component", "recovery"),
 	})
 }

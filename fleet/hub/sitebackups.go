@@ -65,6 +65,9 @@ func (h *Hub) siteBackupRoutes(mux *http.ServeMux) {
 		repositories, err := p.siteBackups.Repositories(r.Context(), site)
 		httpjson.WriteList(w, repositories, err)
 	})
+	handle("POST /v1/site-backups/{site}/check", "get", access.View, func(w http.ResponseWriter, r *http.Request, who user.Info, _ string) {
+		p.recovery.ServeCheck(w, r, who)
+	})
 	handle("DELETE /v1/site-backups/{site}/{id}", "administer", access.Administer, func(w http.ResponseWriter, r *http.Request, who user.Info, site string) {
 		id := r.PathValue("id")
 		existed, err := p.siteBackups.DeleteRepository(r.Context(), site, id)

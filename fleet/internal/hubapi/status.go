@@ -36,6 +36,8 @@ type Status struct {
 	Metered int `json:"metered,omitempty"`
 	// Trade counts the enrolled sites by their verdict. It is absent while no site has sent one.
 	Trade map[wire.TradeState]int `json:"trade,omitempty"`
+	// Backup is about the hub itself. An older hub omits it, and so does any hub for a user who sees only some sites.
+	Backup *HubBackup `json:"backup,omitempty"`
 }
 
 // Rollout is the progress of one rollout.

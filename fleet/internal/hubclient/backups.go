@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/contract/backup"
 )
 
@@ -23,4 +24,10 @@ func (c *Client) DeleteBackupRepository(ctx context.Context, site, id string) er
 // DeleteSiteBackups deletes all repositories of a deleted site, and the hub's record of its backups.
 func (c *Client) DeleteSiteBackups(ctx context.Context, site string) error {
 	return c.do(ctx, http.MethodDelete, backupsPath(site), nil, nil)
+}
+
+// CheckSiteBackup makes the hub check a site's newest backup now, and correct the site's status by the result.
+func (c *Client) CheckSiteBackup(ctx context.Context, site string) (check hubapi.BackupCheck, err error) {
+	err = c.do(ctx, http.MethodPost, backupsPath(site)+"/check", nil, &check)
+	return check, err
 }

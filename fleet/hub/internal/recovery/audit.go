@@ -17,7 +17,8 @@ import (
 )
 
 // The times of backups in a site's status are the site's word. The hub may have lost those backups: it was restored
-// without them, a disk was replaced, or somebody deleted a repository. The audit compares the two.
+// without them, a disk was replaced, or somebody deleted a repository. Or it has lost some of their objects. The audit
+// compares the two.
 
 const (
 	auditEvery = 10 * time.Second // reads only memory, unless a site is due
@@ -29,10 +30,14 @@ const (
 // audit is what the last comparison of one site saw.
 type audit struct {
 	at, phaseSince, missing time.Time
+	problem                 string // while a backup is missing; a report replaces the text that names the damage
 }
 
 func auditOf(st *api.SiteStatus, now time.Time) audit {
 	a := audit{at: now, missing: st.Storage.MissingBackup()}
+	if !a.missing.IsZero() || saysDamaged(st.StorageProblem()) {
+		a.problem = st.StorageProblem()
+	}
 	if st.Since != nil {
 		a.phaseSince = st.Since.Time
 	}
@@ -41,12 +46,12 @@ func auditOf(st *api.SiteStatus, now time.Time) audit {
 
 func (last audit) due(now audit) bool {
 	age := now.at.Sub(last.at)
-	return !now.phaseSince.Equal(last.phaseSince) || !now.missing.Equal(last.missing) ||
+	return !now.phaseSince.Equal(last.phaseSince) || !now.missing.Equal(last.missing) || now.problem != last.problem ||
 		age >= reauditComplete || !now.missing.IsZero() && age >= reauditMissing
 }
 
 func (s *Service) runAudits(ctx context.Context) {
-	if s.cfg.Repositories == nil {
+	if s.cfg.Check == nil {
 		return
 	}
 	for range loop.NowAndEvery(ctx, auditEvery) {
@@ -70,8 +75,8 @@ func (s *Service) auditBackups(ctx context.Context) (failure error) {
 			audits[row.Name] = last
 			continue
 		}
-		confirmed, err := s.confirmBackups(ctx, row.Name)
-		if err != nil {
+		_, confirmed, err := s.confirmBackups(ctx, row.Name)
+		if err != nil && !errors.Is(err, sites.ErrNotFound) {
 			failure = err
 		}
 		if confirmed == nil {
@@ -85,40 +90,37 @@ func (s *Service) auditBackups(ctx context.Context) (failure error) {
 	return failure
 }
 
-// confirmBackups corrects a site's status by what the hub stores. It returns nil if the site has changed meanwhile.
-func (s *Service) confirmBackups(ctx context.Context, name string) (confirmed *api.SiteStatus, err error) {
+// confirmBackups corrects a site's status by what the hub stores. confirmed is nil if the site has changed meanwhile.
+// Errors: sites.ErrNotFound.
+func (s *Service) confirmBackups(ctx context.Context, name string) (check hubapi.BackupCheck, confirmed *api.SiteStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	before, err := s.cfg.Sites.Get(ctx, name)
-	if errors.Is(err, sites.ErrNotFound) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	repositories, err := s.cfg.Repositories(ctx, name)
 	if err != nil {
-		return nil, fmt.Errorf("list the backups of %s: %w", name, err)
+		return check, nil, err
 	}
-	var newest time.Time
-	if len(repositories) > 0 {
-		newest = repositories[len(repositories)-1].Newest
+	if check, err = s.cfg.Check(ctx, name, "", time.Time{}); err != nil {
+		return check, nil, fmt.Errorf("check the backups of %s: %w", name, err)
 	}
 	confirmed = before.Status.DeepCopy()
-	if confirmed.ConfirmBackups(newest); equality.Semantic.DeepEqual(confirmed.Storage, before.Status.Storage) {
-		return confirmed, nil
+	if applyCheck(confirmed, check); equality.Semantic.DeepEqual(confirmed.Storage, before.Status.Storage) {
+		return check, confirmed, nil
+	}
+	if check.State == hubapi.BackupDamaged {
+		s.cfg.Log.Warn("a site's newest backup is damaged", "site", name, "backup", check.Backup, "cause", check.Detail)
 	}
 	err = s.cfg.Sites.Modify(ctx, name, func(row *api.Site) (bool, error) {
 		if !equality.Semantic.DeepEqual(row.Status.Storage, before.Status.Storage) { // a backup may be newer than the listing
 			confirmed = nil
 			return false, nil
 		}
-		row.Status.ConfirmBackups(newest)
+		applyCheck(&row.Status, check)
 		return true, nil
 	})
 	if err != nil {
-		return nil, err
+		return check, nil, err
 	}
-	return confirmed, nil
+	return check, confirmed, nil
 }
 
 // checkStored refuses a recovery from a repository that the hub lacks. Only the owner can read which one a ticket opens.
@@ -136,6 +138,8 @@ func (s *Service) checkStored(ctx context.Context, r *record, q hubapi.NewRecove
 	case i >= 0 && isNew && !q.Empty && !r.Before.IsZero() && r.Before.Before(repositories[i].Oldest):
 		return refuse(fmt.Errorf("%s has no backup from before %s", r.From, r.Before.UTC().Format(time.RFC3339)),
 			"give --before a time after %s, when its oldest backup was taken", repositories[i].Oldest.UTC().Format(time.RFC3339))
+	case i >= 0 && isNew && !q.Empty:
+		return s.checkComplete(ctx, r, q.Repository)
 	case i >= 0:
 		return nil
 	case isNew && q.Empty:

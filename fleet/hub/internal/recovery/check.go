@@ -97,6 +97,10 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 		return refuse(fmt.Errorf("%s, which runs the apps of %s, is not connected", r.From, r.Site),
 			"wait for it, or add --last-backup to give up what it has written since its last backup")
 	case r.unsaved(source) != "" && !r.Handover && !r.Complete && !q.Empty:
+		if problem := source.storage.Problem; saysDamaged(problem) {
+			cause, _, _ := strings.Cut(strings.TrimPrefix(problem, "backups: "), ";")
+			return refuse(fmt.Errorf("%s has no complete backup: %s", r.From, cause), repairOrTry)
+		}
 		if !source.storage.MissingBackup().IsZero() {
 			return notStored(r.From, "add --empty")
 		}

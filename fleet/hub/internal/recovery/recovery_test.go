@@ -30,6 +30,8 @@ import (
 
 // world is a service on a real database. It stands in for the gateway and the gate, and speaks for the sites.
 type world struct {
+	damage *hubapi.BackupCheck // in place of what follows from stored
+
 	t       *testing.T
 	rows    *sites.Store
 	service *recovery.Service
@@ -97,6 +99,7 @@ func newWorld(t *testing.T) *world {
 		Sites: w.rows, Gateway: w, Leads: func() bool { return true }, Log: slog.Default(),
 		ReadBundle:    func(d wire.Digest) ([]byte, error) { return w.bundles[d], nil },
 		DeleteBackups: func(_ context.Context, site string) error { w.deleted = append(w.deleted, site); return nil },
+		Check:         func(context.Context, string, string, time.Time) (hubapi.BackupCheck, error) { return w.check(), nil },
 		Repositories:  func(context.Context, string) ([]backup.Summary, error) { return w.stored, nil },
 		Now:           func() time.Time { return time.Now().Add(w.ahead) },
 		Audit:         func(event, who string, _ ...any) { w.audit = append(w.audit, who+" "+event) },

@@ -46,8 +46,10 @@ type Config struct {
 	DeleteBackups func(ctx context.Context, site string) error
 	// Repositories describes them, the most recently written last. Without it, the sites' word counts.
 	Repositories func(ctx context.Context, site string) ([]backup.Summary, error)
-	HubID        string           // of this replica, as in SiteStatus.Hub
-	Now          func() time.Time // nil is time.Now
+	// Check looks for the objects of the backup that a restore would take; see sitebackups.Store.Check.
+	Check func(ctx context.Context, site, repository string, before time.Time) (hubapi.BackupCheck, error)
+	HubID string           // of this replica, as in SiteStatus.Hub
+	Now   func() time.Time // nil is time.Now
 }
 
 // Service keeps the recoveries of a fleet.

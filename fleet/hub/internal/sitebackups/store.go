@@ -1,5 +1,5 @@
 // Package sitebackups keeps the volume backups of sites at the hub. The hub holds no key to them, and knows of their
-// format only the names of objects.
+// format only the names of objects and the inventories, by which it checks that a backup is complete.
 //
 // An object is stored as backups/SITE/REPOSITORY/OBJECT, in a directory or in a bucket. An upload is spooled to disk,
 // so thousands of slow uplinks cost no memory, and an object appears whole or not at all.

@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/term"
+)
+
+const parallelChecks = 8
+
+func siteBackupsCheck(s Streams) *cli.Command {
+	return &cli.Command{
+		Name:      "check",
+		Usage:     "check now that the hub has every object of a site's newest backup",
+		ArgsUsage: "[NAME...]",
+		Description: "Without a name, all enrolled sites are checked. The hub does the same every hour. It compares names and sizes, and\n" +
+			"cannot read the content; `atoll backup verify` at the site does that. A site whose backup is damaged or missing is asked\n" +
+			"for a new one, and the exit code is 3.\n\n" +
+			"Examples:\n\n   atoll fleet site backups check\n   atoll fleet site backups check store-0421",
+		Flags: hubFlags(outputFlag(allFormats)),
+		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
+			checks, err := checkSiteBackups(c.Context, h, c.Args().Slice())
+			if err != nil {
+				return err
+			}
+			err = printList(c, s, "SITE\tRESULT\tTAKEN\tOBJECTS\tSIZE\tDETAIL", checks, checkRow)
+			if err == nil && slices.ContainsFunc(checks, func(one hubapi.BackupCheck) bool {
+				return one.State == hubapi.BackupDamaged || one.State == hubapi.BackupMissing
+			}) {
+				return term.ErrProblems
+			}
+			return err
+		}),
+	}
+}
+
+func checkSiteBackups(ctx context.Context, h *hubclient.Client, names []string) ([]hubapi.BackupCheck, error) {
+	if len(names) == 0 {
+		all, err := h.Sites(ctx, "", "")
+		if err != nil {
+			return nil, err
+		}
+		for i := range all {
+			if all[i].Status.Phase != api.PhasePending { // a revoked site may be the one that is about to be restored
+				names = append(names, all[i].Name)
+			}
+		}
+	}
+	checks := make([]hubapi.BackupCheck, len(names))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelChecks)
+	for i, name := range names {
+		group.Go(func() (err error) {
+			if checks[i], err = h.CheckSiteBackup(ctx, name); err != nil {
+				return fmt.Errorf("check the backup of %s: %w", name, err)
+			}
+			return nil
+		})
+	}
+	return checks, group.Wait()
+}
+
+func checkRow(c hubapi.BackupCheck) []any {
+	if c.State == hubapi.BackupDamaged && c.Usable.IsZero() {
+		c.Detail += "; no backup is complete"
+	} else if c.State == hubapi.BackupDamaged {
+		c.Detail += "; the newest complete backup was taken " + ago(c.Usable)
+	}
+	if c.Objects == 0 {
+		return []any{c.Site, c.State, ago(c.Taken), "", "", c.Detail}
+	}
+	return []any{c.Site, c.State, ago(c.Taken), c.Objects, prose.Bytes(c.SizeBytes), c.Detail}
+}
