@@ -16,6 +16,7 @@ package backup
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"database/sql"
@@ -50,6 +51,10 @@ type Manifest struct {
 	Running bool      `json:"running"` // the hub was running when it was saved
 	// Database tells that objects and sites are not in the backup, but in the database of the hub.
 	Database bool `json:"database,omitempty"`
+	// WithoutImages is set if the hub's images were skipped, or are known to be in a bucket.
+	WithoutImages bool `json:"withoutImages,omitempty"`
+	// SiteBackupsElsewhere is set if the hub is known to keep the sites' backups outside its data directory.
+	SiteBackupsElsewhere bool `json:"siteBackupsElsewhere,omitempty"`
 }
 
 const (
@@ -74,6 +79,11 @@ type Options struct {
 	Now        time.Time
 	// SkipImages leaves out the images in the data directory. Images in a bucket are never in a backup.
 	SkipImages bool
+	// Database and SiteBackupsElsewhere are what a running hub knows of itself; see Manifest. Without Database, the
+	// files in the data directory decide.
+	Database, SiteBackupsElsewhere bool
+	// WorkDir takes the copies of the databases. Empty: the data directory.
+	WorkDir string
 }
 
 // Save writes a backup of the hub in dir, running or not.
@@ -124,14 +134,15 @@ func save(ctx context.Context, dir string, w io.Writer, o Options, running bool)
 	if err != nil {
 		return err
 	}
-	manifest, err := json.MarshalIndent(Manifest{formatVersion, o.Program, o.Now.UTC(), running, elsewhere}, "", "  ")
+	elsewhere = elsewhere || o.Database
+	manifest, err := json.MarshalIndent(Manifest{formatVersion, o.Program, o.Now.UTC(), running, elsewhere, o.SkipImages, o.SiteBackupsElsewhere}, "", "  ")
 	if err != nil {
 		return err
 	}
 	if err := a.bytes(manifestName, manifest); err != nil {
 		return err
 	}
-	work, err := os.MkdirTemp(dir, ".backup-")
+	work, err := os.MkdirTemp(cmp.Or(o.WorkDir, dir), ".backup-")
 	if err != nil {
 		return remedy.Wrap(fmt.Errorf("make a folder for copies: %w", err), "free some space in %s", dir)
 	}
@@ -336,7 +347,7 @@ func (a *archive) images(dir string) error {
 		total += one.Size
 	}
 	if total > mostBytes-mostManifest {
-		return remedy.Wrap(errors.New("with its images the backup exceeds 1 TiB, and could not be restored"), "add --skip-images, and copy the directory images by other means")
+		return remedy.Wrap(errors.New("with its images the backup exceeds 1 TiB, and could not be restored"), "add --skip-images, or --hub-backup-skip images for a schedule, and copy the directory images by other means")
 	}
 	return nil
 }

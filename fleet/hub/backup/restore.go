@@ -39,6 +39,11 @@ var ErrDamaged = errors.New("the backup is damaged")
 
 // Restore lays a backup down as the data folder dir, which must not exist or be empty, and returns what the backup says about itself.
 func Restore(ctx context.Context, r io.Reader, dir string, ids []age.Identity) (Manifest, error) {
+	return RestoreWith(ctx, r, dir, ids, func(Manifest, string) error { return nil })
+}
+
+// RestoreWith is Restore, and lets add put more into the checked directory before that is moved into place.
+func RestoreWith(ctx context.Context, r io.Reader, dir string, ids []age.Identity, add func(m Manifest, work string) error) (Manifest, error) {
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 {
 		return Manifest{}, remedy.Wrap(fmt.Errorf("%s is not empty", dir), "move it away or choose another folder with --data-dir; nothing was changed")
 	}
@@ -55,6 +60,9 @@ func Restore(ctx context.Context, r io.Reader, dir string, ids []age.Identity) (
 	}
 	defer os.RemoveAll(work)
 	m, err := restore(ctx, r, work, ids)
+	if err == nil {
+		err = add(m, work)
+	}
 	if err != nil {
 		return m, err
 	}
