@@ -81,6 +81,7 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 	for _, r := range unfinished(st) {
 		fmt.Fprintln(w, rolloutLine(r))
 	}
+	printHubBackup(w, st.Backup)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(st.Apps) > 0 {
 		fmt.Fprintln(tw, "\nAPP\tSITES\tREADY\tPENDING\tFAILED")

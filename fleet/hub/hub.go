@@ -72,6 +72,8 @@ type Config struct {
 	BackupDir string
 	// BackupQuotaBytes limits the backups of each site. 0: 50 GiB.
 	BackupQuotaBytes int64
+	// BackupSchedule turns on scheduled backups of the hub itself; nil leaves them off.
+	BackupSchedule *BackupSchedule
 	// SSO turns single sign-on on; nil leaves it off.
 	SSO *SSO
 	// Telemetry names the receivers of the sites' metrics and logs.
@@ -152,6 +154,11 @@ func New(cfg Config) (*Hub, error) {
 	}
 	if err := checkBackupDir(cfg.BackupDir); err != nil {
 		return nil, err
+	}
+	if cfg.BackupSchedule != nil {
+		if err := cfg.BackupSchedule.Validate(cfg.DataDir); err != nil {
+			return nil, err
+		}
 	}
 	return h, nil
 }

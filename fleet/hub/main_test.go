@@ -105,7 +105,7 @@ func start(ctx context.Context, dir string) (<-chan error, error) {
 		return nil, err
 	}
 	shared.balancer = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: balancer.Certificate().Raw})
-	h, err := hub.New(hub.Config{DataDir: filepath.Join(dir, "hub"), Listener: l, URLRoots: shared.balancer, Log: slog.New(slog.NewTextHandler(shared.logs, nil))})
+	h, err := hub.New(hub.Config{DataDir: filepath.Join(dir, "hub"), Listener: l, URLRoots: shared.balancer, BackupSchedule: scheduleIn(dir), Log: slog.New(slog.NewTextHandler(shared.logs, nil))})
 	if err != nil {
 		return nil, err
 	}

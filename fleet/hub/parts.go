@@ -27,6 +27,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/runs"
+	"github.com/atollhq/atoll/fleet/hub/internal/selfbackup"
 	"github.com/atollhq/atoll/fleet/hub/internal/services"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
@@ -61,6 +62,7 @@ type parts struct {
 	images      *imagestore.Store
 	imageServer *imageserve.Server
 	siteBackups *sitebackups.Store
+	selfBackup  *selfbackup.Service // nil without a schedule
 
 	elector     *ha.Elector // nil for a single hub
 	sharedBlobs *ha.Blobs   // nil for a single hub
@@ -104,6 +106,9 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	h.wireImages(p)
 	h.wireReleases(p)
 	p.siteBackups = h.newSiteBackups()
+	if err := h.wireSelfBackup(p); err != nil {
+		return nil, err
+	}
 	if p.gateway, err = h.newGateway(p); err != nil {
 		return nil, err
 	}
@@ -264,7 +269,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
 	p.logins.Routes(mux)
 	summary := &status.Server{
-		HubID: h.id, Sites: h.sites, Gate: p.gate,
+		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status,
 		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress,
 	}
 	summary.Routes(mux, p.forward.ToLeader)
@@ -298,6 +303,9 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 		{Name: "alerts", Run: p.alerts.Lead},
 		{Name: "unused-bundles", Run: p.releases.RunGC},
 		{Name: "unused-images", Run: p.images.RunCollector},
+	}
+	if p.selfBackup != nil {
+		leaders = append(leaders, ha.Task{Name: "hub-backup", Run: p.selfBackup.Run})
 	}
 	all := []ha.Task{
 		{Name: "tell-sites", Run: p.gateway.Notify},

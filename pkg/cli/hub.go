@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,7 +51,7 @@ func hubCommand(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "backup-quota", Usage: "space that the volume backups of one site may take", Value: "50Gi", EnvVars: []string{"ATOLL_HUB_BACKUP_QUOTA"}},
 			&cli.StringSliceFlag{Name: "api-arg", Usage: "flag for the API server, name=value, such as oidc-issuer-url=https://id.example"},
 			&cli.BoolFlag{Name: "debug", Usage: "log debug messages"},
-		}, append(hubSSOFlags(), hubTelemetryFlags()...)...),
+		}, slices.Concat(hubBackupFlags(), hubSSOFlags(), hubTelemetryFlags())...),
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no command `hub %s`", c.Args().First()), "see `atoll hub --help`"))
@@ -86,7 +86,7 @@ func hubCommand(s Streams) *cli.Command {
 				return argument.Wrong(err)
 			}
 			h, err := hub.New(hub.Config{
-				BackupDir: c.String("backup-dir"), BackupQuotaBytes: quota.Value(), Telemetry: hubTelemetry(c),
+				BackupDir: c.String("backup-dir"), BackupQuotaBytes: quota.Value(), BackupSchedule: hubBackupSchedule(c), Telemetry: hubTelemetry(c),
 				URLRoots: roots, Secret: secret, PeerURL: c.String("peer-url"), SSO: sso,
 				DataDir: c.String("data-dir"), Listen: c.String("listen"), URL: c.String("url"), Names: c.StringSlice("tls-san"),
 				Postgres: c.String("datastore"), Binaries: c.String("binaries"), APIArgs: c.StringSlice("api-arg"), Built: version.BuiltAt(),
@@ -160,7 +160,7 @@ func hubBackup(s Streams) *cli.Command {
 		Usage: "back up the hub to one file, whether or not it is running",
 		Description: "The command reads the data directory, so run it on the hub's machine.\n" +
 			"The backup contains all of the hub's keys: encrypt it with --recipient, or protect it as you protect the hub.\n" +
-			"The sites' volume backups are not included: copy the directory backups with a file-level tool.\n" +
+			"The sites' volume backups are not included: copy the directory backups, or let the hub make scheduled backups (--hub-backup).\n" +
 			"If the hub uses --datastore, API objects and sites are in the database: back that up first with its own tools, then run this command.\n\n" +
 			"Examples:\n\n   atoll hub backup --data-dir /var/lib/atoll-hub --to hub.backup --recipient age1...\n   atoll hub backup --to - | ssh vault 'cat > hub.backup'",
 		Flags: []cli.Flag{
@@ -184,6 +184,7 @@ func hubBackup(s Streams) *cli.Command {
 			if elsewhere, err := backup.UsesDatabase(c.String("data-dir")); err == nil && elsewhere {
 				fmt.Fprintln(s.Err, "API objects and sites are in the hub's database, not in this backup. Keep it together with a database dump (pg_dump) taken just before.")
 			}
+			fmt.Fprintln(s.Err, omittedFromFile(o.SkipImages))
 			if c.String("to") == "-" {
 				return backup.Save(c.Context, c.String("data-dir"), s.Out, o)
 			}
@@ -211,12 +212,12 @@ func hubRestore(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "restore",
 		Usage:       "create a hub's data directory from a backup",
-		Description: "The directory must be empty or must not exist. Afterwards, start the hub on it with the same --url as before.\n\nExample:\n\n   atoll hub restore --from hub.backup --data-dir /var/lib/atoll-hub --identity key.txt",
-		Flags: []cli.Flag{
+		Description: "The directory must be empty or must not exist. Afterwards, start the hub on it with the same --url as before.\n\nExamples:\n\n   atoll hub restore --from hub.backup --data-dir /var/lib/atoll-hub --identity key.txt\n   atoll hub restore --from /mnt/hub-backups --data-dir /var/lib/atoll-hub --identity key.txt",
+		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Aliases: []string{"d"}, Usage: "data directory to create", Value: "/var/lib/atoll-hub", EnvVars: []string{"ATOLL_HUB_DATA_DIR"}},
-			&cli.StringFlag{Name: "from", Usage: "file to read, or - for standard input"},
+			&cli.StringFlag{Name: "from", Usage: "file to read, - for standard input, or the directory or bucket of scheduled backups"},
 			&cli.StringFlag{Name: "identity", Usage: "file with the age private key that decrypts the backup"},
-		},
+		}, scheduledRestoreFlags()...),
 		Action: func(c *cli.Context) error {
 			if c.String("from") == "" {
 				return argument.Wrong(remedy.Wrap(errors.New("--from is missing"), "add --from FILE, or --from - for standard input"))
@@ -232,24 +233,16 @@ func hubRestore(s Streams) *cli.Command {
 					return remedy.Wrap(fmt.Errorf("read %s: %w", file, err), "name a file made by age-keygen")
 				}
 			}
-			from := s.In
-			if c.String("from") != "-" {
-				f, err := os.Open(c.String("from"))
-				if err != nil {
-					return err
-				}
-				defer f.Close()
-				from = f
-			}
-			m, err := backup.Restore(c.Context, from, c.String("data-dir"), ids)
+			m, siteBackups, err := restoreHub(c, s, ids)
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "restored to %s from the backup of %s\n", c.String("data-dir"), m.Created.Format(time.RFC3339))
 			fmt.Fprintln(s.Err, "Sites that were revoked, tokens that were deleted and grants that were removed after the backup are valid again. Revoke, delete and remove them once more.")
-			fmt.Fprintf(s.Err, "The sites' backups are not in this file: %s is missing. Copy that directory from the old hub before you start this one, "+
-				"unless the backups are in --backup-dir or a bucket. Without it, no site can be restored until it has uploaded everything again.\n",
-				filepath.Join(c.String("data-dir"), "backups"))
+			fmt.Fprintln(s.Err, siteBackups)
+			if m.WithoutImages {
+				fmt.Fprintln(s.Err, "Images are not in this backup: put the directory images back, start the hub with its --image-bucket, or push them again.")
+			}
 			if m.Database {
 				fmt.Fprintln(s.Err, "API objects and sites are in the database: restore that too if it is lost, and start the hub with --datastore as before.")
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -22,6 +23,7 @@ type Hub struct {
 	CertificateExpires   time.Time
 	Rollouts             []*api.Rollout
 	Receivers            []*api.Receiver
+	Backup               hubapi.HubBackup
 }
 
 // AppendHub appends what is wrong besides sites.
@@ -59,5 +61,5 @@ func AppendHub(found []Finding, hub Hub, now time.Time) []Finding {
 			Text: "the hub's certificate " + expiry(expires, now),
 		})
 	}
-	return found
+	return appendHubBackup(found, hub.Backup)
 }

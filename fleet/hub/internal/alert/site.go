@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -203,6 +204,13 @@ func appendBackups(found []Finding, storage *api.SiteStorage, now time.Time) []F
 	f := Finding{Key: Key{Type: alertapi.BackupOverdue}, Delay: time.Minute}
 	if text, ok := strings.CutPrefix(storage.Problem, backupProblem); ok {
 		f.Text = text
+		if strings.HasPrefix(storage.Problem, hubapi.DamagedBackupProblem) { // at once, or the repair would hide a failing disk
+			f.Cause, f.Delay, f.Remedy = causeDamaged, 0, damagedBackupRemedy
+		}
+		return append(found, f)
+	}
+	if !storage.MissingBackup().IsZero() {
+		f.Text = "the site's last backup is missing or damaged at the hub"
 		return append(found, f)
 	}
 	// A volume's problem hides the site's own verdict. The times of backups arrive up to ten minutes late.

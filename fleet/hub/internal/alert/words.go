@@ -56,6 +56,9 @@ func summary(a *alertapi.Alert, scope Scope) string {
 	case alertapi.VolumeDegraded:
 		return "volumes are degraded" + where
 	case alertapi.BackupOverdue:
+		if scope.Cause == causeDamaged {
+			return "backups are damaged" + where
+		}
 		return "backups are overdue" + where
 	case alertapi.UplinkMetered:
 		return "the backup link is in use" + where
@@ -127,6 +130,9 @@ func remedy(a *alertapi.Alert) string {
 	case alertapi.VolumeDegraded:
 		return show + " shows which copy is missing. Bring its node back or replace the node; the copy then catches up by itself."
 	case alertapi.BackupOverdue:
+		if site == "" {
+			return hubBackupRemedy
+		}
 		return show + " shows the last backups. Check that the site reaches the backup destination, and that the destination has room."
 	case alertapi.UplinkMetered:
 		return "Have the main link repaired; transfers then resume by themselves. " + show + " shows which releases wait, and the last backups."

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
@@ -40,6 +41,8 @@ type Config struct {
 	Rollouts func() (all []*api.Rollout, ok bool)
 	// Ping ends a site's session on this replica unless the site answers in time.
 	Ping func(site string, within time.Duration)
+	// HubBackup returns the state of the hub's own backups, from memory.
+	HubBackup func() hubapi.HubBackup
 
 	HubURL, DataDir, CertFile string
 	Log                       *slog.Logger

@@ -70,7 +70,7 @@ func (f *finder) find(ctx context.Context, receivers []*api.Receiver, now time.T
 	}
 	f.troubled, f.lastFound = troubled, len(found)
 
-	hub := alert.Hub{CertificateExpires: f.hubExpires, Rollouts: rollouts, Receivers: receivers}
+	hub := alert.Hub{CertificateExpires: f.hubExpires, Rollouts: rollouts, Receivers: receivers, Backup: f.cfg.HubBackup()}
 	var disk syscall.Statfs_t
 	if syscall.Statfs(f.cfg.DataDir, &disk) == nil {
 		hub.DiskBytes, hub.FreeBytes = int64(disk.Blocks)*disk.Bsize, int64(disk.Bavail)*disk.Bsize

@@ -32,6 +32,7 @@ type Server struct {
 	Sessions func() int                            // connected to this replica
 	Newest   func() string                         // release
 	Rollouts func(release string) []hubapi.Rollout // none unless the release is the newest
+	Backup   func() hubapi.HubBackup
 }
 
 // Routes registers the routes. toLeader wraps those that only the leader can answer.
@@ -104,6 +105,7 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	countWaits(st, all)
 	st.Trade = api.CountVerdicts(all, time.Now())
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
+	st.Backup = new(s.Backup())
 	return st, nil
 }
 
