@@ -100,6 +100,8 @@ type shop struct {
 type shopOptions struct {
 	// plainDisks gives the nodes directories instead of file systems that lose unsynced data in a power cut.
 	plainDisks bool
+	// oneNode makes a shop of a single server.
+	oneNode bool
 	// noChecks leaves out the trade check, which binaries below capability level 8 refuse.
 	noChecks bool
 	// binary runs the hub and the nodes, in place of the binary under test.
@@ -123,6 +125,9 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	if o.plainDisks {
 		options.DiskMB = 0
 	}
+	if o.oneNode {
+		options.Nodes, options.Servers = 1, 1
+	}
 	l := lab.New(t, options)
 	s := &shop{chain: &chain{t: t, hub: hubInLab(t, l)}, lab: l, site: l.Site(1), nodes: l.Site(1).Nodes()}
 	s.vip = s.nodes[0].Address().Prev().Prev()
@@ -133,7 +138,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	}
 	s.hub.flags = append(s.hub.flags, o.hubFlags...)
 	s.hub.start()
-	s.token = s.hub.atoll("fleet", "site", "add", shopName, "--timezone", "UTC")
+	s.token = s.hub.atoll("fleet", "site", "add", shopName, "--timezone", "UTC", "--servers", fmt.Sprint(len(s.nodes)))
 	s.prepare(s.nodes...)
 	for _, n := range s.nodes {
 		if o.beforeStart != nil {
@@ -156,7 +161,9 @@ func openShop(t *testing.T, o shopOptions) *shop {
 
 	s.awaitSelling()
 	s.awaitTrading(shopName)
-	s.awaitWhole()
+	if !o.oneNode {
+		s.awaitWhole()
+	}
 	s.logf("the shop opened in %s", time.Since(began).Round(time.Second))
 	return s
 }
