@@ -29,6 +29,7 @@ import (
 type Identity struct {
 	Certificate tls.Certificate // with its private key
 	TLS         *tls.Config     // how the hub is known; see proof.Trust
+	URL         string          // if set, replaces ClientConfig.URL: the site has moved
 }
 
 // ClientConfig is what the site's end needs.

@@ -88,7 +88,7 @@ func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (
 	}
 	var used net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { used = info.Conn }})
-	ws, answer, err := websocket.Dial(ctx, c.cfg.URL+cmp.Or(c.cfg.Path, wire.PathChannel), &websocket.DialOptions{
+	ws, answer, err := websocket.Dial(ctx, cmp.Or(id.URL, c.cfg.URL)+cmp.Or(c.cfg.Path, wire.PathChannel), &websocket.DialOptions{
 		HTTPHeader: header, Subprotocols: []string{callsProtocol},
 		HTTPClient: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 	})

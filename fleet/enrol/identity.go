@@ -41,11 +41,15 @@ type Identity struct {
 	Rekey string `json:"rekey,omitempty"`
 	// Successor replaces these keys after a later rekey, once the hub has accepted it.
 	Successor *Identity `json:"successor,omitempty"`
+	// Epoch is that of the site's last move, or 0. FormerHubs are the URLs that the site has moved from. A server whose
+	// settings name one of them follows Hub.
+	Epoch      int64    `json:"epoch,omitempty"`
+	FormerHubs []string `json:"formerHubs,omitempty"`
 }
 
 const maxFormerSeals = 4
 
-const identityFormat versioned.Format = 1
+const identityFormat versioned.Format = 2
 
 // NewIdentity makes the keys.
 func NewIdentity(hub string) (Identity, error) {
@@ -172,7 +176,7 @@ func newWrapper(secret []byte) (wrapper, error) {
 }
 
 func (w wrapper) seal(i Identity) ([]byte, error) {
-	plain, err := identityFormat.Marshal(i)
+	plain, err := i.format().Marshal(i)
 	if err != nil {
 		return nil, err
 	}

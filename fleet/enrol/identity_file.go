@@ -13,7 +13,7 @@ func ReadIdentity(file, hub string) (Identity, error) {
 		return Identity{}, fmt.Errorf("read the identity of this site: %w", err)
 	}
 	id, err := parseIdentity(data)
-	if err == nil && (!id.Enrolled() || id.Hub != hub) {
+	if err == nil && (!id.Enrolled() || !id.belongsTo(hub)) {
 		err = errors.New("this site has not enrolled at the hub yet")
 	}
 	return id, err

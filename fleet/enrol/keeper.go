@@ -104,7 +104,7 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 			cfg.Log.Warn("the identity of this site on this disk is damaged and is fetched anew", "err", err)
 			break
 		}
-		k.id, k.have = id, id.Hub == cfg.Client.URL
+		k.id, k.have = id, id.belongsTo(cfg.Client.URL)
 	}
 	return k, nil
 }
@@ -217,7 +217,7 @@ func (k *Keeper) shared(ctx context.Context) (Identity, int64, error) {
 	k.mu.Unlock()
 	if len(data) > 0 {
 		id, err := k.wrapper.open(data)
-		if err == nil && id.Hub == k.cfg.Client.URL {
+		if err == nil && id.belongsTo(k.cfg.Client.URL) && (!have || !mine.movedBeyond(id)) {
 			return id, revision, k.take(id)
 		}
 		if errors.Is(err, versioned.ErrNewer) {
@@ -256,7 +256,7 @@ func (k *Keeper) share(ctx context.Context, id Identity, revision int64) (int64,
 
 // take keeps an identity on this server.
 func (k *Keeper) take(id Identity) error {
-	data, err := identityFormat.Marshal(id)
+	data, err := id.format().Marshal(id)
 	if err != nil {
 		return err
 	}
@@ -286,11 +286,12 @@ func (k *Keeper) otherToken(id Identity) bool {
 
 // newKeys makes and shares keys to enrol with. Those of a site that was enrolled stay until the new ones are in: its secrets are sealed to them.
 func (k *Keeper) newKeys(ctx context.Context, id Identity, revision int64) (Identity, int64, error) {
-	made, err := NewIdentity(k.cfg.Client.URL)
+	client := k.cfg.Client.For(id)
+	made, err := NewIdentity(client.URL)
 	if err != nil {
 		return id, revision, err
 	}
-	made.Roots = k.cfg.Client.Roots
+	made.Roots, made.Epoch, made.FormerHubs = client.Roots, id.Epoch, id.FormerHubs
 	if status, err := k.rekeyStatus(ctx); err != nil {
 		return id, revision, err
 	} else if status.Switched() {
@@ -312,8 +313,7 @@ func (k *Keeper) enrol(ctx context.Context, id Identity, revision int64) (time.D
 		id = *id.Next
 		id.FormerSeals = append([]string{had.Seal}, had.FormerSeals[:min(len(had.FormerSeals), maxFormerSeals-1)]...)
 	}
-	client := k.cfg.Client
-	client.Own = had.Roots
+	client := k.cfg.Client.For(had)
 	answer, err := client.Enrol(ctx, id, Request{Token: k.cfg.Token, Made: k.cfg.Made, Site: k.cfg.Site, Node: k.cfg.Node, Hardware: k.cfg.Hardware})
 	if errors.Is(err, ErrRevoked) { // let in, and revoked before the answer was here: these keys are out for good
 		_, _, keysErr := k.newKeys(ctx, had, revision)
@@ -357,8 +357,7 @@ func (k *Keeper) enrolAgain(ctx context.Context, id Identity, revision int64, lo
 }
 
 func (k *Keeper) renew(ctx context.Context, id Identity, revision int64) (time.Duration, error) {
-	client := k.cfg.Client
-	client.Own = id.Roots
+	client := k.cfg.Client.For(id)
 	answer, err := client.Renew(ctx, id)
 	if k.otherToken(id) && lost(err) {
 		return k.enrolAgain(ctx, id, revision, err)

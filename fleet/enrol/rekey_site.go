@@ -209,8 +209,7 @@ func (r *Rekeyer) checkIn(ctx context.Context, id Identity, successor *Identity,
 			return none, err
 		}
 	}
-	client := r.Keeper.cfg.Client
-	client.Own = id.Roots
+	client := r.Keeper.cfg.Client.For(id)
 	trust, err := proof.Trust(client.URL, client.roots()...)
 	if err != nil {
 		return none, err

@@ -63,6 +63,7 @@ func (k *Keeper) adoptSuccessor(ctx context.Context, status rekey.Status, certif
 		return err
 	}
 	id.Site, id.Certificate, id.Keys, id.Roots, id.Token = old.Site, certificate, old.Keys, old.Roots, hashSecret(k.cfg.Token)
+	id.Hub, id.Epoch, id.FormerHubs = old.Hub, old.Epoch, old.FormerHubs
 	id.FormerSeals = append([]string{old.Seal}, old.FormerSeals[:min(len(old.FormerSeals), maxFormerSeals-1)]...)
 	if _, err := k.share(ctx, id, revision); err != nil {
 		return err

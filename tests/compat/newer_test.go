@@ -20,7 +20,7 @@ import (
 
 // A file of a newer format is refused with a remedy, and is neither replaced nor moved aside as damaged.
 func TestNewerFormatsAreRefused(t *testing.T) {
-	const newer = `{"format": 2, "box": {"every field": "may differ"}, "state": 5}`
+	const newer = `{"format": 99, "box": {"every field": "may differ"}, "state": 5}`
 	openNode := func(f fixtures) error { _, err := f.openNode(); return err }
 	for file, use := range map[string]func(fixtures) error{
 		"server/server/box/forming.json": openNode,

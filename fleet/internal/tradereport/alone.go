@@ -2,6 +2,7 @@ package tradereport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -55,7 +56,7 @@ func post(ctx context.Context, hub channel.ClientConfig, v wire.ServerVerdict) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, hub.URL+wire.PathVerdict, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, cmp.Or(id.URL, hub.URL)+wire.PathVerdict, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
