@@ -197,6 +197,8 @@ type Agent struct {
 
 	vouched time.Time // when this server last told the hub of the leader's uplink; used by Run alone
 
+	moving sync.RWMutex // held for reading while a release is fetched or a backup is written; see freeze
+
 	mu      sync.Mutex
 	channel *channel.Client // while this server leads
 	worker  *worker.Worker  // as well
@@ -307,6 +309,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	defer wg.Wait()
 	defer stop()
 
+	hub := a.cfg.hubURL()
 	states := report.NewStates()
 	work := worker.New(a.cfg.forWorker(), a.depot, states, epoch)
 	boxes := report.NewNodes(a.cfg.forReport(), func() { pace.Poke(states.Changed) })
@@ -353,7 +356,11 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		}
 	})
 	wg.Go(func() { a.tellOthers(ctx, talk) })
+	wg.Go(func() { a.followMoves(ctx, talk) })
 	for retry.Sleep(ctx, a.cfg.Pace.Leading) {
+		if a.cfg.hubURL() != hub { // the next term tells the new hub everything
+			return
+		}
 		if now, ok := a.cfg.Leading(); !ok || now != term {
 			a.log.Info("this server no longer works for the hub", "epoch", epoch)
 			return
@@ -373,7 +380,7 @@ type Status struct {
 
 // Status returns it.
 func (a *Agent) Status() Status {
-	s := Status{Hub: a.cfg.Hub}
+	s := Status{Hub: a.cfg.hubURL()}
 	if d := a.depot.Current(); d != nil {
 		s.Release, s.Generation = d.Release, d.Generation
 	}
@@ -394,6 +401,10 @@ func ProgramURL(sum string) string {
 
 // RoundTrip sends a request over the site's connection to the hub, which this server holds while it leads.
 func (a *Agent) RoundTrip(r *http.Request) (*http.Response, error) {
+	if writesBackup(r) {
+		a.moving.RLock()
+		defer a.moving.RUnlock()
+	}
 	a.mu.Lock()
 	line := a.channel
 	a.mu.Unlock()

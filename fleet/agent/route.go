@@ -8,10 +8,11 @@ import (
 
 // trust is how the hub is verified now.
 func (c Config) trust(id enrol.Identity) (*tls.Config, error) {
+	roots := c.hubOf(id).Roots
 	if c.ExtraRoots == nil {
-		return id.Trust(c.Roots)
+		return id.Trust(roots)
 	}
-	return id.TrustAlso(c.Roots, c.ExtraRoots())
+	return id.TrustAlso(roots, c.ExtraRoots())
 }
 
 // Reconnect drops the connection to the hub and dials again, because the proxy or the trusted CAs have changed.

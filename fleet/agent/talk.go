@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +28,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
 	"github.com/atollhq/atoll/fleet/internal/runsite"
+	"github.com/atollhq/atoll/fleet/internal/sitemove"
 	"github.com/atollhq/atoll/fleet/internal/tradereport"
 	"github.com/atollhq/atoll/fleet/parcel"
 	"github.com/atollhq/atoll/fleet/reach"
@@ -54,6 +56,8 @@ type talk struct {
 	verdict   tradereport.Watch
 	uplink    *uplink.Monitor
 	devices   report.Devices
+	move      moveNotice
+	moving    *sync.RWMutex // see Agent
 
 	budget   atomic.Int64 // Welcome.BytesPerSecond
 	greeted  atomic.Bool  // the hub has answered a hello
@@ -65,11 +69,12 @@ type talk struct {
 
 func newTalk(a *Agent, s *report.States, b *report.Nodes, link *uplink.Monitor, epoch uint64) *talk {
 	t := &talk{cfg: a.cfg, depot: a.depot, store: a.store, states: s, boxes: b, reach: a.reach, epoch: epoch, poked: make(chan struct{}, 1)}
+	t.moving = &a.moving
 	t.services = newServices(t)
 	t.runs, t.runImages = newRuns(a.cfg)
 	t.hosts, t.uplink = hostupdate.New(), link
 	t.client = channel.NewClient(channel.ClientConfig{
-		URL: a.cfg.Hub, Identity: t.identity, Hello: t.hello, Proxy: a.cfg.Proxy, Handler: t.handler(), Online: t.online, Log: a.log,
+		URL: a.cfg.hubURL(), Identity: t.identity, Hello: t.hello, Proxy: a.cfg.Proxy, Handler: t.handler(), Online: t.online, Log: a.log,
 		Dialed: link.Dialed,
 	})
 	t.http = &http.Client{Transport: t.client}
@@ -127,6 +132,7 @@ func (t *talk) handler() http.Handler {
 		}
 		pace.Poke(t.poked)
 	})
+	mux.Handle("POST "+sitemove.Path, &t.move)
 	mux.Handle(wire.PathReach+"/", t.reach)
 	mux.Handle(wire.PathSessions, reach.Sessions(t.cfg.Sessions))
 	mux.Handle(flow.Prefix, t.services)
@@ -234,6 +240,8 @@ func (t *talk) desired(ctx context.Context, welcome wire.Welcome) (env wire.Enve
 
 // fetch gets what the hub wants, whole, and accepts it.
 func (t *talk) fetch(ctx context.Context, welcome wire.Welcome) error {
+	t.moving.RLock()
+	defer t.moving.RUnlock()
 	env, want, err := t.desired(ctx, welcome)
 	if err != nil {
 		return err

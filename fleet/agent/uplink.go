@@ -33,7 +33,7 @@ func (a *Agent) probeAddress(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return uplink.Probe(ctx, a.cfg.Hub, trust, a.cfg.Proxy)
+	return uplink.Probe(ctx, a.cfg.hubOf(id).URL, trust, a.cfg.Proxy)
 }
 
 // monitor is nil unless this server leads.

@@ -110,7 +110,7 @@ func (a *Agent) sendVouch(ctx context.Context, v wire.Vouch) error {
 	if err != nil {
 		return err
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, a.cfg.Hub+wire.PathVouch, bytes.NewReader(data))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, a.cfg.hubOf(id).URL+wire.PathVouch, bytes.NewReader(data))
 	if err != nil {
 		return err
 	}

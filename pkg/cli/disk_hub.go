@@ -25,17 +25,18 @@ import (
 func diskHubGuest(cfg config.Config, disk *unlock.Disk) node.Guest {
 	return func(host node.Host) ([]component.Component, func() []error, error) {
 		hub := strings.TrimSuffix(cfg.Hub, "/")
-		address, err := url.Parse(hub)
-		if err != nil {
-			return nil, nil, err
-		}
 		roots, err := readRoots("hub-ca-file", cfg.HubCAFile)
 		if err != nil {
 			return nil, nil, err
 		}
 		disk.UseHub(func() (unlock.HubRoute, bool) {
 			id, err := enrol.ReadIdentity(hubIdentityFile(host.DataDir), hub)
-			route := unlock.HubRoute{URL: hub, Site: id.Site, Roots: [][]byte{id.Roots, roots}, Proxy: cfg.HubProxy.Reveal()}
+			client := enrol.Client{URL: hub, Roots: roots}.For(id)
+			address, invalid := url.Parse(client.URL)
+			if invalid != nil {
+				return unlock.HubRoute{}, false
+			}
+			route := unlock.HubRoute{URL: client.URL, Site: id.Site, Roots: [][]byte{id.Roots, client.Roots}, Proxy: cfg.HubProxy.Reveal()}
 			policy := host.Egress()
 			if policy.Route.CAs != "" {
 				route.Roots = append(route.Roots, []byte(policy.Route.CAs))

@@ -131,10 +131,8 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		}
 		host.OfferTelemetryHub(ship.Hub{Transport: a, URL: channel.BaseURL + wire.PathTelemetry, Online: a.Online, BytesPerSecond: a.BytesPerSecond, LogsPaused: a.LogsPaused})
 		host.OfferTime(func(ctx context.Context) (time.Time, error) {
-			client := hubClient
 			id, _ := keeper.Identity()
-			client.Own = id.Roots
-			return client.Time(ctx)
+			return hubClient.For(id).Time(ctx)
 		})
 		host.OfferPrograms(func(sum string) rolling.Source {
 			return rolling.Source{

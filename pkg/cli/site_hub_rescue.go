@@ -30,8 +30,9 @@ func hubRescue(hub string, roots []byte, fixedProxy *url.URL, working func() boo
 			if err != nil {
 				return channel.Identity{}, err
 			}
-			trust, err := id.TrustAlso(roots, []byte(routes.configured().CAs))
-			return channel.Identity{Certificate: certificate, TLS: trust}, err
+			client := enrol.Client{URL: hub, Roots: roots}.For(id)
+			trust, err := id.TrustAlso(client.Roots, []byte(routes.configured().CAs))
+			return channel.Identity{Certificate: certificate, TLS: trust, URL: client.URL}, err
 		}
 		return &reach.Rescue{
 			Client: channel.ClientConfig{

@@ -29,6 +29,7 @@ func (s *Service) Diagnose(ctx context.Context, r diagnose.Request, ask func(con
 	defer closeAPI()
 	hubOnline := s.cfg.HubOnline()
 	cfg, site := s.cfg.Node(), s.cfg.Settings().Accepted
+	cfg.Hub = currentHub(cfg)
 	paths := s.cfg.Paths
 	router, _ := nodeip.DefaultGateway()
 	dropIns, _ := filepath.Glob(config.DefaultFile + ".d/*.yaml") // the pattern is valid
