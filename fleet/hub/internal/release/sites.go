@@ -43,7 +43,7 @@ func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 				fresh := objects.NewSite(d.Name)
 				declare(fresh, d)
 				fresh.Generation = 1
-				_, err = p.cfg.Sites.Create(ctx, fresh)
+				err = p.createDeclared(ctx, fresh)
 			}
 			if err != nil && !errors.Is(err, sites.ErrExists) {
 				return fmt.Errorf("site %s of %s: %w", d.Name, d.File, err)
