@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/memory"
+	"github.com/atollhq/atoll/fleet/hub/internal/move"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
@@ -80,6 +81,7 @@ type parts struct {
 	services  *services.Relay
 	recovery  *recovery.Service
 	runs      *runs.Service
+	moves     *move.Service
 	alerts    *alerting.Service
 	dashboard *ui.Backend
 }
@@ -115,6 +117,9 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	p.services = h.newServices(p)
 	p.recovery = h.newRecovery(p)
 	p.runs = h.newRuns(p)
+	if p.moves, err = h.newMoves(p); err != nil {
+		return nil, err
+	}
 	p.alerts = h.newAlerts(p)
 	p.dashboard, err = ui.New(ui.Config{
 		Sites: h.sites, Objects: p.objects, Gate: p.gate, Tree: p.sources.Tree, Explain: p.why.Explainer,
@@ -262,6 +267,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	h.siteMetricsRoutes(mux)
 	h.runRoutes(mux)
 	p.recovery.Routes(mux, p.gate, p.forward.ToLeader)
+	p.moves.Routes(mux, p.mayMove, p.forward.ToLeader)
 	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
 	mux.Handle("GET /v1/releases/{release}/rendered", p.forward.ToLeader(p.releases.RenderedHandler(p.gate)))
@@ -325,6 +331,7 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 		{Name: "image-uploads", Run: p.images.RunCleaner},
 		{Name: "image-deltas", Run: p.imageServer.Run},
 		{Name: "recovery", Run: p.recovery.Run},
+		{Name: "moves", Run: p.moves.Run},
 	}
 	if p.logins != nil {
 		all = append(all, ha.Task{Name: "sso", Run: p.logins.Run})

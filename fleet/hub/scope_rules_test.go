@@ -32,6 +32,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v2/atoll/fleet-agent/manifests/{name}", "GET /v2/atoll/fleet-agent/blobs/{name}", "/v2/",
 		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict", "POST /v1/rekey",
 		"GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
+		"POST /v1/move",
 		"/v1/webhooks/ > POST /v1/webhooks/fleet", "GET /v1/whoami", "POST /v1/sso/codes", "POST /v1/sso/token", "POST /v1/sso/logout",
 		"/ui/", "GET /ui", "GET /ui/{$} > GET /ui/", "GET /ui/assets/{name}", "GET /ui/rollouts", "GET /ui/rollouts/{name}",
 		"GET /ui/sites/{name}", "GET /ui/apps", "GET /ui/apps/{name}", "GET /ui/alerts", "GET /ui/audit", "GET /ui/enrolment",
@@ -84,6 +85,9 @@ var scopeRules = map[scopeRule][]string{
 		"/git/ > GET /git/fleet/info/refs?service=git-receive-pack", "/v2/ > POST /v2/till/blobs/uploads/", "DELETE /v1/images/{image...}",
 		"POST /ui/api/rollouts/{name} > POST /ui/api/rollouts/{release}", fleetAPI + "receivers", fleetAPI + "receivers/{name}/status",
 		"GET /metrics", "POST /v1/plan",
+		"GET /v1/sites/{site}/move", "PUT /v1/sites/{site}/move/arrival", "DELETE /v1/sites/{site}/move/arrival",
+		"PUT /v1/sites/{site}/move/departure", "DELETE /v1/sites/{site}/move/departure", "POST /v1/sites/{site}/move/finish",
+		"/v1/sites/{site}/move/backups/{object...} > GET /v1/sites/{site}/move/backups/",
 	},
 	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants"},
 	opensAll: {
