@@ -41,6 +41,7 @@ func fleetLogin(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "token-file", Usage: "file that holds your user token"},
 			&cli.StringFlag{Name: "ca-file", Usage: "file that holds the hub's CA certificate"},
 			&cli.StringFlag{Name: "ca-hash", Usage: "SHA-256 fingerprint of the hub's CA certificate, in hex"},
+			&cli.BoolFlag{Name: "additional", Usage: "keep your present login, and save this one for moving sites to or from this hub"},
 		},
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "hub")
@@ -75,7 +76,13 @@ func fleetLogin(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			path, err := saveLogin(hub, token, ca)
+			path, err := loginFile()
+			if c.Bool("additional") {
+				path, err = additionalLoginFile(hub)
+			}
+			if err == nil {
+				err = saveLogin(path, hub, token, ca)
+			}
 			if err != nil {
 				return err
 			}
@@ -119,11 +126,7 @@ func hubCA(ctx context.Context, hub, file, hash string) ([]byte, error) {
 	return pem.EncodeToMemory(block), nil
 }
 
-func saveLogin(hub, token string, ca []byte) (string, error) {
-	path, err := loginFile()
-	if err != nil {
-		return "", err
-	}
+func saveLogin(path, hub, token string, ca []byte) error {
 	config := clientcmdapi.NewConfig()
 	config.Clusters["hub"] = &clientcmdapi.Cluster{Server: hub, CertificateAuthorityData: bytes.TrimSpace(ca)}
 	// In a file of its own, to which the kubeconfigs of sites point: a new login is one for all of them.
@@ -132,12 +135,12 @@ func saveLogin(hub, token string, ca []byte) (string, error) {
 	config.Contexts["hub"] = &clientcmdapi.Context{Cluster: "hub", AuthInfo: "me"}
 	config.CurrentContext = "hub"
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return "", err
+		return err
 	}
 	if err := writeFile(secret, []byte(token), 0o600); err != nil {
-		return "", fmt.Errorf("save the token: %w", err)
+		return fmt.Errorf("save the token: %w", err)
 	}
-	return path, clientcmd.WriteToFile(*config, path)
+	return clientcmd.WriteToFile(*config, path)
 }
 
 func tokenFileOf(kubeconfig string) string {

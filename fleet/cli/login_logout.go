@@ -25,12 +25,18 @@ func fleetLogout(s Streams) *cli.Command {
 		Description: "The hub ends a token of single sign-on, so copies of it stop working too, such as a registry client's.\n" +
 			"A local token may be in use elsewhere, and stays valid until `atoll fleet user delete` deletes it.\n\n" +
 			"Examples:\n\n   atoll fleet logout\n   atoll fleet logout --local",
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "local", Usage: "remove the saved login without contacting the hub"}},
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "local", Usage: "remove the saved login without contacting the hub"},
+			&cli.StringFlag{Name: "additional", Usage: "end the additional login to the hub with this `URL` instead"},
+		},
 		Action: func(c *cli.Context) error {
 			if c.NArg() > 0 {
-				return argument.Wrong(remedy.Wrap(errors.New("logout takes no argument"), "run `atoll fleet logout`; only one login is saved"))
+				return argument.Wrong(remedy.Wrap(errors.New("logout takes no argument"), "run `atoll fleet logout`, or `atoll fleet logout --additional URL`"))
 			}
 			path, err := loginFile()
+			if c.IsSet("additional") {
+				path, err = additionalLoginFile(c.String("additional"))
+			}
 			if err != nil {
 				return err
 			}
