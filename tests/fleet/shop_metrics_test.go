@@ -181,7 +181,7 @@ func (s *judgedShop) nightRelease() {
 
 func (s *judgedShop) morningTrade() {
 	s.trade(30, "2", 0)
-	s.awaitTill(wire.StateHealthy, `^metrics passed: sales: 0 % of 50 events, within .*speed \(observed\): p95 \S+ s in 50 events, above`)
+	s.awaitTill(wire.StateHealthy, `^metrics passed: sales: 0 % of 50 events, within .*speed \(observed\): p95 is \S+ s in 50 events, above`)
 	s.hubSays(s.release+`-till +Done`, "fleet", "rollout", "list")
 }
 

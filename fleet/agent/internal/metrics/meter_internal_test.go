@@ -169,6 +169,9 @@ func TestMistakesDoNotPass(t *testing.T) {
 	b = newBench(t, ratio(`sales_total{result="refusd"}`, "sales_total"))
 	b.period(80, 20)
 	b.want(wire.MetricsPassed, "no series matches bad")
+	b = newBench(t, ratio(`sales_total{result="refused"}`, `sales_total{result="sold"}`))
+	b.period(0, 80)
+	b.want(wire.MetricsBreached, "100 % of 80 events")
 }
 
 func FuzzAnswer(f *testing.F) {

@@ -53,11 +53,11 @@ type rule struct {
 
 // observe takes in a scrape, and reports whether progress has changed enough to be stored.
 func (r *rule) observe(readings []reading, err error, now time.Time) (changed bool) {
-	if r.Open.Events > 0 && !r.scrapedAt.IsZero() {
+	if r.Open.events() > 0 && !r.scrapedAt.IsZero() {
 		r.Elapsed += now.Sub(r.scrapedAt)
 	}
 	r.scrapedAt = now
-	events := r.Open.Events
+	events := r.Open.events()
 	var all model.Vector
 	if err == nil {
 		all, err = r.count(readings)
@@ -66,10 +66,10 @@ func (r *rule) observe(readings []reading, err error, now time.Time) (changed bo
 		r.problemAt = now
 	}
 	// A period does not end during a problem: the pod that cannot be read may be the one that fails.
-	if r.problem = err; err != nil || r.Elapsed < r.query.rule.Period || r.Open.Events < float64(r.query.rule.MinEvents) {
-		return r.Open.Events != events && !r.Passed // later periods only warn, and are not worth a write per scrape
+	if r.problem = err; err != nil || r.Elapsed < r.query.rule.Period || r.Open.events() < float64(r.query.rule.MinEvents) {
+		return r.Open.events() != events && !r.Passed // later periods only warn, and are not worth a write per scrape
 	}
-	last := &result{Value: r.Open.value(r.query), Events: r.Open.Events}
+	last := &result{Value: r.Open.value(r.query), Events: r.Open.events()}
 	last.Breached = last.Value > r.query.rule.Max
 	last.Unmatched = r.query.rule.Ratio != nil && r.Open.Bad == 0 &&
 		!slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.bad) })

@@ -95,10 +95,10 @@ func (r *rule) figures() string {
 		}
 	case r.Passed:
 		text += ": passed when this release last ran here"
-	case r.Open.Events >= float64(spec.MinEvents):
+	case r.Open.events() >= float64(spec.MinEvents):
 		text += ": has enough events, and counts until its period ends"
 	default:
-		text += fmt.Sprintf(": waits for events, %d of %d so far", int64(r.Open.Events), spec.MinEvents)
+		text += fmt.Sprintf(": waits for events, %d of %d so far", int64(r.Open.events()), spec.MinEvents)
 		if r.absent != "" {
 			text += ", and " + r.absent
 		}
@@ -112,7 +112,7 @@ func (r *rule) figures() string {
 func (r *rule) describe(p *result) string {
 	events := prose.Count(int(p.Events), "event")
 	if q := r.query.rule.Quantile; q != nil {
-		return fmt.Sprintf("p%s %s in %s", rounded(100*q.Q, 6), r.format(p.Value), events)
+		return fmt.Sprintf("p%s is %s in %s", rounded(100*q.Q, 6), r.format(p.Value), events)
 	}
 	return r.format(p.Value) + " of " + events
 }

@@ -53,10 +53,13 @@ func (t *tally) add(q query, before counters, samples model.Vector) {
 	}
 }
 
+// events counts failures that the total leaves out, or an app that fails every request could look idle.
+func (t *tally) events() float64 { return max(t.Events, t.Bad) }
+
 // value is the ratio or the quantile. The tally has events.
 func (t *tally) value(q query) float64 {
 	if q.rule.Ratio != nil {
-		return t.Bad / t.Events
+		return t.Bad / t.events()
 	}
 	return t.quantile(q.rule.Quantile.Q)
 }
