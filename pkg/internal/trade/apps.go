@@ -24,6 +24,9 @@ const (
 	Guest // of another site; see MarkGuests
 )
 
+// runLabel marks the pod of a one-off run from the hub. Like a Job's, it neither stops nor proves trade.
+const runLabel = "fleet.atoll.dev/run"
+
 // App is a workload that should be running.
 type App struct {
 	Name      string // with the namespace if another app has the same name
@@ -50,7 +53,8 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 	byNamespace := map[string][]*corev1.Pod{}
 	for i := range pods {
 		pod := &pods[i]
-		if finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed; !finished {
+		finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+		if !finished && pod.Labels[runLabel] == "" {
 			byNamespace[pod.Namespace] = append(byNamespace[pod.Namespace], pod)
 		}
 	}

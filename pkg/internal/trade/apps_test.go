@@ -26,12 +26,14 @@ func TestApps(t *testing.T) {
 		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}}
 		return p
 	}
+	run := pod("crashing", "Pod", "True")
+	run.OwnerReferences, run.Labels["fleet.atoll.dev/run"] = nil, "recount"
 	apps := trade.Apps([]trade.Workload{
 		workload("shop", "till", 2, "True"), workload("shop", "crashing", 1, ""), workload("shop", "no-pods", 1, "false"), workload("test", "till", 1, ""),
 		workload("shop", "parked", 0, ""), workload("shop", "zero", 0, "true"), workload("kube-system", "system", 1, ""),
 	}, []corev1.Pod{
 		pod("till", "ReplicaSet", "True"), pod("till", "ReplicaSet", "False"), pod("crashing", "ReplicaSet", "False"),
-		pod("operated", "Cluster", "False"), pod("operated", "Cluster", "True"), pod("report", "Job", "False"),
+		pod("operated", "Cluster", "False"), pod("operated", "Cluster", "True"), pod("report", "Job", "False"), run,
 	}, func(*corev1.Pod) string { return "stuck" })
 	var got []string
 	for _, a := range apps {
