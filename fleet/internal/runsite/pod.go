@@ -148,8 +148,10 @@ func whyStop(pod *corev1.Pod, rec record, cancel bool, now time.Time) *stop {
 		return &stop{runapi.Failed, "the pod did not start: " + why}
 	case len(startedContainers(pod)) > 0: // the kubelet enforces the deadline
 		return nil
-	case pastDeadline(rec, now), rec.Progress.Attempts == 1 && !expires.IsZero() && now.After(expires):
-		return &stop{runapi.Failed, strings.TrimSuffix("the pod did not start in time: "+why, ": ")}
+	case pastDeadline(rec, now):
+		return &stop{runapi.Failed, strings.TrimSuffix("the pod did not start within activeDeadlineSeconds: "+why, ": ")}
+	case rec.Progress.Attempts == 1 && !expires.IsZero() && now.After(expires):
+		return &stop{runapi.Failed, strings.TrimSuffix("the pod did not start before the run expired: "+why, ": ")}
 	}
 	return nil
 }
