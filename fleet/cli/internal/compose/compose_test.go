@@ -126,6 +126,8 @@ func TestTranslations(t *testing.T) {
 		{name: "--secret", web: "environment: {LICENCE: abc123}", options: compose.Options{Secrets: []string{"LICENCE"}}, secret: "abc123"},
 		{name: "password in a URL", web: "environment: {BROKER: 'amqp://a:hunter2@mq'}", secret: "hunter2"},
 		{name: "password in a command", web: "command: redis-server --requirepass hunter2", want: `- "$(COMPOSE_ARG_2)"`, secret: "hunter2"},
+		{name: "password in a script", web: "command: sh -c 'app --db-pass=hunter2'", secret: "hunter2"},
+		{name: "login in a script", web: "command: sh -c 'curl -u admin:hunter2 db'", secret: "hunter2"},
 		{name: "password in a health check", web: "environment: {PASS: hunter2}\nhealthcheck: {test: [CMD, ping, -phunter2]}", want: "eval", secret: "hunter2"},
 		{
 			name: "password in a mounted directory", web: "volumes: [./c:/c:ro]",
@@ -168,6 +170,7 @@ func TestRefusals(t *testing.T) {
 	for _, r := range []row{
 		{name: "known key", web: "ulimits: {nofile: 9}", want: "compose.yaml:4: services.web.ulimits: cannot be translated\n  try: remove"},
 		{name: "key that only the schema has", web: "pull_refresh_after: 1h", want: ":4: services.web.pull_refresh_after: cannot"},
+		{name: "task or worker", rest: "  seed: {image: seed:1, command: seed, depends_on: [web]}", want: "services.seed.command: may be a task"},
 		{name: "misspelt key", web: "prots: [80]", want: "services.web additional properties 'prots' not allowed"},
 		{name: "nested key", web: "volumes: [/a:/a:rshared]", want: "services.web.volumes.bind.propagation: cannot"},
 		{name: "key of an override", files: files{"compose.override.yaml": "services:\n  web:\n    dns: [1.1.1.1]"}, want: "override.yaml:3: services.web.dns"},

@@ -21,7 +21,9 @@ var (
 	credential = regexp.MustCompile(`(?i)PRIVATE KEY-----|://[^/\s:@]*:[^/\s@$][^\s@]*@|:\S+@tcp\(|` +
 		`(password|passwd|pwd|secret|token|(api|secret|access)_?key)["']?[ \t]*[=:][ \t]*["']?[^\s$<{/"']|` +
 		`(requirepass|masterauth|--password|bearer)[ \t]+["']?[^\s$<{/"']|(identified by|password)[ \t]+'`)
-	secretFile = regexp.MustCompile(`(?i)passw|secret|credential|(^|\.)(env|key|p12|pfx|jks|netrc|pgpass)$|^\.env\.`)
+	// These match curl -u NAME:PASSWORD, but not a user and group by number.
+	loginFlag, login = regexp.MustCompile(`^(-u|--user)$`), regexp.MustCompile(`^[^:]+:.*\D`)
+	secretFile       = regexp.MustCompile(`(?i)passw|secret|credential|(^|\.)(env|key|p12|pfx|jks|netrc|pgpass)$|^\.env\.`)
 )
 
 const (
@@ -84,8 +86,19 @@ func (t *translator) isSecretWord(words []string, i int) bool {
 	if i > 0 && (!assigns || !strings.HasPrefix(flag, "-")) {
 		flag, value = words[i-1], words[i]
 	}
-	isFlag := strings.HasPrefix(flag, "-") && !strings.ContainsAny(flag, "= ") && secretName.MatchString(flag)
-	return t.holdsSecret(words[i]) || isFlag && !harmless.MatchString(value) && !strings.HasPrefix(value, "--")
+	isFlag := strings.HasPrefix(flag, "-") && !strings.ContainsAny(flag, "= ") && secretName.MatchString(flag) || loginFlag.MatchString(flag) && login.MatchString(value)
+	if t.holdsSecret(words[i]) || isFlag && !harmless.MatchString(value) && !strings.HasPrefix(value, "--") {
+		return true
+	}
+	// A script, as after sh -c, is judged by its own words. Those that name a variable hold no secret themselves.
+	if script := strings.Fields(words[i]); len(script) > 1 {
+		for n, word := range script {
+			if !strings.Contains(word, "$") && t.isSecretWord(script, n) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // noteClearText names a value that the user had kept outside the Compose file, and that is now in the manifests.

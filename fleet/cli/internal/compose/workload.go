@@ -128,7 +128,8 @@ func (t *translator) workload(s *service, all []*service) {
 	meta := metav1.ObjectMeta{Name: s.object, Labels: s.labels()}
 	template := corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: s.labels()}, Spec: s.pod}
 	policy := s.restartPolicy()
-	s.job = policy == types.RestartPolicyNo && len(s.Ports)+len(s.Expose) == 0 && !s.hasHealthcheck() && s.GetScale() == 1
+	silent := len(s.Ports)+len(s.Expose) == 0 && !s.hasHealthcheck() && s.GetScale() == 1
+	s.job = policy == types.RestartPolicyNo && silent
 	if s.job {
 		template.Spec.RestartPolicy = corev1.RestartPolicyOnFailure // the services that the Job needs may start later
 		t.add("service-"+s.object, &batchv1.Job{TypeMeta: kind("batch/v1", "Job"), ObjectMeta: meta, Spec: batchv1.JobSpec{Template: template}})
@@ -136,6 +137,10 @@ func (t *translator) workload(s *service, all []*service) {
 		return
 	}
 	if policy != types.RestartPolicyAlways && policy != types.RestartPolicyUnlessStopped {
+		if silent && s.mayBeTask(all) {
+			t.refuse(s.key("command"), "may be a task, which Docker runs once and a site would repeat for ever",
+				`set restart: "no" for a task, or restart: always for a worker`)
+		}
 		t.note(s.Name, `restarts whenever it exits; set restart: "no" for a task that runs once`)
 	}
 	if !s.hasHealthcheck() {
@@ -149,6 +154,12 @@ func (t *translator) workload(s *service, all []*service) {
 	t.add("service-"+s.object, &appsv1.Deployment{TypeMeta: kind("apps/v1", "Deployment"), ObjectMeta: meta, Spec: appsv1.DeploymentSpec{
 		Replicas: new(int32(s.GetScale())), Selector: &metav1.LabelSelector{MatchLabels: s.labels()}, Template: template, Strategy: strategy,
 	}})
+}
+
+// mayBeTask recognises a migration or a seed: a command of its own, on a service that uses others and serves none.
+func (s *service) mayBeTask(all []*service) bool {
+	uses := func(other *service) bool { _, ok := other.DependsOn[s.Name]; return ok }
+	return len(s.Command) > 0 && len(s.DependsOn) > 0 && !slices.ContainsFunc(all, uses)
 }
 
 func (s *service) sharesClaim(other *service) bool {
