@@ -2,11 +2,14 @@ package render
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
+	"strconv"
 
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/series"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -32,19 +35,77 @@ func (w *work) checkMetricRules(v *variant) {
 		case s.Halt.Failures == 0 && s.Halt.FailedPercent == 0:
 			warn("cannot halt a release: the strategy has no halt rule", "set halt.failures or halt.failedPercent in the strategy")
 		}
-		selector, err := labels.Parse(rule.Metrics.Pods)
-		if err == nil && len(v.objects) > 0 && !slices.ContainsFunc(v.objects, func(o *object) bool { return hasPods(o, selector) }) {
-			warn("selects no pod template of the app with "+rule.Metrics.Pods, "correct pods, unless an operator creates them")
+		if text, try := targetMistake(v.objects, rule.Metrics); text != "" {
+			warn(text, try)
+		}
+		if ratio := rule.Metrics.Ratio; ratio != nil {
+			bad, _ := series.Parse(ratio.Bad) // package repo has checked it
+			if at := slices.IndexFunc(bad.Matchers, series.Matcher.MeantAsPattern); at >= 0 {
+				m := bad.Matchers[at]
+				warn(fmt.Sprintf("compares the label %s with the plain text %q", m.Label, m.Value), "write =~ or !~ for a regular expression")
+			}
 		}
 	}
 }
 
-// hasPods reports whether an object is, or is the template of, a pod that a selector matches.
-func hasPods(o *object, selector labels.Selector) bool {
-	path := []string{"spec", "template", "metadata", "labels"}
-	if o.is("", "Pod") {
-		path = path[2:]
+// targetMistake says why a rule would scrape none of the pods that an app's objects describe, or returns "".
+func targetMistake(objects []*object, rule *wire.MetricRule) (text, try string) {
+	selector, err := labels.Parse(rule.Pods)
+	if err != nil || len(objects) == 0 {
+		return "", ""
 	}
-	var set labels.Set
-	return convert(dryrun.At(o.data, path), &set) && set != nil && selector.Matches(set)
+	text, try = "selects no pod template of the app with "+rule.Pods, "correct pods, unless an operator creates them"
+	for _, o := range objects {
+		pod := o.data
+		if !o.is("", "Pod") {
+			pod, _ = dryrun.At(o.data, []string{"spec", "template"}).(map[string]any)
+		}
+		var set labels.Set
+		switch namespace := o.id().Namespace; {
+		case !convert(dryrun.At(pod, []string{"metadata", "labels"}), &set) || set == nil || !selector.Matches(set):
+		case namespace != "" && namespace != rule.Namespace:
+			text, try = fmt.Sprintf("looks in namespace %s, and %s is not there", rule.Namespace, o.id()), "correct namespace"
+		case !hasPort(pod, rule.Port):
+			text, try = fmt.Sprintf("names the port %s, which %s does not have", rule.Port, o.id()), "give the port's number or its name"
+		default:
+			return "", ""
+		}
+	}
+	return text, try
+}
+
+// hasPort reports whether a pod may serve a port. Only a name has to be declared.
+func hasPort(pod wire.Manifest, port string) bool {
+	type container struct{ Ports []struct{ Name string } }
+	var spec struct{ Containers, InitContainers []container }
+	if _, err := strconv.Atoi(port); err == nil || !convert(pod["spec"], &spec) {
+		return true
+	}
+	return slices.ContainsFunc(append(spec.Containers, spec.InitContainers...), func(c container) bool {
+		return slices.Contains(c.Ports, struct{ Name string }{port})
+	})
+}
+
+// changedRules warns of the health rules that an app loses or changes. They are no objects, so the plan's counts would
+// not tell a reviewer that a safeguard goes.
+func (c *comparison) changedRules(app string) (warnings []string) {
+	for change := range c.changes[app] {
+		if change[0] == change[1] {
+			continue
+		}
+		before, after := c.contents(change[0]).bundle, c.contents(change[1]).bundle
+		if before == nil || after == nil {
+			continue
+		}
+		for _, old := range before.Health {
+			switch {
+			case !slices.ContainsFunc(after.Health, func(r wire.HealthRule) bool { return r.Name == old.Name }):
+				warnings = append(warnings, fmt.Sprintf("app %s loses its health rule %s", app, old.Name))
+			case !slices.ContainsFunc(after.Health, func(r wire.HealthRule) bool { return reflect.DeepEqual(r, old) }):
+				warnings = append(warnings, fmt.Sprintf("app %s changes its health rule %s", app, old.Name))
+			}
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }

@@ -9,13 +9,18 @@ import (
 )
 
 func TestMetricRules(t *testing.T) {
-	const pod = "{apiVersion: v1, kind: Pod, metadata: {name: till, labels: {app: till}}, spec: {containers: [{name: till, image: 'till:1'}]}}"
+	const pod = "{apiVersion: v1, kind: Pod, metadata: {name: till, labels: {app: till}}, spec: {containers: [{name: till, image: 'till:1', " +
+		"ports: [{name: http, containerPort: 8080}]}]}}"
 	const ratio = `ratio: {bad: 'sales_total{result="refused"}', total: sales_total, max: 5%}`
 	const app = "strategy: {waves: [{count: 1}]}\nhealth:\n- name: sales\n  metrics:\n    pods: app=till\n    port: 8080\n    " + ratio + "\n"
 	sites := []render.Site{{Name: "new", Capability: new(wire.CapabilityRuns)}, {Name: "old", Capability: new(wire.CapabilityDevices)}}
 	for _, row := range [][]string{ // from, to, and what the push says
 		{"", "", "!refused", "!rule sales", "app till stays as it is on 1 site (old): the site needs an upgrade"},
-		{"8080", "metrics", "!refused"},
+		{"8080", "http", "!refused", "!rule sales"},
+		{"8080", "metrics", "!refused", "names the port metrics, which Pod default/till does not have"},
+		{"port: 8080", "port: 8080\n    namespace: shop", "!refused", "looks in namespace shop"},
+		{`"refused"`, `"5.."`, "!refused", `compares the label result with the plain text "5.."`},
+		{`="refused"`, `=~"5.."`, "!refused", "!rule sales"},
 		{ratio, "quantile: {histogram: sale_seconds, q: 95%, max: 0.5}", "!refused"},
 		{"waves: [{count: 1}]", "atOnce: 5", "!refused", "rule sales cannot halt a release: the strategy has no waves"},
 		{"}]}", "}], halt: {}}", "!refused", "the strategy has no halt rule"},
@@ -30,5 +35,13 @@ func TestMetricRules(t *testing.T) {
 	} {
 		files := repoOf("till/app.yaml", strings.Replace(app, row[0], row[1], 1), "till/pod.yaml", pod)
 		expectText(t, row[1], outcomeOf(files, sites, render.Index{}), row[2:]...)
+	}
+	before := mustRender(t, repoOf("till/app.yaml", app, "till/pod.yaml", pod), sites, render.Index{}).Index()
+	for text, want := range map[string]string{
+		app:                                  "!health rule",
+		strings.Replace(app, "5%", "99%", 1): "app till changes its health rule sales",
+		"strategy: {}\n":                     "app till loses its health rule sales",
+	} {
+		expectText(t, want, outcomeOf(repoOf("till/app.yaml", text, "till/pod.yaml", pod), sites, before), want)
 	}
 }

@@ -86,7 +86,7 @@ func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	for _, name := range slices.Sorted(maps.Keys(c.changes)) {
 		app := c.app(name)
 		c.addLifecycle(&app)
-		p.Apps = append(p.Apps, app)
+		p.Apps, p.Warnings = append(p.Apps, app), append(p.Warnings, c.changedRules(name)...)
 	}
 	images.addImages(w, &p)
 	return p

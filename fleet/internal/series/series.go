@@ -34,6 +34,12 @@ func (m Matcher) Matches(value string) bool {
 	return (value == m.Value) != m.negated
 }
 
+// patternSyntax is what only a regular expression is likely to have. A single dot is common in plain values.
+var patternSyntax = regexp.MustCompile(`\.[.*+]|\||\\d|\[.-.\]`)
+
+// MeantAsPattern reports whether the matcher compares with a value that looks like a regular expression.
+func (m Matcher) MeantAsPattern() bool { return m.pattern == nil && patternSyntax.MatchString(m.Value) }
+
 var (
 	selectorSyntax = regexp.MustCompile(`(?s)^\s*([a-zA-Z_:][a-zA-Z0-9_:]*)\s*(?:\{(.*)\})?\s*$`)
 	matcherSyntax  = regexp.MustCompile(`^\s*([a-zA-Z_][a-zA-Z0-9_]*)\s*(=~|!~|!=|=)\s*` +
