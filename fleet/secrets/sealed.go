@@ -33,19 +33,21 @@ type Document struct {
 }
 
 // Seal encrypts a document to the key of a site.
-func Seal(d Document, recipient string) ([]byte, error) {
+func Seal(d Document, recipient string) ([]byte, error) { return sealDocument(d.Site, d, recipient) }
+
+func sealDocument(site string, document any, recipient string) ([]byte, error) {
 	to, err := age.ParseX25519Recipient(recipient)
 	if err != nil {
-		return nil, fmt.Errorf("seal secrets for site %s: read its key: %w", d.Site, err)
+		return nil, fmt.Errorf("seal secrets for site %s: read its key: %w", site, err)
 	}
-	plain, err := json.Marshal(d)
+	plain, err := json.Marshal(document)
 	if err != nil {
 		return nil, err
 	}
 	var out bytes.Buffer
 	w, err := age.Encrypt(&out, to)
 	if err != nil {
-		return nil, fmt.Errorf("seal secrets for site %s: %w", d.Site, err)
+		return nil, fmt.Errorf("seal secrets for site %s: %w", site, err)
 	}
 	if _, err := w.Write(plain); err != nil {
 		return nil, err
@@ -54,7 +56,7 @@ func Seal(d Document, recipient string) ([]byte, error) {
 		return nil, err
 	}
 	if out.Len() > wire.MaxSecrets {
-		return nil, fmt.Errorf("seal secrets for site %s: %d bytes are more than %d", d.Site, out.Len(), wire.MaxSecrets)
+		return nil, fmt.Errorf("seal secrets for site %s: %d bytes are more than %d", site, out.Len(), wire.MaxSecrets)
 	}
 	return out.Bytes(), nil
 }
@@ -68,29 +70,36 @@ func Unseal(data []byte, identity, site string, bundle wire.Digest) ([]Value, er
 	if err != nil {
 		return nil, errors.New("open the secrets: the key of this site is damaged")
 	}
-	if len(data) > wire.MaxSecrets {
-		return nil, fmt.Errorf("open the secrets: %d bytes are more than %d", len(data), wire.MaxSecrets)
-	}
-	r, err := age.Decrypt(bytes.NewReader(data), id)
-	var other *age.NoIdentityMatchError
-	if errors.As(err, &other) {
-		return nil, ErrSealed
-	}
-	if err != nil {
-		return nil, fmt.Errorf("open the secrets: %w", err)
-	}
-	plain, err := io.ReadAll(io.LimitReader(r, wire.MaxSecrets))
-	if err != nil {
-		return nil, fmt.Errorf("open the secrets: %w", err)
-	}
 	var d Document
-	if err := wire.Unmarshal(plain, &d); err != nil {
-		return nil, errors.New("open the secrets: the document makes no sense") // the error would quote it
+	if err := unsealDocument(data, id, &d); err != nil {
+		return nil, err
 	}
 	if d.Site != site || d.Bundle != bundle {
 		return nil, errors.New("open the secrets: they are those of another site or app")
 	}
 	return d.Values, nil
+}
+
+func unsealDocument(data []byte, id age.Identity, document any) error {
+	if len(data) > wire.MaxSecrets {
+		return fmt.Errorf("open the secrets: %d bytes are more than %d", len(data), wire.MaxSecrets)
+	}
+	r, err := age.Decrypt(bytes.NewReader(data), id)
+	var other *age.NoIdentityMatchError
+	if errors.As(err, &other) {
+		return ErrSealed
+	}
+	if err != nil {
+		return fmt.Errorf("open the secrets: %w", err)
+	}
+	plain, err := io.ReadAll(io.LimitReader(r, wire.MaxSecrets))
+	if err != nil {
+		return fmt.Errorf("open the secrets: %w", err)
+	}
+	if err := wire.Unmarshal(plain, document); err != nil {
+		return errors.New("open the secrets: the document makes no sense") // the error would quote it
+	}
+	return nil
 }
 
 // OfObject returns the values of one object of the bundle.

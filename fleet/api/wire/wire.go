@@ -196,6 +196,9 @@ type Desired struct {
 	Schedule *Schedule `json:"schedule,omitempty"`
 	// Removals holds, by name, the Activation of removing an app that is not in Apps, where that is not the default.
 	Removals map[string]Activation `json:"removals,omitempty"`
+	// JoinedSecrets takes the place of every App.Secrets, and only for a site that has asked with QueryJoinedSecrets.
+	// The site divides it among the apps (secrets.Split) before it stores the document.
+	JoinedSecrets []byte `json:"joinedSecrets,omitempty"`
 }
 
 // App is one app of a Desired.

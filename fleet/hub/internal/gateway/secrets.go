@@ -113,14 +113,10 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 			continue
 		}
 		if unused == nil {
-			if err := state.ReadSealed(ctx, &w.sealed); err != nil {
+			if recipient, err = w.readSealed(ctx, state); err != nil {
 				return err
 			}
-			var site enrol.Site
-			if err := json.Unmarshal(w.sealed.Enrolment, &site); err != nil {
-				return fmt.Errorf("read the enrolment of site %s: %w", d.Site, err)
-			}
-			recipient, unused = site.Seal, w.sealed.Stored
+			unused = w.sealed.Stored
 		}
 		// The row is named after the app, so that a release overwrites it in place. Its value begins with what it is for.
 		key, sealedFor := fingerprint("app", a.Name), fingerprint(recipient, string(a.Bundle))
@@ -141,6 +137,18 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 	}
 	w.changes = changes
 	return nil
+}
+
+// readSealed reads a site's stored secrets into the workspace, and returns the site's public key for secrets.
+func (w *workspace) readSealed(ctx context.Context, state sites.State) (recipient string, err error) {
+	if err := state.ReadSealed(ctx, &w.sealed); err != nil {
+		return "", err
+	}
+	var site enrol.Site
+	if err := json.Unmarshal(w.sealed.Enrolment, &site); err != nil {
+		return "", fmt.Errorf("read the enrolment of site %s: %w", state.Site.Name, err)
+	}
+	return site.Seal, nil
 }
 
 func fingerprint(a, b string) sites.SealedKey {

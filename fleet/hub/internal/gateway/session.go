@@ -132,13 +132,13 @@ func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, 
 
 func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
 	defer g.notifier.track(site)()
-	document, err := g.composeDesired(r.Context(), site)
+	document, err := g.composeDesired(r.Context(), site, r.URL.RawQuery == wire.QueryJoinedSecrets)
 	g.writeDocument(w, site, document, err)
 }
 
 // composeDesired lets only a few sites through at once. Each may have all its secrets sealed, and holds them until they
 // are stored. Without the limit hundreds would wait for that commit, and hellos would find no free workspace.
-func (g *Gateway) composeDesired(ctx context.Context, site string) ([]byte, error) {
+func (g *Gateway) composeDesired(ctx context.Context, site string, joinSecrets bool) ([]byte, error) {
 	if err := g.fetches.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
@@ -147,6 +147,9 @@ func (g *Gateway) composeDesired(ctx context.Context, site string) ([]byte, erro
 		d, err := state.Desired(ctx)
 		if err != nil {
 			return nil, err
+		}
+		if joinSecrets {
+			return g.sealJoined(ctx, state, d, in)
 		}
 		return g.seal(ctx, state, d, in)
 	})
