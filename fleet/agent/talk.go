@@ -225,17 +225,7 @@ func (t *talk) desired(ctx context.Context, welcome wire.Welcome) (env wire.Enve
 		}
 		t.cfg.Log.Debug("a patch does not fit, the release is fetched", "err", err)
 	}
-	if err := t.call(ctx, http.MethodGet, wire.PathDesired, nil, wire.MaxEnvelope, &env); err != nil {
-		return env, nil, err
-	}
-	want, err = wire.OpenDesired(env, id.Keys, id.Site)
-	if errors.Is(err, wire.ErrSignature) {
-		t.cfg.Identity.Renew() // the hub has perhaps another key now, which comes with the certificate
-	}
-	if err != nil {
-		return env, nil, fmt.Errorf("desired state from the hub: %w", err)
-	}
-	return env, want, nil
+	return t.fetchDesired(ctx, id)
 }
 
 // fetch gets what the hub wants, whole, and accepts it.

@@ -317,7 +317,7 @@ func (t *site) desired(ctx context.Context, w wire.Welcome) (want *wire.Desired,
 		}
 	}
 	var env wire.Envelope
-	if err := t.call(ctx, http.MethodGet, wire.PathDesired, nil, &env); err != nil {
+	if err := t.call(ctx, http.MethodGet, wire.PathDesired+"?"+wire.QueryJoinedSecrets, nil, &env); err != nil {
 		return nil, false, err
 	}
 	want, err = wire.OpenDesired(env, t.id.Keys, t.name)

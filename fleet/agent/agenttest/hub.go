@@ -46,6 +46,8 @@ type Hub struct {
 	carry   atomic.Bool // see CarrySecrets
 	kept    atomic.Bool // see ListKept
 
+	joinFor atomic.Pointer[string] // see JoinSecrets
+
 	mu         sync.Mutex
 	desired    map[string]wire.Desired
 	apps       map[string]map[string]wire.AppStatus // what sites have reported
@@ -271,10 +273,10 @@ func (h *Hub) site(site string) http.Handler {
 		}
 		answer(w, welcome)
 	})
-	mux.HandleFunc("GET "+wire.PathDesired, func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET "+wire.PathDesired, func(w http.ResponseWriter, r *http.Request) {
 		h.fetches.Add(1)
 		d, _ := h.known(site)
-		env, err := h.sign(d)
+		env, err := h.signFor(r, d)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -331,6 +333,14 @@ func (h *Hub) sign(d *wire.Desired) (wire.Envelope, error) {
 
 // seal adds the secrets of bundles for the site.
 func (h *Hub) seal(d *wire.Desired) error {
+	return h.eachSecrets(d, func(a *wire.App, doc secrets.Document, recipient string) (err error) {
+		a.Secrets, err = secrets.Seal(doc, recipient)
+		return err
+	})
+}
+
+// eachSecrets calls do for the apps that have secrets.
+func (h *Hub) eachSecrets(d *wire.Desired, do func(a *wire.App, doc secrets.Document, recipient string) error) error {
 	known, err := h.Store.Site(context.Background(), d.Site)
 	if err != nil || h.shut.Load() {
 		return err
@@ -361,7 +371,7 @@ func (h *Hub) seal(d *wire.Desired) error {
 		if len(doc.Values) == 0 {
 			continue
 		}
-		if d.Apps[i].Secrets, err = secrets.Seal(doc, known.Seal); err != nil {
+		if err := do(&d.Apps[i], doc, known.Seal); err != nil {
 			return err
 		}
 	}
