@@ -245,7 +245,9 @@ func TestWholeTables(t *testing.T) {
 		{"a size of pages that somebody chose", table, "limit=7", 10_000, "limit=7"},
 		{"a later page", table, "continue=x&limit=500", 10_000, "continue=x&limit=500"},
 		{"objects", "application/json", "limit=500", 10_000, "limit=500"},
-		{"too many to hold", table, "limit=500", 100_000, "limit=500"},
+		{"too many to hold", table, "limit=500", 100_000, "limit=5000"},
+		{"a later page of so many", table, "continue=x&limit=500", 100_000, "continue=x&limit=5000"},
+		{"a chosen size, of so many", table, "limit=7", 100_000, "limit=7"},
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/apis/"+api.InventoryVersion.String()+"/sites?"+row.query, nil)
 		r.Header.Set("Accept", row.accept)

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -124,6 +125,7 @@ func (s *storage) List(ctx context.Context, o *metainternal.ListOptions) (runtim
 		if at.Version == 0 {
 			at.Version = page.Version
 		}
+		list.Items = slices.Grow(list.Items, len(page.Sites))
 		for i := range page.Sites {
 			if fieldsSelect(o.FieldSelector, &page.Sites[i]) && sees(scope, page.Sites[i].Labels) {
 				list.Items = append(list.Items, page.Sites[i])

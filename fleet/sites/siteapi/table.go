@@ -37,18 +37,32 @@ var columns = []metav1.TableColumnDefinition{
 const (
 	kubectlPage = "500"  // the limit that kubectl asks for unless it is told another
 	mostWhole   = 20_000 // sites of which a table is held in memory at once
+	largePage   = "5000" // rows that take kubectl longer to decode than its rate limit would make it wait
 )
 
+// onlyLabels is the context key for tables whose rows need no metadata but name and labels. kubectl can print no other,
+// and decodes each row's metadata three times, with its annotations and managed fields.
+type onlyLabels struct{}
+
 // WholeTables answers kubectl's usual request for the first page of the table of sites with all of it, as the conventions of the API allow a server to.
-// After ten pages kubectl allows itself five a second, which for 10,000 sites is two seconds of waiting. Other limits and lists of objects are paged, and so
-// is everything when count, the number of sites, is very large.
+// After ten pages kubectl allows itself five a second, which for 10,000 sites is two seconds of waiting. When count, the number of sites, is very
+// large, that request gets large pages instead. Other limits, and lists of objects, are paged as asked.
 func WholeTables(next http.Handler, count func() int) http.Handler {
 	path := "/apis/" + api.InventoryVersion.String() + "/sites"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == path && strings.Contains(r.Header.Get("Accept"), "as=Table") {
-			if query := r.URL.Query(); query.Get("limit") == kubectlPage && !query.Has("continue") && count() <= mostWhole {
-				query.Del("limit")
-				r = r.Clone(r.Context())
+			if query := r.URL.Query(); query.Get("limit") == kubectlPage {
+				switch {
+				case count() > mostWhole:
+					query.Set("limit", largePage)
+				case !query.Has("continue"):
+					query.Del("limit")
+				}
+				ctx := r.Context()
+				if strings.HasPrefix(r.UserAgent(), "kubectl/") && !query.Has("includeObject") {
+					ctx = context.WithValue(ctx, onlyLabels{}, true)
+				}
+				r = r.Clone(ctx)
 				r.URL.RawQuery = query.Encode()
 			}
 		}
@@ -71,15 +85,20 @@ func emptyTable(obj, options runtime.Object, columns []metav1.TableColumnDefinit
 }
 
 // ConvertToTable implements rest.TableConvertor.
-func (tables) ConvertToTable(_ context.Context, obj, options runtime.Object) (*metav1.Table, error) {
+func (tables) ConvertToTable(ctx context.Context, obj, options runtime.Object) (*metav1.Table, error) {
 	table := emptyTable(obj, options, columns)
 	switch o := obj.(type) {
 	case *api.Site:
 		table.Rows = []metav1.TableRow{row(o)}
 	case *api.SiteList:
 		table.Rows = make([]metav1.TableRow, 0, len(o.Items))
+		trim := ctx.Value(onlyLabels{}) != nil
 		for i := range o.Items {
-			table.Rows = append(table.Rows, row(&o.Items[i]))
+			site := &o.Items[i]
+			table.Rows = append(table.Rows, row(site))
+			if trim {
+				table.Rows[i].Object.Object = &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: site.Name, Labels: site.Labels}}
+			}
 		}
 	default:
 		return nil, fmt.Errorf("%T is no site", obj)
