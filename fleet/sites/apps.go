@@ -65,18 +65,29 @@ func (all reportedApps) after(r *wire.Report, now time.Time) reportedApps {
 		if y := a.Wait.Until.UTC().Year(); y < 1 || y > 9999 { // JSON cannot hold it
 			a.Wait.Until = time.Time{}
 		}
-		if i, found := out.find(a.Name); found {
-			out[i] = compact(a)
-		} else {
-			out = slices.Insert(out, i, compact(a))
-		}
+		out = out.set(a)
 	}
 	for _, name := range r.Gone {
-		if i, found := out.find(name); found {
-			out = slices.Delete(out, i, i+1)
-		}
+		out = out.remove(name)
 	}
 	return out
+}
+
+// set and remove write into the slice.
+func (all reportedApps) set(a wire.AppStatus) reportedApps {
+	i, found := all.find(a.Name)
+	if !found {
+		return slices.Insert(all, i, compact(a))
+	}
+	all[i] = compact(a)
+	return all
+}
+
+func (all reportedApps) remove(name string) reportedApps {
+	if i, found := all.find(name); found {
+		return slices.Delete(all, i, i+1)
+	}
+	return all
 }
 
 const appColumns = `app, bundle, wanted, state, objects, since, note, wait`
@@ -97,29 +108,37 @@ func scanApp(row scanner) (a wire.AppStatus, err error) {
 	return a, nil
 }
 
-// saveApps queues the writes for the apps that differ.
-func (t *tx) saveApps(site int64, before, after reportedApps) {
+// since returns the apps that differ from those before, and the names of the ones that are gone.
+func (all reportedApps) since(before reportedApps) (changed []wire.AppStatus, gone []string) {
 	for _, r := range before {
-		if slices.Contains(after, r) {
+		if slices.Contains(all, r) {
 			continue
 		}
 		name := r.shared.Value().Name
-		if _, stays := after.find(name); !stays {
-			t.queue(`DELETE FROM site_apps WHERE site = ? AND app = ?`, site, name)
+		if _, stays := all.find(name); !stays {
+			gone = append(gone, name)
 		}
 	}
-	for _, r := range after {
-		if slices.Contains(before, r) {
-			continue
+	for _, r := range all {
+		if !slices.Contains(before, r) {
+			changed = append(changed, r.status())
 		}
-		a := r.shared.Value()
+	}
+	return changed, gone
+}
+
+// saveApps queues the writes for the apps that differ.
+func (t *tx) saveApps(site int64, before, after reportedApps) {
+	changed, gone := after.since(before)
+	for _, name := range gone {
+		t.queue(`DELETE FROM site_apps WHERE site = ? AND app = ?`, site, name)
+	}
+	for _, a := range changed {
 		var wait []byte
 		if a.Wait != (wire.Wait{}) {
 			wait, _ = json.Marshal(a.Wait) // after has bounded the time, and nothing else can fail
 		}
-		t.queue(`INSERT INTO site_apps (site, `+appColumns+`) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
-			ON CONFLICT (site, app) DO UPDATE SET bundle = excluded.bundle, wanted = excluded.wanted, state = excluded.state,
-			objects = excluded.objects, since = excluded.since, note = excluded.note, wait = excluded.wait`,
-			site, a.Name, digestBytes(a.Bundle), digestBytes(a.Wanted), slices.Index(stateNumbers, a.State), a.Objects, r.since, a.Text, string(wait))
+		t.queue(upsertApp, site, a.Name, digestBytes(a.Bundle), digestBytes(a.Wanted),
+			int64(slices.Index(stateNumbers, a.State)), int64(a.Objects), a.Since.Unix(), a.Text, string(wait))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type database struct {
 	rowStmts sync.Map   // *sql.Stmt on read, by query
 	vectors  *lru.Cache // []vectorApp by digest: they never change
 	records  recordCache
+	lookups  lookups
 	// written is the version counter, or higher while a commit is under way or has failed. Only with SQLite, which has no
 	// other writer, does it show whether the feed is current.
 	written atomic.Int64
@@ -43,6 +45,7 @@ type database struct {
 func openDatabase(ctx context.Context, cfg Config) (*database, error) {
 	d := &database{postgres: cfg.Postgres, stmts: map[string]*sql.Stmt{}, vectors: lru.New(mostVectors)}
 	d.records.byName = map[string]*record{}
+	d.lookups.turn = make(chan struct{}, 1)
 	var err error
 	if cfg.Postgres != "" {
 		if d.read, err = sql.Open("pgx", cfg.Postgres); err != nil {
@@ -66,7 +69,10 @@ func openDatabase(ctx context.Context, cfg Config) (*database, error) {
 		d.read.SetMaxOpenConns(4)
 		d.read.SetMaxIdleConns(4)
 	}
-	if err := d.migrate(ctx); err != nil {
+	if err = d.migrate(ctx); err == nil && cfg.Postgres != "" {
+		err = d.addChangeColumn(ctx)
+	}
+	if err != nil {
 		_ = d.close()
 		what := cfg.Path
 		if cfg.Postgres != "" {
@@ -284,6 +290,8 @@ const (
 	// gatherFor separates transactions while changes arrive concurrently. A commit costs as much as several changes, and
 	// on a busy hub the writer would otherwise wake for every one or two.
 	gatherFor = 25 * time.Millisecond
+	// gatherReportsFor is gatherFor on PostgreSQL, where a transaction takes five round trips and wakes every replica.
+	gatherReportsFor = 100 * time.Millisecond
 )
 
 // writeLoop gathers the changes that wait and writes them in one transaction, again and again.
@@ -308,10 +316,22 @@ func (s *Store) writeLoop(ctx context.Context) {
 		}
 		began := time.Now()
 		s.write(ctx, batch)
-		if len(batch) > 1 && len(batch) < mostPerTransaction {
-			<-time.After(gatherFor - time.Since(began))
+		if pause := s.gatherAfter(batch) - time.Since(began); pause > 0 {
+			<-time.After(pause)
 		}
 	}
+}
+
+// gatherAfter returns how long after the start of a batch the next may start.
+func (s *Store) gatherAfter(batch []*job) time.Duration {
+	if len(batch) == 1 || len(batch) == mostPerTransaction {
+		return 0
+	}
+	// Other callers make several changes in a row, as an enrolment and the assignment of a wave do.
+	if s.Shared() && !slices.ContainsFunc(batch, func(j *job) bool { return j.edit == nil || len(j.edit.names) > 1 }) {
+		return gatherReportsFor
+	}
+	return gatherFor
 }
 
 // refuse answers what still waits after Close.

@@ -68,10 +68,7 @@ func scanDesired(row scanner) (r desiredRow, err error) {
 }
 
 func (t *tx) saveDesired(site int64, r desiredRow) {
-	t.queue(`INSERT INTO site_desired (site, `+desiredColumns+`) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-		ON CONFLICT (site) DO UPDATE SET generation = excluded.generation, issued = excluded.issued, release = excluded.release,
-		source_commit = excluded.source_commit, vector = excluded.vector, variables = excluded.variables, apart = excluded.apart,
-		given = excluded.given, terms = excluded.terms`,
+	t.queue(upsertDesired,
 		site, r.generation, r.issued, r.release, r.commit, []byte(r.vector), r.own, r.apart, r.given, r.terms)
 }
 

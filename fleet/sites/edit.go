@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -162,11 +161,24 @@ func (t *tx) save(old *record, d *draft) (*record, error) {
 		r.site, err = t.saveSite(old.site, &d.site, version)
 		return r, err
 	}
-	status, err := json.Marshal(&d.site.Status)
-	t.queue(`UPDATE sites SET version = ?, status = ? WHERE id = ?`, version, string(status), d.id)
 	r.site = new(d.site)
 	r.site.ResourceVersion = strconv.FormatInt(version, 10)
-	return r, err
+	return r, t.saveStatus(old, r)
+}
+
+// saveStatus queues the write of a site whose metadata and spec stay.
+func (t *tx) saveStatus(old, r *record) error {
+	status, err := json.Marshal(&r.site.Status)
+	if err != nil {
+		return err
+	}
+	if t.db.postgres == "" {
+		t.queue(updateStatus, r.version, string(status), r.id)
+		return nil
+	}
+	change, err := describeChange(old, r)
+	t.queue(updateStatus, r.version, string(status), r.id, change)
+	return err
 }
 
 // saveSite queues the writes of a whole site, and returns the site as a later read would decode it.
@@ -197,15 +209,11 @@ func (t *tx) flush(ctx context.Context) error {
 		}
 		return nil
 	}
-	var batch pgx.Batch
-	for _, s := range t.queued {
-		batch.Queue(t.db.q(s.query), s.args...)
-	}
 	return t.conn.Raw(func(driver any) error {
 		conn, ok := driver.(*stdlib.Conn)
 		if !ok {
 			return errors.New("the Postgres driver is not pgx")
 		}
-		return conn.Conn().SendBatch(ctx, &batch).Close()
+		return conn.Conn().SendBatch(ctx, t.db.batchOf(t.queued)).Close()
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Event is one change of a site. Site is shared by all who get it: nobody changes it.
@@ -37,6 +38,8 @@ const (
 	channelOfChanges = "atoll_sites"
 	pollEvery        = 2 * time.Second // for others' changes, should a notification get lost
 	readAtOnce       = 1000
+	// minReadInterval lets one query read several commits. Each commit of any replica wakes the feeds of all.
+	minReadInterval = 50 * time.Millisecond
 	// keepEventsFor is as in the API server's watch cache. Each event holds a copy of its site.
 	keepEventsFor = 75 * time.Second
 )
@@ -136,6 +139,9 @@ func (f *feed) run(ctx context.Context) {
 		if err := f.catchUp(ctx); err != nil && ctx.Err() == nil {
 			f.log.Warn("changes of sites cannot be read", "err", err)
 			time.AfterFunc(time.Second, f.kick)
+		}
+		if f.db.postgres != "" && !retry.Sleep(ctx, minReadInterval) {
+			return
 		}
 	}
 }
@@ -282,35 +288,34 @@ func (f *feed) expire(now time.Time) {
 // changed reads rows with a higher version. Deleted and living sites come from two tables; both are cut at the same version, so that
 // nothing between is skipped when there are more than fit.
 func (f *feed) changed(ctx context.Context, from reader, since int64) ([]Event, error) {
-	rows, err := from.query(ctx, `SELECT id, name, version, meta, spec, status, '' FROM sites WHERE version > ?
-		UNION ALL SELECT 0, name, version, '', '', '', object FROM gone_sites WHERE version > ? ORDER BY 3 LIMIT ?`, since, since, readAtOnce)
+	rows, err := from.query(ctx, `SELECT `+f.db.rowColumns()+`, '' FROM sites WHERE version > ?
+		UNION ALL SELECT 0, name, version, '', '', '', '', object FROM gone_sites WHERE version > ? ORDER BY 3 LIMIT ?`, since, since, readAtOnce)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	var events []Event
-	var id, version int64
-	var name string
-	var meta, spec, status, object sql.RawBytes
+	var row siteRow
+	var object sql.RawBytes
+	columns := append(row.columns(), &object)
 	for rows.Next() {
-		if err := rows.Scan(&id, &name, &version, &meta, &spec, &status, &object); err != nil {
+		if err := rows.Scan(columns...); err != nil {
 			return nil, err
 		}
-		e := Event{Version: version, Deleted: len(object) > 0}
-		switch cached := f.db.records.get(name, version); {
-		case e.Deleted:
+		e := Event{Version: row.version, Deleted: len(object) > 0}
+		if e.Deleted {
 			e.Site = &api.Site{}
 			if err := json.Unmarshal(object, e.Site); err != nil {
 				return nil, err
 			}
-			e.Site.ResourceVersion = strconv.FormatInt(version, 10)
-		case cached != nil:
-			e.Site = cached.site
-		default:
-			if e.Site, err = decodeSite(name, version, string(meta), string(spec), string(status)); err != nil {
+			e.Site.ResourceVersion = strconv.FormatInt(row.version, 10)
+		} else {
+			r, err := f.db.recordOf(&row)
+			if err != nil {
 				return nil, err
 			}
-			f.db.records.put(&record{id: id, version: version, site: e.Site})
+			f.db.records.put(r)
+			e.Site = r.site
 		}
 		events = append(events, e)
 	}

@@ -131,8 +131,12 @@ func (d *database) current(ctx context.Context, from source, names []string) ([]
 	})
 	if err == nil && len(stale) > 0 {
 		in, names := oneOf(d, stale)
-		err = eachRow(ctx, from, `SELECT id, `+siteColumns+` FROM sites WHERE name`+in, names, func(rows *sql.Rows) error {
-			r, err := scanRecord(rows)
+		var row siteRow
+		err = eachRow(ctx, from, `SELECT `+d.rowColumns()+` FROM sites WHERE name`+in, names, func(rows *sql.Rows) error {
+			if err := rows.Scan(row.columns()...); err != nil {
+				return err
+			}
+			r, err := d.recordOf(&row)
 			found = append(found, r)
 			return err
 		})

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -103,19 +104,29 @@ func (s *Store) List(ctx context.Context, selector labels.Selector, after string
 		return page, err
 	}
 	defer rows.Close()
+	var found []*api.Site
+	var row siteRow
+	columns := []any{&row.name, &row.version, &row.meta, &row.spec, &row.status}
 	for rows.Next() {
-		site, err := scanSite(rows)
+		if err := rows.Scan(columns...); err != nil {
+			return page, err
+		}
+		r, err := s.db.recordOf(&row)
 		if err != nil {
 			return page, err
 		}
-		if selector != nil && !selector.Matches(labels.Set(site.Labels)) {
+		if selector != nil && !selector.Matches(labels.Set(r.site.Labels)) {
 			continue
 		}
-		if limit > 0 && int64(len(page.Sites)) == limit {
-			page.Next = page.Sites[limit-1].Name
-			return page, nil
+		if limit > 0 && int64(len(found)) == limit {
+			page.Next = found[limit-1].Name
+			break
 		}
-		page.Sites = append(page.Sites, *site)
+		found = append(found, r.site)
+	}
+	page.Sites = slices.Grow(page.Sites, len(found))[:len(found)]
+	for i, site := range found { // the cache shares them, and a copy is much cheaper than decoding
+		site.DeepCopyInto(&page.Sites[i])
 	}
 	return page, rows.Err()
 }

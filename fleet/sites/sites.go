@@ -10,7 +10,8 @@
 // of its own and of others' changes by reading rows with a higher version than the last it saw (feed.go); between two readings the
 // states of a site in the middle may be skipped, never the last one.
 //
-// Decoded rows are cached by version (record.go), and frequent changes are computed in memory (edit.go).
+// Decoded rows are cached by version (record.go), frequent changes are computed in memory (edit.go), and replicas derive
+// their records from one another's edits (change.go).
 package sites
 
 import (

@@ -19,9 +19,6 @@ type State struct {
 // State returns a site's current state. Errors: ErrNotFound.
 func (s *Store) State(ctx context.Context, site string) (State, error) {
 	found, err := s.current(ctx, site)
-	if err == nil {
-		err = s.db.loadDetails(ctx, found)
-	}
 	if err != nil {
 		return State{}, err
 	}
@@ -32,13 +29,14 @@ func (s *Store) State(ctx context.Context, site string) (State, error) {
 }
 
 func (s *Store) current(ctx context.Context, site string) ([]*record, error) {
-	names := []string{site}
-	if s.db.postgres == "" {
-		if found, ok := s.feed.recordsAt(s.db.written.Load(), names); ok {
-			return found, nil
-		}
+	if s.Shared() {
+		return s.db.lookUp(ctx, site)
 	}
-	return s.db.current(ctx, s.db, names)
+	names := []string{site}
+	if found, ok := s.feed.recordsAt(s.db.written.Load(), names); ok {
+		return found, s.db.loadDetails(ctx, found)
+	}
+	return s.db.currentWithDetails(ctx, names)
 }
 
 // AppendApps is Apps into the caller's slice.
