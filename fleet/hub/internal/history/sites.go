@@ -139,13 +139,17 @@ func Earlier(a, b time.Time) time.Time {
 // the next window opens that a site waits for.
 func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, input []rollout.Site, opens time.Time) {
 	names = make([]string, 0, len(all))
+	observed := make([]*Site, 0, len(all)) // parallel to names: in a large fleet the lookups are most of a decision
 	for _, name := range r.Members {
-		if all[name] != nil {
-			names = append(names, name)
+		if s := all[name]; s != nil {
+			names, observed = append(names, name), append(observed, s)
 		}
 	}
 	members := len(names)
 	for name, s := range all {
+		if members == len(all) {
+			break
+		}
 		// A site with no assignment gets the approved release instead. An assigned site without the rollout's apps says
 		// nothing about them.
 		if _, member := r.Wave[name]; !member && !s.empty && !(s.rollouts[i].assigned && s.rollouts[i].unrelated) {
@@ -153,10 +157,13 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, in
 		}
 	}
 	slices.Sort(names[members:])
+	for _, name := range names[members:] {
+		observed = append(observed, all[name])
+	}
 	input = make([]rollout.Site, len(names))
 	times := newWindowTimes(r, now)
 	for n, name := range names {
-		s, wave := all[name], rollout.Later
+		s, wave := observed[n], rollout.Later
 		if n < members {
 			wave = r.Wave[name]
 		}

@@ -32,9 +32,12 @@ const (
 	// minPause separates two reconciles, so that changes which arrive together are decided together.
 	minPause = 200 * time.Millisecond
 	// maxPause limits the pause after a slow reconcile, so that a user's hold does not wait long.
-	maxPause    = time.Second
-	maxBackoff  = 10 * time.Second
-	resyncEvery = 30 * time.Second
+	maxPause = time.Second
+	// decisionShare keeps decisions to a twentieth of the time. Each goes through all sites, so at a fixed pause their
+	// cost for one release would grow with the square of the fleet.
+	decisionShare = 20
+	maxBackoff    = 10 * time.Second
+	resyncEvery   = 30 * time.Second
 )
 
 // Config is what a Controller needs.
@@ -72,7 +75,7 @@ type Controller struct {
 	sites    history.Sites
 	written  map[string]writtenStatus // by rollout
 	inWindow map[string]bool          // see history.Sites.InWindow
-	backlog  bool                     // the last reconcile assigned as many sites as one may, and more are due
+	backlog  bool                     // the last reconcile assigned nearly as many sites as one may, and more are due
 }
 
 // Timing sums up the durations of an operation.
@@ -194,7 +197,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	ready()
 	backoff := retry.Backoff{First: 2 * minPause, Max: maxBackoff}
 	for {
-		began, pause := time.Now(), minPause
+		began, pause, decided := time.Now(), minPause, c.decisions.Sum
 		next, err := c.reconcile(ctx)
 		took := time.Since(began)
 		c.update(func() { c.reconciles.add(took) })
@@ -208,11 +211,12 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 		default:
 			backoff.Reset()
 		}
+		rest := max(took, decisionShare*(c.decisions.Sum-decided))
 		// Sites that could be assigned now must not wait for a long pause, in which the hub would run out of work.
 		if c.backlog {
-			took, c.backlog = 0, false
+			rest, c.backlog = 0, false
 		}
-		if !c.await(ctx, max(pause, min(took, maxPause)), next) {
+		if !c.await(ctx, max(pause, min(rest, maxPause)), next) {
 			return nil
 		}
 	}

@@ -153,7 +153,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		return next, err
 	}
 	if step.More {
-		c.backlog = c.backlog || len(step.Assign)+len(step.Queue) == history.MaxInFlight
+		c.backlog = c.backlog || len(step.Assign)+len(step.Queue) >= history.MaxInFlight*3/4
 		c.Wake()
 	}
 	err = errors.Join(c.revertUnaccepted(ctx, r, step.Revert),
