@@ -91,6 +91,15 @@ func (h *hub) kill() error {
 	return err
 }
 
+// stop frees the address for the next build.
+func (h *hub) stop() {
+	if h.ended != nil {
+		h.killed.Store(true)
+		_ = h.cmd.Process.Kill() // it may have ended
+		<-h.ended
+	}
+}
+
 // peakMiB is the most that it ever had resident, its program's pages and the processes before it included.
 func (h *hub) peakMiB() (float64, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.cmd.Process.Pid))

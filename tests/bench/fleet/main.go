@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -21,14 +20,16 @@ import (
 // settings are what a run is made of.
 type settings struct {
 	atoll, simulator, page     string
-	profiles                   string
+	profiles, released         string
 	sites, apps, rounds, kills int
 	memoryMiB                  int64
 	idle, variables, pause     bool
+	seed                       bool
+	identities                 string // the directory in which seed has left them
 	replicas, startPerSecond   int
 }
 
-// bench is a run.
+// bench measures one build.
 type bench struct {
 	settings
 	hubs     []*hub
@@ -37,12 +38,13 @@ type bench struct {
 	sim      simulators
 	repo     *repo
 	releases int
-	table    strings.Builder
+	table    *table
 }
 
 func main() {
 	var s settings
 	flag.StringVar(&s.atoll, "atoll", "bin/atoll", "the program under test")
+	flag.StringVar(&s.released, "released", "", "a release that scripts/released has built, to measure in a second column")
 	flag.StringVar(&s.simulator, "sim", "out/bin/sim", "the simulator")
 	flag.StringVar(&s.page, "page", "", "page whose marked section gets the table")
 	flag.IntVar(&s.sites, "sites", 10_000, "simulated sites")
@@ -53,6 +55,7 @@ func main() {
 	flag.BoolVar(&s.idle, "idle", true, "count the bytes of idle sites, which takes half an hour")
 	flag.IntVar(&s.replicas, "replicas", 0, "hub replicas on PostgreSQL; 0 is one hub on SQLite")
 	flag.BoolVar(&s.variables, "variables", false, "declare every site with variables of its own, and put a secret in every app")
+	flag.BoolVar(&s.seed, "seed", false, "with -replicas: write the enrolled sites into the database, which is much faster than enrolling them")
 	flag.IntVar(&s.startPerSecond, "start", 200, "sites that are started a second")
 	flag.BoolVar(&s.pause, "pause", false, "wait for Enter when the sites have enrolled; only what follows needs an idle machine")
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the hub's CPU and heap profiles of each release")
@@ -63,14 +66,40 @@ func main() {
 	}
 }
 
-func run(s settings) (err error) {
+func run(s settings) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
+	if s.rounds < 1 || s.seed && s.replicas == 0 {
+		return errors.New("-rounds must be at least 1, and -seed needs -replicas")
+	}
+	if _, err := os.Stat(s.releasedBinary()); s.released != "" && err != nil {
+		return fmt.Errorf("%w: run scripts/released %s", err, s.released)
+	}
 	if err := countPackets(ctx); err != nil {
 		return err
 	}
+	t := &table{columns: []string{"measured"}}
+	err := measureFleet(ctx, s, t)
+	if err == nil && s.released != "" && s.replicas == 0 {
+		t.columns = append(t.columns, s.released)
+		peer := s
+		peer.atoll, peer.profiles = s.releasedBinary(), ""
+		err = measureFleet(ctx, peer, t)
+	}
+	if err != nil {
+		return err
+	}
+	return s.write(t)
+}
+
+func (s settings) releasedBinary() string {
+	return filepath.Join("out/released", s.released, "src/bin/atoll")
+}
+
+// measureFleet measures new hubs and simulators, and stops them.
+func measureFleet(ctx context.Context, s settings, t *table) (err error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	dir, err := os.MkdirTemp("", "atoll-bench-fleet-")
 	if err != nil {
 		return err
@@ -81,7 +110,7 @@ func run(s settings) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, limit.Remove(context.WithoutCancel(ctx))) }()
-	b := &bench{settings: s}
+	b := &bench{settings: s, table: t}
 	for i := range max(1, s.replicas) {
 		b.hubs = append(b.hubs, &hub{program: s.atoll, dir: filepath.Join(dir, fmt.Sprint("hub", i)), address: hubAddress, limit: limit, died: fail})
 	}
@@ -96,6 +125,7 @@ func run(s settings) (err error) {
 		}
 	}
 	for _, h := range b.hubs {
+		defer h.stop()
 		if err := h.start(ctx); err != nil {
 			return err
 		}
@@ -108,6 +138,12 @@ func run(s settings) (err error) {
 			return err
 		}
 	}
+	if s.seed {
+		s.identities = dir
+		if err := seed(ctx, b.hub, s.sites, dir); err != nil {
+			return err
+		}
+	}
 	if b.sim, err = startSimulators(s, b.hub.kubeconfig()); err != nil {
 		return err
 	}
@@ -116,25 +152,80 @@ func run(s settings) (err error) {
 }
 
 func (b *bench) measure(ctx context.Context) error {
-	fmt.Fprintf(&b.table, "%s, %s<!-- commit %s -->. %d sites, %d apps%s, the hub limited to %d MiB. With a range: median (min to max) of %d releases or %d kills.\n\n| | target | measured |\n|---|---|---|\n",
-		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, b.sites, b.apps, b.scenario(), b.memoryMiB, b.rounds, b.kills)
-	for _, step := range []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.rotateSecret, b.list, b.storms, b.rest, b.sizes} {
+	steps := []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.rotateSecret, b.list, b.storms, b.rest, b.sizes}
+	if b.released != "" && b.replicas > 0 {
+		steps = append(steps, b.handOver, b.bumps, b.rotateSecret, b.list)
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	fmt.Print(b.table.String())
-	if b.page == "" {
+	return nil
+}
+
+// handOver replaces all replicas by the released binary. Enrolling a large fleet a second time, and its first push,
+// would take longer than everything that is compared.
+func (b *bench) handOver(ctx context.Context) error {
+	b.table.columns = append(b.table.columns, b.released)
+	b.atoll, b.profiles = b.releasedBinary(), ""
+	// Sites that ran meanwhile would all connect to the first replica that is ready, or back off for minutes.
+	if err := b.sim.signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	for _, h := range b.hubs {
+		if err := h.kill(); err != nil {
+			return err
+		}
+	}
+	for _, h := range b.hubs {
+		h.program = b.atoll
+		if err := h.start(ctx); err != nil {
+			return err
+		}
+	}
+	if err := b.sim.signal(syscall.SIGCONT); err != nil {
+		return err
+	}
+	if _, err := b.sim.await(ctx, time.Now(), "online all", ""); err != nil {
+		return err
+	}
+	return b.awaitQuiet(ctx)
+}
+
+// awaitQuiet keeps what the hub still has to do for arriving sites out of the next measurement.
+func (b *bench) awaitQuiet(ctx context.Context) error {
+	const stretch, quietShare = 2 * time.Second, 0.25
+	for range 30 {
+		before := b.cpuSeconds()
+		if err := wait(ctx, stretch); err != nil || b.cpuSeconds()-before < quietShare*stretch.Seconds() {
+			return err
+		}
+	}
+	fmt.Fprintln(os.Stderr, "The hub is still busy a minute after all sites have connected; the next figure includes that work.")
+	return nil
+}
+
+// write prints the table, and puts it into the page.
+func (s settings) write(t *table) error {
+	text := fmt.Sprintf("%s, %s<!-- commit %s -->. %d sites, %d apps%s, the hub limited to %d MiB.",
+		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, s.sites, s.apps, s.scenario(), s.memoryMiB)
+	if s.rounds > 1 || s.kills > 1 {
+		text += fmt.Sprintf(" With a range: median (min to max) of %d releases or %d kills.", s.rounds, s.kills)
+	}
+	text += "\n\n" + t.String()
+	fmt.Print(text)
+	if s.page == "" {
 		return nil
 	}
 	options := "" // each scenario has a section of its own
-	if b.variables {
+	if s.variables {
 		options += " -variables"
 	}
-	if b.replicas > 0 {
+	if s.replicas > 0 {
 		options += " -replicas"
 	}
-	return gauge.ReplaceTable(b.page, "<!-- scripts/bench-fleet"+options+" writes from here -->", "<!-- bench-fleet"+options+": to here -->", b.table.String())
+	return gauge.ReplaceTable(s.page, "<!-- scripts/bench-fleet"+options+" writes from here -->", "<!-- bench-fleet"+options+": to here -->", text)
 }
 
 func (s settings) scenario() (text string) {
@@ -158,8 +249,8 @@ func (s settings) mark(target string) string {
 // say adds a row to the table, and tells it at once.
 func (b *bench) say(what, mark, format string, args ...any) {
 	got := fmt.Sprintf(format, args...)
-	fmt.Fprintf(os.Stderr, "%s: %s\n", what, got)
-	fmt.Fprintf(&b.table, "| %s | %s | %s |\n", what, mark, got)
+	fmt.Fprintf(os.Stderr, "%s %s: %s\n", time.Now().Format(time.TimeOnly), what, got)
+	b.table.add(what, mark, got)
 }
 
 func wait(ctx context.Context, d time.Duration) error {

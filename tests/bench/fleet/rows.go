@@ -28,11 +28,16 @@ func (s series) text(decimals int) string {
 
 func (b *bench) enrol(ctx context.Context) error {
 	took, err := b.sim.await(ctx, time.Now(), "online all", "")
+	if err == nil {
+		err = b.awaitQuiet(ctx)
+	}
 	switch {
 	case err != nil:
 	case b.pause: // the machine may have been busy, so the time says nothing
 		fmt.Fprintln(os.Stderr, "All sites are connected. Press Enter to go on.")
 		_, err = bufio.NewReader(os.Stdin).ReadString('\n')
+	case b.seed:
+		b.say(fmt.Sprintf("all connected, %d started a second, s", b.startPerSecond), "", "%.0f", took)
 	default:
 		b.say(fmt.Sprintf("all enrolled and connected, %d started a second, s", b.startPerSecond), "", "%.0f", took)
 	}
@@ -107,10 +112,10 @@ func (b *bench) firstPush(ctx context.Context) error {
 }
 
 func (b *bench) bumps(ctx context.Context) error {
-	var active, push, cpu, simCPU, down, up, packets series
+	var active, push, cpu, perSite, simCPU, down, up, packets series
 	var costs []cost
 	for round := range b.rounds {
-		if err := b.repo.write(round%b.apps, fmt.Sprintf("1.%d.0", round+1)); err != nil {
+		if err := b.repo.write(round%b.apps, fmt.Sprintf("1.%d.0", b.releases)); err != nil {
 			return err
 		}
 		c, err := b.release(ctx)
@@ -118,11 +123,12 @@ func (b *bench) bumps(ctx context.Context) error {
 			return err
 		}
 		active, push, cpu = append(active, c.active), append(push, c.push), append(cpu, c.cpu)
-		simCPU, costs = append(simCPU, c.simCPU), append(costs, c)
+		perSite, simCPU, costs = append(perSite, 1000*c.cpu/float64(b.sites)), append(simCPU, c.simCPU), append(costs, c)
 		down, up, packets = append(down, c.down), append(up, c.up), append(packets, c.packets)
 	}
 	b.say("one image changed: push to 99 % activated, s", b.mark("15"), "%s", active.text(1))
 	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%s; %s; %s", push.text(1), cpu.text(1), simCPU.text(1))
+	b.say("the hub's CPU for each site, ms", "", "%s", perSite.text(2))
 	b.sayShares(costs...)
 	b.say("bytes to a site for it, with TLS and the answer to its report", "400", "%s", down.text(0))
 	b.say("from it; both ways with TCP and IP", "", "%s; %s", up.text(0), packets.text(0))

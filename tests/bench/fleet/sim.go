@@ -36,6 +36,9 @@ func startSimulator(cfg settings, name, kubeconfig string) (*simulator, error) {
 		}
 		s.cmd.Args = append(s.cmd.Args, "--cpuprofile", filepath.Join(cfg.profiles, name+".pprof"))
 	}
+	if cfg.seed {
+		s.cmd.Args = append(s.cmd.Args, "--state", identitiesFile(cfg.identities, name))
+	}
 	s.cmd.Stderr = os.Stderr
 	s.cmd.Env = append(os.Environ(), "GOGC=300") // the cores are the hub's, too
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

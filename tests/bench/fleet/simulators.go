@@ -62,6 +62,15 @@ func (all simulators) collect(ctx context.Context) error {
 	return nil
 }
 
+func (all simulators) signal(sig os.Signal) error {
+	for _, s := range all {
+		if err := s.cmd.Process.Signal(sig); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (all simulators) stop() {
 	for _, s := range all {
 		s.stop()
