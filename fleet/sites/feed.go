@@ -104,7 +104,7 @@ func (f *feed) records(only map[string]bool) []*record {
 	}
 	var all []*record
 	for name := range names {
-		if r := f.db.records.newest(name); r != nil && f.known[name] != nil {
+		if r := f.db.records.newest(name); r != nil && f.known[name] != nil && RegionOf(r.site) == "" {
 			all = append(all, r)
 		}
 	}

@@ -245,6 +245,9 @@ func (t *tx) update(ctx context.Context, old, site *api.Site) error {
 // Modify changes a site as it is now. fn tells whether it changed anything; with nothing changed, nothing is written. Errors: ErrNotFound, fn's.
 func (s *Store) Modify(ctx context.Context, name string, fn func(site *api.Site) (changed bool, err error)) error {
 	return s.editOne(ctx, name, false, func(_ context.Context, _ *tx, d *draft) error {
+		if err := RefuseMirror(&d.site); err != nil {
+			return err
+		}
 		site := d.site.DeepCopy()
 		changed, err := fn(site)
 		if changed {

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // podsPerBox is what a kubelet takes unless it is told otherwise.
@@ -92,7 +93,7 @@ func (c Config) conditions(site *api.Site) []corev1.NodeCondition {
 		if len(st.Nodes) > 0 && st.ReadyNodes() == 0 {
 			ready = condition(corev1.NodeReady, corev1.ConditionFalse, "NoBoxReady", "the site is connected to the hub, and none of its boxes is ready")
 		}
-	case api.PhaseAway:
+	case api.PhaseAway, sites.PhaseUnknown:
 		ready = condition(corev1.NodeReady, corev1.ConditionUnknown, "Unreachable", st.Uplink)
 	case api.PhaseRevoked:
 		ready = condition(corev1.NodeReady, corev1.ConditionFalse, "Revoked", "the key of the site was revoked")

@@ -10,6 +10,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // guard holds people to their grants. Whom none binds RBAC has judged before.
@@ -39,6 +41,10 @@ func sees(scope access.Scope, set map[string]string) bool {
 // mayWrite judges a change: old is nil for a new site, updated for one that goes. Labels decide whose a site is, so they are an admin's.
 func (g guard) mayWrite(ctx context.Context, old, updated *api.Site) error {
 	scope := g.scope(ctx)
+	if old != nil && sites.RegionOf(old) != "" && sees(scope, old.Labels) {
+		err := sites.RefuseMirror(old)
+		return apierrors.NewForbidden(api.SiteResource, old.Name, errors.New(err.Error()+": "+remedy.Of(err)))
+	}
 	if !scope.Bounded() {
 		return nil
 	}

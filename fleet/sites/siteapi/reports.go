@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // reports is the resource of how apps are doing. It is the sites, shown otherwise: selectors, pages, versions and grants are theirs. Apps are read after
@@ -104,6 +105,9 @@ func (r *reports) of(ctx context.Context, site *api.Site) (*api.AppReport, error
 		return nil, asAPI(err, site.Name)
 	}
 	report := emptyReport(site)
+	if region := sites.RegionOf(site); region != "" {
+		report.Apps = []api.AppState{{Name: "<all>", State: "unknown", Message: "region " + region + " has the report: get this site's by name"}}
+	}
 	for _, a := range apps {
 		report.Apps = append(report.Apps, api.AppState{
 			Name: a.Name, State: string(a.State), Since: &metav1.Time{Time: a.Since}, Message: a.Text, Bundle: string(a.Bundle), Wanted: string(a.Wanted), Objects: a.Objects,
