@@ -88,6 +88,8 @@ spec:
                   - DeviceFailing
                   - CertificateOverdue
                   - ReceiverFailing
+                  - RegionLost
+                  - RegionFailing
                   type: string
                 maxItems: 32
                 type: array

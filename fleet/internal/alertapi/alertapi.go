@@ -23,6 +23,8 @@ const (
 	DeviceFailing           = "DeviceFailing"
 	CertificateOverdue      = "CertificateOverdue"
 	ReceiverFailing         = "ReceiverFailing"
+	RegionLost              = "RegionLost"
+	RegionFailing           = "RegionFailing"
 	Test                    = "Test" // only sent on request
 )
 

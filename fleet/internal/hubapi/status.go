@@ -6,6 +6,7 @@ package hubapi
 import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/regionapi"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -38,6 +39,8 @@ type Status struct {
 	Trade map[wire.TradeState]int `json:"trade,omitempty"`
 	// Backup is about the hub itself. An older hub omits it, and so does any hub for a user who sees only some sites.
 	Backup *HubBackup `json:"backup,omitempty"`
+	// Regions are those of a parent hub. The other counts include their sites.
+	Regions []regionapi.Region `json:"regions,omitempty"`
 }
 
 // Rollout is the progress of one rollout.
