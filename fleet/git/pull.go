@@ -28,6 +28,8 @@ import (
 type Remote struct {
 	URL    string // https://..., ssh://... or user@host:path
 	Branch string // main when empty
+	// Commit is pulled instead of the head of Branch, if the remote allows that.
+	Commit string
 	// Username and Password are for https. A token goes into Password; most hosts take any name with it.
 	Username, Password string
 	// Identity is a private key for ssh, PEM; KnownHosts the host's keys, as in ~/.ssh/known_hosts. Both are needed for ssh.
@@ -161,6 +163,9 @@ func unreachable(err error) error {
 func dialBranch(ctx context.Context, remote Remote, limits Limits) (*gitclient.Session, plumbing.Hash, error) {
 	branch := "refs/heads/" + cmp.Or(remote.Branch, "main")
 	session, err := dial(ctx, remote, limits)
+	if err == nil && remote.Commit != "" {
+		return session, plumbing.NewHash(remote.Commit), nil
+	}
 	if err == nil {
 		if commit := session.Refs.References[branch]; !commit.IsZero() {
 			return session, commit, nil

@@ -27,6 +27,7 @@ type variant struct {
 	madeVariables []string      // of that bundle
 	madeImages    []wire.Image  // of that bundle
 	requires      int           // the capability level that a site needs for it
+	inUse         bool          // by a site
 	greedy        bool          // it needs more memory or time than it may have
 }
 

@@ -112,6 +112,8 @@ type Renderer struct {
 	// NewlyOutside is asked about an undeclared site that an app targets against its own require, and reports whether the
 	// newest release did not do so yet. The commit is then refused. Nil: such sites get a warning.
 	NewlyOutside func(app, site string, labels map[string]string) bool
+	// Shared is set if other hubs release the same repository. A secret that no site here needs may then be theirs alone.
+	Shared bool
 }
 
 // Render is Renderer.Render without archives.
@@ -285,6 +287,9 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 		if app.Wants(s.labels, s.cohorts) {
 			s.apps = append(s.apps, &onSite{v: variantOf(app.OverlaysFor(s.labels, s.cohorts))})
 		}
+	}
+	for _, v := range byKey {
+		v.inUse = true
 	}
 	variantOf(nil)
 	for i := range app.Overlays {

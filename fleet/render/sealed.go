@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -22,6 +23,10 @@ func (w *work) openSecrets(v *variant) {
 			continue
 		}
 		values, err := w.renderer.Secrets(o.data)
+		if w.renderer.isOtherHubs(v, err) {
+			w.warnOf(repo.Finding{File: o.file, Text: otherHubsSecret})
+			continue
+		}
 		if err != nil {
 			w.add(o.encryptionFinding(err))
 			continue

@@ -177,6 +177,10 @@ func (r *Renderer) checkDecrypted(ctx context.Context, v *variant, request helmc
 		text := l.json
 		if tree := secrets.EncryptedValues(l.json); tree != nil {
 			values, err := r.Secrets(tree)
+			if r.isOtherHubs(v, err) {
+				v.warnings = append(v.warnings, l.finding(nil, otherHubsSecret, ""))
+				return nil
+			}
 			if err == nil {
 				err = secrets.Put(tree, values)
 			}
