@@ -1,0 +1,183 @@
+package region
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/prose"
+)
+
+// The annotations say what the parent has set on a rollout, because the parent lifts only that.
+const (
+	annotationStop     = "fleet.atoll.dev/parent-stop" // a regionapi.StopKind
+	annotationOverride = "fleet.atoll.dev/parent-override"
+)
+
+const steerEvery = time.Second
+
+func stopped(o *api.Rollout) bool { return o.Spec.Hold || o.Spec.Undo != "" }
+
+func inheritsStop(o *api.Rollout) bool {
+	return o.Generation <= 1 && o.Annotations[history.AnnotationInheritsStop] != ""
+}
+
+// strongest returns the stop that decides about a rollout, or the zero Stop.
+func strongest(s regionapi.Steering, r *regionapi.Rollout) (found regionapi.Stop) {
+	order := []regionapi.StopKind{regionapi.Wait, regionapi.Hold, regionapi.Undo}
+	for _, stop := range s.Stops {
+		spared := stop.SparesDone && r.State == api.RolloutDone
+		if !spared && stop.Covers(r) && slices.Index(order, stop.Kind) > slices.Index(order, found.Kind) {
+			found = stop
+		}
+	}
+	return found
+}
+
+// steer returns a rollout as the parent wants it. has reports whether this hub has made one of the parent's releases.
+func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, has func(regionapi.Release) bool) *api.Rollout {
+	o := before.DeepCopy()
+	if o.Annotations == nil {
+		o.Annotations = map[string]string{}
+	}
+	stop, was := strongest(s, r), regionapi.StopKind(o.Annotations[annotationStop])
+	if was == regionapi.Wait && (o.Annotations[history.AnnotationSteeredBy] != "" || r.State == api.RolloutHalted) {
+		was = "" // the rollout is stopped here too, and the region's turn must not lift that
+	}
+	resumed := inheritsStop(o) && !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })
+	own := stopped(o) && was == "" && !resumed
+	to := stop.To.Name
+	if stop.Kind == regionapi.Undo && !has(stop.To) { // the region has skipped that release
+		if to = o.Status.DefaultUndo(); to == "" {
+			stop.Kind = regionapi.Hold
+		}
+	}
+	switch {
+	case stop.Kind == regionapi.Undo:
+		o.Spec.Undo = to
+	case stop.Kind == regionapi.Hold:
+		if o.Spec.Hold = true; was == regionapi.Undo {
+			o.Spec.Undo = ""
+		}
+	case own:
+		stop.Kind = ""
+	default:
+		o.Spec.Hold, o.Spec.Undo = stop.Kind == regionapi.Wait, ""
+	}
+	mark(o, annotationStop, string(stop.Kind))
+
+	if slices.ContainsFunc(s.Overrides, func(scope regionapi.Scope) bool { return scope.Covers(r) }) {
+		o.Spec.Override = true
+		mark(o, annotationOverride, "true")
+	} else if o.Annotations[annotationOverride] != "" {
+		o.Spec.Override = false
+		mark(o, annotationOverride, "")
+	}
+	if o.Spec.Hold != before.Spec.Hold || o.Spec.Undo != before.Spec.Undo || was == regionapi.Wait && stop.Kind != "" {
+		if o.Spec.Reason = prose.Truncate(stop.Reason, 1000); stop.Kind == "" {
+			o.Spec.Reason = "the parent lets it go on"
+		}
+	}
+	return o
+}
+
+func mark(o *api.Rollout, annotation, value string) {
+	if o.Annotations[annotation] = value; value == "" {
+		delete(o.Annotations, annotation)
+	}
+}
+
+func (r *Region) has(release regionapi.Release) bool {
+	return release.Commit != "" && r.cfg.Catalog.Get(release.Name).Commit == release.Commit
+}
+
+// Prepare steers a rollout that is about to be created, so that no site gets content which the parent has stopped.
+// changed are the apps that the rollout changes.
+func (r *Region) Prepare(ctx context.Context, o *api.Rollout, changed []string) error {
+	s, known := regionapi.Steering{}, false
+	if order := r.order.Load(); order != nil {
+		s, known = order.Steering[r.cfg.Catalog.Get(o.Spec.Release).Commit]
+	}
+	if !known { // the hub has restarted, or the parent has moved on since the pull
+		s.Stops = []regionapi.Stop{{Kind: regionapi.Wait, Reason: "waits for the parent's order"}}
+	}
+	if from := o.Annotations[history.AnnotationInheritsStop]; from != "" {
+		earlier, err := kinds.Get[api.Rollout](ctx, r.cfg.Objects, from)
+		if err != nil {
+			return fmt.Errorf("read rollout %s: %w", from, err)
+		}
+		if earlier.Annotations[annotationStop] == string(regionapi.Wait) { // nothing was wrong with that content
+			o.Annotations[annotationStop] = string(regionapi.Wait)
+		}
+	}
+	*o = *steer(o, new(describe(o, changed)), s, r.has)
+	return nil
+}
+
+func (r *Region) keepSteering(ctx context.Context) {
+	tick := time.NewTicker(steerEvery)
+	defer tick.Stop()
+	logged := ""
+	for loop.WaitUntil(ctx, r.steers, tick.C) {
+		err := r.applySteering(ctx, r.currentOrder())
+		if err != nil && err.Error() != logged && ctx.Err() == nil && !errors.Is(err, errStarting) && !apierrors.IsConflict(err) {
+			logged = err.Error()
+			r.cfg.Log.Warn("the parent's steering is not applied", "err", err)
+		}
+	}
+}
+
+// applySteering brings the active rollouts to what an order, which may be nil, says about their commit.
+func (r *Region) applySteering(ctx context.Context, order *regionapi.Order) error {
+	if order == nil {
+		return nil
+	}
+	release, rollouts, err := r.active()
+	s, known := order.Steering[release.Commit]
+	if err != nil || !known {
+		return err
+	}
+	for _, one := range rollouts {
+		before, o := one.object, steer(one.object, &one.Rollout, s, r.has)
+		if objects.SameJSON(before.Spec, o.Spec) && maps.Equal(before.Annotations, o.Annotations) {
+			continue
+		}
+		if err := r.cfg.Objects.Patch(ctx, objects.Rollouts, o.Name, patchTo(o)); err != nil {
+			return fmt.Errorf("steer rollout %s: %w", o.Name, err)
+		}
+	}
+	return nil
+}
+
+// steeringPatch is a merge patch, in which null removes an annotation.
+type steeringPatch struct {
+	Metadata struct {
+		ResourceVersion string             `json:"resourceVersion"` // the cache may be behind
+		Annotations     map[string]*string `json:"annotations"`
+	} `json:"metadata"`
+	Spec hubapi.Steering `json:"spec"`
+}
+
+func patchTo(o *api.Rollout) (patch steeringPatch) {
+	patch.Spec = hubapi.Steering{Hold: &o.Spec.Hold, Undo: &o.Spec.Undo, Override: &o.Spec.Override, Reason: o.Spec.Reason}
+	patch.Metadata.ResourceVersion, patch.Metadata.Annotations = o.ResourceVersion, map[string]*string{}
+	for _, key := range []string{annotationStop, annotationOverride} {
+		if patch.Metadata.Annotations[key] = nil; metav1.HasAnnotation(o.ObjectMeta, key) {
+			patch.Metadata.Annotations[key] = new(o.Annotations[key])
+		}
+	}
+	return patch
+}

@@ -1,0 +1,54 @@
+package region
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/regionapi"
+)
+
+func TestTheParentLiftsOnlyItsOwnStops(t *testing.T) {
+	apply := func(o *api.Rollout, stops ...regionapi.Stop) *api.Rollout {
+		r := &regionapi.Rollout{Apps: []string{"till"}, State: api.RolloutRunning}
+		return steer(o, r, regionapi.Steering{Stops: stops}, func(r regionapi.Release) bool { return r.Name == "r-000001" })
+	}
+	hold, undo := regionapi.Stop{Kind: regionapi.Hold}, regionapi.Stop{Kind: regionapi.Undo, To: regionapi.Release{Name: "r-000001"}}
+	skipped := regionapi.Stop{Kind: regionapi.Undo, To: regionapi.Release{Name: "r-000002"}}
+	other := regionapi.Stop{Kind: regionapi.Hold, Scope: regionapi.Scope{Apps: []string{"menu"}}}
+	running, heldHere := &api.Rollout{}, &api.Rollout{Spec: api.RolloutSpec{Hold: true}}
+	for name, c := range map[string]struct {
+		got  *api.Rollout
+		hold bool
+		undo string
+	}{
+		"a hold":                            {apply(running, hold), true, ""},
+		"a hold that is lifted":             {apply(apply(running, hold)), false, ""},
+		"an undo outranks a hold":           {apply(running, hold, undo), false, "r-000001"},
+		"an undo that is lifted":            {apply(apply(running, undo)), false, ""},
+		"an undo without a target here":     {apply(running, skipped), true, ""},
+		"a hold of another app":             {apply(running, other), false, ""},
+		"the region's own hold":             {apply(heldHere), true, ""},
+		"the region's hold outlasts a wait": {apply(apply(heldHere, regionapi.Stop{Kind: regionapi.Wait})), true, ""},
+	} {
+		if c.got.Spec.Hold != c.hold || c.got.Spec.Undo != c.undo {
+			t.Errorf("%s: %+v", name, c.got.Spec)
+		}
+	}
+}
+
+func TestTheRegionCapsTheCaller(t *testing.T) {
+	header := http.Header{}
+	if _, _, err := caller(header, access.Admin); err == nil {
+		t.Error("a request without a user is accepted")
+	}
+	header.Set(regionapi.HeaderUser, "system%3Aadmin")
+	header.Set(regionapi.HeaderGrant, "viewer")
+	header.Set(regionapi.HeaderClusterRole, "admin")
+	name, groups, err := caller(header, access.Operator)
+	if err != nil || name != "parent:system:admin" || !slices.Equal(groups, []string{grantGroup(access.Viewer), rbacGroup(access.Operator)}) {
+		t.Errorf("%s in %v, %v", name, groups, err)
+	}
+}
