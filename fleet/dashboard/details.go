@@ -103,6 +103,8 @@ type Trade struct {
 func CanTrade(s *SiteDetail, now time.Time) Trade {
 	switch s.Phase {
 	case phaseConnected, phaseAway:
+	case phaseUnknown:
+		return Trade{"unknown", "The site's region does not reach this hub. The region's own dashboard shows the site."}
 	case phaseRevoked:
 		return Trade{"unknown", "This site is revoked. Its apps keep running, but the hub cannot see them."}
 	default:

@@ -34,6 +34,7 @@ const (
 	phaseConnected = "Connected"
 	phaseAway      = "Away"
 	phaseRevoked   = "Revoked"
+	phaseUnknown   = "Unknown" // its region does not reach the hub
 )
 
 // MayBeAway is how long a site may be unreachable that says nothing else about it.
@@ -74,7 +75,7 @@ func (s *Site) Health(now time.Time) Health {
 	switch s.Phase {
 	case phaseRevoked:
 		return Revoked
-	case phaseAway:
+	case phaseAway, phaseUnknown:
 		if verdict == answerNo || verdict == answerRisk { // a server without quorum still reaches the hub
 			return Failing
 		}

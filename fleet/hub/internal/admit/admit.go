@@ -37,6 +37,8 @@ type Plugin struct {
 	Gate     *auth.Gate
 	Audit    auth.Recorder
 	Steered  func() // called after a user has changed a rollout
+	// Regions refuses a change that would miss the sites of regions. It may be nil.
+	Regions func(ctx context.Context, object, old runtime.Object) error
 }
 
 // Handles implements admission.Interface.
@@ -107,6 +109,11 @@ func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admissi
 	}
 	if a.GetSubresource() != "" {
 		return nil
+	}
+	if p.Regions != nil {
+		if err := p.Regions(ctx, object, a.GetOldObject()); err != nil {
+			return forbidden(a, err)
+		}
 	}
 	switch o := object.(type) {
 	case *api.Cohort:

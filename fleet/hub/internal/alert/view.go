@@ -23,7 +23,7 @@ func (f Filter) takes(m *Member) bool {
 	switch {
 	case f.Sites == nil:
 		return true
-	case m.Site == "":
+	case m.Site == "" && m.Type != alertapi.RegionLost && m.Type != alertapi.RegionFailing: // those have the region's label
 		return f.Rollouts && (m.Type == alertapi.RolloutHalted || m.Type == alertapi.RolloutAwaitingApproval)
 	}
 	return !m.seen.IsZero() && f.Sites(m.labels) // labels are not stored

@@ -147,6 +147,10 @@ func remedy(a *alertapi.Alert) string {
 		return "Run `sudo atoll status` on a server of the site, and check its clock and that its proxy passes /v1/renew."
 	case alertapi.ReceiverFailing:
 		return "`atoll fleet receiver test " + subject + "` gives the cause. Its messages are queued meanwhile."
+	case alertapi.RegionLost:
+		return "Check the region's hub, whose URL `atoll fleet hub list` shows. If only its link to this hub is down, it still serves its sites."
+	case alertapi.RegionFailing:
+		return "`atoll fleet hub list` gives the cause. Push a fix or repair the region, which tries a refused release again every minute."
 	}
 	return ""
 }

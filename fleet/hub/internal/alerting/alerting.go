@@ -43,6 +43,8 @@ type Config struct {
 	Ping func(site string, within time.Duration)
 	// HubBackup returns the state of the hub's own backups, from memory.
 	HubBackup func() hubapi.HubBackup
+	// Regions appends the findings of the hub's regions. It may be nil.
+	Regions func(context.Context, []alert.Finding) ([]alert.Finding, error)
 
 	HubURL, DataDir, CertFile string
 	Log                       *slog.Logger

@@ -56,6 +56,9 @@ func (f *finder) find(ctx context.Context, receivers []*api.Receiver, now time.T
 	all, _ := f.cfg.Sites.AllRemembered()
 	troubled, causes := make(map[*api.Site]troubledApps, len(f.troubled)), map[string]string{}
 	for _, site := range all {
+		if sites.RegionOf(site) != "" { // its region finds what is wrong
+			continue
+		}
 		apps, cached := f.troubled[site]
 		if site.Status.Apps.Failed+site.Status.Apps.Warned > 0 && !site.Status.Recovery.AppsStopped() {
 			if !cached {
@@ -68,6 +71,11 @@ func (f *finder) find(ctx context.Context, receivers []*api.Receiver, now time.T
 		found = alert.AppendSite(found, alert.Site{Site: site, FailingApps: apps.failing, CertificateExpires: f.siteExpires[site.Name]}, f.started, now)
 		found = alert.AppendWarnings(found, site, apps.warned)
 	}
+	if f.cfg.Regions != nil {
+		if found, err = f.cfg.Regions(ctx, found); err != nil {
+			return nil, err
+		}
+	}
 	f.troubled, f.lastFound = troubled, len(found)
 
 	hub := alert.Hub{CertificateExpires: f.hubExpires, Rollouts: rollouts, Receivers: receivers, Backup: f.cfg.HubBackup()}
@@ -76,6 +84,14 @@ func (f *finder) find(ctx context.Context, receivers []*api.Receiver, now time.T
 		hub.DiskBytes, hub.FreeBytes = int64(disk.Blocks)*disk.Bsize, int64(disk.Bavail)*disk.Bsize
 	}
 	return alert.AppendHub(found, hub, now), nil
+}
+
+// Findings returns all that is wrong now, for the hub's parent.
+func (s *Service) Findings(ctx context.Context) ([]alert.Finding, error) {
+	receivers, _, _ := s.receivers.get()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.finder.find(ctx, receivers, time.Now())
 }
 
 // readApps reads a site's apps. causes remembers the texts of this pass, because dashboard.Cause is slow.

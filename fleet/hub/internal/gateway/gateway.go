@@ -58,6 +58,7 @@ type Config struct {
 	Replica       ReplicaFunc
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring
+	RegionKeys    func(context.Context) (map[string]string, error) // for secrets; may be nil
 	SiteCADir     string
 	Roots         []byte // the CAs that sites trust for the hub, in PEM
 	Gate          *auth.Gate

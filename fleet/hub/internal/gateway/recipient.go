@@ -14,7 +14,15 @@ import (
 // the right to push without the right to read sources.
 func (g *Gateway) recipient(w http.ResponseWriter, r *http.Request) {
 	serve := func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
-		httpjson.Write(w, http.StatusOK, hubapi.Recipient{Recipient: g.cfg.SecretKeys.Recipient()})
+		out := hubapi.Recipient{Recipient: g.cfg.SecretKeys.Recipient()}
+		if g.cfg.RegionKeys != nil {
+			var err error
+			if out.Regions, err = g.cfg.RegionKeys(r.Context()); err != nil {
+				httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+				return
+			}
+		}
+		httpjson.Write(w, http.StatusOK, out)
 	}
 	gate := g.cfg.Gate
 	if who, err := gate.User(r); err == nil && gate.May(r.Context(), who, "update", "sources/git", objects.DefaultSource) == nil {

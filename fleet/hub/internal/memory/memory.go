@@ -23,6 +23,7 @@ import (
 const (
 	baseBytes          = 150 << 20
 	perSiteBytes       = 16 << 10 // every replica holds every site
+	perMirrorBytes     = 4 << 10  // nothing is rendered for a region's site
 	perConnectionBytes = 24 << 10 // half of this is the reader's stack and the read buffers of TLS
 
 	// Between collections the heap may grow by these shares, whatever the budget says: little during a brief peak, and
@@ -36,7 +37,10 @@ const (
 )
 
 // Fleet is what a hub process holds.
-type Fleet struct{ Sites, Connections int }
+type Fleet struct {
+	Sites, Connections int
+	Mirrors            int // how many of Sites are a region's
+}
 
 // usage is the runtime's memory, in bytes.
 type usage struct {
@@ -47,7 +51,7 @@ type usage struct {
 
 // limitFor returns the soft memory limit.
 func limitFor(f Fleet, u usage) int64 {
-	budget := baseBytes + int64(f.Sites)*perSiteBytes + int64(f.Connections)*perConnectionBytes
+	budget := baseBytes + int64(f.Sites-f.Mirrors)*perSiteBytes + int64(f.Mirrors)*perMirrorBytes + int64(f.Connections)*perConnectionBytes
 	return max(budget, u.overhead+u.live*(100+peakGrowthPercent)/100, u.overhead+u.lasting*(100+lastingGrowthPercent)/100)
 }
 

@@ -90,6 +90,9 @@ func (p *Publisher) review(ctx context.Context, commit string, tree fs.FS, rende
 	assigned, newest := previous.Sites, p.Newest()
 	images := lookups.Draft(newest)
 	renderer.Cohorts, renderer.Images, renderer.NewlyOutside = cohorts.Of, images, p.newlyOutside(ctx, newest)
+	if renderer.Shared, err = p.keepOwnSites(ctx, fleet); err != nil {
+		return review{}, err
+	}
 	rendered, more := renderer.Render(ctx, fleet, targets, previous)
 	if err := slices.Concat(findings, ofGuests, more).Sorted().Err(); err != nil {
 		return review{}, err
@@ -121,6 +124,9 @@ func (p *Publisher) checkRollouts(ctx context.Context, in draft.Input, out io.Wr
 		return nil, err
 	}
 	if err := p.checkWindows(ctx, in.Fleet, out); err != nil {
+		return nil, err
+	}
+	if err := p.noteRegions(ctx, out); err != nil {
 		return nil, err
 	}
 	return p.plan(ctx, in)

@@ -116,7 +116,8 @@ func (p *Publisher) loadCommit(ctx context.Context, src *api.Source, commit stri
 	if err := findings.Err(); err != nil {
 		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
-	return fleet, nil
+	_, err = p.keepOwnSites(ctx, fleet)
+	return fleet, err
 }
 
 // renderCommit renders a commit for all sites and stores its bundles.

@@ -62,6 +62,7 @@ type Config struct {
 	Controller   Controller
 	Pins         *pins.Service
 	Fetched      source.Fetched
+	Regions      Regions
 	// Strict renders commits that are being pushed, and Accepted those that have passed that check.
 	Strict, Accepted render.Renderer
 	// CheckBinaries is download.Binaries.Check.

@@ -35,7 +35,7 @@ func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *r
 		return fmt.Errorf("plan the rollout of %s: %w", p.newest, err)
 	}
 	for _, d := range plan.Drafts {
-		if err := p.cfg.Rollouts.Create(ctx, d.Object(p.newest), d.Membership()); err != nil {
+		if err := p.createRollout(ctx, d.Object(p.newest), d.Membership()); err != nil {
 			return err
 		}
 	}

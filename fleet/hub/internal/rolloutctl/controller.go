@@ -48,6 +48,7 @@ type Config struct {
 	Catalog *catalog.Catalog
 	Desired *desired.Writer
 	Images  prefetch.Source // nil: the hub fetches a layer when a site asks for it
+	Regions Regions         // may be nil
 	// Unassigned is called with sites that have no assignment although a release is approved, and with sites
 	// whose edits may be due now. No name means all.
 	Unassigned func(sites ...string)

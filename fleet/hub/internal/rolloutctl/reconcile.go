@@ -141,6 +141,11 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		}
 		c.update(func() { r.Spec.Hold, r.Policy.Hold, r.Spec.Reason, r.SteeredBy = true, true, step.Status.Message, "" })
 	}
+	if c.cfg.Regions != nil {
+		if err := c.cfg.Regions.Extend(ctx, r, &step.Status); err != nil {
+			return next, err
+		}
+	}
 	state, transition := step.Status.State, step.Status.State != r.Status.State
 	c.update(func() { r.Record(step.Status) })
 	if transition {
@@ -176,6 +181,9 @@ type writtenStatus struct {
 func (c *Controller) writeStatus(ctx context.Context, r *history.Rollout, urgent bool) (postponedUntil time.Time, err error) {
 	status, last := r.APIStatus(), c.written[r.Name]
 	status.Message = c.withLackingImages(status.Message, r.Spec.Release)
+	if c.cfg.Regions != nil {
+		c.cfg.Regions.AddWaves(r.Name, &status)
+	}
 	encoded, err := json.Marshal(status)
 	if err != nil || bytes.Equal(encoded, last.json) {
 		return time.Time{}, err

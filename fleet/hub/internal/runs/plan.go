@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -75,6 +76,8 @@ func whyUnable(site *api.Site, scope access.Scope) string {
 	switch st := &site.Status; {
 	case !scope.Allows(access.Operate, site.Labels):
 		return "the run's user lacks the role operator at the site"
+	case sites.RegionOf(site) != "":
+		return "the site belongs to a region: add --region " + sites.RegionOf(site)
 	case st.Phase == api.PhaseRevoked:
 		return "the site is revoked"
 	case st.Phase != api.PhaseConnected && st.Phase != api.PhaseAway:

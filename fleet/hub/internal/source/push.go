@@ -19,6 +19,9 @@ import (
 
 // authorize maps Git reads and writes to the RBAC verbs get and update on sources/git.
 func (s *Sources) authorize(r *http.Request, repository string, write bool) (string, error) {
+	if region, ok := r.Context().Value(regionKey{}).(string); ok {
+		return authorizeRegion(region, repository, write)
+	}
 	who, err := s.cfg.Gate.User(r)
 	if err != nil {
 		return "", git.ErrUnauthenticated
@@ -51,6 +54,9 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 	}
 	if source.Spec.Type != typeHosted && push.User != pullUser(source.Name) {
 		return remedy.Wrap(fmt.Errorf("the source %s is not pushed to: it comes from %s", source.Name, source.Spec.URL), "push there")
+	}
+	if err := s.refuseInRegion(ctx, source, push); err != nil {
+		return err
 	}
 	plan := push.Has("plan")
 	if plan && !slices.ContainsFunc(push.Updates, func(u git.Update) bool { return canBePlanned(source, u) }) {

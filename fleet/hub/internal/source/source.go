@@ -49,7 +49,9 @@ type Config struct {
 	// With several replicas, StoreRepository and SharedArchives copy content to the database. Both are nil otherwise.
 	StoreRepository func(ctx context.Context, repo, dir string, oldRefs, newRefs []byte) error
 	SharedArchives  archive.Behind
-	Log             *slog.Logger
+	// Parent is the URL of the hub that supplies the default source, if this hub is a region.
+	Parent string
+	Log    *slog.Logger
 }
 
 // Sources holds the repositories and archives of all sources.

@@ -31,6 +31,8 @@ const (
 
 // Counter keeps the site counts in the status of releases and apps up to date, within a few seconds.
 type Counter struct {
+	Regions Regions // set before Run
+
 	sites   *sites.Store
 	objects *objects.Client
 	log     *slog.Logger
@@ -121,8 +123,9 @@ func (c *Counter) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	apps := map[string]appCounts{}
-	for name, n := range byApp(counted) {
+	apps, all := map[string]appCounts{}, byApp(counted)
+	c.Regions.AddApps(all)
+	for name, n := range all {
 		apps[name] = appCounts{Total: n.Total, Ready: n.Ready, Failed: n.Failed, RolledBack: n.RolledBack, Pending: n.Pending}
 	}
 	return update(c.apps, apps, func(name string, n appCounts) error {

@@ -33,6 +33,7 @@ type Server struct {
 	Newest   func() string                         // release
 	Rollouts func(release string) []hubapi.Rollout // none unless the release is the newest
 	Backup   func() hubapi.HubBackup
+	Regions  Regions
 }
 
 // Routes registers the routes. toLeader wraps those that only the leader can answer.
@@ -41,16 +42,17 @@ func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Han
 		apps, err := s.Sites.Apps(r.Context(), r.PathValue("site"))
 		httpjson.WriteList(w, apps, err)
 	}))
-	mux.HandleFunc("GET /v1/apps/{app}/sites", s.Gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.Handle("GET /v1/apps/{app}/sites", toLeader(s.Gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var states []wire.State
 		for _, state := range r.URL.Query()["state"] {
 			states = append(states, wire.State(state))
 		}
 		where, err := s.Sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
+		where = append(where, s.Regions.AppEverywhere(r.Context(), r.PathValue("app"), states...)...)
 		visible := s.Gate.VisibleSites(who)
-		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !visible(a.Site) })
+		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !visible(a.Site) && wire.ValidName(a.Site) })
 		httpjson.WriteList(w, where, err)
-	}))
+	})))
 	mux.Handle("GET /v1/status", toLeader(s.Gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		status, err := s.statusFor(r.Context(), s.Gate.Scope(who))
 		if err != nil {
@@ -78,7 +80,7 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 	all = slices.DeleteFunc(all, revoked)
 	st.Releases, st.Troubles, st.Targeted = sites.ProgressOf(all), s.problems(visible), targeted(all, st.Newest)
 	countWaits(st, all)
-	st.Trade = api.CountVerdicts(all, time.Now())
+	st.Trade = sites.CountVerdicts(all, time.Now())
 	return st, nil
 }
 
@@ -103,7 +105,9 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	all = slices.DeleteFunc(all, revoked)
 	st.Apps, st.Kept, st.Targeted = byApp(apps), kept, targeted(all, st.Newest)
 	countWaits(st, all)
-	st.Trade = api.CountVerdicts(all, time.Now())
+	st.Trade = sites.CountVerdicts(all, time.Now())
+	s.Regions.AddApps(st.Apps)
+	st.Regions = s.Regions.List()
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	st.Backup = new(s.Backup())
 	return st, nil

@@ -21,6 +21,9 @@ func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail,
 	if err != nil {
 		return nil, dashboardError(err)
 	}
+	if sites.RegionOf(o) != "" {
+		return b.regionSite(ctx, o), nil
+	}
 	reported, err := b.cfg.Sites.Apps(ctx, name)
 	if err != nil {
 		return nil, err
@@ -104,6 +107,7 @@ func (b *Backend) App(ctx context.Context, name string) (*dashboard.AppDetail, [
 	if err != nil {
 		return nil, nil, err
 	}
+	everywhere = append(everywhere, b.cfg.Regions.AppEverywhere(ctx, name)...)
 	at := make([]dashboard.AppAt, 0, len(everywhere))
 	for _, a := range everywhere {
 		if site, ok := b.cfg.Sites.Remembered(a.Site); ok && site.Status.Phase == api.PhaseRevoked {

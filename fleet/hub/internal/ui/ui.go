@@ -5,7 +5,6 @@ package ui
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"net/http"
@@ -38,6 +37,7 @@ type Config struct {
 	Alerts  dashboard.Alerts
 	Trail   dashboard.Trail
 	Logins  *sso.Service // nil without single sign-on
+	Regions Regions
 	Log     *slog.Logger
 }
 
@@ -119,16 +119,13 @@ func (b *Backend) Run(ctx context.Context, ready func()) error {
 	})
 	ready()
 	for ctx.Err() == nil {
-		page, err := b.cfg.Sites.List(ctx, nil, "", 0)
-		if err != nil {
-			return fmt.Errorf("read the sites: %w", err)
-		}
-		all := make([]dashboard.Site, 0, len(page.Sites))
-		for i := range page.Sites {
-			all = append(all, siteView(&page.Sites[i]))
+		known, seen := b.cfg.Sites.AllRemembered() // a list would decode a second copy of every site
+		all := make([]dashboard.Site, 0, len(known))
+		for _, site := range known {
+			all = append(all, siteView(site))
 		}
 		b.fleet.Replace(all)
-		changes, err := b.cfg.Sites.Watch(page.Version)
+		changes, err := b.cfg.Sites.Watch(seen)
 		if errors.Is(err, sites.ErrExpired) {
 			continue
 		}

@@ -1,0 +1,85 @@
+package release
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Regions ties a publisher to the other hubs that release the same repository. The zero value means that there are none.
+type Regions struct {
+	// Names returns the regions of a parent, and their order in words.
+	Names func(context.Context) (names []string, order string, err error)
+	// Own is the name of a region, and Prepare steers its rollouts before they are created.
+	Own     string
+	Prepare func(ctx context.Context, o *api.Rollout, changed []string) error
+}
+
+func (r Regions) names(ctx context.Context) ([]string, string, error) {
+	if r.Names == nil {
+		return nil, "", nil
+	}
+	return r.Names(ctx)
+}
+
+// keepOwnSites removes from a commit the declared sites of other hubs. shared is false for a hub that is neither a
+// parent nor a region, which owns all.
+func (p *Publisher) keepOwnSites(ctx context.Context, fleet *repo.Fleet) (shared bool, err error) {
+	own := p.cfg.Regions.Own
+	regions, _, err := p.cfg.Regions.names(ctx)
+	if err != nil || own == "" && len(regions) == 0 {
+		return false, err
+	}
+	fleet.Selectors = nil // one that matches no site here may match another hub's
+	fleet.Sites = slices.DeleteFunc(fleet.Sites, func(d *repo.Site) bool {
+		stored, _ := p.cfg.Sites.Remembered(d.Name)
+		keep, warning := ownsSite(own, regions, d.Labels[regionapi.Label], stored)
+		if warning != "" {
+			fleet.Warnings = append(fleet.Warnings, repo.Finding{File: d.File, Line: d.Line, Text: "site " + d.Name + " " + warning})
+		}
+		return !keep
+	})
+	return true, nil
+}
+
+// ownsSite decides whether a declaration is for this hub. A site stays with the hub that has it, so that a label never
+// moves or duplicates one. own is "" at a parent, and stored is nil if the hub has no site of that name.
+func ownsSite(own string, regions []string, label string, stored *api.Site) (keep bool, warning string) {
+	switch {
+	case stored != nil && sites.RegionOf(stored) != "":
+		if region := sites.RegionOf(stored); label != "" && label != region {
+			warning = fmt.Sprintf("is in region %s, not in %s: correct its label %s, or move the site", region, label, regionapi.Label)
+		}
+		return false, warning
+	case stored != nil:
+		return true, ""
+	case own == "" && label != "" && !slices.Contains(regions, label):
+		return false, fmt.Sprintf("is declared for region %s, which does not exist, so no hub creates the site", label)
+	}
+	return label == own, ""
+}
+
+// noteRegions adds to a parent's plan that the plan leaves the regions out.
+func (p *Publisher) noteRegions(ctx context.Context, out io.Writer) error {
+	regions, order, err := p.cfg.Regions.names(ctx)
+	if len(regions) > 0 {
+		fmt.Fprintf(out, "\nThis plan covers the hub's own sites. The regions follow, and each checks the commit for its sites: %s\n", order)
+	}
+	return err
+}
+
+func (p *Publisher) createRollout(ctx context.Context, o *api.Rollout, members history.Membership) error {
+	if prepare := p.cfg.Regions.Prepare; prepare != nil {
+		if err := prepare(ctx, o, members.Changed); err != nil {
+			return err
+		}
+	}
+	return p.cfg.Rollouts.Create(ctx, o, members)
+}
