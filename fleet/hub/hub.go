@@ -74,6 +74,8 @@ type Config struct {
 	BackupQuotaBytes int64
 	// BackupSchedule turns on scheduled backups of the hub itself; nil leaves them off.
 	BackupSchedule *BackupSchedule
+	// Parent makes the hub a region of another hub.
+	Parent Parent
 	// SSO turns single sign-on on; nil leaves it off.
 	SSO *SSO
 	// Telemetry names the receivers of the sites' metrics and logs.
@@ -150,6 +152,9 @@ func New(cfg Config) (*Hub, error) {
 		}
 	}
 	if h.imageBackend, err = imageBackend(cfg); err != nil {
+		return nil, err
+	}
+	if _, err := cfg.Parent.settings(); err != nil {
 		return nil, err
 	}
 	if err := checkBackupDir(cfg.BackupDir); err != nil {
@@ -398,13 +403,13 @@ func (h *Hub) front(api http.Handler) http.Handler {
 		}
 		api.ServeHTTP(w, r)
 	})
-	guarded := h.parts.users.Guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	guarded := h.parts.users.Guard(h.parts.parent.Front(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern != "" {
 			mux.ServeHTTP(w, r)
 			return
 		}
 		api.ServeHTTP(w, r)
-	}))
+	})))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/" && ui.IsBrowser(r) {
 			http.Redirect(w, r, "/ui/", http.StatusFound)

@@ -41,6 +41,9 @@ func (h *Hub) wireImages(p *parts) {
 	p.images = imagestore.New(imagestore.Config{
 		Dir: h.paths.images, Backend: h.imageBackend, Replicated: h.several(), Names: names,
 		Upstreams: func(ctx context.Context, host string) (*imagestore.Upstream, error) {
+			if parent := p.region.Upstream(host); parent != nil {
+				return parent, nil
+			}
 			client, plainHTTP, err := registries.Client(ctx, host)
 			if client == nil {
 				return nil, err

@@ -70,12 +70,12 @@ func (c *collector) CollectWithStability(ch chan<- metrics.Metric) {
 		ch <- metrics.NewLazyConstMetric(d, metrics.CounterValue, float64(v), labels...)
 	}
 	if phases, err := c.sites.CountPhases(ctx); err == nil {
-		for _, phase := range []api.Phase{api.PhasePending, api.PhaseConnected, api.PhaseAway, api.PhaseRevoked} {
+		for _, phase := range []api.Phase{api.PhasePending, api.PhaseConnected, api.PhaseAway, api.PhaseRevoked, sites.PhaseUnknown} {
 			gauge(descSites, float64(phases[phase]), string(phase))
 		}
 	}
 	all, _ := c.sites.AllRemembered()
-	for verdict, n := range api.CountVerdicts(all, time.Now()) {
+	for verdict, n := range sites.CountVerdicts(all, time.Now()) {
 		gauge(descTrade, float64(n), string(verdict))
 	}
 	if releases, err := c.sites.CountReleases(ctx); err == nil {

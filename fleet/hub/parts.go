@@ -84,6 +84,8 @@ type parts struct {
 	moves     *move.Service
 	alerts    *alerting.Service
 	dashboard *ui.Backend
+
+	regions
 }
 
 func (h *Hub) newParts(ctx context.Context) (*parts, error) {
@@ -106,7 +108,9 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 		return nil, err
 	}
 	h.wireImages(p)
-	h.wireReleases(p)
+	if err := h.wireReleases(p); err != nil {
+		return nil, err
+	}
 	p.siteBackups = h.newSiteBackups()
 	if err := h.wireSelfBackup(p); err != nil {
 		return nil, err
@@ -123,7 +127,7 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	p.alerts = h.newAlerts(p)
 	p.dashboard, err = ui.New(ui.Config{
 		Sites: h.sites, Objects: p.objects, Gate: p.gate, Tree: p.sources.Tree, Explain: p.why.Explainer,
-		Alerts: p.alerts, Trail: p.trail, Logins: p.logins, Log: h.log.With("component", "dashboard"),
+		Alerts: p.alerts, Trail: p.trail, Logins: p.logins, Regions: p.parent, Log: h.log.With("component", "dashboard"),
 	})
 	if err != nil {
 		return nil, err
@@ -170,21 +174,26 @@ func (h *Hub) wireReplicas(p *parts) {
 }
 
 // wireReleases builds the path from a commit to the sites' desired state.
-func (h *Hub) wireReleases(p *parts) {
+func (h *Hub) wireReleases(p *parts) error {
 	cfg := h.releaseConfig(p, p.sources)
+	if err := h.wireRegions(p, &cfg); err != nil {
+		return err
+	}
 	p.desired = cfg.Desired
 	p.rollouts = rolloutctl.New(rolloutctl.Config{
 		Objects: p.objects, Sites: h.sites, Store: cfg.Rollouts, Catalog: cfg.Catalog, Desired: cfg.Desired, Images: cfg.Pins,
-		Unassigned: func(sites ...string) { p.releases.SitesChanged(sites...) }, Audit: p.audit.Record, Log: h.log,
+		Unassigned: func(sites ...string) { p.releases.SitesChanged(sites...) }, Regions: p.parent, Audit: p.audit.Record, Log: h.log,
 	})
 	cfg.Controller = p.rollouts
 	p.releases = release.NewPublisher(cfg)
 	p.sources.SetReleaser(p.releases)
 	p.admission = &admit.Plugin{
 		Sites: h.sites, Catalog: cfg.Catalog, Rollouts: cfg.Rollouts, Gate: p.gate, Audit: p.audit.Record, Steered: p.rollouts.Wake,
+		Regions: p.parent.Admit,
 	}
 	p.hosts = &hostupdate.Controller{Objects: p.objects, Sites: h.sites, Catalog: cfg.Catalog, Log: h.log}
 	p.why = &why.Service{Sites: h.sites, Objects: p.objects, Catalog: cfg.Catalog, History: p.rollouts.History}
+	return nil
 }
 
 // releaseConfig builds what a publisher needs, except its Controller.
@@ -216,6 +225,7 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 func (h *Hub) openSources(p *parts) (*source.Sources, error) {
 	cfg := source.Config{
 		GitDir: h.paths.git, ArchiveDir: h.paths.archives, Objects: p.objects, Gate: p.gate, Audit: p.audit.Record, Log: h.log,
+		Parent: h.cfg.Parent.URL,
 	}
 	if p.elector != nil {
 		cfg.StoreRepository, cfg.SharedArchives = p.elector.StoreRepository, ha.NewArchives(h.sites)
@@ -238,7 +248,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 
 		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,
 		Backups: p.siteBackups.ServeSite, Recovery: func(w http.ResponseWriter, r *http.Request, site string) { p.recovery.ServeSite(w, r, site) },
-		SigningKeys: p.signingKeys, SecretKeys: p.secretKeys, SiteCADir: h.paths.siteCA, Roots: roots,
+		SigningKeys: p.signingKeys, SecretKeys: p.secretKeys, RegionKeys: p.parent.Recipients, SiteCADir: h.paths.siteCA, Roots: roots,
 		Gate: p.gate, StillValid: p.users.StillValid, Audit: p.audit.Record, Log: h.log,
 		Events: gateway.Events{
 			Reported: func(site string) {
@@ -274,9 +284,10 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	mux.Handle("POST /v1/plan", p.forward.ToLeader(p.releases.PlanHandler(p.gate, p.sources.Anonymous)))
 	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
 	p.logins.Routes(mux)
+	p.parent.Routes(mux)
 	summary := &status.Server{
 		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status,
-		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress,
+		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
 	}
 	summary.Routes(mux, p.forward.ToLeader)
 	mux.Handle("GET /v1/fleet/why", p.forward.ToLeader(p.why.Handler(p.gate)))
@@ -313,12 +324,13 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 	if p.selfBackup != nil {
 		leaders = append(leaders, ha.Task{Name: "hub-backup", Run: p.selfBackup.Run})
 	}
+	leaders = append(leaders, p.regionTasks()...)
 	all := []ha.Task{
 		{Name: "tell-sites", Run: p.gateway.Notify},
 		{Name: "memory", Run: func(ctx context.Context, ready func()) error {
 			ready()
 			memory.Govern(ctx, func() memory.Fleet {
-				return memory.Fleet{Sites: h.sites.CountRemembered(), Connections: p.gateway.Channel().Connected()}
+				return memory.Fleet{Sites: h.sites.CountRemembered(), Mirrors: p.parent.Mirrored(), Connections: p.gateway.Channel().Connected()}
 			})
 			return nil
 		}},

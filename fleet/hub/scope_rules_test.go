@@ -33,6 +33,7 @@ var scopeRules = map[scopeRule][]string{
 		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict", "POST /v1/rekey",
 		"GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
 		"POST /v1/move",
+		"/v1/region-channel", "GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
 		"/v1/webhooks/ > POST /v1/webhooks/fleet", "GET /v1/whoami", "POST /v1/sso/codes", "POST /v1/sso/token", "POST /v1/sso/logout",
 		"/ui/", "GET /ui", "GET /ui/{$} > GET /ui/", "GET /ui/assets/{name}", "GET /ui/rollouts", "GET /ui/rollouts/{name}",
 		"GET /ui/sites/{name}", "GET /ui/apps", "GET /ui/apps/{name}", "GET /ui/alerts", "GET /ui/audit", "GET /ui/enrolment",
@@ -88,6 +89,8 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v1/sites/{site}/move", "PUT /v1/sites/{site}/move/arrival", "DELETE /v1/sites/{site}/move/arrival",
 		"PUT /v1/sites/{site}/move/departure", "DELETE /v1/sites/{site}/move/departure", "POST /v1/sites/{site}/move/finish",
 		"/v1/sites/{site}/move/backups/{object...} > GET /v1/sites/{site}/move/backups/",
+		"GET /v1/regions", "POST /v1/regions", "PATCH /v1/regions/{region}", "DELETE /v1/regions/{region}",
+		"/v1/regions/{region}/{path...} > GET /v1/regions/east/v1/status",
 	},
 	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants"},
 	opensAll: {

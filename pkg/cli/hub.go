@@ -51,7 +51,7 @@ func hubCommand(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "backup-quota", Usage: "space that the volume backups of one site may take", Value: "50Gi", EnvVars: []string{"ATOLL_HUB_BACKUP_QUOTA"}},
 			&cli.StringSliceFlag{Name: "api-arg", Usage: "flag for the API server, name=value, such as oidc-issuer-url=https://id.example"},
 			&cli.BoolFlag{Name: "debug", Usage: "log debug messages"},
-		}, slices.Concat(hubBackupFlags(), hubSSOFlags(), hubTelemetryFlags())...),
+		}, slices.Concat(hubBackupFlags(), hubParentFlags(), hubSSOFlags(), hubTelemetryFlags())...),
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no command `hub %s`", c.Args().First()), "see `atoll hub --help`"))
@@ -85,9 +85,13 @@ func hubCommand(s Streams) *cli.Command {
 			if err != nil {
 				return argument.Wrong(err)
 			}
+			parent, err := hubParent(c)
+			if err != nil {
+				return argument.Wrong(err)
+			}
 			h, err := hub.New(hub.Config{
 				BackupDir: c.String("backup-dir"), BackupQuotaBytes: quota.Value(), BackupSchedule: hubBackupSchedule(c), Telemetry: hubTelemetry(c),
-				URLRoots: roots, Secret: secret, PeerURL: c.String("peer-url"), SSO: sso,
+				URLRoots: roots, Secret: secret, PeerURL: c.String("peer-url"), SSO: sso, Parent: parent,
 				DataDir: c.String("data-dir"), Listen: c.String("listen"), URL: c.String("url"), Names: c.StringSlice("tls-san"),
 				Postgres: c.String("datastore"), Binaries: c.String("binaries"), APIArgs: c.StringSlice("api-arg"), Built: version.BuiltAt(),
 				ImageBucket: c.String("image-bucket"), ImageBucketRegion: c.String("image-bucket-region"), ImageBucketCredentials: c.String("image-bucket-credentials"),
