@@ -28,7 +28,7 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 			[]*cli.Command{fleetLogin(s), fleetLogout(s), fleetStatus(s), fleetSite(s), fleetApp(s), fleetRelease(s), fleetRollout(s), fleetWindow(s), fleetWhy(s)},
 			[]*cli.Command{fleetAlerts(s), fleetReceiver(s), fleetService(s), fleetHost(s), fleetRun(s)},
 			[]*cli.Command{fleetSSH(s), fleetTunnel(s), fleetRecording(s)},
-			[]*cli.Command{fleetAdopt(s), fleetLeave(s)},
+			[]*cli.Command{fleetAdopt(s), fleetLeave(s), fleetHub(s)},
 			[]*cli.Command{fleetInit(s), fleetEnroll(s), fleetMedia(s)},
 			repositoryCommands(s),
 			[]*cli.Command{fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), fleetGitCredential(s), backup},

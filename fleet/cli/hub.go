@@ -17,7 +17,7 @@ import (
 
 // hubFlags adds the flags of every command that contacts a hub.
 func hubFlags(more ...cli.Flag) []cli.Flag {
-	return append(more, &cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig file for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}})
+	return append(more, regionFlag(), &cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig file for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}})
 }
 
 // loginFile is the kubeconfig that `atoll fleet login` writes.
@@ -93,5 +93,6 @@ func hubConfig(c *cli.Context) (*rest.Config, error) {
 	if err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("read %s: %w", path, err), "log in again with `atoll fleet login`")
 	}
+	config.Host = hubclient.RegionURL(config.Host, c.String("region"))
 	return config, nil
 }

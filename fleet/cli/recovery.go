@@ -169,8 +169,11 @@ func recoverSite(c *cli.Context, s Streams, kind hubapi.RecoveryKind) error {
 
 // beginRecovery makes the request for real, with a token if there are blank nodes that have none yet.
 func beginRecovery(c *cli.Context, s Streams, h *hubclient.Client, planned hubapi.Recovery, request hubapi.NewRecovery) (hubapi.Recovery, error) {
-	var err error
-	made := addedSite{MadeToken: hubapi.MadeToken{URL: h.URL()}}
+	address, err := h.PublicURL(c.Context)
+	if err != nil {
+		return planned, err
+	}
+	made := addedSite{MadeToken: hubapi.MadeToken{URL: address}}
 	if planned.Phase == hubapi.WaitingForNodes && planned.ID == "" || c.Bool("new-token") {
 		token := hubapi.NewToken{Site: planned.Site}
 		if c.Int("servers") == 0 {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -29,7 +30,7 @@ func fleetSecret(s Streams) *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name:        "recipient",
-				Usage:       "print the hub's public age key, for use with sops",
+				Usage:       "print the public age keys of the hub and its regions, for use with sops",
 				Description: "Example:\n\n   sops encrypt --in-place --age $(atoll fleet secret recipient) --encrypted-regex '^(data|stringData)$' apps/pos/db.yaml",
 				Flags:       hubFlags(outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
@@ -38,7 +39,7 @@ func fleetSecret(s Streams) *cli.Command {
 						return err
 					}
 					return printAs(s, c.String("output"), r, func(w io.Writer) error {
-						_, err := fmt.Fprintln(w, r.Recipient)
+						_, err := fmt.Fprintln(w, strings.Join(hubKeys(s, r), ","))
 						return err
 					})
 				},
@@ -62,7 +63,7 @@ func fleetSecret(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					return encryptFile(s, file, append([]string{r.Recipient}, c.StringSlice("recipient")...), c.String("encrypted-regex"))
+					return encryptFile(s, file, append(hubKeys(s, r), c.StringSlice("recipient")...), c.String("encrypted-regex"))
 				},
 			},
 		},

@@ -208,7 +208,7 @@ func siteList(s Streams) *cli.Command {
 		Description: "Examples:\n\n   atoll fleet site list -l region=south\n   atoll fleet site list -o json",
 		Flags: hubFlags(
 			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "label selector, such as region=south,!lab"},
-			&cli.StringFlag{Name: "phase", Usage: "only sites in this phase: Pending, Connected, Away (offline) or Revoked"},
+			&cli.StringFlag{Name: "phase", Usage: "only sites in this phase: Pending, Connected, Away (offline), Revoked or Unknown (its region is cut off)"},
 			&cli.BoolFlag{Name: "unencrypted", Usage: "only sites with nodes whose disks atoll does not encrypt, with the names of those nodes"},
 			outputFlag(allFormats),
 		),
@@ -285,11 +285,7 @@ func siteShow(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			site, err := h.Site(c.Context, name)
-			if err != nil {
-				return err
-			}
-			apps, err := h.SiteApps(c.Context, name)
+			site, apps, err := siteWithApps(c.Context, s, h, name)
 			if err != nil {
 				return err
 			}
@@ -298,6 +294,7 @@ func siteShow(s Streams) *cli.Command {
 			return printAs(s, c.String("output"), d, func(w io.Writer) error {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
+				printRegionOf(w, site)
 				printVerdict(w, name, st.Verdict(time.Now()))
 				printLink(w, &st)
 				printRekey(w, rekey)

@@ -71,8 +71,9 @@ func rolloutLine(r hubapi.Rollout) string {
 func afterState(message string) string { return strings.TrimPrefix(message, "undone: ") }
 
 func printStatus(w io.Writer, st hubapi.Status) error {
-	fmt.Fprintf(w, "%s: %d connected, %d away, %d pending, %d revoked\n", prose.Count(st.Total, "site"),
-		st.Sites[api.PhaseConnected], st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Sites[api.PhaseRevoked])
+	fmt.Fprintf(w, "%s: %d connected, %d away, %d pending, %d revoked%s\n", prose.Count(st.Total, "site"),
+		st.Sites[api.PhaseConnected], st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Sites[api.PhaseRevoked], unknownSites(st))
+	printRegions(w, st.Regions)
 	printVerdictCounts(w, st.Trade)
 	if st.Newest != "" {
 		fmt.Fprintf(w, "newest release %s\n", progressLine(st))
