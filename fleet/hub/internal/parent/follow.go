@@ -149,7 +149,7 @@ func (f *follower) take(ctx context.Context, report *regionapi.Report) error {
 	}
 	f.update(func() {
 		r.lastReport, r.live, r.unknown, r.conflicts = last, true, false, f.mirror.conflicts()
-		if f.mirror.complete {
+		if f.mirror.complete || len(f.mirror.stored) > r.sites { // the memory budget follows this count
 			r.sites = len(f.mirror.stored)
 		}
 	})
