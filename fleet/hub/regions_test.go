@@ -54,6 +54,9 @@ func TestARegionGetsReleasesAndShowsItsSites(t *testing.T) {
 			t.Errorf("%s: %d %s", request, status, body)
 		}
 	}
+	if status, body := call(t, shared.http, "", http.MethodGet, "/v1/sites/east-00000/move", nil); status != http.StatusOK || strings.Contains(body, `"site":`) {
+		t.Errorf("a move would not look for the site in the regions: %d %s", status, body)
+	}
 	if status, _ := call(t, shared.nobody, "", http.MethodGet, regionapi.Path+"/east/v1/status", nil); status != http.StatusUnauthorized {
 		t.Errorf("an anonymous request to the region: %d", status)
 	}

@@ -56,6 +56,9 @@ func siteRead(method, path string, query url.Values) string {
 
 // siteNamed returns the site that a request outside the Kubernetes API is about, or "".
 func siteNamed(r *http.Request) string {
+	if r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/v1/sites/") && strings.HasSuffix(r.URL.Path, "/move") {
+		return "" // a move asks each hub whether it has the site, and the parent must answer for itself
+	}
 	for _, prefix := range []string{reach.Prefix, "/v1/sites/", "/v1/site-backups/", flow.Prefix} {
 		if rest, ok := strings.CutPrefix(r.URL.Path, prefix); ok {
 			site, _, _ := strings.Cut(rest, "/")
