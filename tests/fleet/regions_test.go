@@ -108,7 +108,7 @@ func TestRegions(t *testing.T) {
 	parent.awaitOutput(`2 regions: 2 connected`, "fleet", "status")
 	parent.awaitRollout(bad, api.RolloutHalted)
 	west.expectOutput(true, "not found", "kubectl", "get", "release", bad)
-	parent.expectOutput(false, "", "fleet", "rollout", "undo", bad)
+	parent.expectOutput(false, "", "fleet", "rollout", "undo", "--reason", "a test", bad)
 	everywhere(good)
 
 	t.Log("West misses an undo, and carries it out when it returns.")
@@ -117,7 +117,7 @@ func TestRegions(t *testing.T) {
 	parent.awaitRollout(second, api.RolloutDone)
 	everywhere(second)
 	west.cut()
-	parent.expectOutput(false, "", "fleet", "rollout", "undo", "--to", good, second)
+	parent.expectOutput(false, "", "fleet", "rollout", "undo", "--reason", "a test", "--to", good, second)
 	awaitRegionSites(parent, "east", good, 2)
 	parent.awaitOutput(`(?s)2 connected.*2 unknown.*region west: `, "fleet", "status")
 	parent.expectOutput(false, `west-00000 +Unknown`, "kubectl", "get", "sites")

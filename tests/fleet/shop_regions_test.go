@@ -89,7 +89,8 @@ func openRegionShops(t *testing.T) (parent *hubProcess, shops []regionShop) {
 		noError(t, node.Configure(func(c *lab.Config) { c.Args = []string{"--hub", s.region.url(), "--hub-token", token} }))
 		router, err := l.Site(i + 1).RouterPID()
 		noError(t, err)
-		s.sales = &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: node.Address().String(), forgiven: map[int64]bool{}}
+		// The program answers at its root, so a sale's path goes into the query.
+		s.sales = &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: node.Address().String() + "/?", forgiven: map[int64]bool{}}
 		s.sales.patience.Store(int64(10 * time.Second))
 		selling.Go(func() { s.sales.run(t.Context()) })
 		shops, nodes = append(shops, s), append(nodes, node)
@@ -141,7 +142,7 @@ func TestShopRegions(t *testing.T) {
 		return append([]string{"kubectl", "--server", parent.url() + "/sites/" + s.name + "/k8s"}, args...)
 	}
 	parent.expectOutput(false, `till-\S+ +1/1 +Running`, at(west, "get", "pods")...)
-	parent.expectOutput(false, `hello from till`, at(east, "exec", "deploy/till", "--", "/hello", "once")...)
+	parent.expectOutput(false, `hello from till`, at(east, "exec", "deploy/till", "--", "/bin/hello", "once")...)
 	viewer := parent.atoll("fleet", "user", "create", "vera", "--role", "viewer", "--sites", "fleet.atoll.dev/region=east")
 	asViewer := func(s regionShop, args ...string) []string {
 		return at(s, append([]string{"--kubeconfig", os.DevNull, "--certificate-authority", parent.caFile(), "--token", viewer}, args...)...)
@@ -172,17 +173,17 @@ func TestShopRegions(t *testing.T) {
 	if alerts := parent.awaitOutput(`RegionLost`, "fleet", "alerts"); strings.Count(alerts, "RegionLost") != 1 || strings.Contains(alerts, "SiteLost") {
 		t.Error("the cut should raise one alert")
 	}
-	parent.atoll("fleet", "rollout", "hold", next)
+	parent.atoll("fleet", "rollout", "hold", "--reason", "a test", next)
 	east.region.heal()
 	east.region.awaitOutput(`^Held`, "kubectl", "get", "rollout", next, "-o", "jsonpath={.status.state}: {.spec.reason}")
 	east.expectVersion(t, "v-one")
 	west.expectVersion(t, "v-one")
 
 	t.Log("A resume and an undo reach both.")
-	parent.atoll("fleet", "rollout", "resume", next)
+	parent.atoll("fleet", "rollout", "resume", "--reason", "a test", next)
 	both("v-two", next)
 	parent.awaitRollout(next, api.RolloutDone)
-	parent.expectOutput(false, "", "fleet", "rollout", "undo", "--to", good, next)
+	parent.expectOutput(false, "", "fleet", "rollout", "undo", "--reason", "a test", "--to", good, next)
 	both("v-one", good)
 
 	t.Log("East's shop moves to west.")
