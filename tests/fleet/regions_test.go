@@ -67,7 +67,7 @@ func TestRegions(t *testing.T) {
 	parent.expectOutput(true, "belongs to region east", "fleet", "site", "revoke", "--yes", "east-00000")
 	parent.expectOutput(true, "belongs to region west", "kubectl", "delete", "site", "west-00000")
 	parent.expectOutput(false, "", "fleet", "site", "add", "--region", "east", "--servers", "0", "spare")
-	parent.expectOutput(true, "parent:", "fleet", "site", "add", "--region", "west", "--servers", "0", "spare")
+	parent.expectOutput(true, "--parent-role", "fleet", "site", "add", "--region", "west", "--servers", "0", "spare")
 	parent.expectOutput(false, "west-00001", "fleet", "site", "list", "--region", "west")
 	parent.expectOutput(true, "no region", "fleet", "status", "--region", "north")
 	parent.awaitOutput("spare", "fleet", "site", "list")

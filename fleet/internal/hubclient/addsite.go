@@ -4,19 +4,24 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/regionapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // AddSite creates a site and its enrolment token, or neither.
 func (c *Client) AddSite(ctx context.Context, site *api.Site, token hubapi.NewToken) (hubapi.MadeToken, error) {
 	if c.denies(ctx, "create", "enroltokens") {
-		return hubapi.MadeToken{}, remedy.Wrap(fmt.Errorf("add site %s: you may not create enrolment tokens", site.Name),
-			"let an administrator bind a role: kubectl create clusterrolebinding NAME --clusterrole atoll-fleet-editor --user USER")
+		try := "let an administrator bind a role: kubectl create clusterrolebinding NAME --clusterrole atoll-fleet-editor --user USER"
+		if _, region, relayed := strings.Cut(c.host, regionapi.Path+"/"); relayed {
+			try = "region " + region + " gives you at most its --parent-role, which `atoll fleet hub list` shows; if that suffices, " + try
+		}
+		return hubapi.MadeToken{}, remedy.Wrap(fmt.Errorf("add site %s: you may not create enrolment tokens", site.Name), "%s", try)
 	}
 	if err := c.CreateSite(ctx, site); err != nil {
 		return hubapi.MadeToken{}, fmt.Errorf("add site %s: %w", site.Name, err)

@@ -151,7 +151,8 @@ func (p *Parent) AppEverywhere(ctx context.Context, app string, states ...wire.S
 			wg.Go(func() {
 				var list struct{ Items []sites.AppOnSite }
 				if err := p.ask(ctx, name, regionapi.PathRelay+"/v1/apps/"+url.PathEscape(app)+"/sites?"+query.Encode(), &list); err != nil {
-					found[i] = []sites.AppOnSite{{Site: "(region " + name + ")", AppStatus: wire.AppStatus{Name: app, State: "unknown", Text: err.Error()}}}
+					unknown := wire.AppStatus{Name: app, State: "unknown", Text: err.Error(), Since: regions[i].Heard.Truncate(time.Second)}
+					found[i] = []sites.AppOnSite{{Site: "(region " + name + ")", AppStatus: unknown}}
 					return
 				}
 				found[i] = slices.DeleteFunc(list.Items, func(a sites.AppOnSite) bool {
