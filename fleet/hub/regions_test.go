@@ -26,7 +26,7 @@ func TestARegionGetsReleasesAndShowsItsSites(t *testing.T) {
 		cancel()
 		<-done
 		admin(t, http.MethodDelete, regionapi.Path+"/east", nil, nil)
-		if _, known := shared.hub.Sites().Remembered("east-00000"); known {
+		if _, err := shared.hub.Sites().Get(t.Context(), "east-00000"); err == nil {
 			t.Error("a removed region's site is still listed")
 		}
 	}()

@@ -14,9 +14,10 @@ func TestLimitFollowsTheFleetAndGivesWayToWhatIsInUse(t *testing.T) {
 		wantMiB int64
 	}{
 		"no sites":           {Fleet{}, usage{live: 50 * mib, overhead: 40 * mib}, baseBytes / mib},
-		"a replica of three": {Fleet{3072, 1024}, usage{}, (baseBytes + 3072*perSiteBytes + 1024*perConnectionBytes) / mib},
-		"a brief peak":       {Fleet{10, 10}, usage{live: 1000 * mib, overhead: 100 * mib}.after(usage{lasting: 100 * mib}), 1200},
-		"lasting use":        {Fleet{10, 10}, usage{live: 1000 * mib, overhead: 100 * mib}.after(usage{lasting: 999 * mib}), 1400},
+		"a replica of three": {Fleet{Sites: 3072, Connections: 1024}, usage{}, (baseBytes + 3072*perSiteBytes + 1024*perConnectionBytes) / mib},
+		"a parent":           {Fleet{Sites: 1024, Mirrors: 1024}, usage{}, (baseBytes + 1024*perMirrorBytes) / mib},
+		"a brief peak":       {Fleet{Sites: 10, Connections: 10}, usage{live: 1000 * mib, overhead: 100 * mib}.after(usage{lasting: 100 * mib}), 1200},
+		"lasting use":        {Fleet{Sites: 10, Connections: 10}, usage{live: 1000 * mib, overhead: 100 * mib}.after(usage{lasting: 999 * mib}), 1400},
 	} {
 		if got := limitFor(c.fleet, c.usage) / mib; got != c.wantMiB {
 			t.Errorf("%s: %d MiB, want %d", name, got, c.wantMiB)
