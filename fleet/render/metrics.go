@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -35,7 +36,7 @@ func (w *work) checkMetricRules(v *variant) {
 		case s.Halt.Failures == 0 && s.Halt.FailedPercent == 0:
 			warn("cannot halt a release: the strategy has no halt rule", "set halt.failures or halt.failedPercent in the strategy")
 		}
-		if text, try := targetMistake(v.objects, rule.Metrics); text != "" {
+		if text, try := targetMistake(v, rule.Metrics); text != "" {
 			warn(text, try)
 		}
 		if ratio := rule.Metrics.Ratio; ratio != nil {
@@ -49,21 +50,21 @@ func (w *work) checkMetricRules(v *variant) {
 }
 
 // targetMistake says why a rule would scrape none of the pods that an app's objects describe, or returns "".
-func targetMistake(objects []*object, rule *wire.MetricRule) (text, try string) {
+func targetMistake(v *variant, rule *wire.MetricRule) (text, try string) {
 	selector, err := labels.Parse(rule.Pods)
-	if err != nil || len(objects) == 0 {
+	if err != nil || len(v.objects) == 0 {
 		return "", ""
 	}
 	text, try = "selects no pod template of the app with "+rule.Pods, "correct pods, unless an operator creates them"
-	for _, o := range objects {
+	for _, o := range v.objects {
 		pod := o.data
 		if !o.is("", "Pod") {
 			pod, _ = dryrun.At(o.data, []string{"spec", "template"}).(map[string]any)
 		}
 		var set labels.Set
-		switch namespace := o.id().Namespace; {
+		switch namespace := cmp.Or(o.id().Namespace, v.app.Namespace, "default"); {
 		case !convert(dryrun.At(pod, []string{"metadata", "labels"}), &set) || set == nil || !selector.Matches(set):
-		case namespace != "" && namespace != rule.Namespace:
+		case namespace != rule.Namespace:
 			text, try = fmt.Sprintf("looks in namespace %s, and %s is not there", rule.Namespace, o.id()), "correct namespace"
 		case !hasPort(pod, rule.Port):
 			text, try = fmt.Sprintf("names the port %s, which %s does not have", rule.Port, o.id()), "give the port's number or its name"

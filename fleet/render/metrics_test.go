@@ -17,7 +17,7 @@ func TestMetricRules(t *testing.T) {
 	for _, row := range [][]string{ // from, to, and what the push says
 		{"", "", "!refused", "!rule sales", "app till stays as it is on 1 site (old): the site needs an upgrade"},
 		{"8080", "http", "!refused", "!rule sales"},
-		{"8080", "metrics", "!refused", "names the port metrics, which Pod default/till does not have"},
+		{"8080", "metrics", "!refused", "names the port metrics, which Pod till does not have"},
 		{"port: 8080", "port: 8080\n    namespace: shop", "!refused", "looks in namespace shop"},
 		{`"refused"`, `"5.."`, "!refused", `compares the label result with the plain text "5.."`},
 		{`="refused"`, `=~"5.."`, "!refused", "!rule sales"},
