@@ -38,7 +38,7 @@ func hubBackupFlags() []cli.Flag {
 		},
 		&cli.StringSliceFlag{
 			Name: "hub-backup-skip", EnvVars: []string{"ATOLL_HUB_HUB_BACKUP_SKIP"},
-			Usage: "part to leave out of scheduled backups: images or site-backups",
+			Usage: "what to leave out of scheduled backups: images or site-backups",
 		},
 		&cli.StringFlag{
 			Name: "hub-backup-region", EnvVars: []string{"ATOLL_HUB_HUB_BACKUP_REGION"},
