@@ -271,7 +271,7 @@ func TestRealWaves(t *testing.T) {
 	fixed := w.push()
 	step("the hub is killed in the middle, and a site is cut off through its wave", func(t *testing.T) {
 		if os.Getenv("ATOLL_SOAK") == "" {
-			t.Skip("waits for two minutes, and TestWaves shows it with simulated sites; set ATOLL_SOAK")
+			t.Skip("TestWaves shows this with simulated sites; set ATOLL_SOAK to run it too")
 		}
 		told := func(s realSite) (generation int64) {
 			t.Helper()
