@@ -14,9 +14,9 @@ import (
 const untrustedNote = "Encrypted values were not decrypted, and new images in other registries were not looked up. A push checks both."
 
 // planAtHub renders nothing itself, so an untrusted branch cannot use this machine's credentials either.
-func planAtHub(c *cli.Context, s Streams, folder string) error {
+func planAtHub(c *cli.Context, s Streams, dir string) error {
 	output := c.String("output")
-	files, err := openFolder(folder)
+	files, err := openFolder(dir)
 	if err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func planAtHub(c *cli.Context, s Streams, folder string) error {
 	}
 	fleet, findings := repo.Load(files) // for its view of symbolic links; the hub reports all other findings
 	if fleet == nil {
-		return printRefusal(s, output, "the commit", folder, findings)
+		return printRefusal(s, output, "the commit", dir, findings)
 	}
 	packed, err := workcopy.Pack(fleet.Files)
 	if err != nil {
@@ -37,7 +37,7 @@ func planAtHub(c *cli.Context, s Streams, folder string) error {
 		return err
 	}
 	if len(plan.Findings) > 0 {
-		return printRefusal(s, output, "the commit", folder, plan.Findings)
+		return printRefusal(s, output, "the commit", dir, plan.Findings)
 	}
 	note := untrustedNote
 	if c.Bool("trusted") {

@@ -72,7 +72,7 @@ func (t *translator) command(s *service) {
 	// An empty entrypoint removes the image's. Kubernetes reads an empty command as "use the image's".
 	if entrypoint != nil && (len(entrypoint) == 0 || slices.Equal(entrypoint, []string{""})) {
 		if entrypoint, command = command, nil; len(entrypoint) == 0 {
-			t.refuse(s.key("entrypoint"), "is empty, and there is no command", "name the program to run")
+			t.refuse(s.key("entrypoint"), "is empty, and there is no command", "name the command to run")
 		}
 	}
 	if command != nil && len(command) == 0 && len(entrypoint) == 0 {
