@@ -91,7 +91,11 @@ func serveCoded(w http.ResponseWriter, r *http.Request, limit int64, next http.H
 	if held.status == http.StatusOK {
 		w.Header()["Content-Type"] = nil // the path says it
 	}
-	if held.status == http.StatusOK && r.URL.Path == wire.PathDesired {
+	switch {
+	case held.status != http.StatusOK:
+	case held.isText:
+		w.Header().Set("Content-Type", envelopeType)
+	case r.URL.Path == wire.PathDesired:
 		data = asText(w, data)
 	}
 	if len(data) >= plainBelow {
@@ -122,11 +126,23 @@ func asText(w http.ResponseWriter, data []byte) []byte {
 	return out.Bytes()
 }
 
+// EnvelopeFor returns the value whose JSON a handler of wire.PathDesired may write to w in place of env. The listener
+// then does not have to decode the answer and encode it again.
+func EnvelopeFor(w http.ResponseWriter, env wire.Envelope) any {
+	held, ok := w.(*heldAnswer)
+	if !ok || !utf8.Valid(env.Payload) {
+		return env
+	}
+	held.isText = true
+	return envelope{string(env.Payload), env.Signature, env.KeyID}
+}
+
 // heldAnswer keeps the body of an answer back.
 type heldAnswer struct {
 	http.ResponseWriter
 	status int
 	body   bytes.Buffer
+	isText bool // see EnvelopeFor
 }
 
 func (h *heldAnswer) WriteHeader(status int)      { h.status = status }

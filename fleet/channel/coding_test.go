@@ -40,7 +40,11 @@ func TestControlDocumentsAreCompressedAndComeOutAsTheyWere(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 		switch r.URL.Path {
 		case wire.PathDesired:
-			_, _ = w.Write(plain)
+			if r.URL.RawQuery == "" {
+				_, _ = w.Write(plain)
+			} else {
+				_ = json.NewEncoder(w).Encode(channel.EnvelopeFor(w, env))
+			}
 		case wire.PathReport:
 			var report wire.Report
 			if err := wire.Decode(r.Body, wire.MaxReport, &report); err != nil {
@@ -53,25 +57,28 @@ func TestControlDocumentsAreCompressedAndComeOutAsTheyWere(t *testing.T) {
 	})
 	s := h.site(t, "store-1", "n1", 1, nil)
 	s.online(t)
-	before := s.Status()
-	answer, err := s.http.Get(channel.BaseURL + wire.PathDesired)
-	if err != nil {
-		t.Fatal(err)
+	var read int64
+	for _, query := range []string{"", "?prepared"} {
+		before := s.Status()
+		answer, err := s.http.Get(channel.BaseURL + wire.PathDesired + query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		var back wire.Envelope
+		if err := wire.Decode(answer.Body, wire.MaxEnvelope, &back); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := wire.OpenDesired(back, []wire.PublicKey{wire.NamePublicKey(public)}, "store-1"); err != nil {
+			t.Fatalf("what was signed came out as something else: %v", err)
+		}
+		read = max(read, s.Status().In-before.In)
 	}
-	defer answer.Body.Close()
-	var back wire.Envelope
-	if err := wire.Decode(answer.Body, wire.MaxEnvelope, &back); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := wire.OpenDesired(back, []wire.PublicKey{wire.NamePublicKey(public)}, "store-1"); err != nil {
-		t.Fatalf("what was signed came out as something else: %v", err)
-	}
-	read := s.Status().In - before.In
 	report, err := json.Marshal(wire.Report{Epoch: 1, Generation: 3, Apps: apps, All: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	before = s.Status()
+	before := s.Status()
 	sent, err := s.http.Post(channel.BaseURL+wire.PathReport, "application/json", strings.NewReader(string(report)))
 	if err != nil || sent.StatusCode != http.StatusOK {
 		t.Fatalf("%v %v", sent, err)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
+	"sync"
 
 	"bytes"
 
@@ -25,15 +27,32 @@ func Compress(data, dictionary []byte) ([]byte, error) {
 		zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false), // the digest is the check
 		zstd.WithWindowSize(windowFor(len(data) + len(dictionary))), zstd.WithLowerEncoderMem(true),
 	}
-	if len(dictionary) > 0 {
-		options = append(options, zstd.WithEncoderDictRaw(dictionaryID, dictionary))
+	if len(dictionary) == 0 {
+		return compressAlone(data, options)
 	}
-	enc, err := zstd.NewWriter(nil, options...)
+	enc, err := zstd.NewWriter(nil, append(options, zstd.WithEncoderDictRaw(dictionaryID, dictionary))...)
 	if err != nil {
 		return nil, fmt.Errorf("compress: %w", err)
 	}
 	out := enc.EncodeAll(data, nil)
 	return out, enc.Close()
+}
+
+// idleEncoders are those without a dictionary, by the logarithm of their window. The tables of a new encoder take more
+// than a megabyte, for a bundle of a few kilobytes.
+var idleEncoders [bits.UintSize]sync.Pool
+
+func compressAlone(data []byte, options []zstd.EOption) ([]byte, error) {
+	idle := &idleEncoders[bits.Len(uint(windowFor(len(data))))]
+	enc, ok := idle.Get().(*zstd.Encoder)
+	if !ok {
+		var err error
+		if enc, err = zstd.NewWriter(nil, options...); err != nil {
+			return nil, fmt.Errorf("compress: %w", err)
+		}
+	}
+	defer idle.Put(enc)
+	return enc.EncodeAll(data, nil), nil
 }
 
 // windowFor is the smallest window that reaches back over n bytes.

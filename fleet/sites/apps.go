@@ -58,6 +58,9 @@ func (all reportedApps) after(r *wire.Report, now time.Time) reportedApps {
 	if !r.All {
 		out = slices.Clone(all)
 	}
+	if len(out) == 0 {
+		out = slices.Grow(out, len(r.Apps))
+	}
 	for _, a := range r.Apps {
 		if a.Since.IsZero() || a.Since.After(now) { // a site's clock may be wrong by years
 			a.Since = now
@@ -119,6 +122,7 @@ func (all reportedApps) since(before reportedApps) (changed []wire.AppStatus, go
 			gone = append(gone, name)
 		}
 	}
+	changed = make([]wire.AppStatus, 0, max(0, len(all)-len(before)))
 	for _, r := range all {
 		if !slices.Contains(before, r) {
 			changed = append(changed, r.status())

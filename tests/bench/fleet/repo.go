@@ -52,6 +52,8 @@ func (r *repo) commit(ctx context.Context) error {
 }
 
 func (r *repo) git(ctx context.Context, args ...string) error {
-	_, err := r.hub.client(ctx, "git", append([]string{"-C", r.dir, "-c", "user.name=bench", "-c", "user.email=bench@example.com"}, args...)...)
+	// A released hub offers HTTP/2, over which some versions of libcurl damage a push.
+	options := []string{"-C", r.dir, "-c", "user.name=bench", "-c", "user.email=bench@example.com", "-c", "http.version=HTTP/1.1"}
+	_, err := r.hub.client(ctx, "git", append(options, args...)...)
 	return err
 }

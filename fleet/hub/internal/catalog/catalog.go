@@ -57,7 +57,8 @@ func entryOf(rel *api.Release) Entry {
 // Catalog is safe for concurrent use and never waits for a release that is being made. Only the leader loads the
 // index; the methods that take a context and no Entry work on every replica.
 type Catalog struct {
-	cfg Config
+	cfg    Config
+	parsed parsedFleets
 
 	mu    sync.Mutex
 	index map[string]Entry
@@ -152,6 +153,14 @@ func (c *Catalog) Fleet(ctx context.Context, release string) (*repo.Fleet, error
 }
 
 func (c *Catalog) fleetAt(ctx context.Context, e Entry) (*repo.Fleet, error) {
+	tree, err := c.treeAt(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	return c.load(ctx, e, tree)
+}
+
+func (c *Catalog) treeAt(ctx context.Context, e Entry) (fs.FS, error) {
 	source, err := c.cfg.Objects.Source(ctx, e.Source)
 	if err != nil {
 		return nil, err
@@ -160,6 +169,10 @@ func (c *Catalog) fleetAt(ctx context.Context, e Entry) (*repo.Fleet, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open commit %s of %s: %w", prose.ShortCommit(e.Commit), e.Name, err)
 	}
+	return tree, nil
+}
+
+func (c *Catalog) load(ctx context.Context, e Entry, tree fs.FS) (*repo.Fleet, error) {
 	fleet, findings := repo.Load(tree)
 	if err := findings.Err(); err != nil {
 		return nil, fmt.Errorf("read %s: %w", e.Name, err)

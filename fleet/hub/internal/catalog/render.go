@@ -23,7 +23,7 @@ const kindBundles sites.Kind = "made"
 type recordedBundles map[string]map[string]wire.Digest
 
 // Render renders an indexed release for some sites (nil: all), and stores and records any new bundles. Apps that
-// cannot be rendered at the moment are in the result's Missing.
+// cannot be rendered at the moment are in the result's Missing. The fleet is shared: nobody changes it.
 func (c *Catalog) Render(ctx context.Context, e Entry, only map[string]bool) (*repo.Fleet, *render.Result, error) {
 	fleet, result, err := c.render(ctx, e, only, render.Index{Bundle: c.cfg.Blobs.Read})
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Catalog) render(ctx context.Context, e Entry, only map[string]bool, ind
 }
 
 func (c *Catalog) renderFor(ctx context.Context, e Entry, targets []render.Site, only map[string]bool, index render.Index) (*repo.Fleet, *render.Result, error) {
-	fleet, err := c.fleetAt(ctx, e)
+	fleet, err := c.sharedFleetAt(ctx, e)
 	if err != nil {
 		return nil, nil, err
 	}

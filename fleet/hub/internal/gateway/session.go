@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
@@ -132,13 +133,13 @@ func (g *Gateway) seal(ctx context.Context, state sites.State, d *wire.Desired, 
 
 func (g *Gateway) desired(w http.ResponseWriter, r *http.Request, site string) {
 	defer g.notifier.track(site)()
-	document, err := g.composeDesired(r.Context(), site, r.URL.RawQuery == wire.QueryJoinedSecrets)
+	document, err := g.composeDesired(r.Context(), w, site, r.URL.RawQuery == wire.QueryJoinedSecrets)
 	g.writeDocument(w, site, document, err)
 }
 
 // composeDesired lets only a few sites through at once. Each may have all its secrets sealed, and holds them until they
 // are stored. Without the limit hundreds would wait for that commit, and hellos would find no free workspace.
-func (g *Gateway) composeDesired(ctx context.Context, site string, joinSecrets bool) ([]byte, error) {
+func (g *Gateway) composeDesired(ctx context.Context, w http.ResponseWriter, site string, joinSecrets bool) ([]byte, error) {
 	if err := g.fetches.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
@@ -148,10 +149,12 @@ func (g *Gateway) composeDesired(ctx context.Context, site string, joinSecrets b
 		if err != nil {
 			return nil, err
 		}
+		seal := g.seal
 		if joinSecrets {
-			return g.sealJoined(ctx, state, d, in)
+			seal = g.sealJoined
 		}
-		return g.seal(ctx, state, d, in)
+		env, err := seal(ctx, state, d, in)
+		return channel.EnvelopeFor(w, env), err
 	})
 }
 
@@ -165,17 +168,13 @@ func (g *Gateway) writeDocument(w http.ResponseWriter, site string, document []b
 }
 
 func (g *Gateway) report(w http.ResponseWriter, r *http.Request, site string) {
-	var report wire.Report
-	err := wire.Decode(r.Body, wire.MaxReport, &report)
-	if err == nil {
-		err = report.Check()
-	}
+	report, err := readReport(r)
 	if err != nil {
 		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
 		return
 	}
 	defer g.notifier.track(site)()
-	hash, err := g.cfg.Sites.Report(r.Context(), site, &report)
+	hash, err := g.cfg.Sites.Report(r.Context(), site, report)
 	if err == nil {
 		err = g.auditRetired(r.Context(), site, report.Retired)
 	}

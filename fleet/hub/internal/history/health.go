@@ -13,19 +13,21 @@ func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
 	if !r.AssignedIn(AssignmentOf(s)) || !Accepted(s) {
 		return rollout.Changing // the report describes an earlier assignment, even if the bundle is the same
 	}
-	reported := map[string]sites.AppState{}
+	unassigned := 0 // reported apps
 	for _, st := range s.States {
 		if r.Assesses(st.App) {
-			reported[st.App] = st
+			unassigned++
 		}
 	}
 	worst := rollout.Healthy
-	for _, a := range s.Apps {
+	for i, a := range s.Apps {
 		if !r.Assesses(a.App) {
 			continue
 		}
-		st, ok := reported[a.App]
-		delete(reported, a.App)
+		st, ok := reportedState(s.States, a.App, i)
+		if ok {
+			unassigned--
+		}
 		if s.Unfit[a.App] != "" {
 			continue // an app that the site cannot run says nothing about the release
 		}
@@ -35,10 +37,20 @@ func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
 		}
 		worst = Worse(worst, v)
 	}
-	if worst == rollout.Healthy && len(reported) > 0 {
+	if worst == rollout.Healthy && unassigned > 0 {
 		return rollout.Changing // an app has yet to be removed
 	}
 	return worst
+}
+
+// reportedState finds an app's state. A site that has its release reports the apps that it was told, at the same indexes.
+func reportedState(states []sites.AppState, app string, likely int) (sites.AppState, bool) {
+	if likely >= len(states) || states[likely].App != app {
+		if likely = slices.IndexFunc(states, func(st sites.AppState) bool { return st.App == app }); likely < 0 {
+			return sites.AppState{}, false
+		}
+	}
+	return states[likely], true
 }
 
 // Assesses reports whether an app counts towards a site's verdict.
