@@ -33,6 +33,7 @@ var changingVariablesKnown = exceptions{
 	"pkg/network/dns: caddy.Quiet":                                      "CoreDNS has no other way to be told",
 	"pkg/network/dns: dnsserver.Quiet":                                  "as above",
 	"pkg/storage: utilruntime.ErrorHandlers":                            "a test in a synctest bubble, where this handler would sleep for decades",
+	"fleet/content: idleEncoders":                                       "pools, which change no result; the callers of the exported Compress have nothing to pass",
 	"fleet/hub: shared":                                                 "set by TestMain: the API server in it cannot be started twice in one process",
 	"tests/datastore/robustness: etcdtraffic.RequestTimeout":            "etcd's traffic has no other way to be told",
 	"tests/install: bases":                                              "root folders that the tests share, because they take seconds to make",
