@@ -149,6 +149,19 @@ func printRegions(w io.Writer, regions []regionapi.Region) {
 	}
 }
 
+func printParent(w io.Writer, p *regionapi.Parent) {
+	switch {
+	case p == nil:
+	case p.Problem == "":
+		fmt.Fprintf(w, "region %s of %s: connected\n", p.Region, p.URL)
+	default:
+		fmt.Fprintf(w, "region %s of %s: not connected, so no release arrives: %s\n", p.Region, p.URL, p.Problem)
+		if p.Remedy != "" {
+			fmt.Fprintf(w, "  try: %s\n", p.Remedy)
+		}
+	}
+}
+
 // hubKeys returns the public keys of a hub and its regions.
 func hubKeys(s Streams, r hubapi.Recipient) []string {
 	keys := []string{r.Recipient}

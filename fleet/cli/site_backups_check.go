@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/prose"
@@ -28,11 +30,11 @@ func siteBackupsCheck(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet site backups check\n   atoll fleet site backups check store-0421",
 		Flags: hubFlags(outputFlag(allFormats)),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
-			checks, err := checkSiteBackups(c.Context, h, c.Args().Slice())
-			if err != nil {
-				return err
+			checks, failure := checkSiteBackups(c.Context, h, c.Args().Slice())
+			if failure != nil && len(checks) == 0 {
+				return failure
 			}
-			err = printList(c, s, "SITE\tRESULT\tTAKEN\tOBJECTS\tSIZE\tDETAIL", checks, checkRow)
+			err := cmp.Or(printList(c, s, "SITE\tRESULT\tTAKEN\tOBJECTS\tSIZE\tDETAIL", checks, checkRow), failure)
 			if err == nil && slices.ContainsFunc(checks, func(one hubapi.BackupCheck) bool {
 				return one.State == hubapi.BackupDamaged || one.State == hubapi.BackupMissing
 			}) {
@@ -43,6 +45,8 @@ func siteBackupsCheck(s Streams) *cli.Command {
 	}
 }
 
+// checkSiteBackups goes on after a failure, so that one region that is cut off does not hide the other sites. It returns
+// the first error, and no checks if all have failed.
 func checkSiteBackups(ctx context.Context, h *hubclient.Client, names []string) ([]hubapi.BackupCheck, error) {
 	if len(names) == 0 {
 		all, err := h.Sites(ctx, "", "")
@@ -55,18 +59,23 @@ func checkSiteBackups(ctx context.Context, h *hubclient.Client, names []string) 
 			}
 		}
 	}
-	checks := make([]hubapi.BackupCheck, len(names))
-	group, ctx := errgroup.WithContext(ctx)
+	checks, failures := make([]hubapi.BackupCheck, len(names)), make([]error, len(names))
+	var group errgroup.Group
 	group.SetLimit(parallelChecks)
 	for i, name := range names {
-		group.Go(func() (err error) {
-			if checks[i], err = h.CheckSiteBackup(ctx, name); err != nil {
-				return fmt.Errorf("check the backup of %s: %w", name, err)
+		group.Go(func() error {
+			if checks[i], failures[i] = h.CheckSiteBackup(ctx, name); failures[i] == nil {
+				return nil
 			}
-			return nil
+			checks[i] = hubapi.BackupCheck{Site: name, State: hubapi.BackupUnchecked, Detail: wire.OneLine(failures[i].Error())}
+			return fmt.Errorf("check the backup of %s: %w", name, failures[i])
 		})
 	}
-	return checks, group.Wait()
+	err := group.Wait()
+	if !slices.Contains(failures, nil) {
+		return nil, err
+	}
+	return checks, err
 }
 
 func checkRow(c hubapi.BackupCheck) []any {
@@ -74,6 +83,9 @@ func checkRow(c hubapi.BackupCheck) []any {
 		c.Detail += "; no backup is complete"
 	} else if c.State == hubapi.BackupDamaged {
 		c.Detail += "; the newest complete backup was taken " + ago(c.Usable)
+	}
+	if c.State == hubapi.BackupUnchecked && c.Taken.IsZero() {
+		return []any{c.Site, c.State, "", "", "", c.Detail}
 	}
 	if c.Objects == 0 {
 		return []any{c.Site, c.State, ago(c.Taken), "", "", c.Detail}

@@ -151,6 +151,9 @@ func printMove(w io.Writer, r mover.Result) {
 	if backups > 0 {
 		fmt.Fprintf(w, "Backups: %d, in %s\n", backups, prose.Bytes(sizeBytes))
 	}
+	if r.BackupLacking {
+		fmt.Fprintf(w, "Warning: the newest backup is damaged or missing, and a move does not repair it. See `atoll fleet site backups check %s`.\n", r.Site)
+	}
 	if r.DeclaredIn != "" {
 		fmt.Fprintf(w, "The old hub's repository declares the site in %s. That hub ignores the declaration after the move.\n", r.DeclaredIn)
 	}

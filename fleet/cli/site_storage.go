@@ -75,6 +75,8 @@ func printStorage(w io.Writer, st *api.SiteStatus) error {
 		last := ago(backupTime(v.LastBackup))
 		if v.LastBackup == nil && v.MissingBackup != nil {
 			last = "none"
+		} else if v.MissingBackup != nil { // the hub cannot read whether the older backup has this volume
+			last += " at best"
 		}
 		return []any{v.Claim, v.State, prose.Bytes(v.SizeBytes), fmt.Sprintf("%d%%", v.UsedPercent()),
 			strings.Join(copies, ", "), last}

@@ -74,6 +74,7 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 	fmt.Fprintf(w, "%s: %d connected, %d away, %d pending, %d revoked%s\n", prose.Count(st.Total, "site"),
 		st.Sites[api.PhaseConnected], st.Sites[api.PhaseAway], st.Sites[api.PhasePending], st.Sites[api.PhaseRevoked], unknownSites(st))
 	printRegions(w, st.Regions)
+	printParent(w, st.Parent)
 	printVerdictCounts(w, st.Trade)
 	if st.Newest != "" {
 		fmt.Fprintf(w, "newest release %s\n", progressLine(st))

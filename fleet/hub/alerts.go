@@ -8,7 +8,7 @@ import (
 // newAlerts builds the alerts. They share the dashboard's cache of rollouts, which is built after them.
 func (h *Hub) newAlerts(p *parts) *alerting.Service {
 	return alerting.New(alerting.Config{
-		Sites: h.sites, Objects: p.objects, Ping: p.gateway.Channel().Check, HubBackup: p.selfBackup.Status, Regions: p.parent.Findings,
+		Sites: h.sites, Objects: p.objects, Ping: p.gateway.Channel().Check, HubBackup: p.selfBackup.Status, Regions: p.regionFindings,
 		Rollouts: func() ([]*api.Rollout, bool) { return p.dashboard.Rollouts() },
 		HubURL:   h.URL(), DataDir: h.cfg.DataDir, CertFile: h.paths.APIServer, Log: h.log.With("component", "alerts"),
 	})

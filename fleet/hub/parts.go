@@ -286,7 +286,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	p.logins.Routes(mux)
 	p.parent.Routes(mux)
 	summary := &status.Server{
-		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status,
+		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status, Parent: p.region.Status,
 		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
 	}
 	summary.Routes(mux, p.forward.ToLeader)

@@ -106,6 +106,11 @@ func (h *Hub) serveRegion(p *parts, name string) http.Handler {
 	return mux
 }
 
+// regionFindings appends what is wrong with the hub's regions, or with its link to its parent.
+func (r regions) regionFindings(ctx context.Context, found []alert.Finding) ([]alert.Finding, error) {
+	return r.parent.Findings(ctx, r.region.AppendLost(found))
+}
+
 // regionTasks run on the leader.
 func (r regions) regionTasks() []ha.Task {
 	tasks := []ha.Task{{Name: "regions", Run: r.parent.Run}}

@@ -2,8 +2,8 @@ package fleet_test
 
 import (
 	"net/http"
-	"os"
 	"path/filepath"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -70,6 +70,9 @@ func TestRegions(t *testing.T) {
 	parent.expectOutput(true, "--parent-role", "fleet", "site", "add", "--region", "west", "--servers", "0", "spare")
 	parent.expectOutput(false, "west-00001", "fleet", "site", "list", "--region", "west")
 	parent.expectOutput(true, "no region", "fleet", "status", "--region", "north")
+	parent.expectOutput(true, "no region", "fleet", "site", "add", "--region", "north", "--servers", "0", "spare")
+	parent.expectOutput(true, "east-00000 belongs to "+east.url()+" already", "fleet", "site", "move", "--from", parent.url(), "--to", "east", "east-00000")
+	parent.expectOutput(false, `(?s)east-00001 +none.*own-00000 +none.*west-00001 +none`, "fleet", "site", "backups", "check")
 	parent.awaitOutput("spare", "fleet", "site", "list")
 	east.kubectl("delete", "site", "spare")
 	direct := newWorktree(east.hubProcess, "eve")
@@ -78,6 +81,17 @@ func TestRegions(t *testing.T) {
 	if out, err := direct.try("push", "hub", "main"); err == nil || !strings.Contains(out, "this hub is a region") {
 		t.Errorf("a push to a region: %v\n%s", err, out)
 	}
+
+	t.Log("A restored copy of east is refused while east is connected, and both ends say so.")
+	saved := filepath.Join(t.TempDir(), "east.backup")
+	east.atoll("hub", "backup", "--data-dir", east.dir, "--to", saved)
+	drill := newHub(t, porttest.Reserve(t).String(), east.flags...)
+	drill.atoll("hub", "restore", "--from", saved, "--data-dir", drill.dir)
+	drill.start()
+	drill.awaitOutput(`(?s)region east of \S+ not connected.*another copy of this hub is connected.*without --parent`, "fleet", "status")
+	parent.awaitOutput(`(?m)^east +1 +Connected .*`+east.url()+` +runs twice`, "fleet", "hub", "list")
+	east.expectOutput(false, `region east of \S+ connected`, "fleet", "status")
+	drill.stop(syscall.SIGKILL)
 
 	t.Log("A secret that only east can open: the parent refuses it for its own site. Without that site, west refuses it.")
 	encryptedSecret(w, "--region", "east")
@@ -123,6 +137,9 @@ func TestRegions(t *testing.T) {
 	parent.expectOutput(false, `west-00000 +Unknown`, "kubectl", "get", "sites")
 	parent.expectOutput(false, `Region west does not reach this hub`, "fleet", "site", "show", "west-00000")
 	parent.expectOutput(false, `\(region west\) +unknown`, "fleet", "app", "show", "shop")
+	parent.expectOutput(true, `(?s)east-00001 +none.*west-00000 +unchecked .*region west does not`, "fleet", "site", "backups", "check")
+	west.awaitOutput(`region west of \S+ not connected`, "fleet", "status")
+	west.awaitOutput(`RegionLost: this hub does not reach its parent`, "fleet", "alerts")
 	awaitActive(west.hubProcess, second, 2)
 	west.heal()
 	everywhere(good)

@@ -21,7 +21,7 @@ const DamagedBackupProblem = "backups: the newest backup at the hub is damaged"
 type BackupCheck struct {
 	Site  string      `json:"site"`
 	State BackupState `json:"state"`
-	// Detail gives the reason for any state but complete.
+	// Detail gives the reason for any state but complete, and for that one names the volumes which the backup lacks.
 	Detail string `json:"detail,omitempty"`
 	// Backup is REPOSITORY/NAME, and Taken its time by the site's clock.
 	Backup string    `json:"backup,omitempty"`

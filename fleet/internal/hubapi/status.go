@@ -41,6 +41,8 @@ type Status struct {
 	Backup *HubBackup `json:"backup,omitempty"`
 	// Regions are those of a parent hub. The other counts include their sites.
 	Regions []regionapi.Region `json:"regions,omitempty"`
+	// Parent is set by a hub that is a region.
+	Parent *regionapi.Parent `json:"parent,omitempty"`
 }
 
 // Rollout is the progress of one rollout.

@@ -42,6 +42,8 @@ type Result struct {
 	Backups []backup.Summary `json:"backups,omitempty"`
 	// DeclaredIn is the file that declares the site in the old hub's repository.
 	DeclaredIn string `json:"declaredIn,omitempty"`
+	// BackupLacking tells that the site's newest backup is damaged or missing at the old hub, which a move does not repair.
+	BackupLacking bool `json:"backupLacking,omitempty"`
 }
 
 func (m Move) read(ctx context.Context) (from, to hubapi.MoveState, err error) {
@@ -63,6 +65,7 @@ func (m Move) Run(ctx context.Context) (Result, error) {
 	result := Result{Site: m.Site, From: from.Hub, To: to.Hub, Backups: from.Repositories}
 	if from.Site != nil {
 		result.DeclaredIn = from.Site.Object.Spec.DeclaredIn
+		result.BackupLacking = !from.Site.Object.Status.Storage.MissingBackup().IsZero()
 	}
 	switch d := from.Departure; {
 	case HasLeft(from, to), from.Site == nil && d == nil && to.Arrival != nil && to.Arrival.Arrived:
@@ -71,6 +74,8 @@ func (m Move) Run(ctx context.Context) (Result, error) {
 	case d != nil && d.Hub != to.Hub:
 		return result, remedy.Wrap(fmt.Errorf("%s is already moving to %s", m.Site, d.Hub), "finish that move, or end it with --cancel")
 	case d != nil && d.Taken:
+	case from.Site == nil && to.Site != nil && to.Arrival == nil:
+		return result, remedy.Wrap(fmt.Errorf("%s belongs to %s already", m.Site, to.Hub), "name another hub with --to")
 	case from.Site == nil:
 		return result, remedy.Wrap(fmt.Errorf("no site named %s has enrolled at %s", m.Site, from.Hub), "see `atoll fleet site list`")
 	default:

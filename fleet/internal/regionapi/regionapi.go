@@ -18,6 +18,15 @@ const (
 	Unknown   = "Unknown" // does not reach the parent
 )
 
+// Parent is a region's view of its parent.
+type Parent struct {
+	URL    string `json:"url"`
+	Region string `json:"region"` // this hub's name there
+	// Problem is empty while the two are connected.
+	Problem string `json:"problem,omitempty"`
+	Remedy  string `json:"remedy,omitempty"`
+}
+
 // Region is an item of GET /v1/regions.
 type Region struct {
 	Name string `json:"name"`

@@ -3,6 +3,7 @@
 package regionlink
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -113,6 +114,20 @@ func (l *Link) Run(ctx context.Context) error {
 // Current reports whether the parent is connected and has synced lately, so that its last order stands.
 func (l *Link) Current() bool {
 	return l.client.Status().Online && time.Since(time.Unix(0, l.synced.Load())) < regionapi.Silence
+}
+
+// Problem says why the link is not current, and perhaps what to do. Both are empty if it is.
+func (l *Link) Problem() (cause, try string) {
+	switch status := l.client.Status(); {
+	case l.Current():
+		return "", ""
+	case status.Online:
+		return "the parent has not asked for a report lately", ""
+	default:
+		// The channel is the one that sites use, and its refusals speak of a site.
+		cause = strings.TrimPrefix(status.Error, channel.ErrRefused.Error()+": ")
+		return cmp.Or(cause, "not connected yet"), status.Remedy
+	}
 }
 
 // RoundTrip sends a request to the parent, whichever scheme and host it names.

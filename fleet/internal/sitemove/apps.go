@@ -136,6 +136,10 @@ func Refusal(changes []Change, allowed []string) error {
 	if reasons == nil {
 		return nil
 	}
-	return remedy.Wrap(errors.New(strings.Join(reasons, "; ")),
+	err := errors.New(strings.Join(reasons, "; "))
+	if slices.ContainsFunc(changes, func(c Change) bool { return c.Kind == Broken }) {
+		return remedy.Wrap(err, "encrypt the app's secrets to the new hub too, or give that hub the images; then push, and let its rollout finish")
+	}
+	return remedy.Wrap(err,
 		"give the new hub the same release, and let its rollout finish; to accept a changed or removed app, add --allow-change APP")
 }

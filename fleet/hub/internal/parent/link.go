@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
@@ -57,7 +58,7 @@ func (p *Parent) authenticate(request *http.Request, leaf *x509.Certificate, hel
 	case hello.Node == "" || len(hello.Node) > 64 || hello.Node == p.cfg.HubID:
 		return "", remedy.Wrap(errors.New("a region must be another hub than its parent"), "give the region a data directory of its own")
 	case hello.Node == bound:
-		return r.name, nil
+		return r.name, p.refuseCopy(r)
 	}
 	err := p.edit(request.Context(), r, func(rec *record) error {
 		if rec.HubID != "" || !bytes.Equal(rec.Key, key) {
@@ -71,4 +72,18 @@ func (p *Parent) authenticate(request *http.Request, leaf *x509.Certificate, hel
 		p.cfg.Audit("region.join", "system:region:"+r.name, "region", r.name)
 	}
 	return r.name, err
+}
+
+// refuseCopy leaves the connection to the hub that has it, for as long as that hub answers. A restored copy has the
+// same ID, and would otherwise take turns with the live hub in showing its sites.
+func (p *Parent) refuseCopy(r *region) error {
+	l := p.currentLink()
+	if l == nil {
+		return errStarting
+	}
+	if l.channel.Check(r.name, 3*time.Second); !l.channel.Online(r.name) {
+		return nil
+	}
+	p.update(func() { r.copySeen = time.Now() })
+	return remedy.Wrap(errors.New("another copy of this hub is connected"), "stop one of the two; start a trial restore without --parent")
 }

@@ -80,8 +80,9 @@ type region struct {
 	live      bool   // has reported in this term, and has not been silent since
 	unknown   bool   // its sites are marked so
 	sites     int
-	conflicts []string // why rows are not mirrored
-	failure   string   // of the last sync
+	conflicts []string  // why rows are not mirrored
+	failure   string    // of the last sync
+	copySeen  time.Time // when a second process of the region's hub was last refused
 	order     *regionapi.Order
 
 	wakes   chan struct{}

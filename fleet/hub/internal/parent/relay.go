@@ -40,10 +40,14 @@ var (
 	readByPath = regexp.MustCompile(`^(?:/v1/sites/([^/]+)/(?:apps|rekey)|/v1/site-backups/([^/]+)|/apis/` +
 		regexp.QuoteMeta(api.InventoryVersion.String()) + `/sites/([^/]+))$`)
 	readByQuery = regexp.MustCompile(`^(?:` + pathWhy + `|/v1/releases/[^/]+/rendered)$`)
+	backupCheck = regexp.MustCompile(`^/v1/site-backups/([^/]+)/check$`) // a POST that viewers may make
 )
 
 // siteRead returns the site of such a read, or "".
 func siteRead(method, path string, query url.Values) string {
+	if match := backupCheck.FindStringSubmatch(path); match != nil && method == http.MethodPost {
+		return match[1]
+	}
 	switch match := readByPath.FindStringSubmatch(path); {
 	case method != http.MethodGet:
 	case match != nil:
@@ -171,7 +175,11 @@ func (p *Parent) relay(w http.ResponseWriter, r *http.Request, region, prefix st
 		refuse(w, path, http.StatusForbidden, errors.New("nobody acts as somebody else in a region: leave out --as"))
 		return
 	case l == nil || p.find(region) == nil:
-		refuse(w, path, http.StatusNotFound, errNoRegion(region))
+		status := http.StatusNotFound
+		if strings.HasPrefix(path, "/api") { // its clients show the text of a 403, and would take a 404 for a missing object
+			status = http.StatusForbidden
+		}
+		refuse(w, path, status, errNoRegion(region))
 		return
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead || r.Header.Get("Upgrade") != "" {

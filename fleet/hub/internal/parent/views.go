@@ -40,7 +40,7 @@ func (p *Parent) List() []regionapi.Region {
 		case !r.live:
 			one.State, one.Heard, one.Problem = regionapi.Unknown, r.Heard, r.failure
 		default:
-			one.Problem = strings.Join(p.problems(r), "; ")
+			one.Problem = strings.Join(append(p.problems(r), r.hubProblems()...), "; ")
 		}
 		all = append(all, one)
 	}
@@ -58,6 +58,33 @@ func (p *Parent) problems(r *region) (all []string) {
 	}
 	if len(r.conflicts) > 0 {
 		all = append(all, "has sites that this hub does not show: "+prose.Some(r.conflicts, 3))
+	}
+	if r.hasCopy() {
+		all = append(all, "runs twice, and the copy that came second is refused")
+	}
+	return all
+}
+
+// hasCopy outlasts the seconds between a copy's attempts.
+func (r *region) hasCopy() bool { return time.Since(r.copySeen) < regionapi.Silence }
+
+// remedy is for the alert about a region's problems. That of the type is about a refused release.
+func (r *region) remedy() string {
+	switch {
+	case r.hasCopy():
+		return "Stop one of the two hubs. Start a trial restore without --parent."
+	case len(r.conflicts) > 0 && r.State.Refused == "":
+		return "If the site has moved and its old hub was restored since, repeat `atoll fleet site move`. Otherwise give one of the two sites another name."
+	}
+	return ""
+}
+
+// hubProblems are the region's findings about its own hub, such as a backup that fails. They have their own alerts.
+func (r *region) hubProblems() (all []string) {
+	for _, f := range r.Findings {
+		if f.Site == "" {
+			all = append(all, wire.OneLine(f.Text))
+		}
 	}
 	return all
 }
@@ -80,7 +107,7 @@ func (p *Parent) Findings(ctx context.Context, found []alert.Finding) ([]alert.F
 		}
 		if problems := p.problems(r); len(problems) > 0 {
 			own.Type, own.Critical, own.Since, own.Stale = alertapi.RegionFailing, false, time.Time{}, !r.live
-			own.Text = "region " + r.Name + " " + strings.Join(problems, "; ")
+			own.Text, own.Remedy = "region "+r.Name+" "+strings.Join(problems, "; "), r.remedy()
 			found = append(found, own)
 		}
 		for _, f := range r.Findings {

@@ -125,11 +125,12 @@ func (r *Region) gather(ctx context.Context) error {
 	return err
 }
 
-// forParent drops the findings about rollouts, of which the parent has its own, and sorts the others, critical ones first.
+// forParent drops the findings about rollouts and the link, of which the parent has its own. It sorts the others,
+// critical ones first.
 func forParent(found []alert.Finding) []alert.Finding {
 	out := []alert.Finding{}
 	for _, f := range found {
-		if f.Type != alertapi.RolloutHalted && f.Type != alertapi.RolloutAwaitingApproval {
+		if f.Type != alertapi.RolloutHalted && f.Type != alertapi.RolloutAwaitingApproval && f.Type != alertapi.RegionLost {
 			f.Labels = nil // the site's row has them
 			out = append(out, f)
 		}

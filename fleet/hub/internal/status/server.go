@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/regionapi"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -34,6 +35,7 @@ type Server struct {
 	Rollouts func(release string) []hubapi.Rollout // none unless the release is the newest
 	Backup   func() hubapi.HubBackup
 	Regions  Regions
+	Parent   func() *regionapi.Parent
 }
 
 // Routes registers the routes. toLeader wraps those that only the leader can answer.
@@ -107,7 +109,7 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 	countWaits(st, all)
 	st.Trade = sites.CountVerdicts(all, time.Now())
 	s.Regions.AddApps(st.Apps)
-	st.Regions = s.Regions.List()
+	st.Regions, st.Parent = s.Regions.List(), s.Parent()
 	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	st.Backup = new(s.Backup())
 	return st, nil
