@@ -2,8 +2,8 @@ package fleet_test
 
 import (
 	"net/http"
-	"path/filepath"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
