@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/tests/lab"
 )
 
 // What a box does when its network is not as it was. Nothing restarts atoll in this lab: it has to help itself.
@@ -60,6 +61,7 @@ func noAddress(t *testing.T, b *box) {
 }
 
 func otherAddress(t *testing.T, b *box) {
+	lab.CoveredBy(t, "TestThreeBoxesFormASite of tests/site")
 	kubectl := func(args ...string) string {
 		return strings.TrimSpace(runOnNode(t, b.n1, append([]string{"atoll", "kubectl"}, args...)...).out)
 	}

@@ -221,10 +221,8 @@ func (b *box) replicas(t *testing.T, count int) {
 }
 
 func paused(t *testing.T, b *box) {
-	pause := 20 * time.Second
-	if os.Getenv(envSoak) != "" {
-		pause = time.Minute
-	}
+	lab.CoveredBy(t, "TestHistories of tests/site")
+	const pause = time.Minute
 	before, containers := mustStatus(t, b.n1), b.containers(t, 2)
 	must(t, b.n1.Signal(t.Context(), unix.SIGSTOP))
 	<-time.After(pause) // this is what happens to it, not a wait for something
@@ -350,9 +348,10 @@ func rounds(normal, soak int) int {
 }
 
 func killedAtRandom(t *testing.T, b *box) {
+	lab.CoveredBy(t, "the steps with SIGTERM, with power cuts and with a killed first start")
 	random := seeded(t)
 	before := b.containers(t, 2)
-	for i := range rounds(4, 100) {
+	for i := range 100 {
 		after := time.Duration(random.Int64N(int64(6 * time.Second)))
 		if i%2 == 1 { // the daemons look at what runs in the first half second
 			after /= 12

@@ -245,6 +245,7 @@ spec:
 }
 
 func policyNamespace(t *testing.T, w *workloads) {
+	lab.CoveredBy(t, "the first NetworkPolicy step, and the packet tests of pkg/network/policy")
 	ns := w.namespace(t, nil)
 	partner := w.namespaceNamed(t, "policy-partner", map[string]string{"shop.example/partner": "yes"})
 	w.start(t, ns, hello("server", onto("n2")), tool("own", onto("n2")))
@@ -263,6 +264,7 @@ spec:
 }
 
 func policyEgress(t *testing.T, w *workloads) {
+	lab.CoveredBy(t, "the first NetworkPolicy step, and the packet tests of pkg/network/policy")
 	ns := w.namespace(t, nil)
 	w.start(t, ns, tool("jailed", onto("n1")), tool("free", onto("n1")))
 	near, far := "", ""

@@ -341,6 +341,7 @@ func cpuLimit(t *testing.T, w *workloads) {
 }
 
 func rollingUpdate(t *testing.T, w *workloads) {
+	lab.CoveredBy(t, "TestIngress of tests/site")
 	const workers = 4
 	ctx, stop := context.WithCancel(within(t, 4*time.Minute, "the rolling update"))
 	var mu sync.Mutex

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab"
 )
 
 const app = `variables:
@@ -90,6 +91,7 @@ func TestFleet(t *testing.T) {
 		}
 	})
 	t.Run("a box gets installer and program from a hub that nobody else vouches for", func(t *testing.T) {
+		lab.CoveredBy(t, "TestQuickStart and TestThreeBlankBoxes")
 		if os.Geteuid() != 0 {
 			t.Skip("the installer needs root")
 		}
@@ -243,7 +245,11 @@ func TestHubKilled(t *testing.T) {
 	h.start()
 	awaitCommit(w)
 	// Killed in the middle of a push: either it is there in full, or not at all, and the next one passes.
-	for i := range 3 {
+	cuts := 1 // TestHubKilledAtAnyInstantOfAPush of fleet/git tries the other instants
+	if os.Getenv("ATOLL_SOAK") != "" {
+		cuts = 3
+	}
+	for i := range cuts {
 		w.commit("cut", map[string]string{"shop/settings.yaml": settings(fmt.Sprint("cut ", i))})
 		done := make(chan error, 1)
 		go func() {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -129,11 +128,8 @@ func (h *hubProcess) site(name string) (st api.SiteStatus, err error) {
 
 // Releases go from one real site to the next, and stop where they fail.
 func TestRealWaves(t *testing.T) {
-	// With three sites of one box each it takes three minutes. The long form gives the last one three boxes.
-	boxes := 1
-	if os.Getenv("ATOLL_SOAK") != "" {
-		boxes = 3
-	}
+	lab.CoveredBy(t, "TestWaves, TestReconciliation and TestThreeBlankBoxes")
+	const boxes = 3 // of the last site
 	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 3, Nodes: boxes, Servers: boxes, RestartAfter: time.Second})
 	h := hubInLab(t, l)
 	h.start()
@@ -149,7 +145,7 @@ func TestRealWaves(t *testing.T) {
 		s := realSite{t: t, name: "store-" + strconv.Itoa(i+1), site: l.Site(i + 1)}
 		args := []string{"--hub", h.url(), "--hub-token", h.atoll("fleet", "site", "add", "--servers", "0", s.name, "--label", "store="+strconv.Itoa(i+1))}
 		s.boxes = s.site.Nodes()[:1]
-		if i == len(all)-1 && boxes > 1 {
+		if i == len(all)-1 {
 			s.boxes = s.site.Nodes()
 			args = append(args, "--token", h.atoll("token", "generate", "--site", s.name, "--servers", strconv.Itoa(boxes)))
 		}
@@ -270,9 +266,6 @@ func TestRealWaves(t *testing.T) {
 	w.commit("mended", files)
 	fixed := w.push()
 	step("the hub is killed in the middle, and a site is cut off through its wave", func(t *testing.T) {
-		if os.Getenv("ATOLL_SOAK") == "" {
-			t.Skip("TestWaves shows this with simulated sites; set ATOLL_SOAK to run it too")
-		}
 		told := func(s realSite) (generation int64) {
 			t.Helper()
 			eventually(t, 2*time.Minute, s.name+" has accepted "+fixed, func() error {

@@ -16,7 +16,7 @@ import (
 )
 
 // Three blank boxes, the same line on each, in any order: one site of three servers.
-// Wrong tokens and the swap of a server share this lab, because forming a site costs more than either.
+// Wrong tokens, new addresses and the swap of a server share this lab, because forming a site costs more than each.
 func TestThreeBoxesFormASite(t *testing.T) {
 	s := newShop(t, 4, lab.Options{Images: archives(t)})
 	three, spare := s.site.Nodes()[:3], s.site.Node(4)
@@ -81,12 +81,22 @@ func TestThreeBoxesFormASite(t *testing.T) {
 	if !t.Run("a member takes no other token", func(t *testing.T) { s.refuseForeignToken(t, n3, foreign) }) {
 		return
 	}
+	step(t, "a node whose address goes away for a moment reaches the pods of the others again", func(t *testing.T) {
+		apply(t, n1, deployment("web", 3))
+		awaitPods(t, 60*time.Second, n1, "web", 3, three...)
+		flicker(t, three)
+	})
+	step(t, "the router gives all three other addresses while they run", func(t *testing.T) {
+		s.readdress(t, three)
+		on(t, n1, "atoll", "kubectl", "delete", "deployment", "web", "--cascade=foreground")
+	})
 	t.Run("a server is swapped", func(t *testing.T) { s.swapServer(t, three, spare) })
 }
 
 // Where multicast is blocked, the line on each box names one of them. The LAN falls in two while they form the site: what one half began is no second
 // site afterwards.
 func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
+	lab.CoveredBy(t, "TestThreeBoxesFormASite, and TestEveryOrderOfEvents of pkg/formation/forming")
 	s := newShop(t, 4, lab.Options{Images: []string{}})
 	all, till := s.site.Nodes()[:3], s.site.Node(4)
 	for _, n := range all {
@@ -131,10 +141,6 @@ func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
 		if rules := nft(t, n, "list", "table", "inet", "deaf"); strings.Contains(rules, "packets 0 ") {
 			t.Errorf("no announcement was held back from %s: %s", n.Name(), rules)
 		}
-	}
-	if os.Getenv(envSoak) == "" {
-		t.Logf("that servers and a till find each other after all servers have moved takes eight minutes; set %s to see it", envSoak)
-		return
 	}
 	const oneByOne = "rule inet deaf in meta pkttype { broadcast, multicast } udp dport 6443 drop" // as on a LAN that forwards what is for one machine, and nothing that is for all
 	for _, n := range all {

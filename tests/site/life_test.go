@@ -17,6 +17,7 @@ import (
 
 // What happens to a site over the years: it is upgraded, all boxes restart, the router gives them other addresses, one burns and is replaced.
 func TestASiteLives(t *testing.T) {
+	lab.CoveredBy(t, "TestThreeBoxesFormASite, TestHistories, and TestShop and TestClusterVersion of tests/fleet")
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]
@@ -43,30 +44,17 @@ func TestASiteLives(t *testing.T) {
 	apply(t, n1, deployment("web", 3))
 	awaitPods(t, 60*time.Second, n1, "web", 3, all...)
 	till := openTill(t, s.site, netip.Addr{}, all...)
-	if !t.Run("a box whose address goes away for a moment reaches the pods of the others again", func(t *testing.T) { flicker(t, all) }) {
-		return
-	}
-	upgradesInTheSoak := func(t *testing.T) {
-		if os.Getenv(envSoak) == "" {
-			t.Skipf("TestClusterVersion of tests/fleet rolls a good and a broken version; set %s to run this too", envSoak)
-		}
-	}
 	if !t.Run("a version that ends at once is tried by one box", func(t *testing.T) {
-		upgradesInTheSoak(t)
 		refuseVersion(t, s, badVersion(t, "no"), "it ended 3 times before it was healthy", 60*time.Second)
 	}) {
 		return
 	}
 	if !t.Run("a version that hangs is tried by one box", func(t *testing.T) {
-		if os.Getenv(envSoak) == "" {
-			t.Skipf("takes three minutes; set %s to run it", envSoak)
-		}
 		refuseVersion(t, s, badVersion(t, "yes"), "it was not healthy within 2m15s", 4*time.Minute)
 	}) {
 		return
 	}
 	if !t.Run("another version rolls through the boxes", func(t *testing.T) {
-		upgradesInTheSoak(t)
 		upgradeSite(t, s)
 	}) {
 		return

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,6 +18,9 @@ import (
 // prepare skips the test where no machine can be had, and says why.
 func prepare(t *testing.T) (vm.Host, string) {
 	t.Helper()
+	if os.Getenv("ATOLL_SOAK") == "" {
+		t.Skip("only the soak uses virtual machines: ATOLL_SOAK")
+	}
 	root, err := lab.Repository()
 	if err != nil {
 		t.Fatal(err)
