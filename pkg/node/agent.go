@@ -54,6 +54,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	n.group.Add(lean.New(n.log))
 	n.group.Add(lean.NewSlack(n.log))
 	n.group.Add(lean.NewIdle(n.log))
+	n.group.Add(lean.NewPriority(n.log))
 	times := clocksync.Joined(agent)
 	if finder != nil {
 		times = clocksync.Discovered(finder)

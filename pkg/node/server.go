@@ -74,6 +74,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 	n.group.Add(lean.New(n.log))
 	n.group.Add(lean.NewSlack(n.log))
 	n.group.Add(lean.NewIdle(n.log))
+	n.group.Add(lean.NewPriority(n.log))
 	n.blank.Store(!site.box.Decided())
 	clock := n.timeWatch(site.box)
 	for pattern, handler := range backup.Routes(snapshot.Folder{Dir: n.cfg.SnapshotPath()}) {

@@ -29,6 +29,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/ingress/accesslog"
 	"github.com/atollhq/atoll/pkg/internal/ingress/proxy"
 	"github.com/atollhq/atoll/pkg/internal/volume/replicator"
+	"github.com/atollhq/atoll/pkg/lean"
 )
 
 const (
@@ -43,6 +44,10 @@ const (
 
 func main() {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).With("pid", os.Getpid())
+	// Sales pass through the proxy and the replicator, which must not wait behind a busy atoll.
+	if err := lean.RaisePriority(); err != nil {
+		log.Warn("running at the default priority", "err", err)
+	}
 	if filepath.Base(os.Args[0]) == "atoll-replicator" {
 		if err := replicator.Main(os.Args[0], log); err != nil {
 			log.Error("replicator failed", "err", err)
