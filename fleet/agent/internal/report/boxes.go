@@ -79,9 +79,19 @@ func (b *Nodes) Run(ctx context.Context) {
 	defer watching.Wait()
 	watching.Go(func() { b.watchRetired(ctx, client) })
 	watching.Go(func() { b.watchLocked(ctx, informer.GetStore()) })
-	for pause := b.cfg.Pace.Usage / 10; retry.Sleep(ctx, pause); pause = b.cfg.Pace.Usage {
-		b.measure(ctx, client, pods)
+	for attempts, known := 0, false; retry.Sleep(ctx, measurePause(b.cfg.Pace.Usage, attempts, known)); attempts++ {
+		known = b.measure(ctx, client, pods) || known
 	}
+}
+
+// measurePause is short at first, because the metrics API has no figures until it has scraped a node twice. The quick
+// attempts are limited, since a site may have that API disabled.
+func measurePause(period time.Duration, attempts int, known bool) time.Duration {
+	const quickAttempts = 10
+	if known || attempts >= quickAttempts {
+		return period
+	}
+	return period / quickAttempts
 }
 
 // versionAnnotation is where a box says which version of atoll it runs (pkg/upgrade/rolling).
@@ -155,8 +165,8 @@ type usage struct {
 	Usage    struct{ CPU, Memory resource.Quantity }
 }
 
-// measure looks at what the boxes use.
-func (b *Nodes) measure(ctx context.Context, client kubernetes.Interface, pods metadata.Interface) {
+// measure reads what the nodes use, and reports whether the metrics API had figures.
+func (b *Nodes) measure(ctx context.Context, client kubernetes.Interface, pods metadata.Interface) bool {
 	ctx, cancel := context.WithTimeout(ctx, pace.RequestTimeout)
 	defer cancel()
 	var list struct{ Items []usage }
@@ -196,6 +206,7 @@ func (b *Nodes) measure(ctx context.Context, client kubernetes.Interface, pods m
 	if len(b.pending(false, time.Now())) > 0 {
 		b.changed()
 	}
+	return len(list.Items) > 0
 }
 
 // step rounds a figure, and keeps the one that was told while it is near enough.

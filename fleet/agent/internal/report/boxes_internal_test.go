@@ -91,3 +91,16 @@ func TestVersionOfABox(t *testing.T) {
 		t.Errorf("of %+v the hub is told %+v, %v", o, NodeOf(slimmed), err)
 	}
 }
+
+func TestMeasurePause(t *testing.T) {
+	const period = 5 * time.Minute
+	for _, row := range []struct {
+		attempts int
+		known    bool
+		want     time.Duration
+	}{{0, false, 30 * time.Second}, {1, false, 30 * time.Second}, {1, true, period}, {10, false, period}} {
+		if got := measurePause(period, row.attempts, row.known); got != row.want {
+			t.Errorf("%+v: got %s", row, got)
+		}
+	}
+}
