@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/atollhq/atoll/pkg/datastore"
@@ -203,7 +204,11 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 				realSync.Store(int64(n.store.Status().Group.SyncP99))
 			}
 		}
-		slow.put("/a", "1")
+		// Writes make the disks measurable. One that meets a change of leader may get no answer, as with etcd.
+		_, err := slow.client.Put(t.Context(), "/a", "1")
+		if err != nil && !errors.Is(err, rpctypes.ErrTimeout) && !errors.Is(err, rpctypes.ErrNoLeader) {
+			t.Fatalf("put /a through %s: %v", slow.name, err)
+		}
 	}
 }
 
