@@ -72,6 +72,10 @@ slice=kubepods-pod$(echo $1 | tr - _).slice
 check "systemd has the container in its pod's slice" same "$(systemctl show --value -p ControlGroup $scope)" "/kubepods.slice/$slice/$scope"
 check "systemd knows the container's limit" same "$(systemctl show --value -p MemoryMax $scope)" 67108864
 
+nice_of() { cut -d" " -f19 /proc/$1/stat; }
+check "atoll has a raised CPU priority" same "$(nice_of $(systemctl show --value -p MainPID atoll))" -10
+check "containers do not inherit the priority" same "$(nice_of $(pidof -s hello))" 0
+
 before=$(pidof hello)
 check "the unit restarts" systemctl restart atoll
 check "the node is Ready again" eventually kubectl wait --for=condition=Ready node/vm --timeout=2m
@@ -86,7 +90,12 @@ check "the unit runs after the reboot" eventually systemctl is-active atoll
 check "the pod of the Deployment comes back" eventually pidof hello
 check "the Deployment is whole" kubectl rollout status deployment web --timeout=4m
 check "the shutdown waited for pods" grep -h ' ended$' /var/log/pods/default_alone_*/hello/0.log
-check "the pod that nobody makes again has ended as it was asked to" same "$(kubectl get pod alone -o jsonpath='{.status.phase}')" "Succeeded"
+# The kubelet releases its inhibitor without waiting for the API, so the pod's end may not have been recorded.
+ended_or_restarted() {
+	kubectl get pod alone -o jsonpath='{.status.phase} {.status.containerStatuses[0].restartCount} {.status.containerStatuses[0].ready}' |
+		grep -Ex 'Succeeded 0 false|Running 1 true'
+}
+check "the pod without a controller has ended or was restarted" eventually ended_or_restarted
 
 check "atoll-killall.sh" atoll-killall.sh
 check "no process is left" same "$(pidof atoll hello pause containerd-shim-runc-v2)" ""
