@@ -86,10 +86,11 @@ exit $failed
 `
 
 const rebooted = checks + `
+# First, because the kubelet may remove the logs of an ended pod once it has started.
+check "the shutdown waited for pods" grep -h ' ended$' /var/log/pods/default_alone_*/hello/0.log
 check "the unit runs after the reboot" eventually systemctl is-active atoll
 check "the pod of the Deployment comes back" eventually pidof hello
 check "the Deployment is whole" kubectl rollout status deployment web --timeout=4m
-check "the shutdown waited for pods" grep -h ' ended$' /var/log/pods/default_alone_*/hello/0.log
 # The kubelet releases its inhibitor without waiting for the API, so the pod's end may not have been recorded.
 ended_or_restarted() {
 	kubectl get pod alone -o jsonpath='{.status.phase} {.status.containerStatuses[0].restartCount} {.status.containerStatuses[0].ready}' |
