@@ -87,11 +87,24 @@ func (t *table) trafficRows() {
 	t.bytesRow("sent again after a power cut of all nodes", "power-cut:1", figure{again, "%.1f MiB", "at most 4 MiB", 4})
 }
 
+// conditions names each machine once, because all parts usually run on the same one.
+func (r results) conditions() string {
+	loads := map[string][]string{} // by date and machine
+	for _, part := range slices.Sorted(maps.Keys(r.Conditions)) {
+		where, load, _ := strings.Cut(strings.TrimSuffix(r.Conditions[part], "."), ", load ")
+		machine, commit, _ := strings.Cut(where, "<!--")
+		loads[machine] = append(loads[machine], fmt.Sprintf("%s in part `%s`<!--%s", load, part, commit))
+	}
+	var text strings.Builder
+	for _, machine := range slices.Sorted(maps.Keys(loads)) {
+		fmt.Fprintf(&text, "%s.\nLoad average: %s.\n", machine, strings.Join(loads[machine], ", "))
+	}
+	return text.String()
+}
+
 func (r results) String() string {
 	t := &table{results: r}
-	for _, part := range slices.Sorted(maps.Keys(r.Conditions)) {
-		fmt.Fprintf(t, "- Part `%s`: %s\n", part, r.Conditions[part])
-	}
+	fmt.Fprint(t, r.conditions())
 	fmt.Fprint(t, "\n| | atoll | plain containerd | target |\n|---|---|---|---|\n")
 	t.trafficRows()
 	if r.Failover > 0 {
