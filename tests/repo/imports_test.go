@@ -25,6 +25,7 @@ var leaves = []string{
 	"pkg/config",
 	"pkg/internal/daemon",
 	"pkg/internal/lantcp",
+	"pkg/internal/maintenance",
 	"pkg/internal/peers",
 	"pkg/internal/ports",
 	"pkg/lean",
