@@ -46,6 +46,8 @@ type RolloutSpec struct {
 	Halt HaltRule `json:"halt,omitempty"`
 	// ProgressDeadline is how long a site may take to become healthy.
 	ProgressDeadline *metav1.Duration `json:"progressDeadline,omitempty"`
+	// IgnoreVerdict is set for planned downtime: a site that cannot trade has not failed by that.
+	IgnoreVerdict bool `json:"ignoreVerdict,omitempty"`
 	// Hold keeps the release from every site that has not activated it. The hub sets it when it halts a rollout; taking it away resumes.
 	Hold bool `json:"hold,omitempty"`
 	// Promote is how many waves a person has let pass, whatever they wait for.

@@ -30,6 +30,8 @@ type SiteTrade struct {
 	Checks int `json:"checks,omitempty"`
 	// Since is when the hub first heard of this state and cause.
 	Since *metav1.Time `json:"since,omitempty"`
+	// StoppedAt is when the hub heard that the site, which had traded, is no longer known to trade.
+	StoppedAt *metav1.Time `json:"stoppedAt,omitempty"`
 	// Server is set if the site has no working leader, and names the server that has sent the verdict directly.
 	Server string `json:"server,omitempty"`
 	// HeardAt is when Server last sent the verdict, or when the site's connection ended.
@@ -45,6 +47,11 @@ func (s *SiteStatus) TakeTrade(t wire.Trade, server string, now time.Time) {
 	next := &SiteTrade{State: t.State, Cause: t.Cause, Text: t.Text, Remedy: t.Remedy, Checks: t.Checks, Since: at, Server: server}
 	if was := s.Trade; was != nil && was.Cause == t.Cause && (was.State == t.State || was.LastState == t.State) {
 		next.Since = was.Since
+	}
+	if was := s.Trade; was != nil && !next.Trades() && t.Cause != wire.CauseNoApps {
+		if next.StoppedAt = was.StoppedAt; was.Trades() || was.LastState.Trades() {
+			next.StoppedAt = at
+		}
 	}
 	if server != "" {
 		next.HeardAt = at
@@ -77,7 +84,7 @@ func (t *SiteTrade) Current() bool { return t != nil && t.LastState == "" }
 
 // Trades reports whether the site is known to trade now, at risk or not. t may be nil.
 func (t *SiteTrade) Trades() bool {
-	return t != nil && (t.State == wire.CanTrade || t.State == wire.AtRisk)
+	return t != nil && t.State.Trades()
 }
 
 // Troubled reports whether the site now says that something needs repair. t may be nil.

@@ -1309,6 +1309,10 @@ func (in *SiteTrade) DeepCopyInto(out *SiteTrade) {
 		in, out := &in.Since, &out.Since
 		*out = (*in).DeepCopy()
 	}
+	if in.StoppedAt != nil {
+		in, out := &in.StoppedAt, &out.StoppedAt
+		*out = (*in).DeepCopy()
+	}
 	if in.HeardAt != nil {
 		in, out := &in.HeardAt, &out.HeardAt
 		*out = (*in).DeepCopy()

@@ -105,6 +105,10 @@ spec:
                 description: Hold keeps the release from every site that has not activated
                   it. The hub sets it when it halts a rollout; taking it away resumes.
                 type: boolean
+              ignoreVerdict:
+                description: 'IgnoreVerdict is set for planned downtime: a site that
+                  cannot trade has not failed by that.'
+                type: boolean
               override:
                 description: |-
                   Override lets sites activate the release outside their windows, in freezes, and despite their own holds. Waves

@@ -45,6 +45,8 @@ type Progress struct {
 	Deadline time.Duration `json:"deadline,omitempty"`
 	// Hold keeps a release that fails where it is, in place of going back to the last good one.
 	Hold bool `json:"hold,omitempty"`
+	// IgnoreVerdict is for planned downtime: a release that changes the app does not fail by stopping the trade.
+	IgnoreVerdict bool `json:"ignoreVerdict,omitempty"`
 }
 
 // PullMost is how long images may take to come, which no Deadline counts: 100 MB by a line of 120 kbit/s.

@@ -31,9 +31,11 @@ const (
 	CapabilityDevices = 10
 	// CapabilityRuns adds one-off runs, and metric rules with their figures in reports.
 	CapabilityRuns = 11
+	// CapabilityVerdict adds the rollback of a release that stops the trade, guards for snapshots, and former virtual IPs.
+	CapabilityVerdict = 12
 
 	// Capability is the level of this binary.
-	Capability = CapabilityRuns
+	Capability = CapabilityVerdict
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

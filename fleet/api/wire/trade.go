@@ -18,6 +18,9 @@ const (
 	TradeUnknown TradeState = "Unknown"
 )
 
+// Trades reports whether the site is known to trade, at risk or not.
+func (s TradeState) Trades() bool { return s == CanTrade || s == AtRisk }
+
 // Words returns the state as people read it.
 func (s TradeState) Words() string {
 	switch s {
