@@ -122,6 +122,9 @@ type Config struct {
 	Devices func(context.Context) (wire.Devices, error)
 	// PowerGate, if set, says why the site's power allows no change now, or returns "".
 	PowerGate func() string
+	// Disturbed names the operation that has the site's turn and disturbs nodes, or a low battery, or returns "". A release
+	// is not to blame for what fails meanwhile. Disturbed reads only memory, and may be nil.
+	Disturbed func() string
 	// Uplink returns spec.uplink of the SiteSettings, or nil. It may be nil.
 	Uplink func() *settings.Uplink
 	// HostUpdates returns the steps of host updates for one term as the leader. It is nil in an adopted cluster.
@@ -210,6 +213,9 @@ func New(cfg Config) (*Agent, error) {
 	cfg.Pace.defaults()
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Disturbed == nil {
+		cfg.Disturbed = func() string { return "" }
 	}
 	if cfg.Uplink == nil {
 		cfg.Uplink = func() *settings.Uplink { return nil }
