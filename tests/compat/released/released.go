@@ -1,7 +1,7 @@
 // Package released gives tests the source and the binary of each release.
 //
 // scripts/released builds both from Git history, once, below out/. ATOLL_RELEASED_BINARY names a binary of the first
-// release to use instead, and ATOLL_SECOND_RELEASE_BINARY one of the second.
+// release to use instead; ATOLL_SECOND_RELEASE_BINARY and ATOLL_THIRD_RELEASE_BINARY do so for the later releases.
 package released
 
 import (
@@ -18,6 +18,8 @@ const (
 	Commit = "fe72cdf"
 	// SecondCommit is the second release.
 	SecondCommit = "882947c5"
+	// ThirdCommit is the third release.
+	ThirdCommit = "806ea0a9"
 )
 
 // Source returns the directory of the first release's source. Tests must not change it.
@@ -48,6 +50,21 @@ func SecondBinary(t testing.TB) string {
 		return path
 	}
 	return filepath.Join(build(t, SecondCommit), "src", "bin", "atoll")
+}
+
+// ThirdSource returns the directory of the third release's source. Tests must not change it.
+func ThirdSource(t testing.TB) string {
+	t.Helper()
+	return filepath.Join(build(t, "--source", ThirdCommit), "src")
+}
+
+// ThirdBinary returns the path of the third release's binary. Only soak tests may call it: CI has no time to build it.
+func ThirdBinary(t testing.TB) string {
+	t.Helper()
+	if path := os.Getenv("ATOLL_THIRD_RELEASE_BINARY"); path != "" {
+		return path
+	}
+	return filepath.Join(build(t, ThirdCommit), "src", "bin", "atoll")
 }
 
 func build(t testing.TB, args ...string) string {
