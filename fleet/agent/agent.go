@@ -118,6 +118,8 @@ type Config struct {
 	Backups volumeapi.Backups
 	// Trade returns the site's verdict. It is nil in an adopted cluster.
 	Trade func(context.Context) wire.Trade
+	// CheckTimeout returns the longest timeout among the trade checks. It may be nil.
+	CheckTimeout func() time.Duration
 	// Devices returns the site's devices. It is nil in an adopted cluster.
 	Devices func(context.Context) (wire.Devices, error)
 	// PowerGate, if set, says why the site's power allows no change now, or returns "".
@@ -321,6 +323,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	boxes := report.NewNodes(a.cfg.forReport(), func() { pace.Poke(states.Changed) })
 	sets := images.New(a.cfg.forImages(), a.depot, work)
 	talk := newTalk(a, states, boxes, a.newUplink(ctx, sets, states), epoch)
+	talk.judge = a.cfg.newJudge(work, epoch)
 	recovery := newRecovery(a.cfg, work, talk)
 	a.mu.Lock()
 	a.channel, a.worker, a.talk = talk.client, work, talk
@@ -333,7 +336,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	talk.activator = activator.New(activator.Config{
 		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,
 		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
-		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log,
+		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log, Judge: talk.judge,
 	}, a.depot, states)
 	wg.Go(func() { talk.activator.Run(ctx) })
 	wg.Go(func() {
@@ -347,7 +350,9 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { work.Run(ctx) })
 	wg.Go(func() { boxes.Run(ctx) })
 	wg.Go(func() { talk.orders.storage.Run(ctx) })
-	wg.Go(func() { talk.verdict.Run(ctx, a.cfg.Trade, a.cfg.Pace.Health, func() { pace.Poke(states.Changed) }) })
+	wg.Go(func() {
+		talk.verdict.Run(ctx, talk.judgedTrade(work), a.cfg.Pace.Health, func() { pace.Poke(states.Changed) })
+	})
 	wg.Go(func() { talk.devices.Run(ctx, a.cfg.Devices, a.cfg.Pace.Health, func() { pace.Poke(states.Changed) }) })
 	wg.Go(func() { recovery.run(ctx) })
 	wg.Go(func() {

@@ -156,9 +156,10 @@ type shop struct {
 	token  string
 	prefix string
 	boxes  []*box
-	stager staging.Stager          // of servers that start from now on
-	uplink func() *settings.Uplink // as well
-	clock  atomic.Int64            // nanoseconds by which the servers' clocks are ahead
+	stager staging.Stager                   // of servers that start from now on
+	uplink func() *settings.Uplink          // as well
+	trade  func(context.Context) wire.Trade // as well
+	clock  atomic.Int64                     // nanoseconds by which the servers' clocks are ahead
 }
 
 func openShop(t *testing.T, servers int) *shop {
@@ -199,7 +200,7 @@ func (s *shop) start(b *box, n int) {
 	}
 	b.Agent, err = agent.New(agent.Config{
 		Hub: s.hub.URL, Roots: s.roots, Identity: keeper, Node: node, Kube: s.api.config, KV: kv, Dir: b.dir, Versions: wire.Versions{Atoll: "test"}, Proxy: b.proxy, Reach: access.Admin, Log: log,
-		Stager: s.stager, Uplink: s.uplink, Now: func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) },
+		Stager: s.stager, Uplink: s.uplink, Trade: s.trade, Now: func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) },
 		Leading: func() (uint64, bool) { term := b.leads.Load(); return term, term > 0 },
 		Pace: agent.Pace{Leading: 20 * time.Millisecond, Mirror: 50 * time.Millisecond, Health: 100 * time.Millisecond, Steady: 500 * time.Millisecond, Probe: time.Second,
 			Retry: 200 * time.Millisecond, Report: 50 * time.Millisecond, Silent: time.Second},

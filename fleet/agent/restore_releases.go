@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
@@ -53,7 +54,13 @@ func exportReleases(ctx context.Context, kv KV, who Identity) (apps []transfer.A
 		}
 		apps = append(apps, app)
 	}
-	return apps, nil
+	probations, err := records.Probations(ctx, kv)
+	for _, p := range probations {
+		if p.RolledBack() {
+			apps = transfer.WithRollbacks(apps, []wire.RolledBack{{App: p.App, Key: p.Key, Reason: p.Failure}})
+		}
+	}
+	return apps, err
 }
 
 // restoreReleases fills the trials of the site's own apps, or of a guest's. The notes name the apps that must start at
@@ -82,14 +89,23 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 	assigned := depot.ByName(d.Assigned())
 	for _, app := range apps {
 		wanted, isAssigned := assigned[app.Name]
-		if !isAssigned && d.Assigned() != nil {
+		stoppedTrade := site == own && r.talk.judge != nil && strings.HasPrefix(app.Reason, probation.FailurePrefix)
+		if !isAssigned && d.Assigned() != nil && (!stoppedTrade || app.Failed != "") {
 			continue
 		}
-		hasGood, err := r.restoreTrial(ctx, d, who, app)
+		good, err := r.restoreTrial(ctx, d, who, app)
+		// A trial cannot say that an app has to be absent, or present against the assignment.
+		switch {
+		case err != nil, !stoppedTrade:
+		case good != nil && !isAssigned && app.Failed == "":
+			err = r.talk.judge.Restore(ctx, app.Name, good, nil, app.Reason)
+		case good == nil && app.Failed == wanted.Key():
+			err = r.talk.judge.Restore(ctx, app.Name, nil, &wanted, app.Reason)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("restore the last healthy release of app %s: %w", app.Name, err)
 		}
-		if !hasGood && app.Failed == wanted.Key() {
+		if good == nil && !stoppedTrade && app.Failed == wanted.Key() {
 			notes = append(notes, fmt.Sprintf("app %s starts at a release that the site had rolled back, because the backup or the hub "+
 				"lacks the one before; push a correction, or set spec.pin of the Site to a release that worked", app.Name))
 		}
@@ -99,33 +115,36 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 	return notes, nil
 }
 
-// restoreTrial reports whether the app has a healthy release to return to. A site that knows one keeps it.
-func (r *recovery) restoreTrial(ctx context.Context, d *depot.Depot, who Identity, app transfer.AppReleases) (bool, error) {
+// restoreTrial returns the healthy release that the app can return to, or nil. A site that knows one keeps it.
+func (r *recovery) restoreTrial(ctx context.Context, d *depot.Depot, who Identity, app transfer.AppReleases) (*wire.App, error) {
 	t, err := records.ReadTrial(ctx, d.KV, app.Name)
-	if err != nil || t.Good != nil && !t.Restored {
-		return err == nil, err
+	if err != nil {
+		return nil, err
+	}
+	if t.Good != nil && !t.Restored {
+		return t.Good, nil
 	}
 	release, ok := app.LastHealthy()
 	if !ok {
-		return false, nil
+		return nil, nil
 	}
 	good := release.App
 	d.Protect(good.Bundle)
 	hub := content.Client{HTTP: r.talk.http, Base: channel.BaseURL, Store: d.Store}
 	if err := hub.Fetch(ctx, good.Bundle, good.Size); errors.Is(err, content.ErrNotFound) {
-		return false, nil
+		return nil, nil
 	} else if err != nil {
-		return false, err
+		return nil, err
 	}
 	if good.Secrets, err = releases.SealSecrets(who, good.Bundle, release.Secrets); err != nil {
-		return false, err
+		return nil, err
 	}
 	t.Restore(good, app.Failed, app.Reason)
 	// The trial goes first: the datastore keeps only the bundles that something names.
 	if err := t.Write(ctx, d.KV, app.Name, r.talk.epoch); err != nil {
-		return false, err
+		return nil, err
 	}
-	return true, d.PublishBlob(ctx, good.Bundle)
+	return &good, d.PublishBlob(ctx, good.Bundle)
 }
 
 // fallbackBundles lists the restored releases, whose images the hub has to serve although it assigns others.

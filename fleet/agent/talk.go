@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/hostupdate"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/agent/internal/runs"
@@ -48,6 +49,7 @@ type talk struct {
 	http      *http.Client
 	poked     chan struct{}
 	activator *activator.Activator
+	judge     *probation.Judge // nil at a site without a verdict
 	orders    *orders
 	services  services
 	hosts     *hostupdate.Driver

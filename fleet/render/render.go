@@ -575,6 +575,7 @@ func (w *work) bundle(v *variant) ([]byte, wire.Digest, error) {
 		return v.made, wire.DigestOf(v.made), nil
 	}
 	b := wire.Bundle{App: v.app.Name, DependsOn: slices.Sorted(slices.Values(v.app.DependsOn)), Guards: v.app.Guards, Progress: wire.Progress{Deadline: v.app.Strategy.Deadline, Hold: v.app.Strategy.Hold}, Health: v.app.Health, Variables: map[string]wire.Variable{}}
+	b.Progress.IgnoreVerdict = v.app.Strategy.IgnoreVerdict
 	b.Requires, b.Namespace, b.Hooks, b.KeepPods = v.requires, v.namespace, v.bundleHooks(), v.app.KeepPods
 	if v.helm.atSite {
 		b.Chart = &v.helm.chart

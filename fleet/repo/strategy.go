@@ -15,6 +15,8 @@ type Strategy struct {
 	Deadline time.Duration `json:"deadline,omitempty"` // for a site to become healthy; 0 is the usual one
 	// Hold makes sites stay with a release that fails, in place of going back: what has changed data cannot.
 	Hold bool `json:"-"`
+	// IgnoreVerdict is for planned downtime: a site does not fail the release by being unable to trade.
+	IgnoreVerdict bool `json:"ignoreVerdict,omitempty"`
 }
 
 // Wave is a step of a strategy.
@@ -53,7 +55,7 @@ func (s Strategy) Same(o Strategy) bool {
 
 // readStrategy reads what stands there; keys that do not are those of the default.
 func (l *loader) readStrategy(v value, s Strategy) Strategy {
-	fields := v.fields("waves", "atOnce", "halt", "progressDeadline", "rollback")
+	fields := v.fields("waves", "atOnce", "halt", "progressDeadline", "rollback", "verdict")
 	if f, ok := fields["waves"]; ok {
 		s.Waves = l.readWaves(f)
 	}
@@ -71,6 +73,13 @@ func (l *loader) readStrategy(v value, s Strategy) Strategy {
 			s.Hold = true
 		default:
 			f.finding(fmt.Sprintf("%q is not known", text), "use auto (a site goes back by itself) or hold (it stays as it is)")
+		}
+	}
+	if f, ok := fields["verdict"]; ok {
+		text := f.text()
+		if s.IgnoreVerdict = text == "ignore"; text != "ignore" && text != "enforce" {
+			f.finding(fmt.Sprintf("%q is not known", text),
+				"use enforce (a release that stops the trade fails) or ignore (the downtime is planned)")
 		}
 	}
 	f, given := fields["halt"]

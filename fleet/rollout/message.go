@@ -21,6 +21,10 @@ func (l *look) message() string {
 		if l.awaitsEvents() {
 			return l.eventsText(wave)
 		}
+		if l.awaitsTrade() {
+			return wave + " has no site that trades, so nothing shows that the release is safe (see atoll fleet status); " +
+				"the rollout goes on when one trades, or when a person promotes it"
+		}
 		if w.Postponed > 0 {
 			return postponedText(wave, w.Postponed)
 		}
@@ -59,7 +63,7 @@ func (l *look) message() string {
 		if !st.Waves[len(st.Waves)-1].Ended.IsZero() { // so it was, at an earlier look
 			return st.Message
 		}
-		return fmt.Sprintf("halted in %s: %d of %s that answered failed", wave, st.Failures, plural(t.answered(), "site"))
+		return fmt.Sprintf("halted in %s: %d of %s that answered failed", wave, st.Failures, plural(t.answered(), "site")) + l.tradeText()
 	case Done:
 		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d not reachable", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable) + stagingText(t)
 	case Superseded:

@@ -70,6 +70,9 @@ type Site struct {
 	Measuring time.Time
 	// Breached means that a healthy site breaches a metric rule, or cannot evaluate one.
 	Breached bool
+
+	// Trade is what the verdict of a site with healthy apps says about the release.
+	Trade Trade
 }
 
 // Wave is a step.
@@ -203,7 +206,10 @@ type look struct {
 	members  int
 	blocked  int // pending members that cannot activate now
 
-	unproven []unproven // by wave
+	unproven       []unproven // by wave
+	notTrading     []int      // sites that cannot trade for a reason other than the release, by wave
+	lastWave       int        // that has sites
+	stoppedTrading int        // sites that have failed by their verdict alone
 
 	out, queued []int
 	next        time.Time
@@ -255,11 +261,14 @@ func (p Policy) patience(s *Site) time.Duration {
 func (l *look) count() {
 	n := len(l.p.Waves)
 	l.busy, l.lost, l.closed, l.given, l.had = make([]int, n), make([]int, n), make([]int, n), make([]heard, n), make([]heard, n)
-	l.unproven = make([]unproven, n)
+	l.unproven, l.notTrading = make([]unproven, n), make([]int, n)
 	for i := range l.st.Waves {
 		l.st.Waves[i].Counts = Counts{}
 	}
 	l.st.Later, l.st.Totals, l.st.Unaffected, l.st.HaltAt = Counts{}, Counts{}, Counts{}, 0
+	for i := range l.sites {
+		l.lastWave = max(l.lastWave, min(l.sites[i].Wave, n-1))
+	}
 	for i := range l.sites {
 		s := &l.sites[i]
 		if s.Held {
@@ -305,7 +314,7 @@ func (l *look) count() {
 
 func (l *look) countOne(s *Site, c *Counts, wave int) {
 	switch {
-	case l.countPending(s, c, wave), l.countMetrics(s, c, wave):
+	case l.countPending(s, c, wave), l.countTrade(s, c, wave), l.countMetrics(s, c, wave):
 	case s.Told && s.Verdict == Healthy:
 		c.Healthy++
 	case s.tried() && s.Verdict == RolledBack:
@@ -516,7 +525,7 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 	if promoted {
 		return Done
 	}
-	if l.awaitsEvents() {
+	if l.awaitsEvents() || l.awaitsTrade() {
 		return Waiting
 	}
 	// That its shops are closed lets no wave pass untried. Those that are away for longer than that are not waited for, unless nobody else is there.

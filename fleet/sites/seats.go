@@ -43,7 +43,9 @@ type Seat struct {
 	// From the site's status:
 	Current     string
 	ActivatedAt time.Time
-	Hold        *api.SiteHold // shared: nobody changes it
+	Hold        *api.SiteHold  // shared: nobody changes it
+	Trade       *api.SiteTrade // shared; nil for a site that sends no verdict
+	Nodes       []api.SiteNode // shared
 }
 
 // ToldApp is an app that a site was told to run. Seats share the list.
@@ -61,6 +63,7 @@ type AppState struct {
 	Paused         bool // see wire.Wait
 	Metrics        wire.MetricsVerdict
 	Measuring      time.Time // with wire.MetricsPending: since when the app has been healthy
+	Since          time.Time // of State; set only for a site that sends a verdict
 }
 
 // ReleaseOf is the release that an app of the site was told to be at.
@@ -140,7 +143,7 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
 		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,
-		States: states,
+		States: states, Trade: site.Status.Trade, Nodes: site.Status.Nodes,
 	}
 	if since := site.Status.Since; since != nil {
 		seat.Since = since.UTC()
@@ -159,6 +162,9 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 		state := AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused}
 		if state.Metrics = a.Metrics(); state.Metrics == wire.MetricsPending {
 			state.Measuring = time.Unix(reported.since, 0).UTC()
+		}
+		if seat.Trade != nil {
+			state.Since = time.Unix(reported.since, 0).UTC()
 		}
 		seat.States = append(seat.States, state)
 	}

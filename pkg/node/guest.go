@@ -64,6 +64,8 @@ type Host struct {
 	PowerGate func() string
 	// Uplink returns spec.uplink of the SiteSettings, or nil.
 	Uplink func() *settings.Uplink
+	// CheckTimeout returns the longest timeout among the trade checks.
+	CheckTimeout func() time.Duration
 	// HostUpdates returns the steps of host updates for one term as the leader.
 	HostUpdates func() (hosts.Step, error)
 	// Rekey replaces the site's keys.
@@ -110,6 +112,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
+			CheckTimeout:  n.verdict.CheckTimeout,
 			OfferBreaches: n.verdict.UseBreaches,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()

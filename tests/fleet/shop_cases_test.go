@@ -15,6 +15,10 @@ import (
 func TestShopMistakes(t *testing.T) {
 	soakOnly(t)
 	s := openShop(t, shopOptions{plainDisks: true})
+	// The mistakes have to last. TestShopBadPushes shows their rollback.
+	s.work.commit("Allow downtime", s.edited("fleet.yaml", "strategy: {", "strategy: {verdict: ignore, "))
+	s.release = s.work.push()
+	s.awaitTrading(shopName)
 	for _, step := range []struct {
 		name string
 		run  func()

@@ -102,6 +102,8 @@ type shopOptions struct {
 	plainDisks bool
 	// oneNode makes a shop of a single server.
 	oneNode bool
+	// secondSite leaves room in the lab for another shop.
+	secondSite bool
 	// noChecks leaves out the trade check, which binaries below capability level 8 refuse.
 	noChecks bool
 	// binary runs the hub and the nodes, in place of the binary under test.
@@ -128,6 +130,9 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	if o.oneNode {
 		options.Nodes, options.Servers = 1, 1
 	}
+	if o.secondSite {
+		options.Sites = 2
+	}
 	l := lab.New(t, options)
 	s := &shop{chain: &chain{t: t, hub: hubInLab(t, l)}, lab: l, site: l.Site(1), nodes: l.Site(1).Nodes()}
 	s.vip = s.nodes[0].Address().Prev().Prev()
@@ -150,13 +155,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	s.hook, s.work = webhookBesideHub(t, l, s.hub), newWorktree(s.hub, "ann")
 	s.admin = signIn(s.hub, "operator")
 	s.pushShop(image, o)
-	router, err := s.site.RouterPID()
-	noError(t, err)
-	s.sales = &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: s.vip.String(), forgiven: map[int64]bool{}}
-	s.sales.patience.Store(int64(2 * time.Second))
-	var selling sync.WaitGroup
-	selling.Go(func() { s.sales.run(t.Context()) })
-	t.Cleanup(selling.Wait)
+	s.sales = startTill(t, s.site, s.vip)
 	t.Cleanup(s.describeFailure)
 
 	s.awaitSelling()
@@ -166,6 +165,18 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	}
 	s.logf("the shop opened in %s", time.Since(began).Round(time.Second))
 	return s
+}
+
+// startTill sells from the LAN of a site until the test ends.
+func startTill(t *testing.T, site *lab.Site, address netip.Addr) *salesLog {
+	router, err := site.RouterPID()
+	noError(t, err)
+	sales := &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: address.String(), forgiven: map[int64]bool{}}
+	sales.patience.Store(int64(2 * time.Second))
+	var selling sync.WaitGroup
+	selling.Go(func() { sales.run(t.Context()) })
+	t.Cleanup(selling.Wait)
+	return sales
 }
 
 func (s *shop) pushShop(databaseArchive string, o shopOptions) {

@@ -101,8 +101,9 @@ func (s *shop) wantRefusals() {
 	}
 }
 
-// readyTillRefusesSales releases a till that passes its probes and sells nothing, and undoes the release.
+// readyTillRefusesSales releases a till that passes its probes and sells nothing. The shop rolls it back.
 func (s *shop) readyTillRefusesSales() {
+	s.awaitSteady()
 	release := s.pushTill("2-wrong")
 	eventually(s.t, 3*time.Minute, "refused sales", func() error {
 		if last, length := s.sales.streak(); last.err == nil || length < 3*time.Second {
@@ -110,10 +111,11 @@ func (s *shop) readyTillRefusesSales() {
 		}
 		return nil
 	})
-	s.awaitVerdict(s.nodes[1], wire.CannotTrade, "CheckFailed", "status 500")
-	s.wantRefusals()
-	s.hub.atoll("fleet", "rollout", "undo", "--reason", "sales fail", "--to", s.release, release)
+	s.awaitHubVerdict(wire.CannotTrade, "CheckFailed", "status 500")
+	s.awaitShown(shopName, `till +rolledBack .*could not trade after this release: check sale fails.*status 500`)
 	s.awaitSelling()
+	s.hubSays(release+` +Done +1/1 +1 +0 +1`, "fleet", "rollout", "list")
+	s.hub.atoll("fleet", "rollout", "undo", "--reason", "sales fail", "--to", s.release, release)
 	s.release = s.pushTill("1")
 }
 

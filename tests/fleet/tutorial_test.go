@@ -132,10 +132,8 @@ func (u *tutorial) releaseAtNight() {
 }
 
 func (u *tutorial) badRelease() {
-	began := time.Now()
 	u.run("status 500")
-	u.wantVerdict(u.shop.nodes[0], wire.CannotTrade)
-	u.awaitChat(began, "cannot trade")
+	u.wantSoldBy("till-2")
 	u.run()
 }
 

@@ -1327,6 +1327,12 @@ func schema_atollhq_atoll_fleet_api_SiteTrade(ref common.ReferenceCallback) comm
 							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
 						},
 					},
+					"stoppedAt": {
+						SchemaProps: spec.SchemaProps{
+							Description: "StoppedAt is when the hub heard that the site, which had traded, is no longer known to trade.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
 					"server": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Server is set if the site has no working leader, and names the server that has sent the verdict directly.",

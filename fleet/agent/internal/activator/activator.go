@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
@@ -31,7 +32,8 @@ type Config struct {
 	Activated func(before *wire.Desired)        // is told of each new Depot.Current
 	Hello     func()                            // asks the hub again
 	Online    func() bool
-	PowerGate func() string // see activation.Site.Power; may be nil
+	PowerGate func() string    // see activation.Site.Power; may be nil
+	Judge     *probation.Judge // nil at a site without a verdict
 	Identity  releases.Identity
 	Now       func() time.Time
 	Pace      pace.Intervals
@@ -102,6 +104,9 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	if err := a.load(ctx); err != nil {
 		return false, err
 	}
+	if err := a.rollBack(ctx); err != nil {
+		return false, err
+	}
 	hold, err := records.ReadHold(ctx, a.depot.KV)
 	if err != nil {
 		return false, err
@@ -115,6 +120,9 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	a.Contact.update(&record, a.cfg.Now())
 	site := a.site(&record, assigned, hold)
 	changes, err := a.changes(ctx, assigned, record.First)
+	if err == nil {
+		err = a.withholdRejected(ctx, assigned, changes)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -125,6 +133,9 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	if err := a.store(ctx, &record); err != nil {
 		return false, err
 	}
+	if err := a.beginProbation(ctx, changes, decisions); err != nil {
+		return false, err
+	}
 	if running := withRestored(a.active, changes, decisions); incoming != nil || len(decisions) < len(changes) || running != a.active {
 		if err := a.commit(ctx, incoming, assigned, running, decisions); err != nil {
 			a.settled = false // a write that failed may have arrived all the same
@@ -132,6 +143,11 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 		}
 	}
 	a.publish(assigned, waits, site)
+	for _, c := range changes {
+		if c.rejected { // waits for nothing but a push
+			delete(decisions, c.Name)
+		}
+	}
 	a.Contact.keepFresh(decisions, site.Approval)
 	return len(decisions) > 0, nil
 }
@@ -191,6 +207,7 @@ type pendingChange struct {
 	key             string
 	progress        staging.Progress
 	restored        *wire.App // the release from a backup, while no other is active
+	rejected        bool      // the change was rolled back because it stopped the trade
 }
 
 func plannedApps(changes []pendingChange) []activation.App {
@@ -315,6 +332,9 @@ func (a *Activator) publish(assigned *wire.Desired, waits map[string]wire.AppSta
 	}
 	a.waits = waits
 	r := report.Review{Waits: waits}
+	if a.cfg.Judge != nil {
+		r.Probations = a.cfg.Judge.Statuses()
+	}
 	if assigned != nil {
 		r.Generation = assigned.Generation
 	}

@@ -31,7 +31,7 @@ func (a *Activator) describe(changes []pendingChange, decisions map[string]activ
 	a.stalls = map[string]stall{}
 	for _, c := range changes {
 		d, waiting := decisions[c.Name]
-		if !waiting {
+		if !waiting || c.rejected {
 			continue
 		}
 		if c.progress.Problem != nil && a.Contact.online() {

@@ -55,11 +55,15 @@ var withoutStatus = map[string]bool{
 
 const defaultDeadline = 5 * time.Minute
 
+const podsRefused = "its pods cannot be made: "
+
 // Findings are what the objects and the rules of an app say.
 type Findings struct {
 	Objects, rules []Verdict
 	times          []time.Duration // that the rules may take
 	Pulls          bool            // a pod waits for its image
+	Starting       bool            // an object that may run pods is not healthy; routes and settings do not count
+	Refused        bool            // the API refuses the pods of a workload, as for a quota
 }
 
 // Check looks at an app. Its objects and rules may take most unless a rule says otherwise.
@@ -75,6 +79,9 @@ func Check(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, rules []
 			continue
 		}
 		f.Objects, f.Pulls = append(f.Objects, v), f.Pulls || pulls
+		passive := r.Group == "gateway.networking.k8s.io" || r.Group == "atoll.dev" && r.Kind != "ClusterVersion"
+		f.Starting = f.Starting || v.State != wire.StateHealthy && !passive
+		f.Refused = f.Refused || strings.Contains(v.Text, podsRefused)
 	}
 	f.Objects = append(f.Objects, addresses...)
 	for _, rule := range rules {

@@ -62,13 +62,13 @@ func PodTrouble(ctx context.Context, c *cluster.Cluster, workload *unstructured.
 	if o, err := status.GetObjectWithConditions(workload.Object); err == nil {
 		for _, c := range o.Status.Conditions {
 			if c.Type == string(appsv1.DeploymentReplicaFailure) && c.Status == corev1.ConditionTrue {
-				return "its pods cannot be made: " + c.Message, false
+				return podsRefused + c.Message, false
 			}
 		}
 	}
 	if len(pods.Items) == 0 { // the other workloads have no condition for this
 		if message := c.LastEvent(ctx, workload, "FailedCreate"); message != "" {
-			return "its pods cannot be made: " + message, false
+			return podsRefused + message, false
 		}
 	}
 	return "", false

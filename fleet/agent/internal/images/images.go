@@ -175,7 +175,10 @@ func (s *Sets) releases(ctx context.Context) ([]wantedRelease, error) {
 			seen[key], all = true, append(all, wantedRelease{app: app, role: role, install: !runs})
 		}
 	}
-	var good []wire.App
+	good, err := records.BeforeProbation(ctx, s.depot.KV)
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range slices.Sorted(maps.Keys(active)) {
 		t, err := records.ReadTrial(ctx, s.depot.KV, name)
 		if errors.Is(err, versioned.ErrNewer) {

@@ -114,7 +114,14 @@ func GoodBundles(ctx context.Context, kv KV) ([]wire.Digest, error) {
 	if err != nil {
 		return nil, err
 	}
+	before, err := BeforeProbation(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
 	var out []wire.Digest
+	for _, a := range before {
+		out = append(out, a.Bundle)
+	}
 	for _, key := range keys {
 		t, err := ReadTrial(ctx, kv, strings.TrimPrefix(key, KeyTrial))
 		if err != nil {

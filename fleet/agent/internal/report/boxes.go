@@ -138,6 +138,19 @@ func (b *Nodes) gone(o any) {
 	}
 }
 
+// Down names the nodes that are not ready, in order.
+func (b *Nodes) Down() (names []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for name, node := range b.nodes {
+		if !node.Ready {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // NodeOf is what a Node says about readiness and size.
 func NodeOf(n *corev1.Node) wire.Node {
 	box := wire.Node{

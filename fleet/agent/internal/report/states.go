@@ -60,6 +60,7 @@ func withoutKept(apps map[string]wire.AppStatus) map[string]wire.AppStatus {
 type Review struct {
 	Generation int64 // that is assigned
 	Waits      map[string]wire.AppStatus
+	Probations map[string]Probation
 	Hold       wire.Hold // zero without one
 }
 
@@ -68,7 +69,8 @@ type Review struct {
 func (s *States) SetReview(r Review) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if was := s.review; was == nil || was.Generation != r.Generation || was.Hold != r.Hold || !maps.Equal(was.Waits, r.Waits) {
+	if was := s.review; was == nil || was.Generation != r.Generation || was.Hold != r.Hold || !maps.Equal(was.Waits, r.Waits) ||
+		!maps.Equal(was.Probations, r.Probations) {
 		s.review = &r
 		pace.Poke(s.Changed)
 	}
@@ -82,7 +84,7 @@ func (s *States) Reviewed() *Review {
 
 // visible returns the states as the hub sees them. The caller holds mu.
 func (s *States) visible() map[string]wire.AppStatus {
-	apps := s.apps
+	apps := s.withProbations()
 	if !s.hubKnowsKept {
 		apps = withoutKept(apps)
 	}
@@ -103,7 +105,7 @@ func (s *States) visible() map[string]wire.AppStatus {
 func (s *States) Running() []wire.AppStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Sorted(withoutKept(s.apps))
+	return Sorted(withoutKept(s.withProbations()))
 }
 
 func (s *States) SetIfUnknown(app wire.AppStatus) {

@@ -36,6 +36,8 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 	in := &releases.Input{App: a, Key: key, Bundle: b, Hidden: hidden}
 	if s.done != key { // after a partial apply or a failed hook, a rollback has to take the last good release from the start
 		s.done, s.repairs, s.replaced, s.metricWarnings = "", nil, nil, nil
+		s.started.Store(false)
+		s.stalled.Store(false)
 	}
 	err = w.applyRelease(ctx, in, why, s)
 	return releases.Redacted(err, in.Hidden)
@@ -89,7 +91,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		sources[cluster.RefOf(o).Same()] = o.DeepCopy()
 	}
 	w.watch.Follow(a.Name, now)
-	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, b.Guards, s.trial)
+	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, w.withFailedGuards(b.Guards, s), s.trial)
 	did, err := apply.Objects(ctx, w.c, objects, apply.Policy{Guards: guards, Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, b.Guards, false)
 		if p.held != "" {

@@ -22,6 +22,10 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 	if err != nil {
 		return p, nil, err
 	}
+	undone := w.undoing(app)
+	if undone != nil {
+		guards, removed = rollbackGuards(), false
+	}
 	p = plan(mine, now, guards, removed)
 	left := slices.Concat(p.keep, p.delete)
 	live := make([]*unstructured.Unstructured, len(left))
@@ -47,6 +51,8 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		switch {
 		case !exists[i]:
 		case i < guarded || cluster.Marked(cluster.NeverDeleted, live[i]) || cluster.Marked(cluster.LeftAlone, live[i]):
+			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
+		case predates(live[i], undone):
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
 		default:
 			candidates, leaving = append(candidates, r), append(leaving, live[i].Object)

@@ -49,6 +49,9 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 	if err == nil { // a record of a newer format must not be deleted either
 		_, err = records.ReadTrial(ctx, w.cfg.KV, name)
 	}
+	if s.undoes = nil; err == nil && !inv.Removed {
+		err = w.noteReturn(ctx, name, "", s)
+	}
 	var uninstall *hookRun
 	if err == nil {
 		s.run = nil

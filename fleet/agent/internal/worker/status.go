@@ -118,6 +118,8 @@ func (w *Worker) Progress() wire.OrderProgress {
 	failed := false
 	for _, app := range assigned.Apps {
 		switch st, _ := w.states.Of(app.Name); {
+		case w.states.Rejected(app.Name) != "" && (st.Wanted == "" || w.serves(app.Name)):
+			behind = append(behind, fmt.Sprintf("%s (rolled back: %s)", app.Name, w.states.Rejected(app.Name)))
 		case !w.serves(app.Name):
 			texts = append(texts, strings.TrimSuffix(fmt.Sprintf("app %s is %s: %s", app.Name, cmp.Or(st.State, wire.StatePending), st.Text), ": "))
 			failed = failed || st.State == wire.StateFailed || st.State == wire.StateDegraded

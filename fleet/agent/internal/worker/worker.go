@@ -105,6 +105,11 @@ type appState struct {
 	meter          *metrics.Meter // nil until the app is healthy
 	metricWarnings []string
 
+	started    atomic.Bool        // the pods and hooks of the applied release have all been healthy once
+	stalled    atomic.Bool        // its pods are refused, or it has missed its deadline
+	scaledDown atomic.Bool        // somebody has scaled a workload to zero
+	undoes     *records.Probation // the change that stopped the trade, if the applied release is its rollback
+
 	wasStopped bool        // by an order, at the last look
 	goodServes atomic.Bool // the wanted release waits for another app, and the good one is healthy meanwhile
 
@@ -366,6 +371,11 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		}
 	}
 	key := a.Key()
+	if s.done != key {
+		if err := w.noteReturn(ctx, a.Name, key, s); err != nil {
+			return st, 0, err
+		}
+	}
 	run, back := s.trial.Effective(a, key)
 	waits, err := w.bring(ctx, want, a, run, back, s, st)
 	if waits != "" && err == nil {
@@ -432,9 +442,16 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verdict {
 	most := health.Deadline(s.progress)
 	f := health.Check(ctx, w.c, s.objects, s.rules, most)
-	f.Objects = append(health.ScaledToZero(ctx, w.c, s.objects, s.sources), f.Objects...) // first: it is why the others fail
+	scaled := health.ScaledToZero(ctx, w.c, s.objects, s.sources)
+	s.scaledDown.Store(len(scaled) > 0)
+	s.stalled.Store(f.Refused || s.trial.Bad == key)
+	f.Objects = append(scaled, f.Objects...) // first: it is why the others fail
 	if s.trial.Trying == key || s.trial.Watched(key) {
-		f.Objects = append(f.Objects, w.readersHealth(ctx, s)...)
+		readers := w.readersHealth(ctx, s)
+		f.Objects, f.Starting = append(f.Objects, readers...), f.Starting || len(readers) > 0
+	}
+	if !f.Starting && (s.run == nil || len(wire.HooksAt(s.run.hooks, s.run.Event())) == 0) {
+		s.started.Store(true)
 	}
 	s.waitForImages(f.Pulls, time.Now())
 	if s.postponed = health.UpgradePostponed(ctx, w.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
@@ -522,7 +539,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
 	}
 	restored := s.trial.StartsRestored(key)
-	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && (!back || restored) {
+	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && (!back && s.undoes == nil || restored) {
 		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 		if err != nil {
 			return "", err
@@ -551,7 +568,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 	why := records.ToRelease
 	switch {
 	case restored: // this cluster has never had the app, so it is installed
-	case back && s.trial.Bad == a.Key():
+	case back && s.trial.Bad == a.Key(), s.undoes != nil && s.undoes.Key != "":
 		why = records.ToRollBack
 	case back:
 		why = records.ToMaintain

@@ -97,5 +97,6 @@ func strategy() schema {
 		}),
 		"progressDeadline": duration("How long a site has to become healthy."),
 		"rollback":         oneOf("auto: a failing site rolls back by itself. hold: it keeps the failing release.", "auto", "hold"),
+		"verdict":          oneOf("enforce: a release that stops the trade fails. ignore: the downtime is planned.", "enforce", "ignore"),
 	})
 }

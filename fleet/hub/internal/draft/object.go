@@ -19,7 +19,7 @@ func (d *Draft) Object(release string) *api.Rollout {
 		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Rollout"},
 		ObjectMeta: metav1.ObjectMeta{Name: release, Labels: map[string]string{history.LabelRelease: release}},
 		Spec: api.RolloutSpec{
-			Release: release, Apps: d.Apps, AtOnce: s.AtOnce, Waves: wavesOf(s),
+			Release: release, Apps: d.Apps, AtOnce: s.AtOnce, Waves: wavesOf(s), IgnoreVerdict: s.IgnoreVerdict,
 			Halt: api.HaltRule{FailedPercent: s.Halt.FailedPercent, Failures: s.Halt.Failures, MinSites: s.Halt.MinSites},
 		},
 	}

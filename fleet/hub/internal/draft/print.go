@@ -84,6 +84,9 @@ func printWaves(out io.Writer, drafts []*Draft) {
 		if percent := d.Strategy.Halt.FailedPercent; percent > 0 {
 			fmt.Fprintf(tw, "\t\t\t\thalts at %d %% failed\n", percent)
 		}
+		if d.Strategy.IgnoreVerdict {
+			warnings = append(warnings, "verdict: ignore applies to "+apps+": a site that stops trading neither rolls back nor halts the rollout")
+		}
 		warnings = append(warnings, d.emptyWaves(apps)...)
 	}
 	_ = tw.Flush() // the client has hung up

@@ -14,12 +14,15 @@ func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
 		return rollout.Changing // the report describes an earlier assignment, even if the bundle is the same
 	}
 	unassigned := 0 // reported apps
+	worst := rollout.Healthy
 	for _, st := range s.States {
 		if r.Assesses(st.App) {
 			unassigned++
+			if st.Wanted == "" && !slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == st.App }) {
+				worst = Worse(worst, RemovalVerdict(st.State))
+			}
 		}
 	}
-	worst := rollout.Healthy
 	for i, a := range s.Apps {
 		if !r.Assesses(a.App) {
 			continue
@@ -102,6 +105,17 @@ func AppVerdict(st sites.AppState, current bool) rollout.Verdict {
 		return rollout.Failing
 	case (st.State == wire.StateHealthy || st.State == wire.StateHeld) && st.Bundle == st.Wanted:
 		return rollout.Healthy
+	}
+	return rollout.Changing
+}
+
+// RemovalVerdict converts a site's report on an app that the site is to remove.
+func RemovalVerdict(state wire.State) rollout.Verdict {
+	switch state {
+	case wire.StateRolledBack:
+		return rollout.RolledBack
+	case wire.StateDegraded:
+		return rollout.Failed
 	}
 	return rollout.Changing
 }

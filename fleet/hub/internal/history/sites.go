@@ -49,6 +49,7 @@ type progress struct {
 	givenAt   time.Time
 	measuring time.Time
 	breached  bool
+	trade     rollout.Trade
 }
 
 // Observe summarises a site for the active rollouts.
@@ -68,6 +69,7 @@ func (h *History) Observe(s *sites.Seat) *Site {
 			verdict: r.Verdict(s), givenAt: r.givenAt(s), staging: h.stagingOf(s, r, assigned),
 		}
 		out.rollouts[i].measuring, out.rollouts[i].breached = r.metricsAt(s)
+		out.rollouts[i].trade = h.tradeAt(s, r)
 	}
 	return out
 }
@@ -171,7 +173,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, in
 		input[n] = rollout.Site{
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: !s.eligible || s.ahead && p.assigned,
 			Told: p.assigned, ToldAt: s.assignedAt, Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
-			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached,
+			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached, Trade: p.trade,
 		}
 		if p.assigned && s.beganAt.After(s.assignedAt) {
 			input[n].ToldAt = s.beganAt

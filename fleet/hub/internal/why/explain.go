@@ -165,6 +165,9 @@ func (a *answer) verdictOf(app string) rollout.Verdict {
 	wanted := a.assigned(app)
 	for _, st := range a.reported {
 		if st.Name == app && !st.Kept() {
+			if wanted == "" && st.Wanted == "" {
+				return history.RemovalVerdict(st.State)
+			}
 			return history.AppVerdict(sites.AppState{App: app, Bundle: st.Bundle, Wanted: st.Wanted, State: st.State}, wanted != "" && st.Wanted == wanted)
 		}
 	}

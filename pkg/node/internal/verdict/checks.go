@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"net/http"
 	"net/netip"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,6 +13,16 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
 	"github.com/atollhq/atoll/pkg/internal/trade"
 )
+
+// CheckTimeout returns the longest timeout among the site's checks, or 0.
+func (s *Service) CheckTimeout() (longest time.Duration) {
+	if m := s.site.Load(); m != nil {
+		for _, c := range m.checks() {
+			longest = max(longest, c.Timeout)
+		}
+	}
+	return longest
+}
 
 // checks returns those of the site's settings, of which every node keeps a copy.
 func (m *member) checks() (all []trade.Check) {

@@ -1,0 +1,83 @@
+package probation
+
+import (
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
+)
+
+// Observation is the site's state at one moment.
+type Observation struct {
+	Trade wire.Trade
+	Times blame.Times
+	// Down names the nodes that are not ready and the apps that were stopped by hand, in a stable order.
+	Down []string
+	// Disturbed is set while an operation stops nodes or apps on purpose.
+	Disturbed bool
+}
+
+// timeline sums up the observations of one leader's term. Its methods read no clock.
+type timeline struct {
+	last Observation
+	at   time.Time // of last
+	// since is when the site began or ceased to trade.
+	since time.Time
+	// accidentAt is when something other than a release last hit the site; zero once the site has recovered.
+	accidentAt time.Time
+	// closed adds up the outage that nothing but a release explains. Short recoveries do not reset the sum, or a
+	// release with which the shop opens and closes by turns would never be decided.
+	closed time.Duration
+}
+
+// newTimeline begins with an accident, because a term begins with a boot or with the loss of a leader.
+func newTimeline(times blame.Times, now time.Time) timeline {
+	return timeline{last: Observation{Times: times}, at: now, since: now, accidentAt: now}
+}
+
+// open includes a site without apps: removing the last app is nobody's mistake, and waiting would change nothing.
+func (t *timeline) open() bool {
+	return t.last.Trade.State.Trades() || t.last.Trade.Cause == wire.CauseNoApps
+}
+
+func (t *timeline) observe(o Observation, now time.Time) {
+	was, wasOpen, elapsed := t.last, t.open(), now.Sub(t.at)
+	if t.last, t.at = o, now; t.open() != wasOpen {
+		t.since = now
+	}
+	stopped := o.Trade.State == wire.CannotTrade
+	fault := stopped && o.Trade.Cause != was.Trade.Cause && !blame.PointsAtRelease(o.Trade.Cause)
+	switch {
+	case o.Disturbed, fault, !slices.Equal(o.Down, was.Down):
+		t.accidentAt = now
+	case t.provenSince(t.accidentAt), now.Sub(t.accidentAt) >= o.Times.Recovery, o.Trade.Cause == wire.CauseNoApps:
+		t.accidentAt = time.Time{}
+	}
+	switch {
+	case t.recovering(), t.provenSince(t.since):
+		t.closed = 0
+	case stopped && was.Trade.State == wire.CannotTrade:
+		t.closed += elapsed
+	}
+}
+
+func (t *timeline) recovering() bool { return !t.accidentAt.IsZero() }
+
+// provenSince reports whether the site has traded for so long after an event that any harm would have shown.
+func (t *timeline) provenSince(event time.Time) bool {
+	return t.open() && min(t.at.Sub(t.since), t.at.Sub(event)) >= t.last.Times.Proof
+}
+
+func (t *timeline) failed() bool {
+	return t.last.Trade.State == wire.CannotTrade && t.closed >= t.last.Times.Outage
+}
+
+// mayReopen reports whether a site that does not trade is too young in that state to be called broken.
+func (t *timeline) mayReopen(now time.Time) bool {
+	limit := t.last.Times.Proof
+	if t.recovering() {
+		limit = t.last.Times.Recovery
+	}
+	return !t.open() && now.Sub(t.since) < limit
+}

@@ -1,0 +1,116 @@
+package records
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/versioned"
+)
+
+const (
+	keyProbation                     = "probation/"
+	probationFormat versioned.Format = 1
+)
+
+// Probation is the change of one app at a site that traded before the change. Each app has its own record, because
+// the sealed secrets of a whole release would not fit into one value.
+type Probation struct {
+	App string `json:"app"`
+	// Before is the release to return to; nil for a new app.
+	Before *wire.App `json:"before,omitempty"`
+	// Key and Bundle are of the release that was activated; both are empty for a removal.
+	Key      string        `json:"key,omitempty"`
+	Bundle   wire.Digest   `json:"bundle,omitempty"`
+	Progress wire.Progress `json:"progress,omitzero"`
+	Since    time.Time     `json:"since"` // when Before stopped being active
+	// Group is the same for changes that fail, and are tried again, together.
+	Group  string `json:"group"`
+	Passed bool   `json:"passed,omitempty"`
+	// Failure is set once the change has stopped the trade.
+	Failure string `json:"failure,omitempty"`
+}
+
+// KeyOf is App.Key, or "" for an app that is absent.
+func KeyOf(a *wire.App) string {
+	if a == nil {
+		return ""
+	}
+	return a.Key()
+}
+
+// RolledBack reports whether Before runs in place of the change. p may be nil.
+func (p *Probation) RolledBack() bool { return p != nil && p.Failure != "" && !p.Progress.Hold }
+
+// ReturnsTo reports whether applying the release with this key is the rollback. The empty key is the app's removal.
+func (p *Probation) ReturnsTo(key string) bool { return p.RolledBack() && KeyOf(p.Before) == key }
+
+// Write stores the record, unless a later leader has worked on the app.
+func (p *Probation) Write(ctx context.Context, kv KV, epoch uint64) error {
+	if err := Fence(ctx, kv, p.App, epoch); err != nil {
+		return err
+	}
+	data, err := probationFormat.Marshal(p)
+	if err != nil {
+		return err
+	}
+	if _, err := kv.Put(ctx, keyProbation+p.App, data, -1); err != nil {
+		return fmt.Errorf("record the probation of %s: %w", p.App, err)
+	}
+	return nil
+}
+
+// Delete ends the probation, unless a later leader has worked on the app.
+func (p *Probation) Delete(ctx context.Context, kv KV, epoch uint64) error {
+	if err := Fence(ctx, kv, p.App, epoch); err != nil {
+		return err
+	}
+	return kv.Delete(ctx, keyProbation+p.App)
+}
+
+// ReadProbation returns nil if the app has no record. A damaged record counts as none, so that it blocks no fix.
+func ReadProbation(ctx context.Context, kv KV, app string) (*Probation, error) {
+	data, _, err := kv.Get(ctx, keyProbation+app)
+	if err != nil || data == nil {
+		return nil, err
+	}
+	if err := probationFormat.Check("the probation of "+app, data); err != nil {
+		return nil, err
+	}
+	p := &Probation{}
+	if wire.Unmarshal(data, p) != nil || p.App != app {
+		return nil, nil
+	}
+	return p, nil
+}
+
+// Probations returns the records of all apps.
+func Probations(ctx context.Context, kv KV) (all []*Probation, err error) {
+	keys, err := kv.List(ctx, keyProbation)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range keys {
+		p, err := ReadProbation(ctx, kv, strings.TrimPrefix(key, keyProbation))
+		if err != nil {
+			return nil, err
+		}
+		if p != nil {
+			all = append(all, p)
+		}
+	}
+	return all, nil
+}
+
+// BeforeProbation lists the releases whose bundles and images a failed probation would need.
+func BeforeProbation(ctx context.Context, kv KV) (apps []wire.App, err error) {
+	all, err := Probations(ctx, kv)
+	for _, p := range all {
+		if p.Before != nil {
+			apps = append(apps, *p.Before)
+		}
+	}
+	return apps, err
+}

@@ -1,0 +1,68 @@
+package report
+
+import (
+	"maps"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// Probation is a change on which the site's verdict has yet to decide, or which has stopped the trade. The hub sees
+// both as ordinary states of the app, so that a hub of any version waits or halts.
+type Probation struct {
+	Wanted, Before wire.Digest // empty for a removal, and for a new app
+	Since          time.Time
+	Failure        string // empty while undecided
+	RolledBack     bool
+}
+
+// Rejected returns why the assigned release of an app was rolled back for stopping the trade, or "".
+func (s *States) Rejected(app string) string {
+	if r := s.Reviewed(); r != nil && r.Probations[app].RolledBack {
+		return r.Probations[app].Failure
+	}
+	return ""
+}
+
+// withProbations returns the worker's states as the verdict qualifies them. The caller holds mu.
+func (s *States) withProbations() map[string]wire.AppStatus {
+	if s.review == nil || len(s.review.Probations) == 0 {
+		return s.apps
+	}
+	apps := maps.Clone(s.apps)
+	for name, p := range s.review.Probations {
+		st, known := apps[name]
+		if !known {
+			st = wire.AppStatus{Name: name, Since: p.Since}
+		}
+		apps[name] = p.qualify(st, !known || st.Kept())
+	}
+	return apps
+}
+
+func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
+	runs := func(bundle wire.Digest) bool {
+		if bundle == "" {
+			return absent
+		}
+		return st.Bundle == bundle && health.Serves(st)
+	}
+	switch {
+	case p.Failure == "" && !absent && !health.Works(st.State):
+		return st
+	case p.Failure == "":
+		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
+	case !p.RolledBack:
+		st.State, st.Text = wire.StateDegraded, "kept because of rollback: hold, although "+p.Failure
+	case runs(p.Before): // the worker's text lists what was kept
+		st.State, st.Text = wire.StateRolledBack, message.Join("rolled back: "+p.Failure, st.Text)
+	case st.State == wire.StateDegraded, st.State == wire.StateFailed:
+		st.State, st.Text = wire.StateDegraded, "rolled back: "+p.Failure+"; and now: "+st.Text
+	default:
+		st.State, st.Text = wire.StateProgressing, "rolling back: "+p.Failure
+	}
+	st.Wanted, st.Text = p.Wanted, wire.OneLine(st.Text)
+	return st
+}

@@ -1,0 +1,43 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
+	"github.com/atollhq/atoll/fleet/agent/internal/worker"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
+)
+
+// newJudge returns nil for a site without a verdict.
+func (c Config) newJudge(work *worker.Worker, epoch uint64) *probation.Judge {
+	if c.Trade == nil {
+		return nil
+	}
+	return probation.New(probation.Config{KV: c.KV, Epoch: epoch, Times: c.probationTimes(), Phase: work.Phase, Log: c.Log})
+}
+
+func (c Config) probationTimes() blame.Times {
+	var timeout time.Duration
+	if c.CheckTimeout != nil {
+		timeout = c.CheckTimeout()
+	}
+	return blame.For(c.Pace.Steady, timeout)
+}
+
+// judgedTrade is Config.Trade, and shows each verdict to the judge as well.
+func (t *talk) judgedTrade(work *worker.Worker) func(context.Context) wire.Trade {
+	if t.judge == nil {
+		return nil
+	}
+	return func(ctx context.Context) wire.Trade {
+		o := probation.Observation{Trade: t.cfg.Trade(ctx), Times: t.cfg.probationTimes()}
+		o.Down = append(t.boxes.Down(), work.ScaledDown()...)
+		o.Disturbed = t.cfg.Disturbed() != "" || t.orders.WhyStopped() != ""
+		if t.judge.Observe(o) {
+			t.activator.Wake()
+		}
+		return o.Trade
+	}
+}
