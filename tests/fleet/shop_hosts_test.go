@@ -23,11 +23,14 @@ const (
 func openShopForHostUpdates(t *testing.T) *shop {
 	t.Helper()
 	soakOnly(t)
-	return openShop(t, shopOptions{plainDisks: true, beforeStart: func(n *lab.Node) {
-		noError(t, n.WriteFile("/etc/atoll/config.yaml.d/host.yaml", []byte("host-update-command: /etc/update\n"), 0o600))
-		noError(t, n.WriteFile("/etc/update", []byte(hostUpdateScript), 0o755))
-		noError(t, n.WriteFile("/sbin/reboot", []byte(hostRebootScript), 0o755))
-	}})
+	return openShop(t, shopOptions{plainDisks: true, beforeStart: func(n *lab.Node) { allowHostUpdates(t, n) }})
+}
+
+func allowHostUpdates(t *testing.T, n *lab.Node) {
+	t.Helper()
+	noError(t, n.WriteFile("/etc/atoll/config.yaml.d/host.yaml", []byte("host-update-command: /etc/update\n"), 0o600))
+	noError(t, n.WriteFile("/etc/update", []byte(hostUpdateScript), 0o755))
+	noError(t, n.WriteFile("/sbin/reboot", []byte(hostRebootScript), 0o755))
 }
 
 func TestShopSellsThroughAHostUpdate(t *testing.T) {
