@@ -9,7 +9,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -50,7 +52,7 @@ func WhySkipped(site *api.Site, allowDowntime bool) string {
 			servers++
 		}
 	}
-	switch {
+	switch busy := sitefacts.Refusal(operation.HostUpdate, site); {
 	case st.Phase == api.PhaseRevoked:
 		return "the site is revoked"
 	case st.Phase != api.PhaseConnected && st.Phase != api.PhaseAway:
@@ -61,8 +63,8 @@ func WhySkipped(site *api.Site, allowDowntime bool) string {
 		return "atoll " + cmp.Or(st.Agent, "at the site") + " is too old for host updates: upgrade the site first"
 	case site.Spec.Suspend || site.Spec.Pin != "":
 		return "the site is suspended or pinned"
-	case st.Recovery.AppsStopped():
-		return "the site is in a restore or a failover"
+	case busy != "":
+		return "the site " + busy
 	case servers > 0 && servers < hosts.MinServers && !allowDowntime:
 		return "a site with " + prose.Count(servers, "server") + " is down during a reboot: add --allow-downtime"
 	}

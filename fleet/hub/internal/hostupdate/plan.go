@@ -13,8 +13,10 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
+	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -126,6 +128,11 @@ func (f *fleetView) assess(u *api.HostUpdate, m member) (rollout.Site, api.HostU
 func (f *fleetView) blocked(site *api.Site) (why string, long bool) {
 	if h := site.Status.Hold; h != nil && (h.Until == nil || h.Until.After(f.Now)) {
 		return "held at the site: " + h.Reason, true
+	}
+	busy := sitefacts.Busy(site)
+	delete(busy, operation.CannotTrade) // the site waits for that itself, and fails an update that has caused it
+	if why := operation.Decide(operation.HostUpdate, busy, 0).Reason; why != "" {
+		return "the site " + why, false
 	}
 	if windows := f.windows.For(site.Labels, site.Spec.TimeZone); !f.OpensWithin(windows, 0) {
 		return "the site " + windows.Describe(f.Now), !f.OpensWithin(windows, rollout.LongestWait)

@@ -125,3 +125,12 @@ func TestANewerUpdateTakesSitesOver(t *testing.T) {
 	s.round(time.Minute, "", 0)
 	s.want("1 of 3 sites updated, 1 failed, 1 skipped", "retry has taken over")
 }
+
+func TestAnUpdateWaitsForTheRestoreOfAGuest(t *testing.T) {
+	s := simulate(t, 1)
+	s.all[0].Status.Recovery = &api.SiteRecovery{Guests: []string{"b"}, Sources: []string{"b"}}
+	s.round(time.Minute, hosts.Updating, 0)
+	s.want("restoring the volumes of b")
+	s.all[0].Status.Recovery.Sources = nil
+	s.round(time.Minute, hosts.Updating, 1)
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -13,10 +12,11 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
-	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/internal/sitemove"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/contract/operation"
 )
 
 // departure is the old hub's record.
@@ -31,7 +31,6 @@ func obstacle(k known) error {
 		return refuse(fmt.Errorf("no site named %s has enrolled", k.name), "see `atoll fleet site list`")
 	}
 	st := &k.row.Status
-	otherVersion := func(n api.SiteNode) bool { return n.Role == "server" && n.Atoll != "" && n.Atoll != st.Agent }
 	switch {
 	case k.expected():
 		return refuse(fmt.Errorf("%s has not arrived here from %s yet", k.name, k.arrival.From), "finish or cancel that move first")
@@ -45,13 +44,14 @@ func obstacle(k known) error {
 	case st.Capability < wire.CapabilityRuns:
 		return refuse(fmt.Errorf("%s has capability level %d, and a move needs level %d", k.name, st.Capability, wire.CapabilityRuns),
 			"upgrade atoll on the site")
-	case slices.ContainsFunc(st.Nodes, otherVersion): // an older server could not read the identity once it leads
-		return refuse(fmt.Errorf("the servers of %s run different versions of atoll", k.name), "finish the upgrade first")
-	case st.Recovery != nil:
-		return refuse(fmt.Errorf("%s takes part in a recovery: %s", k.name, st.Recovery.Summary),
-			"finish or cancel the restore, or fail back, first")
-	case hostorder.Order(st.HostUpdate) != nil:
-		return refuse(fmt.Errorf("%s is updating its hosts", k.name), "wait until `atoll fleet site show %s` says that the update has ended", k.name)
+	}
+	switch d := operation.Decide(operation.Move, sitefacts.Busy(k.row), 0); {
+	case d.Fact == operation.MixedVersions: // an older server could not read the identity once it leads
+		return refuse(fmt.Errorf("%s %s", k.name, d.Reason), "finish the upgrade first")
+	case d.Fact == operation.HostUpdate:
+		return refuse(fmt.Errorf("%s %s", k.name, d.Reason), "wait until `atoll fleet site show %s` says that the update has ended", k.name)
+	case d.Reason != "":
+		return refuse(fmt.Errorf("%s %s", k.name, d.Reason), "finish or cancel the restore, or fail back, first")
 	}
 	return nil
 }

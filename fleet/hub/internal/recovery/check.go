@@ -14,7 +14,9 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -136,8 +138,11 @@ func tooOld(name string, st site, consequence string) error {
 }
 
 func (s *Service) checkTarget(ctx context.Context, r *record, records []*record) error {
-	if _, err := s.cfg.Sites.Get(ctx, r.To); errors.Is(err, sites.ErrNotFound) {
+	row, err := s.cfg.Sites.Get(ctx, r.To)
+	if errors.Is(err, sites.ErrNotFound) {
 		return unknownSite(r.To)
+	} else if err != nil {
+		return err
 	}
 	target, err := s.site(ctx, r.To)
 	switch {
@@ -170,6 +175,9 @@ func (s *Service) checkTarget(ctx context.Context, r *record, records []*record)
 			}
 			present, guests = append(present, apps...), guests+1
 		}
+	}
+	if busy := sitefacts.Refusal(operation.Failover, row); busy != "" {
+		return refuse(fmt.Errorf("%s %s", r.To, busy), "choose another site, or wait: `atoll fleet site show %s` says more", r.To)
 	}
 	if guests >= wire.MaxOrders-1 {
 		return refuse(fmt.Errorf("%s has %d guests already", r.To, guests), "choose another site")

@@ -12,7 +12,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -86,8 +88,9 @@ func whyUnable(site *api.Site, scope access.Scope) string {
 		return "an adopted cluster takes no runs: use remote kubectl"
 	case st.Capability < wire.CapabilityRuns:
 		return "atoll " + cmp.Or(st.Agent, "at the site") + " is too old for runs: upgrade the site first"
-	case st.Recovery.AppsStopped():
-		return "the site is stopped for a restore or a failover"
+	}
+	if busy := sitefacts.Refusal(operation.Run, site); busy != "" {
+		return "the site " + busy
 	}
 	return ""
 }
