@@ -39,6 +39,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/images"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
+	"github.com/atollhq/atoll/fleet/agent/internal/turns"
 	"github.com/atollhq/atoll/fleet/agent/internal/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
@@ -48,6 +49,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
@@ -127,6 +129,8 @@ type Config struct {
 	// Disturbed names the operation that has the site's turn and disturbs nodes, or a low battery, or returns "". A release
 	// is not to blame for what fails meanwhile. Disturbed reads only memory, and may be nil.
 	Disturbed func() string
+	// Operations are those that releases and runs take turns with. It is nil in an adopted cluster.
+	Operations operation.Site
 	// Uplink returns spec.uplink of the SiteSettings, or nil. It may be nil.
 	Uplink func() *settings.Uplink
 	// HostUpdates returns the steps of host updates for one term as the leader. It is nil in an adopted cluster.
@@ -141,7 +145,7 @@ type Config struct {
 func (c Config) forWorker() worker.Config {
 	return worker.Config{
 		Kube: c.Kube, KV: c.KV, Identity: c.Identity, Volumes: c.Volumes, Adopted: c.Versions.Adopted,
-		Now: c.Now, Pace: pace.Intervals(c.Pace), Log: c.Log,
+		Disturbed: c.Disturbed, Now: c.Now, Pace: pace.Intervals(c.Pace), Log: c.Log,
 	}
 }
 
@@ -229,6 +233,9 @@ func New(cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, log: cfg.Log, store: store}
 	if a.reach, err = reach.NewSite(reach.SiteConfig{Kube: cfg.Kube, Most: cfg.Reach, Diagnose: cfg.Diagnose, Log: cfg.Log}); err != nil {
 		return nil, err
+	}
+	if cfg.Operations != nil {
+		cfg.Operations.UseFleet(a.facts)
 	}
 	a.depot, err = depot.Open(filepath.Join(cfg.Dir, "releases"), store, cfg.KV, cfg.Log)
 	return a, err
@@ -325,6 +332,12 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	talk := newTalk(a, states, boxes, a.newUplink(ctx, sets, states), epoch)
 	talk.judge = a.cfg.newJudge(work, epoch)
 	recovery := newRecovery(a.cfg, work, talk)
+	talk.activator = activator.New(activator.Config{
+		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,
+		Operations: a.cfg.Operations, Trade: a.cfg.Trade,
+		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
+		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log, Judge: talk.judge,
+	}, a.depot, states)
 	a.mu.Lock()
 	a.channel, a.worker, a.talk = talk.client, work, talk
 	a.mu.Unlock()
@@ -333,11 +346,6 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 		a.channel, a.worker, a.talk = nil, nil, nil
 		a.mu.Unlock()
 	}()
-	talk.activator = activator.New(activator.Config{
-		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,
-		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
-		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log, Judge: talk.judge,
-	}, a.depot, states)
 	wg.Go(func() { talk.activator.Run(ctx) })
 	wg.Go(func() {
 		source := imagefetch.New(imagefetch.Config{HTTP: talk.http, Base: channel.BaseURL, Log: a.log})
@@ -368,7 +376,12 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	})
 	wg.Go(func() { a.tellOthers(ctx, talk) })
 	wg.Go(func() { a.followMoves(ctx, talk) })
-	for retry.Sleep(ctx, a.cfg.Pace.Leading) {
+	for turn := (wire.Turn{}); retry.Sleep(ctx, a.cfg.Pace.Leading); {
+		if now := turns.Report(a.cfg.Operations); now != turn {
+			turn = now
+			work.Wake() // deadlines and metric rules pause
+			pace.Poke(states.Changed)
+		}
 		if a.cfg.hubURL() != hub { // the next term tells the new hub everything
 			return
 		}

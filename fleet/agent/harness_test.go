@@ -27,6 +27,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/pkg/datastore"
@@ -160,6 +161,9 @@ type shop struct {
 	uplink func() *settings.Uplink          // as well
 	trade  func(context.Context) wire.Trade // as well
 	clock  atomic.Int64                     // nanoseconds by which the servers' clocks are ahead
+
+	operations operation.Site // of servers that start from now on
+	disturbed  atomic.Value   // string
 }
 
 func openShop(t *testing.T, servers int) *shop {
@@ -201,6 +205,7 @@ func (s *shop) start(b *box, n int) {
 	b.Agent, err = agent.New(agent.Config{
 		Hub: s.hub.URL, Roots: s.roots, Identity: keeper, Node: node, Kube: s.api.config, KV: kv, Dir: b.dir, Versions: wire.Versions{Atoll: "test"}, Proxy: b.proxy, Reach: access.Admin, Log: log,
 		Stager: s.stager, Uplink: s.uplink, Trade: s.trade, Now: func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) },
+		Operations: s.operations, Disturbed: func() string { why, _ := s.disturbed.Load().(string); return why },
 		Leading: func() (uint64, bool) { term := b.leads.Load(); return term, term > 0 },
 		Pace: agent.Pace{Leading: 20 * time.Millisecond, Mirror: 50 * time.Millisecond, Health: 100 * time.Millisecond, Steady: 500 * time.Millisecond, Probe: time.Second,
 			Retry: 200 * time.Millisecond, Report: 50 * time.Millisecond, Silent: time.Second},

@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/activator"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -77,4 +78,19 @@ func (a *Agent) UpgradeGate(ctx context.Context, labels map[string]string) strin
 		return "the site's windows are not known now: " + err.Error()
 	}
 	return d.Text
+}
+
+// facts returns the site's hold and, on the leader, its releases.
+func (a *Agent) facts(ctx context.Context) operation.Facts {
+	f := operation.Facts{}
+	if hold, _ := ReadHold(ctx, a.cfg.KV); hold.Active(a.cfg.Now()) { // UpgradeGate reports a datastore that fails
+		f[operation.Hold] = "changes are held at the site: " + hold.Reason
+	}
+	a.mu.Lock()
+	talk := a.talk
+	a.mu.Unlock()
+	if talk != nil { // a release that waits for the turn does not interrupt the holder
+		f[operation.Release] = talk.activator.Releasing(ctx, a.cfg.Operations.Turn().Node == "")
+	}
+	return f
 }

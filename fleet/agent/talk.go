@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/agent/internal/runs"
+	"github.com/atollhq/atoll/fleet/agent/internal/turns"
 	"github.com/atollhq/atoll/fleet/agent/internal/uplink"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
@@ -67,6 +68,7 @@ type talk struct {
 	reported int64        // generation that the hub knows to be accepted
 	hold     wire.Hold    // that the hub knows of
 	link     wire.Uplink  // as well
+	turn     wire.Turn    // as well
 }
 
 func newTalk(a *Agent, s *report.States, b *report.Nodes, link *uplink.Monitor, epoch uint64) *talk {
@@ -351,10 +353,12 @@ func (t *talk) report(ctx context.Context) error {
 		r.Trade = t.verdict.Unsent()
 		r.Devices = t.devices.Unsent()
 		r.HostUpdate = t.hosts.Unsent()
+		r.Turn = turns.Report(t.cfg.Operations)
 		link := t.uplink.State()
 		r.Uplink = link.Report()
 		if len(apps) == 0 && len(gone) == 0 && !t.all && len(r.Nodes)+len(r.Retired) == 0 && r.Storage == nil && r.Trade == nil &&
-			r.Devices == nil && r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold && link.Link == t.link {
+			r.Devices == nil && r.HostUpdate == nil && r.Generation == t.reported && review.Hold == t.hold && link.Link == t.link &&
+			r.Turn == t.turn {
 			return nil
 		}
 		var received wire.Received
@@ -368,7 +372,7 @@ func (t *talk) report(ctx context.Context) error {
 		t.verdict.Confirm(r.Trade)
 		t.devices.Confirm(r.Devices)
 		t.hosts.Confirm(r.HostUpdate)
-		t.reported, t.hold, t.link = r.Generation, review.Hold, link.Link
+		t.reported, t.hold, t.link, t.turn = r.Generation, review.Hold, link.Link, r.Turn
 		t.all = received.All && !r.All
 		if !t.all {
 			return nil

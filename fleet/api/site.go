@@ -124,6 +124,8 @@ type SiteStatus struct {
 	Trade *SiteTrade `json:"trade,omitempty"`
 	// HostUpdate is the last host update that was assigned to the site.
 	HostUpdate *SiteHostUpdate `json:"hostUpdate,omitempty"`
+	// Turn is the last operation that disturbed a node. The alerts that it explains wait until it is overdue.
+	Turn *SiteTurn `json:"turn,omitempty"`
 }
 
 // SiteHold is a site's own request to postpone changes.

@@ -2,11 +2,15 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -16,7 +20,8 @@ func siteReboot(s Streams) *cli.Command {
 		Usage:     "reboot a node, if its site can spare it",
 		ArgsUsage: "SITE/NODE",
 		Description: "The site refuses if it would lose its quorum, its last ready node or a volume's second copy, if a\n" +
-			"PodDisruptionBudget forbids it, or if another node has just begun to reboot. The node is not drained.\n" +
+			"PodDisruptionBudget forbids it, or if another operation has the site's turn. The node is not drained.\n" +
+			"The command waits up to 30 minutes for a run on the node, and then fails.\n" +
 			"You need a grant with --sessions reboot, and the node's hub-allow must list reboot.\n\n" +
 			"Examples:\n\n   atoll fleet site reboot store-0421/n2 --reason \"kernel update\"",
 		Flags: hubFlags(reasonFlag(),
@@ -36,6 +41,13 @@ func siteReboot(s Streams) *cli.Command {
 				return err
 			}
 			conn, err := hub.OpenSession(c.Context, site, r)
+			waits := func() bool { return err != nil && !r.DryRun && stream.StatusOf(err, 0) == http.StatusLocked }
+			if waits() {
+				fmt.Fprintln(s.Err, err)
+			}
+			for began := time.Now(); waits() && time.Since(began) < operation.Patience && retry.Sleep(c.Context, rebootRetry); {
+				conn, err = hub.OpenSession(c.Context, site, r)
+			}
 			if err != nil {
 				return err
 			}
@@ -57,6 +69,9 @@ func siteReboot(s Streams) *cli.Command {
 		},
 	}
 }
+
+// rebootRetry is long, because each attempt is in the audit trail.
+const rebootRetry = 20 * time.Second
 
 // rebootAnswerWithin is how long a node has to report that its reboot command failed.
 const rebootAnswerWithin = 10 * time.Second

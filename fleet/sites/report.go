@@ -38,6 +38,7 @@ func (s *Store) Report(ctx context.Context, site string, r *wire.Report) (hash w
 			st.Uplink = uplink(st)
 		}
 		noteHold(&d.site.Status, r.Hold, s.now())
+		d.site.Status.TakeTurn(r.Turn, s.now())
 		d.site.Status.TakeStorage(r)
 		d.site.Status.TakeLink(r.Uplink, s.now())
 		d.site.Status.TakeDevices(r.Devices, s.now())

@@ -106,8 +106,8 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
 			Volumes: host.Volumes, Backups: host.Backups, Diagnose: siteDiagnosis(), Sessions: sessionsAndSpares(cfg, host), Trade: wireTrade(host.Trade),
 			NodeFlags: reportedFlags(cfg), VirtualIP: host.VirtualIP, HostUpdates: host.HostUpdates, Uplink: host.Uplink, Devices: wireDevices(host.Devices),
-			CheckTimeout: host.CheckTimeout,
-			Services:     siteServices(cfg, core.Nodes(), host.NodeName, host.Audit), PowerGate: host.PowerGate,
+			CheckTimeout: host.CheckTimeout, Operations: host.Operations, Disturbed: host.Operations.Disturbed,
+			Services: siteServices(cfg, core.Nodes(), host.NodeName, host.Audit), PowerGate: host.PowerGate,
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})
 		if err != nil {

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"runtime"
@@ -16,8 +18,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/node"
@@ -73,13 +77,18 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 		return remedy.Wrap(err, "use the file for this machine's processor, whole")
 	}
 	u.Say("the new version is " + staged.Version)
+	for _, warning := range decideUpgrade(c.Context, u.Client).Warnings {
+		u.Say("warning: " + warning)
+	}
 	if !c.Bool("yes") {
 		return argument.Wrong(remedy.Wrap(fmt.Errorf("%d nodes would be upgraded, one after the other; their pods run on", servers), "add --yes to do it"))
 	}
 	u.Sums = map[string]string{runtime.GOARCH: staged.Sum}
+	u.WaitWhile(func(ctx context.Context) string {
+		return cmp.Or(decideUpgrade(ctx, u.Client).Reason, admin.Client{Socket: node.StatusSocket}.UpgradeGate(ctx))
+	})
 	if report.Role == string(config.Server) {
 		u.Save = saveSite
-		u.WaitWhile(admin.Client{Socket: node.StatusSocket}.UpgradeGate)
 		if u.API, _, err = siteAPI(c); err != nil {
 			return err
 		}
@@ -90,6 +99,19 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 	}
 	u.Say(fmt.Sprintf("all %d nodes run the new version", did.Boxes))
 	return nil
+}
+
+// decideUpgrade returns no objection if the node is older or does not answer. The upgrade itself waits for that node.
+func decideUpgrade(ctx context.Context, socket *http.Client) (d operation.Decision) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://atoll"+maintenance.UpgradePath, strings.NewReader("{}"))
+	if err != nil {
+		return d
+	}
+	if answer, err := socket.Do(r); err == nil {
+		_ = json.NewDecoder(answer.Body).Decode(&d)
+		_ = answer.Body.Close()
+	}
+	return d
 }
 
 // saveSite makes a snapshot in the way that a person would.

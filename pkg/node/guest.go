@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
@@ -62,6 +63,8 @@ type Host struct {
 	Devices func(context.Context) ([]devices.Twin, error)
 	// PowerGate says why the site's power allows no change now, or returns "".
 	PowerGate func() string
+	// Operations says which operations change the site.
+	Operations operation.Site
 	// Uplink returns spec.uplink of the SiteSettings, or nil.
 	Uplink func() *settings.Uplink
 	// CheckTimeout returns the longest timeout among the trade checks.
@@ -112,7 +115,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
-			CheckTimeout:  n.verdict.CheckTimeout,
+			CheckTimeout: n.verdict.CheckTimeout, Operations: n.sessions.site,
 			OfferBreaches: n.verdict.UseBreaches,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()

@@ -233,6 +233,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		return err
 	}
 	parts.Add(n.sharedInformers(), run.Needs(own))
+	parts.Add(n.sessions.site, run.Needs(api), run.Restartable())
 	if err := n.addGuests(parts, site, api); err != nil {
 		return err
 	}

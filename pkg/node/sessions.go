@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -10,13 +9,12 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"k8s.io/client-go/kubernetes"
-
 	"github.com/atollhq/atoll/internal/contract/session"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/egress"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/sessions"
 	"github.com/atollhq/atoll/pkg/node/internal/hostupdates"
@@ -48,6 +46,7 @@ func (n *Node) InviteRescue(g RescueGuest) { n.sessions.rescue = g }
 // sessionState serves shells, tunnels and reboots through the hub. They start before all else, and use the rest once it is there.
 type sessionState struct {
 	*sessions.Service
+	site       *maintenance.Site
 	hosts      *hostupdates.Service
 	rescue     RescueGuest
 	recovery   recovery.Service
@@ -68,15 +67,7 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 		return fmt.Errorf("read hub-allow: %w", err)
 	}
 	s := &n.sessions
-	admission := sessions.Admission{
-		API: func() (kubernetes.Interface, error) { return connect(n.paths.AdminKubeconfig) }, Servers: n.knownServers, PowerGate: n.ups.Gate,
-		Volumes: func(ctx context.Context) ([]volumeapi.Volume, error) {
-			if volumes := s.volumes.Load(); volumes != nil {
-				return (*volumes).List(ctx)
-			}
-			return nil, errors.New("the server is starting")
-		},
-	}
+	s.site = n.newMaintenance(box != nil)
 	resolver := sessions.Resolver{
 		Node: n.cfg.NodeName, Address: n.addr, Nodes: n.peers,
 		ClusterDNS: func() (string, netip.Addr) { return n.cfg.ClusterDomain, n.cfg.DNSAddress() },
@@ -87,15 +78,15 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 	s.Service = sessions.New(sessions.Config{
 		Recover: n.addRecovery(box != nil),
 		Node:    n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
-		Admit: admission.Admit, Reboot: sessions.RebootCommand,
+		Admit: s.site.Admit, Reboot: sessions.RebootCommand,
 		Domain: func() string { return n.cfg.ClusterDomain }, Stopping: func() bool { return ctx.Err() != nil },
 		Shell:   func() (string, string) { return sessions.RootShell("/etc/passwd") },
 		Resolve: resolver.Resolve, Peers: n.peers,
 	})
 	n.group.Add(s.Service)
-	s.hosts = &hostupdates.Service{Peers: n.peers, Admission: admission, Trade: n.verdict.Verdict}
+	s.hosts = &hostupdates.Service{Peers: n.peers, Site: s.site, Trade: n.verdict.Verdict}
 	s.hosts.Register(n.cfg, n.log)
-	n.group.Add(s.retirement.Component(retirement.Config{Node: n.cfg, Peers: n.peers, Admission: admission, Store: s.store.Load, Log: n.log}))
+	n.group.Add(s.retirement.Component(retirement.Config{Node: n.cfg, Peers: n.peers, Site: s.site, Store: s.store.Load, Log: n.log}))
 	n.peers.Handle("POST "+sessions.PeerPath, peers.Servers, http.HandlerFunc(s.FromServer))
 	if box == nil {
 		return nil

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/rekey"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/internal/volume/admin"
@@ -20,6 +22,7 @@ func (n *Node) onSocket() http.Handler {
 	mux.Handle("/", n.upgrades)
 	n.serveDiagnosisCommands(mux)
 	n.sessions.retirement.Routes(mux)
+	mux.Handle("POST "+maintenance.UpgradePath, peers.JSON(n.decideUpgrade))
 	mux.Handle("POST "+command.Path, command.Handler(n.backupCommand))
 	mux.Handle("POST "+survivor.Path, &n.sessions.recovery)
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)

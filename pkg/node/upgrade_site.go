@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -55,7 +54,7 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 					return reason
 				}
 			}
-			return cmp.Or(n.ups.Gate(), n.volumes.UpgradeGate(ctx))
+			return n.sessions.site.UpgradeGate(ctx, n.volumes.UpgradeGate(ctx))
 		},
 		Online: func() bool {
 			n.mu.Lock()

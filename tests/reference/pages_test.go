@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "rewrite the generated pages")
 
 func TestReferenceIsCurrent(t *testing.T) {
 	for name, generate := range map[string]func(*testing.T) string{
-		"kinds.md": kindsPage, "metrics.md": metricsPage, "installer.md": installerPage,
+		"kinds.md": kindsPage, "metrics.md": metricsPage, "installer.md": installerPage, "operations.md": operationsPage,
 	} {
 		t.Run(name, func(t *testing.T) {
 			page, file := generate(t), "docs/reference/"+name

@@ -68,6 +68,8 @@ type Report struct {
 	Devices *Devices `json:"devices,omitempty"`
 	// HostUpdate is nil when the hub has the progress already.
 	HostUpdate *HostProgress `json:"hostUpdate,omitempty"`
+	// Turn is in every report while an operation disturbs a node.
+	Turn Turn `json:"turn,omitzero"`
 	// Uplink is in every report of a site with spec.uplink.
 	Uplink *Uplink `json:"uplink,omitempty"`
 	// Retired are the site's latest retirements, or none if the hub has them already. A site may repeat them.
@@ -128,6 +130,7 @@ func (r *Report) Check() error {
 	}
 	r.HostUpdate.trim()
 	r.Uplink.trim()
+	r.Turn = Turn{clip(OneLine(r.Turn.Operation)), OneLine(r.Turn.Node)}
 	if r.Hold != nil {
 		r.Hold.Reason = OneLine(r.Hold.Reason)
 	}

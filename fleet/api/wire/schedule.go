@@ -73,6 +73,7 @@ const (
 	WaitExpired    WaitReason = "expired"    // the approval has expired
 	WaitClock      WaitReason = "clock"      // the site cannot trust its clock, or cannot read the Schedule
 	WaitDependency WaitReason = "dependency" // another app of the release goes first
+	WaitTurn       WaitReason = "turn"       // another operation changes the site
 )
 
 // Wait describes an app that is assigned and not activated; the previous release still runs. The zero value means that

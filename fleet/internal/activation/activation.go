@@ -54,6 +54,8 @@ type Change struct {
 	Reopening bool
 	// After names an app that has to go first.
 	After string
+	// Turn says which other operation goes first.
+	Turn string
 }
 
 // Decision is the zero value when the change is to be activated now.
@@ -89,6 +91,8 @@ func Decide(s Site, c Change) Decision {
 		return Decision{Reason: wire.WaitExpired, Text: "the approval has expired, and is renewed when the site reaches the hub"}
 	case s.resetClock(): // the age of the approval is unknown
 		return resetClock()
+	case c.Turn != "" && !c.First:
+		return Decision{Reason: wire.WaitTurn, Text: c.Turn}
 	case s.Contact == Asking:
 		return Decision{Reason: wire.WaitQueued, Text: "waits for the hub"}
 	case s.Contact == Connected && c.Mark == wire.ActivateQueued && !c.First:

@@ -10,11 +10,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/internal/contract/operation"
 )
 
 const (
-	// labelRun is the name of the run that a pod belongs to.
-	labelRun = "fleet.atoll.dev/run"
 	// stuckAfter is how long a pod may wait for a node, an image or a Secret that the site lacks.
 	stuckAfter = 5 * time.Minute
 	// deadAfter is how long a pod may outlast its grace period before its node counts as dead.
@@ -39,7 +38,7 @@ func newPod(rec record, now time.Time) *corev1.Pod {
 		ObjectMeta: metav1.ObjectMeta{Namespace: work.Namespace, Name: rec.Pod, Labels: template.Labels, Annotations: template.Annotations},
 		Spec:       template.Spec,
 	}
-	metav1.SetMetaDataLabel(&pod.ObjectMeta, labelRun, rec.Order.Name)
+	metav1.SetMetaDataLabel(&pod.ObjectMeta, operation.RunLabel, rec.Order.Name)
 	if work.DeadlineSeconds > 0 {
 		left := max(1, work.DeadlineSeconds-int64(now.Sub(rec.Begun).Seconds()))
 		if own := pod.Spec.ActiveDeadlineSeconds; own == nil || *own > left {
@@ -93,6 +92,8 @@ func assess(pod *corev1.Pod, attempts int, now time.Time) runapi.Progress {
 	}
 	failed := pod.Status.Phase == corev1.PodFailed
 	switch {
+	case pod.Status.Phase == corev1.PodSucceeded && disrupted(pod): // many programs exit with 0 on SIGTERM
+		p.State, p.ExitCode, p.Message = runapi.Failed, code, "a drain or a shutdown stopped the pod, so its work may be incomplete"
 	case pod.Status.Phase == corev1.PodSucceeded:
 		p.State, p.ExitCode = runapi.Succeeded, code
 	case failed && code != nil && *code != 0:
@@ -107,6 +108,12 @@ func assess(pod *corev1.Pod, attempts int, now time.Time) runapi.Progress {
 		p.Message, p.Finished = obstacle(pod), time.Time{}
 	}
 	return p
+}
+
+func disrupted(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.DisruptionTarget && c.Status == corev1.ConditionTrue
+	})
 }
 
 // isSidecar reports whether a container is stopped by a signal when the work is done, so that its exit code is no result.

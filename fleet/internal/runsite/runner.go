@@ -63,6 +63,8 @@ type Config struct {
 	KV     KV
 	Pods   Pods
 	Images Images // nil where pods pull their images
+	// Wait says which other operation goes before a run, or returns "". It may be nil.
+	Wait func(context.Context) string
 	// Identity returns the site's name and the hub's keys.
 	Identity func() (site string, keys []wire.PublicKey)
 	Reach    access.Role

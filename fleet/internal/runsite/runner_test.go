@@ -264,3 +264,18 @@ func TestTheSiteMayRefuse(t *testing.T) {
 		t.Error(status.Message)
 	}
 }
+
+func TestACleanExitOnEvictionIsNoSuccess(t *testing.T) {
+	s := newSite(t, access.Admin)
+	s.order(runapi.Start, 0)
+	s.awaitPod(1)
+	s.with(func() {
+		s.pod.Status = corev1.PodStatus{
+			Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{{Name: "main", State: exited(0)}},
+			Conditions: []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue}},
+		}
+	})
+	if got := s.awaitStatus("its end", func(st *runapi.Status) bool { return st.State.Final() }); got.State != runapi.Failed {
+		t.Errorf("the run has ended as %s", got.State)
+	}
+}

@@ -114,6 +114,11 @@ func (r *Runner) prepare(ctx context.Context, one *run, order *runapi.Order) run
 			return runapi.Progress{State: runapi.Preparing, Message: missing}
 		}
 	}
+	if r.cfg.Wait != nil {
+		if why := r.cfg.Wait(ctx); why != "" {
+			return runapi.Progress{State: runapi.Preparing, Message: why}
+		}
+	}
 	return runapi.Progress{State: runapi.Ready}
 }
 

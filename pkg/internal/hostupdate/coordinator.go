@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -24,9 +25,12 @@ type Site struct {
 	Spare func(ctx context.Context, node string) error
 	// Drain evicts the next pods, and says what it waits for. With an empty baseline it only returns one.
 	Drain func(ctx context.Context, node *corev1.Node, nodes []corev1.Node, baseline string) (next, waiting string, err error)
-	// Admit checks again, and keeps other nodes from rebooting until Returned is called.
-	Admit    func(ctx context.Context, node string, force bool) error
-	Returned func(ctx context.Context, node string)
+	// Admit checks again, and fails without the site's turn.
+	Admit func(ctx context.Context, node string, force bool) error
+	// Wait names the operation that goes before the next command, drain or reboot, or returns "".
+	Wait func(context.Context) string
+	// Hold takes or renews the site's turn for a node. Without a node, Hold frees the turn.
+	Hold func(ctx context.Context, node string)
 }
 
 // Coordinator updates the site. Each term of a leader has a new one, which one goroutine uses.
@@ -72,11 +76,19 @@ func (c *Coordinator) Step(ctx context.Context, order *hosts.Order, gate string)
 // advance runs the current phase once, and enforces its deadline.
 func (c *Coordinator) advance(ctx context.Context, r *record, nodes []corev1.Node, ordered bool, gate string) hosts.Progress {
 	before := r.Phase
-	waiting := c.runPhase(ctx, r, nodes, ordered && gate == "")
+	rival := ""
+	if ordered && gate == "" {
+		rival = c.Site.Wait(ctx)
+	}
+	waiting := c.runPhase(ctx, r, nodes, ordered && gate == "" && rival == "")
 	if errors.Is(waiting, errGated) {
+		c.Site.Hold(ctx, "")
 		c.began, c.healthy = time.Time{}, time.Time{}
 		if !ordered {
 			return hosts.Progress{State: hosts.Paused, Text: fmt.Sprintf("paused after %d of %d nodes", len(r.Updated), len(nodes))}
+		}
+		if rival != "" { // not Postponed, or the wave would pass without this site
+			return hosts.Progress{State: hosts.Updating, Text: operation.Waiting + rival}
 		}
 		return hosts.Progress{State: hosts.Postponed, Text: gate}
 	}
@@ -93,6 +105,7 @@ func (c *Coordinator) advance(ctx context.Context, r *record, nodes []corev1.Nod
 	if r.Result == "" && time.Since(c.began) > limit {
 		r.fail("gave up after %.0f minutes: %s", limit.Minutes(), text)
 	}
+	c.Site.Hold(ctx, r.disturbs())
 	return hosts.Progress{State: hosts.Updating, Text: text}
 }
 

@@ -29,6 +29,7 @@ type site struct {
 
 	order       *hosts.Order
 	gate, drain string
+	turn, rival string
 	copyState   volumeapi.Copy
 	trade       status.Trade
 }
@@ -52,7 +53,8 @@ func newSite(t *testing.T, nodes ...string) *site {
 		return nil
 	}
 	s.leader = &hostupdate.Coordinator{API: api, Self: "n2", Site: hostupdate.Site{
-		Call: s.call, Admit: admit, Returned: func(context.Context, string) {},
+		Call: s.call, Admit: admit, Hold: func(_ context.Context, node string) { s.turn = node },
+		Wait:  func(context.Context) string { return s.rival },
 		Spare: func(ctx context.Context, node string) error { return admit(ctx, node, false) },
 		Trade: func(context.Context) status.Trade { return s.trade },
 		Volumes: func(context.Context) ([]volumeapi.Volume, error) {
@@ -76,6 +78,9 @@ func must(t *testing.T, err error) {
 }
 
 func (s *site) event(e string) {
+	if !strings.HasSuffix(e, " "+s.turn) {
+		s.t.Errorf("%s while the turn is for %q", e, s.turn)
+	}
 	if s.events = append(s.events, e); s.on[e] != nil {
 		s.on[e]()
 		delete(s.on, e)
@@ -113,6 +118,9 @@ func (s *site) want(state, text, events string) {
 	}
 	if got := strings.Join(s.events, ", "); p.State != state || !strings.Contains(p.Text, text) || got != events {
 		s.t.Errorf("%+v after %q; want %s, %q after %q", p, got, state, text, events)
+	}
+	if s.turn != "" {
+		s.t.Errorf("the update keeps the turn for %s", s.turn)
 	}
 	nodes, err := s.leader.API.CoreV1().Nodes().List(s.t.Context(), metav1.ListOptions{})
 	must(s.t, err)
@@ -193,5 +201,15 @@ func TestASmallSiteNeedsConsentAndKeepsItsCordons(t *testing.T) {
 		s.want(hosts.Updated, "1 rebooted", "run n1, reboot n1")
 
 		newSite(t, "n1", "n2", "parked").want(hosts.Updated, "3 rebooted", strings.ReplaceAll(first, "n3", "parked")+rest)
+	})
+}
+
+func TestAnotherOperationGoesBeforeTheReboot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "n1", "n2", "n3")
+		s.on["drain n3"] = func() { s.rival = "a run" }
+		s.want(hosts.Updating, "waits for its turn: a run", "run n3, drain n3")
+		s.events, s.rival = s.events[:1], ""
+		s.want(hosts.Updated, "3 rebooted", first+rest)
 	})
 }

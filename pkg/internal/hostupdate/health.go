@@ -3,15 +3,13 @@ package hostupdate
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 )
 
 // steadyFor gives a problem that a command or a reboot has caused the time to show.
@@ -33,32 +31,7 @@ func (c *Coordinator) checkHealth(ctx context.Context, nodes []corev1.Node) ([]v
 	if err != nil {
 		return nil, err
 	}
-	return volumes, problem(nodes, c.Site.Trade(ctx), volumes)
-}
-
-// problem says why no node may be touched. Risks that a reboot does not add to, such as a late backup, delay no patch.
-func problem(nodes []corev1.Node, trade status.Trade, volumes []volumeapi.Volume) error {
-	for _, n := range nodes {
-		if !slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-		}) {
-			return fmt.Errorf("%s is not ready", n.Name)
-		}
-	}
-	for _, r := range trade.Reasons {
-		down := trade.State == status.CannotTrade && r.Cause != status.NoApps
-		if down || slices.Contains([]status.TradeCause{status.NotAssessed, status.ServersMissing, status.CheckUnsteady}, r.Cause) {
-			return errors.New(r.Text)
-		}
-	}
-	for _, v := range volumes {
-		for _, c := range v.Copies {
-			if c.State != volumeapi.Current && v.Claim != "" {
-				return fmt.Errorf("the copy of volume %s/%s on %s is not current", v.Namespace, v.Claim, c.Node)
-			}
-		}
-	}
-	return nil
+	return volumes, maintenance.Problem(nodes, c.Site.Trade(ctx), volumes)
 }
 
 // nextNode leaves the nodes with mounted volumes to the end, so that a database moves once, and to an updated node.

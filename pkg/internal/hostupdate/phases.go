@@ -157,9 +157,6 @@ func (c *Coordinator) verify(ctx context.Context, r *record, nodes []corev1.Node
 	if ok, err := c.steady(ctx, nodes); !ok {
 		return err
 	}
-	if r.Boot != "" {
-		c.Site.Returned(ctx, r.Node)
-	}
 	*r = record{Order: r.Order, Updated: append(r.Updated, r.Node), Rebooted: r.Rebooted}
 	return nil
 }

@@ -51,6 +51,14 @@ func (r *record) fail(format string, args ...any) {
 	r.Result, r.Text = hosts.Failed, fmt.Sprintf(format, args...)
 }
 
+// disturbs returns the node for which the update needs the site's turn, or "". Others may go before each drain.
+func (r *record) disturbs() string {
+	if r.Result != "" || r.Phase == spare {
+		return ""
+	}
+	return r.Node
+}
+
 func (r *record) cordons(node string) bool {
 	return r.Node == node && r.Result == "" && !r.Downtime && (r.Phase == drain || r.Phase == reboot)
 }

@@ -9,17 +9,16 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	schedulinghelpers "k8s.io/component-helpers/scheduling/corev1"
 
 	"github.com/atollhq/atoll/internal/contract/retired"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
 // Assessment is what the checks of a reboot and of `atoll member remove` say about a node.
 type Assessment struct {
-	Pods       []corev1.Pod // of the whole site
-	Quorum     []string     // objections that no flag overrides
+	Quorum     []string // objections that no flag overrides
 	Objections []string
 	SoleCopies []string // replicated volumes without a current copy elsewhere
 	Notes      []string
@@ -27,10 +26,10 @@ type Assessment struct {
 
 type facts struct {
 	Assessment
+	maintenance.Drain
 	node        *corev1.Node
 	nodes       []corev1.Node
 	servers     []status.Server
-	localClaims []string // namespace/name
 	keys        retired.Keys
 	unreachable error
 }
@@ -40,33 +39,13 @@ func (c *Coordinator) observe(ctx context.Context, node *corev1.Node, nodes []co
 	if f.Assessment, err = c.Site.Assess(ctx, node.Name); err != nil {
 		return f, fmt.Errorf("check the site: %w", err)
 	}
-	volumes, err := c.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return f, fmt.Errorf("list volumes: %w", err)
-	}
-	for _, pv := range volumes.Items {
-		if claim := pv.Spec.ClaimRef; claim != nil && f.holds(pv.Spec) {
-			f.localClaims = append(f.localClaims, claim.Namespace+"/"+claim.Name)
-		}
+	if f.Drain, err = maintenance.NewDrain(ctx, c.API, node, nodes); err != nil {
+		return f, err
 	}
 	if f.keys, f.unreachable = c.Site.Leave(ctx, node.Name, false); f.unreachable != nil {
 		f.keys = retired.Kept
 	}
 	return f, nil
-}
-
-// holds reports whether only the retiring node can mount a volume, whichever provisioner made the volume.
-func (f facts) holds(pv corev1.PersistentVolumeSpec) bool {
-	if pv.NodeAffinity == nil {
-		return false
-	}
-	for _, n := range f.nodes {
-		// The API server has validated the selector.
-		if fits, _ := schedulinghelpers.MatchNodeSelectorTerms(&n, pv.NodeAffinity.Required); fits != (n.Name == f.node.Name) {
-			return false
-		}
-	}
-	return true
 }
 
 // check returns all obstacles at once. Those that a flag overrides become notes.
@@ -100,9 +79,9 @@ func (f facts) check(r Request) (notes []string, err error) {
 		object(r.Unreachable, "switch the node on, unlock it or upgrade it; if the node is dead or has already left, add --unreachable",
 			"the keys of "+r.Node+" cannot be destroyed: "+f.unreachable.Error())
 	}
-	if len(f.localClaims) > 0 {
+	if len(f.LocalClaims) > 0 {
 		object(r.AbandonVolumes, "move the data with `atoll volume migrate`, or give it up with --abandon-volumes",
-			"only "+r.Node+" has the data of the local volumes "+strings.Join(f.localClaims, ", "))
+			"only "+r.Node+" has the data of the local volumes "+strings.Join(f.LocalClaims, ", "))
 	}
 	if len(f.SoleCopies) > 0 {
 		object(r.AbandonVolumes, "wait until `atoll volume list` shows more current copies, or give the data up with --abandon-volumes",
@@ -110,7 +89,7 @@ func (f facts) check(r Request) (notes []string, err error) {
 	}
 	object(r.Force, "wait or repair that first; --force retires the node all the same", f.Objections...)
 	for _, p := range f.Pods {
-		if p.Spec.NodeName == r.Node && movable(&p) && p.DeletionTimestamp == nil && metav1.GetControllerOf(&p) == nil {
+		if p.Spec.NodeName == r.Node && maintenance.Movable(&p) && p.DeletionTimestamp == nil && metav1.GetControllerOf(&p) == nil {
 			object(r.Force, "delete such pods, or add --force", "no controller would recreate pod "+p.Namespace+"/"+p.Name)
 		}
 	}

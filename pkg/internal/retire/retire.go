@@ -63,6 +63,8 @@ type Progress struct {
 type Site struct {
 	Servers func(context.Context) []status.Server
 	Assess  func(ctx context.Context, node string) (Assessment, error)
+	// TakeTurn takes or renews the site's turn, which ends when the node is removed.
+	TakeTurn func(ctx context.Context, node string, force bool) error
 	// Leave calls the node. Without confirmed, the node only says what would become of its keys.
 	Leave        func(ctx context.Context, node string, confirmed bool) (retired.Keys, error)
 	HandOver     func(context.Context) error // the leadership
@@ -123,6 +125,9 @@ func (c *Coordinator) advance(ctx context.Context, r Request, node *corev1.Node,
 	}
 	p.UID, p.Keys = r.UID, f.keys
 	if p.Notes, err = f.check(r); err != nil || !r.Confirmed {
+		return p, err
+	}
+	if err := c.Site.TakeTurn(ctx, r.Node, r.Force); err != nil {
 		return p, err
 	}
 	if p.Waiting, err = c.drain(ctx, f, r.Force); err != nil || p.Waiting != "" {

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/stream"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -175,6 +176,9 @@ func (s *Service) route(w http.ResponseWriter, r *http.Request, request session.
 		return pass(w, r, request)
 	}
 	notes, release, err := s.cfg.Admit(r.Context(), request)
+	if errors.Is(err, maintenance.ErrWait) {
+		return refusal(http.StatusLocked, err)
+	}
 	if err != nil {
 		return refusal(http.StatusConflict, err)
 	}

@@ -18,9 +18,11 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
+	"github.com/atollhq/atoll/fleet/agent/internal/turns"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/activation"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/versioned"
@@ -38,6 +40,10 @@ type Config struct {
 	Now       func() time.Time
 	Pace      pace.Intervals
 	Log       *slog.Logger
+
+	// Operations and Trade may be nil; see turns.Queue.
+	Operations operation.Site
+	Trade      func(context.Context) wire.Trade
 }
 
 // Activator stands between the hub's assignment and the worker, while this server leads. It hands each changed app to
@@ -59,12 +65,15 @@ type Activator struct {
 	stalls   map[string]stall // by App.Key
 	waits    map[string]wire.AppStatus
 	shownAt  time.Time // when progress last changed in waits
+
+	releases, upgrades turns.Queue
 }
 
 // New returns an activator that has not heard from the hub yet.
 func New(cfg Config, d *depot.Depot, s *report.States) *Activator {
+	queue := turns.Queue{Site: cfg.Operations, Trade: cfg.Trade}
 	return &Activator{
-		cfg: cfg, depot: d, states: s, wake: make(chan struct{}, 1), active: d.Current(),
+		cfg: cfg, depot: d, states: s, wake: make(chan struct{}, 1), active: d.Current(), releases: queue, upgrades: queue,
 		Contact: &Contact{patience: cfg.Pace.Silent, askedAt: time.Now(), hello: cfg.Hello, online: cfg.Online},
 	}
 }
@@ -126,7 +135,7 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	if err != nil {
 		return false, err
 	}
-	decisions := activation.Plan(site, plannedApps(changes), a.healthy)
+	decisions := a.plan(ctx, site, changes)
 	waits := a.describe(changes, decisions)
 	record.Waiting = report.Sorted(waits)[:min(len(waits), maxListedWaits)]
 	// The record goes first: an assignment must never be stored without its approval.
@@ -269,6 +278,7 @@ type bundleFacts struct {
 	dependsOn []string
 	progress  wire.Progress
 	encrypted bool
+	upgrades  bool // has a ClusterVersion
 }
 
 // facts are empty for a bundle that cannot be read, which the worker reports after the activation.
@@ -284,7 +294,10 @@ func (a *Activator) facts(bundle wire.Digest) bundleFacts {
 	if a.bundles == nil {
 		a.bundles = map[wire.Digest]bundleFacts{}
 	}
-	a.bundles[bundle] = bundleFacts{b.DependsOn, b.Progress, slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted)}
+	a.bundles[bundle] = bundleFacts{
+		b.DependsOn, b.Progress, slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted),
+		slices.ContainsFunc(b.Objects, isClusterVersion),
+	}
 	return a.bundles[bundle]
 }
 

@@ -177,6 +177,13 @@ func (m *Meter) Scrape(ctx context.Context, c *cluster.Cluster, every pace.Inter
 	return again
 }
 
+// Pause leaves the events and the time between the last scrape and the next one out of the open periods.
+func (m *Meter) Pause() {
+	for _, r := range m.rules {
+		r.pods, r.scrapedAt, r.problem = nil, time.Time{}, nil
+	}
+}
+
 func (m *Meter) observe(r *rule, readings []reading, err error, now time.Time) {
 	m.unsaved = r.observe(readings, err, now) || m.unsaved
 	if proven := &m.record.Proven; m.proven() && !slices.Contains(*proven, m.record.Key) {

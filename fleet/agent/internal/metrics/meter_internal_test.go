@@ -190,3 +190,14 @@ func FuzzAnswer(f *testing.F) {
 		}
 	})
 }
+
+func TestSalesRefusedInAPauseDoNotCount(t *testing.T) {
+	b := newBench(t, salesRule(wire.BreachRollback))
+	b.after(0, "a", sales(0, 0))
+	b.after(time.Second, "a", sales(60, 0))
+	b.Pause()
+	b.after(10*time.Minute, "a", sales(60, 500), "moved", sales(0, 500))
+	b.want(wire.MetricsPending, "counts until its period ends")
+	b.after(time.Minute, "a", sales(100, 500), "moved", sales(0, 500))
+	b.want(wire.MetricsPassed, "0 % of 100 events")
+}

@@ -83,7 +83,7 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 		}
 		v, pulls := stepHook(ctx, w.c, o, hooks[r.Next], r)
 		limit := health.Deadline(wire.Progress{Deadline: r.Deadline})
-		late := s.hookClock.spent(fmt.Sprint(r.RunID(), r.Next), pulls, time.Now()) > limit
+		late := s.hookClock.spent(fmt.Sprint(r.RunID(), r.Next), pulls || s.disturbance != "", time.Now()) > limit
 		text := fmt.Sprintf("%s hook %s", r.Event(), v.Text)
 		switch {
 		case ctx.Err() != nil:

@@ -43,6 +43,8 @@ type Config struct {
 	Now      func() time.Time
 	Pace     pace.Intervals
 	Log      *slog.Logger
+
+	Disturbed func() string // may be nil
 }
 
 // Orders are the hub's recovery orders. WhyStopped is empty while the apps may run.
@@ -101,6 +103,8 @@ type appState struct {
 	repairs  repairs
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
+
+	disturbance string // Config.Disturbed at this reconcile
 
 	meter          *metrics.Meter // nil until the app is healthy
 	metricWarnings []string
@@ -370,6 +374,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 			return st, 0, err
 		}
 	}
+	w.noteDisturbance(s)
 	key := a.Key()
 	if s.done != key {
 		if err := w.noteReturn(ctx, a.Name, key, s); err != nil {
@@ -457,7 +462,7 @@ func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verd
 	if s.postponed = health.UpgradePostponed(ctx, w.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
 	}
-	v := f.Verdict(most, s.late(key))
+	v := s.excuse(f.Verdict(most, s.late(key)))
 	if trying := s.trial.Trying == key; trying || s.trial.Watched(key) {
 		v = s.steady(v, time.Now(), trying, w.cfg.Pace.Steady)
 	}

@@ -94,6 +94,7 @@ func AppendSite(found []Finding, site Site, hubStarted, now time.Time) []Finding
 		found = append(found, lost(site.Site, hubStarted, now))
 	}
 	found = appendVerdict(found, site.Site, now)
+	excuse(found[first:], st, now)
 	for i := first; i < len(found); i++ {
 		found[i].Site, found[i].Labels = site.Name, site.Labels
 	}

@@ -11,12 +11,15 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/hostupdate"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/internal/retire"
 	"github.com/atollhq/atoll/pkg/internal/sessions"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -26,9 +29,9 @@ const callTimeout = 3 * time.Second
 // Service is a node's part in host updates.
 type Service struct {
 	hostupdate.Host
-	Peers     *peers.Network
-	Admission sessions.Admission
-	Trade     func(context.Context) status.Trade
+	Peers *peers.Network
+	Site  *maintenance.Site
+	Trade func(context.Context) status.Trade
 }
 
 // Register makes the node answer its site's leader.
@@ -44,14 +47,19 @@ func (s *Service) Register(cfg config.Config, log *slog.Logger) {
 
 // Lead returns the steps for one term of this server as the leader.
 func (s *Service) Lead() (hosts.Step, error) {
-	api, err := s.Admission.API()
+	api, err := s.Site.API()
 	if err != nil {
 		return nil, err
 	}
+	var yielding operation.Stopwatch
 	c := &hostupdate.Coordinator{API: api, Self: s.Peers.Self(), Site: hostupdate.Site{
-		Call: s.call, Trade: s.Trade, Volumes: s.Admission.Volumes, Spare: s.spare, Admit: s.admit,
-		Drain:    (&retire.Coordinator{API: api}).DrainForReboot,
-		Returned: func(ctx context.Context, node string) { sessions.Returned(ctx, api, node) },
+		Call: s.call, Trade: s.Trade, Volumes: s.Site.Volumes, Spare: s.spare, Admit: s.admit, Hold: s.hold,
+		Drain: func(ctx context.Context, node *corev1.Node, nodes []corev1.Node, baseline string) (string, string, error) {
+			return maintenance.DrainForReboot(ctx, api, node, nodes, baseline)
+		},
+		Wait: func(ctx context.Context) string { // for the runs of all nodes, since a drain may move their database
+			return yielding.Decide(operation.HostUpdate, s.Site.Facts(ctx, operation.HostUpdate, "")).Reason
+		},
 	}}
 	return c.Step, nil
 }
@@ -67,7 +75,7 @@ func (s *Service) call(ctx context.Context, node string, r hostupdate.Request) (
 }
 
 func (s *Service) spare(ctx context.Context, node string) error {
-	r, err := s.Admission.AssessRemoval(ctx, node)
+	r, err := s.Site.AssessRemoval(ctx, node)
 	if objections := slices.Concat(r.Quorum, r.Objections); len(objections) > 0 {
 		return errors.New(strings.Join(objections, "; "))
 	}
@@ -75,6 +83,14 @@ func (s *Service) spare(ctx context.Context, node string) error {
 }
 
 func (s *Service) admit(ctx context.Context, node string, force bool) error {
-	_, _, err := s.Admission.Admit(ctx, session.Request{Kind: session.Reboot, Node: node, Force: force})
+	_, err := s.Site.Reboot(ctx, operation.HostUpdate, session.Request{Node: node, Force: force}, nil)
 	return err
+}
+
+func (s *Service) hold(ctx context.Context, node string) {
+	if node == "" {
+		s.Site.End(ctx, operation.HostUpdate)
+		return
+	}
+	_ = s.Site.Begin(ctx, operation.HostUpdate, node, false) // Wait names another holder, and admit needs the turn
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/retired"
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/internal/retire"
@@ -39,13 +40,16 @@ func (s *Service) coordinator() (*retire.Coordinator, error) {
 	if s.leader != nil {
 		return s.leader, nil
 	}
-	api, err := s.cfg.Admission.API()
+	api, err := s.cfg.Site.API()
 	if err != nil {
 		return nil, err
 	}
 	s.leader = &retire.Coordinator{API: api, Site: retire.Site{
-		Servers: s.cfg.Admission.Servers, Assess: s.assess, Leave: s.callLeave, HandOver: store.TransferLeader,
+		Servers: s.cfg.Site.Servers, Assess: s.assess, Leave: s.callLeave, HandOver: store.TransferLeader,
 		RemoveMember: removeMember, KeyAnnotation: members.BoxAnnotation,
+		TakeTurn: func(ctx context.Context, node string, force bool) error {
+			return s.cfg.Site.Begin(ctx, operation.Retirement, node, force)
+		},
 		Forget: func(ctx context.Context, n *corev1.Node) error {
 			return members.KubeNodes{Client: api, Log: s.cfg.Log}.Forget(ctx, n.Name, n.Annotations[members.BoxAnnotation])
 		},
@@ -82,9 +86,9 @@ func (s *Service) finish(ctx context.Context) {
 }
 
 func (s *Service) assess(ctx context.Context, node string) (retire.Assessment, error) {
-	r, err := s.cfg.Admission.AssessRemoval(ctx, node)
+	r, err := s.cfg.Site.AssessRetirement(ctx, node)
 	return retire.Assessment{
-		Pods: r.Pods, Quorum: r.Quorum, Objections: r.Objections, Notes: r.Notes, SoleCopies: report.SoleCopies(r.Volumes, node),
+		Quorum: r.Quorum, Objections: r.Objections, Notes: r.Notes, SoleCopies: report.SoleCopies(r.Volumes, node),
 	}, err
 }
 

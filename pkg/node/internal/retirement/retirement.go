@@ -17,9 +17,9 @@ import (
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/retire"
-	"github.com/atollhq/atoll/pkg/internal/sessions"
 	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -38,11 +38,11 @@ const (
 
 // Config is what a Service needs.
 type Config struct {
-	Node      config.Config
-	Peers     *peers.Network
-	Admission sessions.Admission
-	Store     func() *datastore.Store // nil on an agent, and until the datastore starts
-	Log       *slog.Logger
+	Node  config.Config
+	Peers *peers.Network
+	Site  *maintenance.Site
+	Store func() *datastore.Store // nil on an agent, and until the datastore starts
+	Log   *slog.Logger
 }
 
 // Service is one node's part in retirements. The status socket may call the zero value.

@@ -50,6 +50,9 @@ type peerClient interface {
 
 // Upgrader replaces the binary of this node.
 type Upgrader struct {
+	// TakeTurn fails while another operation disturbs the site. It is nil on an agent, and set before the first request.
+	TakeTurn func(context.Context) error
+
 	slot        upgrade.Slot
 	shelf       rolling.Shelf
 	failure     func() string // why this node does not work, or ""
@@ -118,6 +121,12 @@ func (u *Upgrader) begin(ctx context.Context, want, request string) error {
 	return err
 }
 
+// Upgrading reports whether this node is about to restart, or tries a new binary.
+func (u *Upgrader) Upgrading() bool {
+	now, err := u.status()
+	return err == nil && (now.Busy || now.State == upgrade.Trying)
+}
+
 func (u *Upgrader) setBusy(is bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -144,6 +153,11 @@ func (u *Upgrader) tryStaged(ctx context.Context, want, request string) error {
 	}
 	if err := u.checkPeers(ctx); err != nil {
 		return err
+	}
+	if u.TakeTurn != nil {
+		if err := u.TakeTurn(ctx); err != nil {
+			return fmt.Errorf("%w: %w", errLater, err)
+		}
 	}
 	err = u.slot.Begin(staged, request, time.Now())
 	if errors.Is(err, upgrade.ErrRestart) {

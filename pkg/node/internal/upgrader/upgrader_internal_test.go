@@ -301,3 +301,16 @@ func TestAVersionThatHangsIsGivenUpBeforeItsPodsAre(t *testing.T) {
 		t.Errorf("its node is silent for %s, and loses its pods after %s", silent, grace)
 	}
 }
+
+func TestNoRestartWithoutTheTurn(t *testing.T) {
+	u := upgraded(t)
+	u.TakeTurn = func(context.Context) error { return errors.New("n2 reboots") }
+	kept := checktest.Must(u.status()).Kept
+	if err := u.begin(t.Context(), kept, ""); !errors.Is(err, errLater) || u.Upgrading() {
+		t.Errorf("during a reboot: %v", err)
+	}
+	u.TakeTurn = func(context.Context) error { return nil }
+	if err := u.begin(t.Context(), kept, ""); err != nil || !u.Upgrading() {
+		t.Errorf("with the turn: %v", err)
+	}
+}

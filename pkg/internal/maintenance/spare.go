@@ -1,6 +1,7 @@
-package sessions
+package maintenance
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,8 +16,8 @@ import (
 	"github.com/atollhq/atoll/pkg/status"
 )
 
-// Site is what the datastore's leader knows of its site.
-type Site struct {
+// State is what the datastore's leader knows of its site.
+type State struct {
 	Servers []status.Server
 	Nodes   []corev1.Node
 	Pods    []corev1.Pod
@@ -25,11 +26,11 @@ type Site struct {
 }
 
 // Assess returns why the site cannot spare a node, and what a reboot interrupts all the same.
-func (s Site) Assess(node string) (objections, notes []string) {
+func (s State) Assess(node string) (objections, notes []string) {
 	return slices.Concat(s.quorum(node), s.capacity(node), s.volumes(node), s.budgets(node)), s.interrupted(node)
 }
 
-func (s Site) quorum(node string) []string {
+func (s State) quorum(node string) []string {
 	voters, left := 0, 0
 	var missing []string
 	for _, server := range s.Servers {
@@ -52,7 +53,7 @@ func (s Site) quorum(node string) []string {
 	return []string{fmt.Sprintf("the datastore would lose its quorum: %d of %d voters would remain", left, voters)}
 }
 
-func (s Site) capacity(node string) []string {
+func (s State) capacity(node string) []string {
 	if slices.ContainsFunc(s.Nodes, func(n corev1.Node) bool { return n.Name != node && !n.Spec.Unschedulable && nodeReady(n) }) {
 		return nil
 	}
@@ -65,14 +66,8 @@ func nodeReady(n corev1.Node) bool {
 	})
 }
 
-func podReady(p corev1.Pod) bool {
-	return p.DeletionTimestamp == nil && slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
-}
-
 // volumes objects where fewer than two current copies would remain, because writes need two.
-func (s Site) volumes(node string) (objections []string) {
+func (s State) volumes(node string) (objections []string) {
 	for _, v := range s.Volumes {
 		here, elsewhere := false, 0
 		for _, c := range v.Copies {
@@ -89,7 +84,7 @@ func (s Site) volumes(node string) (objections []string) {
 	return objections
 }
 
-func (s Site) budgets(node string) (objections []string) {
+func (s State) budgets(node string) (objections []string) {
 	for _, b := range s.Budgets {
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
 		if err != nil { // the API server has validated it
@@ -97,7 +92,7 @@ func (s Site) budgets(node string) (objections []string) {
 		}
 		here := 0
 		for _, p := range s.Pods {
-			if p.Namespace == b.Namespace && p.Spec.NodeName == node && podReady(p) && selector.Matches(labels.Set(p.Labels)) {
+			if p.Namespace == b.Namespace && p.Spec.NodeName == node && isReady(&p) && selector.Matches(labels.Set(p.Labels)) {
 				here++
 			}
 		}
@@ -113,7 +108,7 @@ func (s Site) budgets(node string) (objections []string) {
 const maxNotes = 12
 
 // interrupted names the workloads whose ready pods are all on the node.
-func (s Site) interrupted(node string) (notes []string) {
+func (s State) interrupted(node string) (notes []string) {
 	elsewhere := map[string]bool{}
 	for _, p := range s.Pods {
 		kind, name := "Pod", p.Name
@@ -123,7 +118,7 @@ func (s Site) interrupted(node string) (notes []string) {
 		if hash := p.Labels["pod-template-hash"]; kind == "ReplicaSet" && hash != "" {
 			kind, name = "Deployment", strings.TrimSuffix(name, "-"+hash)
 		}
-		if workload := kind + " " + p.Namespace + "/" + name; podReady(p) {
+		if workload := kind + " " + p.Namespace + "/" + name; isReady(&p) {
 			elsewhere[workload] = elsewhere[workload] || p.Spec.NodeName != node
 		}
 	}
@@ -140,4 +135,27 @@ func shorten(lines []string) []string {
 		return append(lines[:maxNotes:maxNotes], fmt.Sprintf("and %d more", len(lines)-maxNotes))
 	}
 	return lines
+}
+
+// Problem says why no node may be touched. Risks that a reboot does not add to, such as a late backup, delay no patch.
+func Problem(nodes []corev1.Node, trade status.Trade, volumes []volumeapi.Volume) error {
+	for _, n := range nodes {
+		if !nodeReady(n) {
+			return fmt.Errorf("%s is not ready", n.Name)
+		}
+	}
+	for _, r := range trade.Reasons {
+		down := trade.State == status.CannotTrade && r.Cause != status.NoApps
+		if down || slices.Contains([]status.TradeCause{status.NotAssessed, status.ServersMissing, status.CheckUnsteady}, r.Cause) {
+			return errors.New(r.Text)
+		}
+	}
+	for _, v := range volumes {
+		for _, c := range v.Copies {
+			if c.State != volumeapi.Current && v.Claim != "" {
+				return fmt.Errorf("the copy of volume %s/%s on %s is not current", v.Namespace, v.Claim, c.Node)
+			}
+		}
+	}
+	return nil
 }

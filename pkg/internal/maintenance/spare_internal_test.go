@@ -1,21 +1,18 @@
-package sessions
+package maintenance
 
 import (
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes/fake"
 
-	"github.com/atollhq/atoll/internal/contract/session"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
-func healthySite() (s Site) {
+func healthySite() (s State) {
 	s.Volumes = []volumeapi.Volume{{Namespace: "shop", Claim: "db"}}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		s.Servers = append(s.Servers, status.Server{Name: name, Role: "voter", State: "alive"})
@@ -33,8 +30,8 @@ func healthySite() (s Site) {
 }
 
 func TestAssess(t *testing.T) {
-	budget := func(namespace string, allowed int32) func(*Site) {
-		return func(s *Site) {
+	budget := func(namespace string, allowed int32) func(*State) {
+		return func(s *State) {
 			s.Budgets = []policyv1.PodDisruptionBudget{{
 				ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "all"}, Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{}},
 				Status: policyv1.PodDisruptionBudgetStatus{DisruptionsAllowed: allowed},
@@ -42,16 +39,16 @@ func TestAssess(t *testing.T) {
 		}
 	}
 	for name, row := range map[string]struct {
-		change func(*Site)
+		change func(*State)
 		want   string
 	}{
-		"healthy":                 {func(*Site) {}, ""},
-		"the node itself is sick": {func(s *Site) { s.Servers[0].State, s.Volumes[0].Copies[0].State = "silent", volumeapi.Syncing }, ""},
-		"another is silent":       {func(s *Site) { s.Servers[2].State = "silent" }, "because n3 does not answer"},
-		"a learner does not vote": {func(s *Site) { s.Servers[2].Role = "learner" }, "1 of 2 voters"},
-		"one server":              {func(s *Site) { s.Servers = s.Servers[:1] }, "0 of 1 voters"},
-		"nowhere to go":           {func(s *Site) { s.Nodes[1].Spec.Unschedulable, s.Nodes[2].Status.Conditions = true, nil }, "no other node"},
-		"a copy is syncing":       {func(s *Site) { s.Volumes[0].Copies[1].State = volumeapi.Syncing }, "volume shop/db would have 1 of the 2"},
+		"healthy":                 {func(*State) {}, ""},
+		"the node itself is sick": {func(s *State) { s.Servers[0].State, s.Volumes[0].Copies[0].State = "silent", volumeapi.Syncing }, ""},
+		"another is silent":       {func(s *State) { s.Servers[2].State = "silent" }, "because n3 does not answer"},
+		"a learner does not vote": {func(s *State) { s.Servers[2].Role = "learner" }, "1 of 2 voters"},
+		"one server":              {func(s *State) { s.Servers = s.Servers[:1] }, "0 of 1 voters"},
+		"nowhere to go":           {func(s *State) { s.Nodes[1].Spec.Unschedulable, s.Nodes[2].Status.Conditions = true, nil }, "no other node"},
+		"a copy is syncing":       {func(s *State) { s.Volumes[0].Copies[1].State = volumeapi.Syncing }, "volume shop/db would have 1 of the 2"},
 		"a budget forbids":        {budget("shop", 0), "PodDisruptionBudget shop/all"},
 		"a budget allows":         {budget("shop", 1), ""},
 		"a budget elsewhere":      {budget("other", 0), ""},
@@ -66,21 +63,4 @@ func TestAssess(t *testing.T) {
 			t.Errorf("%s: %q", name, notes)
 		}
 	}
-}
-
-func TestOneRebootAtATime(t *testing.T) {
-	api, now := fake.NewClientset(), time.Now()
-	take := func(r session.Request, after time.Duration, allowed bool) (release func()) {
-		t.Helper()
-		release, err := takeTurn(t.Context(), api, r, now.Add(after))
-		if (err == nil) != allowed {
-			t.Fatalf("%+v after %s: %v", r, after, err)
-		}
-		return release
-	}
-	take(session.Request{Node: "n3", DryRun: true}, 0, true)
-	take(session.Request{Node: "n3"}, 0, true)()
-	take(session.Request{Node: "n1"}, 0, true)
-	take(session.Request{Node: "n2"}, time.Minute, false)
-	take(session.Request{Node: "n2"}, rebootHoldFor+time.Second, true)
 }

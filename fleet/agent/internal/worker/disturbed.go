@@ -1,0 +1,38 @@
+package worker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// noteDisturbance restarts an app's deadline and pauses its metric rules while another operation disturbs the site.
+// The app of a ClusterVersion is exempt, or its own upgrade would delay its rollback; see appState.postponed.
+func (w *Worker) noteDisturbance(s *appState) {
+	s.disturbance = ""
+	upgrades := func(r cluster.Ref) bool { return r.Kind == "ClusterVersion" && r.Group == "atoll.dev" }
+	if w.cfg.Disturbed == nil || slices.ContainsFunc(s.objects, upgrades) {
+		return
+	}
+	if s.disturbance = w.cfg.Disturbed(); s.disturbance == "" {
+		return
+	}
+	if s.meter != nil {
+		s.meter.Pause()
+	}
+	if s.said != wire.StateDegraded {
+		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
+	}
+}
+
+// excuse keeps a disturbance from failing an app. An app that had failed before stays failed.
+func (s *appState) excuse(v health.Verdict) health.Verdict {
+	if s.disturbance == "" || v.State == wire.StateHealthy || s.said == wire.StateDegraded {
+		return v
+	}
+	return health.Verdict{State: wire.StateProgressing, Text: message.Join(v.Text, "not judged during "+s.disturbance)}
+}
