@@ -217,6 +217,7 @@ type pendingChange struct {
 	progress        staging.Progress
 	restored        *wire.App // the release from a backup, while no other is active
 	rejected        bool      // the change was rolled back because it stopped the trade
+	returns         bool      // to a release that was healthy here
 }
 
 func plannedApps(changes []pendingChange) []activation.App {
@@ -261,7 +262,8 @@ func (a *Activator) changes(ctx context.Context, assigned *wire.Desired, first m
 			c.restored, c.Harmless = t.Good, t.Bad == key // the worker starts the good release in place of a bad one
 		}
 		// The site has kept the images of its good releases, and one node with a full disk must not hold up an undo.
-		undo := app.Activation == wire.ActivateNow && slices.ContainsFunc(t.Kept(), func(good wire.App) bool { return good.Key() == key })
+		c.returns = slices.ContainsFunc(t.Kept(), func(good wire.App) bool { return good.Key() == key })
+		undo := app.Activation == wire.ActivateNow && c.returns
 		c.Staged = c.progress.Complete || undo
 		changes = append(changes, c)
 	}

@@ -60,7 +60,7 @@ func (a *Activator) withholdRejected(ctx context.Context, assigned *wire.Desired
 	mayReopen := a.active != nil && a.cfg.Judge.MayReopen()
 	for i := range changes {
 		c := &changes[i]
-		if c.Reopening = mayReopen; a.cfg.Judge.Rejects(c.Name, c.key) {
+		if c.Reopening = mayReopen && !c.returns; a.cfg.Judge.Rejects(c.Name, c.key) {
 			c.rejected, c.Harmless, c.Mark = true, false, wire.ActivateWithheld
 		}
 	}
