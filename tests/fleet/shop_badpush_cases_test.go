@@ -31,7 +31,11 @@ func badPushes() []badPush {
 	}
 	add := func(app, manifest string) edit {
 		return func(*shop) map[string]string {
-			return map[string]string{"apps/" + app + "/app.yaml": "{}\n", "apps/" + app + "/objects.yaml": manifest + "\n"}
+			config := "{}\n"
+			if strings.Contains(manifest, "kind: Secret") {
+				config = "allow: {clearText: [Secret/" + app + "]}\n"
+			}
+			return map[string]string{"apps/" + app + "/app.yaml": config, "apps/" + app + "/objects.yaml": manifest + "\n"}
 		}
 	}
 	both := func(a, b edit) edit {
