@@ -85,6 +85,8 @@ type campaign struct {
 	conditions
 	random   *rand.Rand
 	versions int
+	// crashed is set while the repository has a till that the shop has rolled back.
+	crashed bool
 	// outages counts the steps after which sales failed and the hub gave the right cause.
 	outages int
 
@@ -92,8 +94,8 @@ type campaign struct {
 	falseNos []string
 }
 
-// Random power cuts, replacements, cuts, restarts, releases, recoveries and restores. ATOLL_STEPS is their number and
-// ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
+// Random power cuts, replacements, cuts, restarts, good and bad releases, maintenance, recoveries and restores.
+// ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
 func TestShopCampaign(t *testing.T) {
 	soakOnly(t)
 	steps, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_STEPS"), "200"))
@@ -105,8 +107,9 @@ func TestShopCampaign(t *testing.T) {
 	t.Logf("ATOLL_SEED=%d", seed)
 
 	began := time.Now()
-	c := &campaign{shop: openShop(t, shopOptions{}), random: rand.New(rand.NewPCG(seed, 0))}
+	c := &campaign{shop: openShop(t, withOperations(t, shopOptions{})), random: rand.New(rand.NewPCG(seed, 0))}
 	c.faults, c.hurt = map[*lab.Node]fault{}, map[*lab.Node]bool{}
+	c.equip = c.prepareHostUpdates
 	var watching sync.WaitGroup
 	watching.Go(c.watchForFalseAlarms)
 	t.Cleanup(watching.Wait)
@@ -264,6 +267,8 @@ func (c *campaign) steps() []step {
 		{"good release", 3, always(releasable), func(*lab.Node) { c.goodRelease() }},
 		{"crashing release", 1, always(releasable && c.refusing == ""), func(*lab.Node) { c.crashingRelease() }},
 		{"refusing release", 1, always(releasable && c.refusing == ""), func(*lab.Node) { c.refusingRelease() }},
+		{"bad push", 2, always(releasable && c.refusing == ""), func(*lab.Node) { c.badPush() }},
+		{"maintenance", 1, always(releasable && len(c.hurt) == 0 && c.refusing == ""), func(*lab.Node) { c.maintenance() }},
 		{"undo", 12, always(releasable && c.refusing != ""), func(*lab.Node) { c.undo() }},
 		{"recovery", 12, c.recoverable, c.recoverOn},
 		{"restore", 1, always(releasable && len(c.hurt) == 0 && c.refusing == ""), func(*lab.Node) { c.restore() }},
@@ -316,7 +321,7 @@ func (c *campaign) nextVersion(suffix string) string {
 
 func (c *campaign) goodRelease() {
 	version := c.nextVersion("")
-	c.release, c.refusing = c.pushTill(version), ""
+	c.release, c.refusing, c.crashed = c.pushTill(version), "", false
 	c.awaitTrading(shopName)
 	eventually(c.t, 2*time.Minute, "a sale by "+version, func() error {
 		if last, _ := c.sales.streak(); last.version != version {
@@ -333,12 +338,16 @@ func (c *campaign) crashingRelease() {
 	release := c.pushTill(c.nextVersion("-crash"))
 	c.hubSays(release+` +Done +1/1 +1 +0 +1`, "fleet", "rollout", "list")
 	c.awaitShown(shopName, `till +rolledBack`)
+	c.crashed = true
 	c.work.commit("Wait as before", map[string]string{"fleet.yaml": usual}) // goes with the next push
 }
 
+// refusingRelease is declared as planned downtime, so that the shop stays closed during the next faults.
 func (c *campaign) refusingRelease() {
+	c.work.commit("Plan downtime", c.edited("fleet.yaml", "strategy: {", "strategy: {verdict: ignore, "))
 	c.refusing = c.pushTill(c.nextVersion("-wrong"))
 	c.awaitShown(shopName, "Connected, release "+c.refusing+"\n")
+	c.work.commit("End the downtime", c.edited("fleet.yaml", "verdict: ignore, ", "")) // goes with the next push
 }
 
 // undo takes the default target, which must skip a release that has crashed. A good release then ends the undo.
@@ -375,6 +384,7 @@ func (c *campaign) restore() {
 		noError(c.t, n.Blank(c.t.Context()))
 	}
 	_, printed, _ := c.hub.try("fleet", "site", "restore", shopName, "--key", c.key, "--timeout", "1s") // ends with the timeout
+	c.prepareHostUpdates(c.nodes...)
 	c.installAsPrinted(printed, c.nodes...)
 	said := c.recover("restore", shopName)
 	c.awaitSelling()

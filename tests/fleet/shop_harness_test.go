@@ -94,6 +94,8 @@ type shop struct {
 	sales     *salesLog
 	token     string // with which blank nodes join
 	recipient string // of the backups
+	// equip, if set, adds files to each blank replacement.
+	equip func(...*lab.Node)
 }
 
 // shopOptions are the ways in which a test's shop differs from that of the story.
@@ -253,6 +255,9 @@ func (s *shop) replace(nodes ...*lab.Node) {
 		noError(s.t, n.Blank(s.t.Context()))
 	}
 	s.prepare(nodes...)
+	if s.equip != nil {
+		s.equip(nodes...)
+	}
 	s.start(nodes...)
 }
 
