@@ -18,8 +18,10 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -102,10 +104,10 @@ func (g *Gateway) orderRekey(ctx context.Context, site string, order siterekey.O
 
 // canRekey believes the status only while no server has checked in, because a thief can report any version.
 func canRekey(site *api.Site, known enrol.Site) error {
-	switch st := &site.Status; {
-	case st.Recovery != nil && len(st.Recovery.Guests) == 0 && !st.Recovery.Stopped:
+	switch st, busy := &site.Status, sitefacts.Refusal(operation.Rekey, site); {
+	case busy != "":
 		// A restore takes a new key for the arrival of blank nodes.
-		return remedy.Wrap(fmt.Errorf("site %s takes part in a recovery: %s", site.Name, st.Recovery.Summary),
+		return remedy.Wrap(fmt.Errorf("site %s %s", site.Name, busy),
 			"finish or cancel that first; `atoll fleet site revoke` locks a thief out meanwhile")
 	case known.Rekey != nil:
 	case st.Adopted:
