@@ -81,7 +81,7 @@ func TestClosingChangeRollsBackPastGuards(t *testing.T) {
 
 	held := s.configApp("routes", "route", "firewall")
 	held.Progress.Hold = true
-	s.reports(s.release(held), wire.StateDegraded, "kept because of rollback: hold")
+	s.reports(s.release(held), wire.StateDegraded, "not rolled back, although")
 	s.applied(s.release(s.configApp("routes", "route")))
 
 	planned := s.configApp("routes", "route", "firewall")

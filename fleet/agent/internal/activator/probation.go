@@ -86,6 +86,9 @@ func (a *Activator) beginProbation(ctx context.Context, changes []pendingChange,
 		if running, runs := active[c.Name]; runs {
 			p.Before = a.effective(ctx, running)
 		}
+		if c.New && a.facts(c.wanted).upgrades { // deleting the first ClusterVersion would bring no version back
+			p.Progress.Hold = true
+		}
 		if c.Removal {
 			p.Progress = a.facts(c.running).progress
 			p.Progress.Hold = false // a removal migrates no data

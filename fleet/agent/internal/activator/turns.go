@@ -25,6 +25,7 @@ func (a *Activator) plan(ctx context.Context, site activation.Site, changes []pe
 		for i, c := range changes {
 			switch st, _ := a.states.Of(c.Name); {
 			case st.State == wire.StateDegraded, st.State == wire.StateFailed: // a fix
+			case c.returns: // an undo, which the hub marks only for a site with windows
 			case a.facts(c.wanted).upgrades, a.facts(c.running).upgrades:
 				apps[i].Turn = upgrade
 			default:

@@ -55,7 +55,7 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	case p.Failure == "":
 		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
 	case !p.RolledBack:
-		st.State, st.Text = wire.StateDegraded, "kept because of rollback: hold, although "+p.Failure
+		st.State, st.Text = wire.StateDegraded, "not rolled back, although "+p.Failure
 	case runs(p.Before): // the worker's text lists what was kept
 		st.State, st.Text = wire.StateRolledBack, message.Join("rolled back: "+p.Failure, st.Text)
 	case st.State == wire.StateDegraded, st.State == wire.StateFailed:
