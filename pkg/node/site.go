@@ -101,8 +101,9 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 	s.local.Store = func() *datastore.Store { return s.store }
 	nodes := membership.Nodes{Client: func() kubernetes.Interface { return n.cluster().Controller }, Log: n.log}
 	s.members, err = members.NewKeeper(members.Config{
-		Name: n.cfg.NodeName, Socket: n.paths.DatastoreSocket, View: s.local.View, Policy: members.DefaultPolicy(token.Servers()), Lived: box.Lived,
-		Nodes: nodes, InsteadOf: datastore.InsteadOf, Confirm: func(ctx context.Context) error { return s.store.Confirm(ctx) },
+		Name: n.cfg.NodeName, Socket: n.paths.DatastoreSocket, View: s.local.View, Lived: box.Lived,
+		Policy: members.DefaultPolicy(membership.Voters(token.Servers())),
+		Nodes:  nodes, InsteadOf: datastore.InsteadOf, Confirm: func(ctx context.Context) error { return s.store.Confirm(ctx) },
 	}, n.log)
 	if err != nil {
 		return nil, err

@@ -28,6 +28,7 @@ const (
 	AppStopped        TradeCause = "AppStopped"
 	CheckFailed       TradeCause = "CheckFailed"
 	ServersMissing    TradeCause = "ServersMissing"
+	TooFewVoters      TradeCause = "TooFewVoters"
 	VolumeDegraded    TradeCause = "VolumeDegraded"
 	CheckUnsteady     TradeCause = "CheckUnsteady"
 	MetricBreached    TradeCause = "MetricBreached"

@@ -41,6 +41,7 @@ type Facts struct {
 type Server struct {
 	Name    string
 	Working bool
+	Learner bool // has no vote
 }
 
 // reason is a problem, and whether it stops the trade.
@@ -53,7 +54,7 @@ type reason struct {
 func Decide(f Facts) status.Trade {
 	reasons := slices.Concat(f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
-	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
+	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
 	reasons = append(reasons, f.forwardingReasons()...)
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
@@ -109,12 +110,17 @@ func (f Facts) serverReasons() []reason {
 	}
 	r := status.TradeReason{Cause: status.ServersMissing, Names: down}
 	count := fmt.Sprintf("%d of %d servers %s", len(working), f.ExpectedServers, prose.Pick(len(working), "works", "work"))
+	voters, votersDown := f.voters()
 	switch {
-	case f.NoQuorum && 2*len(working) > len(f.Servers):
+	case f.NoQuorum && 2*len(votersDown) < len(voters):
 		r.Cause, r.Text = status.NoQuorum, "no quorum: "+prose.List(working)+" answer, but agree on no leader"
 		r.Remedy = "if this lasts, check the switch and the servers' disks; `sudo atoll status` on each server says more"
 	case f.NoQuorum:
 		r.Cause, r.Text = status.NoQuorum, "no quorum: only "+prose.List(working)+prose.Pick(len(working), " runs", " run")
+		if len(voters) < len(f.Servers) {
+			down, r.Names = votersDown, votersDown
+			r.Text = "no quorum: " + prose.List(down) + prose.Pick(len(down), " is", " are") + " down, and " + onlyVote(voters)
+		}
 		r.Remedy = "check the power and the cables of " + prose.List(down) + "; if they are lost for good, recover the quorum with " +
 			"`atoll fleet site recover`, or with `atoll member recover` on the survivor"
 	case len(working) >= f.ExpectedServers:
@@ -122,6 +128,8 @@ func (f Facts) serverReasons() []reason {
 	case len(down) > 0:
 		r.Text = count + ": " + prose.List(down) + prose.Pick(len(down), " is down", " are down")
 		r.Remedy = "check the power and the cable of " + prose.List(down) + ", and replace a machine that does not start"
+	case f.lacksVoters():
+		return nil // voterReasons asks for the missing server
 	default:
 		r.Text = fmt.Sprintf("%s: the site lacks %d", count, f.ExpectedServers-len(working))
 		r.Remedy = "add servers with the token that `sudo atoll token site` prints; if fewer are intended, set spec.trade.servers in the SiteSettings"

@@ -30,6 +30,8 @@ func TestDecide(t *testing.T) {
 	noChecks := func(f *trade.Facts) { f.Checks = nil }
 	noAPI := func(f *trade.Facts) { f.Unlisted, f.Apps, f.Volumes = "the API does not answer", nil, nil }
 	oneDown := func(f *trade.Facts) { f.Servers[1].Working = false }
+	oneVoter := func(f *trade.Facts) { f.Servers[1].Learner, f.Servers[2].Learner = true, true }
+	twoServers := func(f *trade.Facts) { f.Servers = f.Servers[:2] }
 	onlyLabels := func(f *trade.Facts) { f.Apps = f.Apps[1:3] }
 	stopped := func(i int, why string) change {
 		return func(f *trade.Facts) { f.Apps[i].Running, f.Apps[i].Why = false, why }
@@ -69,6 +71,15 @@ func TestDecide(t *testing.T) {
 		{"no quorum, no sales", []change{noQuorum, stopped(0, ""), fails}, status.CannotTrade, status.NoQuorum, "no quorum: only n2 runs"},
 		{"no quorum, but sales", []change{noQuorum}, status.AtRisk, status.NoQuorum, ""},
 		{"no quorum and no API", []change{noQuorum, noAPI}, status.TradeUnknown, status.NoQuorum, ""},
+		{"three servers, one voter", []change{oneVoter}, status.AtRisk, status.TooFewVoters, "only n1 votes"},
+		{"two servers", []change{oneVoter, twoServers}, status.AtRisk, status.TooFewVoters, "only n1 votes"},
+		{"two servers are intended", []change{oneVoter, twoServers, func(f *trade.Facts) { f.ExpectedServers = 2 }}, status.CanTrade, "", ""},
+		{"a fourth server", []change{func(f *trade.Facts) {
+			f.Servers = append(f.Servers, trade.Server{Name: "n4", Working: true, Learner: true})
+		}},
+			status.CanTrade, "", ""},
+		{"the only voter is down", []change{oneVoter, fails, func(f *trade.Facts) { f.NoQuorum, f.Servers[0].Working = true, false }},
+			status.CannotTrade, status.NoQuorum, "no quorum: n1 is down, and only n1 votes"},
 		{"an election", []change{func(f *trade.Facts) { f.NoQuorum = true }}, status.AtRisk, status.NoQuorum, "agree on no leader"},
 		{"backups", []change{func(f *trade.Facts) { f.Backups = &volumeapi.Problem{Cause: "overdue"} }}, status.AtRisk, status.BackupFailing, "overdue"},
 		{"an unsteady check", []change{func(f *trade.Facts) { f.Checks[0].Outcome = trade.Unsteady }}, status.AtRisk, status.CheckUnsteady, ""},

@@ -114,8 +114,8 @@ func (r *run) results() []Result {
 
 func (m *machine) detail() string {
 	s, note := m.site, ""
-	if m.Role == inventory.Server && s.enrolled() && s.token.Servers() == 1 && len(s.machines) > 1 && s.atHub.Status.Node != m.nodeName() {
-		note = "; the site's token is for one server, so this one does not vote"
+	if m.Role == inventory.Server && s.enrolled() && s.token.Servers() == 1 && countServers(s.machines) == 2 && s.atHub.Status.Node != m.nodeName() {
+		note = "; a second server votes only once a third has joined"
 	}
 	switch {
 	case m.err != nil:

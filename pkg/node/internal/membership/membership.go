@@ -38,6 +38,10 @@ func Bootstrap(m formation.Membership, seen []formation.Place) datastore.Bootstr
 	return b
 }
 
+// Voters returns how many servers may vote at a site whose token is for tokenServers. A site of one may grow to three.
+// That needs no confirmation, because package members promotes no second voter before a third server has caught up.
+func Voters(tokenServers int) int { return max(3, tokenServers) }
+
 // MustRejoin reports whether the datastore's exit error means that this server can only return as a new member: it was
 // removed, or it lost data that it had acknowledged. A joining server may be ahead of the news of its membership, so
 // ErrNotMember counts only after several attempts.

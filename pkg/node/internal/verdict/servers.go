@@ -10,12 +10,14 @@ import (
 	"strings"
 	"sync"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/trade"
+	"github.com/atollhq/atoll/pkg/node/internal/membership"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 )
 
@@ -32,6 +34,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	var answer peerAnswer
 	if m := s.site.Load(); m != nil {
 		answer.Checks = m.checker.Results()
+		m.recordGrowth() // a follower may make no verdict of its own before it is the last survivor
 	}
 	_ = json.NewEncoder(w).Encode(answer) // the caller goes on without it
 }
@@ -54,7 +57,7 @@ func (m *member) askServers(ctx context.Context, f *trade.Facts) {
 				s.Working = s.Working && ready[s.Name]
 			}
 		}
-		f.ExpectedServers = m.installedServers(len(f.Servers))
+		f.ExpectedServers = m.installedServers()
 	}
 	if t := m.Settings().Accepted.Spec.Trade; t != nil && t.Servers > 0 && len(f.Servers) > 0 {
 		f.ExpectedServers = t.Servers
@@ -89,9 +92,11 @@ func (m *member) askMembers(ctx context.Context) ([]trade.Server, [][]trade.Resu
 		mu      sync.Mutex
 		asking  sync.WaitGroup
 		working = map[string]bool{m.Node: true}
+		votes   = map[string]bool{}
 		results [][]trade.Result
 	)
 	for _, peer := range m.Store.Members() {
+		votes[peer.Name] = votes[peer.Name] || !peer.IsLearner
 		if peer.Name == "" || peer.Name == m.Node { // a new member has no name until it has started
 			continue
 		}
@@ -106,7 +111,8 @@ func (m *member) askMembers(ctx context.Context) ([]trade.Server, [][]trade.Resu
 	asking.Wait()
 	var servers []trade.Server
 	for name, answers := range working {
-		servers = append(servers, trade.Server{Name: name, Working: answers})
+		voter, listed := votes[name]
+		servers = append(servers, trade.Server{Name: name, Working: answers, Learner: listed && !voter})
 	}
 	return servers, results
 }
@@ -130,18 +136,27 @@ func (m *member) ask(ctx context.Context, url string) (checks []trade.Result, an
 	return answer.Checks, true
 }
 
-// installedServers is how many servers the site was installed with.
-func (m *member) installedServers(members int) int {
-	if !exists(m.BeganAlone) || exists(m.HadPeers) {
-		return m.TokenServers
+// installedServers is how many servers the site was installed with, or has begun to grow to.
+func (m *member) installedServers() int {
+	if m.recordGrowth() {
+		return membership.Voters(m.TokenServers)
 	}
-	if members == 1 {
-		return 1
+	return 1
+}
+
+// recordGrowth reports whether the site has ever had several servers, and keeps that fact for after their loss.
+func (m *member) recordGrowth() bool {
+	if m.TokenServers > 1 && !exists(m.BeganAlone) || exists(m.HadPeers) {
+		return true
+	}
+	peer := func(p *etcdserverpb.Member) bool { return p.Name != "" && p.Name != m.Node }
+	if m.Store == nil || !m.Store.Status().Serving || !slices.ContainsFunc(m.Store.Members(), peer) {
+		return false
 	}
 	if err := atomicfile.Write(m.HadPeers, nil, 0o600); err != nil {
 		m.Log.Debug("the site's growth is not recorded yet", "err", err)
 	}
-	return m.TokenServers
+	return true
 }
 
 func exists(path string) bool {

@@ -41,8 +41,8 @@ type Site struct {
 	// Store is nil with an external datastore.
 	Store *datastore.Store
 	Peers *http.Client
-	// TokenServers is the number of servers in the site's token. A server that made the token itself, as the file
-	// BeganAlone shows, is a complete site until another has joined it, which the file HadPeers then records.
+	// TokenServers is the number of servers in the site's token. A server with a token for one, or that made the token
+	// itself, as the file BeganAlone shows, is a complete site until another has joined, which the file HadPeers records.
 	TokenServers         int
 	BeganAlone, HadPeers string
 
