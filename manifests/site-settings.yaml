@@ -30,6 +30,11 @@ spec:
                   description: An unused IPv4 address in the servers' subnet, which a live server holds. It wins over the servers' vip; an empty value leaves that in force.
                   type: string
                   maxLength: 15
+                releasedVirtualIPs:
+                  description: Former virtual IPs that no client uses any more. The site answers on a former address until it is listed here. Empty entries and other addresses have no effect.
+                  type: array
+                  maxItems: 100
+                  items: {type: string, maxLength: 64}
                 registries:
                   description: Mirrors and credentials for image pulls, in the shape of registries.yaml.
                   type: object

@@ -46,7 +46,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 		cfg.Reserved[uint16(port.Number)] = port.UsedBy
 	}
 	if server != nil {
-		cfg.Writer, cfg.Leads, cfg.VIP = n.asController, server.leads.Settled, n.vip.Get
+		cfg.Writer, cfg.Leads, cfg.VIPs = n.asController, server.leads.Settled, n.vip.All
 		if n.externalDatastore() { // there is no leader; all servers write the same, as for servicelb
 			cfg.Leads = func() bool { return true }
 		}

@@ -130,7 +130,7 @@ type Node struct {
 func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	paths := layout.New(cfg.DataDir)
 	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: virtualip.Load(cfg, paths.VIP)}
-	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIP: n.vip.Get, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
+	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIPs: n.vip.All, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
 	n.settings = store.New(paths.SiteSettings, log)
 	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })
 	n.peers = peers.New(peers.Config{

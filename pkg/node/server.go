@@ -325,9 +325,7 @@ func (n *Node) subject() pki.Subject {
 	if n.cfg.AdvertiseAddress.IsValid() {
 		addrs = append(addrs, n.cfg.AdvertiseAddress)
 	}
-	if addr := n.vip.Get(); addr.IsValid() {
-		addrs = append(addrs, addr)
-	}
+	addrs = append(addrs, n.vip.All()...)
 	return pki.Subject{
 		NodeName: n.cfg.NodeName, Addresses: addrs, ServiceIPs: []netip.Addr{n.cfg.APIServiceIP()},
 		Domain: n.cfg.ClusterDomain, ExtraNames: n.cfg.TLSSAN, APIServer: n.proxyURL(),
@@ -374,7 +372,8 @@ func (n *Node) addServices(g *run.Group, site *run.Handle) {
 	if !n.cfg.Disabled(config.ServiceLB) {
 		// Every server computes the same; one would do, but the second changes nothing and an election costs writes.
 		balancer := servicelb.New(servicelb.Config{
-			Client: n.asController, Factory: n.informers, Reserved: servicelb.Reserved(n.cfg.HTTPSPort), Shared: n.vip.Get, Log: n.log,
+			Client: n.asController, Factory: n.informers, Reserved: servicelb.Reserved(n.cfg.HTTPSPort), Log: n.log,
+			Shared: n.vip.Get, Former: n.vip.Secondary,
 		})
 		n.vip.OnChange(balancer.Look)
 		g.Add(balancer, run.Needs(site), run.Restartable())

@@ -23,7 +23,7 @@ func (n *Node) loadSiteSettings() error {
 	n.settings.Load()
 	n.trouble(n.settings.Problems)
 	if !n.externalDatastore() {
-		n.vip.Follow(func() string { return n.settings.Current().Accepted.Spec.VirtualIP })
+		n.vip.Follow(n.settings.Current)
 	}
 	if !(egress.Policy{Environ: n.environ}).FromEnvironment() {
 		return nil
@@ -59,6 +59,8 @@ func (n *Node) addSiteSettingsController(g *run.Group, site *siteServer, own *ru
 		follow = election.FollowConfig{Name: name, Leads: site.leads.Settled, Confirm: site.leads.Confirm}
 		component = election.Follow(follow, c.Run, n.log)
 		site.settingsUnusable = c.SetUnusable
+		c.VirtualIP = n.vip.Inspector(n.addr, site.box.Servers)
+		n.vip.OnChange(c.Wake)
 	}
 	g.Add(component, run.Needs(own), run.Restartable())
 	classes := hardware.Config{Settings: n.settings.Current, Client: n.asController, Health: &n.health, Log: n.log}

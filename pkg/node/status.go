@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -77,7 +76,7 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 		r.Servers = servers(ctx)
 	}
 	r.Problems = append(r.Problems, n.health.Problems(r.Servers)...)
-	if _, ok := nodeip.DefaultRouteAddress(netip.Addr{}); !ok {
+	if _, ok := nodeip.DefaultRouteAddress(nil); !ok {
 		r.Problems = append(r.Problems, status.Problem{Severity: status.Note, Text: "there is no default route: nothing outside the LAN is reachable", Remedy: "check the router and its cable if the site should be online"})
 	}
 	r.Problems = append(r.Problems, n.cluster().Problems(ctx, &r)...)

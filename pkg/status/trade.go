@@ -40,6 +40,11 @@ const (
 	ForwardingFailing TradeCause = "ForwardingFailing"
 	NotAssessed       TradeCause = "NotAssessed"
 	NoApps            TradeCause = "NoApps"
+
+	VirtualIPConflict      TradeCause = "VirtualIPConflict"
+	VirtualIPOutsideSubnet TradeCause = "VirtualIPOutsideSubnet"
+	VirtualIPRefused       TradeCause = "VirtualIPRefused"
+	VirtualIPRetained      TradeCause = "VirtualIPRetained"
 )
 
 // Trade is the verdict on the whole site, as one server sees it.

@@ -46,18 +46,18 @@ func (s *shop) moveVirtualIP(moved netip.Addr) {
 	s.work.push()
 	s.awaitTLS(moved, ca)
 	s.logf("the till answers at the new address %s after the push", time.Since(began).Round(time.Second))
-	if _, err := s.fromLAN("http://"+s.vip.String()+"/healthz", nil); err == nil {
-		t.Error("the former address still answers")
-	}
+	s.awaitTLS(s.vip, ca)
 	s.awaitShown(shopName, "Virtual IP: "+regexp.QuoteMeta(moved.String()))
 	expectMatch(t, s.on(s.nodes[0], "kubectl", "--server", fmt.Sprintf("https://%s:6443", moved), "get", "--raw", "/readyz"), "ok")
 
 	s.kill(s.nodes...)
 	s.start(s.nodes[len(s.nodes)-1])
-	eventually(t, 3*time.Minute, "the address after a power cut", func() error {
-		_, err := s.fromLAN("http://"+moved.String()+"/.well-known/atoll/ca.crt", nil)
-		return err
-	})
+	for _, address := range []netip.Addr{moved, s.vip} {
+		eventually(t, 3*time.Minute, address.String()+" after a power cut", func() error {
+			_, err := s.fromLAN("http://"+address.String()+"/.well-known/atoll/ca.crt", nil)
+			return err
+		})
+	}
 }
 
 func (s *shop) fromLAN(url string, config *tls.Config) (string, error) {

@@ -28,6 +28,7 @@ const (
 // Spec is the spec of a SiteSettings object. manifests/site-settings.yaml describes the fields and limits their size.
 type Spec struct {
 	VirtualIP              string     `json:"virtualIP,omitempty"` // wins over the servers' vip
+	ReleasedVirtualIPs     []string   `json:"releasedVirtualIPs,omitempty"`
 	Registries             Registries `json:"registries,omitzero"`
 	CertificateAuthorities []string   `json:"certificateAuthorities,omitempty"` // PEM
 	DNS                    DNS        `json:"dns,omitzero"`

@@ -44,7 +44,10 @@ func (ps *problems) add(text, remedy string, path ...any) {
 // Validate returns everything that is wrong with the Spec by itself, in a stable order.
 func (s Spec) Validate() []Problem {
 	var ps problems
-	validateVirtualIP(s.VirtualIP, &ps)
+	validateVirtualIP(s.VirtualIP, &ps, "virtualIP")
+	for i, text := range s.ReleasedVirtualIPs {
+		validateVirtualIP(text, &ps, "releasedVirtualIPs", i)
+	}
 	s.Registries.validate(&ps)
 	for i, text := range s.CertificateAuthorities {
 		if err := checkCertificates(text); err != nil {

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-func validateVirtualIP(text string, ps *problems) {
+func validateVirtualIP(text string, ps *problems, path ...any) {
 	if addr, err := netip.ParseAddr(text); text != "" && (err != nil || !addr.Is4() || !addr.IsGlobalUnicast()) {
 		ps.add(fmt.Sprintf("%q is not an IPv4 address of a LAN", text),
-			"write an unused address, like 192.168.1.9, without a prefix length, a port or leading zeros", "virtualIP")
+			"write one address, like 192.168.1.9, without a prefix length, a port or leading zeros", path...)
 	}
 }
 

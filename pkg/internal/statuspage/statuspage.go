@@ -188,6 +188,14 @@ func reasonWords(r status.TradeReason) string {
 		return "Some of the shop's data is not fully protected."
 	case status.AppStopped:
 		return "Not running: " + prose.List(r.Names) + "."
+	case status.VirtualIPConflict:
+		return "Another device uses the shop's address " + prose.List(r.Names) + ". Unplug any device that was just connected."
+	case status.VirtualIPOutsideSubnet:
+		return "The shop's address " + prose.List(r.Names) + " does not fit its network, as after a change of router."
+	case status.VirtualIPRefused:
+		return "The shop was given a new address that it cannot use."
+	case status.VirtualIPRetained:
+		return "A change of the shop's address is not finished."
 	case status.CheckFailed:
 		return "The test request " + prose.List(r.Names) + " fails."
 	case status.CheckUnsteady:

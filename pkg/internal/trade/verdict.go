@@ -29,8 +29,9 @@ type Facts struct {
 	Claims   []corev1.PersistentVolumeClaim
 	Backups  *volumeapi.Problem
 	// Checks has an entry for each declared check.
-	Checks   []Result
-	Hardware Hardware
+	Checks    []Result
+	Hardware  Hardware
+	VirtualIP VirtualIP
 	// ForwardingFaults holds each ForwardingFault by server.
 	ForwardingFaults map[string]string
 	// Breaches holds, by app of the fleet, its breached metric rules with their figures.
@@ -52,10 +53,10 @@ type reason struct {
 
 // Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
 func Decide(f Facts) status.Trade {
-	reasons := slices.Concat(f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
+	reasons := slices.Concat(f.addressFaultReasons(), f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
-	reasons = append(reasons, f.forwardingReasons()...)
+	reasons = slices.Concat(reasons, f.forwardingReasons(), f.retainedReasons())
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
 

@@ -1,6 +1,7 @@
 package trade_test
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -32,6 +33,12 @@ func TestDecide(t *testing.T) {
 	oneDown := func(f *trade.Facts) { f.Servers[1].Working = false }
 	oneVoter := func(f *trade.Facts) { f.Servers[1].Learner, f.Servers[2].Learner = true, true }
 	twoServers := func(f *trade.Facts) { f.Servers = f.Servers[:2] }
+	vip, old, subnet := netip.MustParseAddr("192.0.2.9"), netip.MustParseAddr("192.0.2.8"), netip.MustParsePrefix("198.51.100.0/24")
+	moved := func(f *trade.Facts) { f.VirtualIP.Primary, f.VirtualIP.Former = vip, []netip.Addr{old} }
+	fault := func(a trade.AddressFault) change {
+		return func(f *trade.Facts) { f.VirtualIP.Primary, f.VirtualIP.Faults = vip, []trade.AddressFault{a} }
+	}
+	contested, outside := fault(trade.AddressFault{Address: vip, Occupant: "02:01", Held: true}), fault(trade.AddressFault{Address: vip, Subnet: subnet})
 	onlyLabels := func(f *trade.Facts) { f.Apps = f.Apps[1:3] }
 	stopped := func(i int, why string) change {
 		return func(f *trade.Facts) { f.Apps[i].Running, f.Apps[i].Why = false, why }
@@ -81,6 +88,15 @@ func TestDecide(t *testing.T) {
 		{"the only voter is down", []change{oneVoter, fails, func(f *trade.Facts) { f.NoQuorum, f.Servers[0].Working = true, false }},
 			status.CannotTrade, status.NoQuorum, "no quorum: n1 is down, and only n1 votes"},
 		{"an election", []change{func(f *trade.Facts) { f.NoQuorum = true }}, status.AtRisk, status.NoQuorum, "agree on no leader"},
+		{"a former address", []change{moved}, status.AtRisk, status.VirtualIPRetained, "now 192.0.2.9, and the site still answers on 192.0.2.8"},
+		{"a former address explains no failure", []change{moved, fails}, status.CannotTrade, status.CheckFailed, ""},
+		{"a former address is taken", []change{moved, fault(trade.AddressFault{Address: old, Occupant: "02:01"})}, status.AtRisk, status.VirtualIPConflict, ""},
+		{"a printer answers too", []change{contested}, status.AtRisk, status.VirtualIPConflict, "02:01, uses the virtual IP 192.0.2.9"},
+		{"the printer is blamed, not the app", []change{contested, fails}, status.CannotTrade, status.VirtualIPConflict, ""},
+		{"only the printer answers", []change{noChecks, fault(trade.AddressFault{Address: vip, Occupant: "02:01"})}, status.CannotTrade, status.VirtualIPConflict, ""},
+		{"another subnet, and the holder's own check", []change{outside, func(f *trade.Facts) { f.Checks[0].Local = true }},
+			status.CannotTrade, status.VirtualIPOutsideSubnet, "198.51.100.0/24"},
+		{"another subnet that is routed", []change{outside}, status.AtRisk, status.VirtualIPOutsideSubnet, ""},
 		{"backups", []change{func(f *trade.Facts) { f.Backups = &volumeapi.Problem{Cause: "overdue"} }}, status.AtRisk, status.BackupFailing, "overdue"},
 		{"an unsteady check", []change{func(f *trade.Facts) { f.Checks[0].Outcome = trade.Unsteady }}, status.AtRisk, status.CheckUnsteady, ""},
 		{"an untried check", []change{func(f *trade.Facts) { f.Checks[0].Outcome = trade.Untried }}, status.TradeUnknown, status.NotAssessed, ""},

@@ -58,6 +58,8 @@ type Config struct {
 	Reserved []Port
 	// Shared returns the address that always leads to a living node, or the zero address; nil: there is none. Call Look when it changes.
 	Shared func() netip.Addr
+	// Former returns further such addresses, which are listed after Shared. It may be nil.
+	Former func() []netip.Addr
 	Log    *slog.Logger
 }
 
@@ -159,6 +161,11 @@ func (c *Controller) round(ctx context.Context, recorder record.EventRecorder) e
 		return fmt.Errorf("list endpoint slices: %w", err)
 	}
 	decisions := Assign(services, nodes, endpoints, c.cfg.Reserved)
+	if c.cfg.Former != nil {
+		for _, addr := range c.cfg.Former() {
+			Front(decisions, services, addr)
+		}
+	}
 	if c.cfg.Shared != nil {
 		Front(decisions, services, c.cfg.Shared())
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -139,15 +140,34 @@ func (i *Interface) Ask(ctx context.Context, addr netip.Addr, pace Pace) (answer
 	return mac != nil, err
 }
 
-func (i *Interface) ask(ctx context.Context, addr netip.Addr, pace Pace, probing bool) (by net.HardwareAddr, err error) {
+// Answerers is Ask that waits for all answers, and returns the hardware addresses of the other machines that gave one.
+func (i *Interface) Answerers(ctx context.Context, addr netip.Addr, pace Pace) (all []string, err error) {
+	err = i.query(ctx, addr, pace, false, func(by net.HardwareAddr) bool {
+		all = append(all, by.String())
+		return false
+	})
+	slices.Sort(all)
+	return slices.Compact(all), err
+}
+
+func (i *Interface) ask(ctx context.Context, addr netip.Addr, pace Pace, probing bool) (first net.HardwareAddr, err error) {
+	err = i.query(ctx, addr, pace, probing, func(by net.HardwareAddr) bool {
+		first = by
+		return true
+	})
+	return first, err
+}
+
+// query passes each claim of addr to enough, until that returns true or the last question has timed out.
+func (i *Interface) query(ctx context.Context, addr netip.Addr, pace Pace, probing bool, enough func(net.HardwareAddr) bool) error {
 	link, err := i.link(addr)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s, err := openSocket(link, addr)
 	if err != nil {
 		i.forget()
-		return nil, err
+		return err
 	}
 	defer s.Close()
 	stop := context.AfterFunc(ctx, func() { _ = s.SetReadDeadline(time.Unix(1, 0)) })
@@ -160,33 +180,52 @@ func (i *Interface) ask(ctx context.Context, addr netip.Addr, pace Pace, probing
 	for n := range probes {
 		if _, err := s.Write(frame); err != nil {
 			i.forget()
-			return nil, fmt.Errorf("ask for %s on %s: %w", addr, s.name, err)
+			return fmt.Errorf("ask for %s on %s: %w", addr, s.name, err)
 		}
 		wait := pace.Between
 		if n == probes-1 {
 			wait = pace.After
 		}
 		if err := s.SetReadDeadline(time.Now().Add(wait)); err != nil {
-			return nil, err
+			return err
 		}
 		for {
 			k, err := s.Read(buf)
 			if ctx.Err() != nil {
-				return nil, ctx.Err()
+				return ctx.Err()
 			}
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				break
 			}
 			if err != nil {
 				i.forget()
-				return nil, fmt.Errorf("listen for %s on %s: %w", addr, s.name, err)
+				return fmt.Errorf("listen for %s on %s: %w", addr, s.name, err)
 			}
-			if by, ok := claimedBy(buf[:k], addr, s.own, probing); ok {
-				return by, nil
+			if by, ok := claimedBy(buf[:k], addr, s.own, probing); ok && enough(by) {
+				return nil
 			}
 		}
 	}
-	return nil, nil
+	return nil
+}
+
+// Outside returns the subnet of the node's address if no subnet of this machine contains addr. Otherwise it returns
+// the zero prefix, as it does while the node has no subnet, which says nothing about addr.
+func (i *Interface) Outside(addr netip.Addr) (subnet netip.Prefix, err error) {
+	addrs, err := netlink.AddrList(nil, family(addr))
+	if err != nil {
+		return subnet, fmt.Errorf("list the addresses of this machine: %w", err)
+	}
+	for _, a := range addrs {
+		switch p := prefixOf(a); {
+		case p.IsSingleIP():
+		case p.Contains(addr):
+			return netip.Prefix{}, nil
+		case p.Addr() == i.node():
+			subnet = p.Masked()
+		}
+	}
+	return subnet, nil
 }
 
 // Announce tells everybody on the LAN that the address is here.

@@ -59,8 +59,8 @@ type Config struct {
 	Reader, Writer kubernetes.Interface
 	// Leads reports whether this node writes status and certificates. It is nil on an agent.
 	Leads func() bool
-	// VIP returns the site's virtual IP, which the leader holds, or the zero address. It is nil on an agent.
-	VIP func() netip.Addr
+	// VIPs returns the site's virtual IPs, which the leader holds, the primary one first. It is nil on an agent.
+	VIPs func() []netip.Addr
 
 	// Factory supplies Services, nodes and pods. The caller starts it, and EndpointSlices too.
 	Factory        informers.SharedInformerFactory

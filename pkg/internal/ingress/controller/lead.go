@@ -32,7 +32,7 @@ func (c *Controller) leadLoop(ctx context.Context) {
 	poll := time.NewTicker(pollEvery)
 	defer poll.Stop()
 	var due time.Time // zero while this node does not lead
-	var vip netip.Addr
+	var vips []netip.Addr
 	backoff := retry.Backoff{First: pollEvery, Max: maxRetry}
 	for {
 		woken := false
@@ -51,11 +51,11 @@ func (c *Controller) leadLoop(ctx context.Context) {
 			due = time.Time{}
 			continue
 		}
-		if !woken && vip == c.cfg.VIP() && time.Now().Before(due) {
+		if !woken && slices.Equal(vips, c.cfg.VIPs()) && time.Now().Before(due) {
 			continue
 		}
-		vip = c.cfg.VIP()
-		if err := c.write(ctx, p, vip); err != nil && ctx.Err() == nil {
+		vips = c.cfg.VIPs()
+		if err := c.write(ctx, p, vips); err != nil && ctx.Err() == nil {
 			pause := backoff.Next()
 			c.log.Log(ctx, levelOf(err), "status or certificates not written", "err", err, "pause", pause)
 			due = time.Now().Add(pause)
@@ -86,12 +86,13 @@ func (c *Controller) setLeaderProblems(problems []error) {
 }
 
 // write is one round of the leader. It continues after an error.
-func (c *Controller) write(ctx context.Context, p *plan, vip netip.Addr) error {
+func (c *Controller) write(ctx context.Context, p *plan, vips []netip.Addr) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	addresses := p.cluster.addresses()
-	if vip.IsValid() {
-		addresses = append(addresses, vip)
+	addresses := append(p.cluster.addresses(), vips...)
+	var vip netip.Addr // a former address stays in the certificates, but is no longer advertised
+	if len(vips) > 0 {
+		vip = vips[0]
 	}
 	problems, err := c.certs.Sync(ctx, p.certs, addresses)
 	c.setLeaderProblems(problems)

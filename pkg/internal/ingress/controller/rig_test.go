@@ -59,7 +59,7 @@ func newRig(t *testing.T, others ...source.Source) *rig {
 	r.controller = controller.New(controller.Config{
 		NodeName: "n1", ClusterDomain: "cluster.local", Proxy: r.proxy, Reader: r.api, Writer: r.api,
 		Sources: append(others, ingresses.New(ingresses.Config{Reader: r.api, Writer: r.api})),
-		Leads:   r.leads.Load, VIP: func() netip.Addr { return netip.MustParseAddr("192.0.2.9") },
+		Leads:   r.leads.Load, VIPs: func() []netip.Addr { return []netip.Addr{netip.MustParseAddr("192.0.2.9")} },
 		Factory: factory, EndpointSlices: factory.Discovery().V1().EndpointSlices().Informer(),
 		Reserved:   map[uint16]string{22: "SSH"},
 		HoldsPorts: func(s *corev1.Service) bool { return s.Spec.Type == corev1.ServiceTypeLoadBalancer },

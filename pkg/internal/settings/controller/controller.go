@@ -49,7 +49,9 @@ type Controller struct {
 	// Nodes is the node's shared informer of Node objects, which its owner runs.
 	Nodes   cache.SharedIndexInformer
 	Cluster settings.Cluster
-	Log     *slog.Logger
+	// VirtualIP is nil at a site that cannot have one.
+	VirtualIP VirtualIP
+	Log       *slog.Logger
 
 	mu       sync.Mutex
 	unusable error
@@ -62,6 +64,15 @@ func (c *Controller) SetUnusable(problem error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.unusable = problem; c.trigger != nil {
+		c.trigger()
+	}
+}
+
+// Wake makes the controller read VirtualIP again.
+func (c *Controller) Wake() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.trigger != nil {
 		c.trigger()
 	}
 }
@@ -97,7 +108,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 	for failures := 0; ; {
 		var again <-chan time.Time
-		if err := c.reconcile(ctx); err != nil {
+		if recheck, err := c.reconcile(ctx); err != nil {
 			level := slog.LevelDebug
 			if failures == 5 { // once for each lasting failure
 				level = slog.LevelWarn
@@ -105,8 +116,8 @@ func (c *Controller) Run(ctx context.Context) error {
 			c.Log.Log(ctx, level, "site settings not published", "err", err)
 			again = time.After(retry.Delay(firstRetry, maxRetry, failures))
 			failures++
-		} else {
-			failures = 0
+		} else if failures = 0; recheck {
+			again = time.After(recheckAfter)
 		}
 		if !loop.WaitUntil(ctx, changed, again) {
 			return nil
@@ -165,7 +176,8 @@ func addresses(nodes ...any) []netip.Addr {
 	return slices.Compact(all)
 }
 
-func (c *Controller) reconcile(ctx context.Context) error {
+// reconcile reports whether its result may change without an event.
+func (c *Controller) reconcile(ctx context.Context) (recheck bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
 	secret, err := c.Client.CoreV1().Secrets(settings.Namespace).Get(ctx, settings.SecretName, metav1.GetOptions{})
@@ -173,7 +185,7 @@ func (c *Controller) reconcile(ctx context.Context) error {
 		secret, err = nil, nil
 	}
 	if err != nil {
-		return fmt.Errorf("read the published settings: %w", err)
+		return false, fmt.Errorf("read the published settings: %w", err)
 	}
 	var published settings.Document
 	readable := false
@@ -183,22 +195,23 @@ func (c *Controller) reconcile(ctx context.Context) error {
 	}
 	in, err := c.read(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
+	c.inspectVirtualIP(ctx, published, &in)
 	next, problems := decide(published, in, c.Cluster)
 	// Without a record of the last good settings, publishing a refusal would wipe the copies that the nodes hold.
 	if readable || len(problems) == 0 {
 		if err := c.publish(ctx, secret, next); err != nil {
-			return fmt.Errorf("publish the settings: %w", err)
+			return false, fmt.Errorf("publish the settings: %w", err)
 		}
 	}
 	if in.object == nil {
-		return nil
+		return false, nil
 	}
 	c.mu.Lock()
-	unusable := cmp.Or(c.unusable, unsupported(next.Accepted.Spec, c.Cluster))
+	unusable := cmp.Or(in.vipFault, c.unusable, unsupported(next.Accepted.Spec, c.Cluster))
 	c.mu.Unlock()
-	return c.writeStatus(ctx, in.object, statusFor(in.object, problems, unusable))
+	return in.newVIPFault != nil, c.writeStatus(ctx, in.object, statusFor(in.object, problems, unusable))
 }
 
 func (c *Controller) read(ctx context.Context) (input, error) {

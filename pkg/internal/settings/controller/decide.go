@@ -40,6 +40,10 @@ type input struct {
 	secrets settings.Secrets
 	coreDNS map[string]string
 	nodes   []netip.Addr
+
+	configuredVIP netip.Addr // in force without spec.virtualIP
+	newVIPFault   error      // of the address that the object would move the site to
+	vipFault      error      // of the object's address, if that is in force already
 }
 
 // decide returns the Document that follows the published one, and the reasons for which the object is refused.
@@ -48,9 +52,8 @@ func decide(published settings.Document, in input, cluster settings.Cluster) (se
 	var problems []settings.Problem
 	if in.object != nil {
 		next.Accepted, problems = in.object.Spec.Resolve(cluster, in.secrets)
-		// Only a new address is checked: a leader that has started without its LAN must not refuse the one in force.
-		if in.object.Spec.VirtualIP != published.Accepted.Spec.VirtualIP {
-			problems = append(problems, in.object.Spec.CheckNewVirtualIP(cluster, in.nodes)...)
+		for _, p := range in.virtualIPProblems(published, cluster) {
+			problems, next.RefusedVirtualIP = append(problems, p), settings.Refusal{Text: p.Text, Remedy: p.Remedy}
 		}
 		if size := encodedSize(next.Accepted); size > maxAcceptedBytes {
 			problems = append(problems, settings.Problem{
@@ -61,6 +64,9 @@ func decide(published settings.Document, in input, cluster settings.Cluster) (se
 	}
 	if problems = problems[:min(len(problems), maxProblems)]; len(problems) > 0 {
 		next.Accepted = published.Accepted
+	}
+	if !cluster.ExternalDatastore {
+		next.FormerVirtualIPs = in.formerVirtualIPs(published, next.Accepted.Spec)
 	}
 	for _, p := range problems {
 		next.Refused = append(next.Refused, settings.Refusal{

@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -32,6 +34,53 @@ func TestAVirtualIPThatNoClientReachesIsRefused(t *testing.T) {
 		if next.Accepted.Spec.VirtualIP != row.inForce || (len(next.Refused) > 0) != (row.refusal != "") ||
 			!strings.Contains(fmt.Sprint(next.Refused), row.refusal) {
 			t.Errorf("%s: %q is in force, with the refusals %v", name, next.Accepted.Spec.VirtualIP, next.Refused)
+		}
+	}
+}
+
+// lanWithPrinter has servers with the vip 192.0.2.5, and a printer at 192.0.2.50.
+type lanWithPrinter struct{}
+
+func (lanWithPrinter) Configured() netip.Addr { return netip.MustParseAddr("192.0.2.5") }
+
+func (l lanWithPrinter) Check(_ context.Context, addr netip.Addr) error { return l.Fault(addr) }
+
+func (lanWithPrinter) Fault(addr netip.Addr) error {
+	if addr.String() == "192.0.2.50" {
+		return errors.New("occupied")
+	}
+	return nil
+}
+
+func TestAFormerVirtualIPStaysUntilItIsReleased(t *testing.T) {
+	spec := func(address string, released ...string) *object {
+		return &object{Spec: settings.Spec{VirtualIP: address, ReleasedVirtualIPs: released}}
+	}
+	c, published := Controller{VirtualIP: lanWithPrinter{}}, settings.Document{}
+	for _, step := range []struct {
+		name   string
+		object *object
+		want   string // in force, former, refusal
+	}{
+		{"no settings", nil, "[]"},
+		{"the flag's address", spec("192.0.2.5"), "192.0.2.5 []"},
+		{"the flag again", spec(""), "[]"},
+		{"a move", spec("192.0.2.9"), "192.0.2.9 [192.0.2.5]"},
+		{"a typo", spec("192.0.2.90"), "192.0.2.90 [192.0.2.9 192.0.2.5]"},
+		{"an undo", spec("192.0.2.9"), "192.0.2.9 [192.0.2.90 192.0.2.5]"},
+		{"a refused move releases nothing", spec("192.0.2.50", "192.0.2.9", "192.0.2.5"), "192.0.2.9 [192.0.2.90 192.0.2.5] occupied"},
+		{"a release", spec("192.0.2.9", "192.0.2.90", "", "192.0.2.5"), "192.0.2.9 []"},
+		{"the list is deleted", spec("192.0.2.9"), "192.0.2.9 []"},
+		{"the object is deleted", nil, "[192.0.2.9]"},
+	} {
+		for range 2 {
+			in := input{object: step.object}
+			c.inspectVirtualIP(t.Context(), published, &in)
+			published, _ = decide(published, in, settings.Cluster{})
+			got := fmt.Sprintln(published.Accepted.Spec.VirtualIP, published.FormerVirtualIPs, published.RefusedVirtualIP.Text)
+			if strings.TrimSpace(got) != step.want {
+				t.Fatalf("%s: %q, want %q", step.name, got, step.want)
+			}
 		}
 	}
 }

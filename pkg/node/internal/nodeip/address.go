@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +24,7 @@ func (t *Tracker) Candidate() (netip.Addr, error) {
 	if len(t.cfg.Fixed) > 0 {
 		return t.cfg.Fixed[0], nil
 	}
-	out, hasRoute := DefaultRouteAddress(t.cfg.VIP())
+	out, hasRoute := DefaultRouteAddress(t.cfg.VIPs())
 	if addr, ok := t.addressAtHome(out); ok {
 		return addr, nil
 	}
@@ -38,7 +39,7 @@ func (t *Tracker) Candidate() (netip.Addr, error) {
 		if NotLAN(link.Attrs().Name) {
 			continue
 		}
-		if addr, ok := firstAddress(link, t.cfg.VIP()); ok {
+		if addr, ok := firstAddress(link, t.cfg.VIPs()); ok {
 			return addr, nil
 		}
 	}
@@ -92,7 +93,7 @@ func (t *Tracker) checkUplink(addr netip.Addr) error {
 	at := uplinkOf(addr)
 	home, err := t.home()
 	if err != nil {
-		if out, ok := DefaultRouteAddress(t.cfg.VIP()); ok && out == addr {
+		if out, ok := DefaultRouteAddress(t.cfg.VIPs()); ok && out == addr {
 			return nil
 		}
 		return fmt.Errorf("there is %s on %s, and no router yet", addr, at.name)
@@ -104,7 +105,7 @@ func (t *Tracker) checkUplink(addr netip.Addr) error {
 }
 
 // DefaultRouteAddress returns this machine's IPv4 address on a default route, other than except.
-func DefaultRouteAddress(except netip.Addr) (netip.Addr, bool) {
+func DefaultRouteAddress(except []netip.Addr) (netip.Addr, bool) {
 	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
 	if err != nil {
 		return netip.Addr{}, false
@@ -115,7 +116,7 @@ func DefaultRouteAddress(except netip.Addr) (netip.Addr, bool) {
 				continue
 			}
 		}
-		if src, ok := netip.AddrFromSlice(r.Src.To4()); ok && src != except {
+		if src, ok := netip.AddrFromSlice(r.Src.To4()); ok && !slices.Contains(except, src) {
 			return src, true
 		}
 		if link, err := netlink.LinkByIndex(r.LinkIndex); err == nil {
@@ -127,13 +128,13 @@ func DefaultRouteAddress(except netip.Addr) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-func firstAddress(link netlink.Link, except netip.Addr) (netip.Addr, bool) {
+func firstAddress(link netlink.Link, except []netip.Addr) (netip.Addr, bool) {
 	addrs, err := netlink.AddrList(link, netlink.FAMILY_V4)
 	if err != nil {
 		return netip.Addr{}, false
 	}
 	for _, a := range addrs {
-		if addr, ok := netip.AddrFromSlice(a.IP.To4()); ok && addr.IsGlobalUnicast() && addr != except {
+		if addr, ok := netip.AddrFromSlice(a.IP.To4()); ok && addr.IsGlobalUnicast() && !slices.Contains(except, addr) {
 			return addr, true
 		}
 	}

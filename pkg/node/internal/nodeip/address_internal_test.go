@@ -19,7 +19,7 @@ import (
 func isolated(t *testing.T) (*netnstest.Namespace, *Tracker) {
 	dir := t.TempDir()
 	tracker := New(Config{
-		VIP: func() netip.Addr { return netip.Addr{} }, AddressFile: filepath.Join(dir, "address"), HomeFile: filepath.Join(dir, "interface"),
+		VIPs: func() []netip.Addr { return nil }, AddressFile: filepath.Join(dir, "address"), HomeFile: filepath.Join(dir, "interface"),
 	}, slog.New(slog.DiscardHandler))
 	return netnstest.New(t, "node"), tracker
 }

@@ -16,10 +16,10 @@ import (
 
 // Config is what a Tracker needs to know of the node.
 type Config struct {
-	Fixed       []netip.Addr      // --node-ip; the first one is used
-	VIP         func() netip.Addr // the site's virtual IP, or the zero address
-	AddressFile string            // stores the node IP between starts
-	HomeFile    string            // stores the home uplink between starts
+	Fixed       []netip.Addr        // --node-ip; the first one is used
+	VIPs        func() []netip.Addr // the site's virtual IPs
+	AddressFile string              // stores the node IP between starts
+	HomeFile    string              // stores the home uplink between starts
 }
 
 // Tracker chooses the node IP. Resolve and Commit must have returned before Watch or Problems is called.

@@ -36,6 +36,7 @@ type Site struct {
 	Settings func() settings.Document
 	// VirtualIP returns nil if the site has none.
 	VirtualIP func() *status.Shared
+	Addresses func() trade.VirtualIP
 	Power     func() ups.State
 
 	// Store is nil with an external datastore.
@@ -94,7 +95,7 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatherWithin)
 	defer cancel()
-	f := trade.Facts{Hardware: m.hardware(), ForwardingFaults: m.forwardingFaults()}
+	f := trade.Facts{Hardware: m.hardware(), ForwardingFaults: m.forwardingFaults(), VirtualIP: m.Addresses()}
 	var listing sync.WaitGroup
 	listing.Go(func() { m.listWorkloads(ctx, &f) })
 	if read := s.breaches.Load(); read != nil {

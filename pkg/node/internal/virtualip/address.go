@@ -1,55 +1,86 @@
 // Package virtualip tracks the site's virtual IP on a node, and decides when a server is fit to hold the address.
-// Package vip announces the address on the LAN.
+// Package vip announces the address on the LAN. Former addresses that are not released yet are held in the same way.
 package virtualip
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
 // Address is the virtual IP as far as the node knows it. With --vip=auto, the site chooses the address at run time.
 type Address struct {
-	addr atomic.Pointer[netip.Addr]
-	file string // stores a chosen address, so that the first certificate after a restart includes it
+	served atomic.Pointer[[]netip.Addr]
+	own    atomic.Pointer[netip.Addr] // that configured stands for
+	file   string                     // stores a chosen address, so that the first certificate after a restart includes it
+	chosen chan struct{}              // wakes follow
 
-	configured   string        // the node's vip
-	fromSettings func() string // spec.virtualIP
+	configured string // the node's vip
+	settings   func() settings.Document
 
-	mu     sync.Mutex
-	notify func()
-	holder *vip.Holder // nil while the site has no virtual IP
+	mu        sync.Mutex
+	listeners []func()
+	holders   map[string]*vip.Holder        // by choice
+	faults    map[string]trade.AddressFault // by choice
 }
 
 // Load returns the configured address, or with --vip=auto the one stored in file.
 func Load(cfg config.Config, file string) *Address {
-	a := &Address{file: file, configured: cfg.VIP}
-	a.Follow(func() string { return "" })
+	a := &Address{
+		file: file, configured: cfg.VIP, chosen: make(chan struct{}, 1),
+		holders: map[string]*vip.Holder{}, faults: map[string]trade.AddressFault{},
+	}
+	own := cfg.VIP
+	if own == config.AutoVIP {
+		text, _ := os.ReadFile(file) // missing until the site has chosen
+		own = strings.TrimSpace(string(text))
+	}
+	addr, _ := netip.ParseAddr(own)
+	a.own.Store(&addr)
+	a.Follow(func() settings.Document { return settings.Document{} })
 	return a
 }
 
-// known returns the address of a choice as far as the node knows it without the datastore, or the zero address.
-func (a *Address) known(choice string) netip.Addr {
-	if choice == config.AutoVIP {
-		text, _ := os.ReadFile(a.file) // missing until the site has chosen
-		choice = strings.TrimSpace(string(text))
+// known returns the addresses of the choices, as far as the node knows them without the datastore.
+func (a *Address) known(choices []string) (all []netip.Addr) {
+	for _, choice := range choices {
+		addr, _ := netip.ParseAddr(choice)
+		if choice == config.AutoVIP {
+			addr = *a.own.Load()
+		}
+		if addr.IsValid() {
+			all = append(all, addr)
+		}
 	}
-	addr, _ := netip.ParseAddr(choice)
-	return addr
+	return all
 }
 
-// Get returns the virtual IP, or the zero address.
-func (a *Address) Get() netip.Addr { return *a.addr.Load() }
+// All returns every address on which the site answers, the primary one first. Callers must not modify the result.
+func (a *Address) All() []netip.Addr { return *a.served.Load() }
+
+// Get returns the primary virtual IP: the one that is set, else the latest former one, else the zero address.
+func (a *Address) Get() netip.Addr { return cmp.Or(a.All()...) }
+
+// Secondary returns All without the primary address.
+func (a *Address) Secondary() []netip.Addr {
+	all := a.All()
+	return all[min(1, len(all)):]
+}
 
 // URL returns the URL of the API at the virtual IP, or "".
 func (a *Address) URL(port int) string {
@@ -60,27 +91,42 @@ func (a *Address) URL(port int) string {
 	return "https://" + net.JoinHostPort(addr.String(), strconv.Itoa(port))
 }
 
-// OnChange sets the function to call when the address becomes known or changes.
-func (a *Address) OnChange(notify func()) {
+// OnChange adds a function to call when the addresses or their faults change.
+func (a *Address) OnChange(listener func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.notify = notify
+	a.listeners = append(a.listeners, listener)
 }
 
-func (a *Address) hold(h *vip.Holder) {
+func (a *Address) notify() {
+	a.mu.Lock()
+	listeners := a.listeners
+	a.mu.Unlock()
+	for _, listener := range listeners {
+		listener()
+	}
+}
+
+// running returns the holders, that of the primary address first.
+func (a *Address) running() (holders []*vip.Holder) {
+	choices := a.choices()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.holder = h
+	for _, choice := range choices {
+		if h := a.holders[choice]; h != nil {
+			holders = append(holders, h)
+		}
+	}
+	return holders
 }
 
-// Status returns nil on a node that never holds the virtual IP.
+// Status describes the primary address. It returns nil on a node that never holds the virtual IP.
 func (a *Address) Status() *status.Shared {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.holder == nil {
+	holders := a.running()
+	if len(holders) == 0 {
 		return nil
 	}
-	now := a.holder.Status()
+	now := holders[0].Status()
 	out := &status.Shared{Here: now.Holding}
 	if now.Address.IsValid() {
 		out.Address = now.Address.String()
@@ -88,23 +134,39 @@ func (a *Address) Status() *status.Shared {
 	return out
 }
 
-func (a *Address) set(addr netip.Addr, certify func() error, log *slog.Logger) {
-	if old := a.addr.Swap(&addr); *old != addr {
-		log.Info("the site's address", "address", addr)
-		if addr.IsValid() && a.choice() == config.AutoVIP {
-			if err := atomicfile.Write(a.file, []byte(addr.String()+"\n"), 0o600); err != nil {
-				log.Warn("the site's address is not remembered", "err", err)
-			}
-		}
-		// Clients need the address in the certificate now, not at the next renewal.
-		if err := certify(); err != nil {
-			log.Warn("the site's address is not in the certificate yet, trying again", "err", err)
-		}
-	}
+// Facts returns what the verdict needs.
+func (a *Address) Facts() trade.VirtualIP {
+	d, choices := a.settings(), a.choices()
+	facts := trade.VirtualIP{Primary: cmp.Or(a.known(choices)...), Former: a.former(d), Refused: d.RefusedVirtualIP}
 	a.mu.Lock()
-	notify := a.notify
-	a.mu.Unlock()
-	if notify != nil {
-		notify()
+	defer a.mu.Unlock()
+	for _, choice := range choices {
+		if fault := a.faults[choice]; fault.Address.IsValid() {
+			facts.Faults = append(facts.Faults, fault)
+		}
 	}
+	return facts
+}
+
+// remember stores the address that the site has chosen for --vip=auto.
+func (a *Address) remember(addr netip.Addr, log *slog.Logger) {
+	if old := a.own.Swap(&addr); *old == addr {
+		return
+	}
+	if err := atomicfile.Write(a.file, []byte(addr.String()+"\n"), 0o600); err != nil {
+		log.Warn("the site's address is not remembered", "err", err)
+	}
+	loop.Wake(a.chosen)
+}
+
+func (a *Address) set(all []netip.Addr, certify func() error, log *slog.Logger) {
+	if old := a.served.Swap(&all); slices.Equal(*old, all) {
+		return
+	}
+	log.Info("the site's address", "address", a.Get(), "former", a.Secondary())
+	// Clients need the address in the certificate now, not at the next renewal.
+	if err := certify(); err != nil {
+		log.Warn("the site's address is not in the certificate yet, trying again", "err", err)
+	}
+	a.notify()
 }

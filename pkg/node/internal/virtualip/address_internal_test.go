@@ -14,10 +14,12 @@ func TestChosenAddressIsCertifiedOnceAndStored(t *testing.T) {
 	a, certified, notified := Load(auto, file), 0, 0
 	a.OnChange(func() { notified++ })
 	for range 2 {
-		a.set(netip.MustParseAddr("192.0.2.9"), func() error { certified++; return nil }, slog.New(slog.DiscardHandler))
+		log := slog.New(slog.DiscardHandler)
+		a.remember(netip.MustParseAddr("192.0.2.9"), log)
+		a.set(a.known(a.choices()), func() error { certified++; return nil }, log)
 	}
-	if certified != 1 || notified != 2 {
-		t.Errorf("certified %d times and notified %d times, want 1 and 2", certified, notified)
+	if certified != 1 || notified != 1 {
+		t.Errorf("certified %d times and notified %d times, want once each", certified, notified)
 	}
 	for setting, want := range map[string]string{config.AutoVIP: "https://192.0.2.9:6443", "192.0.2.5": "https://192.0.2.5:6443", "": ""} {
 		if got := Load(config.Config{VIP: setting}, file).URL(6443); got != want {

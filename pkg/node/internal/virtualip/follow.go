@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
@@ -23,53 +24,58 @@ const followEvery = 500 * time.Millisecond
 
 // Follow makes spec.virtualIP of the SiteSettings win over the node's vip. All servers need the same address at the
 // same time, which only the shared object can give them. Call Follow before any component runs.
-func (a *Address) Follow(fromSettings func() string) {
-	a.fromSettings = fromSettings
-	a.addr.Store(new(a.known(a.choice())))
+func (a *Address) Follow(current func() settings.Document) {
+	a.settings = current
+	a.served.Store(new(a.known(a.choices())))
 }
 
-// choice returns an address, config.AutoVIP, or "" for a site without a virtual IP.
-func (a *Address) choice() string { return cmp.Or(a.fromSettings(), a.configured) }
+// choice returns an address, config.AutoVIP, or "" for a site that sets no virtual IP.
+func (a *Address) choice(d settings.Document) string {
+	return cmp.Or(d.Accepted.Spec.VirtualIP, a.configured)
+}
+
+// former leaves out the address in force, which the document lists if the leader did not know the site's choice yet.
+func (a *Address) former(d settings.Document) []netip.Addr {
+	inForce := a.known([]string{a.choice(d)})
+	return slices.DeleteFunc(slices.Clone(d.FormerVirtualIPs), func(addr netip.Addr) bool { return slices.Contains(inForce, addr) })
+}
+
+// choices returns what needs a holder: the choice, if any, and the former addresses.
+func (a *Address) choices() (all []string) {
+	d := a.settings()
+	if choice := a.choice(d); choice != "" {
+		all = append(all, choice)
+	}
+	for _, addr := range a.former(d) {
+		all = append(all, addr.String())
+	}
+	return all
+}
 
 // Notes says when the node's own vip is not in force.
 func (a *Address) Notes() []error {
-	if a.configured == "" || a.choice() == a.configured {
+	choice := a.choice(a.settings())
+	if a.configured == "" || choice == a.configured {
 		return nil
 	}
-	return []error{remedy.Wrap(fmt.Errorf("the virtual IP is %s from the SiteSettings, and not this node's vip %s", a.choice(), a.configured),
+	return []error{remedy.Wrap(fmt.Errorf("the virtual IP is %s from the SiteSettings, and not this node's vip %s", choice, a.configured),
 		"to use the node's setting, remove spec.virtualIP")}
 }
 
 // Problems returns why the virtual IP is not served.
-func (a *Address) Problems() []error {
-	a.mu.Lock()
-	holder := a.holder
-	a.mu.Unlock()
-	if holder == nil {
-		return nil
+func (a *Address) Problems() (all []error) {
+	for _, holder := range a.running() {
+		if s := holder.Status(); !s.Address.IsValid() && s.Err == nil {
+			all = append(all, errors.New("the site looks for a free address of the LAN"))
+		}
+		all = append(all, holder.Problems()...)
 	}
-	if s := holder.Status(); !s.Address.IsValid() && s.Err == nil {
-		return []error{errors.New("the site looks for a free address of the LAN")}
-	}
-	return holder.Problems()
+	return all
 }
 
-// Component returns what holds the address while the server leads and can serve traffic.
+// Component returns what holds the addresses while the server leads and can serve traffic.
 func (a *Address) Component(s Server, log *slog.Logger) run.Component {
-	hold := func(ctx context.Context, choice string) error {
-		server := s
-		if choice != config.AutoVIP {
-			server.Fixed, server.Memory = a.known(choice), nil
-		}
-		holder, err := a.newHolder(server, log)
-		if err != nil {
-			return err
-		}
-		g, ctx := errgroup.WithContext(ctx)
-		g.Go(func() error { return s.API.Run(ctx, func() {}) })
-		g.Go(func() error { return holder.Run(ctx, func() {}) })
-		return g.Wait()
-	}
+	hold := func(ctx context.Context, choice string) error { return a.hold(ctx, s, choice, log) }
 	lan := vip.OnLANOf(func() netip.Addr { return s.NodeIP })
 	return run.Func("vip", func(ctx context.Context, ready func()) error {
 		ready()
@@ -77,34 +83,53 @@ func (a *Address) Component(s Server, log *slog.Logger) run.Component {
 	})
 }
 
-// follow runs hold for each choice in turn, until ctx ends.
+// follow runs hold for each of the choices, until ctx ends. An address that becomes a former one keeps its holder, so
+// that its connections last.
 func (a *Address) follow(ctx context.Context, hold func(context.Context, string) error, drop func(netip.Addr) error,
 	certify func() error, log *slog.Logger,
 ) error {
-	for ctx.Err() == nil {
-		choice := a.choice()
-		if old, next := a.Get(), a.known(choice); old != next {
-			// A holder that stops leaves its address on the interface for the next one.
-			if old.IsValid() {
-				if err := drop(old); err != nil {
-					log.Warn("the former virtual IP stays until it expires", "address", old, "err", err)
-				}
+	g, ctx := errgroup.WithContext(ctx)
+	stops := map[string]func(){}
+	for {
+		choices := a.choices()
+		for choice, stop := range stops {
+			if !slices.Contains(choices, choice) {
+				stop()
+				delete(stops, choice)
 			}
-			a.set(next, certify, log)
 		}
-		a.hold(nil)
-		g, chosen := errgroup.WithContext(ctx)
-		chosen, stop := context.WithCancel(chosen)
-		if choice != "" {
-			g.Go(func() error { return hold(chosen, choice) })
+		next := a.known(choices)
+		for _, old := range a.All() {
+			if slices.Contains(next, old) {
+				continue
+			}
+			// A holder that stops leaves its address on the interface for the next one.
+			if err := drop(old); err != nil {
+				log.Warn("the former virtual IP stays until it expires", "address", old, "err", err)
+			}
 		}
-		for chosen.Err() == nil && a.choice() == choice {
-			retry.Sleep(chosen, followEvery)
+		a.set(next, certify, log)
+		for _, choice := range choices {
+			if stops[choice] == nil {
+				stops[choice] = start(ctx, g, func(ctx context.Context) error { return hold(ctx, choice) })
+			}
 		}
-		stop()
-		if err := g.Wait(); err != nil {
-			return err
+		if !loop.WaitUntil(ctx, a.chosen, time.After(followEvery)) {
+			return g.Wait()
 		}
 	}
-	return nil
+}
+
+// start runs work in g. The result ends the work and waits for it.
+func start(ctx context.Context, g *errgroup.Group, work func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	g.Go(func() error {
+		defer close(done)
+		return work(ctx)
+	})
+	return func() {
+		cancel()
+		<-done
+	}
 }

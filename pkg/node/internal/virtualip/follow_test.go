@@ -2,6 +2,7 @@ package virtualip
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -12,8 +13,19 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/config"
 )
+
+// document takes spec.virtualIP, followed by the former addresses, with commas between them.
+func document(addresses string) (d settings.Document) {
+	all := strings.Split(addresses, ",")
+	d.Accepted.Spec.VirtualIP = all[0]
+	for _, former := range all[1:] {
+		d.FormerVirtualIPs = append(d.FormerVirtualIPs, netip.MustParseAddr(former))
+	}
+	return d
+}
 
 func TestTheSiteSettingsChangeTheAddressWithoutARestart(t *testing.T) {
 	type step struct{ settings, address, events string }
@@ -22,6 +34,9 @@ func TestTheSiteSettingsChangeTheAddressWithoutARestart(t *testing.T) {
 			{"", "invalid IP", ""},
 			{"192.0.2.7", "192.0.2.7", "certify, hold 192.0.2.7"},
 			{"192.0.2.8", "192.0.2.8", "stop, drop 192.0.2.7, certify, hold 192.0.2.8"},
+			{"192.0.2.7,192.0.2.8", "192.0.2.7", "certify, hold 192.0.2.7"},
+			{",192.0.2.7,192.0.2.8", "192.0.2.7", ""},
+			{",192.0.2.8", "192.0.2.8", "stop, drop 192.0.2.7, certify"},
 			{"", "invalid IP", "stop, drop 192.0.2.8, certify"},
 		},
 		"192.0.2.5": {
@@ -42,10 +57,10 @@ func TestTheSiteSettingsChangeTheAddressWithoutARestart(t *testing.T) {
 			if err := os.WriteFile(file, []byte("192.0.2.9\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			var settings atomic.Value
-			settings.Store("")
+			var current atomic.Value
+			current.Store("")
 			a, events := Load(config.Config{VIP: configured}, file), make(chan string, 10)
-			a.Follow(func() string { return settings.Load().(string) })
+			a.Follow(func() settings.Document { return document(current.Load().(string)) })
 			hold := func(ctx context.Context, choice string) error {
 				events <- "hold " + choice
 				<-ctx.Done()
@@ -60,7 +75,7 @@ func TestTheSiteSettingsChangeTheAddressWithoutARestart(t *testing.T) {
 				}
 			}()
 			for _, s := range steps {
-				settings.Store(s.settings)
+				current.Store(s.settings)
 				time.Sleep(2 * followEvery)
 				synctest.Wait()
 				var got []string
@@ -80,8 +95,8 @@ func TestTheSiteSettingsChangeTheAddressWithoutARestart(t *testing.T) {
 
 func TestTheAddressOfTheSiteSettingsIsKnownAtBoot(t *testing.T) {
 	a := Load(config.Config{VIP: "192.0.2.5"}, filepath.Join(t.TempDir(), "vip"))
-	a.Follow(func() string { return "192.0.2.7" })
-	if got := a.Get().String(); got != "192.0.2.7" {
+	a.Follow(func() settings.Document { return document("192.0.2.7,192.0.2.5") })
+	if got := fmt.Sprint(a.All()); got != "[192.0.2.7 192.0.2.5]" {
 		t.Errorf("the first certificate would have %s", got)
 	}
 }

@@ -4,8 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/run"
@@ -24,7 +29,6 @@ type Datastore interface {
 // Server describes a server that may hold the virtual IP.
 type Server struct {
 	NodeIP     netip.Addr
-	Fixed      netip.Addr // set by Component, unless the site chooses the address
 	Memory     vip.Memory // for a site that chooses the address
 	Leadership vip.Leadership
 	Datastore  Datastore
@@ -34,16 +38,43 @@ type Server struct {
 	Certify func() error
 }
 
+// hold serves one choice and watches the LAN for its faults, until ctx ends.
+func (a *Address) hold(ctx context.Context, s Server, choice string, log *slog.Logger) error {
+	holder, err := a.newHolder(s, choice, log)
+	if err != nil {
+		return err
+	}
+	a.mu.Lock()
+	a.holders[choice] = holder
+	a.mu.Unlock()
+	defer func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.holders, choice)
+		delete(a.faults, choice)
+	}()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.API.Run(ctx, func() {}) })
+	g.Go(func() error { return holder.Run(ctx, func() {}) })
+	address := func() netip.Addr { return holder.Status().Address }
+	a.Inspector(s.NodeIP, s.API.Servers).watch(ctx, address, log, func(fault trade.AddressFault) {
+		a.mu.Lock()
+		a.faults[choice] = fault
+		a.mu.Unlock()
+		a.notify()
+	})
+	return g.Wait()
+}
+
 // newHolder returns what holds the address while the server leads and can serve traffic.
-func (a *Address) newHolder(s Server, log *slog.Logger) (*vip.Holder, error) {
+func (a *Address) newHolder(s Server, choice string, log *slog.Logger) (*vip.Holder, error) {
 	lan := vip.OnLANOf(func() netip.Addr { return s.NodeIP })
 	began := time.Now()
 	serves := func() bool { return health.ServesTraffic(s.Components(), time.Since(began)) }
 	cfg := vip.Config{
-		Address: s.Fixed, Memory: s.Memory, Leadership: s.Leadership, LAN: lan,
+		Leadership: s.Leadership, LAN: lan,
 		Healthy:  func() bool { return s.API.Healthy() && serves() },
 		Degraded: &vip.Degraded{Routes: serves, Successor: s.API.AnyReady},
-		Changed:  func(addr netip.Addr) { a.set(addr, s.Certify, log) },
 		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil }},
 		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
 			if serves() && s.API.Check(ctx) == nil {
@@ -51,16 +82,19 @@ func (a *Address) newHolder(s Server, log *slog.Logger) (*vip.Holder, error) {
 			}
 		}},
 		Yield: func(ctx context.Context) {
+			if slices.Index(a.choices(), choice) != 0 {
+				return // one handover moves all addresses
+			}
 			log.Warn("this server cannot serve the virtual IP; handing over the leadership")
 			if err := s.Datastore.TransferLeader(ctx); err != nil {
 				log.Warn("no other server leads", "err", err)
 			}
 		},
 	}
-	holder, err := vip.New(cfg, log)
-	if err != nil {
+	if choice == config.AutoVIP {
+		cfg.Memory, cfg.Changed = s.Memory, func(addr netip.Addr) { a.remember(addr, log) }
+	} else if err := cfg.Address.UnmarshalText([]byte(choice)); err != nil {
 		return nil, err
 	}
-	a.hold(holder)
-	return holder, nil
+	return vip.New(cfg, log)
 }
