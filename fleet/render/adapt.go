@@ -66,6 +66,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsDevicesLevel) {
 			v.requires = max(v.requires, wire.CapabilityDevices)
 		}
+		if slices.ContainsFunc(v.objects, releasesVirtualIPs) {
+			v.requires = max(v.requires, wire.CapabilityVerdict)
+		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warn(f.String())

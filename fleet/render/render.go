@@ -42,6 +42,8 @@ type Site struct {
 	Adopted bool
 	// NodeSizes are those of all its nodes, when they are known.
 	NodeSizes []NodeSize
+	// VirtualIP is the address in force, and ServerVIP the servers' vip setting, when they are known.
+	VirtualIP, ServerVIP string
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -172,6 +174,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if result.Plan = makePlan(ctx, w, result, previous); len(w.findings) > 0 { // updates that no site can carry out
 		return nil, w.findings.Sorted()
 	}
+	warnOfVirtualIPs(w.sites, result, previous)
 	return result, nil
 }
 
@@ -193,6 +196,8 @@ type place struct {
 	nodes         int
 	nodeSizes     []NodeSize
 	adopted       bool
+	virtualIP     string
+	serverVIP     string
 }
 
 // onSite is an app on a site. It is small, because there is one for every site and app.
@@ -235,6 +240,7 @@ func (w *work) allSites(given []Site) []*place {
 	for _, s := range given {
 		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability}
 		p.architectures, p.nodes, p.nodeSizes, p.adopted = s.Architectures, s.Nodes, s.NodeSizes, s.Adopted
+		p.virtualIP, p.serverVIP = s.VirtualIP, s.ServerVIP
 		if w.fleet.Site(s.Name) == nil { // a declaration replaces them
 			p.own = make(map[string]repo.Given, len(s.Variables))
 			for name, v := range s.Variables {

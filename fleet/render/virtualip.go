@@ -9,3 +9,8 @@ import (
 func setsVirtualIP(o *object) bool {
 	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "virtualIP"}) != nil
 }
+
+// releasesVirtualIPs reports whether an object has a field that a site below level wire.CapabilityVerdict would refuse.
+func releasesVirtualIPs(o *object) bool {
+	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "releasedVirtualIPs"}) != nil
+}

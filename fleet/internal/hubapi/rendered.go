@@ -27,6 +27,9 @@ func TargetOf(s *api.Site) render.Site {
 		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
 		Capability: new(s.Status.AssumedCapability()), Nodes: len(s.Status.Nodes), Adopted: s.Status.Adopted,
 	}
+	if settings := s.Status.NodeSettings; settings != nil {
+		t.VirtualIP, t.ServerVIP = settings.VirtualIP, settings.Flags["vip"]
+	}
 	for _, node := range s.Status.Nodes {
 		t.NodeSizes = append(t.NodeSizes, render.NodeSize{MilliCPU: node.CPU, MemoryBytes: node.Memory})
 		if node.Arch != "" && !slices.Contains(t.Architectures, node.Arch) {
