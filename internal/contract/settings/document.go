@@ -23,7 +23,7 @@ type Document struct {
 	Nodes []netip.Addr `json:"nodes,omitempty"`
 	// Refused says why newer input is not in force, for `atoll status` on every node.
 	Refused []Refusal `json:"refused,omitempty"`
-	// RefusedVirtualIP repeats a refusal of the virtual IP, for the verdict.
+	// RefusedVirtualIP is the last refusal of an address since the virtual IP changed. The verdict needs it after a rollback.
 	RefusedVirtualIP Refusal `json:"refusedVirtualIP,omitzero"`
 	// FormerVirtualIPs were in force and have not been released, the latest first. The site still answers on them.
 	FormerVirtualIPs []netip.Addr `json:"formerVirtualIPs,omitempty"`

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -64,6 +65,9 @@ func decide(published settings.Document, in input, cluster settings.Cluster) (se
 	}
 	if problems = problems[:min(len(problems), maxProblems)]; len(problems) > 0 {
 		next.Accepted = published.Accepted
+	}
+	if next.Accepted.Spec.VirtualIP == published.Accepted.Spec.VirtualIP {
+		next.RefusedVirtualIP = cmp.Or(next.RefusedVirtualIP, published.RefusedVirtualIP)
 	}
 	if !cluster.ExternalDatastore {
 		next.FormerVirtualIPs = in.formerVirtualIPs(published, next.Accepted.Spec)

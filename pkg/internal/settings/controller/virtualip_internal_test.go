@@ -60,7 +60,7 @@ func TestAFormerVirtualIPStaysUntilItIsReleased(t *testing.T) {
 	for _, step := range []struct {
 		name   string
 		object *object
-		want   string // in force, former, refusal
+		want   string // in force, former, last refusal
 	}{
 		{"no settings", nil, "[]"},
 		{"the flag's address", spec("192.0.2.5"), "192.0.2.5 []"},
@@ -69,8 +69,8 @@ func TestAFormerVirtualIPStaysUntilItIsReleased(t *testing.T) {
 		{"a typo", spec("192.0.2.90"), "192.0.2.90 [192.0.2.9 192.0.2.5]"},
 		{"an undo", spec("192.0.2.9"), "192.0.2.9 [192.0.2.90 192.0.2.5]"},
 		{"a refused move releases nothing", spec("192.0.2.50", "192.0.2.9", "192.0.2.5"), "192.0.2.9 [192.0.2.90 192.0.2.5] occupied"},
-		{"a release", spec("192.0.2.9", "192.0.2.90", "", "192.0.2.5"), "192.0.2.9 []"},
-		{"the list is deleted", spec("192.0.2.9"), "192.0.2.9 []"},
+		{"a release", spec("192.0.2.9", "192.0.2.90", "", "192.0.2.5"), "192.0.2.9 [] occupied"},
+		{"the list is deleted", spec("192.0.2.9"), "192.0.2.9 [] occupied"},
 		{"the object is deleted", nil, "[192.0.2.9]"},
 	} {
 		for range 2 {

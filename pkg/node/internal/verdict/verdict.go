@@ -60,6 +60,7 @@ type Site struct {
 type Service struct {
 	site     atomic.Pointer[member]
 	breaches atomic.Pointer[Breaches]
+	failures atomic.Pointer[Failures]
 }
 
 // Breaches returns trade.Facts.Breaches.
@@ -101,6 +102,7 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	if read := s.breaches.Load(); read != nil {
 		listing.Go(func() { f.Breaches = (*read)(ctx) })
 	}
+	listing.Go(func() { f.VirtualIP.Refused = s.refusedVirtualIP(ctx, m.Settings()) })
 	m.askServers(ctx, &f)
 	listing.Wait()
 	return f

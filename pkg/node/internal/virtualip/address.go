@@ -137,7 +137,7 @@ func (a *Address) Status() *status.Shared {
 // Facts returns what the verdict needs.
 func (a *Address) Facts() trade.VirtualIP {
 	d, choices := a.settings(), a.choices()
-	facts := trade.VirtualIP{Primary: cmp.Or(a.known(choices)...), Former: a.former(d), Refused: d.RefusedVirtualIP}
+	facts := trade.VirtualIP{Primary: cmp.Or(a.known(choices)...), Former: a.former(d)}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, choice := range choices {

@@ -1,0 +1,28 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/depot"
+	"github.com/atollhq/atoll/fleet/agent/internal/records"
+)
+
+// Failures returns why the site has rolled back apps that the hub still assigns, for the verdict on any server.
+func (a *Agent) Failures(ctx context.Context) (reasons []string) {
+	desired := a.depot.Current()
+	if desired == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	for name, app := range depot.ByName(desired) {
+		trial, err := records.ReadTrial(ctx, a.cfg.KV, name)
+		if err != nil {
+			a.log.Debug("an app's failure was not read", "app", name, "err", err)
+		} else if trial.Bad == app.Key() {
+			reasons = append(reasons, trial.Reason)
+		}
+	}
+	return reasons
+}
