@@ -106,6 +106,10 @@ type shopOptions struct {
 	oneNode bool
 	// secondSite leaves room in the lab for another shop.
 	secondSite bool
+	// spareNodes are further machines beside oneNode, which stay off until addServers.
+	spareNodes int
+	// vipInSettings also sets the virtual IP in the SiteSettings.
+	vipInSettings bool
 	// noChecks leaves out the trade check, which binaries below capability level 8 refuse.
 	noChecks bool
 	// binary runs the hub and the nodes, in place of the binary under test.
@@ -130,7 +134,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 		options.DiskMB = 0
 	}
 	if o.oneNode {
-		options.Nodes, options.Servers = 1, 1
+		options.Nodes, options.Servers = 1+o.spareNodes, 1+o.spareNodes
 	}
 	if o.secondSite {
 		options.Sites = 2
@@ -138,6 +142,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	l := lab.New(t, options)
 	s := &shop{chain: &chain{t: t, hub: hubInLab(t, l)}, lab: l, site: l.Site(1), nodes: l.Site(1).Nodes()}
 	s.vip = s.nodes[0].Address().Prev().Prev()
+	s.nodes = s.nodes[:len(s.nodes)-o.spareNodes]
 	s.key, s.recipient = keyFile(t)
 	s.hub.binary = o.binary
 	if o.beforeHub != nil {
@@ -214,6 +219,9 @@ func (s *shop) settingsFile(o shopOptions) string {
 		"  backups: {recipients: [" + s.recipient + "], schedule: '@every 2m'}\n"
 	if !o.noChecks {
 		file += "  trade: {checks: [{name: sale, method: POST, path: /sale/0, contains: sold}]}\n"
+	}
+	if o.vipInSettings {
+		file += "  virtualIP: " + s.vip.String() + "\n"
 	}
 	return file
 }
