@@ -61,18 +61,21 @@ type Removal struct {
 	Kept bool `json:"kept,omitempty"`
 	// Replaced reports that the object is deleted and created again, because an update is forced.
 	Replaced bool `json:"replaced,omitempty"`
+	// Note qualifies a deletion that depends on the site.
+	Note string `json:"note,omitempty"`
 }
 
 // makePlan compares what sites were told before with what they are told now.
 func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	p := Plan{Sites: len(w.sites)}
 	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]*contents{}, bytes: map[[2]wire.Digest]int64{}}
+	c.older = map[[2]wire.Digest]int{}
 	c.replaced, p.Warnings = checkUpdates(w, c)
 	checkStorage(w, c)
 	p.Warnings = append(p.Warnings, w.warnings...)
 	images := newImageCosts(ctx, w, c)
 	for _, s := range w.sites {
-		total, changed := c.site(s.name)
+		total, changed := c.site(s.name, s.level != nil && *s.level < wire.CapabilityVerdict)
 		total += images.site(s)
 		p.BytesPerSite = max(p.BytesPerSite, total)
 		p.BytesTotal += total
@@ -87,6 +90,7 @@ func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 		app := c.app(name)
 		c.addLifecycle(&app)
 		p.Apps, p.Warnings = append(p.Apps, app), append(p.Warnings, c.changedRules(name)...)
+		p.Warnings = append(p.Warnings, c.snapshotWarnings(name)...)
 	}
 	images.addImages(w, &p)
 	return p
@@ -102,9 +106,10 @@ type comparison struct {
 	replaced map[string][]Removal // by app
 	bytes    map[[2]wire.Digest]int64
 	compared comparedValues
+	older    map[[2]wire.Digest]int // of changes: the sites that guard neither snapshots nor against cascades
 }
 
-func (c *comparison) site(name string) (bytes int64, changed bool) {
+func (c *comparison) site(name string, older bool) (bytes int64, changed bool) {
 	before := c.previous.Sites[name]
 	count := func(app string, from, to wire.Digest) {
 		if c.changes[app] == nil {
@@ -114,6 +119,9 @@ func (c *comparison) site(name string) (bytes int64, changed bool) {
 		if from != to {
 			changed = true
 			bytes += c.cost(from, to)
+			if older {
+				c.older[[2]wire.Digest{from, to}]++
+			}
 		}
 	}
 	apps, stay := c.r.Sites[name], 0
@@ -226,7 +234,8 @@ func (c *comparison) app(name string) AppPlan {
 				altered[i.String()] = true
 			}
 		}
-		c.removals(deleted, from, to, sites)
+		c.removals(deleted, change, sites-c.older[change], false)
+		c.removals(deleted, change, c.older[change], true)
 	}
 	p.Values = c.values[name]
 	switch {
@@ -246,7 +255,9 @@ func (c *comparison) app(name string) AppPlan {
 		p.Deleted = append(p.Deleted, *d)
 	}
 	p.Deleted = append(p.Deleted, c.replaced[name]...)
-	slices.SortStableFunc(p.Deleted, func(a, b Removal) int { return cmp.Compare(a.Object, b.Object) })
+	slices.SortStableFunc(p.Deleted, func(a, b Removal) int {
+		return cmp.Or(cmp.Compare(a.Object, b.Object), cmp.Compare(a.Note, b.Note))
+	})
 	return p
 }
 

@@ -64,13 +64,13 @@ func (c *comparison) contents(d wire.Digest) *contents {
 }
 
 // removals collects what sites lose when they go from one bundle to another, and what the guards will say.
-func (c *comparison) removals(deleted map[string]*Removal, from, to wire.Digest, sites int) {
-	before, after := c.contents(from), c.contents(to)
-	if before.bundle == nil {
+func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, sites int, older bool) {
+	before, after := c.contents(step[0]), c.contents(step[1])
+	if before.bundle == nil || sites == 0 {
 		return
 	}
 	guards := cmp.Or(after.bundle, before.bundle).Guards // a removed app has only its old guards
-	removed := to == ""
+	removed := step[1] == ""
 	var staying, going []Removal
 	var kept, unprotected []wire.Manifest // parallel to staying and going
 	for _, data := range before.bundle.Objects {
@@ -79,8 +79,7 @@ func (c *comparison) removals(deleted map[string]*Removal, from, to wire.Digest,
 		if after.objects[i] != nil || after.hooks[i] {
 			continue
 		}
-		marker := o.keptBy()
-		if r := (Removal{Object: i.String(), Held: cmp.Or(marker, guards.Keeps(wire.Object(i), removed)), Kept: marker != ""}); r.Held != "" {
+		if r := removalOf(o, guards, removed, older); r.Held != "" {
 			staying, kept = append(staying, r), append(kept, data)
 		} else {
 			going, unprotected = append(going, r), append(unprotected, data)
@@ -88,18 +87,39 @@ func (c *comparison) removals(deleted map[string]*Removal, from, to wire.Digest,
 	}
 	needed := retention.Needed(kept, unprotected, removed)
 	for i, workload := range needed {
+		if older && retention.NeedsByName(kept[workload]) {
+			delete(needed, i)
+			continue
+		}
 		going[i].Held = staying[workload].Object + " needs it"
 	}
 	held := guards.Holds(len(going)-len(needed), len(before.objects), removed)
 	for _, r := range slices.Concat(staying, going) {
 		// An object may be kept in one variant and deleted in another.
-		key := fmt.Sprint(r.Object, r.Kept)
+		key := fmt.Sprint(r.Object, r.Kept, r.Note)
 		if deleted[key] == nil {
-			deleted[key] = &Removal{Object: r.Object, Kept: r.Kept}
+			deleted[key] = &Removal{Object: r.Object, Kept: r.Kept, Note: r.Note}
 		}
 		deleted[key].Sites += sites
 		deleted[key].Held = cmp.Or(r.Held, held, deleted[key].Held)
 	}
+}
+
+// removalOf says what a site does with an object that has left its app. older is a site below wire.CapabilityVerdict.
+func removalOf(o *object, guards wire.Guards, removed, older bool) Removal {
+	i, marker := wire.Object(o.id()), o.keptBy()
+	r := Removal{Object: o.id().String(), Held: cmp.Or(marker, guards.Keeps(i, removed)), Kept: marker != ""}
+	switch {
+	case r.Kept, removed && guards.KeepOnRemoval:
+	case r.Held != "" && older && i.IsSnapshot():
+		r.Held, r.Note = "", "with its data: atoll there is too old to keep snapshots"
+	case r.Held != "", !retention.MayCascade(o.data):
+	case older:
+		r.Note = "with any data that it holds: atoll there is too old to check"
+	default:
+		r.Note = "unless a guarded object, such as a claim, would go with it"
+	}
+	return r
 }
 
 // removals returns the objects that ask to be kept, or the others.
@@ -123,6 +143,8 @@ func (a AppPlan) writeRemovals(out io.Writer) {
 				note = " (created again, because of " + forceMarker + ")"
 			case r.Held != "":
 				note = " (kept: " + r.Held + ")"
+			case r.Note != "":
+				note = " (" + r.Note + ")"
 			}
 			fmt.Fprintf(out, "  - %s on %s%s\n", r.Object, prose.Count(r.Sites, "site"), note)
 		}

@@ -20,7 +20,21 @@ type Guards struct {
 type Object struct{ Group, Kind, Namespace, Name string }
 
 // guarded are the kinds that hold data or other objects.
-var guarded = []Object{{Kind: "Namespace"}, {Group: "apiextensions.k8s.io", Kind: "CustomResourceDefinition"}, {Kind: "PersistentVolumeClaim"}, {Kind: "PersistentVolume"}, {Group: "apps", Kind: "StatefulSet"}}
+var guarded = []Object{
+	{Kind: "Namespace"}, {Group: "apiextensions.k8s.io", Kind: "CustomResourceDefinition"},
+	{Kind: "PersistentVolumeClaim"}, {Kind: "PersistentVolume"}, {Group: "apps", Kind: "StatefulSet"},
+	{Group: snapshotGroup, Kind: "VolumeSnapshot"}, {Group: snapshotGroup, Kind: "VolumeSnapshotContent"},
+}
+
+const snapshotGroup = "snapshot.storage.k8s.io"
+
+// IsSnapshot reports whether o is a VolumeSnapshot or its content. Sites below CapabilityVerdict do not guard those.
+func (o Object) IsSnapshot() bool {
+	return o.Group == snapshotGroup && slices.Contains(guarded, Object{Group: o.Group, Kind: o.Kind})
+}
+
+// GuardedGroupKinds is GuardedKinds with the API groups.
+func GuardedGroupKinds() []Object { return slices.Clone(guarded) }
 
 // GuardedKinds lists the kinds that stay unless an app allows to delete them.
 func GuardedKinds() (kinds []string) {

@@ -54,6 +54,7 @@ type workload struct {
 	// account is set once the pods' ServiceAccount is among the needed objects. The bindings of an account that the app
 	// still has are deleted, because a release that drops a binding means to revoke those rights.
 	account string
+	byName  bool // see operandOf
 }
 
 func workloadOf(o wire.Manifest) (w *workload, ok bool) {
@@ -68,7 +69,7 @@ func workloadOf(o wire.Manifest) (w *workload, ok bool) {
 	template := convert[corev1.PodTemplateSpec](field)
 	pod := &template.Spec
 	if len(pod.Containers) == 0 {
-		return nil, false
+		return operandOf(o)
 	}
 	w = &workload{namespace: id.Namespace, labels: template.Labels, names: map[wire.Object]bool{}}
 	for _, config := range takeover.ConfigsOfPod(pod) {

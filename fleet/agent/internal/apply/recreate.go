@@ -51,6 +51,12 @@ func recreation(ctx context.Context, c *cluster.Cluster, wanted, live *unstructu
 		return inPlace, fmt.Errorf("%s, and the object is not deleted because its claims would go with it; "+
 			"set persistentVolumeClaimRetentionPolicy.whenDeleted to Retain in a release before, or add PersistentVolumeClaim to guards.allowDelete", cause)
 	}
+	if data, found, err := c.Cascade(guards).Takes(ctx, live); err != nil {
+		return inPlace, err
+	} else if found {
+		return inPlace, fmt.Errorf("%s, and the object is not deleted because %s would go with it; "+
+			"undo the change, or add %s to guards.allowDelete if its data may be lost", cause, data, data.Kind)
+	}
 	for _, key := range []string{takeover.LabelPrune, wire.ResourcePolicyAnnotation} {
 		if cluster.Marked(map[string]string{key: cluster.NeverDeleted[key]}, wanted, live) {
 			return inPlace, fmt.Errorf("%s, and the object is not deleted because it has %s: %s; undo the change, or remove that mark in a release before it",

@@ -179,9 +179,9 @@ func stepHook(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstructu
 	if err := apply.MarkHookChange(o, live, r.Installed); err != nil {
 		return waiting(message.Shorten(err))
 	}
-	if live != nil && (runsToEnd(o) || h.Deletes(wire.BeforeHookCreation) && !protectedHook(live, r.guards)) {
-		err := deleteObject(ctx, c, live)
-		if err == nil {
+	if live != nil && (runsToEnd(o) || h.Deletes(wire.BeforeHookCreation)) {
+		deleted, err := deleteUnprotected(ctx, c, live, r.guards)
+		if err == nil && deleted {
 			err = apply.AwaitBriefly(ctx, c, []*unstructured.Unstructured{o}, stillThere)
 		}
 		if err != nil {
@@ -243,10 +243,21 @@ func protectedHook(live *unstructured.Unstructured, guards wire.Guards) bool {
 
 func deleteHook(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstructured, guards wire.Guards) error {
 	live, err := c.Get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
-	if err != nil || live == nil || live.GetAnnotations()[annotationHookRun] == "" || protectedHook(live, guards) {
+	if err != nil || live == nil || live.GetAnnotations()[annotationHookRun] == "" {
 		return err
 	}
-	return deleteObject(ctx, c, live)
+	_, err = deleteUnprotected(ctx, c, live, guards)
+	return err
+}
+
+func deleteUnprotected(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstructured, guards wire.Guards) (deleted bool, err error) {
+	if protectedHook(live, guards) {
+		return false, nil
+	}
+	if _, holdsData, err := c.Cascade(guards).Takes(ctx, live); err != nil || holdsData {
+		return false, err
+	}
+	return true, deleteObject(ctx, c, live)
 }
 
 // deleteObject lets a Job go only after its pods, so that two runs of a migration never overlap.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/apply"
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/retention"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
@@ -47,10 +48,17 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 	p.keep = nil
 	var kept, leaving []wire.Manifest
 	var candidates, doomed []cluster.Ref
+	cascade := w.c.Cascade(guards)
 	for i, r := range left {
+		stays := i < guarded || cluster.Marked(cluster.NeverDeleted, live[i]) || cluster.Marked(cluster.LeftAlone, live[i])
+		if exists[i] && !stays {
+			if _, stays, err = cascade.Takes(ctx, live[i]); err != nil {
+				return p, nil, err
+			}
+		}
 		switch {
 		case !exists[i]:
-		case i < guarded || cluster.Marked(cluster.NeverDeleted, live[i]) || cluster.Marked(cluster.LeftAlone, live[i]):
+		case stays:
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
 		case predates(live[i], undone):
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
@@ -95,4 +103,13 @@ func containsAny(c *cluster.Cluster, container cluster.Ref, objects []cluster.Re
 		})
 	}
 	return false
+}
+
+// withKept adds what a rollback has kept to the reason for the rollback. The reason is shortened if need be: a snapshot
+// may be the only way back to the data, and the end of a long status is cut off.
+func withKept(reason, kept string) string {
+	if room := max(wire.MaxText-len(kept)-len("...; "), wire.MaxText/2); kept != "" && len(reason) > room {
+		reason = strings.ToValidUTF8(reason[:room], "") + "..."
+	}
+	return message.Join(reason, kept)
 }

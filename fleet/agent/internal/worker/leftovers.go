@@ -59,18 +59,22 @@ func (w *Worker) leftoversInterval(objects int) time.Duration {
 	return w.cfg.Pace.Probe * time.Duration(1+objects/100)
 }
 
-// listRefs names the first few objects, workloads first: those are what still runs.
+// listRefs names the first few objects, workloads first: those are what still runs. Then come those with data.
 func listRefs(refs []cluster.Ref) string {
 	const most = 4
-	var workloads, others []string
+	var workloads, data, others []string
 	for _, r := range refs {
-		if r.HasPods() {
+		switch {
+		case r.HasPods():
 			workloads = append(workloads, r.String())
-		} else {
+		case r.IsClaim() || r.Wire().IsSnapshot():
+			data = append(data, r.String())
+		default:
 			others = append(others, r.String())
 		}
 	}
 	slices.Sort(workloads)
+	slices.Sort(data)
 	slices.Sort(others)
-	return prose.Some(slices.Concat(workloads, others), most)
+	return prose.Some(slices.Concat(workloads, data, others), most)
 }

@@ -420,6 +420,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	switch {
 	case back:
 		st.State, st.Text = rolledBack(v, s.trial.Reason)
+		st.Text = withKept(st.Text, s.note)
 	case s.held && v.State == wire.StateHealthy:
 		st.State, st.Text = wire.StateHeld, s.note
 	case v.State == wire.StateHealthy:
