@@ -110,6 +110,10 @@ type SiteStatus struct {
 	Link *SiteLink `json:"link,omitempty"`
 	// NodeSettings are the settings that blank nodes need to become this site. Older sites do not report them.
 	NodeSettings *SiteNodeSettings `json:"nodeSettings,omitempty"`
+	// EncryptedData names the sites whose data a recovery has brought here from encrypted disks.
+	EncryptedData []string `json:"encryptedData,omitempty"`
+	// Refusal is set after the hub has refused a caller that has this site's name and another key.
+	Refusal *SiteRefusal `json:"refusal,omitempty"`
 	// Hold is set while the site postpones changes with atoll hold.
 	Hold *SiteHold `json:"hold,omitempty"`
 	// ActivatedAt is when an app last stopped waiting or a hold ended, by the hub's clock. Progress deadlines count from then.

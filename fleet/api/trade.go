@@ -110,6 +110,10 @@ func (t *SiteTrade) Line(now time.Time) string {
 // Headline is the one line about a site in a list: a verdict that is not good comes before Message.
 func (s *SiteStatus) Headline(now time.Time) string {
 	switch t := s.Verdict(now); {
+	case s.Refused(now) != nil:
+		return s.Refusal.Text + "; " + s.Refusal.Remedy
+	case s.Ahead() && !t.Troubled() && s.Message == "":
+		return AheadText
 	case t == nil, !t.Troubled() && s.Message != "":
 		return s.Message
 	case t.State == wire.CanTrade:

@@ -81,6 +81,7 @@ spec:
                   - RolloutAwaitingApproval
                   - DiskFilling
                   - DiskFailing
+                  - DataUnencrypted
                   - VolumeDegraded
                   - BackupOverdue
                   - UplinkMetered

@@ -16,6 +16,7 @@ const (
 	RolloutAwaitingApproval = "RolloutAwaitingApproval"
 	DiskFilling             = "DiskFilling"
 	DiskFailing             = "DiskFailing"
+	DataUnencrypted         = "DataUnencrypted"
 	VolumeDegraded          = "VolumeDegraded"
 	BackupOverdue           = "BackupOverdue"
 	UplinkMetered           = "UplinkMetered"

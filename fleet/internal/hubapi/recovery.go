@@ -76,6 +76,11 @@ type Recovery struct {
 	// OldSettings are those of the nodes that blank ones replace. Warnings say how the new nodes differ.
 	OldSettings *api.SiteNodeSettings `json:"oldSettings,omitempty"`
 	Warnings    []string              `json:"warnings,omitempty"`
+	// OldCapability is the level of the site that reported OldSettings.
+	OldCapability int `json:"oldCapability,omitempty"`
+	// Encrypted is set if the site's data was on encrypted disks. PlainServers are the target's servers without those.
+	Encrypted    bool     `json:"encrypted,omitempty"`
+	PlainServers []string `json:"plainServers,omitempty"`
 	// Behind names the apps that run another release than the assigned one, with the reason.
 	Behind string `json:"behind,omitempty"`
 	// Trade is the verdict with which the recovery ended. A guest has none, and neither has an older site.

@@ -35,6 +35,8 @@ type Status struct {
 	Holds  []Trouble `json:"holds,omitempty"`
 	// Metered counts the connected sites that are on their backup link.
 	Metered int `json:"metered,omitempty"`
+	// Ahead counts the connected sites that run something newer than the backup from which the hub was restored.
+	Ahead int `json:"ahead,omitempty"`
 	// Trade counts the enrolled sites by their verdict. It is absent while no site has sent one.
 	Trade map[wire.TradeState]int `json:"trade,omitempty"`
 	// Backup is about the hub itself. An older hub omits it, and so does any hub for a user who sees only some sites.

@@ -29,6 +29,7 @@ func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenA
 		api.SiteNode{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteNode(ref),
 		api.SiteNodeSettings{}.OpenAPIModelName():           schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
 		api.SiteRecovery{}.OpenAPIModelName():               schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
+		api.SiteRefusal{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteRefusal(ref),
 		api.SiteSpec{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteSpec(ref),
 		api.SiteStatus{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteStatus(ref),
 		api.SiteStorage{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteStorage(ref),
@@ -930,6 +931,51 @@ func schema_atollhq_atoll_fleet_api_SiteRecovery(ref common.ReferenceCallback) c
 	}
 }
 
+func schema_atollhq_atoll_fleet_api_SiteRefusal(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteRefusal describes a caller whose certificate this hub issued for the site, but for another key than it knows.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"text": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Text says who calls.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"remedy": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Remedy says what to do.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"newer": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Newer is set if the caller's key is newer than the one that the hub knows, as after a restore of the hub.",
+							Type:        []string{"boolean"},
+							Format:      "",
+						},
+					},
+					"lastSeen": {
+						SchemaProps: spec.SchemaProps{
+							Description: "LastSeen is when the caller last tried, to within five minutes.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+				Required: []string{"text", "remedy", "lastSeen"},
+			},
+		},
+		Dependencies: []string{
+			metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
 func schema_atollhq_atoll_fleet_api_SiteSpec(ref common.ReferenceCallback) common.OpenAPIDefinition {
 	return common.OpenAPIDefinition{
 		Schema: spec.Schema{
@@ -1164,6 +1210,27 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Ref:         ref(api.SiteNodeSettings{}.OpenAPIModelName()),
 						},
 					},
+					"encryptedData": {
+						SchemaProps: spec.SchemaProps{
+							Description: "EncryptedData names the sites whose data a recovery has brought here from encrypted disks.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: "",
+										Type:    []string{"string"},
+										Format:  "",
+									},
+								},
+							},
+						},
+					},
+					"refusal": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Refusal is set after the hub has refused a caller that has this site's name and another key.",
+							Ref:         ref(api.SiteRefusal{}.OpenAPIModelName()),
+						},
+					},
 					"hold": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Hold is set while the site postpones changes with atoll hold.",
@@ -1210,7 +1277,7 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteRefusal{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
