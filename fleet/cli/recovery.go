@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -140,6 +141,9 @@ func recoverSite(c *cli.Context, s Streams, kind hubapi.RecoveryKind) error {
 		return err
 	}
 	f := &follower{hub: h, keyFile: c.String("key"), log: s.Err}
+	if term.IsTerminal(s.In) {
+		f.terminal = s.In
+	}
 	if r.Phase == hubapi.WaitingForNodes || r.Phase == hubapi.WaitingForKey || r.Phase == hubapi.Stopping {
 		ticket, err := f.ticket(r)
 		if err != nil {
@@ -152,11 +156,19 @@ func recoverSite(c *cli.Context, s Streams, kind hubapi.RecoveryKind) error {
 			}
 		}
 	}
+	if r.Phase != hubapi.Done {
+		f.warn(r)
+	}
 	if c.Bool("dry-run") {
 		return printAs(s, c.String("output"), public(r), func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "The %s of %s can go ahead; nothing was changed.\n", kind, name)
 			return err
 		})
+	}
+	if r.ID == "" { // a failover stops the site's apps as soon as it begins
+		if err := f.confirmPlainDisks(r); err != nil {
+			return err
+		}
 	}
 	if r, err = beginRecovery(c, s, h, r, request); err != nil {
 		return err
@@ -195,6 +207,7 @@ func beginRecovery(c *cli.Context, s Streams, h *hubclient.Client, planned hubap
 			fmt.Fprintf(s.Err, "%s has not reported its settings. If its nodes had vip, hub-allow or other ranges, "+
 				"end the command with `sh -s - server` and those flags.\n", r.Site)
 		}
+		printInstallNotes(s.Err, r)
 	default:
 		fmt.Fprintln(s.Err, "The token for the blank nodes was printed when this began; --new-token prints another.")
 	}

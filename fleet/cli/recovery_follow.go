@@ -34,10 +34,12 @@ const (
 
 // follower shows the progress of a recovery, and hands over the key of its backup when the target is there.
 type follower struct {
-	hub     *hubclient.Client
-	keyFile string
-	log     io.Writer
+	hub      *hubclient.Client
+	keyFile  string
+	log      io.Writer
+	terminal io.Reader // nil in a script, and once the user has confirmed
 
+	warned     []string
 	identities []age.Identity // read once, because the file may be a pipe
 }
 
@@ -96,15 +98,12 @@ func (f *follower) giveKey(ctx context.Context, r hubapi.Recovery) (hubapi.Recov
 // follow returns when the recovery is done.
 func (f *follower) follow(ctx context.Context, r hubapi.Recovery, timeout time.Duration) (hubapi.Recovery, error) {
 	began, answered, shown := time.Now(), time.Now(), ""
-	warned := map[string]bool{}
 	for r.Phase != hubapi.Done {
-		for _, warning := range r.Warnings { // at once: some can only be corrected by installing again
-			if !warned[warning] {
-				warned[warning] = true
-				fmt.Fprintf(f.log, "%s  warning: %s\n", time.Now().Format(time.TimeOnly), warning)
-			}
-		}
+		f.warn(r)
 		if r.Phase == hubapi.WaitingForKey && r.Recipient != "" {
+			if err := f.confirmPlainDisks(r); err != nil {
+				return r, err
+			}
 			next, err := f.giveKey(ctx, r)
 			if err != nil {
 				return r, err

@@ -77,7 +77,7 @@ func approveCodes(c *cli.Context, s Streams) error {
 	if err := h.Approve(c.Context, code, hubapi.Approval{Site: name, Labels: labels}); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.Err, "%s is approved and will enrol within seconds\n", name)
+	fmt.Fprintf(s.Err, "%s is approved and will enrol at its next attempt to reach the hub\n", name)
 	return nil
 }
 
@@ -166,7 +166,7 @@ func grantFromFile(c *cli.Context, s Streams, site *api.Site) (*spare.Grant, err
 	if token.OfAgents() {
 		return nil, argument.Wrong(remedy.Wrap(errors.New("--site-token-file has no token for servers"), "use the site token"))
 	}
-	old := site.Status.NodeSettings
+	old := site.BlankNodeSettings()
 	printUnclear(s.Err, old)
 	flags, err := spareSettings(c, old)
 	if err == nil && old != nil && site.Status.Phase == api.PhaseConnected && old.Flags["vip"] == autoVIP && !c.IsSet("vip") {
@@ -218,6 +218,15 @@ func spareSettings(c *cli.Context, old *api.SiteNodeSettings) (map[string]string
 	}
 	mode, recipients := c.String("disk-encryption"), c.StringSlice("disk-recipient")
 	if mode == "" && len(recipients) == 0 {
+		if had := flags["disk-encryption"]; had != "" && flags["disk-recipient"] == "" {
+			return nil, argument.Wrong(remedy.Wrap(errors.New("the site's disks were encrypted, and the site has not reported for which key"),
+				"add --disk-encryption %s --disk-recipient age1..., or --disk-encryption off", had))
+		}
+		return flags, nil
+	}
+	if mode == "off" && len(recipients) == 0 { // for spares without a TPM
+		delete(flags, "disk-encryption")
+		delete(flags, "disk-recipient")
 		return flags, nil
 	}
 	// The parser's error is dropped, because it could quote a secret key.

@@ -105,9 +105,24 @@ func installerCall(s *api.SiteNodeSettings) string {
 }
 
 func printUnclear(w io.Writer, s *api.SiteNodeSettings) {
-	if s != nil && len(s.Unclear) > 0 {
+	if s == nil {
+		return
+	}
+	var differing, missing []string
+	for _, name := range s.Unclear {
+		if s.Flags[name] == "" && wire.FlagCapability(name) == wire.CapabilityVerdict {
+			missing = append(missing, wire.OneLine(name))
+		} else {
+			differing = append(differing, name)
+		}
+	}
+	if len(missing) > 0 {
+		fmt.Fprintf(w, "Add by hand on new nodes: %s. The site's servers had these settings, and the hub lacks their values.\n",
+			strings.Join(missing, ", "))
+	}
+	if len(differing) > 0 {
 		fmt.Fprintf(w, "Check %s: the site's servers differ, or the value is too long. A list has only what all servers have.\n",
-			wire.OneLine(strings.Join(s.Unclear, ", ")))
+			wire.OneLine(strings.Join(differing, ", ")))
 	}
 }
 

@@ -60,7 +60,7 @@ func fleetToken(s Streams) *cli.Command {
 					if request.Site != "" && made.SiteToken != "" {
 						// The site may not exist yet, and whoever makes tokens need not be allowed to read it.
 						if site, err := h.Site(c.Context, request.Site); err == nil {
-							old = site.Status.NodeSettings
+							old = site.BlankNodeSettings()
 						}
 					}
 					if made.Settings, err = givenSettings(c, old); err != nil {

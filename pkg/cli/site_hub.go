@@ -105,7 +105,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 			Hub: hub, Roots: roots, Identity: keeper, Node: host.NodeName, Leading: host.Leads, KV: kv, Dir: dir, Reach: most, Log: log,
 			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
 			Volumes: host.Volumes, Backups: host.Backups, Diagnose: siteDiagnosis(), Sessions: sessionsAndSpares(cfg, host), Trade: wireTrade(host.Trade),
-			NodeFlags: reportedFlags(cfg), VirtualIP: host.VirtualIP, HostUpdates: host.HostUpdates, Uplink: host.Uplink, Devices: wireDevices(host.Devices),
+			NodeFlags: flagsForHub(cfg), VirtualIP: host.VirtualIP, HostUpdates: host.HostUpdates, Uplink: host.Uplink, Devices: wireDevices(host.Devices),
 			CheckTimeout: host.CheckTimeout, Operations: host.Operations, Disturbed: host.Operations.Disturbed,
 			Services: siteServices(cfg, core.Nodes(), host.NodeName, host.Audit), PowerGate: host.PowerGate,
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},

@@ -23,3 +23,13 @@ func TestReportedFlags(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestTheHubLearnsOnlyTheNamesOfOtherSettings(t *testing.T) {
+	cfg := config.Default()
+	cfg.DiskEncryption, cfg.DiskRecipients, cfg.NodeName = "peers", []string{"age1b", "age1a"}, "n1"
+	cfg.HostUpdateCommand, cfg.HubProxy, cfg.Token = "/opt/update", config.NewSecret("http://u:p@proxy"), config.NewSecret("secret")
+	want := "map[disk-encryption:peers disk-recipient:age1a,age1b host-update-command: hub-proxy:]"
+	if got := fmt.Sprint(flagsForHub(cfg)); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -2,9 +2,7 @@ package cli
 
 import (
 	"errors"
-	"maps"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -58,26 +56,7 @@ func spareCommand(s Streams) *cli.Command {
 // sessionsAndSpares serves what the hub's users ask of the site's machines.
 func sessionsAndSpares(cfg config.Config, host node.Host) http.Handler {
 	return onboard.Site{
-		Reach: cfg.HubReach, Flags: spareFlags(cfg), Audit: host.Log.With("component", "spare").Info, Next: host.Sessions,
+		Reach: cfg.HubReach, Flags: reportedFlags(cfg), Audit: host.Log.With("component", "spare").Info, Next: host.Sessions,
 		Token: func(validFor time.Duration) (string, error) { return node.SiteToken(host.DataDir, validFor) },
 	}
-}
-
-// spareFlags adds to the cluster-wide settings those without which a spare would protect the site's data less well.
-func spareFlags(cfg config.Config) map[string]string {
-	values := func(c config.Config) map[string]string {
-		flags := flagValues(c)
-		maps.Copy(flags, map[string]string{
-			"disk-encryption": c.DiskEncryption, "disk-recipient": strings.Join(c.DiskRecipients, ","),
-			"secrets-encryption": strconv.FormatBool(c.SecretsEncryption), "snapshot-recipient": strings.Join(c.SnapshotRecipients, ","),
-			"snapshot-schedule": c.SnapshotSchedule, "snapshot-retention": strconv.Itoa(c.SnapshotRetention),
-		})
-		return flags
-	}
-	flags, defaults := values(cfg), values(config.Default())
-	maps.DeleteFunc(flags, func(name, value string) bool { return value == defaults[name] })
-	if cfg.HostUpdateCommand == "apt" { // any other command is a file that the spare lacks
-		flags["host-update-command"] = cfg.HostUpdateCommand
-	}
-	return flags
 }

@@ -23,6 +23,15 @@ func TestNodeSettingsAreCleaned(t *testing.T) {
 	}
 }
 
+func TestOnlyTheBuiltInUpdateCommandIsPassedOn(t *testing.T) {
+	for command, want := range map[string]string{"apt": "map[host-update-command:apt] []", "/opt/update": "map[] [host-update-command]"} {
+		s := wire.NodeSettings{Flags: map[string]string{"host-update-command": command}}
+		if s.Clean(); fmt.Sprint(s.Flags, s.Unclear) != want {
+			t.Errorf("%s: got %+v, want %s", command, s, want)
+		}
+	}
+}
+
 func FuzzNodeSettings(f *testing.F) {
 	f.Add([]byte(`{"virtualIP":"192.0.2.9","flags":{"vip":"auto","hub-allow":"it's\n"},"unclear":["x"]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -32,6 +41,9 @@ func FuzzNodeSettings(f *testing.F) {
 		}
 		s.Clean()
 		for name, value := range s.Flags {
+			if name == "snapshot-schedule" {
+				value = strings.ReplaceAll(value, " ", "")
+			}
 			if !slices.Contains(wire.ReportedFlags(), name) || strings.ContainsAny(value+s.VirtualIP, " \t\n'\"`$\\;&|<>()%") {
 				t.Errorf("%q is %q", name, value)
 			}

@@ -9,7 +9,8 @@ import (
 )
 
 // Merge takes each server's flags, in a stable order. Where servers differ, the result opens nothing that one of them
-// keeps closed: a list has the entries that all have, and a level is the strictest.
+// keeps closed: a list has the entries that all have, and a level is the strictest. A flag without a value is one
+// that the server has and does not pass on.
 func Merge(servers []map[string]string) wire.NodeSettings {
 	merged := wire.NodeSettings{Flags: map[string]string{}}
 	for _, name := range wire.ReportedFlags() {
@@ -22,6 +23,13 @@ func Merge(servers []map[string]string) wire.NodeSettings {
 		}
 		if value := choose(name, values); value != "" {
 			merged.Flags[name] = value
+		}
+	}
+	for _, flags := range servers {
+		for name, value := range flags {
+			if value == "" && !slices.Contains(merged.Unclear, name) {
+				merged.Unclear = append(merged.Unclear, name)
+			}
 		}
 	}
 	merged.Clean()
@@ -44,6 +52,12 @@ func choose(name string, values []string) string {
 		strictestFirst = []string{"off", "viewer", "operator", ""}
 	case "pod-security":
 		strictestFirst = []string{"restricted", "", "privileged"}
+	case "disk-encryption":
+		strictestFirst = []string{"peers", "tpm", ""}
+	case "secrets-encryption", "audit", "disable-snapshots", "host-update-command":
+		return slices.Min(values) // the default, if any server has that
+	default:
+		strictestFirst = []string{""} // any value comes before none, which is also what an older server reports
 	}
 	return slices.MinFunc(values, func(a, b string) int { return slices.Index(strictestFirst, a) - slices.Index(strictestFirst, b) })
 }

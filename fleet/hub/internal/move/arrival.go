@@ -106,6 +106,7 @@ func (s *Service) draft(k known, moving hubapi.MovingSite) (*api.Site, error) {
 	site.Status = api.SiteStatus{
 		Phase: api.PhasePending, EnrolledAt: st.EnrolledAt, Desired: site.Status.Desired, DesiredGeneration: site.Status.DesiredGeneration,
 		Agent: st.Agent, Capability: st.Capability, Kubernetes: st.Kubernetes, Nodes: st.Nodes, NodeSettings: st.NodeSettings,
+		EncryptedData: st.EncryptedData,
 	}
 	return site, nil
 }

@@ -132,6 +132,15 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 			"switch off its old nodes first; to restore a single volume, run `atoll backup restore` at the site")
 	case newNodes:
 		r.Phase, r.OldKey, r.OldSettings = hubapi.WaitingForNodes, home.key, cmp.Or(r.OldSettings, home.settings)
+		r.OldCapability = home.capability
+	}
+	r.Encrypted = home.settings.Encrypts() || r.OldSettings.Encrypts() || last != nil && !last.ended() && last.Encrypted
+	if r.Phase != hubapi.WaitingForNodes { // a dry run warns too
+		target, err := s.site(ctx, r.To)
+		if err != nil {
+			return nil, err
+		}
+		r.warn(target, false)
 	}
 	known, err := read[tickets](ctx, s.store, kindTickets, r.From)
 	if err != nil {

@@ -117,6 +117,7 @@ func (s *Service) holdBlankSite(ctx context.Context, name, key string) error {
 		}
 		r := newRecord(hubapi.Restore, name, "system:hub")
 		r.Ticket, r.TargetKey, r.OldSettings, r.RolledBack = newest.Sealed, key, old.settings, rolledBack
+		r.Encrypted = old.settings.Encrypts()
 		return r, nil
 	})
 }

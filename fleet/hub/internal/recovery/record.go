@@ -23,6 +23,7 @@ import (
 type record struct {
 	hubapi.Recovery
 	OldKey     string            `json:"oldKey,omitempty"`    // of the nodes that blank ones replace
+	OldNodes   wire.Digest       `json:"oldNodes,omitempty"`  // see nodesDigest
 	Tokens     []string          `json:"tokens,omitempty"`    // IDs of the enrolment tokens for those
 	TargetKey  string            `json:"targetKey,omitempty"` // of the target, when the recovery last advanced
 	Key        []byte            `json:"key,omitempty"`       // Ticket, encrypted to Recipient
@@ -37,14 +38,16 @@ type record struct {
 
 // site is what a recovery needs to know of a site.
 type site struct {
-	connected  bool
-	capability int
-	adopted    bool
-	key, seal  string // empty before the site has enrolled
-	ticket     []byte // of its newest repository
-	storage    *api.SiteStorage
-	settings   *api.SiteNodeSettings
-	trade      *api.SiteTrade
+	connected    bool
+	capability   int
+	adopted      bool
+	key, seal    string // empty before the site has enrolled
+	ticket       []byte // of its newest repository
+	storage      *api.SiteStorage
+	settings     *api.SiteNodeSettings
+	trade        *api.SiteTrade
+	nodes        wire.Digest
+	plainServers []string
 }
 
 // arrived reports whether the apps' data is at the target.
@@ -79,12 +82,16 @@ func (r *record) advance(source, target site, now time.Time) {
 	}
 	r.TargetKey = target.key
 	if r.Phase == hubapi.WaitingForNodes {
-		if target.key == r.OldKey || !target.connected {
+		if target.key == r.OldKey && r.Encrypted {
+			r.OldNodes = target.nodes
+		}
+		// Until blank nodes have reported, the status has the old ones, and a warning of plain disks would come too late.
+		if target.key == r.OldKey || !target.connected || r.Encrypted && target.nodes == r.OldNodes {
 			return
 		}
 		r.enter(hubapi.WaitingForKey)
 	}
-	r.Warnings = differences(r.OldSettings, target, false)
+	r.warn(target, false)
 	if r.Recipient != target.seal { // the target has enrolled, perhaps for a second time
 		r.Recipient, r.Key = target.seal, nil
 	}

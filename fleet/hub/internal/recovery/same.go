@@ -69,8 +69,16 @@ func differences(old *api.SiteNodeSettings, target site, appsRun bool) (warnings
 			"to get it back, set spec.virtualIP in the site's SiteSettings", old.VirtualIP, cmp.Or(now.VirtualIP, "not set")))
 	}
 	for _, name := range wire.ReportedFlags() {
-		if was, is := old.Flags[name], now.Flags[name]; was != is && name != "vip" {
+		was, is, level := old.Flags[name], now.Flags[name], wire.FlagCapability(name)
+		unreported := level > target.capability || level > wire.CapabilityTrade && was == ""
+		if was != is && name != "vip" && !unreported {
 			warnings = append(warnings, fmt.Sprintf("%s was %s on the old servers and is %s on the new ones", name, cmp.Or(was, "not set"), cmp.Or(is, "not set")))
+		}
+	}
+	for _, name := range old.Unclear {
+		if old.Flags[name]+now.Flags[name] == "" && !slices.Contains(now.Unclear, name) &&
+			wire.FlagCapability(name) == wire.CapabilityVerdict && target.capability >= wire.CapabilityVerdict {
+			warnings = append(warnings, name+" was set on the old servers and is not set on the new ones")
 		}
 	}
 	return warnings
@@ -84,7 +92,7 @@ func (r *record) conclude(target site, now time.Time) {
 	if r.Phase != hubapi.Starting || r.Healthy.IsZero() {
 		return
 	}
-	r.Warnings = differences(r.OldSettings, target, true)
+	r.warn(target, true)
 	t := target.trade
 	switch {
 	case r.To != r.Site || t == nil || target.capability < wire.CapabilityTrade:

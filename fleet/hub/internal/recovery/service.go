@@ -160,7 +160,8 @@ func (s *Service) site(ctx context.Context, name string) (site, error) {
 	return site{
 		connected: row.Status.Phase == api.PhaseConnected, capability: row.Status.AssumedCapability(),
 		key: keys.Key, seal: keys.Seal, ticket: known.at(time.Time{}).Sealed, storage: row.Status.Storage, adopted: row.Status.Adopted,
-		settings: row.Status.NodeSettings, trade: row.Status.Verdict(s.cfg.Now()),
+		settings: row.BlankNodeSettings(), trade: row.Status.Verdict(s.cfg.Now()),
+		nodes: nodesDigest(row.Status.Nodes), plainServers: row.PlainServers(),
 	}, err
 }
 
@@ -179,9 +180,9 @@ func (s *Service) writeStatus(ctx context.Context, records []*record, name strin
 	}
 	want := statusOf(records, name, key)
 	row, err := s.cfg.Sites.Get(ctx, name)
-	if err == nil && !reflect.DeepEqual(row.Status.Recovery, want) {
+	if err == nil && (!reflect.DeepEqual(row.Status.Recovery, want) || !slices.Equal(row.Status.EncryptedData, encryptedData(records, row))) {
 		err = s.cfg.Sites.Modify(ctx, name, func(row *api.Site) (bool, error) {
-			row.Status.Recovery = want
+			row.Status.Recovery, row.Status.EncryptedData = want, encryptedData(records, row)
 			return true, nil
 		})
 	}
