@@ -239,6 +239,9 @@ func siteList(s Streams) *cli.Command {
 }
 
 func onTheWay(st api.SiteStatus) string {
+	if st.Ahead() {
+		return "newer than " + st.Desired
+	}
 	if st.Desired == "" || st.Desired == st.Current {
 		return st.Current
 	}
@@ -295,6 +298,7 @@ func siteShow(s Streams) *cli.Command {
 				st := d.Site.Status
 				fmt.Fprintf(w, "%s: %s, release %s\n", name, st.Phase, onTheWay(st))
 				printRegionOf(w, site)
+				printHubFindings(w, site)
 				printVerdict(w, name, st.Verdict(time.Now()))
 				printLink(w, &st)
 				printRekey(w, rekey)

@@ -45,6 +45,9 @@ func backupColumn(s *api.SiteStorage) string {
 
 // siteMessage puts a recovery first, because it explains whatever else the site reports.
 func siteMessage(st *api.SiteStatus) string {
+	if refusal := st.Refused(time.Now()); refusal != nil && st.Recovery == nil {
+		return refusal.Text
+	}
 	if st.Recovery != nil && (st.Recovery.Stopped || st.Message == "") {
 		return st.Recovery.Summary
 	}

@@ -107,6 +107,9 @@ func printWaits(w io.Writer, st hubapi.Status) {
 	if st.Staging+st.Staged+st.OnHold > 0 {
 		fmt.Fprintf(w, "%s staging, %d staged and waiting, %d on hold\n", prose.Count(st.Staging, "site"), st.Staged, st.OnHold)
 	}
+	if n := st.Ahead; n > 0 {
+		fmt.Fprintf(w, "%s ahead of the hub's backup, and counted under the release of that time\n", prose.Count(n, "site"))
+	}
 	if n := st.Metered; n > 0 {
 		fmt.Fprintf(w, "%s on the backup link (see `atoll fleet alerts`)\n", prose.Count(n, "site"))
 	}

@@ -42,6 +42,9 @@ type Config struct {
 	// SigningKey signs the answers to servers' check-ins, and CheckedIn is called after each is stored. Rekeys need both.
 	SigningKey func() ed25519.PrivateKey
 	CheckedIn  func(ctx context.Context, node string, before, after Site) error
+
+	// Refused is told of each attempt to open a channel with another key than the site's. It may be nil.
+	Refused func(context.Context, Refusal)
 }
 
 // Service is the hub's side: the http.Handler of wire.PathEnrol, PathRenew and PathTrust, and what people do to sites.
@@ -285,7 +288,7 @@ func (s *Service) wait(r *http.Request, q wire.EnrolRequest, csr *x509.Certifica
 	if err != nil {
 		return wire.Enrolled{}, err
 	}
-	if w.Site == "" {
+	if w.Site == "" || w.Certified { // see readmit
 		return wire.Enrolled{Waiting: true, Code: code, Retry: retryWaiting}, nil
 	}
 	// Whoever approved has compared the code of this very key: it is good whenever that was.
@@ -364,7 +367,7 @@ func (s *Service) renew(r *http.Request) (wire.Enrolled, error) {
 	}
 	site, err := s.known(r.Context(), cert)
 	if err != nil {
-		return wire.Enrolled{}, err
+		return s.readmit(r.Context(), cert, q.Seal, err)
 	}
 	der, notAfter, err := s.cfg.Authority.issue(site, cert.PublicKey, s.cfg.Now())
 	if err != nil {
@@ -409,10 +412,10 @@ func current(site Site, cert *x509.Certificate) error {
 }
 
 // Authenticate decides who opens a channel. It fits channel.ListenerConfig. Errors: ErrUnknown, ErrRevoked, ErrExpired.
-func (s *Service) Authenticate(r *http.Request, leaf *x509.Certificate, _ wire.Hello) (string, error) {
+func (s *Service) Authenticate(r *http.Request, leaf *x509.Certificate, hello wire.Hello) (string, error) {
 	site, err := s.known(r.Context(), leaf)
 	if err != nil {
-		return "", err
+		return "", s.turnAway(r, leaf, hello.Node, err)
 	}
 	if s.cfg.Now().After(leaf.NotAfter) {
 		return "", remedy.Wrap(fmt.Errorf("%w on %s", ErrExpired, leaf.NotAfter.UTC().Format(time.DateTime)), "the site renews it by itself; nothing is to be done")
@@ -441,6 +444,9 @@ func (s *Service) Approve(ctx context.Context, code, site, by string, labels map
 	return s.cfg.Store.ChangeWaiting(ctx, code, func(w *Waiting) error {
 		if w.Key == "" {
 			return remedy.Wrap(fmt.Errorf("nobody waits with the code %q: %w", code, ErrNotFound), "list who waits with `atoll fleet site waiting`")
+		}
+		if w.Certified && w.Wish != site {
+			return remedy.Wrap(fmt.Errorf("the caller with the code %s has a certificate of site %s", code, w.Wish), "approve it with --site %s", w.Wish)
 		}
 		all := map[string]string{}
 		maps.Copy(all, w.Labels)

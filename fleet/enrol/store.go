@@ -45,6 +45,8 @@ type Waiting struct {
 	// Site is set by whoever approves.
 	Site string `json:"site,omitempty"`
 	By   string `json:"by,omitempty"`
+	// Certified is set for a site that has a certificate for the name Wish already, and can be approved under no other.
+	Certified bool `json:"certified,omitempty"`
 	// Spare is set for a blank machine, which waits for a site token instead of a certificate.
 	Spare *spare.Record `json:"spare,omitempty"`
 }

@@ -30,6 +30,7 @@ func (g *Gateway) enrolled(ctx context.Context, name string, named bool, labels 
 		}
 		maps.Copy(s.Labels, labels)
 		s.Status.EnrolledAt, s.Status.Phase, s.Status.Since = &now, api.PhaseAway, &now
+		s.Status.Refusal = nil
 		return true, nil
 	}
 	declared := func(s *api.Site) (bool, error) {
@@ -115,7 +116,7 @@ func (g *Gateway) enrolRoutes(mux *http.ServeMux) {
 		if err == nil {
 			err = g.cfg.Sites.Modify(r.Context(), site, func(s *api.Site) (bool, error) {
 				now := metav1.Time{Time: time.Now().UTC().Truncate(time.Second)}
-				s.Status.Phase, s.Status.Since, s.Status.Hub = api.PhaseRevoked, &now, ""
+				s.Status.Phase, s.Status.Since, s.Status.Hub, s.Status.Refusal = api.PhaseRevoked, &now, "", nil
 				return true, nil
 			})
 		}

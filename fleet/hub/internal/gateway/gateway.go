@@ -105,7 +105,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.enrol = enrol.NewService(enrol.Config{
 		Store: enrolStore{cfg.Sites}, Authority: ca, Keys: cfg.SigningKeys.Public, Roots: cfg.Roots, Nonces: nonces,
 		Enrolled: g.enrolled, Revoked: func(site, reason string) { g.channel.Close(site, reason) }, Log: cfg.Log,
-		SigningKey: cfg.SigningKeys.Current, CheckedIn: g.checkedIn,
+		SigningKey: cfg.SigningKeys.Current, CheckedIn: g.checkedIn, Refused: g.refused,
 	})
 	g.channel = channel.NewListener(channel.ListenerConfig{
 		Authenticate: g.enrol.Authenticate, Handler: g.sessionHandler, Changed: g.sessionChanged, Nonces: nonces, Log: cfg.Log,

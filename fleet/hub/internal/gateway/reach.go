@@ -65,6 +65,9 @@ func (g *Gateway) vouch(w http.ResponseWriter, r *http.Request) {
 
 // whyUnreachable describes a site's state when it was last heard from.
 func whyUnreachable(s *api.Site, now time.Time) string {
+	if refusal := s.Status.Refused(now); refusal != nil {
+		return refusal.Text + "; " + refusal.Remedy
+	}
 	switch s.Status.Phase {
 	case api.PhasePending, api.PhaseWaiting:
 		return "it has never been connected"

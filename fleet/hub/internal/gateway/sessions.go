@@ -34,6 +34,9 @@ func (g *Gateway) dialSession(ctx context.Context, site string, r session.Reques
 		conn, err = g.dialRecovery(ctx, site, r, rows)
 	}
 	if s, ok := g.cfg.Sites.Remembered(site); ok && errors.Is(err, channel.ErrOffline) {
+		if refusal := s.Status.Refused(time.Now()); refusal != nil {
+			return nil, remedy.Wrap(fmt.Errorf("site %s cannot be reached: %s", site, refusal.Text), "%s", refusal.Remedy)
+		}
 		return nil, remedy.Wrap(fmt.Errorf("site %s cannot be reached: %s", site, whyUnreachable(s, time.Now())),
 			"try again in a minute; if that fails, have somebody at the site check power and uplink")
 	}

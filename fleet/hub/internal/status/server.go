@@ -119,19 +119,22 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 func revoked(site *api.Site) bool { return site.Status.Phase == api.PhaseRevoked }
 
 // problems lists the first visible sites that cannot trade, are at risk, or on which an app, a volume or its backup
-// has a problem.
+// has a problem, and those that the hub refuses or lags behind.
 func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
 	all, _ := s.Sites.AllRemembered()
 	now := time.Now()
 	all = slices.DeleteFunc(all, func(site *api.Site) bool {
 		st := &site.Status
+		if st.Refused(now) != nil || st.Ahead() {
+			return !visible(site)
+		}
 		return !st.Verdict(now).Troubled() && (st.Apps.Failed+st.Apps.Warned == 0 && st.StorageProblem() == "" || st.Message == "") || !visible(site) || revoked(site)
 	})
 	rank := func(site *api.Site) int {
 		if t := site.Status.Verdict(now); t != nil && t.State == wire.CannotTrade {
 			return 0
 		}
-		if st := &site.Status; st.Verdict(now).Troubled() || st.Apps.Failed > 0 || st.StorageProblem() != "" {
+		if st := &site.Status; st.Verdict(now).Troubled() || st.Apps.Failed > 0 || st.StorageProblem() != "" || st.Refused(now) != nil {
 			return 1
 		}
 		return 2 // warnings must not crowd out failures

@@ -20,6 +20,9 @@ func countWaits(st *hubapi.Status, all []*api.Site) {
 		if site.Status.Phase == api.PhaseConnected && site.Status.BackupLink() != "" {
 			st.Metered++
 		}
+		if site.Status.Ahead() {
+			st.Ahead++
+		}
 		if hold := site.Status.Hold; hold != nil {
 			st.Holds = append(st.Holds, hubapi.Trouble{Site: site.Name, Message: hold.Reason})
 		}

@@ -72,6 +72,9 @@ func (f *facts) explain(app string) hubapi.Why {
 		break
 	}
 	out.Why += f.warnings(app, out.Why) + f.kept(app) + f.hold() + f.backupLink()
+	if refusal := f.object.Status.Refused(f.now); refusal != nil {
+		out.Why = refusal.Text + "; " + refusal.Remedy + "\nas last reported, " + out.Why
+	}
 	return out
 }
 
@@ -211,6 +214,8 @@ func (a *answer) text() string {
 		return r.Name + " is undone, and no release is approved yet: push a fix, or resume the rollout"
 	case !a.isAssigned():
 		return a.whyUnassigned()
+	case a.object.Status.Ahead():
+		return api.AheadText
 	case a.verdict() != rollout.Healthy:
 		return a.whyUnsettled()
 	case r.Policy.Undo:
