@@ -19,7 +19,9 @@ func TestSnapshotsSurviveGoingBack(t *testing.T) {
 	good, bad, snapshot := judged(s.name, "yes"), judged(s.name, "no"), s.snapshot("before")
 	bad.Objects = append(bad.Objects, snapshot)
 	listed := "VolumeSnapshot/" + s.name + "/before"
-	s.applied(s.release(good))
+	tidy := judged(s.name, "yes")
+	tidy.Guards.AllowDelete = []string{"VolumeSnapshot"}
+	s.applied(s.release(tidy))
 	s.reports(s.release(bad), wire.StateRolledBack, listed)
 	uid := s.live(snapshot).GetUID()
 	s.reports(s.release(good), wire.StateHealthy, listed)
@@ -38,6 +40,23 @@ func TestSnapshotsSurviveGoingBack(t *testing.T) {
 	untouched(t, s.live(hook.Object), uid)
 	if s.live(snapshot) != nil {
 		t.Error("the snapshot that allowDelete names is still there")
+	}
+}
+
+func TestATradeRollbackKeepsTheDataOfANewApp(t *testing.T) {
+	s := openShop(t, 1)
+	s.judgeTrade()
+	routes, signs := s.configApp("routes", "route"), s.configApp("signs", "sign")
+	s.applied(s.release(routes))
+	s.applied(s.release(routes, signs))
+	snapshot, wipe := s.snapshot("before"), s.hookJob("wipe", wire.PreDelete)
+	closing := s.withHooks("1", wipe)
+	closing.Objects = append(closing.Objects, snapshot, agenttest.ConfigMap(s.name, "firewall", nil))
+	closing.Guards.AllowDelete = []string{"VolumeSnapshot"}
+	s.release(routes, signs, closing)
+	s.awaitTradeRollback("pos")
+	if st := s.await("pos", wire.StateRolledBack); !strings.Contains(st.Text, "/before") || s.live(snapshot) == nil || s.live(wipe.Object) != nil {
+		t.Errorf("the hub is told %q; the site has %v and %v", st.Text, s.live(snapshot), s.live(wipe.Object))
 	}
 }
 

@@ -27,7 +27,7 @@ func (c *comparison) snapshotWarnings(app string) (warnings []string) {
 		back, isNew := cmp.Or(before.bundle, after.bundle).Guards, step[0] == ""
 		for _, o := range after.snapshots() {
 			i := o.id()
-			lost := "an undo or a rollback may delete " + i.String()
+			lost := "going back may delete " + i.String()
 			switch {
 			case before.objects[i] != nil:
 			case before.hooks[i] && after.hooks[i] && i.Name != "" && removalOf(o, after.bundle.Guards, false, false).Held != "":

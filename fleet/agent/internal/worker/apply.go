@@ -93,7 +93,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	w.watch.Follow(a.Name, now)
 	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, w.withFailedGuards(b.Guards, s), s.trial)
 	did, err := apply.Objects(ctx, w.c, objects, apply.Policy{Guards: guards, Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
-		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, b.Guards, false)
+		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 		if p.held != "" {
 			return nil, err
 		}
@@ -114,7 +114,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		now = append(now, cluster.RefOf(o))
 	}
 	w.watch.Follow(a.Name, now)
-	p, later, err := w.planPruning(ctx, a.Name, old.Objects, now, b.Guards, false)
+	p, later, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 	if err != nil {
 		return err
 	}
@@ -140,6 +140,17 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	s.alone, s.remarks, s.guards = did.Alone, did.Remarks, b.Guards
 	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, rel.Rules(w.c, b.Health), in.Hidden
 	return nil
+}
+
+// pruningGuards returns the guards for pruning under the release with this key. A rollback deletes no snapshot: the
+// last good release may allow that to clear away old ones, and the failed release's is the one that is needed now.
+func pruningGuards(guards wire.Guards, key string, t *records.Trial) wire.Guards {
+	if t.Bad != "" && records.KeyOf(t.Good) == key {
+		guards.AllowDelete = slices.DeleteFunc(slices.Clone(guards.AllowDelete), func(entry string) bool {
+			return strings.HasPrefix(entry, "VolumeSnapshot")
+		})
+	}
+	return guards
 }
 
 // recreationGuards returns the guards for recreating objects of a release. A rollback may also recreate what the failed

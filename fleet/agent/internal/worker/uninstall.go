@@ -41,6 +41,13 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	} else if rel != nil {
 		r.hooks = rel.Hooks
 	}
+	if s.undoes != nil && len(r.hooks) > 0 { // nobody has asked for this removal, and an uninstaller may wipe volumes
+		if data, err := w.holdsData(ctx, cluster.Union(inv.Objects, l.Created)); err != nil {
+			return nil, err
+		} else if data {
+			r.hooks = nil
+		}
+	}
 	if len(r.hooks) == 0 {
 		l.Failure = ""
 	}
@@ -52,6 +59,20 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 		hook.text += fmt.Sprintf("; to remove the app without its hooks: kubectl delete secret -n %s %s", releases.StoreNamespace(w.c), releases.SecretName(inv.App, l.Key))
 	}
 	return r, err
+}
+
+// holdsData reports whether one of the objects is a claim, a snapshot or a StatefulSet, or would take one along.
+func (w *Worker) holdsData(ctx context.Context, objects []cluster.Ref) (bool, error) {
+	cascade := w.c.Cascade(wire.Guards{})
+	for _, r := range objects {
+		if r.IsClaim() || r.Wire().IsSnapshot() || r.GroupKind() == "apps/StatefulSet" {
+			return true, nil
+		}
+		if _, found, err := cascade.Takes(ctx, r.Object()); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
 }
 
 // finishUninstall runs the post-delete hooks, and removes what the app's hooks and releases have left. The namespace and the
