@@ -1,6 +1,7 @@
 package fleet_test
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -118,6 +119,7 @@ func TestShopRestoreKeepsEncryption(t *testing.T) {
 	noError(t, n.Configure(func(c *lab.Config) { // from now on, only the printed command encrypts
 		c.Env = slices.DeleteFunc(c.Env, func(v string) bool { return strings.HasPrefix(v, "ATOLL_DISK_") })
 	}))
+	var progress string
 	restore := func(edit func(printed string) string) (result string) {
 		s.awaitShown(shopName, `Server settings:.* --disk-encryption=tpm`)
 		backedUp := time.Now()
@@ -129,6 +131,14 @@ func TestShopRestoreKeepsEncryption(t *testing.T) {
 		_, printed, _ := s.hub.try("fleet", "site", "restore", shopName, "--key", s.key, "--timeout", "1s", "--servers", "1")
 		s.logf("%s", printed)
 		s.installAsPrinted(edit(printed), n)
+		eventually(t, 5*time.Minute, "the start of the restore", func() error {
+			_, progress, _ = s.hub.try("fleet", "site", "restore", shopName, "--key", s.key, "--timeout", "30s")
+			if !strings.Contains(progress, "restoring on") {
+				return errors.New(progress)
+			}
+			return nil
+		})
+		s.logf("%s", progress)
 		result = s.recover("restore", shopName)
 		s.awaitSelling()
 		s.wantSalesUntil(backedUp)
@@ -141,7 +151,7 @@ func TestShopRestoreKeepsEncryption(t *testing.T) {
 	})
 	expectMatch(t, result, "host-update-command was set on the old servers")
 	awaitNodeOutput(t, n, diskModes, "^tpm")
-	if strings.Contains(result, "disk") {
+	if strings.Contains(progress+result, "disk") {
 		t.Errorf("a warning about encrypted disks:\n%s", result)
 	}
 	s.hook.wantMessages("DataUnencrypted", 0)
@@ -149,6 +159,8 @@ func TestShopRestoreKeepsEncryption(t *testing.T) {
 	result = restore(func(printed string) string {
 		return regexp.MustCompile(` --disk-\w+=\S+`).ReplaceAllString(printed, "")
 	})
+	beforehand, _, _ := strings.Cut(progress, "restoring on")
+	expectMatch(t, beforehand, "warning: the disks of")
 	expectMatch(t, result, "Warning: the disks of "+shopName+" were encrypted")
 	s.hook.await("firing", "DataUnencrypted", "plain disks of "+n.Hostname())
 	s.logf("%s\n%s", s.awaitShown(shopName, "Warning: the data of .* plain disks"), s.hub.atoll("fleet", "alerts"))

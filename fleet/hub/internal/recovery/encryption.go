@@ -21,8 +21,11 @@ func (r *record) warn(target site, appsRun bool) {
 	}
 }
 
-// nodesDigest tells a site's nodes from blank ones with the same names.
+// nodesDigest tells a site's nodes from blank ones with the same names. It is empty without a server.
 func nodesDigest(nodes []api.SiteNode) wire.Digest {
+	if !slices.ContainsFunc(nodes, func(n api.SiteNode) bool { return n.Role == "server" }) {
+		return ""
+	}
 	var text []byte
 	for i := range nodes {
 		n := &nodes[i]

@@ -34,6 +34,10 @@ func TestARestoreWarnsOfPlainDisksBeforeItTakesTheKey(t *testing.T) {
 	if r := w.later(); r.Phase != hubapi.WaitingForNodes {
 		t.Errorf("before the blank nodes have reported their disks: %s", r.Phase)
 	}
+	w.set("a", func(s *api.SiteStatus) { s.Nodes = nil })
+	if r := w.later(); r.Phase != hubapi.WaitingForNodes {
+		t.Errorf("before a node has registered: %s", r.Phase)
+	}
 	w.disks("a", "")
 	if r := w.later(); r.Phase != hubapi.WaitingForKey || !strings.Contains(fmt.Sprint(r.Warnings), "plain disks at a (n1)") {
 		t.Errorf("%s, %q", r.Phase, r.Warnings)

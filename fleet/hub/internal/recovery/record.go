@@ -85,8 +85,8 @@ func (r *record) advance(source, target site, now time.Time) {
 		if target.key == r.OldKey && r.Encrypted {
 			r.OldNodes = target.nodes
 		}
-		// Until blank nodes have reported, the status has the old ones, and a warning of plain disks would come too late.
-		if target.key == r.OldKey || !target.connected || r.Encrypted && target.nodes == r.OldNodes {
+		// Until blank nodes have reported, the status has the old ones or none, so plain disks would go unnoticed.
+		if target.key == r.OldKey || !target.connected || r.Encrypted && (target.nodes == r.OldNodes || target.nodes == "") {
 			return
 		}
 		r.enter(hubapi.WaitingForKey)
