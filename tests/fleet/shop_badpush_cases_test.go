@@ -66,7 +66,7 @@ func badPushes() []badPush {
 		{"ingress-host", "till", change("till", "rules: [{", "rules: [{host: til.shop.example, ")},
 		{"ingress-path", "till", change("till", "path: /,", "path: /api,")},
 		{"allowlist", "till", annotate("@allowlist-source-range: 192.0.2.0/24")},
-		{"rewrite", "till", annotate("@rewrite-target: /")},
+		{"rewrite", "till", annotate("@rewrite-target: /api")},
 		{"target-port", "till", change("till", "targetPort: 8080", "targetPort: 8000")},
 		{"service-port", "till", change("till", "ports: [{port: 80,", "ports: [{port: 8080,")},
 		{"database-port", "db", change("db", "ports: [{port: 5432}]", "ports: [{port: 5433}]")},
