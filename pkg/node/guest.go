@@ -47,6 +47,8 @@ type Host struct {
 	OfferTime func(now func(context.Context) (time.Time, error))
 	// OfferNotes takes what `atoll status` shows for information.
 	OfferNotes func(notes func() []error)
+	// OfferFailures takes, for the verdict, the reasons for which apps are rolled back.
+	OfferFailures func(func(context.Context) []string)
 	// OfferBreaches takes, for the verdict, the breached metric rules by app.
 	OfferBreaches func(func(context.Context) map[string][]string)
 	// OfferUpgradeGate takes what may postpone the site's ClusterVersion.
@@ -122,6 +124,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 				defer n.mu.Unlock()
 				n.upgradeGate = gate
 			},
+			OfferFailures: n.verdict.UseFailures,
 			OfferPrograms: func(from func(sum string) rolling.Source, online func() bool) {
 				n.mu.Lock()
 				defer n.mu.Unlock()
