@@ -80,6 +80,9 @@ func AppendSite(found []Finding, site Site, hubStarted, now time.Time) []Finding
 	if text := st.BackupLink(); text != "" {
 		found = append(found, Finding{Key: Key{Type: alertapi.UplinkMetered}, Text: text, Since: timeOf(st.Link.Since), Delay: meteredDelay})
 	}
+	if text := site.PlainData(); text != "" { // a new node reports its encryption a moment after it joins
+		found = append(found, Finding{Key: Key{Type: alertapi.DataUnencrypted}, Text: text, Delay: nodeDelay})
+	}
 	found = appendDevices(found, st.Devices)
 	if expires := site.CertificateExpires; !expires.IsZero() && expires.Sub(now) < CertificateMargin {
 		found = append(found, Finding{
@@ -114,6 +117,8 @@ func lost(site *api.Site, hubStarted, now time.Time) Finding {
 		f.NotBefore = hubStarted.Add(startGrace)
 	}
 	switch t := st.Verdict(now); {
+	case st.Refused(now) != nil:
+		f.Text, f.Remedy = st.Refusal.Text, st.Refusal.Remedy
 	case t.Current() && t.Cause == wire.CauseNoQuorum:
 		// Still sent, for receivers that take only this type. The subject makes the loss of the last server a new alert.
 		f.Subject, f.Text, f.Remedy = t.Cause, "the site has no quorum, and only its server "+t.Server+" reaches the hub", t.RemedyFor(site.Name)

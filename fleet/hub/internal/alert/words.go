@@ -53,6 +53,8 @@ func summary(a *alertapi.Alert, scope Scope) string {
 		return fmt.Sprintf("%d disks are nearly full%s", a.Count, where)
 	case alertapi.DiskFailing:
 		return fmt.Sprintf("%d nodes have failing disks%s", a.Count, where)
+	case alertapi.DataUnencrypted:
+		return "data of encrypted sites is on plain disks" + where
 	case alertapi.VolumeDegraded:
 		return "volumes are degraded" + where
 	case alertapi.BackupOverdue:
@@ -127,6 +129,9 @@ func remedy(a *alertapi.Alert) string {
 	case alertapi.DiskFailing:
 		return "Replace the disk or the machine. For a temperature alone, have the fan checked; for a file system's errors alone, reboot the " +
 			"node first. " + show + " shows whether the volumes have other copies and backups."
+	case alertapi.DataUnencrypted:
+		return "Replace each server that " + show + " lists as unencrypted with a blank one that has disk-encryption, or fail a guest back. " +
+			"To accept plain disks, give the site the label plain-disks=accepted."
 	case alertapi.VolumeDegraded:
 		return show + " shows which copy is missing. Bring its node back or replace the node; the copy then catches up by itself."
 	case alertapi.BackupOverdue:
