@@ -18,7 +18,7 @@ func TestShopThatGrewBeforeAnUpgrade(t *testing.T) {
 	s := openShop(t, shopOptions{plainDisks: true, oneNode: true, spareNodes: 2, binary: releases.ThirdBinary(t)})
 	n1, n2, n3 := s.nodes[0], s.site.Node(2), s.site.Node(3)
 	s.addServers(n2, n3)
-	s.awaitWhole()
+	s.awaitShown(shopName, threeCurrentCopies.String())
 	for _, n := range []*lab.Node{n2, n3} {
 		noError(t, errors.Join(n.SetBinary(binary(t)), n.Restart(t.Context())))
 		s.awaitStatusText(n, "at risk: only n1 votes")
