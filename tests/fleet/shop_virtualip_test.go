@@ -123,8 +123,10 @@ func TestShopNamesVirtualIPTrouble(t *testing.T) {
 	s.awaitAnswer(s.vip.String()+":80", false)
 	s.logf("%s", s.awaitShown(shopName, unhealthy))
 	s.pushAddresses(fmt.Sprintf("virtualIP: %s\n  releasedVirtualIPs: [%s]", moved, s.vip))
-	s.awaitHubVerdict(wire.CanTrade, "", "")
+	s.logf("%s", s.awaitShown(shopName, s.release))
 	s.awaitAnswer(moved.String()+":80", true)
+	s.logf("the new address answers:\n%s", s.awaitShown(shopName, healthy))
+	s.awaitHubVerdict(wire.CanTrade, "", "")
 
 	s.work.git("rm", "-rq", "apps/settings")
 	s.work.commit("Remove the settings", nil)
