@@ -1273,11 +1273,17 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 							Ref:         ref("github.com/atollhq/atoll/fleet/api.SiteHostUpdate"),
 						},
 					},
+					"turn": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Turn is the last operation that disturbed a node. The alerts that it explains wait until it is overdue.",
+							Ref:         ref("github.com/atollhq/atoll/fleet/api.SiteTurn"),
+						},
+					},
 				},
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteRefusal{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteRefusal{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteTurn", metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
