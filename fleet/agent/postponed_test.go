@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/agent"
+	"github.com/atollhq/atoll/fleet/agent/agenttest"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
@@ -16,6 +17,9 @@ import (
 // controller.
 func TestPostponedUpgradeIsNotRolledBack(t *testing.T) {
 	s := openShop(t, 1)
+	s.boxes[0].stop()
+	s.operations = &rebootingSite{}
+	s.start(s.boxes[0], 0)
 	const deadline = 3 * time.Second
 	definition := s.manifest(`{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: clusterversions.atoll.dev},
   spec: {group: atoll.dev, scope: Cluster, names: {kind: ClusterVersion, plural: clusterversions}, versions: [{name: v1, served: true,
@@ -26,7 +30,7 @@ func TestPostponedUpgradeIsNotRolledBack(t *testing.T) {
 	push := func(version string) wire.Desired {
 		b := bundle("pos", object(version))
 		b.Progress.Deadline = deadline
-		return s.release(b, bundle("definitions", definition))
+		return s.release(b, bundle("definitions", definition), bundle("menu", agenttest.Namespace(s.name)))
 	}
 	setCondition := func(version, condition, reason string) {
 		t.Helper()
@@ -41,6 +45,10 @@ func TestPostponedUpgradeIsNotRolledBack(t *testing.T) {
 	gate := func() string { return s.boxes[0].UpgradeGate(t.Context(), map[string]string{agent.LabelApp: "pos"}) }
 	s.applied(s.release(bundle("definitions", definition)))
 	first := push("v1")
+	s.eventually("the upgrade goes before the other app", func() bool {
+		st, _ := s.hub.State(s.name, "menu")
+		return st.Wait.Reason == wire.WaitTurn
+	})
 	setCondition("v1", "Ready", "Upgraded")
 	s.applied(first)
 

@@ -19,7 +19,7 @@ func TestShopMaintenanceWindow(t *testing.T) {
 	s.pushTill("2")
 	version, update := s.orderUpgrade(), s.orderHostUpdate()
 	s.hubSays(`(?s)atoll .*staged; waits.*till .*staged; waits`, "fleet", "site", "show", shopName)
-	run := s.orderRun(4 * time.Minute) // outlasts the upgrade and the release, so that the first reboot would end it
+	run := s.orderRun(4 * time.Minute) // runs ignore windows, so this one is under way when the window opens
 
 	opened := time.Now()
 	s.logf("the window opens")
@@ -48,8 +48,7 @@ func TestShopRebootTakesItsTurn(t *testing.T) {
 	s := openShop(t, withOperations(t, shopOptions{plainDisks: true}))
 	admin, began := s.rescuer("reboot"), time.Now()
 	noError(t, s.nodes[0].WriteFile("/var/lib/atoll/next", renumbered(offeredBinary(t, binary(t)), 9).file, 0o755))
-	s.on(s.nodes[0], "hold", "--reason", "stocktaking", "--for", "1h")
-	run := s.orderRun(30 * time.Second)
+	run := s.orderRun(time.Minute)
 	var node *lab.Node
 	eventually(t, time.Minute, "the run's pod", func() error {
 		name := s.inShopNamespace("get", "pods", "-l", "fleet.atoll.dev/run", "-o", "jsonpath={..nodeName}")
@@ -59,6 +58,10 @@ func TestShopRebootTakesItsTurn(t *testing.T) {
 		}
 		return fmt.Errorf("on node %q", name)
 	})
+	update := s.orderHostUpdate()
+	s.hubSays("waits for its turn: run "+run, "fleet", "host", "show", update)
+	s.hub.kubectl("delete", "hostupdate", update)
+	s.on(s.nodes[0], "hold", "--reason", "stocktaking", "--for", "1h")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	out, err := admin.command(ctx, "fleet", "site", "reboot", shopName+"/"+node.Hostname(), "--reason", "test").CombinedOutput()

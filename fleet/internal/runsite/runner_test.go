@@ -33,6 +33,7 @@ type site struct {
 	kv    memory.KV
 	reach access.Role
 	ahead atomic.Int64 // of the clock
+	rival atomic.Value // string
 
 	mu        sync.Mutex
 	pod       *corev1.Pod
@@ -60,6 +61,7 @@ func (s *site) elect() {
 	s.depose()
 	runner := runsite.New(runsite.Config{
 		KV: &s.kv, Pods: s, Reach: s.reach, Poll: time.Millisecond, Now: s.now, Log: slog.New(slog.DiscardHandler),
+		Wait: func(context.Context) string { why, _ := s.rival.Load().(string); return why },
 		Identity: func() (string, []wire.PublicKey) {
 			return "shop", []wire.PublicKey{wire.NamePublicKey(s.key.Public().(ed25519.PublicKey))}
 		},
@@ -278,4 +280,15 @@ func TestACleanExitOnEvictionIsNoSuccess(t *testing.T) {
 	if got := s.awaitStatus("its end", func(st *runapi.Status) bool { return st.State.Final() }); got.State != runapi.Failed {
 		t.Errorf("the run has ended as %s", got.State)
 	}
+}
+
+func TestARunWaitsForItsTurn(t *testing.T) {
+	s := newSite(t, access.Admin)
+	s.rival.Store("n2 reboots")
+	s.order(runapi.Prepare, 0)
+	if got := s.await(runapi.Preparing); got.Message != "n2 reboots" {
+		t.Errorf("the run says %q", got.Message)
+	}
+	s.rival.Store("")
+	s.await(runapi.Ready)
 }
