@@ -75,8 +75,8 @@ func (a *Activator) beginProbation(ctx context.Context, changes []pendingChange,
 	var begun []records.Probation
 	partial, active := false, depot.ByName(a.active)
 	for _, c := range changes {
-		if _, waiting := waits[c.Name]; waiting {
-			partial = partial || !c.rejected
+		if d, waiting := waits[c.Name]; waiting {
+			partial = partial || !c.rejected && (d.Reason == wire.WaitStaging || d.Reason == wire.WaitDependency)
 			continue
 		}
 		if c.First || c.restored != nil { // the site has no earlier state to return to

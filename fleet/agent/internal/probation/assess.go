@@ -47,7 +47,8 @@ func (j *Judge) Assess(ctx context.Context, active map[string]wire.App) (map[str
 
 // outOfReach reports whether an outage from now on would no longer be blamed on a change that has passed.
 func (j *Judge) outOfReach(c *change) bool {
-	return j.site.recovering() || j.site.open() && time.Since(c.startedAt) > health.Deadline(c.Progress)
+	const longest = 10 * time.Minute // an upgrade's deadline is hours, in which much else can stop a shop
+	return j.site.recovering() || j.site.open() && time.Since(c.startedAt) > min(health.Deadline(c.Progress), longest)
 }
 
 // resumeFailure completes a failure of which only some records were written.

@@ -79,7 +79,7 @@ func (j *Judge) MayReopen() bool {
 	return len(j.current()) == 0 && j.site.mayReopen(time.Now())
 }
 
-// Begin puts changes on probation before they are activated. partial means that other changes still wait.
+// Begin puts changes on probation before they are activated. partial means that more of their release follows.
 func (j *Judge) Begin(ctx context.Context, changes []records.Probation, partial bool) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
