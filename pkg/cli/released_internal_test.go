@@ -13,8 +13,8 @@ import (
 // tests/compat/record runs this file in the first release's source to write the list, so it must compile there too.
 const releasedCommands = "../../tests/compat/testdata/commands.txt"
 
-// addedCommands has the lines that the second release added.
-const addedCommands = "../../tests/compat/testdata/882947c5/commands.txt"
+// addedCommands has the lines that a later release added.
+const addedCommands = "../../tests/compat/testdata/%s/commands.txt"
 
 // commandLines lists each name of each command and flag, hidden ones included, and each flag's environment variables.
 func commandLines(parent string, flags []cli.Flag, commands []*cli.Command) (lines []string) {
@@ -63,11 +63,13 @@ func TestReleasedCommandsRemain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if os.Getenv("ATOLL_RECORD") == "" {
-		added, err := os.ReadFile(addedCommands)
-		if err != nil {
-			t.Fatal(err)
+		for _, release := range []string{"882947c5", "806ea0a9"} {
+			added, err := os.ReadFile(fmt.Sprintf(addedCommands, release))
+			if err != nil {
+				t.Fatal(err)
+			}
+			text = append(text, added...)
 		}
-		text = append(text, added...)
 	}
 	released := strings.Split(strings.TrimSpace(string(text)), "\n")
 	for _, line := range missingCommandLines(released, app) {

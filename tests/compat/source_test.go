@@ -19,14 +19,17 @@ var harmless = map[string][]string{
 	released.SecondCommit: {
 		"fleet/api/wire: Capability: value changed from 7 to", // the level of this binary, which is meant to rise
 	},
+	released.ThirdCommit: {"fleet/api/wire: Capability: value changed from 11 to"},
 }
 
 // TestSource compares each release's source with today's. Each check must also notice its mutations of today's source.
 func TestSource(t *testing.T) {
-	const first, second = released.Commit, released.SecondCommit
+	const first, second, third = released.Commit, released.SecondCommit, released.ThirdCommit
 	now := loadTree(t, root)
-	old := map[string]*tree{first: loadTree(t, released.Source(t)), second: loadTree(t, released.SecondSource(t))}
-	labels := map[*tree][]string{old[first]: firstLabels, old[second]: secondLabels}
+	old := map[string]*tree{
+		first: loadTree(t, released.Source(t)), second: loadTree(t, released.SecondSource(t)), third: loadTree(t, released.ThirdSource(t)),
+	}
+	labels := map[*tree][]string{old[first]: firstLabels, old[second]: secondLabels, old[third]: thirdLabels}
 	type mutation struct{ release, dir, from, to, want string }
 	for _, check := range []struct {
 		name      string
@@ -40,6 +43,7 @@ func TestSource(t *testing.T) {
 			{first, "internal/term", "type Streams struct {", "type Streams struct { _ func();", "pkg/cli.Streams"},
 			{second, "internal/term", "type Streams struct {", "type Streams struct { _ func();", "pkg/cli.Streams"},
 			{second, "fleet/api/wire", "func OpenOrders(", "func openOrders(", "OpenOrders: removed"},
+			{third, "fleet/api/wire", "MaxFlagBytes = 4096", "MaxFlagBytes = 99", "MaxFlagBytes: value changed"},
 		}},
 		{"JSON fields", brokenJSON, []mutation{
 			{first, "fleet/api/wire", `json:"reconnectOver,omitempty"`, `json:"spread"`, "wire.Welcome: reconnectOver"},
@@ -55,10 +59,11 @@ func TestSource(t *testing.T) {
 		{"derivation labels", func(old, now *tree) []string { return brokenLabels(old, now, labels[old]) }, []mutation{
 			{first, "fleet/enrol", `"atoll hub identity 1"`, `"atoll site identity 1"`, "atoll hub identity 1"},
 			{second, "fleet/api/wire", `"atoll orders 1`, `"atoll commands 1`, "atoll orders 1"},
+			{third, "fleet/internal/runapi", `"atoll run order 1`, `"atoll job order 1`, "atoll run order 1"},
 		}},
 	} {
 		t.Run(check.name, func(t *testing.T) {
-			for _, release := range []string{first, second} {
+			for _, release := range []string{first, second, third} {
 				for _, problem := range check.broken(old[release], now) {
 					if !slices.ContainsFunc(harmless[release], func(text string) bool { return strings.Contains(problem, text) }) {
 						t.Errorf("since %s: %s", release, problem)
@@ -118,6 +123,13 @@ var secondLabels = []string{
 	"atoll adopted cluster 1", "atoll partial desired 1\n", "atoll orders 1\n", "atoll replica streams 1",
 	"atoll backup key 1\n", "atoll backup repository 1\n", "atoll backup stream 1\n", "atoll backup object 1\n",
 	"atoll backup annotation 1\n", "atoll volume replication 1: ", "atoll.stream.1", "atoll-hold1:", "AIC1", "AVC1",
+}
+
+// thirdLabels are those that the third release added.
+var thirdLabels = []string{
+	"atoll disk share v1 answer", "atoll disk share v1 envelope ", "atoll disk share v1 identity", "atoll disk share v1 request ",
+	"atoll disk v1 ", "atoll move 1\n", "atoll move answer 1\n", "atoll recording v1 ", "atoll rekey answer 1\n",
+	"atoll rekey check-in 1\n", "atoll run order 1\n", "atoll spare 1\n", "atoll-inventory 1\n", "atollregion1",
 }
 
 func brokenLabels(old, now *tree, labels []string) []string {
