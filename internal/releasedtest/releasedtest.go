@@ -1,4 +1,4 @@
-// Package releasedtest gives tests the data that a hub and a shop of the second release, commit 882947c5, stored.
+// Package releasedtest gives tests the data that a hub and a shop of the second or the third release stored.
 //
 // tests/compat/README.md lists the files. The tests that open them live beside the code of each format, which is
 // mostly internal.
@@ -22,7 +22,7 @@ type Fixture struct {
 	dir string
 }
 
-// Shop unpacks the shop's data.
+// Shop unpacks the data of the second release, commit 882947c5.
 func Shop(t testing.TB) Fixture {
 	t.Helper()
 	f := Fixture{t, t.TempDir()}
@@ -30,12 +30,25 @@ func Shop(t testing.TB) Fixture {
 	return f
 }
 
-// File returns the path of a recorded file. Tests must not change it.
+// ThirdShop unpacks the data of the third release, commit 806ea0a9.
+func ThirdShop(t testing.TB) Fixture {
+	t.Helper()
+	f := Fixture{t, t.TempDir()}
+	f.untar(fileOf(t, "806ea0a9", "shop.tar.zst"))
+	return f
+}
+
+// File returns the path of a recorded file of the second release. Tests must not change it.
 func File(t testing.TB, name string) string {
+	t.Helper()
+	return fileOf(t, "882947c5", name)
+}
+
+func fileOf(t testing.TB, release, name string) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	for ; err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		path := filepath.Join(dir, "tests", "compat", "testdata", "882947c5", name)
+		path := filepath.Join(dir, "tests", "compat", "testdata", release, name)
 		if _, err := os.Stat(path); err == nil {
 			return path
 		}
@@ -97,6 +110,12 @@ func (f Fixture) Values(prefix string) map[string][]byte {
 // SiteDatabase returns the path of the hub's sites.db.
 func (f Fixture) SiteDatabase() string {
 	f.t.Helper()
-	f.untar(f.Path("hub.backup"), "sites.db")
-	return f.Path("sites.db")
+	return f.HubFile("sites.db")
+}
+
+// HubFile returns the path of a file from the hub's backup.
+func (f Fixture) HubFile(name string) string {
+	f.t.Helper()
+	f.untar(f.Path("hub.backup"), name)
+	return f.Path(name)
 }
