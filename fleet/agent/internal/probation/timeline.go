@@ -79,5 +79,6 @@ func (t *timeline) mayReopen(now time.Time) bool {
 	if t.recovering() {
 		limit = t.last.Times.Recovery
 	}
-	return !t.open() && now.Sub(t.since) < limit
+	lasting := t.last.Trade.Cause == "VirtualIPOutsideSubnet" // only a release ends that
+	return !t.open() && !lasting && now.Sub(t.since) < limit
 }
