@@ -45,7 +45,7 @@ func TestThePlanNamesAVirtualIPThatChanges(t *testing.T) {
 		want           string
 	}{
 		"no change":            {before: set, after: set, want: "!virtual IP"},
-		"the address in force":    {before: unset, after: set, want: "!virtual IP"},
+		"the address in force": {before: unset, after: set, want: "!virtual IP"},
 		"into another app":     {before: set, after: settingsRepo("b", "virtualIP: "+old), want: "!virtual IP"},
 		"a variable":           {before: set, after: set, variable: "192.0.2.90", want: "of s changes from 192.0.2.9 to 192.0.2.90; 192.0.2.9 keeps answering"},
 		"the line is deleted":  {before: set, after: unset, want: "from 192.0.2.9 to none"},
