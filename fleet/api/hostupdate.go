@@ -104,3 +104,6 @@ type SiteHostUpdate struct {
 	// Since is the time of the assignment, or of the last progress.
 	Since *metav1.Time `json:"since,omitempty"`
 }
+
+// OpenAPIModelName is the name under which the API's description lists the type.
+func (SiteHostUpdate) OpenAPIModelName() string { return modelPrefix + "SiteHostUpdate" }

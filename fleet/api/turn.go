@@ -10,6 +10,7 @@ import (
 )
 
 // SiteTurn is the last operation that disturbed a node of a site.
+// +k8s:openapi-gen=true
 type SiteTurn struct {
 	// Operation is reboot, host update, upgrade or retirement.
 	Operation string `json:"operation"`
@@ -20,6 +21,9 @@ type SiteTurn struct {
 	// Ended is when the hub heard of the turn's end.
 	Ended *metav1.Time `json:"ended,omitempty"`
 }
+
+// OpenAPIModelName is the name under which the API's description lists the type.
+func (SiteTurn) OpenAPIModelName() string { return modelPrefix + "SiteTurn" }
 
 // TakeTurn updates Turn from a report, after the report's nodes.
 func (s *SiteStatus) TakeTurn(t wire.Turn, now time.Time) {

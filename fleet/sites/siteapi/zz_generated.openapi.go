@@ -14,29 +14,30 @@ import (
 // GetOpenAPIDefinitions describes the types.
 func GetOpenAPIDefinitions(ref common.ReferenceCallback) map[string]common.OpenAPIDefinition {
 	return map[string]common.OpenAPIDefinition{
-		api.AppCounts{}.OpenAPIModelName():                  schema_atollhq_atoll_fleet_api_AppCounts(ref),
-		api.AppReport{}.OpenAPIModelName():                  schema_atollhq_atoll_fleet_api_AppReport(ref),
-		api.AppReportList{}.OpenAPIModelName():              schema_atollhq_atoll_fleet_api_AppReportList(ref),
-		api.AppState{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_AppState(ref),
-		api.NetworkProfile{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
-		api.Site{}.OpenAPIModelName():                       schema_atollhq_atoll_fleet_api_Site(ref),
-		api.SiteDevice{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteDevice(ref),
-		api.SiteDevices{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteDevices(ref),
-		api.SiteHold{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteHold(ref),
-		"github.com/atollhq/atoll/fleet/api.SiteHostUpdate": schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref),
-		api.SiteLink{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteLink(ref),
-		api.SiteList{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteList(ref),
-		api.SiteNode{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteNode(ref),
-		api.SiteNodeSettings{}.OpenAPIModelName():           schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
-		api.SiteRecovery{}.OpenAPIModelName():               schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
-		api.SiteRefusal{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteRefusal(ref),
-		api.SiteSpec{}.OpenAPIModelName():                   schema_atollhq_atoll_fleet_api_SiteSpec(ref),
-		api.SiteStatus{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteStatus(ref),
-		api.SiteStorage{}.OpenAPIModelName():                schema_atollhq_atoll_fleet_api_SiteStorage(ref),
-		api.SiteTrade{}.OpenAPIModelName():                  schema_atollhq_atoll_fleet_api_SiteTrade(ref),
-		api.SiteVolume{}.OpenAPIModelName():                 schema_atollhq_atoll_fleet_api_SiteVolume(ref),
-		api.SiteVolumeCopy{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
-		api.Value{}.OpenAPIModelName():                      schema_atollhq_atoll_fleet_api_Value(ref),
+		api.AppCounts{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_AppCounts(ref),
+		api.AppReport{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_AppReport(ref),
+		api.AppReportList{}.OpenAPIModelName():    schema_atollhq_atoll_fleet_api_AppReportList(ref),
+		api.AppState{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_AppState(ref),
+		api.NetworkProfile{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_NetworkProfile(ref),
+		api.Site{}.OpenAPIModelName():             schema_atollhq_atoll_fleet_api_Site(ref),
+		api.SiteDevice{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteDevice(ref),
+		api.SiteDevices{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteDevices(ref),
+		api.SiteHold{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteHold(ref),
+		api.SiteHostUpdate{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_SiteHostUpdate(ref),
+		api.SiteLink{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteLink(ref),
+		api.SiteList{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteList(ref),
+		api.SiteNode{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteNode(ref),
+		api.SiteNodeSettings{}.OpenAPIModelName(): schema_atollhq_atoll_fleet_api_SiteNodeSettings(ref),
+		api.SiteRecovery{}.OpenAPIModelName():     schema_atollhq_atoll_fleet_api_SiteRecovery(ref),
+		api.SiteRefusal{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteRefusal(ref),
+		api.SiteSpec{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteSpec(ref),
+		api.SiteStatus{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteStatus(ref),
+		api.SiteStorage{}.OpenAPIModelName():      schema_atollhq_atoll_fleet_api_SiteStorage(ref),
+		api.SiteTrade{}.OpenAPIModelName():        schema_atollhq_atoll_fleet_api_SiteTrade(ref),
+		api.SiteTurn{}.OpenAPIModelName():         schema_atollhq_atoll_fleet_api_SiteTurn(ref),
+		api.SiteVolume{}.OpenAPIModelName():       schema_atollhq_atoll_fleet_api_SiteVolume(ref),
+		api.SiteVolumeCopy{}.OpenAPIModelName():   schema_atollhq_atoll_fleet_api_SiteVolumeCopy(ref),
+		api.Value{}.OpenAPIModelName():            schema_atollhq_atoll_fleet_api_Value(ref),
 	}
 }
 
@@ -1270,20 +1271,20 @@ func schema_atollhq_atoll_fleet_api_SiteStatus(ref common.ReferenceCallback) com
 					"hostUpdate": {
 						SchemaProps: spec.SchemaProps{
 							Description: "HostUpdate is the last host update that was assigned to the site.",
-							Ref:         ref("github.com/atollhq/atoll/fleet/api.SiteHostUpdate"),
+							Ref:         ref(api.SiteHostUpdate{}.OpenAPIModelName()),
 						},
 					},
 					"turn": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Turn is the last operation that disturbed a node. The alerts that it explains wait until it is overdue.",
-							Ref:         ref("github.com/atollhq/atoll/fleet/api.SiteTurn"),
+							Ref:         ref(api.SiteTurn{}.OpenAPIModelName()),
 						},
 					},
 				},
 			},
 		},
 		Dependencies: []string{
-			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteHostUpdate", api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteRefusal{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), "github.com/atollhq/atoll/fleet/api.SiteTurn", metav1.Time{}.OpenAPIModelName()},
+			api.AppCounts{}.OpenAPIModelName(), api.SiteDevices{}.OpenAPIModelName(), api.SiteHold{}.OpenAPIModelName(), api.SiteHostUpdate{}.OpenAPIModelName(), api.SiteLink{}.OpenAPIModelName(), api.SiteNode{}.OpenAPIModelName(), api.SiteNodeSettings{}.OpenAPIModelName(), api.SiteRecovery{}.OpenAPIModelName(), api.SiteRefusal{}.OpenAPIModelName(), api.SiteStorage{}.OpenAPIModelName(), api.SiteTrade{}.OpenAPIModelName(), api.SiteTurn{}.OpenAPIModelName(), metav1.Time{}.OpenAPIModelName()},
 	}
 }
 
@@ -1421,6 +1422,49 @@ func schema_atollhq_atoll_fleet_api_SiteTrade(ref common.ReferenceCallback) comm
 					},
 				},
 				Required: []string{"state"},
+			},
+		},
+		Dependencies: []string{
+			metav1.Time{}.OpenAPIModelName()},
+	}
+}
+
+func schema_atollhq_atoll_fleet_api_SiteTurn(ref common.ReferenceCallback) common.OpenAPIDefinition {
+	return common.OpenAPIDefinition{
+		Schema: spec.Schema{
+			SchemaProps: spec.SchemaProps{
+				Description: "SiteTurn is the last operation that disturbed a node of a site.",
+				Type:        []string{"object"},
+				Properties: map[string]spec.Schema{
+					"operation": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Operation is reboot, host update, upgrade or retirement.",
+							Default:     "",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"node": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Node is the disturbed node. It is cleared once the turn has ended and the node is no longer down.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"since": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Since is when the hub heard of the turn.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+					"ended": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Ended is when the hub heard of the turn's end.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
+				},
+				Required: []string{"operation", "since"},
 			},
 		},
 		Dependencies: []string{
