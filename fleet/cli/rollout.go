@@ -164,7 +164,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
 		Flags: hubFlags(append(more, &cli.StringFlag{Name: "reason", Aliases: []string{"m"}, Usage: "reason, saved in the rollout and the audit log"})...),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
-			r, err := rolloutNow(c.Context, h, name)
+			r, all, err := rolloutNow(c.Context, h, name)
 			if err != nil {
 				return err
 			}
@@ -178,30 +178,30 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			if err := h.Steer(c.Context, name, spec); err != nil {
 				return fmt.Errorf("%s rollout %s: %w", verb, name, err)
 			}
-			fmt.Fprintf(s.Out, "%s: %s\n", name, said)
+			fmt.Fprintf(s.Out, "%s: %s\n", name, withOtherRollouts(said, verb, r, all))
 			return nil
 		}),
 	}
 }
 
-// rolloutNow reads a rollout to change. It refuses one of an older release, because no site would follow the change.
-func rolloutNow(ctx context.Context, h *hubclient.Client, name string) (*api.Rollout, error) {
+// rolloutNow reads a rollout to change, and all others. It refuses one of an older release, because no site would follow the change.
+func rolloutNow(ctx context.Context, h *hubclient.Client, name string) (*api.Rollout, []api.Rollout, error) {
 	r, err := h.Rollout(ctx, name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	all, err := h.Rollouts(ctx, "fleet.atoll.dev/release") // those that the hub made
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for i := range all {
 		other := &all[i]
 		// The rollout of all other apps is made last: with it the newer release has taken over.
 		if len(other.Spec.Apps) == 0 && other.Spec.Release > r.Spec.Release {
-			return nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "choose a rollout of the newest release: atoll fleet rollout list")
+			return nil, nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "%s", chooseNewest(all))
 		}
 	}
-	return r, nil
+	return r, all, nil
 }
 
 // reasonFrom returns the reason for changing a rollout. The audit log needs one, so an empty reason is an error.

@@ -42,7 +42,7 @@ func (c addressChange) warning(sites []string) string {
 	case addressRetained:
 		return fmt.Sprintf("%s; %s keeps answering until spec.releasedVirtualIPs lists it", change, c.from)
 	}
-	return fmt.Sprintf("the former virtual IP %s is released at %s; tills that still use it stop", c.from, someOf(sites))
+	return fmt.Sprintf("%s is released at %s; where it is a former virtual IP, tills that still use it stop", c.from, someOf(sites))
 }
 
 // warnOfVirtualIPs adds a warning to the plan for each address that changes, disappears or is released.

@@ -32,6 +32,9 @@ func (p *Plan) Print(out io.Writer) {
 		for _, app := range d.Apps {
 			fmt.Fprintf(out, "\n%s stays at %s: %s\n", app, cmp.Or(d.From.Spec.Undo, d.From.Previous, "what sites have"), whyStopped(d.From))
 		}
+		if len(d.Apps) > 0 {
+			fmt.Fprintf(out, "the stopped rollout is now this release's name with -%s; sites that got the content before the stop may still apply it\n", d.Apps[0])
+		}
 	}
 	var starting []*Draft
 	for _, d := range p.Drafts {

@@ -67,7 +67,7 @@ func (f *facts) explain(app string) hubapi.Why {
 			}
 		}
 		if app == "" {
-			out.Why += a.otherFailures()
+			out.Why += a.otherFailures() + a.undoneApps()
 		}
 		break
 	}
@@ -115,6 +115,18 @@ func (a *answer) otherFailures() (text string) {
 		_, unfit := a.site.Unfit[st.Name]
 		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || v != rollout.Changing) {
 			text += "\n" + a.describe(&st)
+		}
+	}
+	return text
+}
+
+// undoneApps lists the site's apps that the undo of another rollout keeps at an earlier release.
+func (a *answer) undoneApps() (text string) {
+	for _, r := range a.history.Active {
+		for _, app := range r.Spec.Apps {
+			if r != a.r && r.Policy.Undo && a.assigned(app) != "" && a.site.ReleaseOf(app) == r.TargetOf(app) {
+				text += fmt.Sprintf("\n%s is assigned %s, because %s is undone", app, r.TargetOf(app), r.Name)
+			}
 		}
 	}
 	return text

@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/api"
+)
+
+// withOtherRollouts adds to the answer of an undo or a hold the rollouts of the same release that go on. One rollout
+// has the release's name, so users take it for the whole release.
+func withOtherRollouts(said, verb string, r *api.Rollout, all []api.Rollout) string {
+	if verb != "undo" && verb != "hold" || len(r.Spec.Apps) > 0 {
+		return said
+	}
+	var others string
+	for _, o := range all {
+		stopped := o.Spec.Undo != "" || verb == "hold" && o.Spec.Hold
+		if o.Spec.Release == r.Spec.Release && len(o.Spec.Apps) > 0 && o.Status.Totals.Sites > 0 && !stopped {
+			others += fmt.Sprintf("\nWarning: this %s does not cover %s; for that, run `atoll fleet rollout %s %s`",
+				verb, strings.Join(o.Spec.Apps, ", "), verb, o.Name)
+		}
+	}
+	if others != "" && r.Status.Totals.Sites == 0 {
+		said = "this rollout has changed no site"
+	}
+	return said + others
+}
+
+// chooseNewest is the remedy for naming a superseded rollout. all is not empty.
+func chooseNewest(all []api.Rollout) string {
+	newest := slices.MaxFunc(all, func(a, b api.Rollout) int { return strings.Compare(a.Spec.Release, b.Spec.Release) })
+	var names []string
+	for _, r := range all {
+		if r.Spec.Release == newest.Spec.Release {
+			names = append(names, fmt.Sprintf("%s (%s)", r.Name, r.Status.State))
+		}
+	}
+	return "choose a rollout of the newest release: " + strings.Join(names, ", ")
+}
