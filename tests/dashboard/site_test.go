@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -101,6 +102,12 @@ func TestSite(t *testing.T) {
 	runs("1")
 	p.press("promote", "the lab sells")
 	runs("2")
+	h.eventually(2*time.Minute, "the site's verdict on the release", func() error {
+		if shown := h.atoll("fleet", "site", "show", "oslo"); !strings.Contains(shown, "release r-000002\n") {
+			return fmt.Errorf("the hub shows %s", shown)
+		}
+		return nil
+	})
 	p.state("done")
 	p.press("undo", "receipts are too long")
 	p.state("undone")
