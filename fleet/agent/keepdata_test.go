@@ -27,7 +27,7 @@ func TestSnapshotsSurviveGoingBack(t *testing.T) {
 	s.reports(s.release(good), wire.StateHealthy, listed)
 	s.release()
 	if text := s.keeps(2); !strings.Contains(text, listed) {
-		t.Errorf("the hub is told %q", text)
+		t.Errorf("the site reports %q", text)
 	}
 	untouched(t, s.live(snapshot), uid)
 
@@ -56,7 +56,7 @@ func TestATradeRollbackKeepsTheDataOfANewApp(t *testing.T) {
 	s.release(routes, signs, closing)
 	s.awaitTradeRollback("pos")
 	if st := s.await("pos", wire.StateRolledBack); !strings.Contains(st.Text, "/before") || s.live(snapshot) == nil || s.live(wipe.Object) != nil {
-		t.Errorf("the hub is told %q; the site has %v and %v", st.Text, s.live(snapshot), s.live(wipe.Object))
+		t.Errorf("the site reports %q; the site has %v and %v", st.Text, s.live(snapshot), s.live(wipe.Object))
 	}
 }
 
@@ -93,7 +93,7 @@ func TestOwnersOfClaimsStay(t *testing.T) {
 	})
 	s.release()
 	if text := s.keeps(2); s.live(password) == nil || s.live(empty) != nil {
-		t.Errorf("the hub is told %q; the site has %v and %v", text, s.live(password), s.live(empty))
+		t.Errorf("the site reports %q; the site has %v and %v", text, s.live(password), s.live(empty))
 	}
 	s.eventually("the namespace and the definition are kept", func() bool {
 		st, _ := s.hub.State(s.name, "base")
