@@ -140,7 +140,7 @@ func (c *chain) tokenOf(args ...string) string {
 // recover runs `atoll fleet site ...` to its end, logs its progress, and returns its result.
 func (c *chain) recover(args ...string) string {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 6*time.Minute)
+	ctx, cancel := context.WithTimeout(c.t.Context(), 15*time.Minute) // new nodes may first have to upgrade
 	defer cancel()
 	argv := slices.Concat(c.hub.in, []string{binary(c.t), "fleet", "site"}, args, []string{"--key", c.key})
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
