@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -172,38 +174,51 @@ func TestLeading(t *testing.T) {
 	}
 }
 
-// TestSlowDiskDoesNotLead: a leader whose disk is much slower than another one gives leadership away, and does not get it back.
+// TestSlowDiskDoesNotLead: a leader whose disk is much slower than another one gives leadership away.
 func TestSlowDiskDoesNotLead(t *testing.T) {
 	nodes := cluster(t, 3)
 	slow := leaderOf(t, nodes)
 	slow.stop()
-	// The rule compares disks, and on a busy machine the real one is slow too.
-	var realSync atomic.Int64
+	var delay atomic.Int64
 	slow.adjust = func(c *datastore.Config) {
 		c.SlowDiskAfter = 500 * time.Millisecond
+		c.Election = time.Minute // a write that outlasts this would trigger the stuck-write rule instead
 		c.FailPoint = func(label string) {
 			if label == "group:log:save:before" {
-				time.Sleep(min(max(150*time.Millisecond, 6*time.Duration(realSync.Load())), 2*time.Second))
+				time.Sleep(time.Duration(delay.Swap(0)))
 			}
 		}
 	}
+	logged := make(listener, 1000)
+	slow.log = slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), logged), nil))
 	slow.start()
 	slow.awaitReady()
-	led := false
-	for began := time.Now(); !led || leaderOf(t, nodes) == slow; {
-		if time.Since(began) > 30*time.Second {
-			t.Fatalf("the one with the slow disk led: %v, and leads: %+v", led, slow.store.Status().Group)
+	decided := false // a busy machine causes elections too, so a new leader alone proves nothing
+	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		leader, own := leaderOf(t, nodes), slow.store.Status().Group
+		for len(logged) > 0 {
+			decided = strings.Contains(<-logged, "leadership goes to a member with a quicker disk") || decided
 		}
-		leader := leaderOf(t, nodes)
-		if !led && leader != slow {
-			_, _ = leader.client.MoveLeader(t.Context(), slow.store.Status().Group.ID)
+		switch {
+		case decided && leader != slow:
+			return
+		case time.Since(began) > 2*time.Minute:
+			t.Fatalf("the member with the slow disk decided to hand over: %v; its status: %+v", decided, own)
+		case leader != slow:
+			_, _ = leader.client.MoveLeader(t.Context(), own.ID) // repeated until the transfer succeeds
+			continue
 		}
-		led = led || leader == slow
+		// The rule compares disks, and on a busy machine the real one is slow too.
+		target := 150 * time.Millisecond
 		for _, n := range nodes {
 			if n != slow {
-				realSync.Store(int64(n.store.Status().Group.SyncP99))
+				target = max(target, 6*n.store.Status().Group.SyncP99)
 			}
 		}
+		if own.SyncP99 >= target {
+			continue
+		}
+		delay.Store(int64(target))
 		// Writes make the disks measurable. One that meets a change of leader may get no answer, as with etcd.
 		_, err := slow.client.Put(t.Context(), "/a", "1")
 		if err != nil && !errors.Is(err, rpctypes.ErrTimeout) && !errors.Is(err, rpctypes.ErrNoLeader) {
