@@ -99,7 +99,11 @@ func follows(ctx context.Context, dir string, groupID, committed uint64) bool {
 		return false
 	}
 	applied, _ := st.Applied()
-	return st.Close(ctx) == nil && st.Identity().ClusterID == groupID && applied <= committed
+	// A sole member commits all that it has logged, and has no peer to fetch from. The card must agree, because the
+	// recovery may have applied an uncommitted removal of the other member.
+	c, err := readCard(dir)
+	sole := err == nil && len(c.Members) == 1 && len(st.Members()) == 1
+	return st.Close(ctx) == nil && st.Identity().ClusterID == groupID && (applied <= committed || sole)
 }
 
 // MembersIn lists the group's members as the one in dir knows them, which must not run, and tells which it is.

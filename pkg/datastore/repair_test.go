@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -442,6 +443,26 @@ func TestARecoveryIsAbandoned(t *testing.T) {
 	if back, err := datastore.AbandonRecovery(t.Context(), n.dir, before); err != nil || back {
 		t.Errorf("one that is through: %t, %v", back, err)
 	}
+}
+
+// After a power cut the log's commit index may lag behind the state. A sole member has no peer to fetch its data from.
+func TestSoleMemberStartsAfterAnAbandonedRecovery(t *testing.T) {
+	n := cluster(t, 1)[0]
+	n.put("/a", "1")
+	groupID := n.store.Status().Group.ClusterID
+	n.stop()
+	logs := group.NewWAL(filepath.Join(n.dir, "log"), testLog(t, n.name))
+	contents := checktest.Must(logs.Read())
+	log := checktest.Must(logs.Open(contents.Snapshots[len(contents.Snapshots)-1]))
+	contents.HardState.Commit--
+	checktest.NoError(t, errors.Join(log.Save(contents.HardState, nil), log.Close()))
+	interruptRecovery(t, n.dir)
+	if back, err := datastore.AbandonRecovery(t.Context(), n.dir, groupID); err != nil || !back {
+		t.Fatalf("abandoned: %t, %v", back, err)
+	}
+	n.start()
+	n.awaitReady()
+	n.want("/a", "1")
 }
 
 // interruptRecovery begins a recovery that gets as far as the log, which cannot be read.
