@@ -23,11 +23,11 @@ down:             ## takes away what `make up` made
 check:            ## before every commit: the linters on new files, and the unit tests
 	scripts/check
 
-test:             ## every test: unit, and end to end with real pods; PART=system leaves out what `make check` runs
+test:             ## the unit tests, and a whole shop on real nodes; PART=all runs all but the soak
 	scripts/test $(PART)
 
-soak:             ## the long tests
-	scripts/soak
+soak:             ## the long tests, the most urgent first; FOR=60m limits the time, and PART=shop the tests
+	scripts/soak $(PART)
 
 lint:             ## what is wrong without running it: formatting, vet, staticcheck, errors, shellcheck, vulnerabilities
 	scripts/deps build lint

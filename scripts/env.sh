@@ -105,6 +105,9 @@ test_packages() {
 		grep -E $invert '^\./(pkg/runtime/(bundle|images|registries)|pkg/internal/siteimages|tests/(install|images|lab(/.*)?))$'
 }
 
+# link_test DIRECTORY FILE links the tests of a package, which may be in a module of its own.
+link_test() { CGO_ENABLED=0 go test -C "$ROOT/$1" "${GO_FLAGS[@]}" -vet=off -ldflags '-s -w' -c -o "$2" .; }
+
 # size_of FILE prints its size in MiB with one decimal.
 size_of() { awk -v b="$(stat -c %s "$1")" 'BEGIN { printf "%.1f MiB", b / 1048576 }'; }
 

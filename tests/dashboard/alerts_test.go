@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func TestAlerts(t *testing.T) {
+	tier.CI(t, 10*time.Second, tier.Browser)
 	const sites = 3000
 	hub, base := preview(t, sites)
 	hub.Hostile()

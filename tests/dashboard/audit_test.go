@@ -11,11 +11,13 @@ import (
 
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const fitsWithoutMarkup = `document.documentElement.scrollWidth <= innerWidth && !document.querySelector("main img")`
 
 func TestAuditAndEnrolment(t *testing.T) {
+	tier.CI(t, 10*time.Second, tier.Browser)
 	hub, base := preview(t, 500)
 	hub.Hostile()
 	p := open(t, base, 390, 844)

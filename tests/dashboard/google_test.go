@@ -8,8 +8,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // likeGoogle gives a provider Google's rules: three scopes, and a refresh token only for access_type=offline, at the
@@ -35,6 +37,7 @@ func likeGoogle(next http.Handler, consented *atomic.Bool) http.Handler {
 }
 
 func TestSingleSignOnWithGooglesRules(t *testing.T) {
+	tier.Full(t, 20*time.Second, tier.Browser)
 	address := porttest.Reserve(t).String()
 	h := hubIn(t, filepath.Join(t.TempDir(), "hub"), "https://"+address)
 	idp := startProvider(t, h.url, map[string][]string{"ann": nil})

@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/atollhq/atoll/fleet/sim"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // realHub is the built program.
@@ -242,6 +243,7 @@ func (p *page) press(step, reason string) time.Time {
 
 // A real hub, real releases, simulated sites.
 func TestHub(t *testing.T) {
+	tier.CI(t, 30*time.Second, tier.Browser)
 	h := startHub(t)
 	token := h.atoll("fleet", "user", "create", "ann", "--role", "admin") // a grant alone lets her look, push and steer
 	p := open(t, h.url, 1440, 900)

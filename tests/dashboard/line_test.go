@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // cable is the line between the hub and its browsers. What is cut looks open at both ends.
@@ -53,6 +54,7 @@ func (w *cutWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // A line that is quiet because nothing happens stays; one that dies without a word is noticed, and another takes its place.
 func TestLineThatDiesSilently(t *testing.T) {
+	tier.Full(t, 20*time.Second, tier.Browser)
 	const faster = 10 // than in life: both the hub and the clock of the page
 	var c cable
 	hub, base := previewEvery(t, 50, 500*time.Millisecond/faster, c.wrap)

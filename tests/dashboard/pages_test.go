@@ -13,10 +13,12 @@ import (
 
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Every page, every button, by mouse and by keyboard, in light, in dark and on a phone.
 func TestPages(t *testing.T) {
+	tier.CI(t, 30*time.Second, tier.Browser)
 	hub, base := preview(t, 10_000)
 	hub.Hostile()
 	p := open(t, base, 1440, 900)
@@ -242,6 +244,7 @@ func some(health dashboard.Health) string {
 
 // What changes comes by itself; a token that is revoked ends the session that is open.
 func TestLive(t *testing.T) {
+	tier.CI(t, 10*time.Second, tier.Browser)
 	hub, base := preview(t, 300)
 	p := open(t, base, 1200, 800)
 	p.signIn(dashboardtest.Operator)
@@ -270,6 +273,7 @@ func TestLive(t *testing.T) {
 
 // A file that does not come at first does not leave the page empty.
 func TestBrokenLoad(t *testing.T) {
+	tier.CI(t, 5*time.Second, tier.Browser)
 	_, base := previewWith(t, 100, failFirst("/ui/assets/overview.js"))
 	p := open(t, base, 1200, 800)
 	p.Expect("503")
@@ -279,6 +283,7 @@ func TestBrokenLoad(t *testing.T) {
 
 // When the fleet does not come at first the page says so, and takes that back.
 func TestBrokenFleet(t *testing.T) {
+	tier.CI(t, 5*time.Second, tier.Browser)
 	_, base := previewWith(t, 50, failFirst("/ui/api/sites"))
 	p := open(t, base, 1200, 800)
 	p.Expect("503")
@@ -304,6 +309,7 @@ func failFirst(path string) func(http.Handler) http.Handler {
 
 // An undo leads to what was approved before, however long ago that was, and not to whatever is the newest of the list.
 func TestUndoTarget(t *testing.T) {
+	tier.CI(t, 5*time.Second, tier.Browser)
 	hub, base := preview(t, 50)
 	p := open(t, base, 1200, 800)
 	p.Expect("404") // the made-up hub knows no changes of these releases
@@ -334,6 +340,7 @@ func TestUndoTarget(t *testing.T) {
 
 // Who is bound to some sites sees those alone, and no buttons that work.
 func TestBound(t *testing.T) {
+	tier.CI(t, 5*time.Second, tier.Browser)
 	_, base := preview(t, 500)
 	p := open(t, base, 1200, 800)
 	p.signIn(dashboardtest.South)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/tests/dashboard/browser"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // till notes every request in its log.
@@ -30,6 +31,7 @@ spec: {selector: {app: till}, ports: [{port: 8080}]}
 
 // A real site in the lab: the page shows what goes on inside of it, and the buttons of a rollout change what it runs.
 func TestSite(t *testing.T) {
+	tier.Full(t, 2*time.Minute, tier.Browser)
 	if _, err := browser.Find(); err != nil {
 		t.Skip(err)
 	}

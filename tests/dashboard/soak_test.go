@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/sim"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const envSites = "ATOLL_DASHBOARD_SITES" // how many, instead of 10,000
@@ -26,9 +27,7 @@ type crowd struct {
 
 // A real hub with 10,000 simulated sites: the overview while a release reaches all of them at once, every page and step while the next goes in waves.
 func TestTenThousand(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" && os.Getenv(envSites) == "" {
-		t.Skip("10,000 sites take minutes: ATOLL_SOAK=1, or scripts/soak; " + envSites + "=200 tries it with fewer")
-	}
+	tier.Soak(t, 15*time.Minute, tier.Browser)
 	sites, err := strconv.Atoi(cmp.Or(os.Getenv(envSites), "10000"))
 	if err != nil || sites < 200 || sites%100 != 0 {
 		t.Fatalf("%s takes whole hundreds from 200 on", envSites)

@@ -2,11 +2,12 @@ package dashboard_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // figures of one look at the overview, in milliseconds.
@@ -105,6 +106,7 @@ func onePage(t *testing.T, p *page, path, wait string) {
 
 // The pages of a large fleet are complete. Their times depend on the machine's load, so only the soak checks those.
 func TestLargeFleet(t *testing.T) {
+	tier.Full(t, 20*time.Second, tier.Browser)
 	const app, appDrawn = "/ui/apps/pos", `document.querySelectorAll("tbody tr").length === 200`
 	const rollout, rolloutDrawn = "/ui/rollouts/r-000042", `document.querySelectorAll(".wave").length === 4`
 	_, base := preview(t, 10_000)
@@ -120,7 +122,7 @@ func TestLargeFleet(t *testing.T) {
 	}
 	p.visit(app, appDrawn)
 	p.visit(rollout, rolloutDrawn)
-	if os.Getenv("ATOLL_SOAK") == "" {
+	if !tier.Long() {
 		return
 	}
 	load, filter := measure(t, p)

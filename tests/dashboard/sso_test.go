@@ -22,6 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // laptop is a user's machine: a home directory and nothing of the hub but its CA.
@@ -181,6 +182,7 @@ func wantNoSecrets(t *testing.T, h *realHub, secrets ...string) {
 }
 
 func TestSingleSignOn(t *testing.T) {
+	tier.Full(t, 30*time.Second, tier.Browser)
 	address := porttest.Reserve(t).String()
 	h := hubIn(t, filepath.Join(t.TempDir(), "hub"), "https://"+address)
 	idp := startProvider(t, h.url, map[string][]string{"ann": {"platform"}, "bob": {"sales"}, "eve": {"system:masters"}, "new": nil})
@@ -273,9 +275,7 @@ func TestSingleSignOn(t *testing.T) {
 }
 
 func TestSingleSignOnRevocation(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes two to three minutes: set ATOLL_SOAK")
-	}
+	tier.Soak(t, 3*time.Minute, tier.Browser)
 	const watch = "/apis/fleet.atoll.dev/v1alpha1/rollouts?watch=true"
 	const logs = "/sites/south-00000/k8s/api/v1/namespaces/default/pods/till/log?follow=true"
 	// The browser uses the replica that does not lead, and terminals use the other.

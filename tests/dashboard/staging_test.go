@@ -6,9 +6,11 @@ import (
 
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func TestStaging(t *testing.T) {
+	tier.CI(t, 5*time.Second, tier.Browser)
 	hub, base := preview(t, 100)
 	counts := dashboard.Counts{Sites: 100, Healthy: 30, Changing: 4, Staged: 41, Staging: 17, Postponed: 8}
 	hub.Fleet.SetBoard([]dashboard.Rollout{{

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A browser's tabs share six connections to the hub, so a hidden tab must not keep one.
 func TestHiddenTabFreesItsConnection(t *testing.T) {
+	tier.Full(t, 10*time.Second, tier.Browser)
 	var streams, opened atomic.Int32
 	hub, base := previewWith(t, 50, func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

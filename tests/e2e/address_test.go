@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/pkg/status"
-	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // What a box does when its network is not as it was. Nothing restarts atoll in this lab: it has to help itself.
@@ -61,7 +60,7 @@ func noAddress(t *testing.T, b *box) {
 }
 
 func otherAddress(t *testing.T, b *box) {
-	lab.CoveredBy(t, "TestThreeBoxesFormASite of tests/site")
+	tier.LongStep(t)
 	kubectl := func(args ...string) string {
 		return strings.TrimSpace(runOnNode(t, b.n1, append([]string{"atoll", "kubectl"}, args...)...).out)
 	}
@@ -102,9 +101,7 @@ func otherAddress(t *testing.T, b *box) {
 }
 
 func cableOut(t *testing.T, b *box) {
-	if os.Getenv(envSoak) == "" {
-		t.Skip("takes 20 s; the router that is dead after a power cut leads the same way: " + envSoak)
-	}
+	tier.LongStep(t)
 	before, was := b.containers(t, 2), healthy(t, b.n1)
 	address, router := b.lan(t)
 	onNode(t, b.n1, "ip", "addr", "flush", "dev", "eth0")

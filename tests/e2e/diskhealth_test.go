@@ -3,17 +3,16 @@ package e2e_test
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func TestAnAgentsDiskFaultReachesTheVerdict(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes a minute; set %s to run it", envSoak)
-	}
+	tier.Soak(t, time.Minute)
 	l := newLab(t, lab.Options{Nodes: 2, Servers: 1, DiskMB: 900})
 	must(t, l.Up(within(t, settle, "starting")))
 	server, agent := l.Site(1).Node(1), l.Site(1).Node(2)

@@ -19,13 +19,12 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestExternalDatastores runs a server on databases that somebody else looks after, and restarts it.
 func TestExternalDatastores(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skip("starts a node on each of three databases; set " + envSoak + " to run it")
-	}
+	tier.Soak(t, 3*time.Minute, tier.Databases, tier.Etcd)
 	for _, database := range []struct {
 		name  string
 		start func(t *testing.T) (endpoint string)

@@ -25,7 +25,6 @@ import (
 const (
 	envBinary = "ATOLL_E2E_BINARY" // another atoll than bin/atoll
 	envLab    = "ATOLL_E2E_LAB"    // number of the lab, 1 to 15; any free one when unset
-	envSoak   = "ATOLL_SOAK"       // when set, the long versions of some tests
 )
 
 // newLab makes a lab with the binary under test. All nodes are off.

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // box is a site of one box with an app that should not notice what happens to atoll.
@@ -35,6 +36,7 @@ const settle = 90 * time.Second // from a start to Ready, on an idle machine, wi
 
 // TestLifecycle: whatever ends atoll or the box, starting it again is all that is ever needed, and pods notice as little as possible.
 func TestLifecycle(t *testing.T) {
+	tier.Full(t, 3*time.Minute)
 	l := newLab(t, lab.Options{})
 	b := &box{site: &site{lab: l, n1: l.Site(1).Node(1)}, app: "shop"}
 	inOrder(t, b, []step[*box]{
@@ -221,7 +223,7 @@ func (b *box) replicas(t *testing.T, count int) {
 }
 
 func paused(t *testing.T, b *box) {
-	lab.CoveredBy(t, "TestHistories of tests/site")
+	tier.LongStep(t)
 	const pause = time.Minute
 	before, containers := mustStatus(t, b.n1), b.containers(t, 2)
 	must(t, b.n1.Signal(t.Context(), unix.SIGSTOP))
@@ -341,14 +343,14 @@ func seeded(t *testing.T) *rand.Rand {
 }
 
 func rounds(normal, soak int) int {
-	if os.Getenv(envSoak) != "" {
+	if tier.Long() {
 		return soak
 	}
 	return normal
 }
 
 func killedAtRandom(t *testing.T, b *box) {
-	lab.CoveredBy(t, "the steps with SIGTERM, with power cuts and with a killed first start")
+	tier.LongStep(t)
 	random := seeded(t)
 	before := b.containers(t, 2)
 	for i := range 100 {
@@ -438,9 +440,7 @@ func damagedDatabase(t *testing.T, b *box) {
 }
 
 func wrongClock(t *testing.T, b *box) {
-	if os.Getenv(envSoak) == "" {
-		t.Skip("takes 100 s, most of them until a jump is noticed: " + envSoak)
-	}
+	tier.LongStep(t)
 	const year = 365 * 24 * time.Hour
 	before := b.containers(t, 2)
 	jump := func(d time.Duration) {

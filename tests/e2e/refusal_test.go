@@ -19,10 +19,12 @@ import (
 
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestBadInput: what cannot work ends at once, in words, with a remedy and the right exit code, and leaves no mess.
 func TestBadInput(t *testing.T) {
+	tier.Full(t, time.Minute)
 	l := newLab(t, lab.Options{Images: []string{}})
 	n := l.Site(1).Node(1)
 	must(t, n.PowerOn(within(t, 30*time.Second, "powering on")))
@@ -214,9 +216,7 @@ type fullDisk struct {
 
 // TestFullDisk: a full disk degrades the node, which says so, and nothing that was stored is lost.
 func TestFullDisk(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes a minute; set %s to run it", envSoak)
-	}
+	tier.Soak(t, time.Minute)
 	l := newLab(t, lab.Options{DiskMB: 900})
 	d := &fullDisk{site: &site{lab: l, n1: l.Site(1).Node(1)}}
 	must(t, d.n1.Start(within(t, 30*time.Second, "starting")))

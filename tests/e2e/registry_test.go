@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/images"
-	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // privateRegistry has a pod pull from a registry of the owner's.
 func privateRegistry(t *testing.T, b *box) {
-	lab.CoveredBy(t, "TestSiteSettings of tests/site")
+	tier.LongStep(t)
 	const file = "/etc/atoll/registries.yaml"
 	registry := startRegistry(t, "till", "hush")
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(reachable(t, registry.URL, b.n1), "https://"))

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func (w *workloads) service(t *testing.T, name string) *corev1.Service {
@@ -245,7 +246,7 @@ spec:
 }
 
 func policyNamespace(t *testing.T, w *workloads) {
-	lab.CoveredBy(t, "the first NetworkPolicy step, and the packet tests of pkg/network/policy")
+	tier.LongStep(t)
 	ns := w.namespace(t, nil)
 	partner := w.namespaceNamed(t, "policy-partner", map[string]string{"shop.example/partner": "yes"})
 	w.start(t, ns, hello("server", onto("n2")), tool("own", onto("n2")))
@@ -264,7 +265,7 @@ spec:
 }
 
 func policyEgress(t *testing.T, w *workloads) {
-	lab.CoveredBy(t, "the first NetworkPolicy step, and the packet tests of pkg/network/policy")
+	tier.LongStep(t)
 	ns := w.namespace(t, nil)
 	w.start(t, ns, tool("jailed", onto("n1")), tool("free", onto("n1")))
 	near, far := "", ""

@@ -18,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // workloads is a site of a server and an agent that runs what people run. A third box is off until the end.
@@ -33,6 +34,7 @@ type workloads struct {
 
 // TestWorkloads: everything that a Kubernetes cluster does for an app works on two boxes with nothing but a kernel.
 func TestWorkloads(t *testing.T) {
+	tier.Smoke(t, 3*time.Minute)
 	l := newLab(t, lab.Options{
 		Nodes: 3, ServerArgs: []string{"--node-label", "shop.example/place=front"},
 		AgentArgs: []string{"--node-label", "shop.example/place=back", "--node-label", "shop.example/till=1,shop.example/scale=2"},
@@ -341,7 +343,7 @@ func cpuLimit(t *testing.T, w *workloads) {
 }
 
 func rollingUpdate(t *testing.T, w *workloads) {
-	lab.CoveredBy(t, "TestIngress of tests/site")
+	tier.LongStep(t)
 	const workers = 4
 	ctx, stop := context.WithCancel(within(t, 4*time.Minute, "the rolling update"))
 	var mu sync.Mutex

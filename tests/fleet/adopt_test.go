@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -54,6 +55,7 @@ func (c *foreignCluster) pushSecret(pin string, files map[string]string) {
 // A cluster of upstream's components, with apps that kubectl and Helm's field manager have applied, is adopted, takes
 // releases, and leaves again.
 func TestAdopt(t *testing.T) {
+	tier.Soak(t, 12*time.Minute, tier.Kubernetes)
 	c := newForeignCluster(t)
 	h, receiver := c.hub, webhookBesideHub(t, c.lab, c.hub)
 	version := func(v string) string { return fmt.Sprintf("{name: VERSION, value: %q}", v) }

@@ -17,18 +17,12 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
-
-func alertSoak(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("waits for minutes, as alerts do; set ATOLL_SOAK to run it")
-	}
-	t.Parallel()
-}
 
 // 2,000 sites go away together, first because the hub restarts, then for real.
 func TestAlertsOfAnOutage(t *testing.T) {
-	alertSoak(t)
+	tier.Soak(t, 6*time.Minute)
 	const count = 2000
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
@@ -70,7 +64,7 @@ func TestAlertsOfAnOutage(t *testing.T) {
 
 // The leader dies with one alert delivered and one queued.
 func TestAlertsOutliveTheLeader(t *testing.T) {
-	alertSoak(t)
+	tier.Soak(t, 4*time.Minute)
 	const count = 10
 	leader, other := twoHubs(t, fleetDatabase(t))
 	hook := newWebhook(t, nil)
@@ -113,7 +107,7 @@ func TestAlertsOutliveTheLeader(t *testing.T) {
 
 // A site of one node loses its power, and no connection is closed.
 func TestAlertsForASilentSite(t *testing.T) {
-	alertSoak(t)
+	tier.Soak(t, 2*time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	hook := newWebhook(t, nil)
@@ -203,7 +197,7 @@ func (a *alertmanager) await(words ...string) {
 }
 
 func TestAlertsReachAlertmanager(t *testing.T) {
-	alertSoak(t)
+	tier.Soak(t, 4*time.Minute, tier.Alertmanager)
 	am := newAlertmanager(t)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()

@@ -10,14 +10,17 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The parts of docs/fleet/alerts.md that take no long wait.
 func TestAlerts(t *testing.T) {
+	tier.Full(t, time.Minute)
 	const credential, deadNode = "T0PSECRETPATH", "store-1: node n2 is down (2 of 3 nodes ready)"
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()

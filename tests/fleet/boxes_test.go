@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // openrc plays OpenRC on a box of the lab: it runs what the installer has written for it, and again when that ends.
@@ -74,6 +75,7 @@ func blankBox(t *testing.T, n *lab.Node, authority string) {
 // One line on each of three blank boxes, the same for all shops of a group: installer and program come from the hub, the boxes form their site and enrol
 // it once, under a name of its own. The site has no images, so it also shows how those arrive.
 func TestThreeBlankBoxes(t *testing.T) {
+	tier.Full(t, 4*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, Images: []string{}})
 	h := hubInLab(t, l)
 	h.start()

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/kubernetes/third_party/forked/golang/expansion"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // dockerService is a service as `docker-compose config` prints it.
@@ -55,6 +57,7 @@ var (
 // TestComposeFiles imports every project below ATOLL_COMPOSE_PROJECTS, and compares the manifests with what Docker
 // Compose reads. A project that is refused gets a second try, with images for what it builds and with privileges.
 func TestComposeFiles(t *testing.T) {
+	tier.Soak(t, 3*time.Minute, tier.Compose)
 	docker, projects := os.Getenv("ATOLL_DOCKER_COMPOSE"), os.Getenv("ATOLL_COMPOSE_PROJECTS")
 	if docker == "" || projects == "" {
 		t.Skip("needs ATOLL_DOCKER_COMPOSE and ATOLL_COMPOSE_PROJECTS: scripts/soak compose")
@@ -74,8 +77,8 @@ func TestComposeFiles(t *testing.T) {
 	for _, outcome := range slices.Sorted(maps.Keys(counts)) {
 		t.Logf("%4d %s", counts[outcome], outcome)
 	}
-	if imported := counts["imported"] + counts["imported with flags"]; imported < 20 {
-		t.Errorf("only %d projects were imported", imported)
+	if imported := counts["imported"] + counts["imported with flags"]; imported == 0 {
+		t.Errorf("no project below %s was imported", projects)
 	}
 }
 

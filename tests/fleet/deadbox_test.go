@@ -3,21 +3,19 @@ package fleet_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The box that speaks for a site dies, or loses its way to the hub, and its neighbours tell the hub so. A dead
 // node is alerted within 90 s.
 func TestDeadBox(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("three boxes for one sentence; set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 5*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second, DiskMB: 4000})
 	h := hubInLab(t, l)
 	h.start()

@@ -3,7 +3,6 @@ package fleet_test
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/tests/bench/gauge"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // restlessFridge has another temperature each second.
@@ -77,9 +77,7 @@ func measureSites(t *testing.T, phase string, period time.Duration, readings *at
 
 // TestDevicesBenchmark measures a site with 500 Modbus devices at 1 Hz beside a site without. It fails on no figure.
 func TestDevicesBenchmark(t *testing.T) {
-	if os.Getenv("ATOLL_BENCH_DEVICES") == "" {
-		t.Skip("a benchmark; set ATOLL_BENCH_DEVICES=1")
-	}
+	tier.Manual(t, "ATOLL_BENCH_DEVICES")
 	const count = 500
 	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 2, Images: []string{}})
 	noError(t, l.Up(t.Context()))

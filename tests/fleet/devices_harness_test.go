@@ -36,7 +36,6 @@ spec: {model: fridge, modbus: {address: "10.4.21.50:502", unit: 1}, desired: {se
 
 // debianDevices returns the directory with the programs that stand for devices, or skips the test.
 func debianDevices(t *testing.T) string {
-	soakOnly(t)
 	root := os.Getenv("ATOLL_DEVICES")
 	if root == "" {
 		t.Skip("needs ATOLL_DEVICES, a directory with Debian's pymodbus, snmpd and mosquitto unpacked; `scripts/soak devices` makes one")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -79,6 +80,7 @@ func (s deviceSite) await(name string, facts ...string) twinStatus {
 
 // TestDeviceProtocols has the binary read and set Debian's pymodbus, snmpd and mosquitto, and checks with their clients.
 func TestDeviceProtocols(t *testing.T) {
+	tier.Soak(t, 3*time.Minute, tier.Devices)
 	root := debianDevices(t)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 2, Servers: 1, Images: []string{}})
 	noError(t, l.Up(t.Context()))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // talkativeApp prints its environment, in which the neutral names give no hint that the values are secret.
@@ -42,9 +43,7 @@ spec:
 
 // Three servers and an agent with a hub. Each fault is real, and is healed before the next.
 func TestDiagnose(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes three minutes; set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 4*time.Minute)
 	l := lab.New(t, lab.Options{
 		Binary: binary(t), Nodes: 4, Servers: 3, DiskMB: 2000, Env: []string{"SHOP_API_TOKEN=planted-environment"},
 		Files: map[string]string{

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // fill takes all the room that is left in a folder's file system, and returns what gives it back.
@@ -43,6 +44,7 @@ func fill(t *testing.T, dir string) (release func()) {
 
 // A hub whose disk is full takes no push and says so; what it has taken before stays, sites stay connected, and with room again all goes on.
 func TestHubDiskFull(t *testing.T) {
+	tier.Full(t, time.Minute)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to make a small disk")
 	}

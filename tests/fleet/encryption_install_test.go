@@ -9,12 +9,13 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestEncryptedInstall installs a server and an agent. The lab then starts atoll without arguments or variables, so all
 // settings must come from the encrypted environment file.
 func TestEncryptedInstall(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute, tier.TPM, tier.SecondRelease)
 	released := releases.SecondBinary(t)
 	installer, err := os.ReadFile("../../scripts/install.sh")
 	noError(t, err)

@@ -28,9 +28,6 @@ var machineLogs = []string{"/var/log/sshd.log", "/var/log/sudo.log", "/var/log/a
 // machinesWithSSHD starts a hub and the blank machines of one shop. key is the path of a private key that they accept.
 func machinesWithSSHD(ctx context.Context, t *testing.T, count int) (h *hubProcess, nodes []*lab.Node, key string) {
 	t.Helper()
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("needs ATOLL_SOAK=1: it installs several machines")
-	}
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: count, Images: []string{}})
 	h, nodes, key = hubInLab(t, l), l.Site(1).Nodes(), newSSHKey(t)
 	h.start()

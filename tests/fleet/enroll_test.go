@@ -14,11 +14,13 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestEnrollOverSSH takes four blank machines with Debian's sshd to one site: three servers directly, through the
 // mistakes of a first attempt, and then a till from outside the shop's router, through one of the servers.
 func TestEnrollOverSSH(t *testing.T) {
+	tier.Soak(t, 4*time.Minute, tier.SSHD)
 	ctx, cancel := lab.Within(9*time.Minute, "the enrolment")
 	defer cancel()
 	h, nodes, key := machinesWithSSHD(ctx, t, 4)
@@ -111,6 +113,7 @@ func TestEnrollOverSSH(t *testing.T) {
 // TestEnrollThroughFirstNode follows the manual: one machine is installed by hand, and a user who is outside the shop's
 // router and has only a grant makes its two neighbours servers of the same site.
 func TestEnrollThroughFirstNode(t *testing.T) {
+	tier.Soak(t, 3*time.Minute, tier.SSHD)
 	ctx, cancel := lab.Within(9*time.Minute, "the enrolment")
 	defer cancel()
 	h, nodes, _ := machinesWithSSHD(ctx, t, 3)

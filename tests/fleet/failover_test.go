@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	firstrelease "github.com/atollhq/atoll/tests/compat/released"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // failoverWithin is the promise: from a fault to the end of a push through another replica.
@@ -32,9 +32,7 @@ type replicas struct {
 
 // A frozen or partitioned leader and a restarted database. TestTwoHubs has the leader that freezes in a transaction.
 func TestHubFailover(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("each fault lasts for a lease; set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 3*time.Minute)
 	server := postgrestest.New(t)
 	links := [2]*postgrestest.Link{server.Link(t), server.Link(t)}
 	r := startReplicas(t, server, [2]string{links[0].URL("postgres"), links[1].URL("postgres")}, "")
@@ -110,9 +108,7 @@ func TestHubFailover(t *testing.T) {
 
 // A replica of the first release is not fenced, so a newer one must never take the lead from it.
 func TestHubBesideAReleasedReplica(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("waits for longer than a lease; set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 2*time.Minute, tier.FirstRelease)
 	server := postgrestest.New(t)
 	r := startReplicas(t, server, [2]string{server.URL("postgres"), server.URL("postgres")}, firstrelease.Binary(t))
 	released, newer := r.hubs[0], r.hubs[1]
@@ -133,9 +129,7 @@ func TestHubBesideAReleasedReplica(t *testing.T) {
 }
 
 func TestHubBehindPgBouncer(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("starts two more hubs; set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 2*time.Minute, tier.Databases)
 	server := postgrestest.New(t)
 	for name, flags := range map[string][]string{"a replica": {"--secret-file", write(t, sharedSecret)}, "a single hub": nil} {
 		t.Run(name+" refuses transaction mode", func(t *testing.T) {
@@ -245,7 +239,7 @@ func (r *replicas) pushInTime(t *testing.T, h *hubProcess, fault time.Time) stri
 	took := time.Since(fault).Round(100 * time.Millisecond)
 	t.Logf("from the fault to the end of a push: %s", took)
 	// Beside other tests the machine may be too busy, and TCP alone would take hours.
-	if limit := failoverWithin; took > 3*limit || took > limit && os.Getenv("ATOLL_SOAK") != "" {
+	if limit := failoverWithin; took > 3*limit || took > limit && tier.Long() {
 		t.Errorf("that is longer than %s", limit)
 	}
 	return release

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const routedApp = `apiVersion: apps/v1
@@ -41,9 +41,7 @@ spec: {parentRefs: [{name: shop}], rules: [{backendRefs: [{name: %s, port: 80}]}
 
 // A push is all that a site without Gateway API's CRDs needs to serve a till through a Gateway.
 func TestGatewayFromGit(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes a minute; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 2*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 2})
 	h := hubInLab(t, l)
 	h.start()

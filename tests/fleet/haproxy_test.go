@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // startHAProxy runs the manual's configuration in front of the replicas, and returns its address.
@@ -37,6 +38,7 @@ func startHAProxy(t *testing.T, root string, r *replicas) string {
 
 // A frozen replica cannot end its connections, so the manual's load balancer has to.
 func TestPushToAFrozenReplicaEnds(t *testing.T) {
+	tier.Soak(t, 2*time.Minute, tier.Balancers)
 	root := os.Getenv("ATOLL_HAPROXY")
 	if root == "" {
 		t.Skip("set ATOLL_HAPROXY to the directory into which Debian's haproxy is unpacked")

@@ -14,16 +14,19 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestChartsRenderAsHelmDoes holds atoll's Helm engine against Helm's own binary, on charts drawn from the places where two
 // implementations can differ. ATOLL_SEED draws other charts.
 func TestChartsRenderAsHelmDoes(t *testing.T) {
+	tier.Full(t, time.Minute)
 	helm := buildTool(t, "helm", "helm", "tool")
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(io.Discard)                                      // Helm warns of every collision between a mapping and a scalar

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Replicas make one backup for each interval, also across the leader's death, and say what it lacks. A full disk is an
 // alert and a metric, and costs no earlier backup.
 func TestHubBackupsOfReplicas(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 3*time.Minute)
 	const interval = 15 * time.Second
 	saved := newHubBackups(t)
 	noError(t, unix.Mount("tmpfs", saved.dir, "tmpfs", 0, "size=8m"))

@@ -23,7 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const app = `variables:
@@ -56,6 +56,7 @@ func environmentIn(root string) string {
 
 // The whole way with the built binary: push, plan, refusal, delivery, and what people see of it.
 func TestFleet(t *testing.T) {
+	tier.Smoke(t, time.Minute)
 	t.Parallel()
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
@@ -91,7 +92,7 @@ func TestFleet(t *testing.T) {
 		}
 	})
 	t.Run("a box gets installer and program from a hub that nobody else vouches for", func(t *testing.T) {
-		lab.CoveredBy(t, "TestQuickStart and TestThreeBlankBoxes")
+		tier.LongStep(t)
 		if os.Geteuid() != 0 {
 			t.Skip("the installer needs root")
 		}
@@ -225,6 +226,7 @@ func TestFleet(t *testing.T) {
 
 // Whatever was acknowledged is there after a kill, and sites come back by themselves.
 func TestHubKilled(t *testing.T) {
+	tier.Full(t, time.Minute)
 	t.Parallel()
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
@@ -246,7 +248,7 @@ func TestHubKilled(t *testing.T) {
 	awaitCommit(w)
 	// Killed in the middle of a push: either it is there in full, or not at all, and the next one passes.
 	cuts := 1 // TestHubKilledAtAnyInstantOfAPush of fleet/git tries the other instants
-	if os.Getenv("ATOLL_SOAK") != "" {
+	if tier.Long() {
 		cuts = 3
 	}
 	for i := range cuts {
@@ -345,10 +347,16 @@ func awaitCommit(w *worktree) (release string) {
 }
 
 // A backup restored elsewhere is the same hub.
-func TestHubMoves(t *testing.T) { hubMoves(t, "fleet") }
+func TestHubMoves(t *testing.T) {
+	tier.Full(t, time.Minute)
+	hubMoves(t, "fleet")
+}
 
 // The same where objects and sites are in Postgres: the folder has the keys, without which the database is of no use.
-func TestHubWithADatabaseMoves(t *testing.T) { hubMoves(t, "hub", "--datastore", fleetDatabase(t)) }
+func TestHubWithADatabaseMoves(t *testing.T) {
+	tier.Full(t, time.Minute)
+	hubMoves(t, "hub", "--datastore", fleetDatabase(t))
+}
 
 // hubMoves saves with `atoll COMMAND backup`.
 func hubMoves(t *testing.T, command string, flags ...string) {
@@ -414,6 +422,7 @@ func leaveBehind(t *testing.T, dir string, flags ...string) {
 
 // What is kept elsewhere is pulled, and comes in by the way of a push.
 func TestPulledSource(t *testing.T) {
+	tier.Full(t, time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	t.Setenv("SSL_CERT_FILE", h.caFile()) // "elsewhere" is this hub too, whose certificate nobody but us knows
 	archives := newShelf(t)

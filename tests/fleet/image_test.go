@@ -8,8 +8,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // containers are those of one test: images, and what runs, in folders of its own.
@@ -49,6 +51,7 @@ func (c containers) run(argv ...string) string {
 
 // The hub as an image: nothing but the program in it, no rights, nothing that it could write but its data.
 func TestImage(t *testing.T) {
+	tier.Full(t, time.Minute)
 	c := newContainers(t)
 	context := filepath.Join(c.dir, "context")
 	if err := os.Mkdir(context, 0o755); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -30,7 +31,7 @@ spec: {storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {r
 
 // TestHubOverIPv6 installs a site from a hub on a machine without IPv4, and gives the site a release and a backup.
 func TestHubOverIPv6(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute)
 	t.Run("literal", func(t *testing.T) { siteOverIPv6(t, "") })
 	t.Run("name", func(t *testing.T) { siteOverIPv6(t, ipv6HubName) })
 }

@@ -2,21 +2,19 @@ package fleet_test
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The hub that leads dies in the middle of a rollout: the other goes on where it was, and nobody gets the release who was not to have it yet. What people
 // want of a rollout they say with the command line.
 func TestTheLeaderDiesInTheMiddleOfAWave(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes a minute; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 2*time.Minute)
 	const count, canaries = 20, 4
 	leader, other := twoHubs(t, fleetDatabase(t))
 	s := simulate(leader, "sim", count)

@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A site that has left counts nowhere, and a chart that no release names is removed.
 func TestHubLeftovers(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 2*time.Minute)
 	archives := newShelf(t)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -39,6 +40,7 @@ type usbSite struct {
 
 // TestMachineDevices reads USB and serial ports from pods without privileges, and shares a render node.
 func TestMachineDevices(t *testing.T) {
+	tier.Soak(t, 15*time.Minute, tier.VM)
 	if os.Getenv("ATOLL_VM") == "" {
 		t.Skip("needs QEMU and takes minutes: set ATOLL_VM=1, or run scripts/soak vm")
 	}

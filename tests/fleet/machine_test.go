@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -120,6 +121,7 @@ func (d *debianNode) awaitOutput(script, pattern string) {
 
 // The recovery restarts atoll, which must work under systemd's unit as it does under the lab's init.
 func TestMachineRecovers(t *testing.T) {
+	tier.Soak(t, 30*time.Minute, tier.VM)
 	d := newDebianNode(t, "3")
 	others := d.nodes[1:]
 	d.install(d.token, others...)
@@ -137,6 +139,7 @@ func TestMachineRecovers(t *testing.T) {
 
 // Each step can run alone, and a step that fails leaves the machine to the next.
 func TestMachineMaintenance(t *testing.T) {
+	tier.Soak(t, 30*time.Minute, tier.VM)
 	d := newDebianNode(t, "1")
 	d.runInstaller("--host-update-command apt")
 	d.awaitOutput("atoll kubectl get nodes", `n1 +Ready`)

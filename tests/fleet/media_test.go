@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -91,7 +92,7 @@ func buildStick(t *testing.T, h *hubProcess) string {
 
 // TestMediaProtectsDisks also fills the cache for the next test, whose lab cannot reach Debian's mirror.
 func TestMediaProtectsDisks(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 15*time.Minute, tier.VM)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	pc := newShopPC(t, buildStick(t, h))
@@ -128,7 +129,7 @@ func TestMediaProtectsDisks(t *testing.T) {
 }
 
 func TestMediaToConnected(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 40*time.Minute, tier.VM)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Images: []string{}})
 	h := hubInLab(t, l)
 	h.start()

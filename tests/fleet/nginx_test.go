@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // behindNginx runs nginx with the manual's configuration, in which old is replaced, and returns the hub as seen there.
@@ -51,6 +52,7 @@ func behindNginx(h *hubProcess, old, replacement string) *hubProcess {
 }
 
 func TestBehindNginx(t *testing.T) {
+	tier.Soak(t, 5*time.Minute, tier.Balancers)
 	if os.Getenv("ATOLL_NGINX") == "" {
 		t.Skip("needs ATOLL_NGINX, a directory with Debian's package unpacked; `scripts/soak balancer` makes one")
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func startLoopbackHub(t *testing.T, flags ...string) *hubProcess {
@@ -30,6 +31,7 @@ func startLoopbackHub(t *testing.T, flags ...string) *hubProcess {
 
 // A hub as the package runs it, with Git as Debian ships it.
 func TestOutsideDefaults(t *testing.T) {
+	tier.Full(t, time.Minute)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to mount a read-only directory")
 	}
@@ -78,7 +80,7 @@ func (a *alertmanager) clockBehind(by time.Duration) string {
 }
 
 func TestAlertsResolveInALaggingAlertmanager(t *testing.T) {
-	alertSoak(t)
+	tier.Soak(t, 3*time.Minute, tier.Alertmanager)
 	am := newAlertmanager(t)
 	am.start()
 	h := startLoopbackHub(t)
@@ -93,7 +95,7 @@ func TestAlertsResolveInALaggingAlertmanager(t *testing.T) {
 }
 
 func TestAlertsFitAChat(t *testing.T) {
-	alertSoak(t)
+	tier.Soak(t, 2*time.Minute)
 	h, hook := startLoopbackHub(t), newWebhook(t, nil)
 	h.kubectl("create", "-f", receiverFile(t, "chat", "{webhook: {format: Text, url: '"+hook.url+"'}, alerts: [AppFailing]}"))
 	var sites []*scriptedSite

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/internal/imagetest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/images"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // pushImage packs one file as /bin/NAME of an image, pushes it with skopeo as the worktree's user, and returns its digest.
@@ -71,6 +72,7 @@ func wantText(t *testing.T, text string, parts ...string) {
 
 // What `git push` does about images, with a real hub and simulated sites.
 func TestPushPinsImages(t *testing.T) {
+	tier.Full(t, time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")
@@ -145,7 +147,7 @@ func TestPushPinsImages(t *testing.T) {
 	edited := w.pushImage("till:edited", "till", imagetest.Noise(4, 1000))
 	edit("edited")
 	await("/till:edited@"+edited, rendered...)
-	if os.Getenv("ATOLL_SOAK") != "" { // the hub looks for a missing image once a minute
+	if tier.Long() { // the hub looks for a missing image once a minute
 		edit("late")
 		await("/till:late: the hub has no such image", "fleet", "why", site)
 		await("/till:late@"+w.pushImage("till:late", "till", imagetest.Noise(5, 1000)), rendered...)

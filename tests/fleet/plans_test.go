@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func plannedWorkload(kind, name, image, memory string) string {
@@ -30,7 +31,7 @@ spec:
 
 // A chain with shops in two regions reviews its changes in pull requests.
 func TestPlansForPullRequests(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 2*time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	simulateNodes(h, "eu", 20, []int64{4, 4, 8}, "region=eu", "format=large")

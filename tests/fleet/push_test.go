@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // noise is text that does not get smaller when it is packed.
@@ -67,9 +68,7 @@ func folderBytes(t *testing.T, dir string) (total int64) {
 // A push of 100 MB, by stock git: what is in small files is taken, a large file and too much of all are refused with the limit and the remedy. The hub's
 // memory stays bounded, and of what was refused nothing stays.
 func TestLargePushes(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes half a minute of both processors; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	w := newWorktree(h, "ann")

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -51,6 +52,7 @@ var shellBlock = regexp.MustCompile("(?ms)^ *```sh\n(.*?)^ *```$")
 // TestQuickStart runs the quick start's commands, as the page has them, on a blank lab node. The node then runs a hub
 // and a site, and the app must answer another machine on the LAN.
 func TestQuickStart(t *testing.T) {
+	tier.Smoke(t, time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t)})
 	node := l.Site(1).Node(1)
 	ctx, cancel := lab.Within(8*time.Minute, "the quick start")

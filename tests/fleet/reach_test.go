@@ -28,6 +28,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const reachPods = `apiVersion: v1
@@ -53,10 +54,11 @@ spec:
 
 // People reach a real site through the hub, over a line with 80 ms and 1 % loss.
 func TestReach(t *testing.T) {
+	tier.Full(t, 2*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Servers: 1, RestartAfter: time.Second})
 	helm := buildTool(t, "helm", "helm", "tool") // while nothing runs yet
 	h := hubInLab(t, l)
-	if os.Getenv("ATOLL_SOAK") != "" { // atoll has the same code inside, and saves the time to link it
+	if tier.Long() { // atoll has the same code inside, and saves the time to link it
 		h.stock = buildTool(t, "kubectl", "../..", "k8s.io/kubernetes/cmd/kubectl")
 	}
 	h.start()
@@ -255,7 +257,7 @@ func TestReach(t *testing.T) {
 		})
 	})
 	t.Run("a hundred sessions at once", func(t *testing.T) {
-		long(t)
+		tier.LongStep(t)
 		hundredSessions(t, h, olaf)
 	})
 	t.Run("a deleted token ends what is open", func(t *testing.T) {
@@ -288,7 +290,7 @@ func TestReach(t *testing.T) {
 		t.Logf("from deleting the token to the end of both: %s", time.Since(began).Round(time.Millisecond))
 	})
 	t.Run("a hub that stops or is killed ends sessions, and the next call works", func(t *testing.T) {
-		long(t)
+		tier.LongStep(t)
 		for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 			lines, ended, _ := vera.start(t, "-n", "tills", "logs", "-f", "--tail=1", "clock")
 			next(t, lines, "the log")
@@ -318,20 +320,12 @@ func TestReach(t *testing.T) {
 		}
 	})
 	t.Run("figures on a line without delay", func(t *testing.T) {
-		long(t)
+		tier.LongStep(t)
 		if err := site.ShapeWAN(lab.Shape{}); err != nil {
 			t.Fatal(err)
 		}
 		copyBothWays(t, olaf, 32<<20)
 	})
-}
-
-// long skips what is for scripts/soak.
-func long(t *testing.T) {
-	t.Helper()
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes half a minute of both processors; set ATOLL_SOAK=1")
-	}
 }
 
 // withText adds to an error what a program said.

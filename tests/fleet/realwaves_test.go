@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // program is an app of one container behind a Service. Its first variable is the version; more is what else the container has.
@@ -128,7 +129,7 @@ func (h *hubProcess) site(name string) (st api.SiteStatus, err error) {
 
 // Releases go from one real site to the next, and stop where they fail.
 func TestRealWaves(t *testing.T) {
-	lab.CoveredBy(t, "TestWaves, TestReconciliation and TestThreeBlankBoxes")
+	tier.Soak(t, 8*time.Minute)
 	const boxes = 3 // of the last site
 	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 3, Nodes: boxes, Servers: boxes, RestartAfter: time.Second})
 	h := hubInLab(t, l)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // fetchFromLAN requests a URL of the lab from outside its nodes, on a new connection, and returns the body of a 200.
@@ -113,6 +114,7 @@ func (s reconciledSite) explains(app string, parts ...string) {
 // Releases that need more than server-side apply, as a client of the site sees them. The apps share the three pushes.
 // The site reaches its hub only through a proxy, which saves that scenario a lab of its own.
 func TestReconciliation(t *testing.T) {
+	tier.Full(t, 2*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), RestartAfter: time.Second})
 	h := hubInLab(t, l)
 	h.start()

@@ -11,13 +11,12 @@ import (
 
 	firstrelease "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestRecordFixtures has the first release run a hub and a site of one server and one agent, and keeps what they store.
 func TestRecordFixtures(t *testing.T) {
-	if os.Getenv("ATOLL_RECORD") == "" {
-		t.Skip("it rewrites tests/compat/testdata; tests/compat/record runs it")
-	}
+	tier.Manual(t, "ATOLL_RECORD")
 	old, out := firstrelease.Binary(t), t.TempDir()
 	check := func(err error) {
 		t.Helper()

@@ -12,14 +12,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
-
-func soakOnly(t *testing.T) {
-	t.Helper()
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes minutes; set ATOLL_SOAK=1")
-	}
-}
 
 func expectMatch(t *testing.T, text string, patterns ...string) {
 	t.Helper()
@@ -32,7 +26,7 @@ func expectMatch(t *testing.T, text string, patterns ...string) {
 
 // A shop burns down, and comes back on three blank nodes.
 func TestSiteRestore(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 5*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second})
 	c, nodes := openChain(t, l), l.Site(1).Nodes()
 	c.add("oslo", nodes[0])
@@ -78,7 +72,7 @@ func TestSiteRestore(t *testing.T) {
 
 // A shop burns down twice. Its apps come back from another shop, and then from a backup of its first nodes.
 func TestSiteRestoreFromEarlierBackups(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 2, RestartAfter: time.Second})
 	c, a, b := openChain(t, l), l.Site(1).Node(1), l.Site(2).Node(1)
 	c.add("oslo", a)
@@ -130,7 +124,7 @@ func TestSiteRestoreFromEarlierBackups(t *testing.T) {
 
 // A dead shop's apps run at another shop, and come home.
 func TestSiteFailover(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 2, RestartAfter: time.Second})
 	c, a, b := openChain(t, l), l.Site(1).Node(1), l.Site(2).Node(1)
 	c.add("oslo", a)

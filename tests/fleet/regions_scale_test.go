@@ -13,11 +13,12 @@ import (
 
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A parent holds 100,000 sites within 1 GiB. The test prints what each step costs, and asserts no time.
 func TestParentOfManySites(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 5*time.Minute)
 	const regions, sitesEach, all = 10, 10_000, 100_000
 	parent := newHub(t, porttest.Reserve(t).String())
 	parent.start()

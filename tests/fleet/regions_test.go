@@ -7,9 +7,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // encryptedSecret writes a Secret into the app shop, encrypted to the keys that the command's flags select.
@@ -24,7 +26,7 @@ func encryptedSecret(w *worktree, flags ...string) {
 
 // Three real hubs with simulated sites: who owns what, what is refused, and what a region does after missing an undo.
 func TestRegions(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 5*time.Minute)
 	parent := newHub(t, porttest.Reserve(t).String())
 	parent.start()
 	east := addRegion(parent, "east", porttest.Reserve(t).String())

@@ -11,11 +11,12 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // docker-registry's password changes after a push, as Amazon ECR's does every twelve hours.
 func TestRegistryPasswordExpires(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 3*time.Minute, tier.Registries)
 	dir, address := t.TempDir(), porttest.Reserve(t).String()
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	h := startLoopbackHub(t)

@@ -22,10 +22,12 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The hub is a registry for the tools that people have, and its bad days leave the rest of the hub working.
 func TestRegistry(t *testing.T) {
+	tier.Full(t, time.Minute, tier.Registries)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to make a small disk")
 	}
@@ -251,8 +253,9 @@ func killDuringUpload(u *registryUser) {
 
 // Replicas refuse images until they share a bucket. With one, a push through either survives the leader.
 func TestRegistryOnReplicas(t *testing.T) {
-	if _, err := exec.LookPath("weed"); err != nil || os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("needs SeaweedFS and ATOLL_SOAK=1; run `scripts/soak registry`")
+	tier.Soak(t, 2*time.Minute, tier.S3)
+	if _, err := exec.LookPath("weed"); err != nil {
+		t.Skip("needs SeaweedFS; run `scripts/soak registry`")
 	}
 	bucket := startS3(t)
 	a, b := twoHubs(t, fleetDatabase(t))

@@ -27,6 +27,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/s3/s3test"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // layout is an image with one layer of random bytes, in a directory of OCI's image layout.
@@ -107,9 +108,7 @@ func newRegistryUser(h *hubProcess, name, role string) *registryUser {
 func (u *registryUser) in(t *testing.T, tools ...string) *registryUser {
 	t.Helper()
 	for _, tool := range tools {
-		if os.Getenv("ATOLL_SOAK") == "" {
-			t.Skipf("uses %s, which `scripts/soak registry` installs; set ATOLL_SOAK to run it", tool)
-		}
+		tier.LongStep(t)
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("needs %s in PATH; `scripts/soak registry` installs it", tool)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // runView is what `atoll fleet run show -o json` promises.
@@ -70,7 +71,7 @@ func wantRanOnce(t *testing.T, s *sim.Sim, run string, sites int) {
 }
 
 func TestRunOnManySites(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	const count = 2000
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
@@ -108,7 +109,7 @@ func TestRunOnManySites(t *testing.T) {
 }
 
 func TestRunChoosesHaltsAndExpires(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 3*time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	s, job := simulate(h, "sim", 100, "gpu=yes"), kubectlJob(h, "count")
@@ -168,7 +169,7 @@ spec:
 `
 
 func TestRunOnReplicas(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 2*time.Minute)
 	const count = 60
 	leader, other := twoHubs(t, fleetDatabase(t))
 	s, pod := simulate(other, "sim", count, "gpu=yes"), manifestFile(t, endlessPod)

@@ -8,18 +8,17 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func TestServicesObeyGrantsAndHubReach(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes two minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 2*time.Minute)
 	s := newTwoSites(t, 1)
 	hub := s.hubs[0]
 	bob := newPerson(hub, relay(t, hub), "bob", "viewer", "")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // isolatedWeb is both server and client on every node, under the policy that the manual describes.
@@ -43,9 +43,7 @@ spec:
 
 // A site of three servers imports its own export through the hub, so that one power cut hits both ends.
 func TestServicesFollowTheLeader(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes three minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 3*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second, Images: []string{databaseImage(t)}})
 	h := hubInLab(t, l)
 	h.start()

@@ -15,13 +15,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A head office queries a shop's PostgreSQL by name. The two are connected to different replicas of the hub.
 func TestServicesBetweenSites(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes four minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 4*time.Minute)
 	s := newTwoSites(t, 2)
 	hub, stock := s.hubs[0], s.addressOf("stock")
 	if names := strings.Fields(hub.kubectl("get", "sites", "-o", "jsonpath={.items[*].status.hub}")); names[0] == names[1] {
@@ -167,9 +166,7 @@ func (s *twoSites) expectBudget(site, address string) {
 
 // The figures of docs/fleet/services-between-sites.md. The direct path uses the same uplinks, without TLS.
 func TestServicesBenchmark(t *testing.T) {
-	if os.Getenv("ATOLL_SERVICES_BENCH") == "" {
-		t.Skip("measures and asserts no speed; set ATOLL_SERVICES_BENCH to run it on an idle machine")
-	}
+	tier.Manual(t, "ATOLL_SERVICES_BENCH")
 	s := newTwoSites(t, 1)
 	average := regexp.MustCompile(`latency average = ([0-9.]+) ms`)
 	measure := func(link, name, statement string, flags ...string) {

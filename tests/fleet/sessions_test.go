@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const sessionsApp = `apiVersion: apps/v1
@@ -52,9 +52,7 @@ type sessionsSite struct {
 }
 
 func TestSessions(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes three minutes; set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 4*time.Minute, tier.SSHD)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
 	s := &sessionsSite{ctx: ctx, lab: lab.New(t, lab.Options{Binary: binary(t), Nodes: 4, Servers: 3, RestartAfter: time.Second})}

@@ -12,13 +12,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Settings come by git push, and no push cuts the site off from its hub.
 func TestSettingsFromGit(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes three minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 3*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Images: []string{}})
 	h := hubInLab(t, l)
 	h.start()

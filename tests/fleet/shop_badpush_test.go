@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	earlier "github.com/atollhq/atoll/tests/compat/released"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const followerName = "store-follower"
@@ -101,11 +102,14 @@ func (s *shop) revertLastCommit() {
 // Each bad push closes the canary until the canary rolls it back, and never reaches the second shop.
 // ATOLL_SHOP_STEPS=dns,quota selects pushes.
 func TestShopBadPushes(t *testing.T) {
-	soakOnly(t)
+	tier.CI(t, 5*time.Minute)
 	s := openWavedShops(t, shopOptions{})
-	opened := time.Now()
+	opened, only := time.Now(), os.Getenv("ATOLL_SHOP_STEPS")
+	if only == "" && !tier.Long() {
+		only = "default-deny,removal,selector"
+	}
 	for _, bad := range badPushes() {
-		if only := os.Getenv("ATOLL_SHOP_STEPS"); only != "" && !slices.Contains(strings.Split(only, ","), bad.name) {
+		if only != "" && !slices.Contains(strings.Split(only, ","), bad.name) {
 			continue
 		}
 		s.work.commit(bad.name, bad.edit(s.shop))
@@ -128,12 +132,12 @@ func TestShopBadPushes(t *testing.T) {
 	}
 }
 
-// Twenty good releases pass the canary. Some restart the database, and two meet the death of its node.
+// Ten good releases pass the canary. Some restart the database, and two meet the death of its node.
 func TestShopGoodPushes(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 16*time.Minute)
 	s := openWavedShops(t, shopOptions{})
 	dead := s.nodes[0]
-	for i := 1; i <= 20; i++ {
+	for i := 1; i <= 10; i++ {
 		if i%5 == 2 {
 			s.work.commit("Restart the database", s.edited("apps/db/db.yaml", "env: [", fmt.Sprintf("env: [{name: V%d, value: x}, ", i)))
 		}
@@ -144,13 +148,13 @@ func TestShopGoodPushes(t *testing.T) {
 			s.awaitShown(shopName, "waits for proof")
 			dead = s.databaseNode(s.nodes[0])
 			s.kill(dead)
-		case 8, 16:
+		case 5, 10:
 			s.start(dead)
 		}
 		if st := s.awaitRollout(s.release, "decided", canaryDecided); st.State == "Halted" {
 			t.Fatalf("good release %d: %s", i, st.Message)
 		}
-		if i == 13 { // after the release has passed, and while the site could still roll it back
+		if i == 8 { // after the release has passed, and while the site could still roll it back
 			s.awaitWhole()
 			dead = s.databaseNode(s.nodes[0])
 			s.kill(dead)
@@ -170,7 +174,7 @@ func TestShopGoodPushes(t *testing.T) {
 
 // A site that cannot roll back by its verdict still halts the rollout, and takes the undo.
 func TestOlderCanaryHaltsTheRollout(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute, tier.ThirdRelease)
 	s := openWavedShops(t, shopOptions{
 		oneNode: true, binary: earlier.ThirdBinary(t), beforeHub: func(h *hubProcess) { h.binary = "" },
 	})

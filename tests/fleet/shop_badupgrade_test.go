@@ -5,11 +5,13 @@ import (
 	"crypto/sha256"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The new version is healthy by all of its own checks, and serves another DNS domain than the pods ask for.
 func TestShopBadUpgrade(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	binaries := t.TempDir()
 	s := openShop(t, shopOptions{oneNode: true, plainDisks: true, hubFlags: []string{"--binaries=" + binaries}})
 	push := func(o offered) {

@@ -13,15 +13,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestShopBenchmark measures seconds without a sale, and prints where they go. It fails on a lost sale or a false
 // failover, and never on a time. scripts/bench-shop starts it.
 func TestShopBenchmark(t *testing.T) {
+	tier.Manual(t, "ATOLL_BENCH_SHOP")
 	faults := os.Getenv("ATOLL_BENCH_SHOP")
-	if faults == "" {
-		t.Skip("a benchmark; scripts/bench-shop runs it")
-	}
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_BENCH_ROUNDS"), "3"))
 	if err != nil || rounds < 1 {
 		t.Fatal("ATOLL_BENCH_ROUNDS must be a positive number")

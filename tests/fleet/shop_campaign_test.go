@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -97,7 +98,7 @@ type campaign struct {
 // Random power cuts, replacements, cuts, restarts, good and bad releases, maintenance, recoveries and restores.
 // ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
 func TestShopCampaign(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 20*time.Minute)
 	steps, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_STEPS"), "200"))
 	noError(t, err)
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("ATOLL_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)

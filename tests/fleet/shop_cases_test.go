@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestShopMistakes has people make the ordinary mistakes: a bad release, an app removed, a database left stopped.
 // ATOLL_SHOP_STEPS=claim,undo runs only those steps.
 func TestShopMistakes(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	// The mistakes have to last. TestShopBadPushes shows their rollback.
 	s.work.commit("Allow downtime", s.edited("fleet.yaml", "strategy: {", "strategy: {verdict: ignore, "))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // kioskCompose has a second till with its own PostgreSQL. The till calls the database db, and the schema step sales_db.
@@ -67,7 +68,7 @@ const kioskPIN = "pin-90210"
 
 // TestShopImportsCompose adds a Compose project to the shop, and checks from the LAN that the project runs as written.
 func TestShopImportsCompose(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 5*time.Minute)
 	s := openShop(t, shopOptions{})
 	s.importKiosk()
 	kiosk := func(t *testing.T, method, portAndPath string, want ...string) {

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // chilledShop has a fridge and a freezer on its LAN, and a Prometheus beside its hub.
@@ -26,6 +27,7 @@ type chilledShop struct {
 
 // TestShopDevices follows a fridge through a push, a cut uplink, a split LAN and the loss of the quorum.
 func TestShopDevices(t *testing.T) {
+	tier.Soak(t, 8*time.Minute, tier.Devices, tier.Prometheus)
 	s := openChilledShop(t)
 	s.pushDevices()
 	s.fridgeGetsWarmOffline()

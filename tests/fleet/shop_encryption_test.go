@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // markerPod composes the markers of volumes and log at run time, so that the pod's spec does not hold them.
@@ -75,7 +76,7 @@ func (s *shop) plantMarkers(n *lab.Node) (all, readable []string) {
 
 // TestShopEncryption converts a selling shop to mode tpm, one node at a time.
 func TestShopEncryption(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute, tier.TPM)
 	s := openShop(t, shopOptions{})
 	first := s.nodes[0]
 	if all, readable := s.plantMarkers(first); !slices.Equal(all, readable) {
@@ -138,7 +139,7 @@ func (s *shop) awaitNodesAtHub(what string, good func(api.SiteNode) bool) {
 
 // TestShopUnlockedByPeers shows who gives a share in mode peers, and who gets none.
 func TestShopUnlockedByPeers(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute, tier.TPM)
 	s := openShop(t, shopOptions{encrypt: "peers"})
 	first, second, third := s.nodes[0], s.nodes[1], s.nodes[2]
 	s.awaitNodesAtHub("mode peers", func(n api.SiteNode) bool { return n.Encryption == "peers" && n.Ready })

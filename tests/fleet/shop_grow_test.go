@@ -10,11 +10,12 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A shop that grew under the third release has one voter. It gets three when its first server is upgraded.
 func TestShopThatGrewBeforeAnUpgrade(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute, tier.ThirdRelease)
 	s := openShop(t, shopOptions{plainDisks: true, oneNode: true, spareNodes: 2, binary: releases.ThirdBinary(t)})
 	n1, n2, n3 := s.nodes[0], s.site.Node(2), s.site.Node(3)
 	s.addServers(n2, n3)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The nodes share this machine's kernel. So their commands only leave files, and the test plays init and firmware.
@@ -22,7 +23,6 @@ const (
 
 func openShopForHostUpdates(t *testing.T) *shop {
 	t.Helper()
-	soakOnly(t)
 	return openShop(t, shopOptions{plainDisks: true, beforeStart: func(n *lab.Node) { allowHostUpdates(t, n) }})
 }
 
@@ -34,6 +34,7 @@ func allowHostUpdates(t *testing.T, n *lab.Node) {
 }
 
 func TestShopSellsThroughAHostUpdate(t *testing.T) {
+	tier.Soak(t, 8*time.Minute)
 	s := openShopForHostUpdates(t)
 	database, began := s.databaseNode(s.nodes[0]), time.Now()
 	var rebooted []*lab.Node
@@ -87,6 +88,7 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 }
 
 func TestShopFinishesAHostUpdateAfterAPowerCut(t *testing.T) {
+	tier.Soak(t, 6*time.Minute)
 	s := openShopForHostUpdates(t)
 	_, err := s.updateHosts(func(n *lab.Node) {
 		if got := s.cordoned(); got != n.Hostname() {

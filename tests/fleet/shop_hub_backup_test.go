@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // hubBackups is the directory of a hub's scheduled backups.
@@ -64,7 +65,7 @@ func (h *hubProcess) awaitHubBackup(after time.Time, withSites bool) {
 // The hub finds and heals a damaged backup of the shop. Then the hub and the shop are both lost, and come back from the
 // hub's scheduled backup.
 func TestShopAndHubAreLost(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 5*time.Minute)
 	saved := newHubBackups(t)
 	s := openShop(t, shopOptions{plainDisks: true, oneNode: true, hubFlags: saved.flags(20*time.Second, 2)})
 	first := saved.times(t)[0]

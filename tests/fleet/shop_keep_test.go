@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const shopSnapshot = `apiVersion: snapshot.storage.k8s.io/v1
@@ -22,7 +23,7 @@ spec: {source: {persistentVolumeClaimName: data-db-0}}
 
 // Snapshots survive an undo, a rollback and a removal, and the shop gets its sales back from one.
 func TestShopKeepsSnapshots(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 3*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true, oneNode: true})
 	taken := time.Now()
 	s.work.commit("A snapshot", map[string]string{"apps/snap/app.yaml": "{}\n", "apps/snap/snapshot.yaml": fmt.Sprintf(shopSnapshot, "undone")})
@@ -66,7 +67,7 @@ spec:
 
 // A hub from before a rekey says that it refuses the shop, takes the shop back by its code, and shows that it is ahead.
 func TestShopIsNewerThanItsHub(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true, oneNode: true})
 	s.hub.atoll("fleet", "user", "grant", "system:admin", "--sessions", "shell", "--role", "admin")
 	file, known := filepath.Join(t.TempDir(), "hub.backup"), s.release
@@ -111,7 +112,7 @@ func TestShopIsNewerThanItsHub(t *testing.T) {
 
 // The printed command brings an encrypted shop back encrypted. Nodes without those flags cause a warning and an alert.
 func TestShopRestoreKeepsEncryption(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 3*time.Minute, tier.TPM)
 	s := openShop(t, shopOptions{oneNode: true, encrypt: "tpm", beforeStart: func(n *lab.Node) {
 		noError(t, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--host-update-command=/bin/true") }))
 	}})

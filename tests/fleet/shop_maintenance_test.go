@@ -10,10 +10,11 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func TestShopMaintenanceWindow(t *testing.T) {
-	soakOnly(t)
+	tier.CI(t, 12*time.Minute)
 	s := openShop(t, withOperations(t, shopOptions{plainDisks: true}))
 	s.setWindow(time.Now().Add(6 * time.Hour))
 	s.pushTill("2")
@@ -44,7 +45,7 @@ func TestShopMaintenanceWindow(t *testing.T) {
 
 // The node's reboot command returns and the node keeps running, as during a slow shutdown.
 func TestShopRebootTakesItsTurn(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute)
 	s := openShop(t, withOperations(t, shopOptions{plainDisks: true}))
 	admin, began := s.rescuer("reboot"), time.Now()
 	noError(t, s.nodes[0].WriteFile("/var/lib/atoll/next", renumbered(offeredBinary(t, binary(t)), 9).file, 0o755))

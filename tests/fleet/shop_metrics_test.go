@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // judgedTill is the till's app.yaml. A period ends only with its 50th sale, so the test knows which sales it holds.
@@ -54,7 +55,7 @@ type judgedShop struct {
 }
 
 func TestShopMetricRules(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute, tier.Prometheus)
 	s := openJudgedShop(t)
 	for _, chapter := range []struct {
 		name string

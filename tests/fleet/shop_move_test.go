@@ -9,11 +9,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A selling shop moves to an independent hub, stays there, and is restored there from a backup of the old hub's time.
 func TestShopMovesToAnotherHub(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	old, oldWork := s.hub, s.work
 	backedUp := time.Now()

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -42,7 +43,7 @@ type mqttShop struct {
 
 // TestShopMQTT follows a fridge's messages to the head office, while uplink, leader and both brokers fail.
 func TestShopMQTT(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute, tier.Mosquitto)
 	m := telemetrytest.FindMosquitto(t)
 	s := &mqttShop{lan: m, office: m, ca: certtest.NewCA()}
 	s.caFile = m.File(string(s.ca.CertPEM))

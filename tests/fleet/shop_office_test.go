@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const shopOffice = `apiVersion: apps/v1
@@ -58,7 +59,7 @@ type officeCase struct{ host, path, login, want string }
 // TestShopBackOffice serves a back office beside the till: logins, ExternalNames and the access log. With every feature
 // on, it also compares the nodes' sockets with the table of ports.
 func TestShopBackOffice(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	s.pushOffice()
 	const hello = "^200 hello from office-0"

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -14,12 +13,11 @@ import (
 
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 func TestShopPlannedWork(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes five minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 6*time.Minute)
 	s := openShop(t, shopOptions{})
 	s.restartInTurn()
 	s.changeSetting()

@@ -8,8 +8,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // poweredShop has NUT's upsd and its driver dummy-ups on the router.
@@ -21,7 +23,7 @@ type poweredShop struct {
 
 // TestShopPower takes a shop through power failures behind a UPS, and then gives one file system an error.
 func TestShopPower(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute, tier.NUT)
 	s := &poweredShop{nut: os.Getenv("ATOLL_NUT"), dir: t.TempDir()}
 	if s.nut == "" {
 		t.Skip("needs ATOLL_NUT, a directory with Debian's nut-server unpacked; `scripts/soak shop` makes one")

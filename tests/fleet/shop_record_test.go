@@ -19,15 +19,14 @@ import (
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const secondFixtures = "../compat/testdata/" + releases.SecondCommit
 
 // TestRecordImageStore keeps the backup of a hub of the second release. The shop's images are too large for a fixture.
 func TestRecordImageStore(t *testing.T) {
-	if os.Getenv("ATOLL_RECORD") == "" {
-		t.Skip("rewrites tests/compat/testdata; tests/compat/record runs it with ATOLL_RECORD")
-	}
+	tier.Manual(t, "ATOLL_RECORD")
 	h := newHub(t, porttest.Reserve(t).String())
 	h.binary, h.listen = releases.SecondBinary(t), h.address
 	h.start()

@@ -10,6 +10,7 @@ import (
 
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const tillWithRules = `dependsOn: [db]
@@ -27,9 +28,7 @@ health:
 
 // TestRecordThirdRelease has the third release's binary write the formats that it added.
 func TestRecordThirdRelease(t *testing.T) {
-	if os.Getenv("ATOLL_RECORD") == "" {
-		t.Skip("rewrites tests/compat/testdata; tests/compat/record runs it with ATOLL_RECORD")
-	}
+	tier.Manual(t, "ATOLL_RECORD")
 	saved, out := newHubBackups(t), t.TempDir()
 	s := openShop(t, shopOptions{
 		binary: releases.ThirdBinary(t), oneNode: true, encrypt: "tpm", hubFlags: saved.flags(time.Hour, 1),

@@ -4,20 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Two servers are lost for good, in each of the ways that matter for the survivor's data.
 func TestShopRecovers(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("recovers one shop four times; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 12*time.Minute)
 	s := openShop(t, shopOptions{})
 	for _, scenario := range []struct {
 		name string

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // regionTill runs from the parent's registry, needs a secret, and is reached from the LAN.
@@ -103,7 +104,7 @@ func openRegionShops(t *testing.T) (parent *hubProcess, shops []regionShop) {
 
 // Two shops in two regions keep selling through a bad release, a cut, a hold, an undo and a move.
 func TestShopRegions(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute)
 	root, err := lab.Repository()
 	noError(t, err)
 	hello := filepath.Join(t.TempDir(), "hello")

@@ -16,11 +16,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The database's node is stolen, and its copy of the identity holds the site's channel when the rekey is ordered.
 func TestShopRekey(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	admin, oldCA := newPerson(s.hub, relay(t, s.hub), "bea", "admin", ""), s.ingressCA()
 	stolen := s.databaseNode(s.nodes[0])
@@ -72,7 +73,7 @@ func TestShopRekey(t *testing.T) {
 
 // The site is revoked first, the hub and the shop lose power during the rekey, and a backup from before it restores the shop.
 func TestShopRekeyResumes(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute)
 	s := openShop(t, shopOptions{})
 	admin, stolen := newPerson(s.hub, relay(t, s.hub), "bea", "admin", ""), s.nodes[2]
 	survivors, backedUp := s.others(stolen), time.Now()
@@ -104,7 +105,7 @@ func TestShopRekeyResumes(t *testing.T) {
 
 // A rekey that begins at the site needs the confirmation of a user of the hub.
 func TestShopRekeyAtTheSite(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	admin, stolen := newPerson(s.hub, relay(t, s.hub), "bea", "admin", ""), s.nodes[2]
 	s.backUpNow(stolen)

@@ -16,11 +16,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A shop comes back from its backup as the same shop, and a hub that has lost the backups says so.
 func TestShopRestore(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	s.restoreAfterFire()
 	s.restoreHubWithoutBackups()
@@ -29,7 +30,7 @@ func TestShopRestore(t *testing.T) {
 
 // The fleet repository gives a shop another virtual IP, which also one server alone serves after a power cut.
 func TestShopVirtualIPFromTheRepository(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 5*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	s.moveVirtualIP(s.vip.Prev())
 }

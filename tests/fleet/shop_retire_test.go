@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const scratchPod = `apiVersion: v1
@@ -30,7 +31,7 @@ spec:
 
 // One machine is retired three times: as the leader, as a locked server, and as an unencrypted agent.
 func TestShopRetiresNodes(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute, tier.TPM)
 	s := openShop(t, shopOptions{encrypt: "tpm"})
 	n := s.vipHolder()
 	other := s.others(n)[0]

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Each time that this Job runs, it adds a sale whose number has the given prefix, and then sleeps.
@@ -44,7 +45,7 @@ spec:
 `
 
 func TestShopRunsWorkOnce(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	kubectl := os.Getenv("ATOLL_KUBECTL")
 	if kubectl == "" {
 		kubectl = buildTool(t, "kubectl", "../..", "k8s.io/kubernetes/cmd/kubectl")

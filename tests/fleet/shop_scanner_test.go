@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // deviceReader is a claim template and a Deployment for a device class. Its arguments are the class, the image and a
@@ -73,7 +74,7 @@ type scanningShop struct{ *shop }
 
 // TestShopScanner moves a shop's scanner between nodes, and reboots the scanner's node without quorum.
 func TestShopScanner(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	s := scanningShop{openShop(t, shopOptions{plainDisks: true})}
 	first, second := s.nodes[1], s.nodes[2]
 	s.scriptSays(first, "ls /var/lib/kubelet/plugins_registry | grep -c devices", `^0\n`)

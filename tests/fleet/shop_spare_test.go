@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 var codeOnScreen = regexp.MustCompile(`Code: (\S+)\s+Give this code`)
@@ -46,7 +47,7 @@ func plugInSpare(t *testing.T, h *hubProcess, n *lab.Node) (code string) {
 
 // TestShopTakesASpare replaces the database's server in an encrypted shop, and then makes the shop depend on the spare.
 func TestShopTakesASpare(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute, tier.TPM)
 	s := openShop(t, shopOptions{encrypt: "tpm"})
 	dead := s.databaseNode(s.nodes[0])
 	s.kill(dead)
@@ -108,7 +109,7 @@ func TestShopTakesASpare(t *testing.T) {
 }
 
 func TestSparesFormANewSite(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 3*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, Images: []string{}})
 	h := hubInLab(t, l)
 	h.start()

@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A shop on hold stages the next version. It then loses its hub and its leader, and upgrades all the same.
 func TestShopUpgradesFromAStagedBinary(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	running, binaries := offeredBinary(t, binary(t)), t.TempDir()
 	next := offered{version: "v9" + running.version[2:]}
 	next.file = bytes.ReplaceAll(running.file, []byte(running.version), []byte(next.version))

@@ -2,12 +2,15 @@ package fleet_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The story of one whole shop. Each chapter asserts what the till on the LAN sees, and that the status agrees.
 func TestShop(t *testing.T) {
+	tier.Smoke(t, 7*time.Minute)
 	s := openShop(t, shopOptions{})
 	s.awaitVerdict(s.nodes[0], wire.CanTrade, "", "its trade check passes")
 	for _, chapter := range []struct {

@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // officeChart has what the shop of the story lacks: a generated password, a hook, logs for telemetry, and a volume
@@ -54,7 +55,7 @@ const officeSettings = "  telemetry: {intervalSeconds: 10}\n  dns: {hosts: [{ip:
 // The hub and then the shop upgrade from the second release, as docs/fleet/upgrade.md says, while the till sells.
 // Afterwards the shop burns down, and comes back from a backup that the second release took.
 func TestShopUpgrade(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute, tier.SecondRelease)
 	old := shopOptions{binary: releases.SecondBinary(t), noChecks: true, plainDisks: true}
 	s := openShop(t, old)
 	s.openOffice(old)

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -51,7 +52,7 @@ type meteredShop struct {
 
 // TestShopBackupLink takes a shop to its backup link and back: first by the router, then by the nodes' own modems.
 func TestShopBackupLink(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute)
 	s := &meteredShop{shop: openShop(t, shopOptions{plainDisks: true}), tool: toolBinary(t)}
 	s.receiveTelemetry()
 	s.declareBackupLink()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -30,7 +31,7 @@ func openShopWithoutVIPFlag(t *testing.T, spareNodes int) *shop {
 // A shop grows to three servers. Its till keeps selling at the first address through a deleted line, a move, and the
 // loss and replacement of the first server, until the address is released.
 func TestShopGrowsAndKeepsItsVirtualIP(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 7*time.Minute)
 	s := openShopWithoutVIPFlag(t, 2)
 	n1, n2, n3 := s.nodes[0], s.site.Node(2), s.site.Node(3)
 	old, moved, ca, began := s.vip.String(), s.lanAddress(90), s.ingressCA(), time.Now()
@@ -86,7 +87,7 @@ func TestShopGrowsAndKeepsItsVirtualIP(t *testing.T) {
 
 // The verdict names a pushed address that is unusable, a printer on the working one, and a change of subnet.
 func TestShopNamesVirtualIPTrouble(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 4*time.Minute)
 	s := openShopWithoutVIPFlag(t, 0)
 	n1, began := s.nodes[0], time.Now()
 	const healthy, unhealthy = `settings +healthy`, `settings +(progressing|degraded|failed|rolledBack)`

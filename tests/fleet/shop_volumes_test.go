@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // volumeAppPod takes the registry, the claim and further fields of the container. The image has no shell.
@@ -62,7 +63,7 @@ type volumeShop struct{ *shop }
 
 // TestShopVolumes fills volumes, shares one, grows one too far and loses one.
 func TestShopVolumes(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 8*time.Minute)
 	s := volumeShop{openShop(t, shopOptions{plainDisks: true})}
 	s.pushApps()
 	var cases sync.WaitGroup

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const closingCronJob = `apiVersion: batch/v1
@@ -60,7 +62,7 @@ spec: {type: LoadBalancer, selector: {app: kiosk}, ports: [{port: 8208, targetPo
 // TestShopWorkloads compares the status with what workloads do. A CronJob fails throughout, while a chart's hook
 // configuration changes and its Deployment is scaled to zero by hand.
 func TestShopWorkloads(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute)
 	s := openShop(t, shopOptions{plainDisks: true})
 	s.work.commit("Closing and kiosk", map[string]string{
 		"apps/closing/app.yaml":             "{}\n",

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // hubInLab prepares a hub at the far end of the sites' lines: only what passes a line reaches it, and the host's own way to the boxes does not
@@ -138,6 +139,7 @@ func powerOn(ctx context.Context, t *testing.T, boxes ...*lab.Node) {
 
 // The example fleet on a real site.
 func TestRealSite(t *testing.T) {
+	tier.Smoke(t, 2*time.Minute)
 	nodes := 1 // TestShop and TestThreeBlankBoxes deliver to three
 	if n, err := strconv.Atoi(os.Getenv("ATOLL_FLEET_NODES")); err == nil {
 		nodes = n

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/internal/imagetest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const containerdRoot = "/var/lib/atoll/agent/containerd"
@@ -36,9 +37,6 @@ type stagingSite struct {
 }
 
 func newStagingSite(t *testing.T) *stagingSite {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes minutes of faults on three nodes; set ATOLL_SOAK=1")
-	}
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second, Images: []string{}, DiskMB: 2000})
 	_, err := images.Build(t.Context(), "../..", "../../out/images")
 	noError(t, err)
@@ -201,6 +199,7 @@ func runStagingSteps(t *testing.T, steps []stagingStep) {
 
 // Faults in the middle of a layer.
 func TestImageTransferFaults(t *testing.T) {
+	tier.Soak(t, 8*time.Minute)
 	s := newStagingSite(t)
 	const paddingBytes, interruptAt = 30e6, 20e6
 	// interrupt returns the bytes beyond one copy that have crossed the uplink.
@@ -292,6 +291,7 @@ func TestImageTransferFaults(t *testing.T) {
 
 // Faults of nodes, with images from the hub, from another registry and from an archive.
 func TestImageNodeFaults(t *testing.T) {
+	tier.Soak(t, 8*time.Minute)
 	s := newStagingSite(t)
 	const scalePort, labelPort = 8102, 8103
 	n1 := s.Node(1)

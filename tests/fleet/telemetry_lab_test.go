@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -142,7 +143,7 @@ func wantDashboardData(t *testing.T, p *telemetrytest.Prometheus) {
 
 // A server and an agent, Debian's Prometheus, and a cut of ATOLL_TELEMETRY_CUT in which the agent loses its power.
 func TestTelemetryOfARealSite(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 6*time.Minute, tier.Prometheus)
 	telemetrytest.Binary(t, "prometheus")
 	cut, err := time.ParseDuration(cmp.Or(os.Getenv("ATOLL_TELEMETRY_CUT"), "1m"))
 	noError(t, err)

@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/pkg/nodetest"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // hubWithSink starts a hub that forwards both signals to a sink.
@@ -59,6 +60,7 @@ func (u *uplink) hub() nodetest.TelemetryHub {
 
 // Real collectors and a real shipper, on a fast clock, send over a simulated site's channel to a built hub.
 func TestTelemetry(t *testing.T) {
+	tier.Full(t, time.Minute)
 	h, sink := hubWithSink(t)
 	sim := simulate(h, "store", 1, "region=south")
 	line := &uplink{RoundTripper: sim.Transports()[0]}
@@ -199,7 +201,7 @@ func sendRound(sites []http.RoundTripper, body string, every time.Duration) (too
 // Prints the hub's figures of docs/fleet/telemetry.md. Half of the sites send the default set, and then the other half
 // sends logs too. Whatever the number of sites, requests come at the rate of 10,000 sites that send every two minutes.
 func TestTelemetryOfManySites(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 10*time.Minute)
 	const every = 2 * time.Minute / 10000
 	sites, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_TELEMETRY_SITES"), "10000"))
 	noError(t, err)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // balancer passes connections on to the hubs in turn, and to the next one where one does not answer.
@@ -153,6 +154,7 @@ func twoHubs(t *testing.T, database string) (leader, other *hubProcess) {
 
 // Two hubs on one Postgres: sites are connected to either, pushes to either are one after the other, and either may die.
 func TestTwoHubs(t *testing.T) {
+	tier.Full(t, 2*time.Minute)
 	database := fleetDatabase(t)
 	a, b := twoHubs(t, database)
 	hubs := []*hubProcess{a, b}

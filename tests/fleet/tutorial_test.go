@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -29,7 +30,7 @@ type tutorial struct {
 // TestShopTutorial runs the commands of the quick start, the tutorial and its drills as the pages have them, and does
 // what their bold text asks. Each drill is a subtest that can run without the others.
 func TestShopTutorial(t *testing.T) {
-	soakOnly(t)
+	tier.Soak(t, 15*time.Minute)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 5})
 	site := l.Site(1)
 	s := &shop{chain: &chain{t: t}, lab: l, site: site, nodes: site.Nodes()[:3], hook: webhookInLab(t, l)}
@@ -61,6 +62,7 @@ func TestShopTutorial(t *testing.T) {
 
 // The soak runs rarely, so a section that it would not know has to fail here.
 func TestTutorialSectionsHaveSteps(t *testing.T) {
+	tier.Smoke(t, time.Second)
 	steps := new(tutorial).steps()
 	for _, section := range append(sectionsWithCommands(t, tutorialPage), sectionsWithCommands(t, drillsPage)...) {
 		if steps[section.title] == nil {

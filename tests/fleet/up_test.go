@@ -18,13 +18,12 @@ import (
 
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // `make up` and `make down` as people run them, in a folder and under a number of their own.
 func TestUpAndDown(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes minutes: set ATOLL_SOAK")
-	}
+	tier.Soak(t, 4*time.Minute)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, for the lab")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // strategyOf is an app whose first wave waits for a person, and whose others go on by themselves, one after it has baked.
@@ -66,12 +67,14 @@ func awaitAll(h *hubProcess, s *sim.Sim, what string, sites int) {
 }
 
 func TestWaves(t *testing.T) {
+	tier.Smoke(t, time.Minute)
 	t.Parallel()
 	waves(t, 60, 4, 20)
 }
 
 // Sites that are there before the first push, whose apps all come in waves, are at that release in the end, the canaries too.
 func TestFirstPushInWaves(t *testing.T) {
+	tier.Full(t, time.Minute)
 	const count = 10
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
@@ -92,9 +95,7 @@ func TestFirstPushInWaves(t *testing.T) {
 
 // The figures of docs/project/benchmarks-fleet.md come from here.
 func TestTenThousandSites(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("ten thousand sites take many minutes to come in; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 15*time.Minute)
 	waves(t, 10_000, 100, 2000)
 }
 

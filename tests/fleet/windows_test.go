@@ -3,7 +3,6 @@ package fleet_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	firstrelease "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // windowSite is a one-node site in Tokyo, whose till answers with its version.
@@ -71,9 +71,7 @@ func (s windowSite) setWindow(opens time.Time) string {
 }
 
 func TestWindowsOnARealSite(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("waits minutes for a window: set ATOLL_SOAK=1")
-	}
+	tier.Soak(t, 6*time.Minute, tier.FirstRelease)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Servers: 1})
 	h := hubInLab(t, l)
 	h.start()

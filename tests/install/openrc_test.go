@@ -1,19 +1,19 @@
 package install_test
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The real OpenRC, of Debian's packages, with the real program: what the stand-ins of the other tests cannot tell.
 func TestOpenRC(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes a minute, the built program and packages from the distribution; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, time.Minute)
 	dir := t.TempDir()
 	get := exec.CommandContext(t.Context(), "apt-get", "download", "openrc", "librc1", "libeinfo1")
 	get.Dir = dir

@@ -9,16 +9,16 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/tests/images"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // TestRelease builds a release in a fresh clone, inspects its files, and follows the quick start on Debian with
 // systemd: once with the .deb and once with the installer. ATOLL_RELEASE_DIR names a release to test instead.
 func TestRelease(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("builds a release and a Debian system, which takes minutes: set ATOLL_SOAK")
-	}
+	tier.Soak(t, 20*time.Minute, tier.Packaging)
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the manual's commands name the amd64 files")
 	}

@@ -9,6 +9,8 @@ type Skipper interface {
 }
 
 // CoveredBy skips a test outside the soak, because the named tests of `make test` exercise the same mechanisms.
+//
+// Deprecated: use package tier.
 func CoveredBy(t Skipper, tests string) {
 	t.Helper()
 	if os.Getenv("ATOLL_SOAK") == "" {

@@ -13,14 +13,13 @@ import (
 
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // An agent is upgraded from a server, and one that was off when it comes back. It needs a lab of its own, and downloads on a busy machine take
 // their time, so it runs with ATOLL_SOAK only.
 func TestAgentIsUpgraded(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes two minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 2*time.Minute)
 	l := lab.New(t, lab.Options{Nodes: 3, Images: []string{}, RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	s := &shop{lab: l, site: l.Site(1)}
 	server, agent, off := l.Site(1).Node(1), l.Site(1).Node(2), l.Site(1).Node(3)
@@ -61,9 +60,7 @@ func TestAgentIsUpgraded(t *testing.T) {
 
 // Pods of an agent that is cut off run elsewhere, but for those of StatefulSets: it may still run them, for it has promised nothing, unlike a server.
 func TestAgentIsCutOff(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes five minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 5*time.Minute)
 	l := lab.New(t, lab.Options{Nodes: 3, Images: archives(t), RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	all := l.Site(1).Nodes()
 	server, agent := all[0], all[2]
@@ -104,9 +101,7 @@ func TestAgentIsCutOff(t *testing.T) {
 
 // An agent burns, and a blank box of its name takes its place: not while the site may yet hear from the first one, and then without a hand.
 func TestABurntAgentIsReplaced(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes five minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 5*time.Minute)
 	l := lab.New(t, lab.Options{Nodes: 2, Images: []string{}, RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	s := &shop{lab: l, site: l.Site(1)}
 	server, agent := l.Site(1).Node(1), l.Site(1).Node(2)
@@ -147,6 +142,7 @@ func TestABurntAgentIsReplaced(t *testing.T) {
 // An agent changes its own objects alone, so this is what it has to be able to: its part of the pod network, of DNS, and volumes. Then a person deletes its
 // Node, which puts it out, and starts it again: with a good token it is back at once.
 func TestADeletedAgentComesBack(t *testing.T) {
+	tier.Full(t, time.Minute)
 	l := lab.New(t, lab.Options{Nodes: 2, Images: archives(t), RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	s := &shop{lab: l, site: l.Site(1)}
 	server, agent := l.Site(1).Node(1), l.Site(1).Node(2)

@@ -3,7 +3,6 @@ package site_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const (
@@ -25,9 +25,7 @@ const (
 
 // A site saves itself by its schedule, to its boxes, a folder and real storage that speaks S3. After a fire, the bucket and the owner's key are enough.
 func TestSnapshotsLeaveTheShop(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes six minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 6*time.Minute, tier.S3)
 	weed, err := exec.LookPath("weed")
 	if err != nil {
 		t.Skip("needs the program weed of SeaweedFS in PATH, which Debian does not have; conda-forge has it as seaweedfs")

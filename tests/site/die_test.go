@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,10 +12,12 @@ import (
 
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Boxes die one after the other, until one is left, which then becomes the site.
 func TestBoxesDie(t *testing.T) {
+	tier.Full(t, 4*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: archives(t), ServerArgs: []string{"--vip", "auto"}})
 	all, customer := s.site.Nodes()[:3], s.site.Nodes()[3]
 	must(t, customer.PowerOn(within(t, 30*time.Second, "power"))) // a machine on the same LAN, without atoll
@@ -203,9 +204,7 @@ func TestBoxesDie(t *testing.T) {
 // One of three is cut off, and is taken for the last survivor. Two go on without it. Nobody loses what it has when the cable is mended, and a person has the
 // one join the others.
 func TestACutOffServerIsNoSurvivor(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes more than a minute; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 2*time.Minute)
 	s := newShop(t, 3, lab.Options{Images: archives(t), ServerArgs: []string{"--vip", "auto"}})
 	all := s.site.Nodes()
 	s.start(t, all...)
@@ -322,9 +321,7 @@ func wantTwice(t *testing.T, d time.Duration, n *lab.Node, others ...*lab.Node) 
 
 // A server that was off while another one took its vote knows neither that one nor what has changed since. It is not made the site while that one answers.
 func TestAnOldServerIsNoSurvivor(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes eight minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 8*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: []string{}})
 	all := s.site.Nodes()
 	old, last := all[0], all[3]

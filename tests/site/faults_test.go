@@ -16,12 +16,12 @@ import (
 
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/site/history"
 )
 
 // Settings for people.
 const (
-	envSoak       = "ATOLL_SOAK"
 	envRounds     = "ATOLL_POWER_CUTS"  // of all three boxes; when unset 3, and 1,000 with ATOLL_SOAK
 	envReadyEvery = "ATOLL_READY_EVERY" // so many of those cuts, everything has to run again; when unset 10
 	envSeed       = "ATOLL_SEED"        // of the random choices; from the clock when unset, and printed
@@ -99,6 +99,7 @@ func faults() []fault {
 // Clients of all three API servers go on writing and reading while things go wrong; whatever they were answered, one site could have answered so.
 // All happens to one site, because forming one costs more than most faults do.
 func TestHistories(t *testing.T) {
+	tier.CI(t, 3*time.Minute)
 	seed := uint64(time.Now().UnixNano())
 	if text := os.Getenv(envSeed); text != "" {
 		var err error
@@ -113,8 +114,8 @@ func TestHistories(t *testing.T) {
 	s.awaitVoters(t, 30*time.Second, s.all[0], "n1", "n2", "n3")
 	for i, f := range faults() {
 		t.Run(f.name, func(t *testing.T) {
-			if f.soak != "" && os.Getenv(envSoak) == "" {
-				t.Skipf("%s; set %s to run it", f.soak, envSoak)
+			if f.soak != "" && !tier.Long() {
+				t.Skipf("%s; set ATOLL_SOAK to run it", f.soak)
 			}
 			h := s.underLoad(t, fmt.Sprintf("h%d", i), func(t *testing.T, _ *history.Load) { f.do(t, s) })
 			lies(t, h)

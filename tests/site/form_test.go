@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,11 +12,13 @@ import (
 
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Three blank boxes, the same line on each, in any order: one site of three servers.
 // Wrong tokens, new addresses and the swap of a server share this lab, because forming a site costs more than each.
 func TestThreeBoxesFormASite(t *testing.T) {
+	tier.Full(t, 3*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: archives(t)})
 	three, spare := s.site.Nodes()[:3], s.site.Node(4)
 	n1, n2, n3 := three[0], three[1], three[2]
@@ -96,7 +97,7 @@ func TestThreeBoxesFormASite(t *testing.T) {
 // Where multicast is blocked, the line on each box names one of them. The LAN falls in two while they form the site: what one half began is no second
 // site afterwards.
 func TestThreeBoxesFormASiteOnABadLAN(t *testing.T) {
-	lab.CoveredBy(t, "TestThreeBoxesFormASite, and TestEveryOrderOfEvents of pkg/formation/forming")
+	tier.Soak(t, 3*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: []string{}})
 	all, till := s.site.Nodes()[:3], s.site.Node(4)
 	for _, n := range all {
@@ -198,9 +199,7 @@ spec:
 
 // A box beyond the three that vote is a server like them. When it votes in the place of one that was off, that one has lost nothing but its vote.
 func TestAFourthBoxWorks(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes a minute or more; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 9*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n4 := all[0], all[3]
@@ -219,9 +218,7 @@ func TestAFourthBoxWorks(t *testing.T) {
 		return
 	}
 	t.Run("one is off for six minutes and comes back", func(t *testing.T) {
-		if os.Getenv(envSoak) == "" {
-			t.Skipf("takes seven minutes; set %s to run it", envSoak)
-		}
+		tier.LongStep(t)
 		off := without(all[:3], s.leader(t, n1))[0]
 		asked := without(all, off)[0]
 		identity := func() string {

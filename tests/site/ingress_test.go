@@ -18,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // ingressSite is a site with one agent, and a till on its LAN.
@@ -52,7 +53,8 @@ spec:
 
 // TestIngress has one server. The soak has three, and adds the steps that restart several nodes.
 func TestIngress(t *testing.T) {
-	soak, servers := os.Getenv(envSoak) != "", 1
+	tier.Full(t, time.Minute)
+	soak, servers := tier.Long(), 1
 	if soak {
 		servers = 3
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,13 +11,12 @@ import (
 
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // More boxes than seats, and what happens to those beyond: one serves people while its own disk hangs, one comes back as an agent, one is copied.
 func TestFiveBoxesForThreeSeats(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes four minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 4*time.Minute)
 	s := newShop(t, 5, lab.Options{DiskMB: 4000, Images: []string{}})
 	all := s.site.Nodes()
 	var spare []*lab.Node

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,11 +12,12 @@ import (
 
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // What happens to a site over the years: it is upgraded, all boxes restart, the router gives them other addresses, one burns and is replaced.
 func TestASiteLives(t *testing.T) {
-	lab.CoveredBy(t, "TestThreeBoxesFormASite, TestHistories, and TestShop and TestClusterVersion of tests/fleet")
+	tier.Soak(t, 6*time.Minute)
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]
@@ -232,9 +232,7 @@ func (s *shop) move(t *testing.T, d time.Duration, boxes []*lab.Node) {
 
 // A site of one box grows to three while it runs, and a spare box waits for a seat.
 func TestASiteOfOneGrows(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes most of a minute; set %s to run it", envSoak)
-	}
+	tier.Soak(t, time.Minute)
 	s := newShop(t, 3, lab.Options{})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]

@@ -1,19 +1,17 @@
 package site_test
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A LAN that loses 5 % and stutters for minutes moves no pod, and nobody else leads. It takes long, so it runs with ATOLL_SOAK only.
 func TestPoorLANEvictsNothing(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("takes four minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 4*time.Minute)
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1 := all[0]

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/site/history"
 )
 
@@ -185,7 +186,7 @@ func (s *scene) awaitRestart(t *testing.T, since time.Time, app string) {
 func cutsWanted(t *testing.T) (cuts, perHistory int) {
 	t.Helper()
 	cuts, perHistory = 3, 10 // a hundred take eight minutes of two cores
-	if os.Getenv(envSoak) != "" {
+	if tier.Long() {
 		cuts = 1000
 	}
 	setting := func(name string, usual int) int {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const reservationFile = "/var/lib/atoll/agent/pod-addresses.json"
@@ -27,9 +28,7 @@ func step(t *testing.T, name string, f func(*testing.T)) {
 
 // Two of three servers die at once. The last one and an agent follow each other's pods without a single write.
 func TestTillsWithoutQuorum(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes five minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 5*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: archives(t), ServerArgs: []string{"--vip", "auto"}})
 	all := s.site.Nodes()
 	servers, last, agent := all[:3], all[0], all[3]
@@ -95,9 +94,7 @@ func TestTillsWithoutQuorum(t *testing.T) {
 
 // Pods keep their addresses through an upgrade from the release, a rollback to it, and the loss of the reservations.
 func TestPodAddressesLast(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes three minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 3*time.Minute, tier.FirstRelease)
 	l := lab.New(t, lab.Options{Nodes: 1, Images: archives(t), DiskMB: 4000, RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	s := &shop{lab: l, site: l.Site(1)}
 	n := s.site.Node(1)

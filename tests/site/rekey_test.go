@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const rekeySecrets = `
@@ -33,8 +34,8 @@ metadata: {name: robot, annotations: {kubernetes.io/service-account.name: defaul
 
 // One of three servers is lost. The other two and an agent get new keys, and lose power three times meanwhile.
 func TestRekey(t *testing.T) {
+	tier.Soak(t, 3*time.Minute)
 	const minute = time.Minute
-	soakOnly(t, 3)
 	s := newShop(t, 4, lab.Options{DiskMB: 4000, Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n2, lost, agent := all[0], all[1], all[2], all[3]

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,13 +11,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A shop burns down. Three blank boxes of other names become the old site again, by one command on one of them.
 func TestSnapshotRestore(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes two minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 2*time.Minute)
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // privateImage exists only at the mirror, behind the proxy, the private CA and the password.
@@ -80,9 +81,10 @@ type settledSite struct {
 }
 
 func TestSiteSettings(t *testing.T) {
+	tier.Full(t, time.Minute)
 	const firstPassword, secondPassword = "registry-pass-0815", "registry-pass-0816"
 	servers := 1
-	if os.Getenv(envSoak) != "" {
+	if tier.Long() {
 		servers = 3
 	}
 	l := lab.New(t, lab.Options{Binary: os.Getenv(envBinary), Nodes: servers + 1, Servers: servers, Images: []string{}})

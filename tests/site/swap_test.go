@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // A box goes bad bit by bit: first its API server cannot be reached, then it burns. The one that comes for it has a name of its own.
@@ -40,9 +40,7 @@ func (s *shop) swapServer(t *testing.T, first []*lab.Node, blank *lab.Node) {
 		return
 	}
 	t.Run("the dead member, its node and its password go by themselves", func(t *testing.T) {
-		if os.Getenv(envSoak) == "" {
-			t.Skipf("takes five minutes; set %s to run it", envSoak)
-		}
+		tier.LongStep(t)
 		sleep(t, 4*time.Minute)
 		eventually(t, 90*time.Second, bad.Name()+" being forgotten", func(context.Context) error {
 			if list := s.members(t, leader); len(list) != len(left) {

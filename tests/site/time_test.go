@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -18,15 +17,14 @@ import (
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/clock"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const day = 24 * time.Hour
 
 // Three servers and an agent run for 370 days, longer than any certificate that they began with is good for. No process ends, and nobody helps.
 func TestAYearWithoutARestart(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes a quarter of an hour; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 15*time.Minute)
 	s := newShop(t, 4, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	servers, agent := all[:3], all[3]
@@ -85,9 +83,7 @@ func TestAYearWithoutARestart(t *testing.T) {
 // Boxes whose clocks are far off say so, harm nobody, and are well once the clock is right. The lab lets no box set its clock, so the test does
 // that when the box has tried to.
 func TestWrongClocks(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes five minutes; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 5*time.Minute)
 	s := newShop(t, 3, lab.Options{Images: []string{}})
 	all := s.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]

@@ -18,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/upgrade"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // upgradeSite rolls another version through the boxes: pods run on, and the API takes writes all the time but for seconds. Two servers are told to do
@@ -110,9 +111,7 @@ func shopWithNext(t *testing.T) *shop {
 
 // A disk that hangs delays an upgrade, and harms no box.
 func TestUpgradeOnASlowDisk(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skip("takes two minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 2*time.Minute)
 	s := shopWithNext(t)
 	all := s.site.Nodes()
 	n1, n3 := all[0], all[2]
@@ -137,9 +136,7 @@ func TestUpgradeOnASlowDisk(t *testing.T) {
 
 // A disk that becomes full while a box starts as the new version ends the upgrade soon: the box goes on as before, and the command says why.
 func TestUpgradeOnAFullDisk(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skip("takes two minutes; set ATOLL_SOAK to run it")
-	}
+	tier.Soak(t, 2*time.Minute)
 	s := shopWithNext(t)
 	all := s.site.Nodes()
 	n1, n3 := all[0], all[2]

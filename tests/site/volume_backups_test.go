@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/nodetest"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const backupSettings = `
@@ -26,6 +27,7 @@ spec: {backups: {destination: s3, recipients: [%s], bytesPerSecond: %d}}
 
 // A site backs up a volume to real S3 storage. After a fire, the bucket and the owner's key bring back its data.
 func TestVolumeBackups(t *testing.T) {
+	tier.Soak(t, 5*time.Minute, tier.S3)
 	const (
 		minute    = time.Minute
 		dataBytes = 12 << 20
@@ -35,9 +37,9 @@ func TestVolumeBackups(t *testing.T) {
 	)
 	weed, err := exec.LookPath("weed")
 	if err != nil {
-		t.Skipf("needs weed of SeaweedFS in PATH, and %s; `scripts/soak site` provides both", envSoak)
+		t.Skip("needs weed of SeaweedFS in PATH, which scripts/soak provides")
 	}
-	o := newOperator(t, 5)
+	o := newOperator(t)
 	all, b := o.site.Nodes(), newBucket(t, o.lab, weed)
 	owner, err := age.GenerateX25519Identity()
 	must(t, err)

@@ -6,14 +6,16 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const runningReplicators = `echo "replicators: $(grep -ls 'atoll-[r]eplicator' /proc/[0-9]*/cmdline | wc -l)"`
 
 // What a claim of the class replicated can do on a site of one server.
 func TestReplicatedClaims(t *testing.T) {
+	tier.Soak(t, 3*time.Minute)
 	const minute = time.Minute
-	o := newOperator(t, 3)
+	o := newOperator(t)
 	o.startAlone(t)
 	step := o.steps(t)
 

@@ -11,11 +11,13 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The commands for what replication cannot mend: a damaged file system, and the loss of a volume's last copy.
 func TestVolumesThatNeedAnOperator(t *testing.T) {
-	o := newOperator(t, 4)
+	tier.Soak(t, 4*time.Minute)
+	o := newOperator(t)
 	all := o.site.Nodes()
 	o.start(t, all...)
 	o.awaitReady(t, 2*time.Minute, all...)

@@ -16,13 +16,14 @@ import (
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const mebibyte = 1 << 20
 
 // The databases keep what they acknowledged when disks fill up, decay, fall behind or are replaced.
 func TestVolumeDiskFaults(t *testing.T) {
-	soakOnly(t, 5)
+	tier.Soak(t, 5*time.Minute)
 	underFaults(t,
 		volumeFault{"a bit flips", (*databases).flipBits},
 		volumeFault{"a scrub repairs what nobody reads", (*databases).scrub},

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/hold"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // volumeFault starts from a healthy site, and ends with every node running. So -run can select any of them.
@@ -42,7 +43,7 @@ func underFaults(t *testing.T, faults ...volumeFault) {
 
 // The databases keep what they acknowledged when processes and the network fail.
 func TestVolumeProcessAndNetworkFaults(t *testing.T) {
-	soakOnly(t, 6)
+	tier.Soak(t, 6*time.Minute)
 	underFaults(t,
 		volumeFault{"atoll restarts", (*databases).restartAtoll},
 		volumeFault{"a replica's replicator is killed", (*databases).killReplicatorOfReplica},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -21,11 +20,8 @@ type operator struct {
 	at *lab.Node
 }
 
-func newOperator(t *testing.T, minutes int) *operator {
+func newOperator(t *testing.T) *operator {
 	t.Helper()
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes %d minutes; set %s to run it", minutes, envSoak)
-	}
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	return &operator{shop: s, at: s.site.Node(1)}
 }

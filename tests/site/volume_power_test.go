@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Settings of TestVolumePowerCuts.
@@ -29,6 +30,7 @@ type cutTally struct {
 
 // No acknowledged commit is lost when the writer or all three nodes lose power, and the file systems stay clean.
 func TestVolumePowerCuts(t *testing.T) {
+	tier.Full(t, 4*time.Minute)
 	writerCuts, siteCuts := count(t, envWriterCuts, 2, 200), count(t, envSiteCuts, 1, 50)
 	failoverEvery := max(1, count(t, envFailoverEvery, 10, 10))
 	var until time.Time
@@ -117,7 +119,7 @@ func count(t *testing.T, name string, usual, soak int) int {
 	t.Helper()
 	text := os.Getenv(name)
 	switch {
-	case text == "" && os.Getenv(envSoak) == "":
+	case text == "" && !tier.Long():
 		return usual
 	case text == "":
 		return soak

@@ -8,12 +8,14 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // Volumes follow the site through growth, restarts and failures, with no command.
 func TestVolumesFollowTheSite(t *testing.T) {
+	tier.Soak(t, 5*time.Minute)
 	const minute = time.Minute
-	o := newOperator(t, 5)
+	o := newOperator(t)
 	all := o.site.Nodes()
 	step := o.steps(t)
 
@@ -98,8 +100,9 @@ func TestVolumesFollowTheSite(t *testing.T) {
 
 // What a person does when two servers are lost.
 func TestVolumesOfALastSurvivor(t *testing.T) {
+	tier.Soak(t, 5*time.Minute)
 	const minute = time.Minute
-	o := newOperator(t, 5)
+	o := newOperator(t)
 	all := o.site.Nodes()
 	n1, n2, n3 := all[0], all[1], all[2]
 	o.start(t, all...)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,13 +23,6 @@ type databaseSite struct {
 	*shop
 	all []*lab.Node
 	lan database.DialFunc // dials from the router
-}
-
-func soakOnly(t *testing.T, minutes int) {
-	t.Helper()
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes %d minutes; set %s to run it", minutes, envSoak)
-	}
 }
 
 // newDatabaseSite leaves the nodes off.

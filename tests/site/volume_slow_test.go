@@ -8,11 +8,12 @@ import (
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // The tills do not wait for a third copy that answers but does not keep up.
 func TestVolumeWithASlowReplica(t *testing.T) {
-	soakOnly(t, 3)
+	tier.Soak(t, 3*time.Minute)
 	underFaults(t,
 		volumeFault{"its link is slow", (*databases).slowDownLink},
 		volumeFault{"its disk stalls", (*databases).stallDisk},

@@ -3,12 +3,12 @@ package site_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // claimInUse is a replicated claim, and a pod of the same name that mounts it.
@@ -43,9 +43,7 @@ spec:
 
 // A snapshot of a volume that is being written keeps its content, also after the volume's node has died.
 func TestVolumeSnapshots(t *testing.T) {
-	if os.Getenv(envSoak) == "" {
-		t.Skipf("takes over a minute; set %s to run it", envSoak)
-	}
+	tier.Soak(t, 2*time.Minute)
 	s := newShop(t, 3, lab.Options{Images: archives(t)})
 	all := s.site.Nodes()
 	s.start(t, all...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const oneCopyClass = `apiVersion: storage.k8s.io/v1
@@ -20,7 +21,7 @@ parameters: {minimumCopies: "1"}
 
 // A shop starts with one node and local volumes, and ends up on a last survivor with every sale that it ever made.
 func TestVolumesFromOneNodeToTheLast(t *testing.T) {
-	soakOnly(t, 5)
+	tier.Soak(t, 5*time.Minute)
 	s := newDatabaseSite(t)
 	n1, n2, n3 := s.all[0], s.all[1], s.all[2]
 	must(t, n1.Configure(func(c *lab.Config) { c.Args = nil }))

@@ -101,7 +101,7 @@ func (t *tally) add(e event, w io.Writer) {
 
 // takesLong tells whether the tests of a package run real nodes: for many minutes, in which a person wants to see that they go on.
 func takesLong(pkg string) bool {
-	return slices.ContainsFunc([]string{"e2e", "site", "fleet"}, func(dir string) bool { return strings.HasSuffix(pkg, "/tests/"+dir) })
+	return slices.ContainsFunc([]string{"e2e", "site", "fleet", "dashboard"}, func(dir string) bool { return strings.HasSuffix(pkg, "/tests/"+dir) })
 }
 
 func (t *tally) endOfPackage(e event, key string, w io.Writer) {

@@ -69,6 +69,9 @@ func ThirdBinary(t testing.TB) string {
 
 func build(t testing.TB, args ...string) string {
 	t.Helper()
+	if exec.Command("git", "-c", "safe.directory=*", "cat-file", "-e", Commit).Run() != nil {
+		t.Skip("needs the Git history, which a source archive and a shallow clone lack")
+	}
 	var stderr bytes.Buffer
 	cmd := exec.Command(script(t), args...)
 	cmd.Stderr = &stderr

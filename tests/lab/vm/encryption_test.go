@@ -6,14 +6,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
 // TestEncryptedDisk covers what the lab's nodes lack: the kernel's TPM driver, and Debian's build of fscrypt.
 func TestEncryptedDisk(t *testing.T) {
+	tier.Soak(t, 10*time.Minute, tier.VM)
 	h, root := prepareGeneric(t)
 	owner, err := age.GenerateX25519Identity()
 	must(t, err)

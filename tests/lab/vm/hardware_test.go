@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -26,9 +27,6 @@ func must(t *testing.T, err error) {
 // prepareGeneric returns a host with the generic kernel, and the repository's root.
 func prepareGeneric(t *testing.T) (vm.Host, string) {
 	t.Helper()
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("emulated machines take minutes: ATOLL_SOAK")
-	}
 	root, err := lab.Repository()
 	must(t, err)
 	h, err := vm.PrepareGeneric(t.Context(), filepath.Join(root, "out", "vm"))
@@ -77,6 +75,7 @@ func blankImage(t *testing.T) string {
 }
 
 func TestHardware(t *testing.T) {
+	tier.Soak(t, 5*time.Minute, tier.VM)
 	h, _ := prepareGeneric(t)
 	dir := t.TempDir()
 	monitor, scanner := filepath.Join(dir, "monitor"), filepath.Join(dir, "scanner")
@@ -118,6 +117,7 @@ func TestHardware(t *testing.T) {
 }
 
 func TestFirmwareTriesTheStick(t *testing.T) {
+	tier.Soak(t, 3*time.Minute, tier.VM)
 	h, _ := prepareGeneric(t)
 	ctx, cut := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cut()
@@ -137,6 +137,7 @@ func TestFirmwareTriesTheStick(t *testing.T) {
 }
 
 func TestNetwork(t *testing.T) {
+	tier.Soak(t, 5*time.Minute, tier.VM)
 	h, root := prepareGeneric(t)
 	debian, err := vm.Debian(t.Context(), filepath.Join(root, "out", "vm"))
 	must(t, err)
@@ -156,6 +157,7 @@ func TestNetwork(t *testing.T) {
 }
 
 func TestInstalledDebianHasAKernelUpdate(t *testing.T) {
+	tier.Soak(t, 15*time.Minute, tier.VM)
 	h, root := prepareGeneric(t)
 	m, err := vm.InstalledDebian(t.Context(), filepath.Join(root, "out", "vm"))
 	must(t, err)

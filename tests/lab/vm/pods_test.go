@@ -3,13 +3,13 @@ package vm_test
 import (
 	"bytes"
 	"context"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/images"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -69,9 +69,7 @@ done
 // TestPodsOnControlGroupsV2 runs real pods on the kernel interface that all newer distributions have. The lab's own nodes use that of the machine
 // they are on.
 func TestPodsOnControlGroupsV2(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("an emulated machine takes one to ten minutes for it: ATOLL_SOAK")
-	}
+	tier.Soak(t, 10*time.Minute, tier.VM)
 	h, root := prepare(t)
 	archives := filepath.Join(t.TempDir(), "images")
 	if _, err := images.Build(t.Context(), root, archives); err != nil {

@@ -2,12 +2,12 @@ package vm_test
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/images"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -113,9 +113,7 @@ exit $failed
 
 // TestSystemd takes a box with systemd through its life: installation, restart of the service, reboot, and removal.
 func TestSystemd(t *testing.T) {
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("an emulated machine takes minutes for it: ATOLL_SOAK")
-	}
+	tier.Soak(t, 20*time.Minute, tier.VM)
 	h, root := prepare(t)
 	debian, err := vm.Debian(t.Context(), filepath.Join(root, "out", "vm"))
 	if err != nil {

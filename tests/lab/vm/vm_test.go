@@ -5,22 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
 // prepare skips the test where no machine can be had, and says why.
 func prepare(t *testing.T) (vm.Host, string) {
 	t.Helper()
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("only the soak uses virtual machines: ATOLL_SOAK")
-	}
 	root, err := lab.Repository()
 	if err != nil {
 		t.Fatal(err)
@@ -46,6 +43,7 @@ func run(t *testing.T, h vm.Host, m vm.Machine) (string, int) {
 }
 
 func TestScriptRunsOnControlGroupsV2(t *testing.T) {
+	tier.Soak(t, time.Minute, tier.VM)
 	h, _ := prepare(t)
 	out, code := run(t, h, vm.Machine{Script: "cat /sys/fs/cgroup/cgroup.controllers; cut -d: -f1 /proc/self/cgroup; exit 3"})
 	if code != 3 || !strings.HasSuffix(out, "\n0\n") || !strings.Contains(out, "memory") {
@@ -55,6 +53,7 @@ func TestScriptRunsOnControlGroupsV2(t *testing.T) {
 
 // TestPowerCutLosesTheUnsynced kills a machine and looks at its disk with the next one.
 func TestPowerCutLosesTheUnsynced(t *testing.T) {
+	tier.Soak(t, time.Minute, tier.VM)
 	h, _ := prepare(t)
 	disk := filepath.Join(t.TempDir(), "disk.img")
 	ctx, cut := context.WithCancelCause(t.Context())
@@ -82,6 +81,7 @@ func (f writerFunc) Write(p []byte) (int, error) { f(p); return len(p), nil }
 
 // TestLabOnControlGroupsV2 runs the lab itself in the machine, with stand-ins for atoll.
 func TestLabOnControlGroupsV2(t *testing.T) {
+	tier.Soak(t, 3*time.Minute, tier.VM)
 	h, root := prepare(t)
 	dir := t.TempDir()
 	command, standin := filepath.Join(dir, "lab"), filepath.Join(dir, "standin")

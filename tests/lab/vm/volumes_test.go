@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
@@ -45,6 +46,7 @@ echo "kswapd has scanned $(($(scanned) - before)) pages"
 
 // TestVolumes runs the replicator where root has CAP_SYS_RESOURCE, which a container may lack.
 func TestVolumes(t *testing.T) {
+	tier.Soak(t, 5*time.Minute, tier.VM)
 	out := runReplicator(t, 3, "run 'TestSizeIsEnforcedAndGrows|TestKilledContainerLeavesNothing|TestMissingGuardIsReported'\n")
 	if strings.Contains(out, "growing at the next mount") {
 		t.Error("the file system must grow while it is mounted")
@@ -52,14 +54,14 @@ func TestVolumes(t *testing.T) {
 }
 
 // TestVolumesUnderMemoryPressure needs a kernel of its own, since a deadlock in reclaim would outlast the test.
-func TestVolumesUnderMemoryPressure(t *testing.T) { runReplicator(t, 2, pressureScript) }
+func TestVolumesUnderMemoryPressure(t *testing.T) {
+	tier.Soak(t, 10*time.Minute, tier.VM)
+	runReplicator(t, 2, pressureScript)
+}
 
 // runReplicator runs a script in a machine of 256 MB, and expects so many of the supervisor's tests to pass in it.
 func runReplicator(t *testing.T, tests int, script string) string {
 	t.Helper()
-	if os.Getenv("ATOLL_SOAK") == "" {
-		t.Skip("set ATOLL_SOAK=1: takes minutes without hardware virtualization")
-	}
 	h, root := prepare(t)
 	dir := t.TempDir()
 	paths, err := bundle.Unpack(dir, slog.New(slog.DiscardHandler))

@@ -9,14 +9,17 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
 // TestWireGuardKernel runs the test of pkg/internal/wireguard that the host's kernel may be unable to run.
 func TestWireGuardKernel(t *testing.T) {
+	tier.Soak(t, 3*time.Minute, tier.VM)
 	h, root := prepareGeneric(t)
 	binary := filepath.Join(t.TempDir(), "test")
 	build := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-c", "-o", binary, "./pkg/internal/wireguard")
@@ -77,6 +80,7 @@ func startAtoll(t *testing.T, g *vm.Guest, args string) {
 // TestWireGuardOnTheWire turns WireGuard on in a running site of one server and one agent, and searches the frames on
 // the server's cable for what the pods say to each other.
 func TestWireGuardOnTheWire(t *testing.T) {
+	tier.Soak(t, 20*time.Minute, tier.VM)
 	h, root := prepareGeneric(t)
 	l := lab.New(t, lab.Options{Nodes: 2})
 	n1, n2 := helloMachine(t, l, root, 1), helloMachine(t, l, root, 2)

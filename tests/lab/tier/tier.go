@@ -1,0 +1,78 @@
+// Package tier lets a system test declare when it runs, how long it takes on two cores and what it needs:
+//
+//	func TestShopPower(t *testing.T) {
+//		tier.Soak(t, 8*time.Minute, tier.NUT)
+//
+// The declaration is the test's first statement. tests/soak reads it from the source to schedule the test and to
+// install what the test needs, so the arguments must be written as above.
+package tier
+
+import (
+	"os"
+	"testing"
+	"time"
+)
+
+// Need is software that `make test` does not install. scripts/peers installs each under the constant's name.
+type Need int
+
+// The needs. Root and the built binary are taken for granted.
+const (
+	Alertmanager Need = iota
+	Balancers
+	Browser
+	Compose
+	Databases
+	Devices
+	Etcd
+	Kubernetes
+	Mosquitto
+	NUT
+	Packaging
+	Prometheus
+	Registries
+	S3
+	SSHD
+	TPM
+	VM
+	// FirstRelease, SecondRelease and ThirdRelease are binaries built from the Git history.
+	FirstRelease
+	SecondRelease
+	ThirdRelease
+)
+
+// Smoke declares a test of `make test`.
+func Smoke(testing.TB, time.Duration, ...Need) {}
+
+// CI declares a test that .ci/run adds.
+func CI(testing.TB, time.Duration, ...Need) {}
+
+// Full declares a test that `make test PART=all` adds.
+func Full(testing.TB, time.Duration, ...Need) {}
+
+// Soak declares a test that only the soak runs. The soak also runs the tiers above, in their long form.
+func Soak(t testing.TB, takes time.Duration, _ ...Need) {
+	t.Helper()
+	if !Long() {
+		t.Skipf("takes about %s: run `scripts/soak %s`, or set ATOLL_SOAK", takes, t.Name())
+	}
+}
+
+// Manual declares a benchmark or a recorder of fixtures, which runs only when the variable is set.
+func Manual(t testing.TB, variable string) {
+	t.Helper()
+	if os.Getenv(variable) == "" {
+		t.Skipf("measures or records, and is no check: set %s", variable)
+	}
+}
+
+// Long reports whether tests take their long form.
+func Long() bool { return os.Getenv("ATOLL_SOAK") != "" }
+
+// LongStep leaves a step to the long form of its test.
+func LongStep(t testing.TB) {
+	t.Helper()
+	if !Long() {
+		t.Skip("a step of the test's long form: set ATOLL_SOAK")
+	}
+}

@@ -1,0 +1,119 @@
+// Command soak runs the long tests in slices, and keeps the latest result of each in status.tsv. It also lists the
+// tests of a tier for scripts/test. Call it through scripts/soak, which has the usage.
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// freshFor is how long a pass counts, unless SINCE names a date.
+const freshFor = 14 * 24 * time.Hour
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	err := dispatch(ctx, os.Args[1:])
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "Error:", err)
+		os.Exit(1)
+	}
+}
+
+func dispatch(ctx context.Context, words []string) error {
+	var verb string
+	if len(words) > 0 && (words[0] == "status" || words[0] == "list") {
+		verb, words = words[0], words[1:]
+	}
+	if verb == "list" {
+		return list(os.Stdout, words)
+	}
+	s, err := newSoak(words)
+	if err != nil {
+		return err
+	}
+	if verb == "status" {
+		return s.status()
+	}
+	if err := command(ctx, os.Stderr, stepsScript, "prepare").Run(); err != nil {
+		return fmt.Errorf("build atoll: %w", cmp.Or(context.Cause(ctx), err))
+	}
+	binaries, err := os.MkdirTemp("", "atoll-soak-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(binaries)
+	s.execute = executor{out: s.out, binaries: binaries}.execute
+	return s.run(ctx)
+}
+
+func newSoak(words []string) (s *soak, err error) {
+	s = &soak{root: ".", commit: commit(), since: time.Now().Add(-freshFor), out: os.Stdout}
+	if text := os.Getenv("FOR"); text != "" {
+		limit, err := time.ParseDuration(text)
+		if err != nil || limit <= 0 {
+			return nil, fmt.Errorf("FOR=%s is no positive duration\nTry:   FOR=60m or FOR=2h", text)
+		}
+		s.until = time.Now().Add(limit)
+	}
+	if text := os.Getenv("SINCE"); text != "" {
+		if s.since, err = time.Parse(time.DateOnly, text); err != nil {
+			return nil, fmt.Errorf("SINCE=%s is no date\nTry:   SINCE=%s", text, time.Now().Format(time.DateOnly))
+		}
+	}
+	if s.all, err = allUnits(os.DirFS(s.root)); err != nil {
+		return nil, err
+	}
+	s.chosen, err = named(s.all, words)
+	return s, err
+}
+
+// list prints declared tests, the longest first: in that order, lanes that take the next test end at about one time.
+func list(out io.Writer, words []string) error {
+	tests, err := declaredTests(os.DirFS("."))
+	if err != nil {
+		return err
+	}
+	if tests, err = named(tests, words); err != nil {
+		return err
+	}
+	slices.SortStableFunc(tests, func(a, b unit) int { return cmp.Compare(b.takes, a.takes) })
+	for _, u := range tests {
+		fmt.Fprintln(out, strings.Join(append([]string{u.dir, u.test, u.tier, u.takes.String()}, u.needs...), " "))
+	}
+	return nil
+}
+
+// commit names the code under test: the last commit that changed more than the results, and a hash of any edits.
+func commit() string {
+	git := func(args ...string) string {
+		args = slices.Concat([]string{"-c", "safe.directory=*"}, args, []string{"--", ".", ":!" + tableFile})
+		out, _ := exec.Command("git", args...).Output() // a source archive has no commit
+		return strings.TrimSpace(string(out))
+	}
+	name := git("log", "-1", "--format=%h", "--abbrev=8")
+	if name == "" {
+		// Nothing tells whether the code has changed, so only the runs of one slice count as the same code.
+		return fmt.Sprint("archive-", time.Now().Unix())
+	}
+	edits := git("diff", "HEAD")
+	for file := range strings.SplitSeq(git("ls-files", "-z", "--others", "--exclude-standard"), "\x00") {
+		if content, err := os.ReadFile(file); err == nil && strings.HasSuffix(file, ".go") {
+			edits += string(content)
+		}
+	}
+	if edits != "" {
+		name += fmt.Sprintf("+%.3x", sha256.Sum256([]byte(edits)))
+	}
+	return name
+}

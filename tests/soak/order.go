@@ -1,0 +1,53 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+func (r row) hasFailed() bool { return r.result == failed || r.result == broken || r.result == flaky }
+
+// stale reports whether the unit lacks a pass since the given time.
+func (r row) stale(since time.Time) bool { return r.result != passed || r.date.Before(since) }
+
+// after returns the row to record when r follows the row before.
+func (r row) after(before row) row {
+	switch {
+	case !before.hasFailed():
+	case r.result == skipped: // a machine that cannot run the test must not hide its failure
+		return before
+	case r.commit != before.commit:
+	case r.result == passed || before.result == flaky:
+		r.result = flaky
+	default:
+		r.result = broken
+	}
+	return r
+}
+
+// order sorts the units by urgency, for a soak of the given commit.
+func (t table) order(units []unit, commit string, since time.Time) []unit {
+	rank := func(u unit) int {
+		switch r := t[u.name]; {
+		case r.result == failed || r.hasFailed() && r.commit != commit:
+			return 0
+		case r.hasFailed(): // a third run of the same code would take the start of every slice, and show nothing new
+			return 3
+		case r.stale(since) && !u.repetition:
+			return 1
+		}
+		return 2
+	}
+	return slices.SortedStableFunc(slices.Values(units), func(a, b unit) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), t[a.name].date.Compare(t[b.name].date))
+	})
+}
+
+// estimate prefers the duration of the last pass to the declared one.
+func (t table) estimate(u unit) time.Duration {
+	if r := t[u.name]; r.result == passed || r.result == flaky {
+		return r.took
+	}
+	return u.takes
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/pkg/atomicfile"
+)
+
+const (
+	tableFile   = "tests/soak/status.tsv"
+	tableHeader = "unit\tresult\tcommit\tdate\tseconds\tseed\tskipped steps"
+)
+
+type result string
+
+const (
+	passed  result = "passed"
+	skipped result = "skipped"
+	failed  result = "failed"
+	broken  result = "broken" // failed twice on the same code
+	flaky   result = "flaky"  // failed and passed on the same code
+)
+
+// row is a unit's latest result. The zero row is that of a unit that has never run.
+type row struct {
+	result result
+	commit string
+	date   time.Time
+	took   time.Duration
+	seed   uint32
+	skips  int
+}
+
+// table has the rows by the names of their units.
+type table map[string]row
+
+func readTable(file string) (table, error) {
+	text, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	rows := table{}
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line == tableHeader {
+			continue
+		}
+		name, r, err := parseRow(line)
+		if err != nil {
+			return nil, fmt.Errorf("%s:%d: not a result: %w\nTry:   delete that line", file, i+1, err)
+		}
+		// Git merges the table by keeping the lines of both sides.
+		if r.date.After(rows[name].date) {
+			rows[name] = r
+		}
+	}
+	return rows, nil
+}
+
+func parseRow(line string) (name string, r row, err error) {
+	var date string
+	var seconds uint32
+	if _, err := fmt.Sscanln(line, &name, &r.result, &r.commit, &date, &seconds, &r.seed, &r.skips); err != nil {
+		return "", r, err
+	}
+	if !slices.Contains([]result{passed, skipped, failed, broken, flaky}, r.result) {
+		return "", r, fmt.Errorf("unknown word %q", r.result)
+	}
+	r.took = time.Duration(seconds) * time.Second
+	r.date, err = time.Parse(time.RFC3339, date)
+	return name, r, err
+}
+
+// write drops the rows of units that no longer exist.
+func (t table) write(file string, units []unit) error {
+	text := []byte(tableHeader + "\n")
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		if r := t[name]; slices.ContainsFunc(units, func(u unit) bool { return u.name == name }) {
+			text = fmt.Appendf(text, "%s\t%s\t%s\t%s\t%.0f\t%d\t%d\n",
+				name, r.result, r.commit, r.date.UTC().Format(time.RFC3339), r.took.Seconds(), r.seed, r.skips)
+		}
+	}
+	return atomicfile.Write(file, text, 0o644)
+}

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// unit is what the soak runs as one process and records as one row: a declared test, a slice of one, or a step.
+type unit struct {
+	name  string
+	takes time.Duration
+	needs []string // arguments of scripts/peers
+	env   []string // defaults, which the caller's environment overrides
+	// repetition is set when the unit only tries further seeds or schedules.
+	repetition bool
+
+	tier, dir, test string
+	only, except    string // patterns for the test's subtests
+
+	step []string // arguments of tests/soak/steps, for a unit without a test
+}
+
+// slice is a part of a test's long form. Each of its seeds is a unit.
+type slice struct {
+	name              string
+	minutes, seeds    int
+	env, only, except string
+}
+
+// longForms has the tests whose long form takes much longer than they declare, or more than one unit may take.
+var longForms = map[string][]slice{
+	"e2e/TestLifecycle":              {{minutes: 10}},
+	"fleet/TestClusterVersion":       {{minutes: 8}},
+	"fleet/TestReach":                {{minutes: 6}},
+	"fleet/TestRealSite":             {{minutes: 4, env: "ATOLL_FLEET_NODES=3"}},
+	"fleet/TestShopBadPushes":        {{minutes: 19}},
+	"fleet/TestShopCampaign":         {{minutes: 20, seeds: 20, env: "ATOLL_CAMPAIGN_FOR=11m"}}, // a step can take nine
+	"fleet/TestTelemetryOfARealSite": {{minutes: 15, env: "ATOLL_TELEMETRY_CUT=10m"}},
+	"site/TestIngress":               {{minutes: 4}},
+	"site/TestSiteSettings":          {{minutes: 4}},
+	"site/TestThreeBoxesFormASite":   {{minutes: 8}},
+	"site/TestVolumePowerCuts":       {{minutes: 18, seeds: 10, env: "ATOLL_WRITER_CUTS=20 ATOLL_SITE_CUTS=5"}},
+	"site/TestHistories": {
+		{name: ":faults", minutes: 8, except: "^(the_switch|power_cuts)"},
+		{name: ":switch", minutes: 12, only: "^the_switch"},
+		{name: ":cuts", minutes: 10, seeds: 10, only: "^power_cuts", env: "ATOLL_POWER_CUTS=100"},
+		{name: ":boots", minutes: 15, seeds: 4, only: "^power_cuts", env: "ATOLL_POWER_CUTS=25 ATOLL_READY_EVERY=1"},
+	},
+}
+
+func step(name string, minutes int, args string, needs ...string) unit {
+	return unit{name: name, takes: time.Duration(minutes) * time.Minute, step: strings.Fields(args), needs: needs}
+}
+
+// steps are the units outside the system tests.
+func steps() []unit {
+	units := []unit{
+		step("build/lint", 20, "run make lint"),
+		step("build/arm64", 20, "run make dist GOARCH=arm64"),
+		step("ingress/peers", 2, "long ./pkg/internal/ingress/controller -run InTraefik|OAuth2Proxy", "Ingresses"),
+		step("telemetry/prometheus", 5, "long ./internal/contract/telemetry ./fleet/agent/internal/metrics", "Prometheus"),
+		step("telemetry/relay", 4, "long ./fleet/hub/internal/relay", "Prometheus", "Mosquitto"),
+		step("sops/render", 1, "long ./fleet/render -run TestSops", "Sops"),
+		step("registry/buckets", 3, "long ./fleet/internal/objects ./fleet/hub/internal/selfbackup ./internal/s3", "S3"),
+		step("registry/conformance", 4, "run scripts/conformance-registry"),
+		step("leases/lost", 20, "long ./pkg/node -run TestLostLeadership"),
+		step("external/databases", 3, "long ./pkg/datastore/external", "Databases", "Etcd"),
+		step("fleet/lease", 2, "long ./fleet/hub/internal/lease", "Databases"),
+		step("fleet/decisions", 3, "long ./fleet/rollout ./fleet/hub -run ^$ -bench ^Benchmark(Plan|Decision)$"),
+		step("fleet/week", 10, "long ./fleet/hub/internal/draft -run TestWeek"),
+		step("fleet/large-layer", 5, "long ./fleet/internal/layerdelta -run TestLargeModelFile"),
+		step("fleet/agent", 10, "long ./fleet/agent"),
+		step("site/repository", 5, "long ./pkg/internal/sitebackup/repository", "S3"),
+		step("site/unlock", 2, "long ./pkg/internal/unlock", "TPM"),
+		step("replication/model", 20, "long ./pkg/internal/volume/model"),
+		step("replication/engine", 10, "long ./pkg/internal/volume/engine"),
+		step("storage/ext4", 3, "long ./pkg/internal/volume/store"),
+		step("storage/conformance", 20, "run scripts/conformance-storage"),
+		step("datastore/fast", 5, "run scripts/datastore fast"),
+	}
+	for _, form := range []string{"one", "leader", "follower"} {
+		units = append(units, step("datastore/suites-"+form, 15, "run scripts/datastore suites atoll "+form))
+	}
+	for _, s := range []slice{
+		{name: "harness"}, {name: "failpoints"}, {name: "growth"}, {name: "simulation", seeds: 10},
+		{name: "cuts", seeds: 5}, {name: "disks", seeds: 5}, {name: "faults", seeds: 10}, {name: "histories", seeds: 5},
+	} {
+		units = append(units, seeded(step("datastore/"+s.name, 20, "run scripts/datastore slice "+s.name), s.seeds)...)
+	}
+	for _, group := range []string{"rest", "pkg/internal", "fleet/agent", "fleet/hub", "fleet", "pkg/datastore", "pkg"} {
+		units = append(units, step("race/"+strings.ReplaceAll(group, "/", "-"), 15, "race "+group))
+	}
+	load := step("unit/load", 20, "load")
+	load.repetition = true
+	return append(units, seeded(load, 20)...)
+}
+
+// seeded returns u and its repetitions, n in all. Every run draws its own seed.
+func seeded(u unit, n int) []unit {
+	units := []unit{u}
+	for i := 2; i <= n; i++ {
+		again := u
+		again.name, again.repetition = fmt.Sprintf("%s:%02d", u.name, i), true
+		units = append(units, again)
+	}
+	return units
+}
+
+func allUnits(tree fs.FS) ([]unit, error) {
+	tests, err := declaredTests(tree)
+	if err != nil {
+		return nil, err
+	}
+	var units []unit
+	for _, test := range tests {
+		if longForms[test.name] == nil {
+			units = append(units, test)
+		}
+		for _, s := range longForms[test.name] {
+			u := test
+			u.name, u.takes = u.name+s.name, time.Duration(s.minutes)*time.Minute
+			u.env, u.only, u.except = strings.Fields(s.env), s.only, s.except
+			units = append(units, seeded(u, s.seeds)...)
+		}
+	}
+	fuzz, err := fuzzTargets(tree)
+	return slices.Concat(units, steps(), fuzz), err
+}
+
+// parts assigns units to the parts of `scripts/soak PART`. Any other unit is in the part that begins its name.
+var parts = map[string]*regexp.Regexp{
+	"adopt":     regexp.MustCompile(`^fleet/TestAdopt`),
+	"alerts":    regexp.MustCompile(`^fleet/TestAlerts`),
+	"balancer":  regexp.MustCompile(`^fleet/Test(BehindNginx|PushToAFrozenReplicaEnds)`),
+	"compose":   regexp.MustCompile(`^fleet/TestComposeFiles`),
+	"devices":   regexp.MustCompile(`^fleet/Test(DeviceProtocols|ShopDevices)`),
+	"enroll":    regexp.MustCompile(`^fleet/TestEnroll`),
+	"histories": regexp.MustCompile(`^site/TestHistories`),
+	"mqtt":      regexp.MustCompile(`^(fleet/TestShopMQTT|telemetry/relay)`),
+	"packages":  regexp.MustCompile(`^install/TestRelease`),
+	"registry":  regexp.MustCompile(`^fleet/TestRegistry`),
+	"shop":      regexp.MustCompile(`^fleet/Test(Shop|HubOverIPv6)`),
+	"telemetry": regexp.MustCompile(`^(fleet/Test(Telemetry|ShopMetricRules)|telemetry/)`),
+	"vm":        regexp.MustCompile(`^(fleet/Test(Machine|Media)|install/TestOpenRC)`),
+	"volumes":   regexp.MustCompile(`^site/TestVolumePowerCuts`),
+}
+
+func (u unit) parts() (names []string) {
+	for name, members := range parts {
+		if members.MatchString(u.name) {
+			names = append(names, name)
+		}
+	}
+	if first, _, _ := strings.Cut(u.name, "/"); names == nil {
+		return []string{first}
+	}
+	return names
+}
+
+// named returns the units that the words name as a part, a tier, a test or a unit, in the order of the words.
+func named(units []unit, words []string) ([]unit, error) {
+	if len(words) == 0 {
+		return units, nil
+	}
+	var chosen []unit
+	taken, known := map[string]bool{}, map[string]bool{}
+	for _, word := range words {
+		found := false
+		for _, u := range units {
+			for _, part := range u.parts() {
+				known[part] = true
+			}
+			if word == "" || !slices.Contains(append(u.parts(), u.name, u.tier, u.test), word) {
+				continue
+			}
+			if !taken[u.name] {
+				chosen = append(chosen, u)
+			}
+			found, taken[u.name] = true, true
+		}
+		if !found {
+			return nil, fmt.Errorf("there is no part or test %q\nTry:   a name from `scripts/soak status`, or a part: %s",
+				word, strings.Join(slices.Sorted(maps.Keys(known)), " "))
+		}
+	}
+	return chosen, nil
+}
