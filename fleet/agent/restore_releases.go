@@ -10,13 +10,13 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -89,7 +89,7 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 	assigned := depot.ByName(d.Assigned())
 	for _, app := range apps {
 		wanted, isAssigned := assigned[app.Name]
-		stoppedTrade := site == own && r.talk.judge != nil && strings.HasPrefix(app.Reason, probation.FailurePrefix)
+		stoppedTrade := site == own && r.talk.judge != nil && strings.HasPrefix(app.Reason, blame.FailurePrefix)
 		if !isAssigned && d.Assigned() != nil && (!stoppedTrade || app.Failed != "") {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
 // Seat is a site as rollouts see it: what it was told, and what it said of that.
@@ -64,6 +65,9 @@ type AppState struct {
 	Metrics        wire.MetricsVerdict
 	Measuring      time.Time // with wire.MetricsPending: since when the app has been healthy
 	Since          time.Time // of State; set only for a site that sends a verdict
+	// StoppedTrade marks the apps that had changed when the site stopped trading, and TradeRollback those of them that
+	// the site takes back.
+	StoppedTrade, TradeRollback bool
 }
 
 // ReleaseOf is the release that an app of the site was told to be at.
@@ -160,6 +164,7 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 			continue
 		}
 		state := AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused}
+		state.StoppedTrade, state.TradeRollback = blame.InStatus(a.Text)
 		if state.Metrics = a.Metrics(); state.Metrics == wire.MetricsPending {
 			state.Measuring = time.Unix(reported.since, 0).UTC()
 		}

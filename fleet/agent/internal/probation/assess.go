@@ -8,6 +8,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
 // Assess passes or fails the changes on probation. It returns the releases that have to replace active ones, by app;
@@ -86,7 +87,7 @@ func (j *Judge) decide(ctx context.Context) error {
 	if room := wire.MaxText / 2; len(text) > room { // the status also lists what the rollback has kept
 		text = append(text[:room], []rune("...")...)
 	}
-	return j.fail(ctx, FailurePrefix+string(text))
+	return j.fail(ctx, blame.FailurePrefix+string(text))
 }
 
 func (j *Judge) fail(ctx context.Context, failure string) error {
@@ -107,8 +108,7 @@ func (j *Judge) Statuses() map[string]report.Probation {
 	defer j.mu.Unlock()
 	all := map[string]report.Probation{}
 	for _, c := range j.changes {
-		held := c.Failure != "" && !c.RolledBack()
-		if c.Failure == "" && c.Passed || held && j.site.open() {
+		if c.Failure == "" && c.Passed || j.cleared(c) {
 			continue
 		}
 		p := report.Probation{Wanted: c.Bundle, Since: c.Since, Failure: c.Failure, RolledBack: c.RolledBack()}

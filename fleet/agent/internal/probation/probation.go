@@ -20,9 +20,6 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
-// FailurePrefix begins the reason of every failed probation. Backups store reasons, so do not reword the prefix.
-const FailurePrefix = "the site could not trade after this release: "
-
 // Phase is how far the worker has come with a change.
 type Phase int
 
@@ -113,22 +110,27 @@ func (j *Judge) Begin(ctx context.Context, changes []records.Probation, partial 
 }
 
 // Retry ends each failure for which the hub has sent a correction: a change of any app that was part of the failure.
-// The site cannot tell which app was at fault, so the others are tried again too. A change of an unrelated app is no
-// correction, or every push would close the shop once more.
+// The site cannot tell which app was at fault, so the others are tried again too, unless the hub has withdrawn them.
+// A change of an unrelated app is no correction, or every push would close the shop once more.
 func (j *Judge) Retry(ctx context.Context, corrected func(app, failedKey string) bool) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.load(ctx); err != nil {
 		return err
 	}
-	groups := map[string]bool{}
+	apps, groups := map[string]bool{}, map[string]bool{}
 	for _, c := range j.changes {
 		if c.Failure != "" && corrected(c.App, c.Key) {
-			groups[c.Group] = true
+			apps[c.App] = true
+			groups[c.Group] = groups[c.Group] || !j.cleared(c)
 		}
 	}
-	return j.drop(ctx, slices.Collect(maps.Values(j.changes)), func(c *change) bool { return groups[c.Group] })
+	return j.drop(ctx, slices.Collect(maps.Values(j.changes)), func(c *change) bool { return apps[c.App] || groups[c.Group] })
 }
+
+// cleared reports whether the site trades again although it has kept a failed change. The app is then reported as
+// healthy, so the hub would not expect a change of that app to start another attempt.
+func (j *Judge) cleared(c *change) bool { return c.Failure != "" && !c.RolledBack() && j.site.open() }
 
 // Rejects reports whether a release of an app, or with the empty key its removal, has been rolled back.
 func (j *Judge) Rejects(app, key string) bool {

@@ -133,3 +133,24 @@ func TestReleaseWaitsForABootingSite(t *testing.T) {
 		}
 	})
 }
+
+func TestAChangeOfAnAppThatStayedIsACorrectionOnlyAtAClosedSite(t *testing.T) {
+	for _, reopens := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			for _, app := range []string{"db", "policy"} {
+				p := records.Probation{App: app, Key: "2", Group: "g", Failure: "closed", Progress: wire.Progress{Hold: app == "db"}}
+				if err := p.Write(t.Context(), s.kv, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if s.fails(5); reopens {
+				s.sells(5)
+			}
+			err := s.judge.Retry(t.Context(), func(app, _ string) bool { return app == "db" })
+			if rejects := s.judge.Rejects("policy", "2"); err != nil || rejects != reopens {
+				t.Errorf("the site has reopened: %t, and rejects the policy: %t, %v", reopens, rejects, err)
+			}
+		})
+	}
+}

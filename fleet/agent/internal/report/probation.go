@@ -7,6 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
 // Probation is a change on which the site's verdict has yet to decide, or which has stopped the trade. The hub sees
@@ -55,7 +56,7 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	case p.Failure == "":
 		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
 	case !p.RolledBack:
-		st.State, st.Text = wire.StateDegraded, "not rolled back, although "+p.Failure
+		st.State, st.Text = wire.StateDegraded, blame.NotRolledBack+p.Failure
 	case runs(p.Before): // the worker's text lists what was kept
 		st.State, st.Text = wire.StateRolledBack, message.Join("rolled back: "+p.Failure, st.Text)
 	case st.State == wire.StateDegraded, st.State == wire.StateFailed:

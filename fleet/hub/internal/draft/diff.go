@@ -35,6 +35,13 @@ func (b *builder) diffSites() error {
 		}
 		changed, failed := changedApps(s, apps), failedApps(s, apps)
 		tries, trying := b.open.observe(s, changed)
+		// The site judges these apps anew, now or when they are resumed, so it belongs to their waves and its result counts.
+		for _, app := range history.Retried(s, func(app string) bool { return slices.Contains(changed, app) }) {
+			failed = slices.DeleteFunc(failed, func(other string) bool { return other == app })
+			if !slices.Contains(changed, app) {
+				changed = append(changed, app)
+			}
+		}
 		changed = b.withUnreleased(s, changed)
 		if len(changed)+len(failed)+len(trying) == 0 {
 			return

@@ -33,7 +33,8 @@ func (p *Plan) Print(out io.Writer) {
 			fmt.Fprintf(out, "\n%s stays at %s: %s\n", app, cmp.Or(d.From.Spec.Undo, d.From.Previous, "what sites have"), whyStopped(d.From))
 		}
 		if len(d.Apps) > 0 {
-			fmt.Fprintf(out, "the stopped rollout is now this release's name with -%s; sites that got the content before the stop may still apply it\n", d.Apps[0])
+			fmt.Fprintf(out, "to roll out %s unchanged, run `atoll fleet rollout resume RELEASE-%s`, where RELEASE is this release\n",
+				prose.List(d.Apps), d.Apps[0])
 		}
 	}
 	var starting []*Draft

@@ -279,7 +279,8 @@ func (w *world) reconcile(crash bool) {
 			if n >= len(step.Assign) {
 				advance = h.Queue
 			}
-			if a, ok := advance(&byName[name].Seat, r, h.Approved(), w.now); ok {
+			a, ok, err := advance(&byName[name].Seat, r, h.Approved(), w.Bundles, w.now)
+			if w.must(err); ok {
 				w.assign(byName[name], a, r.Name)
 				for app, content := range byName[name].values {
 					w.overridden[content] = w.overridden[content] || r.Spec.Override && r.Covers(app)

@@ -49,21 +49,21 @@ func Ahead(s *sites.Seat) bool { return s.Accepted > s.Generation }
 
 // Advance returns the assignment of a site whose turn in r has come. approved is h.Approved(). ok is false if the site
 // is not eligible, or must not be assigned anything now.
-func (h *History) Advance(s *sites.Seat, r *Rollout, approved Assignment, now time.Time) (a Assignment, ok bool) {
-	return h.advance(s, r, approved, now, false)
+func (h *History) Advance(s *sites.Seat, r *Rollout, approved Assignment, contentOf ContentReader, now time.Time) (a Assignment, ok bool, err error) {
+	return h.advance(s, r, approved, contentOf, now, false)
 }
 
 // Queue is Advance for a site that is to stage the release and wait for its turn.
-func (h *History) Queue(s *sites.Seat, r *Rollout, approved Assignment, now time.Time) (a Assignment, ok bool) {
+func (h *History) Queue(s *sites.Seat, r *Rollout, approved Assignment, contentOf ContentReader, now time.Time) (a Assignment, ok bool, err error) {
 	if !Stages(s) {
-		return Assignment{}, false
+		return Assignment{}, false, nil
 	}
-	return h.advance(s, r, approved, now, true)
+	return h.advance(s, r, approved, contentOf, now, true)
 }
 
-func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, now time.Time, queue bool) (a Assignment, ok bool) {
+func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, contentOf ContentReader, now time.Time, queue bool) (a Assignment, ok bool, err error) {
 	if !Eligible(s) || h.outsideWindow(s, now) && !r.skipsWindows(s) {
-		return Assignment{}, false
+		return Assignment{}, false, nil
 	}
 	if a = AssignmentOf(s); a.Empty() { // a new site also needs the apps of the other rollouts
 		a = approved
@@ -74,8 +74,11 @@ func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, now ti
 	if r.Policy.Undo {
 		h.stepBack(s, r, a, h.outsideWindow(s, now))
 	}
+	if err := h.withdrawStopped(s, r, a, approved, contentOf); err != nil {
+		return Assignment{}, false, err
+	}
 	a.Terms = h.termsFor(s, r, a, queue)
-	return a, true
+	return a, true, nil
 }
 
 // Reassign returns the assignment of a site that is new or was edited: its pin, else the releases that it has, else
@@ -118,7 +121,7 @@ func (h *History) given(s *sites.Seat, now time.Time) sites.Times {
 // Revert returns the previously approved assignment for a site that was assigned the halted or held rollout r and
 // has not accepted it: the site was off, and would otherwise apply the stopped content when it opens. ok is false if the
 // site keeps its assignment. One that comes from an edit of the site after the stop stays.
-func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf func(release string) (Bundles, error)) (a Assignment, ok bool, err error) {
+func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a Assignment, ok bool, err error) {
 	current := AssignmentOf(s)
 	if r.Previous == "" && r.IsCatchAll() { // nothing came before the very first release
 		return Assignment{}, false, nil

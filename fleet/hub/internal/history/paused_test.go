@@ -29,7 +29,7 @@ func TestASiteOnItsBackupLink(t *testing.T) {
 		t.Errorf("a paused site blocks or fails the rollout: %+v", step.Status)
 	}
 	h, oslo, step := decide(api.RolloutSpec{Override: true}, true)
-	a, ok := h.Advance(oslo, h.Active[0], h.Approved(), told)
+	a, ok, _ := h.Advance(oslo, h.Active[0], h.Approved(), nil, told)
 	if len(step.Assign) != 1 || !ok || a.Terms.Gates["pos"].Activation != wire.ActivateNow {
 		t.Errorf("an override assigns %v, with %+v", step.Assign, a.Terms)
 	}

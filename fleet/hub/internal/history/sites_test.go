@@ -101,7 +101,7 @@ func TestOfflineSiteOfAContinuedRollout(t *testing.T) {
 	if p := h.Observe(s).rollouts[0]; !p.assigned || p.givenAt.Unix() != 7 {
 		t.Errorf("away: %+v", p)
 	}
-	if a, _ := h.Advance(s, r, Assignment{}, now); !maps.Equal(a.Given, sites.Times{"r-000002": 7, "r-000003": 9}) {
+	if a, _, _ := h.Advance(s, r, Assignment{}, nil, now); !maps.Equal(a.Given, sites.Times{"r-000002": 7, "r-000003": 9}) {
 		t.Errorf("given: %v", a.Given)
 	}
 	s.Phase = api.PhaseConnected

@@ -71,14 +71,14 @@ func TestUndoAfterActivationWhileCutOff(t *testing.T) {
 	for running, want := range map[wire.Digest]string{"old": ReleaseName(1), "new": ReleaseName(2)} {
 		done := func(n int64) *Rollout { return stored(n, rollout.Done, api.RolloutSpec{}) }
 		h, s := nightly(done(3), done(2), done(1)), stagedSite(2, wire.ActivateQueued)
-		a, _ := h.Queue(s, h.Active[0], h.Approved(), time.Now())
+		a, _, _ := h.Queue(s, h.Active[0], h.Approved(), nil, time.Now())
 		s.Release, s.Terms, s.Apps[0].Bundle = a.Release, *a.Terms, "third"
 		s.States[0].Bundle, s.States[0].Wanted = running, "third"
 		s.Terms = h.Terms(s)
 		s.States[0] = sites.AppState{App: "pos", Bundle: "third", Wanted: "third", State: wire.StateHealthy}
 
 		h = nightly(stored(3, rollout.Undone, api.RolloutSpec{Undo: ReleaseName(2)}), done(2), done(1))
-		a, ok := h.Advance(s, h.Active[0], h.Approved(), time.Now())
+		a, ok, _ := h.Advance(s, h.Active[0], h.Approved(), nil, time.Now())
 		if !ok || a.ReleaseOf("pos") != want || a.Terms.Gates["pos"].Activation != wire.ActivateNow {
 			t.Errorf("a site that ran %q gets %+v, %+v", running, a, a.Terms)
 		}

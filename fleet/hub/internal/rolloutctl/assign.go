@@ -13,17 +13,16 @@ import (
 )
 
 // advancer is History.Advance or History.Queue.
-type advancer func(*sites.Seat, *history.Rollout, history.Assignment, time.Time) (history.Assignment, bool)
+type advancer func(*sites.Seat, *history.Rollout, history.Assignment, history.ContentReader, time.Time) (history.Assignment, bool, error)
 
 // assign gives sites the rollout's release.
 func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []string, advance advancer) error {
 	if len(names) == 0 {
 		return nil
 	}
-	approved := c.history.Approved()
+	approved, contentOf := c.history.Approved(), c.cfg.Catalog.BundlesReader(ctx)
 	assigned, err := c.write(ctx, r, names, func(s *sites.Seat) (history.Assignment, bool, error) {
-		a, ok := advance(s, r, approved, time.Now())
-		return a, ok, nil
+		return advance(s, r, approved, contentOf, time.Now())
 	})
 	if err != nil {
 		return fmt.Errorf("rollout %s: %w", r.Name, err)

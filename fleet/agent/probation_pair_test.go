@@ -1,0 +1,36 @@
+package agent_test
+
+import (
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
+)
+
+func (s *shop) wantTradeFailure(app string, state wire.State, rollback bool) {
+	s.t.Helper()
+	st := s.await(app, state)
+	if stopped, back := blame.InStatus(st.Text); !stopped || back != rollback {
+		s.t.Errorf("the hub misreads %q: stopped the trade %t, rolls back %t", st.Text, stopped, back)
+	}
+}
+
+func TestAWithdrawnAppIsJudgedAgainWhenResumed(t *testing.T) {
+	s := openShop(t, 1)
+	s.judgeTrade()
+	security := s.configApp("security", "firewall")
+	s.applied(s.release(s.configApp("routes", "route")))
+	s.applied(s.release(s.configApp("routes", "route", "a")))
+	s.release(s.configApp("routes", "route", "a", "b"), security)
+	s.wantTradeFailure("routes", wire.StateRolledBack, true)
+	s.wantTradeFailure("security", wire.StateRolledBack, true)
+
+	routes := s.configApp("routes", "route", "a", "c")
+	s.applied(s.release(routes))
+	s.release(routes, security)
+	s.awaitTradeRollback("security")
+
+	security.Progress.Hold = true
+	s.release(routes, security)
+	s.wantTradeFailure("security", wire.StateDegraded, false)
+}

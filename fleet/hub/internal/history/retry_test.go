@@ -1,0 +1,33 @@
+package history
+
+import (
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// Release 2 has changed pos and db and stopped the trade. Release 3 corrects pos.
+func TestACorrectionWithdrawsStoppedApps(t *testing.T) {
+	for name, row := range map[string]struct {
+		db       sites.AppState
+		approved Bundles
+		want     string
+	}{
+		"changed or removed": {sites.AppState{Bundle: "1", TradeRollback: true}, Bundles{"db": {"1"}}, "r-000001"},
+		"new":                {sites.AppState{TradeRollback: true}, nil, "r-000001"},
+		"never approved":     {sites.AppState{Bundle: "1", TradeRollback: true}, nil, "r-000002"},
+		"rollback: hold":     {sites.AppState{Bundle: "2"}, Bundles{"db": {"1"}}, "r-000002"},
+	} {
+		fix := &Rollout{Number: 3, Spec: api.RolloutSpec{Release: "r-000003"}}
+		stopped := &Rollout{Number: 3, Spec: api.RolloutSpec{Release: "r-000003", Apps: []string{"db"}}}
+		stopped.Policy.Hold, row.db.App, row.db.StoppedTrade = true, "db", true
+		h := New(Arrange([]*Rollout{fix, stopped}), "r-000001")
+		s := &sites.Seat{Release: "r-000002", States: []sites.AppState{row.db, {App: "pos", StoppedTrade: true}}}
+		a, _, err := h.Advance(s, fix, h.Approved(), func(string) (Bundles, error) { return row.approved, nil }, time.Now())
+		if err != nil || a.ReleaseOf("db") != row.want || a.ReleaseOf("pos") != "r-000003" {
+			t.Errorf("%s: %+v, %v, want db at %s", name, a, err, row.want)
+		}
+	}
+}
