@@ -25,6 +25,7 @@ const (
 	addressReplaced                    // and released in the same commit
 	addressRetained
 	addressReleased // after an earlier change
+	addressReturns  // because it is no longer listed as released
 )
 
 type addressChange struct {
@@ -41,11 +42,14 @@ func (c addressChange) warning(sites []string) string {
 		return fmt.Sprintf("%s; tills that use %s stop at once, because spec.releasedVirtualIPs lists it", change, c.from)
 	case addressRetained:
 		return fmt.Sprintf("%s; %s keeps answering until spec.releasedVirtualIPs lists it", change, c.from)
+	case addressReturns:
+		return fmt.Sprintf("%s is no longer released at %s; where it is a former virtual IP, it answers again: "+
+			"if another device may have it now, keep it in spec.releasedVirtualIPs", c.from, someOf(sites))
 	}
 	return fmt.Sprintf("%s is released at %s; where it is a former virtual IP, tills that still use it stop", c.from, someOf(sites))
 }
 
-// warnOfVirtualIPs adds a warning to the plan for each address that changes, disappears or is released.
+// warnOfVirtualIPs adds a warning to the plan for each address that changes, disappears, is released or returns.
 func warnOfVirtualIPs(sites []*place, r *Result, previous Index) {
 	c := addressComparison{
 		comparison: &comparison{r: r, previous: previous, decoded: map[wire.Digest]*contents{}}, found: map[wire.Digest]*object{},
@@ -53,7 +57,7 @@ func warnOfVirtualIPs(sites []*place, r *Result, previous Index) {
 	affected, moving := map[addressChange][]string{}, 0
 	for _, s := range sites {
 		for _, change := range c.changesAt(s) {
-			if affected[change] = append(affected[change], s.name); change.fate != addressReleased {
+			if affected[change] = append(affected[change], s.name); change.fate < addressReleased {
 				moving++
 			}
 		}
@@ -93,6 +97,11 @@ func (c addressComparison) changesAt(s *place) (changes []addressChange) {
 	for _, addr := range after.ReleasedVirtualIPs {
 		if !slices.Contains(named, addr) && !slices.Contains(before.ReleasedVirtualIPs, addr) && len(c.previous.Sites[s.name]) > 0 {
 			changes = append(changes, addressChange{fate: addressReleased, from: addr})
+		}
+	}
+	for _, addr := range before.ReleasedVirtualIPs {
+		if !slices.Contains(named, addr) && !slices.Contains(after.ReleasedVirtualIPs, addr) {
+			changes = append(changes, addressChange{fate: addressReturns, from: addr})
 		}
 	}
 	return changes

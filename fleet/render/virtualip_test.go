@@ -56,6 +56,7 @@ func TestThePlanNamesAVirtualIPThatChanges(t *testing.T) {
 		"an old site":          {before: set, after: unset, level: wire.CapabilityRuns, want: "stop at once, because atoll there is too old"},
 		"released at once":     {before: set, after: released, want: "stop at once, because spec.releasedVirtualIPs"},
 		"released later":       {before: unset, after: released, want: "192.0.2.9 is released at s"},
+		"no longer released":   {before: released, after: unset, want: "192.0.2.9 is no longer released at s"},
 		"held back":            {before: set, after: released, level: wire.CapabilityRuns, want: "!changes from"},
 		"a released subnet":    {before: set, after: released, variable: "192.0.2.0/24", want: "is not an IPv4 address"},
 	} {

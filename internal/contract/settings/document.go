@@ -27,6 +27,8 @@ type Document struct {
 	RefusedVirtualIP Refusal `json:"refusedVirtualIP,omitzero"`
 	// FormerVirtualIPs were in force and have not been released, the latest first. The site still answers on them.
 	FormerVirtualIPs []netip.Addr `json:"formerVirtualIPs,omitempty"`
+	// ReleasedVirtualIPs were in force and no longer answer. The site remembers them, so that an undo brings them back.
+	ReleasedVirtualIPs []netip.Addr `json:"releasedVirtualIPs,omitempty"`
 }
 
 // Refusal is a cause with its remedy.

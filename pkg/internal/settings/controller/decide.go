@@ -70,7 +70,7 @@ func decide(published settings.Document, in input, cluster settings.Cluster) (se
 		next.RefusedVirtualIP = cmp.Or(next.RefusedVirtualIP, published.RefusedVirtualIP)
 	}
 	if !cluster.ExternalDatastore {
-		next.FormerVirtualIPs = in.formerVirtualIPs(published, next.Accepted.Spec)
+		next.FormerVirtualIPs, next.ReleasedVirtualIPs = in.formerVirtualIPs(published, next.Accepted.Spec, cluster)
 	}
 	for _, p := range problems {
 		next.Refused = append(next.Refused, settings.Refusal{

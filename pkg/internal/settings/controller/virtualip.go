@@ -61,13 +61,21 @@ func (in input) virtualIPProblems(published settings.Document, cluster settings.
 	return []settings.Problem{{Path: []string{"virtualIP"}, Text: in.newVIPFault.Error(), Remedy: remedy.Of(in.newVIPFault)}}
 }
 
-// formerVirtualIPs returns the addresses that tills may still use once accepted is in force.
-func (in input) formerVirtualIPs(published settings.Document, accepted settings.Spec) (former []netip.Addr) {
-	for _, addr := range append([]netip.Addr{in.virtualIP(published.Accepted.Spec)}, published.FormerVirtualIPs...) {
-		released := slices.Contains(accepted.ReleasedVirtualIPs, addr.String())
-		if addr.Is4() && addr != in.virtualIP(accepted) && !released && !slices.Contains(former, addr) {
+// formerVirtualIPs divides the site's earlier addresses into those that tills may still use once accepted is in force,
+// and the released ones. An address is released only while the spec lists it, because the site cannot tell the undo of
+// that entry from its deletion. No holder takes a returning address from a device that answers for it.
+func (in input) formerVirtualIPs(published settings.Document, accepted settings.Spec, cluster settings.Cluster) (former, released []netip.Addr) {
+	inForce := []netip.Addr{in.virtualIP(published.Accepted.Spec)}
+	for _, addr := range slices.Concat(inForce, published.FormerVirtualIPs, published.ReleasedVirtualIPs) {
+		unusable := len(settings.Spec{VirtualIP: addr.String()}.CheckNewVirtualIP(cluster, in.nodes)) > 0
+		switch {
+		case !addr.Is4(), addr == in.virtualIP(accepted), slices.Contains(former, addr), slices.Contains(released, addr):
+		case slices.Contains(accepted.ReleasedVirtualIPs, addr.String()),
+			unusable && slices.Contains(published.ReleasedVirtualIPs, addr):
+			released = append(released, addr)
+		default:
 			former = append(former, addr)
 		}
 	}
-	return former
+	return former, released
 }

@@ -70,8 +70,10 @@ func TestAFormerVirtualIPStaysUntilItIsReleased(t *testing.T) {
 		{"an undo", spec("192.0.2.9"), "192.0.2.9 [192.0.2.90 192.0.2.5]"},
 		{"a refused move releases nothing", spec("192.0.2.50", "192.0.2.9", "192.0.2.5"), "192.0.2.9 [192.0.2.90 192.0.2.5] occupied"},
 		{"a release", spec("192.0.2.9", "192.0.2.90", "", "192.0.2.5"), "192.0.2.9 [] occupied"},
-		{"the list is deleted", spec("192.0.2.9"), "192.0.2.9 [] occupied"},
-		{"the object is deleted", nil, "[192.0.2.9]"},
+		{"the release is undone", spec("192.0.2.9"), "192.0.2.9 [192.0.2.90 192.0.2.5] occupied"},
+		{"and resumed", spec("192.0.2.9", "192.0.2.90", "192.0.2.5", "192.0.2.77"), "192.0.2.9 [] occupied"},
+		{"an undo to a released address", spec("192.0.2.90", "192.0.2.5"), "192.0.2.90 [192.0.2.9]"},
+		{"the object is deleted", nil, "[192.0.2.90 192.0.2.9]"},
 	} {
 		for range 2 {
 			in := input{object: step.object}
@@ -82,5 +84,14 @@ func TestAFormerVirtualIPStaysUntilItIsReleased(t *testing.T) {
 				t.Fatalf("%s: %q, want %q", step.name, got, step.want)
 			}
 		}
+	}
+}
+
+func TestAReleasedVirtualIPReturnsOnlyWhereItCanWork(t *testing.T) {
+	free, node, foreign := netip.MustParseAddr("192.0.2.9"), netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("198.51.100.9")
+	published := settings.Document{ReleasedVirtualIPs: []netip.Addr{free, node, foreign}}
+	next, _ := decide(published, input{nodes: []netip.Addr{node}}, settings.Cluster{LAN: netip.MustParsePrefix("192.0.2.0/24")})
+	if got := fmt.Sprint(next.FormerVirtualIPs, next.ReleasedVirtualIPs); got != "[192.0.2.9] [192.0.2.2 198.51.100.9]" {
+		t.Errorf("former and released: %s", got)
 	}
 }
