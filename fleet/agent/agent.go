@@ -126,9 +126,6 @@ type Config struct {
 	Devices func(context.Context) (wire.Devices, error)
 	// PowerGate, if set, says why the site's power allows no change now, or returns "".
 	PowerGate func() string
-	// Disturbed names the operation that has the site's turn and disturbs nodes, or a low battery, or returns "". A release
-	// is not to blame for what fails meanwhile. Disturbed reads only memory, and may be nil.
-	Disturbed func() string
 	// Operations are those that releases and runs take turns with. It is nil in an adopted cluster.
 	Operations operation.Site
 	// Uplink returns spec.uplink of the SiteSettings, or nil. It may be nil.
@@ -145,7 +142,7 @@ type Config struct {
 func (c Config) forWorker() worker.Config {
 	return worker.Config{
 		Kube: c.Kube, KV: c.KV, Identity: c.Identity, Volumes: c.Volumes, Adopted: c.Versions.Adopted,
-		Disturbed: c.Disturbed, Now: c.Now, Pace: pace.Intervals(c.Pace), Log: c.Log,
+		Operations: c.Operations, Now: c.Now, Pace: pace.Intervals(c.Pace), Log: c.Log,
 	}
 }
 
@@ -219,9 +216,6 @@ func New(cfg Config) (*Agent, error) {
 	cfg.Pace.defaults()
 	if cfg.Now == nil {
 		cfg.Now = time.Now
-	}
-	if cfg.Disturbed == nil {
-		cfg.Disturbed = func() string { return "" }
 	}
 	if cfg.Uplink == nil {
 		cfg.Uplink = func() *settings.Uplink { return nil }

@@ -163,7 +163,6 @@ type shop struct {
 	clock  atomic.Int64                     // nanoseconds by which the servers' clocks are ahead
 
 	operations operation.Site // of servers that start from now on
-	disturbed  atomic.Value   // string
 }
 
 func openShop(t *testing.T, servers int) *shop {
@@ -205,8 +204,8 @@ func (s *shop) start(b *box, n int) {
 	b.Agent, err = agent.New(agent.Config{
 		Hub: s.hub.URL, Roots: s.roots, Identity: keeper, Node: node, Kube: s.api.config, KV: kv, Dir: b.dir, Versions: wire.Versions{Atoll: "test"}, Proxy: b.proxy, Reach: access.Admin, Log: log,
 		Stager: s.stager, Uplink: s.uplink, Trade: s.trade, Now: func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) },
-		Operations: s.operations, Disturbed: func() string { why, _ := s.disturbed.Load().(string); return why },
-		Leading: func() (uint64, bool) { term := b.leads.Load(); return term, term > 0 },
+		Operations: s.operations,
+		Leading:    func() (uint64, bool) { term := b.leads.Load(); return term, term > 0 },
 		Pace: agent.Pace{Leading: 20 * time.Millisecond, Mirror: 50 * time.Millisecond, Health: 100 * time.Millisecond, Steady: 500 * time.Millisecond, Probe: time.Second,
 			Retry: 200 * time.Millisecond, Report: 50 * time.Millisecond, Silent: time.Second},
 	})

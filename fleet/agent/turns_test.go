@@ -12,27 +12,34 @@ import (
 )
 
 func TestTheDeadlineWaitsWhileTheSiteIsDisturbed(t *testing.T) {
-	s := openShop(t, 1)
+	s, node := openShop(t, 1), &rebootingSite{}
+	s.operations = node
+	s.restart(0, 0)
 	s.applied(s.hub.Push(t, s.name, nil, judged(s.name, "yes")))
-	s.disturbed.Store("the UPS battery is low")
+	node.disturbed.Store("the UPS battery is low")
 	s.hub.Push(t, s.name, nil, judged(s.name, "no"))
 	s.await("pos", wire.StateProgressing)
 	<-time.After(3 * time.Second)
 	if st, _ := s.hub.State(s.name, "pos"); st.State != wire.StateProgressing || s.till() != "no" {
 		t.Fatalf("after three times its deadline the app is %+v", st)
 	}
-	s.disturbed.Store("")
+	node.disturbed.Store("")
 	s.await("pos", wire.StateRolledBack)
 }
 
 // rebootingSite plays the node's side of the turn.
 type rebootingSite struct {
-	operation.Site
+	disturbed atomic.Value // string
 	rebooting atomic.Bool
 	fleet     func(context.Context) operation.Facts
 }
 
 func (r *rebootingSite) UseFleet(f func(context.Context) operation.Facts) { r.fleet = f }
+
+func (r *rebootingSite) Disturbed() string {
+	why, _ := r.disturbed.Load().(string)
+	return why
+}
 
 func (r *rebootingSite) Turn() operation.Turn {
 	if r.rebooting.Load() {

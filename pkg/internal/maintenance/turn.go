@@ -70,13 +70,18 @@ func (s *Site) BeginUpgrade(ctx context.Context) error {
 	return nil
 }
 
-// End frees the turn if the operation holds it. After a failure, the turn expires.
+// End frees the turn if the operation holds it.
 func (s *Site) End(ctx context.Context, op operation.Name) {
+	s.replace(ctx, func(t operation.Turn) bool { return t.Operation == op }, operation.Turn{})
+}
+
+// replace stores next if the stored turn is still the expected one. Callers repeat a failure, or let the turn expire.
+func (s *Site) replace(ctx context.Context, expected func(operation.Turn) bool, next operation.Turn) {
 	_ = s.change(ctx, func(t operation.Turn) (operation.Turn, error) {
-		if t.Operation != op {
+		if !expected(t) {
 			return t, takenError(t.String())
 		}
-		return operation.Turn{}, nil
+		return next, nil
 	})
 }
 

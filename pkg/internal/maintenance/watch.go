@@ -59,17 +59,11 @@ func (s *Site) reconcile(ctx context.Context, api kubernetes.Interface, t operat
 	node, err := api.CoreV1().Nodes().Get(ctx, t.Node, metav1.GetOptions{})
 	ownUpgrade := t.Operation == operation.Upgrade && t.Node == s.Node
 	rebooting := t.Operation == operation.Reboot && err == nil && !nodeReady(*node)
-	next := t
+	unchanged := func(stored operation.Turn) bool { return stored == t }
 	switch {
 	case apierrors.IsNotFound(err), ownUpgrade && !s.Upgrading():
-		next = operation.Turn{}
-	case !ownUpgrade && !rebooting, time.Since(t.Since) > operation.OverdueAfter:
-		return
+		s.replace(ctx, unchanged, operation.Turn{})
+	case (ownUpgrade || rebooting) && time.Since(t.Since) <= operation.OverdueAfter:
+		s.replace(ctx, unchanged, t)
 	}
-	_ = s.change(ctx, func(stored operation.Turn) (operation.Turn, error) { // the next pass repeats a failure
-		if stored != t {
-			return stored, takenError(stored.String())
-		}
-		return next, nil
-	})
 }

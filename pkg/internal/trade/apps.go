@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/atollhq/atoll/internal/contract/operation"
 )
 
 // NeedLabel, on a workload or its pod template, says whether the shop can trade without the app.
@@ -23,9 +25,6 @@ const (
 	NotNeeded
 	Guest // of another site; see MarkGuests
 )
-
-// runLabel marks the pod of a one-off run from the hub. Like a Job's, it neither stops nor proves trade.
-const runLabel = "fleet.atoll.dev/run"
 
 // App is a workload that should be running.
 type App struct {
@@ -54,7 +53,7 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 	for i := range pods {
 		pod := &pods[i]
 		finished := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-		if !finished && pod.Labels[runLabel] == "" {
+		if !finished && pod.Labels[operation.RunLabel] == "" { // like a Job, a run neither stops nor proves trade
 			byNamespace[pod.Namespace] = append(byNamespace[pod.Namespace], pod)
 		}
 	}

@@ -15,10 +15,10 @@ import (
 func (w *Worker) noteDisturbance(s *appState) {
 	s.disturbance = ""
 	upgrades := func(r cluster.Ref) bool { return r.Kind == "ClusterVersion" && r.Group == "atoll.dev" }
-	if w.cfg.Disturbed == nil || slices.ContainsFunc(s.objects, upgrades) {
+	if w.cfg.Operations == nil || slices.ContainsFunc(s.objects, upgrades) {
 		return
 	}
-	if s.disturbance = w.cfg.Disturbed(); s.disturbance == "" {
+	if s.disturbance = w.cfg.Operations.Disturbed(); s.disturbance == "" {
 		return
 	}
 	if s.meter != nil {

@@ -30,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -44,7 +45,7 @@ type Config struct {
 	Pace     pace.Intervals
 	Log      *slog.Logger
 
-	Disturbed func() string // may be nil
+	Operations operation.Site // may be nil
 }
 
 // Orders are the hub's recovery orders. WhyStopped is empty while the apps may run.
@@ -104,7 +105,7 @@ type appState struct {
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
 
-	disturbance string // Config.Disturbed at this reconcile
+	disturbance string // Operations.Disturbed at this reconcile
 
 	meter          *metrics.Meter // nil until the app is healthy
 	metricWarnings []string
