@@ -29,7 +29,7 @@ func openShopWithoutVIPFlag(t *testing.T, spareNodes int) *shop {
 }
 
 // A shop grows to three servers. Its till keeps selling at the first address through a deleted line, a move, and the
-// loss and replacement of the first server, until the address is released.
+// loss and replacement of the first server, until the address is released, and again after the undo of that.
 func TestShopGrowsAndKeepsItsVirtualIP(t *testing.T) {
 	tier.Soak(t, 7*time.Minute)
 	s := openShopWithoutVIPFlag(t, 2)
@@ -83,6 +83,11 @@ func TestShopGrowsAndKeepsItsVirtualIP(t *testing.T) {
 	s.awaitHubVerdict(wire.CanTrade, "", "")
 	s.awaitAnswer(old+":80", false)
 	s.awaitTLS(moved, ca)
+
+	s.hub.atoll("fleet", "rollout", "undo", "--reason", "a till was forgotten", s.release)
+	s.awaitHubVerdict(wire.AtRisk, "VirtualIPRetained", old)
+	bothAnswer()
+	s.awaitSelling()
 }
 
 // The verdict names a pushed address that is unusable, a printer on the working one, and a change of subnet.
