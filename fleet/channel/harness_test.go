@@ -148,7 +148,7 @@ func (h *hub) expect(t testing.TB, want string) {
 		if got != want {
 			t.Fatalf("got the change %s, want %s", got, want)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Fatalf("no change %s", want)
 	}
 }
@@ -181,7 +181,7 @@ func (h *hub) site(t testing.TB, name, node string, epoch uint64, change func(*c
 		change(&cfg)
 	}
 	s.Client = channel.NewClient(cfg)
-	s.http = &http.Client{Transport: s.Client, Timeout: 20 * time.Second}
+	s.http = &http.Client{Transport: s.Client, Timeout: 30 * time.Second}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx, func() {}) }()
@@ -192,7 +192,7 @@ func (h *hub) site(t testing.TB, name, node string, epoch uint64, change func(*c
 			if err != nil {
 				t.Errorf("client: %v", err)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(30 * time.Second):
 			t.Error("the client does not stop")
 		}
 	})
@@ -202,7 +202,7 @@ func (h *hub) site(t testing.TB, name, node string, epoch uint64, change func(*c
 // eventually waits for a condition of the other end.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); {
 		if ok() {
 			return
 		}

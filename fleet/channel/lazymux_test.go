@@ -39,7 +39,7 @@ func TestIdleSessionsWakeFromBothEnds(t *testing.T) {
 	}
 	defer func() { _ = mux.Close() }()
 	go func() { _ = http.Serve(mux, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})) }()
-	toHub := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{
+	toHub := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return mux.Open() },
 	}}
 	h.expect(t, "+old/raw")

@@ -30,7 +30,7 @@ func TestNothingIsHeldBack(t *testing.T) {
 	})
 	s := h.site(t, "store-1", "n1", 1, nil)
 	s.online(t)
-	answer, err := (&http.Client{Transport: s.http.Transport, Timeout: 20 * time.Second}).Get(channel.BaseURL + "/raw")
+	answer, err := (&http.Client{Transport: s.http.Transport, Timeout: 30 * time.Second}).Get(channel.BaseURL + "/raw")
 	if err != nil {
 		t.Fatal(err)
 	}

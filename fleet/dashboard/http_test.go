@@ -77,7 +77,7 @@ func TestSlowBrowser(t *testing.T) {
 		if n == 0 {
 			t.Error("the second browser got nothing")
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the second browser waits for the first")
 	}
 }

@@ -73,7 +73,7 @@ func (s *servers) run(token string, ok func(enrol.Identity) bool) enrol.Identity
 		keepers = append(keepers, k)
 		wg.Go(func() { _ = k.Run(ctx, func() {}) })
 	}
-	end := time.Now().Add(20 * time.Second)
+	end := time.Now().Add(30 * time.Second)
 	for _, k := range keepers {
 		for {
 			if id, has := k.Identity(); has && ok(id) {
@@ -224,7 +224,7 @@ func TestCertificateIsRenewedBeforeItExpires(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()

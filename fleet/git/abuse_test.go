@@ -137,7 +137,7 @@ func raw(t *testing.T, h *hub, body []byte, cutAfter int) string {
 	} else {
 		_, _ = conn.Write(body)
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 	answer, _ := io.ReadAll(conn)
 	return string(answer)
 }

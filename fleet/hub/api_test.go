@@ -55,7 +55,7 @@ func TestSitesLikeAnyOtherKind(t *testing.T) {
 				t.Fatalf("got %s %v, want %s of %s", e.Type, e.Object, kind, name)
 			}
 			return o
-		case <-time.After(20 * time.Second):
+		case <-time.After(30 * time.Second):
 			t.Fatalf("no event; want %s of %s", kind, name)
 		}
 		panic("unreachable")

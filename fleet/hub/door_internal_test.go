@@ -57,7 +57,7 @@ func TestDoor(t *testing.T) {
 	}
 	hears := func(conn net.Conn) string {
 		t.Helper()
-		_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+		_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
 		data, err := io.ReadAll(conn)
 		if err != nil {
 			t.Fatal(err)

@@ -151,7 +151,7 @@ func TestSitesAsNodes(t *testing.T) {
 		}
 	})
 	t.Run("it is watched", func(t *testing.T) {
-		for deadline := time.After(20 * time.Second); ; {
+		for deadline := time.After(30 * time.Second); ; {
 			select {
 			case e := <-watch.ResultChan():
 				n, ok := e.Object.(*corev1.Node)

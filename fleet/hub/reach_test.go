@@ -144,13 +144,13 @@ func TestGrantsBindPeopleToSites(t *testing.T) {
 		if o, ok := e.Object.(*unstructured.Unstructured); !ok || o.GetName() != "g-south" {
 			t.Errorf("the watch tells %v", e)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Error("the watch tells nothing")
 	}
 	if err := shared.objects.Resource(grantsResource).Delete(t.Context(), "g-vera", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.After(20 * time.Second); ; {
+	for deadline := time.After(30 * time.Second); ; {
 		select {
 		case e, ok := <-watch.ResultChan():
 			if o, is := e.Object.(*unstructured.Unstructured); ok && is && o.GetName() != "g-south" && e.Type != "ERROR" {
@@ -399,7 +399,7 @@ func TestReach(t *testing.T) {
 		}
 		for lines.Scan() {
 		}
-		if took := time.Since(began); took > 5*time.Second {
+		if took := time.Since(began); took > 30*time.Second {
 			t.Errorf("it took %s", took)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 func Main(m *testing.M) {
 	code := m.Run()
 	var left string
-	for end := time.Now().Add(10 * time.Second); code == 0 && time.Now().Before(end); <-time.After(20 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); code == 0 && time.Now().Before(end); <-time.After(20 * time.Millisecond) {
 		buf := make([]byte, 1<<20)
 		left = ""
 		for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {

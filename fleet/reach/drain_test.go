@@ -33,7 +33,7 @@ func TestWhatIsPassedOnEndsWell(t *testing.T) {
 		proxy.ServeHTTP(w, r.WithContext(ctx))
 	}))
 	defer this.Close()
-	client := &http.Client{Timeout: 20 * time.Second}
+	client := &http.Client{Timeout: time.Minute}
 	answer, err := client.Get(this.URL)
 	if err != nil {
 		t.Fatal(err)

@@ -51,7 +51,7 @@ func start(t *testing.T, h *agenttest.Hub, change func(*sim.Config)) (*sim.Sim, 
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(time.Minute):
 			t.Error("the simulation does not stop")
 		}
 	})

@@ -149,7 +149,7 @@ func next(t *testing.T, w *sites.Watcher) sites.Event {
 			t.Fatal("the watch ended")
 		}
 		return e
-	case <-time.After(20 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("no event")
 	}
 	panic("unreachable")

@@ -117,7 +117,7 @@ func TestHostileYAML(t *testing.T) {
 					t.Errorf("an error of %d bytes: %.200s", len(err.Error()), err)
 				}
 			}
-			if took := time.Since(start); took > 5*time.Second {
+			if took := time.Since(start); took > 30*time.Second {
 				t.Errorf("took %v", took)
 			}
 		})

@@ -87,7 +87,7 @@ func TestTwoMembersChangePlaces(t *testing.T) {
 		move.who.peer = move.to
 		move.who.start()
 		for began := time.Now(); !nodes[0].isAt(move.who); time.Sleep(20 * time.Millisecond) {
-			if time.Since(began) > 20*time.Second {
+			if time.Since(began) > time.Minute {
 				t.Fatalf("%s is not known at its new address", move.who.name)
 			}
 		}

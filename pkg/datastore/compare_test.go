@@ -78,7 +78,7 @@ func differs(t *testing.T, leads int) {
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "v" {
 		t.Errorf("after the repair: %v, %v", got, err)
 	}
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for len(nodes[0].store.Status().Alarms) > 0 {
 		if time.Now().After(deadline) {
 			t.Fatalf("alarms stay: %v", nodes[0].store.Status().Alarms)

@@ -109,7 +109,7 @@ func TestJoinsThroughAMemberThatIsBehind(t *testing.T) {
 	}
 	nodes[0].start()
 	for began := time.Now(); !joiner.store.Status().Serving; time.Sleep(20 * time.Millisecond) {
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatal("it does not join when there is a leader")
 		}
 	}

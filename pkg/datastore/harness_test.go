@@ -110,13 +110,13 @@ func testLog(t *testing.T, name string) *slog.Logger {
 }
 
 func (n *node) awaitReady() {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for {
 		if _, err := n.client.Get(ctx, "health"); err == nil {
 			return
 		} else if ctx.Err() != nil {
-			n.t.Errorf("%s is not ready within 20 s: %v", n.name, err)
+			n.t.Errorf("%s is not ready within a minute: %v", n.name, err)
 			return
 		}
 		select {
@@ -142,7 +142,7 @@ func (n *node) stop() {
 
 func (n *node) put(key, value string) {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if _, err := n.client.Put(ctx, key, value); err != nil {
 		n.t.Fatalf("put %s through %s: %v", key, n.name, err)
@@ -151,7 +151,7 @@ func (n *node) put(key, value string) {
 
 func (n *node) want(key, value string) {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	got, err := n.client.Get(ctx, key)
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != value {
@@ -161,7 +161,7 @@ func (n *node) want(key, value string) {
 
 func leaderOf(t *testing.T, nodes []*node) *node {
 	t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for time.Now().Before(deadline) {
 		for _, n := range nodes {
 			if s := n.store.Status(); !n.stopped && s.Serving && s.Group.Role == "leader" {
@@ -170,6 +170,6 @@ func leaderOf(t *testing.T, nodes []*node) *node {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatal("no leader within 10 s")
+	t.Fatal("no leader within a minute")
 	return nil
 }

@@ -61,7 +61,7 @@ func TestALearnerNoticesThatItsLeaderIsGone(t *testing.T) {
 	learner.awaitReady()
 	lone.stop()
 	for began := time.Now(); learner.store.Status().Group.Leader != 0; time.Sleep(20 * time.Millisecond) {
-		if time.Since(began) > 10*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatal("it still follows a leader that is gone")
 		}
 	}

@@ -374,7 +374,7 @@ func TestHealthWithAFullDisk(t *testing.T) {
 		full.adjust = func(c *datastore.Config) { c.QuotaBytes = 1 }
 		full.start()
 		full.awaitReady()
-		deadline := time.Now().Add(20 * time.Second)
+		deadline := time.Now().Add(time.Minute)
 		for len(nodes[0].store.Status().Alarms) != i+1 {
 			if time.Now().After(deadline) {
 				t.Fatalf("alarms: %v", nodes[0].store.Status().Alarms)

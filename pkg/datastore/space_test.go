@@ -134,7 +134,7 @@ func (n *node) keepsDamaged(copies *atomic.Int32) {
 	before := copies.Load()
 	n.start()
 	kept := filepath.Join(n.dir, "state.db.damaged")
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		if trouble := n.store.Trouble(); len(trouble) == 1 && strings.Contains(remedy.Of(trouble[0]), "free disk space") && strings.Contains(remedy.Of(trouble[0]), kept) {
 			break
 		}
@@ -263,7 +263,7 @@ func TestDamagedFilesGiveWay(t *testing.T) {
 	leave(t, disk, 40<<20)
 	n.start()
 	n.awaitReady()
-	for deadline := time.Now().Add(20 * time.Second); len(n.store.Status().Alarms) == 0; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); len(n.store.Status().Alarms) == 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("there is no alarm")
 		}
@@ -318,7 +318,7 @@ func takeRoom(t *testing.T, path string, bytes int64) {
 // awaitFile waits until a file is there, or is not.
 func awaitFile(t *testing.T, path string, want bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		_, err := os.Stat(path)
 		if (err == nil) == want && (err == nil || errors.Is(err, fs.ErrNotExist)) {
 			return

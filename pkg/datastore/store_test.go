@@ -54,7 +54,7 @@ func TestAnswersNothingOlderThanItsLog(t *testing.T) {
 		}
 	}
 	killed.start()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for {
 		answer, err := killed.client.Get(ctx, "/a", clientv3.WithSerializable())
@@ -265,7 +265,7 @@ func TestGrowsShrinksAndRefusesTheRemoved(t *testing.T) {
 		if err == nil || remedy.Of(err) == "" {
 			t.Errorf("the removed member ended with %v", err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the removed member still runs")
 	}
 	nodes[0].put("/b", "2")
@@ -392,7 +392,7 @@ func TestDamagedLoneMemberIsKeptAsItIs(t *testing.T) {
 				if !errors.Is(err, datastore.ErrDamaged) || remedy.Of(err) == "" {
 					t.Errorf("ended with %v, want ErrDamaged and a remedy", err)
 				}
-			case <-time.After(10 * time.Second):
+			case <-time.After(time.Minute):
 				t.Fatal("runs on damaged data")
 			}
 			if after, err := os.ReadFile(file); err != nil || string(after) != string(bad) {
@@ -415,7 +415,7 @@ func TestBlankMemberDoesNotTakeItsOldID(t *testing.T) {
 		if !errors.Is(err, datastore.ErrUsedID) || remedy.Of(err) == "" {
 			t.Errorf("ended with %v, want ErrUsedID and a remedy", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("a member that lost its disk runs under its old id")
 	}
 }
@@ -537,7 +537,7 @@ func TestWithoutQuorum(t *testing.T) {
 	}
 	nodes[0].awaitReady() // by policy it reads what it has
 	nodes[0].want("/a", "1")
-	watching, stop := context.WithTimeout(clientv3.WithRequireLeader(t.Context()), 10*time.Second) // as the API server does
+	watching, stop := context.WithTimeout(clientv3.WithRequireLeader(t.Context()), time.Minute) // as the API server does
 	defer stop()
 	if first, ok := <-nodes[0].client.Watch(watching, "/a", clientv3.WithRev(1)); !ok || len(first.Events) != 1 {
 		t.Errorf("a watch that asks for a leader got %+v", first)

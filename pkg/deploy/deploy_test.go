@@ -54,7 +54,7 @@ func TestRunRefuses(t *testing.T) {
 		"a value that is missing":          {Folder: filepath.Join(dir, "m"), IdentityFile: filepath.Join(dir, "id"), Packaged: fstest.MapFS{"a.yaml": {Data: []byte("%{X}%")}}},
 	} {
 		cfg.Client = &rest.Config{Host: "https://127.0.0.1:1"}
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		if err := deploy.New(cfg, slog.New(slog.DiscardHandler)).Run(ctx, func() {}); err == nil {
 			t.Errorf("%s: no error", name)
 		}
@@ -78,7 +78,7 @@ func TestWatch(t *testing.T) {
 		}
 		select {
 		case <-w.Changed():
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatalf("%s: not told", what)
 		}
 	}

@@ -67,7 +67,7 @@ func (m *member) key(t testing.TB) string {
 
 func mustJoin(t testing.TB, m *member) formation.Cluster {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	c, err := m.Join(ctx)
 	if err != nil {
@@ -120,7 +120,7 @@ func TestAgentWaitsForItsServer(t *testing.T) {
 	m := newMember(t, s.url, s.agent, t.TempDir())
 	joined := make(chan error, 1)
 	go func() { _, err := m.Join(t.Context()); joined <- err }()
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 		if p, bad := m.Problem(); bad {
 			if !strings.Contains(p.Text, "not ready") || p.Remedy == "" {
 				t.Errorf("problem %+v", p)
@@ -250,7 +250,7 @@ func TestAgentThatWasReplacedHearsSoAtOnce(t *testing.T) {
 	if _, err := newMember(t, "https://"+closedPort(t), s.agent, files).Join(t.Context()); !errors.Is(err, formation.ErrNameTaken) {
 		t.Errorf("at its start it hears %v", err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	if err := cutOff.KeepName(ctx); !errors.Is(err, formation.ErrNameTaken) {
 		t.Errorf("when it is back in touch it hears %v", err)

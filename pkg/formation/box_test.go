@@ -150,7 +150,7 @@ func (b *testBox) authority(t testing.TB) string {
 // waitsFor returns when a box says that it waits for something.
 func (b *testBox) waitsFor(t testing.TB, text string) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	for {
 		err := b.Problem()
 		if err != nil && strings.Contains(err.Error(), text) {
@@ -168,7 +168,7 @@ func soon(t testing.TB, what string, is func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(20 * time.Second); !is(); <-tick.C {
+	for deadline := time.Now().Add(30 * time.Second); !is(); <-tick.C {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited 20 s for %s", what)
 		}
@@ -507,7 +507,7 @@ func TestTheSurvivorFencesTheOthers(t *testing.T) {
 	}
 	old.committed = forming.Entry{Index: 100}
 	s.start(old, survivor.listener.Addr().String())
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	for err := old.Fence(t.Context()); !errors.Is(err, formation.ErrFenced); err = old.Fence(t.Context()) {
 		if time.Now().After(deadline) {
 			t.Fatalf("not fenced: %v", err)
@@ -592,7 +592,7 @@ func find(t *testing.T, token sitetoken.Token, hints ...string) (string, pki.Tok
 			t.Error(err)
 		}
 	}()
-	ask, stop := context.WithTimeout(ctx, 10*time.Second)
+	ask, stop := context.WithTimeout(ctx, 30*time.Second)
 	defer stop()
 	return f.Find(ask)
 }

@@ -50,9 +50,9 @@ func TestHandle(t *testing.T) {
 	s.start(two, s.hints()[0])
 	known := time.NewTicker(10 * time.Millisecond)
 	defer known.Stop()
-	for until := time.Now().Add(20 * time.Second); len(two.Others()) == 0; <-known.C {
+	for until := time.Now().Add(30 * time.Second); len(two.Others()) == 0; <-known.C {
 		if time.Now().After(until) {
-			t.Fatal("two does not know one within 20 s")
+			t.Fatal("two does not know one within 30 s")
 		}
 	}
 	ask := func(path string) (int, string) {

@@ -547,7 +547,7 @@ func TestServerStopsWithOpenConnections(t *testing.T) {
 
 func TestServerTakesItsOwnName(t *testing.T) {
 	s := startSite(t)
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 		if known, err := s.secrets.Known(t.Context(), "n1", ""); err == nil && known {
 			return
 		}

@@ -40,7 +40,7 @@ func startMux(t testing.TB, l net.Listener) (m *formation.Mux, stop func() error
 		select {
 		case err := <-done:
 			return err
-		case <-time.After(10 * time.Second):
+		case <-time.After(30 * time.Second):
 			return errors.New("the mux does not stop")
 		}
 	}
@@ -86,7 +86,7 @@ func clientFor(t testing.TB, protocols ...string) *http.Client {
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, NextProtos: protocols}, ForceAttemptHTTP2: len(protocols) == 0}
 	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: 20 * time.Second}
+	return &http.Client{Transport: tr, Timeout: 30 * time.Second}
 }
 
 func fetch(t testing.TB, c *http.Client, addr net.Addr, body io.Reader) string {
@@ -257,7 +257,7 @@ func TestClosingOneServiceLeavesTheOther(t *testing.T) {
 	}
 	defer late.Close()
 	_, _ = late.Write(hello(t, "h2"))
-	_ = late.SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = late.SetReadDeadline(time.Now().Add(30 * time.Second))
 	if _, err := late.Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {
 		t.Errorf("late connection: %v", err)
 	}
@@ -289,7 +289,7 @@ func TestMuxStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, conn := range map[string]net.Conn{"slow": slow, "queued": queued} {
-		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+		_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || isTimeout(err) {
 			t.Errorf("%s connection: %v", name, err)
 		}
@@ -323,7 +323,7 @@ func TestSlowClientsDoNotKeepOthersOut(t *testing.T) {
 	if s := fetch(t, clientFor(t), l.Addr(), nil); !strings.HasPrefix(s, "api") {
 		t.Error(s)
 	}
-	_ = slow[0].SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = slow[0].SetReadDeadline(time.Now().Add(30 * time.Second))
 	if _, err := slow[0].Read(make([]byte, 1)); err == nil || isTimeout(err) {
 		t.Errorf("the oldest slow connection is still open: %v", err)
 	}

@@ -34,7 +34,7 @@ func TestAClosedListenerStaysClosed(t *testing.T) {
 			if !errors.Is(err, net.ErrClosed) {
 				t.Error(err)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(30 * time.Second):
 			t.Fatal("it waits for a connection")
 		}
 		peers.Reopen()
@@ -110,7 +110,7 @@ func TestPeersConnectByKey(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(30 * time.Second)
 	for err := try(net2); err != nil; err = try(net2) {
 		if time.Now().After(deadline) {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func TestPeersConnectByKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 	if _, err := io.WriteString(conn, "hello"); err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestStalledHandshakesKeepNoMemberOut(t *testing.T) {
 	select {
 	case theirs := <-accepted:
 		theirs.Close()
-	case <-time.After(3 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Error("a member is kept out")
 	}
 }

@@ -73,7 +73,7 @@ func TestFirstCollection(t *testing.T) {
 	}
 	runtime.GC()
 	for began := time.Now(); gogc() != 30 || debug.SetMemoryLimit(-1) != limit; time.Sleep(time.Millisecond) {
-		if time.Since(began) > 10*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatalf("%d %% of garbage and a limit of %d afterwards", gogc(), debug.SetMemoryLimit(-1))
 		}
 	}

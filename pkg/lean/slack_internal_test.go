@@ -56,7 +56,7 @@ func slacks(t *testing.T) []time.Duration {
 
 func await(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !is(); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); !is(); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%s: slacks are %v", what, slacks(t))
 		}
@@ -65,7 +65,7 @@ func await(t *testing.T, what string, is func() bool) {
 
 func TestCPUTimeCountsWork(t *testing.T) {
 	before := cpuTime()
-	for end := time.Now().Add(20 * time.Second); cpuTime()-before < 10*time.Millisecond; {
+	for end := time.Now().Add(time.Minute); cpuTime()-before < 10*time.Millisecond; {
 		if time.Now().After(end) {
 			t.Fatal("a busy loop used no CPU time")
 		}

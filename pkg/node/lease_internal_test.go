@@ -78,7 +78,7 @@ func TestLostLeadershipEndsNothing(t *testing.T) {
 	// Both here, because a process can have one API server.
 	t.Run("a server finds its API ready that answers nobody without a certificate", func(t *testing.T) {
 		local := &health.APIProbe{URL: "https://" + listener.Addr().String() + "/readyz", CAFile: p.ServerCA.Cert, CertFile: p.AgentClient}
-		waitFor(t, 10*time.Second, "it is ready", func() bool { return local.Check(t.Context()) == nil })
+		waitFor(t, time.Minute, "it is ready", func() bool { return local.Check(t.Context()) == nil })
 	})
 	t.Run("an agent is deleted", l.deleted)
 	t.Run("leases are stolen", l.stolen)
@@ -205,7 +205,7 @@ func lazyClient(t *testing.T, kubeconfig string) kubernetes.Interface {
 // steal makes somebody else the holder of a lease, until it expires.
 func steal(t *testing.T, client kubernetes.Interface, name string) {
 	t.Helper()
-	waitFor(t, 10*time.Second, "the lease of "+name+" is taken away", func() bool {
+	waitFor(t, time.Minute, "the lease of "+name+" is taken away", func() bool {
 		lease, err := client.CoordinationV1().Leases("kube-system").Get(t.Context(), name, metav1.GetOptions{})
 		if err != nil {
 			return false

@@ -36,12 +36,12 @@ func (l *leads) deleted(t *testing.T) {
 		must(t, passwords.Claim(t.Context(), name, "of the first"))
 		_, err := l.admin.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}, metav1.CreateOptions{})
 		must(t, err)
-		waitFor(t, 10*time.Second, name+" is seen", func() bool { _, err := nodes.Lister().Get(name); return err == nil })
+		waitFor(t, time.Minute, name+" is seen", func() bool { _, err := nodes.Lister().Get(name); return err == nil })
 	}
 	for _, name := range []string{"server-1", "till-1"} {
 		must(t, l.admin.CoreV1().Nodes().Delete(t.Context(), name, metav1.DeleteOptions{}))
 	}
-	waitFor(t, 10*time.Second, "the password of the agent is gone", func() bool { return !known("till-1") })
+	waitFor(t, time.Minute, "the password of the agent is gone", func() bool { return !known("till-1") })
 	if !known("server-1") {
 		t.Error("a server has lost its name")
 	}

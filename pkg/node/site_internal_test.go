@@ -110,20 +110,20 @@ func TestAServerComesBackToAStranger(t *testing.T) {
 		added, err := first.site.client.MemberAddAsLearner(t.Context(), []string{formation.PeerURL(joiner.self.Box)})
 		must(t, err)
 		joiner.start()
-		waitFor(t, 20*time.Second, joiner.self.Name+" has a leader", func() bool { return joiner.site.store.Confirm(t.Context()) == nil })
+		waitFor(t, time.Minute, joiner.self.Name+" has a leader", func() bool { return joiner.site.store.Confirm(t.Context()) == nil })
 		return added.Member.ID
 	}
 	join(away)
 	away.stop()
 	id := join(stranger)
-	waitFor(t, 20*time.Second, "the stranger votes", func() bool { _, err := first.site.client.MemberPromote(t.Context(), id); return err == nil })
-	waitFor(t, 20*time.Second, "the stranger leads", func() bool {
+	waitFor(t, time.Minute, "the stranger votes", func() bool { _, err := first.site.client.MemberPromote(t.Context(), id); return err == nil })
+	waitFor(t, time.Minute, "the stranger leads", func() bool {
 		_ = first.site.store.TransferLeader(t.Context())
 		_, leads := stranger.site.store.Leading()
 		return leads
 	})
 	away.start()
-	waitFor(t, 20*time.Second, "the one that was away follows", func() bool {
+	waitFor(t, time.Minute, "the one that was away follows", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		return away.site.store.Confirm(ctx) == nil

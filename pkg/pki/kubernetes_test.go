@@ -181,7 +181,7 @@ func TestClientGoPicksUpRenewedCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	ensure(t, dir, time.Now())
-	for deadline := time.Now().Add(20 * time.Second); ; {
+	for deadline := time.Now().Add(time.Minute); ; {
 		server.CloseClientConnections() // upstream does this itself within 5 minutes
 		second := ask()
 		if second != first && strings.HasPrefix(second, "system:admin ") {

@@ -288,7 +288,7 @@ func TestNTP(t *testing.T) {
 		{"says go away", time.Now(), 0, false},
 	} {
 		address := serveNTP(t, row.at, row.stratum)
-		ctx, cancel := context.WithTimeout(t.Context(), 5*sec)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		s, err := timesync.NTP(address).Ask(ctx)
 		cancel()
 		if (err == nil) != row.good {

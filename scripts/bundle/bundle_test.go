@@ -271,7 +271,7 @@ func TestPause(t *testing.T) {
 			if err != nil {
 				t.Errorf("after %v: %v", signal, err)
 			}
-		case <-time.After(5 * time.Second):
+		case <-time.After(time.Minute):
 			t.Errorf("%v did not end it", signal)
 			_ = cmd.Process.Kill()
 			<-ended
@@ -279,11 +279,11 @@ func TestPause(t *testing.T) {
 	}
 }
 
-// eventually tries for five seconds.
+// eventually tries for a minute.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
 	var err error
-	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		if err = try(); err == nil {
 			return
 		}

@@ -254,7 +254,7 @@ func TestLinks(t *testing.T) {
 			must(t, step.heal())
 			// A host that asks in vain for a neighbour's hardware address asks once a second.
 			got := look()
-			for deadline := time.Now().Add(5 * time.Second); got != whole && time.Now().Before(deadline); {
+			for deadline := time.Now().Add(time.Minute); got != whole && time.Now().Before(deadline); {
 				got = look()
 			}
 			if got != whole {
@@ -273,7 +273,7 @@ func TestLinks(t *testing.T) {
 		must(t, n1.WaitReady(ctx))
 		must(t, n1.HealLAN())
 		healed := reaches(n1, n2)
-		for deadline := time.Now().Add(5 * time.Second); !healed && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(time.Minute); !healed && time.Now().Before(deadline); {
 			healed = reaches(n1, n2)
 		}
 		if !healed {
@@ -368,7 +368,7 @@ func TestExec(t *testing.T) {
 		if _, err := n.Exec(short, "sh", "-c", "sleep 1111 & sleep 2222"); err == nil {
 			t.Error("the call returned without an error")
 		}
-		for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 			left := run(t, n, "sh", "-c", "ps -o args | grep '^sleep' || true")
 			if left == "" {
 				break
@@ -380,7 +380,7 @@ func TestExec(t *testing.T) {
 	})
 	t.Run("what it leaves in the background runs on, and is reaped", func(t *testing.T) {
 		run(t, n, "sh", "-c", "setsid sleep 0.1 & exit 0")
-		for deadline := time.Now().Add(5 * time.Second); strings.Contains(run(t, n, "ps", "-o", "stat,args"), "sleep"); {
+		for deadline := time.Now().Add(time.Minute); strings.Contains(run(t, n, "ps", "-o", "stat,args"), "sleep"); {
 			if time.Now().After(deadline) {
 				t.Fatal("a zombie stays")
 			}

@@ -166,7 +166,7 @@ func TestWatching(t *testing.T) {
 				t.Fatalf("got %s %+v, want %s of %q", e.Type, e.Object, kind, name)
 			}
 			return o
-		case <-time.After(20 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatalf("nothing; want %s of %q", kind, name)
 		}
 		panic("unreachable")

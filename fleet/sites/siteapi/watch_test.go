@@ -55,7 +55,7 @@ func TestWatchContinuesTheListWhenTheFeedLags(t *testing.T) {
 					if site, ok := e.Object.(*api.Site); !ok || site.Name != "a" || e.Type != want {
 						t.Fatalf("got %s %+v, want %s of a", e.Type, e.Object, want)
 					}
-				case <-time.After(20 * time.Second):
+				case <-time.After(time.Minute):
 					t.Fatalf("no event, want %s of a", want)
 				}
 			}

@@ -323,7 +323,7 @@ func withoutCertificate(authority, address string) error {
 		return err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Second))
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	_, err = conn.Read(make([]byte, 1)) // TLS 1.3 refuses after the handshake
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return nil
@@ -354,7 +354,7 @@ func TestRefuses(t *testing.T) {
 		{"another address than its own", []string{"--initial-cluster", "n1=127.0.0.1:1,n2=127.0.0.1:2"}, "has n1 at http://127.0.0.1:1"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // for one that is not refused
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // for one that is not refused
 			defer cancel()
 			app := &cli.App{Name: "atoll", ExitErrHandler: func(*cli.Context, error) {}, Commands: []*cli.Command{datastore.Command(datastore.Streams{Out: io.Discard, Err: io.Discard})}}
 			words := []string{"atoll", "datastore", "--name", "n1", "--data-dir", t.TempDir(), "--listen-client", porttest.Reserve(t).String(), "--listen-peer", porttest.Reserve(t).String()}

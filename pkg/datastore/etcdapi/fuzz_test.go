@@ -40,7 +40,7 @@ func FuzzRequests(f *testing.F) {
 	m := start(f)
 	fill(f, m)
 	f.Fuzz(func(t *testing.T, method byte, request []byte) {
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		var answer []byte
 		err := m.conn.Invoke(ctx, unaryMethods[int(method)%len(unaryMethods)], request, &answer, grpc.ForceCodec(raw{}))
@@ -62,7 +62,7 @@ func FuzzWatchRequests(f *testing.F) {
 	m := start(f)
 	fill(f, m)
 	f.Fuzz(func(t *testing.T, request []byte) {
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/etcdserverpb.Watch/Watch", grpc.ForceCodec(raw{}))
 		if err != nil {

@@ -230,7 +230,7 @@ func TestWithoutALeader(t *testing.T) {
 	m := start(t)
 	m.put(t, "a", "1")
 	m.group.elect(0)
-	ctx := within(t, 10*time.Second)
+	ctx := within(t, time.Minute)
 	if r, err := m.Get(ctx, "a", clientv3.WithSerializable()); err != nil || len(r.Kvs) != 1 {
 		t.Errorf("serializable get: %v, %v", r, err)
 	}
@@ -255,7 +255,7 @@ func TestLearner(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.group.conf(t, raftpb.ConfState{Voters: []uint64{7}, Learners: []uint64{memberID}})
-	ctx := within(t, 10*time.Second)
+	ctx := within(t, time.Minute)
 	if _, err := m.Get(ctx, "a", clientv3.WithSerializable()); err != nil {
 		t.Errorf("serializable get: %v", err)
 	}

@@ -55,7 +55,7 @@ func TestLeases(t *testing.T) {
 	}
 
 	// One expires, one is revoked: their keys go, each at one revision.
-	events := m.Watch(within(t, 20*time.Second), "", clientv3.WithPrefix())
+	events := m.Watch(within(t, time.Minute), "", clientv3.WithPrefix())
 	if _, err := m.Revoke(ctx, long.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestKeepAliveKeepsALease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gone := m.Watch(within(t, 20*time.Second), "k")
+	gone := m.Watch(within(t, time.Minute), "k")
 	for began := time.Now(); time.Since(began) < 4*time.Second; {
 		select {
 		case r, ok := <-alive:

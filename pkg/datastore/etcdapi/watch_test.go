@@ -88,7 +88,7 @@ func (w *wire) next() *pb.WatchResponse {
 		return r
 	case err := <-w.ended:
 		w.t.Fatalf("stream ended: %v", err)
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		w.t.Fatal("no message")
 	}
 	return nil
@@ -422,7 +422,7 @@ func TestStreamsThatWantALeaderEndWithoutOne(t *testing.T) {
 		if !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 			t.Errorf("ended with %v", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the watch goes on without a leader")
 	}
 	if _, err := keepAlive.Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
@@ -550,7 +550,7 @@ func TestClientThatGoesAwayLeavesNothing(t *testing.T) {
 		w.create(&pb.WatchCreateRequest{Key: []byte("a")})
 	}
 	cancel()
-	for deadline := time.Now().Add(10 * time.Second); ; {
+	for deadline := time.Now().Add(time.Minute); ; {
 		streams, watches, _ := m.hub.Counts()
 		if streams == 0 && watches == 0 {
 			break

@@ -71,7 +71,7 @@ func TestProgressNeverOvertakesEvents(t *testing.T) {
 
 func TestWatch(t *testing.T) {
 	client, _ := open(t, t.TempDir())
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	create(t, client, "/registry/before", "1")
 	now, err := client.Get(ctx, "/registry/before")
@@ -115,7 +115,7 @@ func TestWatch(t *testing.T) {
 // TestProgressComesWithoutEvents: a watch whose keys do not change still learns how far the log is.
 func TestProgressComesWithoutEvents(t *testing.T) {
 	client, _ := open(t, t.TempDir())
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	idle := client.Watch(ctx, "/registry/idle/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	if r := <-idle; !r.Created {

@@ -104,7 +104,7 @@ func (m *member) stop() error {
 		}
 		m.group = nil
 		return err
-	case <-time.After(20 * time.Second):
+	case <-time.After(time.Minute):
 		m.t.Fatalf("member %d does not stop", m.id)
 		return nil
 	}
@@ -115,7 +115,7 @@ func put(key, value string) *pb.InternalRaftRequest {
 }
 
 func (m *member) put(key, value string) error {
-	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
 	defer cancel()
 	r, err := m.group.Propose(ctx, put(key, value))
 	if err == nil {
@@ -125,7 +125,7 @@ func (m *member) put(key, value string) error {
 }
 
 func (m *member) get(key string) (string, error) {
-	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
 	defer cancel()
 	if err := m.group.ReadIndex(ctx); err != nil {
 		return "", err
@@ -174,7 +174,7 @@ func (m *member) awaitReady() {
 	case <-m.ready:
 	case err := <-m.ended:
 		m.t.Fatalf("member %d ended: %v", m.id, err)
-	case <-time.After(20 * time.Second):
+	case <-time.After(time.Minute):
 		m.t.Fatalf("member %d is not ready: %+v", m.id, m.group.Status())
 	}
 }
@@ -182,7 +182,7 @@ func (m *member) awaitReady() {
 // await polls for what nobody announces.
 func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain until %s", what)

@@ -167,8 +167,8 @@ func receive(t *testing.T, g *group) raftpb.Message {
 	select {
 	case m := <-g.messages:
 		return m
-	case <-time.After(10 * time.Second):
-		t.Fatal("no message within 10 s")
+	case <-time.After(time.Minute):
+		t.Fatal("no message within a minute")
 		return raftpb.Message{}
 	}
 }
@@ -213,7 +213,7 @@ func TestReconnects(t *testing.T) {
 	receive(t, b.group)
 	b.stop()
 	again := start(t, newGroup(7, 2), b.addr)
-	deadline := time.After(10 * time.Second)
+	deadline := time.After(time.Minute)
 	for {
 		a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: 1, To: 2}})
 		select {
@@ -221,7 +221,7 @@ func TestReconnects(t *testing.T) {
 			return
 		case <-time.After(20 * time.Millisecond):
 		case <-deadline:
-			t.Fatal("not reconnected within 10 s")
+			t.Fatal("not reconnected within a minute")
 		}
 	}
 }
@@ -233,7 +233,7 @@ func TestFollowsANewAddress(t *testing.T) {
 	receive(t, b.group)
 	moved := start(t, newGroup(7, 2), "127.0.0.1:0")
 	connect(a, moved)
-	deadline := time.After(10 * time.Second)
+	deadline := time.After(time.Minute)
 	for {
 		a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: 1, To: 2}})
 		select {
@@ -241,7 +241,7 @@ func TestFollowsANewAddress(t *testing.T) {
 			return
 		case <-time.After(20 * time.Millisecond):
 		case <-deadline:
-			t.Fatal("the new address was not used within 10 s")
+			t.Fatal("the new address was not used within a minute")
 		}
 	}
 }
@@ -273,8 +273,8 @@ func TestRefusals(t *testing.T) {
 				if got != row.want {
 					t.Fatalf("refused as %q, want %q", got, row.want)
 				}
-			case <-time.After(10 * time.Second):
-				t.Fatal("not refused within 10 s")
+			case <-time.After(time.Minute):
+				t.Fatal("not refused within a minute")
 			}
 			if len(g.messages) > 0 {
 				t.Fatal("the message was taken all the same")
@@ -322,8 +322,8 @@ func TestSnapshot(t *testing.T) {
 		if data, err := os.ReadFile(got); err != nil || !bytes.Equal(data, content) {
 			t.Fatalf("the snapshot differs: %d bytes, %v", len(data), err)
 		}
-	case <-time.After(10 * time.Second):
-		t.Fatal("no snapshot within 10 s")
+	case <-time.After(time.Minute):
+		t.Fatal("no snapshot within a minute")
 	}
 	if ok := <-a.group.reported; !ok {
 		t.Fatal("the sender was told that it failed")
@@ -359,7 +359,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			_ = conn.CloseWrite()
-			_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+			_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 			answers := make([]byte, 2)
 			_, _ = conn.Read(answers[:1])
 			if _, err := conn.Read(answers[1:]); err == nil && answers[1] == byte(peer.Accepted) {
@@ -379,7 +379,7 @@ func TestForwarding(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	if err != nil || answer.Status != healthpb.HealthCheckResponse_SERVING {

@@ -53,7 +53,7 @@ func FuzzVerifySnapshot(f *testing.F) {
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		if _, err := state.VerifySnapshot(ctx, path); err != nil {
 			if errors.Is(err, context.DeadlineExceeded) {

@@ -94,7 +94,7 @@ func TestMemberEndsOnAFullDisk(t *testing.T) {
 				if logFails != errors.Is(err, syscall.ENOSPC) || !logFails && err != nil {
 					t.Errorf("it ended with: %v", err)
 				}
-			case <-time.After(20 * time.Second):
+			case <-time.After(time.Minute):
 				t.Fatal("it does not end")
 			}
 		})

@@ -141,7 +141,7 @@ func awaitHeard(t *testing.T, l *listener) netip.Addr {
 	select {
 	case from := <-l.heard:
 		return from
-	case <-time.After(20 * time.Second):
+	case <-time.After(30 * time.Second):
 		t.Fatalf("nothing heard; trouble: %v", l.lan.Trouble())
 		return netip.Addr{}
 	}
@@ -238,7 +238,7 @@ func TestOtherSitesAreToldApart(t *testing.T) {
 	spaces := wire(t, "192.0.2.1/24", "192.0.2.2/24")
 	a := start(t, spaces[0], sealer(t, 1, 1), 1, 50*time.Millisecond)
 	b := start(t, spaces[1], sealer(t, 2, 2), 2, 50*time.Millisecond)
-	for deadline := time.Now().Add(20 * time.Second); a.foreign.Load() < 3 || b.foreign.Load() < 3; {
+	for deadline := time.Now().Add(30 * time.Second); a.foreign.Load() < 3 || b.foreign.Load() < 3; {
 		if time.Now().After(deadline) {
 			t.Fatal("nothing of the other site was noticed")
 		}

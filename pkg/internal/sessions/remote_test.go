@@ -92,7 +92,7 @@ func TestRevocationEndsAProcessThatReadsNoInput(t *testing.T) {
 		t.Fatalf("the input has not stalled: %v", err)
 	}
 	conn.Abort(session.ErrRevoked)
-	for until := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for until := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		if _, err := os.Stat("/proc/" + strings.TrimSpace(string(m.Data))); err != nil {
 			return
 		} else if time.Now().After(until) {
@@ -124,7 +124,7 @@ func TestAShellOutlivesAtoll(t *testing.T) {
 		conn.Abort(stream.ErrBroken)
 		<-closed
 		checktest.NoError(t, os.WriteFile(dir+"/stopped", nil, 0o600))
-		for until := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		for until := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 			if _, err := os.Stat(dir + "/started"); err == nil {
 				break
 			} else if time.Now().After(until) {

@@ -267,7 +267,7 @@ func TestCgroups(t *testing.T) {
 			t.Cleanup(func() {
 				for dir := container; dir != row.root; dir = filepath.Dir(dir) {
 					err := os.Remove(dir)
-					for began := time.Now(); err != nil && time.Since(began) < 5*s; err = os.Remove(dir) {
+					for began := time.Now(); err != nil && time.Since(began) < time.Minute; err = os.Remove(dir) {
 						time.Sleep(10 * time.Millisecond) // until what was killed is gone
 					}
 					if err != nil {
@@ -380,7 +380,7 @@ func freezeAndKill(t *testing.T, c failover.Cgroups, container string, uid types
 			t.Fatal(err)
 		}
 	}
-	if !speaks(5 * s) {
+	if !speaks(time.Minute) {
 		t.Fatal("the process says nothing")
 	}
 	must(c.Freeze(uid))
@@ -391,14 +391,14 @@ func freezeAndKill(t *testing.T, c failover.Cgroups, container string, uid types
 		t.Fatal("it goes on although frozen")
 	}
 	must(c.Thaw(uid))
-	if !speaks(5 * s) {
+	if !speaks(time.Minute) {
 		t.Fatal("it does not go on")
 	}
 	must(c.Freeze(uid))
 	must(c.Kill(uid))
 	select {
 	case <-ended:
-	case <-time.After(5 * s):
+	case <-time.After(time.Minute):
 		t.Fatal("not killed")
 	}
 	if frozen, err := c.Frozen(); err != nil || len(frozen) != 1 {

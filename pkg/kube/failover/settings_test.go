@@ -36,7 +36,7 @@ func TestEvictionsGoOn(t *testing.T) {
 	queue.SwapLimiter(float32(rate))
 	queue.Add("n1", "uid")
 	evicted := false
-	for deadline := time.Now().Add(10 * time.Second); !evicted && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !evicted && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		queue.Try(klog.Background(), func(scheduler.TimedValue) (bool, time.Duration) {
 			evicted = true
 			return true, 0

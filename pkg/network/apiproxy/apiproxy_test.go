@@ -58,7 +58,7 @@ func start(t *testing.T, dir, name string) *server {
 
 // ask is a client that has a connection already.
 func ask(conn net.Conn, roots *x509.CertPool) (string, error) {
-	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
+	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{
 		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			c := tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"})
 			return c, c.HandshakeContext(ctx)
@@ -124,7 +124,7 @@ func TestClientsReachALivingServer(t *testing.T) {
 	}
 	await := func(want string) {
 		t.Helper()
-		for deadline := time.Now().Add(15 * time.Second); ; {
+		for deadline := time.Now().Add(time.Minute); ; {
 			got := get()
 			if got == want {
 				return

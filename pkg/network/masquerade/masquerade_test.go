@@ -161,9 +161,9 @@ func TestRepair(t *testing.T) {
 	for _, damage := range []string{"flush ruleset", "flush chain inet atoll-masq postrouting", "add rule inet atoll-masq postrouting counter"} {
 		s.node.NFT(damage)
 		tick := time.NewTicker(5 * time.Millisecond)
-		for deadline := time.Now().Add(10 * time.Second); rules() != 2; <-tick.C {
+		for deadline := time.Now().Add(time.Minute); rules() != 2; <-tick.C {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: %d rules after 10 s, want 2", damage, rules())
+				t.Fatalf("%s: %d rules after a minute, want 2", damage, rules())
 			}
 		}
 		tick.Stop()

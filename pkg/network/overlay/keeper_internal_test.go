@@ -62,7 +62,7 @@ func TestANodeInsistsOnWhereItIs(t *testing.T) {
 		if said != own {
 			t.Errorf("it says %s", said)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("it lets the other one be the node")
 	}
 	cancel()

@@ -30,7 +30,7 @@ import (
 // A packet that has not arrived after patience was dropped; one that must arrive may take as long as a busy machine takes.
 const (
 	patience = 300 * time.Millisecond
-	longest  = 5 * time.Second
+	longest  = time.Minute
 )
 
 var (

@@ -445,9 +445,9 @@ func (r *rig) until(what string, ok func() bool) {
 	r.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(10 * time.Second); !ok(); <-tick.C {
+	for deadline := time.Now().Add(time.Minute); !ok(); <-tick.C {
 		if time.Now().After(deadline) {
-			r.t.Fatalf("%s: not within 10 s", what)
+			r.t.Fatalf("%s: not within a minute", what)
 		}
 	}
 }

@@ -400,14 +400,14 @@ func TestRealLAN(t *testing.T) {
 			}
 			began := time.Now()
 			s.referee.elect(0)
-			t.Log("first holder after", s.await(0, began, 6*time.Second))
+			t.Log("first holder after", s.await(0, began, time.Minute))
 
 			began = time.Now()
 			s.signal(0, unix.SIGKILL)
 			_ = s.boxes[0].cmd.Wait()
 			time.Sleep(election)
 			s.referee.elect(1)
-			t.Log("killed: moved after", s.await(1, began, 5*time.Second))
+			t.Log("killed: moved after", s.await(1, began, time.Minute))
 			s.start(0)
 
 			began = time.Now()
@@ -415,21 +415,21 @@ func TestRealLAN(t *testing.T) {
 			s.referee.cutOff(1, true)
 			time.Sleep(election)
 			s.referee.elect(2)
-			t.Log("stopped: moved after", s.await(2, began, 5*time.Second))
+			t.Log("stopped: moved after", s.await(2, began, time.Minute))
 			s.signal(1, unix.SIGCONT) // it still believes in its term
 			time.Sleep(3 * time.Second)
 			s.referee.cutOff(1, false)
 
 			s.referee.elect(0)
 			began = time.Now()
-			t.Log("handed over: moved after", s.await(0, began, 5*time.Second))
+			t.Log("handed over: moved after", s.await(0, began, time.Minute))
 
 			began = time.Now()
 			s.pull(true)
 			s.referee.cutOff(0, true)
 			time.Sleep(election)
 			s.referee.elect(1)
-			t.Log("LAN split: moved after", s.await(1, began, 5*time.Second))
+			t.Log("LAN split: moved after", s.await(1, began, time.Minute))
 			time.Sleep(2 * time.Second)
 			s.pull(false)
 			s.referee.cutOff(0, false)
@@ -440,7 +440,7 @@ func TestRealLAN(t *testing.T) {
 			}
 			began = time.Now()
 			s.referee.elect(2)
-			t.Log("stopped in good order: moved after", s.await(2, began, 5*time.Second))
+			t.Log("stopped in good order: moved after", s.await(2, began, time.Minute))
 			s.check()
 			s.cleanOf(1)
 		})

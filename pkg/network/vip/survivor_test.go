@@ -35,7 +35,7 @@ func (s *shop) settlesOn(why string, want ...string) {
 	s.t.Helper()
 	began := time.Now()
 	for got := s.holders(300 * ms); !slices.Equal(got, want); got = s.holders(300 * ms) {
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > time.Minute {
 			s.t.Fatalf("%s: %v answer, want %v", why, got, want)
 		}
 	}

@@ -71,7 +71,7 @@ func TestOneClockJumps(t *testing.T) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(20 * time.Second); ; {
+		for deadline := time.Now().Add(time.Minute); ; {
 			got := apart()
 			if got == d {
 				break

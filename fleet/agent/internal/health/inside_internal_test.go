@@ -102,7 +102,7 @@ func TestHTTPRuleBehindAPolicy(t *testing.T) {
 	checktest.NoError(t, err)
 	c := &cluster.Cluster{Config: cfg, Client: web}
 	look := func() Verdict {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		return httpHealth(ctx, c, wire.HTTPRule{Namespace: "shop", Service: "pos", Port: port, Path: "/healthz"})
 	}

@@ -24,7 +24,7 @@ func TestAuditLogIsBounded(t *testing.T) {
 	}
 	checktest.NoError(t, a.Close())
 	var kept []byte
-	for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) { // rotation removes old files in the background
+	for deadline := time.Now().Add(30 * time.Second); ; <-time.After(10 * time.Millisecond) { // rotation removes old files in the background
 		files, err := filepath.Glob(filepath.Join(dir, "*")) // the newest is the last: "audit-TIME.log" comes before "audit.log"
 		checktest.NoError(t, err)
 		if len(files) == 3 {

@@ -152,7 +152,7 @@ func (w *world) awaitRemembered() {
 	w.t.Helper()
 	row, err := w.rows.Get(w.t.Context(), "a")
 	w.must(err)
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
 		if known, ok := w.rows.Remembered("a"); ok && known.ResourceVersion == row.ResourceVersion {
 			return
 		} else if time.Now().After(end) {

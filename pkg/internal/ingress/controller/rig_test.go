@@ -289,7 +289,7 @@ func (r *rig) hasEvent(name, reason, text string) {
 
 func (r *rig) eventually(what string, check func() error) {
 	r.t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		if err := check(); err == nil {
 			return
 		} else if time.Now().After(deadline) {

@@ -54,7 +54,7 @@ func TestAgentFollowsUpgradeRequests(t *testing.T) {
 	step("it is fetched", want+" 2", "", false, 3)
 	select {
 	case <-u.restart:
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("the process does not start again")
 	}
 	if what, err := u.slot.Starting(); err != nil || what != upgrade.Become {

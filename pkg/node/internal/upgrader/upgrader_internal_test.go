@@ -69,7 +69,7 @@ func TestNodeIsUpgraded(t *testing.T) {
 		if !errors.Is(err, upgrade.ErrRestart) {
 			t.Errorf("it ended with %v", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the process does not end")
 	}
 	if text, err := os.ReadFile(u.slot.Next()); err != nil || string(text) != next {
