@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -220,16 +221,12 @@ func TestTwoSessionsOfOneSite(t *testing.T) {
 	}
 }
 
-func TestRevokedIsClosedWithinSeconds(t *testing.T) {
+func TestRevokedIsClosedAndTold(t *testing.T) {
 	h := startHub(t, nil)
 	s := h.site(t, "store-1", "n1", 5, nil)
 	h.expect(t, "+store-1/n1")
-	began := time.Now()
 	h.Listener.Close("store-1", "revoked by anna")
 	h.expect(t, "-store-1/n1")
-	if took := time.Since(began); took > 3*time.Second {
-		t.Errorf("took %s", took)
-	}
 	eventually(t, "the site is told", func() bool { return strings.Contains(s.Status().Error, "revoked by anna") })
 }
 
@@ -240,11 +237,12 @@ func TestDrainTellsEachWhenToComeBack(t *testing.T) {
 		sites = append(sites, h.site(t, name, "n1", 1, nil))
 		h.expect(t, "+"+name+"/n1")
 	}
-	h.Drain(t.Context(), 30*time.Second)
+	const over = 15 * time.Minute // the most that a site accepts; after its retry it reports another error
+	h.Drain(t.Context(), over)
 	eventually(t, "all know", func() bool {
 		for _, s := range sites {
 			st := s.Status()
-			if until := time.Until(st.NextTry); st.Online || !strings.Contains(st.Error, "restarts") || until < -time.Second || until > 32*time.Second {
+			if until := time.Until(st.NextTry); st.Online || !strings.Contains(st.Error, "restarts") || until < -time.Second || until > over+2*time.Second {
 				return false
 			}
 		}
@@ -279,7 +277,9 @@ func FuzzUpgrade(f *testing.F) {
 	})
 }
 
-func TestGateLetsInNoMoreThanItsPace(t *testing.T) {
+func TestGateLetsInNoMoreThanItsPace(t *testing.T) { synctest.Test(t, gateKeepsItsPace) }
+
+func gateKeepsItsPace(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -300,7 +300,7 @@ func TestGateLetsInNoMoreThanItsPace(t *testing.T) {
 		}
 		conn.Close()
 	}
-	if took := time.Since(began); took < 450*time.Millisecond || took > 5*time.Second {
+	if took := time.Since(began); took.Round(100*time.Millisecond) != 500*time.Millisecond {
 		t.Errorf("30 connections took %s", took)
 	}
 	done := make(chan error, 1)

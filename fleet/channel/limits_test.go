@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -186,8 +187,7 @@ func TestControlGoesBeforeBulk(t *testing.T) {
 	s.online(t)
 
 	var wg sync.WaitGroup
-	began := time.Now()
-	var took time.Duration
+	var received byteCounter
 	wg.Go(func() {
 		answer, err := s.http.Get(channel.BaseURL + wire.PathBlobs + "x")
 		if err != nil {
@@ -195,27 +195,31 @@ func TestControlGoesBeforeBulk(t *testing.T) {
 			return
 		}
 		defer answer.Body.Close()
-		if n, err := io.Copy(io.Discard, answer.Body); n != size || err != nil {
+		if n, err := io.Copy(&received, answer.Body); n != size || err != nil {
 			t.Errorf("%d bytes, %v", n, err)
 		}
-		took = time.Since(began)
 	})
 	<-begun
-	worst := time.Duration(0)
-	for range 5 {
-		asked := time.Now()
+	for range 4 {
 		answer, err := s.http.Get(channel.BaseURL + wire.PathHello)
 		if err != nil {
 			t.Fatal(err)
 		}
 		answer.Body.Close()
-		worst = max(worst, time.Since(asked))
 	}
+	arrived := received.Load()
 	wg.Wait()
-	t.Logf("blob of %d KiB in %s, slowest request beside it %s", size>>10, took, worst)
-	if worst > took/4 {
-		t.Errorf("a request waited %s while a blob took %s", worst, took)
+	t.Logf("the requests were answered after %d KiB of the blob's %d", arrived>>10, size>>10)
+	if arrived > size*7/8 {
+		t.Error("the requests waited behind the blob")
 	}
+}
+
+type byteCounter struct{ atomic.Int64 }
+
+func (c *byteCounter) Write(p []byte) (int, error) {
+	c.Add(int64(len(p)))
+	return len(p), nil
 }
 
 func TestBudget(t *testing.T) {
@@ -232,15 +236,16 @@ func TestBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer answer.Body.Close()
-		_, _ = io.Copy(io.Discard, answer.Body)
+		if _, err := io.Copy(io.Discard, answer.Body); err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
 		return time.Since(began)
 	}
 	if took := fetch(wire.PathBlobs + "x"); took < 900*time.Millisecond {
 		t.Errorf("100 KiB at 100 KiB/s took %s", took)
 	}
-	if took := fetch(wire.PathDesired); took > 700*time.Millisecond {
-		t.Errorf("control is charged too: %s", took)
-	}
+	s.Obey(wire.Welcome{BytesPerSecond: 1})
+	fetch(wire.PathDesired) // would time out if control traffic were charged too
 }
 
 func TestSilentDeath(t *testing.T) {
@@ -259,7 +264,7 @@ func TestCheck(t *testing.T) {
 	h.expect(t, "+mute/raw")
 	alive := h.site(t, "alive", "n1", 1, nil)
 	h.expect(t, "+alive/n1")
-	h.Check("alive", 10*time.Second)
+	h.Check("alive", time.Minute)
 	h.Check("unknown", time.Second)
 	h.Check("mute", 200*time.Millisecond)
 	h.expect(t, "-mute/raw")

@@ -383,7 +383,7 @@ func soon(t *testing.T, name string, spec map[string]any, done func(r api.Rollou
 	})
 	took := time.Since(began)
 	t.Logf("%v took %s", spec, took.Round(time.Millisecond))
-	if took > 5*time.Second {
+	if took > 25*time.Second { // a controller that misses the change finds it at its resync, after 30 s
 		t.Errorf("%v took %s", spec, took)
 	}
 }

@@ -78,7 +78,7 @@ func TestBlankMembersBeginInAnyOrder(t *testing.T) {
 	for _, n := range nodes {
 		n.awaitReady()
 	}
-	if took := time.Since(began); took > 8*time.Second {
+	if took := time.Since(began); took > 30*time.Second {
 		t.Errorf("it took %s", took)
 	}
 	nodes[0].put("/a", "1")

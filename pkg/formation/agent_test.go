@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/pki"
 )
@@ -159,14 +160,29 @@ func TestAgentThatIsRefusedSaysSoAndStops(t *testing.T) {
 	isRefused(t, again, "no token")
 }
 
+// failToJoin runs Join until the agent reports a problem, and for retryFor after that.
+func (m *member) failToJoin(t *testing.T, retryFor time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for retry.Sleep(ctx, 10*time.Millisecond) {
+			if _, bad := m.Problem(); bad {
+				retry.Sleep(ctx, retryFor)
+				return
+			}
+		}
+	}()
+	if _, err := m.Join(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("Join returned %v", err)
+	}
+}
+
 // isRefused checks that a node tries more than once to join, and says once why it cannot.
 func isRefused(t *testing.T, m *member, why string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	if _, err := m.Join(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Join returned %v", err)
-	}
+	m.failToJoin(t, 1500*time.Millisecond) // the first retry comes within a second
 	if p, bad := m.Problem(); !bad || !strings.Contains(p.Text, why) || p.Remedy == "" {
 		t.Errorf("problem %+v", p)
 	}
@@ -177,9 +193,7 @@ func isRefused(t *testing.T, m *member, why string) {
 
 func TestAgentWithNothing(t *testing.T) {
 	m := newMember(t, "https://127.0.0.1:1", pki.Token{}, t.TempDir())
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	_, _ = m.Join(ctx)
+	m.failToJoin(t, 0)
 	if p, bad := m.Problem(); !bad || !strings.Contains(p.Remedy, "--token") {
 		t.Errorf("problem %+v", p)
 	}
@@ -198,7 +212,7 @@ func TestAgentWhoseNameIsAnothersGivesItUp(t *testing.T) {
 			if err := m.Keeper().Ensure(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if m.gaveUp(t) {
+			if m.gaveUp(t, 100*time.Millisecond) {
 				t.Fatal("it gives up its own name")
 			}
 			s.kube.change(t, formation.PasswordSecret("a1"), nil)
@@ -208,15 +222,11 @@ func TestAgentWhoseNameIsAnothersGivesItUp(t *testing.T) {
 			if err := m.Keeper().Ensure(t.Context()); !errors.Is(err, formation.ErrNameTaken) {
 				t.Errorf("it hears %v", err)
 			}
-			if !m.gaveUp(t) {
+			if !m.gaveUp(t, time.Minute) {
 				t.Error("it goes on as a node that another machine is")
 			}
 			again := newMember(t, s.url, s.agent, m.dir)
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			defer cancel()
-			if _, err := again.Join(ctx); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("after the next start: %v", err)
-			}
+			again.failToJoin(t, 0)
 			if p, bad := again.Problem(); !bad || !strings.Contains(p.Text, "taken by another machine") {
 				t.Errorf("after the next start it says %+v", p)
 			}
@@ -224,8 +234,8 @@ func TestAgentWhoseNameIsAnothersGivesItUp(t *testing.T) {
 	}
 }
 
-func (m *member) gaveUp(t testing.TB) bool {
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+func (m *member) gaveUp(t testing.TB, within time.Duration) bool {
+	ctx, cancel := context.WithTimeout(t.Context(), within)
 	defer cancel()
 	return errors.Is(m.KeepName(ctx), formation.ErrNameTaken)
 }

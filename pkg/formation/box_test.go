@@ -170,7 +170,7 @@ func soon(t testing.TB, what string, is func() bool) {
 	defer tick.Stop()
 	for deadline := time.Now().Add(30 * time.Second); !is(); <-tick.C {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited 20 s for %s", what)
+			t.Fatalf("waited 30 s for %s", what)
 		}
 	}
 }

@@ -536,12 +536,12 @@ func TestServerStopsWithOpenConnections(t *testing.T) {
 	if err := idle.Handshake(); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
 	if err := s.stop(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > 8*time.Second {
-		t.Errorf("stopping took %s", took)
+	_ = idle.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := idle.Read(make([]byte, 1)); err == nil || isTimeout(err) {
+		t.Errorf("the idle connection is still open: %v", err)
 	}
 }
 

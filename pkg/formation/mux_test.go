@@ -24,7 +24,7 @@ var quiet = slog.New(slog.DiscardHandler)
 // startMux runs a mux on a port of the loopback until the test ends. stop ends it earlier and returns what Run did.
 func startMux(t testing.TB, l net.Listener) (m *formation.Mux, stop func() error) {
 	t.Helper()
-	m = formation.NewMux(l, quiet)
+	m = formation.NewMux(patientListener{l}, quiet)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	ready := make(chan struct{})

@@ -116,12 +116,11 @@ func TestTheOnlyBoxLooksForNoCopy(t *testing.T) {
 	if err := box.Lived(); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
-	if err := box.Fence(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(began); took > 300*time.Millisecond { // half of what it takes to listen for others
-		t.Errorf("it took %s", took)
+	// The search for a copy fails with the context's error, so only a node that skips the search passes.
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := box.Fence(ctx); err != nil {
+		t.Errorf("the only node searched for a copy: %v", err)
 	}
 }
 

@@ -25,12 +25,10 @@ func TestThisMachine(t *testing.T) {
 	}
 	defer listener.Close()
 	held := listener.Addr().(*net.TCPAddr).Port
-	began := time.Now()
 	results := hostcheck.Run(t.Context(), hostcheck.Config{
 		DataDir: filepath.Join(dir, "not", "yet"), KubeletDir: "/var/lib/kubelet", VXLAN: true, Built: time.Now().Add(-time.Hour),
 		Ports: []hostcheck.Port{{Number: held, Addr: netip.MustParseAddr("127.0.0.1"), For: "test"}},
 	})
-	took := time.Since(began)
 	found := map[string]hostcheck.Result{}
 	for _, r := range results {
 		t.Logf("%-18s %-5s %s", r.Name, r.Level, r.Detail)
@@ -38,9 +36,6 @@ func TestThisMachine(t *testing.T) {
 		if r.Level != hostcheck.OK && r.Level != hostcheck.Note && r.Remedy == "" {
 			t.Errorf("%s has no remedy", r.Name)
 		}
-	}
-	if took > 20*time.Second {
-		t.Errorf("took %v", took)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)

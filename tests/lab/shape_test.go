@@ -22,6 +22,16 @@ func roundTrip(t *testing.T, from, to *lab.Node) time.Duration {
 	return time.Duration(ms * float64(time.Millisecond))
 }
 
+// wantRoundTripBelow pings until one round trip is short enough. A shaped link delays every ping, a busy machine some.
+func wantRoundTripBelow(t *testing.T, from, to *lab.Node, limit time.Duration) {
+	t.Helper()
+	for began := time.Now(); roundTrip(t, from, to) >= limit; {
+		if time.Since(began) > time.Minute {
+			t.Fatalf("no round trip from %s to %s took less than %s", from.Name(), to.Name(), limit)
+		}
+	}
+}
+
 func TestShapedLinks(t *testing.T) {
 	l := newLab(t, lab.Options{Sites: 2, Nodes: 2})
 	ctx := mustUp(t, l)
@@ -34,9 +44,7 @@ func TestShapedLinks(t *testing.T) {
 		if d := roundTrip(t, n1, n2); d < 60*time.Millisecond {
 			t.Errorf("round trip takes %s, want at least 60ms", d)
 		}
-		if d := roundTrip(t, n1, far); d > 40*time.Millisecond {
-			t.Errorf("another link is slow too: %s", d)
-		}
+		wantRoundTripBelow(t, n1, far, 40*time.Millisecond)
 		if got := n2.Cuts(); !slices.Contains(got, "lan-shaped") {
 			t.Errorf("status shows %v", got)
 		}
@@ -68,13 +76,7 @@ func TestShapedLinks(t *testing.T) {
 	})
 	t.Run("healed", func(t *testing.T) {
 		must(t, n2.HealLAN())
-		var d time.Duration
-		for range 5 { // a host that asked in vain for a neighbour asks once a second
-			if d = roundTrip(t, n1, n2); d < 40*time.Millisecond {
-				return
-			}
-		}
-		t.Errorf("round trip takes %s", d)
+		wantRoundTripBelow(t, n1, n2, 40*time.Millisecond)
 	})
 	t.Run("one way", func(t *testing.T) {
 		must(t, n2.ShapeLAN(lab.Shape{From: lab.Quality{Loss: 1}}))
@@ -92,17 +94,14 @@ func TestShapedLinks(t *testing.T) {
 		if d := roundTrip(t, n1, far); d < 60*time.Millisecond {
 			t.Errorf("round trip takes %s, want at least 60ms", d)
 		}
-		if d := roundTrip(t, n1, n2); d > 40*time.Millisecond {
-			t.Errorf("the LAN is slow too: %s", d)
-		}
+		wantRoundTripBelow(t, n1, n2, 40*time.Millisecond)
 		must(t, s1.ShapeWAN(lab.Shape{To: lab.Quality{Delay: 100 * time.Millisecond}})) // changed, not added
-		if d := roundTrip(t, n1, far); d < 100*time.Millisecond || d > 140*time.Millisecond {
+		if d := roundTrip(t, n1, far); d < 100*time.Millisecond {
 			t.Errorf("round trip takes %s, want 100ms", d)
 		}
+		wantRoundTripBelow(t, n1, far, 140*time.Millisecond)
 		must(t, s1.HealWAN())
-		if d := roundTrip(t, n1, far); d > 40*time.Millisecond {
-			t.Errorf("round trip takes %s after healing", d)
-		}
+		wantRoundTripBelow(t, n1, far, 40*time.Millisecond)
 	})
 	t.Run("nonsense", func(t *testing.T) {
 		if n1.ShapeLAN(lab.Shape{To: lab.Quality{Loss: 2}}) == nil {

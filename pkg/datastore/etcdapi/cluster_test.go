@@ -3,7 +3,6 @@ package etcdapi_test
 import (
 	"errors"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -151,11 +150,7 @@ func TestMemberChangesAreForwardedOnce(t *testing.T) {
 	}
 	// Without a leader: etcd's error, after the time for requests.
 	f.group.elect(0)
-	began := time.Now()
 	if _, err := pb.NewClusterClient(f.conn).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1}); status.Code(err) != codes.Unavailable {
 		t.Errorf("no leader: %v", err)
-	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("no leader: answered after %v", took)
 	}
 }

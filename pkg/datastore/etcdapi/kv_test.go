@@ -277,10 +277,10 @@ func TestLearner(t *testing.T) {
 		"lease":       func() error { _, err := m.Grant(ctx, 60); return err },
 		"member list": func() error { _, err := m.MemberList(ctx); return err },
 		"watch": func() error {
-			ctx, cancel := context.WithTimeout(ctx, time.Second) // nothing comes from a stream without watches
-			defer cancel()
 			stream, err := pb.NewWatchClient(m.conn).Watch(ctx)
 			if err == nil {
+				create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}
+				_ = stream.Send(&pb.WatchRequest{RequestUnion: create}) // Recv returns the stream's error
 				_, err = stream.Recv()
 			}
 			return rpctypes.Error(err)
@@ -293,7 +293,7 @@ func TestLearner(t *testing.T) {
 	}
 	m.group.conf(t, raftpb.ConfState{Voters: []uint64{7, memberID}})
 	for name, do := range refused {
-		if err := do(); err != nil && name != "watch" {
+		if err := do(); err != nil {
 			t.Errorf("%s, once it votes: %v", name, err)
 		}
 	}

@@ -76,12 +76,14 @@ func TestMemberEndsOnAFullDisk(t *testing.T) {
 				_, err := g.Propose(ctx, put("k", strings.Repeat("x", 10000)))
 				return err
 			}
-			written := 0
-			for write(time.Second) == nil {
-				written++
+			// A write also times out on a slow disk, so only the failed flush shows that the disk is full.
+			for began := time.Now(); write(time.Second) == nil || s.Status().FlushErr == nil; {
+				if time.Since(began) > time.Minute {
+					t.Fatalf("writes do not wait for a failed flush: %+v", s.Status())
+				}
 			}
-			if written == 0 || s.Status().FlushErr == nil {
-				t.Fatalf("%d writes, %+v", written, s.Status())
+			if revision, _ := s.Revision(); revision <= 1 {
+				t.Fatalf("nothing was written: %+v", s.Status())
 			}
 			if logFails {
 				logs.full.Store(true)

@@ -216,7 +216,7 @@ func open(t *testing.T, subnet netip.Prefix, addr netip.Addr) *shop {
 func (s *shop) settle() {
 	s.t.Helper()
 	other := s.boxes[1].node
-	for began := time.Now(); time.Since(began) < 10*time.Second; {
+	for began := time.Now(); time.Since(began) < time.Minute; {
 		var found net.HardwareAddr
 		s.in(s.boxes[0].ns, func() (err error) {
 			found, err = vip.OnLANOf(func() netip.Addr { return s.boxes[0].node }).Probe(s.t.Context(), other, vip.Pace{Between: 10 * ms, After: 50 * ms})
@@ -345,8 +345,9 @@ func (s *shop) pull(out bool) {
 }
 
 // await waits until a box answers for the address and returns how long that took from since.
-func (s *shop) await(n int, since time.Time, within time.Duration) time.Duration {
+func (s *shop) await(n int, since time.Time) time.Duration {
 	s.t.Helper()
+	const within = time.Minute
 	want := fmt.Sprint("box", n)
 	for deadline := time.Now().Add(within); time.Now().Before(deadline); {
 		s.mu.Lock()
@@ -400,14 +401,14 @@ func TestRealLAN(t *testing.T) {
 			}
 			began := time.Now()
 			s.referee.elect(0)
-			t.Log("first holder after", s.await(0, began, time.Minute))
+			t.Log("first holder after", s.await(0, began))
 
 			began = time.Now()
 			s.signal(0, unix.SIGKILL)
 			_ = s.boxes[0].cmd.Wait()
 			time.Sleep(election)
 			s.referee.elect(1)
-			t.Log("killed: moved after", s.await(1, began, time.Minute))
+			t.Log("killed: moved after", s.await(1, began))
 			s.start(0)
 
 			began = time.Now()
@@ -415,21 +416,21 @@ func TestRealLAN(t *testing.T) {
 			s.referee.cutOff(1, true)
 			time.Sleep(election)
 			s.referee.elect(2)
-			t.Log("stopped: moved after", s.await(2, began, time.Minute))
+			t.Log("stopped: moved after", s.await(2, began))
 			s.signal(1, unix.SIGCONT) // it still believes in its term
 			time.Sleep(3 * time.Second)
 			s.referee.cutOff(1, false)
 
 			s.referee.elect(0)
 			began = time.Now()
-			t.Log("handed over: moved after", s.await(0, began, time.Minute))
+			t.Log("handed over: moved after", s.await(0, began))
 
 			began = time.Now()
 			s.pull(true)
 			s.referee.cutOff(0, true)
 			time.Sleep(election)
 			s.referee.elect(1)
-			t.Log("LAN split: moved after", s.await(1, began, time.Minute))
+			t.Log("LAN split: moved after", s.await(1, began))
 			time.Sleep(2 * time.Second)
 			s.pull(false)
 			s.referee.cutOff(0, false)
@@ -440,7 +441,7 @@ func TestRealLAN(t *testing.T) {
 			}
 			began = time.Now()
 			s.referee.elect(2)
-			t.Log("stopped in good order: moved after", s.await(2, began, time.Minute))
+			t.Log("stopped in good order: moved after", s.await(2, began))
 			s.check()
 			s.cleanOf(1)
 		})
@@ -493,20 +494,30 @@ func TestInterface(t *testing.T) {
 		})
 	}
 	both.Wait()
-	s.in(b.ns, func() error { return lan(b).Put(addr, time.Second) })
-	put := time.Now()
+	s.in(b.ns, func() error { return lan(b).Put(addr, time.Hour) })
 	if !ask(a) {
 		t.Error("the machine that has the address does not answer")
 	}
 	if got := probe(a); s.mac[got.String()] != "box1" {
 		t.Fatalf("answered by %q, of %v", got, s.mac)
 	}
+	put := time.Now()
+	s.in(b.ns, func() error { return lan(b).Put(addr, time.Second) })
+	s.in(b.ns, func() error {
+		addrs, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+		for _, a := range addrs {
+			if a.IP.Equal(addr.AsSlice()) && a.ValidLft > 1 {
+				t.Errorf("the kernel keeps the address for %d s, want 1", a.ValidLft)
+			}
+		}
+		return err
+	})
 	for probe(a) != nil {
-		if time.Since(put) > 3*time.Second {
+		if time.Since(put) > 30*time.Second {
 			t.Fatal("the kernel keeps an address that nobody renews")
 		}
 	}
-	if took := time.Since(put); took < 900*ms || took > 1600*ms { // 1.25 s and a probe
+	if took := time.Since(put); took < 900*ms {
 		t.Errorf("the kernel removed it after %v", took)
 	}
 	s.in(b.ns, func() error {

@@ -81,10 +81,13 @@ func TestHTTPRuleBehindAPolicy(t *testing.T) {
 		}
 		reply(slices)(w, r)
 	})
+	ctx, giveUp := context.WithCancel(t.Context()) // of the last check, once that waits for the node
+	defer giveUp()
 	gone := make(chan struct{}) // closed: the pod's node does not answer the API
 	api.HandleFunc("POST /api/v1/namespaces/shop/pods/pos-runs/portforward", func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-gone:
+			giveUp()
 			<-r.Context().Done()
 		default:
 			portforward.ServePortForward(w, r, toPod{pod.Listener.Addr().String()}, "pos-runs", "", nil, time.Minute, time.Minute, []string{"portforward.k8s.io"})
@@ -114,8 +117,6 @@ func TestHTTPRuleBehindAPolicy(t *testing.T) {
 		t.Errorf("a pod that is not: %+v", v)
 	}
 	close(gone)
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
 	if v := httpHealth(ctx, c, wire.HTTPRule{Namespace: "shop", Service: "pos", Port: port, Path: "/healthz"}); v.State != wire.StateProgressing || !strings.Contains(v.Text, "no answer") {
 		t.Errorf("a pod whose node is gone: %+v", v)
 	}

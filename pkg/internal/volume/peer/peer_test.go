@@ -38,7 +38,7 @@ func serving(t *testing.T, c Copy) (*Host, Remote) {
 	done := make(chan error, 1)
 	go func() { done <- h.Serve(t.Context(), listener) }()
 	t.Cleanup(func() { must(t, <-done) })
-	return h, Remote{Volume: "sales", Node: "b", Timeout: 10 * time.Second, Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+	return h, Remote{Volume: "sales", Node: "b", Timeout: time.Minute, Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", listener.Addr().String())
 	}}
 }
