@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 	"github.com/atollhq/atoll/pkg/network/porttest"
@@ -49,7 +50,7 @@ func TestHubFailover(t *testing.T) {
 		leader, follower := r.roles(t)
 		began := time.Now()
 		resume := freeze(t, leader)
-		wantUnready(t, follower, "the leader")
+		r.wantUnreadyUntilLeading(t, follower, "the leader")
 		r.pushInTime(t, follower, began)
 		resume()
 		recovered(t, leader)
@@ -79,7 +80,7 @@ func TestHubFailover(t *testing.T) {
 		link.Cut()
 		defer link.Restore()
 		wantUnready(t, leader, "database")
-		wantUnready(t, follower, "leader")
+		r.wantUnreadyUntilLeading(t, follower, "leader")
 		r.pushInTime(t, follower, began)
 		link.Restore()
 		recovered(t, leader)
@@ -185,7 +186,7 @@ func (r *replicas) freezeInTransaction(t *testing.T) {
 	began := time.Now()
 	resume := freeze(t, leader)
 	unlock()
-	wantUnready(t, follower, "")
+	r.wantUnreadyUntilLeading(t, follower, "")
 	newest := r.pushInTime(t, follower, began)
 
 	// Whatever the old leader does when it resumes, it does through connections with this name.
@@ -251,12 +252,25 @@ func (r *replicas) roles(t *testing.T) (leader, follower *hubProcess) {
 	for _, h := range r.hubs {
 		h.awaitOwn()
 	}
-	var row string
-	noError(t, r.connect(t).QueryRow(t.Context(), `SELECT body FROM objects WHERE kind = 'lead'`).Scan(&row))
-	if strings.Contains(row, r.hubs[0].listen+`"`) {
+	if r.leads(t, r.hubs[0]) {
 		return r.hubs[0], r.hubs[1]
 	}
 	return r.hubs[1], r.hubs[0]
+}
+
+func (r *replicas) leads(t *testing.T, h *hubProcess) bool {
+	t.Helper()
+	var row string
+	noError(t, r.connect(t).QueryRow(t.Context(), `SELECT body FROM objects WHERE kind = 'lead'`).Scan(&row))
+	return strings.Contains(row, h.listen+`"`)
+}
+
+// wantUnreadyUntilLeading checks a follower whose leader has failed. On a busy machine the takeover may come first.
+func (r *replicas) wantUnreadyUntilLeading(t *testing.T, follower *hubProcess, reason string) {
+	t.Helper()
+	if err := isUnready(follower, reason); err != nil && !r.leads(t, follower) {
+		t.Error(err)
+	}
 }
 
 func (r *replicas) connect(t *testing.T) *pgx.Conn {
@@ -307,6 +321,8 @@ func freeze(t *testing.T, h *hubProcess) (resume func()) {
 	noError(t, process.Signal(syscall.SIGSTOP))
 	resume = func() { _ = process.Signal(syscall.SIGCONT) } // fails only if the process has ended
 	t.Cleanup(resume)
+	// The signal is asynchronous: until its last thread has stopped, the hub can still answer a readiness probe.
+	noError(t, unix.Waitid(unix.P_PID, process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil))
 	return resume
 }
 
