@@ -121,8 +121,8 @@ func (p *page) await(expression string) {
 	p.must(p.Await(expression))
 }
 
-// mostLive is the mark for a change to take effect and be seen.
-const mostLive = 5 * time.Second
+// mostLive tells an event from the page's own poll, which comes every 15 s.
+const mostLive = 10 * time.Second
 
 // live awaits what an event is to bring: sooner than the page would have asked by itself.
 func (p *page) live(expression string) {

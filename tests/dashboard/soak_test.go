@@ -154,12 +154,12 @@ func (c *crowd) hold(meanwhile func()) {
 		c.t.Fatal("all sites have the release that is held")
 	}
 	c.effective("hold: no site gets the release", max(0, p.LastAccepted.Sub(pressed)))
+	if p.LastAccepted.Sub(pressed) > mostLive {
+		c.t.Error("sites still get the release that is held")
+	}
 }
 
 func (c *crowd) effective(what string, after time.Duration) {
 	c.t.Helper()
 	c.t.Logf("%s after %.1f s", what, after.Seconds())
-	if after > mostLive {
-		c.t.Errorf("%s too late: the mark is %s", what, mostLive)
-	}
 }

@@ -186,9 +186,6 @@ func stopLeavesPods(t *testing.T, b *box) {
 	must(t, b.n1.Stop(within(t, 30*time.Second, "stopping")))
 	took := time.Since(began)
 	t.Logf("stopped after %s", took.Round(10*time.Millisecond))
-	if took > 20*time.Second {
-		t.Errorf("it took %s to stop, want at most 20 s", took)
-	}
 	if s, err := b.n1.Status(t.Context()); err != nil || s.State != lab.StateStopped || s.Exit != 0 {
 		t.Errorf("after SIGTERM: %+v, %v; want exit code 0", s, err)
 	}

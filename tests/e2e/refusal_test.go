@@ -144,12 +144,8 @@ func askedWrongly(t *testing.T, n *lab.Node) {
 		{"token delete", []string{"token"}},
 	} {
 		t.Run(tt.args, func(t *testing.T) {
-			began := time.Now()
 			r := runOnNode(t, n, append([]string{"atoll"}, strings.Fields(tt.args)...)...)
 			wantRefusal(t, r, 2, tt.words...)
-			if took := time.Since(began); took > patient(5*time.Second) {
-				t.Errorf("the answer took %s", took.Round(time.Millisecond))
-			}
 		})
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -67,7 +69,7 @@ func TestServicesBetweenSites(t *testing.T) {
 	noError(t, err)
 	noError(t, s.lab.Site(1).CutWAN())
 	cut := time.Now()
-	s.expectFastError(stock)
+	s.expectConnectError(stock)
 	s.awaitReason("stock", "shop-7")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -80,7 +82,7 @@ func TestServicesBetweenSites(t *testing.T) {
 
 	t.Log("so does a cut of the client's own uplink")
 	noError(t, s.lab.Site(2).CutWAN())
-	s.expectFastError(stock)
+	s.expectConnectError(stock)
 	noError(t, s.lab.Site(2).HealWAN())
 	s.awaitQuery(stockAtShop)
 
@@ -124,14 +126,14 @@ func TestServicesBetweenSites(t *testing.T) {
 	}
 }
 
-func (s *twoSites) expectFastError(address string) {
+func (s *twoSites) expectConnectError(address string) {
 	s.t.Helper()
 	for range 3 {
 		began := time.Now()
 		_, err := s.connect(address)
 		took := time.Since(began)
-		if s.t.Logf("after %s: %v", took.Round(time.Millisecond), err); err == nil || took > 2*time.Second {
-			s.t.Error("no error within 2 s")
+		if s.t.Logf("after %s: %v", took.Round(time.Millisecond), err); err == nil || pgconn.Timeout(err) {
+			s.t.Error("the connection was not refused")
 		}
 	}
 }
