@@ -27,6 +27,7 @@ test:             ## the unit tests, and a whole shop on real nodes; PART=all ru
 	scripts/test $(PART)
 
 soak:             ## the long tests, the most urgent first; FOR=60m limits the time, and PART=shop the tests
+	$(if $(filter status list,$(MAKECMDGOALS)),$(error use scripts/soak status, or scripts/soak list))
 	scripts/soak $(PART)
 
 lint:             ## what is wrong without running it: formatting, vet, staticcheck, errors, shellcheck, vulnerabilities

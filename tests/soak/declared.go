@@ -21,7 +21,7 @@ var systemDirs = []string{"tests/fleet", "tests/site", "tests/e2e", "tests/dashb
 
 var (
 	declaration = regexp.MustCompile(
-		`^tier\.(Smoke|CI|Full|Soak)\(t, (?:(\d+) \* )?time\.(Minute|Second)((?:, tier\.\w+)*)\)$`)
+		`^tier\.(Smoke|CI|Full|Soak)\(t, (?:([1-9]\d*) \* )?time\.(Minute|Second)((?:, tier\.\w+)*)\)$`)
 	fuzzTarget = regexp.MustCompile(`(?m)^func (Fuzz\w*)\(`)
 )
 
@@ -46,8 +46,8 @@ func declaredTests(tree fs.FS) ([]unit, error) {
 				units = append(units, u)
 			case strings.HasPrefix(first, "tier.Manual("):
 			case slices.Contains(systemDirs, dir) || strings.HasPrefix(first, "tier."):
-				problems = append(problems, fmt.Errorf("%s: %s must begin with a line like tier.Soak(t, 5*time.Minute, tier.VM)",
-					fset.Position(fn.Pos()), fn.Name))
+				problems = append(problems, fmt.Errorf("%s: %s must begin with a line like tier.Soak(t, 5*time.Minute), "+
+					"with the duration as N*time.Minute or N*time.Second", fset.Position(fn.Pos()), fn.Name))
 			}
 		}
 		return nil

@@ -30,6 +30,9 @@ type executor struct {
 }
 
 func (e executor) execute(ctx context.Context, u unit, seed uint32) (row, error) {
+	if err := e.link(ctx, u); err != nil {
+		return row{}, fmt.Errorf("link the tests of %s: %w\nTry:   the compiler's messages above", u.dir, err)
+	}
 	if given, err := strconv.ParseUint(os.Getenv("ATOLL_SEED"), 10, 32); err == nil {
 		seed = uint32(given)
 	}
@@ -38,6 +41,7 @@ func (e executor) execute(ctx context.Context, u unit, seed uint32) (row, error)
 		return row{}, err
 	}
 	defer log.Close()
+	fmt.Fprintf(e.out, "         log     %s\n", log.Name())
 
 	r := row{seed: seed}
 	env, ended := provide(ctx, u.needs, log)
@@ -60,8 +64,16 @@ func (e executor) execute(ctx context.Context, u unit, seed uint32) (row, error)
 			fmt.Fprintf(e.out, "         | %.200s\n", line)
 		}
 	}
-	fmt.Fprintf(e.out, "         log     %s\n", log.Name())
 	return r, err
+}
+
+func (e executor) binary(u unit) string { return filepath.Join(e.binaries, fileName(u.dir)+".test") }
+
+func (e executor) link(ctx context.Context, u unit) error {
+	if _, err := os.Stat(e.binary(u)); err == nil || u.test == "" {
+		return nil
+	}
+	return command(ctx, os.Stderr, stepsScript, "link", u.dir, e.binary(u)).Run()
 }
 
 // provide installs the needs, and returns the variables by which tests find them.
@@ -76,16 +88,11 @@ func provide(ctx context.Context, needs []string, log *os.File) ([]string, error
 	return strings.FieldsFunc(printed.String(), func(r rune) bool { return r == '\n' }), err
 }
 
-// start runs the unit to its end, and returns its duration without that of linking.
+// start runs the unit to its end, and returns its duration.
 func (e executor) start(ctx context.Context, u unit, env []string, log *os.File) (time.Duration, error) {
 	program, args, limit := stepsScript, u.step, hangLimit(u)
 	if u.test != "" {
-		program, args = filepath.Join(e.binaries, fileName(u.dir)+".test"), testFlags(u, limit)
-		if _, err := os.Stat(program); err != nil {
-			if err := command(ctx, log, stepsScript, "link", u.dir, program).Run(); err != nil {
-				return 0, err
-			}
-		}
+		program, args = e.binary(u), testFlags(u, limit)
 	}
 	// A test ends itself a minute earlier, and prints its goroutines.
 	ctx, cancel := context.WithTimeoutCause(ctx, limit+time.Minute, fmt.Errorf("no end after %s", limit))
@@ -94,6 +101,9 @@ func (e executor) start(ctx context.Context, u unit, env []string, log *os.File)
 	cmd.Dir, cmd.Env = u.dir, slices.Concat(u.env, os.Environ(), env)
 	began := time.Now()
 	err := cmd.Run()
+	if cmd.Process != nil {
+		_ = cmd.Cancel() // a test that panics or times out leaves its children running
+	}
 	return time.Since(began), errors.Join(err, context.Cause(ctx))
 }
 

@@ -60,11 +60,9 @@ func dispatch(ctx context.Context, words []string) error {
 func newSoak(words []string) (s *soak, err error) {
 	s = &soak{root: ".", commit: commit(), since: time.Now().Add(-freshFor), out: os.Stdout}
 	if text := os.Getenv("FOR"); text != "" {
-		limit, err := time.ParseDuration(text)
-		if err != nil || limit <= 0 {
+		if s.limit, err = time.ParseDuration(text); err != nil || s.limit <= 0 {
 			return nil, fmt.Errorf("FOR=%s is no positive duration\nTry:   FOR=60m or FOR=2h", text)
 		}
-		s.until = time.Now().Add(limit)
 	}
 	if text := os.Getenv("SINCE"); text != "" {
 		if s.since, err = time.Parse(time.DateOnly, text); err != nil {

@@ -14,12 +14,11 @@ func (r row) stale(since time.Time) bool { return r.result != passed || r.date.B
 // after returns the row to record when r follows the row before.
 func (r row) after(before row) row {
 	switch {
-	case !before.hasFailed():
-	case r.result == skipped: // a machine that cannot run the test must not hide its failure
-		return before
-	case r.commit != before.commit:
-	case r.result == passed || before.result == flaky:
-		r.result = flaky
+	case r.result == skipped && before.result != "" && before.result != skipped:
+		return before // a machine that cannot run the test must not erase what another has found
+	case !before.hasFailed() || r.commit != before.commit:
+	case r.result == passed || r.result == flaky || before.result == flaky:
+		r.result, r.seed = flaky, before.seed
 	default:
 		r.result = broken
 	}

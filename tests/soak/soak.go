@@ -17,8 +17,9 @@ import (
 type soak struct {
 	root, commit string
 	all, chosen  []unit
-	since        time.Time // older passes are stale
-	until        time.Time // zero without a limit
+	since        time.Time     // older passes are stale
+	limit        time.Duration // zero for none
+	began        time.Time
 	out          io.Writer
 	execute      func(ctx context.Context, u unit, seed uint32) (row, error)
 }
@@ -29,6 +30,8 @@ func (s *soak) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.began = time.Now()
+	fmt.Fprintf(s.out, "soak: %d units are selected; Ctrl-C ends the running one\n", len(s.chosen))
 	counts := map[result]int{}
 	for _, u := range initial.order(s.chosen, s.commit, s.since) {
 		outcome, err := s.runUnit(ctx, u, initial[u.name])
@@ -42,11 +45,13 @@ func (s *soak) run(ctx context.Context) error {
 		counts[passed], bad, counts[flaky], counts[skipped], left)
 	switch {
 	case ctx.Err() != nil:
-		return errors.New("interrupted; the finished units are recorded\nTry:   the same command, to continue")
+		return errors.New("interrupted; the finished units are recorded\nTry:   the same command, which begins with the others")
 	case bad+counts[flaky] > 0:
-		return errors.New("some units failed\nTry:   their logs in " + logDir + ", then scripts/soak NAME")
+		return errors.New("some units have failed on this code\nTry:   their logs in " + logDir + "; a pass counts after a change")
+	case left == len(s.chosen) && s.limit == 0:
+		return errors.New("another soak in this checkout has taken these units\nTry:   scripts/soak status")
 	case left == len(s.chosen):
-		return errors.New("no unit fits the time, or another soak has run them\nTry:   a longer time, such as FOR=30m")
+		return fmt.Errorf("no free unit fits %s\nTry:   a longer time, such as FOR=40m", s.limit)
 	case counts[passed] == 0:
 		return errors.New("every unit was skipped\nTry:   the reasons above")
 	}
@@ -70,7 +75,7 @@ func (s *soak) runUnit(ctx context.Context, u unit, before row) (outcome result,
 	if before.hasFailed() {
 		seed = before.seed
 	}
-	for (outcome == "" || outcome == failed) && ctx.Err() == nil && (s.until.IsZero() || time.Until(s.until) >= takes) {
+	for (outcome == "" || outcome == failed) && ctx.Err() == nil && (s.limit == 0 || time.Since(s.began)+takes <= s.limit) {
 		fmt.Fprintf(s.out, "%s start   %s, about %s\n", time.Now().Format(time.TimeOnly), u.name, takes)
 		r, err := s.execute(ctx, u, seed)
 		if ctx.Err() != nil {

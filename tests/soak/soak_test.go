@@ -86,16 +86,19 @@ func TestRetry(t *testing.T) {
 		s.commit = "fixed"
 		checktest.NoError(t, s.run(t.Context()))
 		s.want(t, "a b c", passed, broken, passed)
+		s.results["a"] = []result{skipped}
+		checktest.NoError(t, s.run(t.Context()))
+		s.want(t, "b a c", passed, passed, passed)
 	})
 }
 
 func TestStartsOnlyWhatFits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t, "a", "b", "c")
-		s.all[2].takes, s.until = time.Minute, time.Now().Add(15*time.Minute)
+		s.all[2].takes, s.limit = time.Minute, 15*time.Minute
 		checktest.NoError(t, s.run(t.Context()))
 		s.want(t, "a c", passed, "", passed)
-		if s.until = time.Now().Add(time.Second); s.run(t.Context()) == nil {
+		if s.limit = time.Second; s.run(t.Context()) == nil {
 			t.Error("a soak that ran nothing has passed")
 		}
 	})
@@ -137,6 +140,10 @@ func TestTableKeepsTheLatestOfAMerge(t *testing.T) {
 	checktest.NoError(t, checktest.Must(readTable(s.file())).write(s.file(), s.all))
 	if got := string(checktest.Must(os.ReadFile(s.file()))); got != tableHeader+"\n"+latest {
 		t.Errorf("the table is:\n%s", got)
+	}
+	checktest.NoError(t, os.WriteFile(s.file(), []byte("a\tpassed\tnew\t2026-01-03T00:00:00Z\t5\t8\t0\n"+latest), 0o644))
+	if r := checktest.Must(readTable(s.file()))["a"]; r.result != flaky || r.seed != 7 {
+		t.Errorf("another machine's pass hides the failure of the same code: %s, seed %d", r, r.seed)
 	}
 	checktest.NoError(t, os.WriteFile(s.file(), []byte(latest+"<<<<<<< HEAD\n"), 0o644))
 	if err := s.run(t.Context()); err == nil || !strings.Contains(err.Error(), "status.tsv:2") {

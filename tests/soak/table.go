@@ -56,8 +56,10 @@ func readTable(file string) (table, error) {
 			return nil, fmt.Errorf("%s:%d: not a result: %w\nTry:   delete that line", file, i+1, err)
 		}
 		// Git merges the table by keeping the lines of both sides.
-		if r.date.After(rows[name].date) {
-			rows[name] = r
+		if other := rows[name]; r.date.After(other.date) {
+			rows[name] = r.after(other)
+		} else if r != other {
+			rows[name] = other.after(r)
 		}
 	}
 	return rows, nil

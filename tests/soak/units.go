@@ -162,7 +162,7 @@ func (u unit) parts() (names []string) {
 	return names
 }
 
-// named returns the units that the words name as a part, a tier, a test or a unit, in the order of the words.
+// named returns the units that the words name by part, tier, directory, test or unit, in the order of the words.
 func named(units []unit, words []string) ([]unit, error) {
 	if len(words) == 0 {
 		return units, nil
@@ -175,7 +175,8 @@ func named(units []unit, words []string) ([]unit, error) {
 			for _, part := range u.parts() {
 				known[part] = true
 			}
-			if word == "" || !slices.Contains(append(u.parts(), u.name, u.tier, u.test), word) {
+			isWord := func(name string) bool { return name != "" && strings.EqualFold(name, word) }
+			if !slices.ContainsFunc(append(u.parts(), u.name, u.tier, u.test, u.dir), isWord) {
 				continue
 			}
 			if !taken[u.name] {
@@ -184,7 +185,7 @@ func named(units []unit, words []string) ([]unit, error) {
 			found, taken[u.name] = true, true
 		}
 		if !found {
-			return nil, fmt.Errorf("there is no part or test %q\nTry:   a name from `scripts/soak status`, or a part: %s",
+			return nil, fmt.Errorf("the soak has no %q\nTry:   a name from `scripts/soak status`, a tier, or a part: %s",
 				word, strings.Join(slices.Sorted(maps.Keys(known)), " "))
 		}
 	}

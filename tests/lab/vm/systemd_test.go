@@ -113,7 +113,7 @@ exit $failed
 
 // TestSystemd takes a box with systemd through its life: installation, restart of the service, reboot, and removal.
 func TestSystemd(t *testing.T) {
-	tier.Soak(t, 20*time.Minute, tier.VM)
+	tier.Soak(t, 30*time.Minute, tier.VM)
 	h, root := prepare(t)
 	debian, err := vm.Debian(t.Context(), filepath.Join(root, "out", "vm"))
 	if err != nil {
