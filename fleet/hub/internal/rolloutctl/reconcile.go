@@ -74,6 +74,13 @@ func (c *Controller) load(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, known := range c.history.Active { // step sees no difference once the history is replaced
+		for _, stored := range rollouts {
+			if stored.Name == known.Name {
+				c.auditOverride(known, stored)
+			}
+		}
+	}
 	superseded := h.Supersede(time.Now())
 	deferred := false // Reassign may have put off edits that it would now apply
 	c.update(func() {
@@ -95,6 +102,13 @@ func (c *Controller) load(ctx context.Context) error {
 		}
 	}
 	return c.observe(ctx, nil)
+}
+
+func (c *Controller) auditOverride(known, stored *history.Rollout) {
+	if stored.Spec.Override != known.Spec.Override {
+		c.cfg.Audit("rollout.override", stored.SteeredBy,
+			"rollout", known.Name, "override", stored.Spec.Override, "reason", stored.Spec.Reason)
+	}
 }
 
 // observe reads the named sites again (nil: all).
@@ -122,9 +136,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	if err != nil || stored == nil { // a deletion triggers a reload
 		return next, err
 	}
-	if stored.Spec.Override != r.Spec.Override {
-		c.cfg.Audit("rollout.override", stored.SteeredBy, "rollout", r.Name, "override", stored.Spec.Override, "reason", stored.Spec.Reason)
-	}
+	c.auditOverride(r, stored)
 	retargeted := false
 	c.update(func() { retargeted = c.history.Steer(r, stored) })
 	if retargeted {
