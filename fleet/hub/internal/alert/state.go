@@ -46,6 +46,7 @@ type Member struct {
 type candidate struct {
 	Finding
 	first, seen time.Time
+	worsened    time.Time // when a warning last became critical
 }
 
 type resolution struct {
@@ -61,7 +62,15 @@ func (c *candidate) began() time.Time {
 	return c.Since
 }
 
-func (c *candidate) due() time.Time { return latest(c.began().Add(c.Delay), c.NotBefore) }
+// due does not count the time as a warning towards the shorter delay of a critical problem: a volume that has lacked a
+// copy for minutes may still take seconds to move.
+func (c *candidate) due() time.Time {
+	began := c.began()
+	if c.Critical && c.Since.IsZero() {
+		began = latest(began, c.worsened)
+	}
+	return latest(began.Add(c.Delay), c.NotBefore)
+}
 
 // Step advances the state to the findings of this moment, and reports whether Groups must be stored again.
 func (s *State) Step(found []Finding, now time.Time) (changed bool) {
@@ -129,6 +138,8 @@ func (s *State) observe(found []Finding, now time.Time) (changed bool) {
 		if c == nil || f.Type == alertapi.SiteLost && !f.Since.Equal(c.Since) { // mayBeAwayFor applies to each absence
 			c = &candidate{first: now}
 			s.pending[f.Key] = c
+		} else if f.Critical && !c.Critical {
+			c.worsened = now
 		}
 		c.Finding, c.seen = *f, now
 	}

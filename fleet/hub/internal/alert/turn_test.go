@@ -47,6 +47,22 @@ func TestOrderedRebootsPageNobody(t *testing.T) {
 	w.expect("firing critical store-0: node n3 is down (2 of 3 nodes ready)")
 }
 
+func TestAVolumeThatMovesForARebootPagesOnlyIfItStaysAway(t *testing.T) {
+	w := newWorld(t, 1)
+	w.reboot(0)
+	volumeIs := func(state string, lasting time.Duration) {
+		w.sites[0].Status.Storage = &api.SiteStorage{Volumes: []api.SiteVolume{{Claim: "shop/db", State: state}}}
+		w.run(lasting)
+	}
+	for range 3 {
+		volumeIs("degraded", time.Minute)
+		volumeIs("unavailable", 15*time.Second)
+	}
+	w.expect()
+	w.run(30 * time.Second)
+	w.expectSome("volume shop/db is unavailable")
+}
+
 func TestAnOverdueRebootIsNamed(t *testing.T) {
 	for _, givenUp := range []bool{false, true} {
 		w := newWorld(t, 1)
