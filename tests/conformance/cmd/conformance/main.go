@@ -31,7 +31,7 @@ type options struct {
 	binary         string
 	kubeconfig     string
 	out            string
-	limit          time.Duration
+	limit, slice   time.Duration
 	storage        bool
 	buildOnly      bool
 	noBuild        bool
@@ -39,6 +39,12 @@ type options struct {
 	resume, down   bool
 	parallel, solo bool
 }
+
+const (
+	minSlice = 5 * time.Minute
+	// sliceCleanup is the end of a slice, in which interrupted tests delete their objects and the lab is removed.
+	sliceCleanup = 2 * time.Minute
+)
 
 var (
 	errUsage  = errors.New("asked wrongly")
@@ -77,6 +83,7 @@ func parse(args []string, home string) (options, error) {
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "run on the cluster of this `file` instead of a lab; its nodes must have the images")
 	f.StringVar(&o.out, "out", filepath.Join(home, "out/conformance"), "`folder` for results")
 	f.DurationVar(&o.limit, "limit", 40*time.Minute, "end a batch after so long; its other tests count as not run")
+	f.DurationVar(&o.slice, "slice", 0, "continue the last run with the tests that have no result, and end after so long")
 	f.BoolVar(&o.storage, "storage", false, "run the external storage suite on the class replicated instead of the conformance tests")
 	f.BoolVar(&o.buildOnly, "build-only", false, "build the suite and the images, run nothing")
 	f.BoolVar(&o.noBuild, "no-build", false, "use the suite that an earlier run has compiled")
@@ -105,6 +112,9 @@ func parse(args []string, home string) (options, error) {
 	if o.procs < 1 || o.servers < 1 || o.nodes < o.servers {
 		return wrong("--procs %d, --nodes %d, --servers %d: must be at least 1, and no more servers than nodes", o.procs, o.nodes, o.servers)
 	}
+	if o.slice != 0 && o.slice < minSlice {
+		return wrong("--slice %s: must be at least %s", o.slice, minSlice)
+	}
 	var err error
 	if o.focus, err = compile(focus); err != nil {
 		return wrong("--focus: %v", err)
@@ -127,6 +137,7 @@ const usage = `Runs the conformance tests of Kubernetes on a node, all or some. 
   scripts/conformance --nodes 3 --servers 3                 all of them, on a site of three servers
   scripts/conformance --focus 'sig-network.*Services'       some
   scripts/conformance --resume                              those that have not passed
+  scripts/conformance --slice 20m                           the next 20 minutes of a run
 
 `
 
@@ -248,12 +259,16 @@ func chosen(all []suite.Test, o options) []suite.Test {
 
 func runBatches(ctx context.Context, programs suite.Programs, all, tests []suite.Test, c *cluster, o options) error {
 	results := suite.Results{}
-	if o.resume {
+	if o.resume || o.slice > 0 {
 		var err error
 		if results, err = suite.Load(o.out); err != nil {
 			return err
 		}
-		tests = results.Left(tests)
+		if o.resume {
+			tests = results.Left(tests)
+		} else {
+			tests = results.Pending(tests)
+		}
 	} else if err := os.RemoveAll(o.out); err != nil {
 		return err
 	}
@@ -261,13 +276,27 @@ func runBatches(ctx context.Context, programs suite.Programs, all, tests []suite
 		return err
 	}
 	tests = results.SkipExcluded(tests)
+	results.Expect(tests)
 	step("%d of %d conformance tests on %s, %d node(s)", len(tests), len(all), c.version, len(c.names))
 	for _, b := range suite.Plan(tests) {
+		limit := o.limit
+		if o.slice > 0 {
+			left := o.slice - sliceCleanup - time.Since(start)
+			if left < time.Minute {
+				step("the slice is over: run the same command again for the tests that have not run")
+				break
+			}
+			limit = min(limit, left)
+			b.Name += time.Now().Format("-0102-150405") // keeps the logs of earlier slices
+		}
 		step("batch %s: %d tests; see %s", b.Name, len(b.Tests), filepath.Join(o.out, b.Name, "output.log"))
 		began := time.Now()
 		done, err := programs.Run(ctx, b, suite.Options{
-			Kubeconfig: c.kubeconfig, Kubectl: c.kubectl, Nodes: len(c.names), Procs: o.procs, Limit: o.limit, Out: filepath.Join(o.out, b.Name),
+			Kubeconfig: c.kubeconfig, Kubectl: c.kubectl, Nodes: len(c.names), Procs: o.procs, Limit: limit, Out: filepath.Join(o.out, b.Name),
 		})
+		if o.slice > 0 {
+			suite.Results(done).Postpone()
+		}
 		results.Add(done)
 		if saveErr := results.Save(o.out); saveErr != nil {
 			return errors.Join(err, saveErr)
