@@ -5,3 +5,5 @@ var ErrUnknown = errUnknown
 
 // Local is the machine that tests run on.
 var Local System = local{}
+
+const TryHostRules = tryHostRules

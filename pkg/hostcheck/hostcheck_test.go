@@ -230,6 +230,8 @@ func TestChecks(t *testing.T) {
 
 		{"kernel without nftables", tries(hostcheck.TryNFTables, "", hostcheck.ErrUnknown), "nftables", hostcheck.Fail, "does not have it", "CONFIG_NF_TABLES", false},
 		{"kernel with half of nftables", tries(hostcheck.TryNFTables, "", errors.New("no numgen")), "nftables", hostcheck.Fail, "no numgen", "NFT_NUMGEN", false},
+		{"nft crashes beside the host's rules", tries(hostcheck.TryHostRules, "", errors.New("segmentation fault")), "nftables", hostcheck.Fail, "own rules", "nft list ruleset", true},
+		{"dry run on a busy machine", tries(hostcheck.TryHostRules, "", context.DeadlineExceeded), "nftables", hostcheck.Warn, "no answer", "less busy", true},
 		{"nftables not allowed", tries(hostcheck.TryNFTables, "", syscall.EPERM), "nftables", hostcheck.Fail, "not permitted", "--privileged", false},
 		{"overlay not allowed", tries(hostcheck.TryOverlay, "", syscall.EPERM), "overlayfs", hostcheck.Fail, "not permitted", "--privileged", false},
 		{"nftables on a busy machine", tries(hostcheck.TryNFTables, "", context.DeadlineExceeded), "nftables", hostcheck.Warn, "no answer", "less busy", true},

@@ -2,6 +2,7 @@ package hostcheck
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,8 @@ func (local) Try(ctx context.Context, what Trial, arg string) error {
 		f = func() error { return inNewNetwork(func() error { return makeLink(arg) }) }
 	case TryNFTables:
 		f = func() error { return inNewNetwork(func() error { return applyRules(ctx, arg) }) }
+	case tryHostRules:
+		f = func() error { return dryRun(ctx, arg) }
 	case TryOverlay:
 		f = func() error { return mountOverlay(arg) }
 	case TryCreate:
@@ -157,14 +160,35 @@ func applyRules(ctx context.Context, program string) error {
 	if err := askNFTables(); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, program, "-f", "-")
-	cmd.Stdin = strings.NewReader(rules)
+	return runNFT(ctx, program, rules, "-f", "-")
+}
+
+// dryRules make nft read the host's sets, as a node's writes do. They have no base chain, because the kernel registers
+// hooks even for a transaction that it then discards.
+const dryRules = `add table ip atoll-check
+add set ip atoll-check addresses { type ipv4_addr; }
+add element ip atoll-check addresses { 192.0.2.1 }
+add chain ip atoll-check unused
+add rule ip atoll-check unused ip saddr @addresses accept
+`
+
+// dryRun checks a write in the host's network namespace, and commits nothing.
+func dryRun(ctx context.Context, program string) error {
+	err := runNFT(ctx, cmp.Or(program, "nft"), dryRules, "--check", "-f", "-")
+	if errors.Is(err, exec.ErrNotFound) { // as in applyRules, a machine needs no nft of its own
+		return nil
+	}
+	return err
+}
+
+func runNFT(ctx context.Context, program, input string, args ...string) error {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
-	if err != nil {
-		first, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+	if first, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n"); err != nil && first != "" {
 		return fmt.Errorf("%w: %s", err, first)
 	}
-	return nil
+	return err
 }
 
 func askNFTables() error {

@@ -50,6 +50,9 @@ const (
 	trialLimit        = 10 * time.Second // for one trial: a hung mount must not hang the start
 )
 
+// tryHostRules is a dry run of the nft binary in its argument beside the host's own rules.
+const tryHostRules Trial = "nftables dry run"
+
 // machine is a Config with the defaults filled in, and readers for the forms that files of /proc have.
 type machine struct {
 	Config

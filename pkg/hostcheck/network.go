@@ -29,6 +29,20 @@ func checkNFTables(ctx context.Context, m *machine) finding {
 	case err != nil:
 		return fail("boot a kernel with CONFIG_NF_TABLES_IPV4, NFT_CT, NFT_NAT, NFT_MASQ, NFT_FIB_IPV4, NFT_NUMGEN and NFT_REJECT", "the kernel does not take the rules that Services are made of: %v", err)
 	}
+	return checkHostRules(ctx, m)
+}
+
+// checkHostRules finds rules of other software that break an nft which works in an empty network namespace.
+func checkHostRules(ctx context.Context, m *machine) finding {
+	switch err := m.try(ctx, tryHostRules, m.NFT); {
+	case unanswered(err):
+		return busy()
+	case err != nil:
+		f := fail("find the firewall's tables with `nft list ruleset` and remove their named sets, or upgrade atoll",
+			"nft fails beside this machine's own rules, so Services and policies cannot be written: %v", err)
+		f.minor = true // the site still needs this node's datastore vote, and an upgrade needs a running node
+		return f
+	}
 	return ok("takes the rules of Services and policies")
 }
 
