@@ -88,6 +88,11 @@ build_pause() {
 	host_go run ./cmd/ociimage -arch "$GOARCH" -name "$PAUSE_IMAGE" -user 65535:65535 -out "$STAGE/images/pause.tar" "$WORK/pause"
 }
 
+build_nftcompat() {
+	"$CC" -Os -Wall -Wextra -Werror -shared -fPIC -Wl,--build-id=none -Wl,-z,noexecstack -s \
+		-o "$STAGE/lib/debian/nftcompat.so" nftcompat/nftcompat.c
+}
+
 # Debian's binaries with the libraries and the loader that they share; hosttools starts them.
 collect_debian() {
 	"$ROOT/scripts/bundle/debs.sh" "$WORK/debian" nftables e2fsprogs
@@ -145,6 +150,7 @@ keep_out
 	build_hosttools
 	build_pause
 	collect_debian
+	build_nftcompat
 	step "bundle $GOARCH: pack"
 	pack
 	echo "$hash" >"$PAYLOAD/.inputs"

@@ -67,6 +67,7 @@ func steps() []unit {
 		step("telemetry/relay", 4, "long ./fleet/hub/internal/relay", "Prometheus", "Mosquitto"),
 		step("sops/render", 1, "long ./fleet/render -run TestSops", "Sops"),
 		step("registry/buckets", 3, "long ./fleet/internal/objects ./fleet/hub/internal/selfbackup ./internal/s3", "S3"),
+		step("network/nftables", 1, "long ./tests/nftables", "Nftables"),
 		step("registry/conformance", 4, "run scripts/conformance-registry"),
 		step("leases/lost", 20, "long ./pkg/node -run TestLostLeadership"),
 		step("external/databases", 3, "long ./pkg/datastore/external", "Databases", "Etcd"),

@@ -483,7 +483,8 @@ func TestCarried(t *testing.T) {
 	for _, command := range [][]string{{"runc", "--version"}, {"containerd-shim-runc-v2", "-v"}, {"nft", "--version"}, {"aux/mke2fs", "-V"}, {"aux/e2fsck", "-V"}} {
 		cmd := exec.Command(filepath.Join(paths.Bin, command[0]), command[1:]...)
 		cmd.Env = []string{}
-		if out, err := cmd.CombinedOutput(); err != nil {
+		// The loader only warns about a library that it cannot preload.
+		if out, err := cmd.CombinedOutput(); err != nil || bytes.Contains(out, []byte("ld.so")) {
 			t.Errorf("%v: %v: %s", command, err, out)
 		}
 	}

@@ -19,7 +19,12 @@ func debian(name string, args []string) int {
 	}
 	lib := filepath.Join(filepath.Dir(filepath.Dir(self)), "lib", "debian")
 	loader := map[string]string{"amd64": "ld-linux-x86-64.so.2", "arm64": "ld-linux-aarch64.so.1"}[runtime.GOARCH]
-	command := append([]string{loader, "--library-path", lib, "--argv0", name, filepath.Join(lib, name)}, args...)
+	command := []string{loader, "--library-path", lib, "--argv0", name}
+	if name == "nft" {
+		// See ../nftcompat. The library is named without its directory, because the loader splits this value at spaces.
+		command = append(command, "--preload", "nftcompat.so")
+	}
+	command = append(append(command, filepath.Join(lib, name)), args...)
 	err = syscall.Exec(filepath.Join(lib, loader), command, os.Environ())
 	return complain(exitUsage, name, "start %s: %v", filepath.Join(lib, loader), err)
 }
