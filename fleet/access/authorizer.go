@@ -42,6 +42,18 @@ func (a Authorizer) Authorize(_ context.Context, q authorizer.Attributes) (autho
 	return authorizer.DecisionNoOpinion, "", nil
 }
 
+// ConditionsAwareAuthorize implements authorizer.Authorizer. Grants have no conditions.
+func (a Authorizer) ConditionsAwareAuthorize(ctx context.Context, q authorizer.Attributes) authorizer.ConditionsAwareDecision {
+	return authorizer.ConditionsAwareDecisionFromParts(a.Authorize(ctx, q))
+}
+
+// EvaluateConditions implements authorizer.Authorizer.
+func (Authorizer) EvaluateConditions(
+	context.Context, authorizer.ConditionsAwareDecision, authorizer.ConditionsData,
+) (authorizer.Decision, string, error) {
+	return authorizer.DecisionDeny, "", authorizer.ErrorConditionEvaluationNotSupported
+}
+
 // bound returns the scope of somebody whom grants bind.
 func (a Authorizer) bound(who user.Info) (Scope, bool) {
 	if who == nil || slices.Contains(who.GetGroups(), user.SystemPrivilegedGroup) {

@@ -75,8 +75,7 @@ func newApp(s Streams) *cli.App {
 	app := cli.NewApp()
 	app.Name = "atoll"
 	app.Usage = "self-managing Kubernetes for small sites"
-	// containerd's own commands, which are linked, set the library's printer of versions to one of theirs.
-	app.HideVersion = true
+	app.HideVersion = true // the library's flag would print one line, without the components
 	app.Flags = []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version", DisableDefaultText: true}}
 	app.HideHelpCommand = true
 	app.EnableBashCompletion = true

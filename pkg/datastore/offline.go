@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/group"
@@ -76,12 +77,12 @@ func AbandonRecovery(ctx context.Context, dir string, groupID uint64) (bool, err
 	c, err := group.NewWAL(filepath.Join(dir, "log"), slog.New(slog.DiscardHandler)).Read()
 	var of etcdserverpb.Metadata
 	switch {
-	case errors.Is(err, fs.ErrNotExist), err == nil && (of.Unmarshal(c.Metadata) != nil || of.ClusterID != groupID):
+	case errors.Is(err, fs.ErrNotExist), err == nil && (proto.Unmarshal(c.Metadata, &of) != nil || of.GetClusterID() != groupID):
 		return false, nil // what this member had promised to the others is gone
 	case err != nil && !errors.Is(err, group.ErrDamaged): // that may be why it was interrupted
 		return false, err
 	}
-	if err != nil || !follows(ctx, dir, groupID, c.HardState.Commit) {
+	if err != nil || !follows(ctx, dir, groupID, c.HardState.GetCommit()) {
 		if err := atomicfile.Write(unequalFile(dir), nil, 0o600); err != nil {
 			return false, err
 		}

@@ -229,8 +229,8 @@ func (s *Store) reinstall(ctx context.Context, c card, m *etcdserverpb.Member, o
 	if err != nil {
 		return fmt.Errorf("check snapshot: %w", err)
 	}
-	if meta.Index < oldest {
-		return fmt.Errorf("its data ends at entry %d, and this member's log goes on from %d", meta.Index, oldest)
+	if meta.GetIndex() < oldest {
+		return fmt.Errorf("its data ends at entry %d, and this member's log goes on from %d", meta.GetIndex(), oldest)
 	}
 	if err := moveAside(s.cfg.Dir); err != nil {
 		return fmt.Errorf("move damaged data aside: %w", err)

@@ -454,7 +454,7 @@ func TestSoleMemberStartsAfterAnAbandonedRecovery(t *testing.T) {
 	logs := group.NewWAL(filepath.Join(n.dir, "log"), testLog(t, n.name))
 	contents := checktest.Must(logs.Read())
 	log := checktest.Must(logs.Open(contents.Snapshots[len(contents.Snapshots)-1]))
-	contents.HardState.Commit--
+	*contents.HardState.Commit--
 	checktest.NoError(t, errors.Join(log.Save(contents.HardState, nil), log.Close()))
 	interruptRecovery(t, n.dir)
 	if back, err := datastore.AbandonRecovery(t.Context(), n.dir, groupID); err != nil || !back {

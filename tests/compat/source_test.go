@@ -25,9 +25,12 @@ var harmless = map[string][]string{
 // TestSource compares each release's source with today's. Each check must also notice its mutations of today's source.
 func TestSource(t *testing.T) {
 	const first, second, third = released.Commit, released.SecondCommit, released.ThirdCommit
-	now := loadTree(t, root)
+	deps := todaysDependencies(t)
+	now := loadTree(t, root, deps)
 	old := map[string]*tree{
-		first: loadTree(t, released.Source(t)), second: loadTree(t, released.SecondSource(t)), third: loadTree(t, released.ThirdSource(t)),
+		first:  loadTree(t, released.Source(t), deps),
+		second: loadTree(t, released.SecondSource(t), deps),
+		third:  loadTree(t, released.ThirdSource(t), deps),
 	}
 	labels := map[*tree][]string{old[first]: firstLabels, old[second]: secondLabels, old[third]: thirdLabels}
 	type mutation struct{ release, dir, from, to, want string }

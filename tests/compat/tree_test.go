@@ -73,29 +73,41 @@ type tree struct {
 	listed   map[string]listed
 	packages map[string]*checked
 	edit     func(source []byte) []byte // nil, or a mutation
+	tolerate func(error)                // nil if type errors fail the test
 }
 
-func loadTree(t *testing.T, dir string) *tree {
+// todaysDependencies imports the packages of other modules at today's versions. The releases are checked against them
+// too, because their own versions would compile another Kubernetes.
+func todaysDependencies(t *testing.T) types.Importer {
 	t.Helper()
-	tr := &tree{fset: token.NewFileSet(), listed: map[string]listed{}, packages: map[string]*checked{}}
 	exports := map[string]string{}
-	for _, p := range goList(t, dir, "./...") {
-		if len(p.GoFiles) == 0 || p.Name == "main" {
-			continue
-		}
-		tr.listed[p.ImportPath] = p
+	for _, p := range goList(t, root, "./...") {
 		for _, path := range p.Imports {
-			if !within(path, module) {
+			if p.Name != "main" && !within(path, module) {
 				exports[path] = ""
 			}
 		}
 	}
-	for _, p := range goList(t, dir, append([]string{"-export"}, slices.Collect(maps.Keys(exports))...)...) {
+	for _, p := range goList(t, root, append([]string{"-export", "-deps"}, slices.Collect(maps.Keys(exports))...)...) {
 		exports[p.ImportPath] = p.Export
 	}
-	tr.foreign = importer.ForCompiler(tr.fset, "gc", func(path string) (io.ReadCloser, error) {
+	return importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		return os.Open(exports[path])
 	})
+}
+
+func loadTree(t *testing.T, dir string, foreign types.Importer) *tree {
+	t.Helper()
+	tr := &tree{fset: token.NewFileSet(), foreign: foreign, listed: map[string]listed{}, packages: map[string]*checked{}}
+	if dir != root {
+		// A release may use a dependency in ways that have ended. If that spoils a declaration, apidiff reports a change.
+		tr.tolerate = func(error) {}
+	}
+	for _, p := range goList(t, dir, "-find", "./...") {
+		if len(p.GoFiles) > 0 && p.Name != "main" {
+			tr.listed[p.ImportPath] = p
+		}
+	}
 	for path := range tr.listed {
 		_, err := tr.Import(path)
 		must(t, err)
@@ -136,8 +148,8 @@ func (tr *tree) check(p listed) (*checked, error) {
 		files = append(files, file)
 	}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
-	pkg, err := (&types.Config{Importer: tr}).Check(p.ImportPath, tr.fset, files, info)
-	if err != nil {
+	pkg, err := (&types.Config{Importer: tr, Error: tr.tolerate}).Check(p.ImportPath, tr.fset, files, info)
+	if err != nil && tr.tolerate == nil {
 		return nil, err
 	}
 	text := func(e ast.Expr) (string, bool) {

@@ -149,7 +149,7 @@ func New(deps Deps) *API {
 
 // Register adds the services for clients to a server that NewServer made.
 func (a *API) Register(g *grpc.Server) {
-	pb.RegisterKVServer(g, &kvServer{API: a})
+	pb.RegisterKVServer(g, newKineServer(a))
 	pb.RegisterWatchServer(g, &watchServer{API: a})
 	pb.RegisterLeaseServer(g, &leaseServer{API: a})
 	pb.RegisterClusterServer(g, &clusterServer{API: a})

@@ -1,8 +1,6 @@
 package etcdapi
 
 import (
-	"fmt"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/encoding"
@@ -11,60 +9,22 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// codec encodes etcd's messages with the methods that were generated for them. gRPC's own codec gets to the same methods, but by
-// reflection and with a wrapper for each message.
-type codec struct{ other encoding.CodecV2 }
+// codec is gRPC's own, with a limit on the depth of transactions.
+type codec struct{ encoding.CodecV2 }
 
-type generatedEncoder interface {
-	Size() int
-	MarshalToSizedBuffer(to []byte) (int, error)
-}
-
-type generatedDecoder interface {
-	Unmarshal(from []byte) error
-}
-
-func newCodec() codec { return codec{other: encoding.GetCodecV2(proto.Name)} }
-
-// Name implements encoding.CodecV2.
-func (codec) Name() string { return proto.Name }
-
-// Marshal implements encoding.CodecV2.
-func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	m, ok := v.(generatedEncoder)
-	if !ok {
-		return c.other.Marshal(v)
-	}
-	size := m.Size()
-	if mem.IsBelowBufferPoolingThreshold(size) {
-		buf := make([]byte, size)
-		if _, err := m.MarshalToSizedBuffer(buf); err != nil {
-			return nil, fmt.Errorf("encode %T: %w", v, err)
-		}
-		return mem.BufferSlice{mem.SliceBuffer(buf)}, nil
-	}
-	pool := mem.DefaultBufferPool()
-	buf := pool.Get(size)
-	if _, err := m.MarshalToSizedBuffer((*buf)[:size]); err != nil {
-		pool.Put(buf)
-		return nil, fmt.Errorf("encode %T: %w", v, err)
-	}
-	return mem.BufferSlice{mem.NewBuffer(buf, pool)}, nil
-}
+func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
 
 // Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	m, ok := v.(generatedDecoder)
-	if !ok {
-		return c.other.Unmarshal(data, v)
+	if _, ok := v.(*pb.TxnRequest); !ok {
+		return c.CodecV2.Unmarshal(data, v)
 	}
 	buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buf.Free() // the message has copies of what it needs
-	raw := buf.ReadOnlyData()
-	if _, ok := v.(*pb.TxnRequest); ok && !txnShallow(raw, maxTxnOps) {
+	if !txnShallow(buf.ReadOnlyData(), maxTxnOps) {
 		return rpctypes.ErrGRPCTooManyOps
 	}
-	return m.Unmarshal(raw)
+	return c.CodecV2.Unmarshal(mem.BufferSlice{buf}, v)
 }
 
 // Numbers of the fields by which a TxnRequest contains others.

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
@@ -86,7 +87,7 @@ func (t *stream) sendFragments(through int64, r *pb.WatchResponse) error {
 		size, n := around, 0
 		for n < len(events) {
 			// A field within a message takes a tag and a length of up to five bytes.
-			if size += events[n].Size() + 6; size > maxMessageBytes && n > 0 {
+			if size += proto.Size(events[n]) + 6; size > maxMessageBytes && n > 0 {
 				break
 			}
 			n++

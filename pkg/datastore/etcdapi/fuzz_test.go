@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // raw is a codec for messages that are bytes already.
@@ -30,10 +31,10 @@ var unaryMethods = []string{
 func FuzzRequests(f *testing.F) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 50 {
-		if b, err := randomRange(random).Marshal(); err == nil {
+		if b, err := proto.Marshal(randomRange(random)); err == nil {
 			f.Add(byte(0), b)
 		}
-		if b, err := randomTxn(random, 3).Marshal(); err == nil {
+		if b, err := proto.Marshal(randomTxn(random, 3)); err == nil {
 			f.Add(byte(1), b)
 		}
 	}
@@ -53,7 +54,7 @@ func FuzzRequests(f *testing.F) {
 // FuzzWatchRequests sends bytes as the requests of a watch stream.
 func FuzzWatchRequests(f *testing.F) {
 	for _, r := range []*pb.WatchCreateRequest{{}, {Key: []byte("k"), RangeEnd: []byte{0}, StartRevision: 1, PrevKv: true, Fragment: true, ProgressNotify: true, WatchId: 3}, {StartRevision: math.MaxInt64}} {
-		b, err := (&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}).Marshal()
+		b, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}})
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -68,7 +69,7 @@ func FuzzWatchRequests(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		end, err := (&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{StartRevision: -1}}}).Marshal()
+		end, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{StartRevision: -1}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +88,7 @@ func FuzzWatchRequests(f *testing.F) {
 				return
 			}
 			var r pb.WatchResponse
-			if err := r.Unmarshal(b); err != nil {
+			if err := proto.Unmarshal(b, &r); err != nil {
 				t.Fatal(err)
 			}
 			if r.Created && r.Canceled && r.WatchId == -1 {

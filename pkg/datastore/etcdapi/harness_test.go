@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/etcdapi"
 	"github.com/atollhq/atoll/pkg/datastore/group"
@@ -96,7 +97,7 @@ type solo struct {
 }
 
 func (g *solo) Propose(_ context.Context, r *pb.InternalRaftRequest) (state.Result, error) {
-	if r.Size() > 1536<<10 {
+	if proto.Size(r) > 1536<<10 {
 		return state.Result{}, group.ErrTooLarge
 	}
 	if id, _ := g.Leader(); id == 0 {

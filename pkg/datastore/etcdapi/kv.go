@@ -10,7 +10,7 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
 
-// kvServer is etcd's KV service.
+// kvServer is etcd's KV service for the requests that do not go through kine.
 type kvServer struct {
 	pb.UnimplementedKVServer
 	*API

@@ -142,7 +142,7 @@ func TestSnapshot(t *testing.T) {
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if meta, err := state.VerifySnapshot(ctx, path); err != nil || meta.Index != 100 {
+	if meta, err := state.VerifySnapshot(ctx, path); err != nil || meta.GetIndex() != 100 {
 		t.Errorf("%v, %v", meta, err)
 	}
 }

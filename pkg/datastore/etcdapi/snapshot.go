@@ -41,7 +41,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if err != nil {
 		return toGRPC(err)
 	}
-	s.Log.Info("snapshot sent to a client", "bytes", size, "index", meta.Index, "took", time.Since(began).Round(time.Millisecond))
+	s.Log.Info("snapshot sent to a client", "bytes", size, "index", meta.GetIndex(), "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 

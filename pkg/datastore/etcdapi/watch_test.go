@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/etcdapi"
 )
@@ -335,8 +336,8 @@ func TestWatchFragments(t *testing.T) {
 		r := parts.next()
 		seen += len(r.Events)
 		more = r.Fragment
-		if r.Size() > 2<<20 || len(r.Events) == 0 || r.Header.Revision != keys+2 {
-			t.Errorf("fragment of %d bytes with %d events at revision %d", r.Size(), len(r.Events), r.Header.Revision)
+		if proto.Size(r) > 2<<20 || len(r.Events) == 0 || r.Header.Revision != keys+2 {
+			t.Errorf("fragment of %d bytes with %d events at revision %d", proto.Size(r), len(r.Events), r.Header.Revision)
 		}
 	}
 	if seen != keys {

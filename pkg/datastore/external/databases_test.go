@@ -38,6 +38,7 @@ func onDatabase(t *testing.T, endpoint string) {
 		t.Error("the watch saw nothing")
 	}
 	putsAndDeletes(ctx, t, client)
+	behindTheFront(t, client)
 	stop()
 	client, _ = openOn(t, t.TempDir(), endpoint)
 	got, err := client.Get(ctx, "/registry/a")

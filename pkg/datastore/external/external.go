@@ -1,6 +1,6 @@
 // Package external offers etcd's v3 API on a database that somebody else looks after: Postgres or MySQL, through kine.
 //
-// kine's drivers, reads and transactions are used as they are; its Put and its watch service are not (kv.go and watch.go say why). What kine does not have,
+// kine's drivers, reads and transactions are used, through kinefront; its Put and its watch service are not (kv.go and watch.go say why). What kine does not have,
 // this does not have either: leases are times to live, there are no snapshots, no members.
 package external
 
@@ -25,6 +25,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/pkg/datastore/internal/kinefront"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -79,6 +80,7 @@ func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.List
 		CompactTimeout:        5 * time.Second,
 		CompactMinRetain:      1000,
 		CompactBatchSize:      1000,
+		PollInterval:          time.Second,
 		PollBatchSize:         500,
 	})
 	if err == nil && backend == nil {
@@ -91,7 +93,8 @@ func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.List
 		return remedy.Wrap(fmt.Errorf("open external datastore: %w", err), "check the endpoint of the datastore, and that the database answers from this machine")
 	}
 	bridge := server.New(backend, "unix", notifyInterval, version)
-	etcdserverpb.RegisterKVServer(g, kvServer{bridge, backend})
+	kine := kinefront.NewBridge(backend)
+	etcdserverpb.RegisterKVServer(g, &kinefront.Front{KVServer: kvServer{kine, backend}, Kine: kine})
 	etcdserverpb.RegisterLeaseServer(g, bridge)
 	etcdserverpb.RegisterClusterServer(g, bridge)
 	etcdserverpb.RegisterMaintenanceServer(g, bridge)

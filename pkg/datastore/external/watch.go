@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/atollhq/atoll/pkg/datastore/internal/kinefront"
 )
 
 // watchServer is etcd's watch service over kine's log. It takes the place of kine's own, whose progress messages can overtake events
@@ -20,6 +22,7 @@ import (
 // Every watch reads the whole log and picks its keys here, so that its cursor is true also when other keys change: all events up to
 // the cursor have been sent. A progress message carries the lowest cursor of the stream's watches.
 type watchServer struct {
+	etcdserverpb.UnimplementedWatchServer
 	backend server.Backend
 	notify  time.Duration // between progress messages to a watch without events
 	log     *slog.Logger
@@ -82,8 +85,8 @@ func (s *watchServer) Watch(conn etcdserverpb.Watch_WatchServer) error {
 
 // Keys under which the API server and kine keep the compaction revision; see kine's pkg/server/compact.go.
 const (
-	compactKey     = "compact_rev_key"
-	compactKeyKine = "compact_rev_key_apiserver"
+	compactKey     = kinefront.CompactKey
+	compactKeyKine = kinefront.StoredCompactKey
 )
 
 func (t *watchStream) create(r *etcdserverpb.WatchCreateRequest) error {
@@ -122,7 +125,7 @@ func (t *watchStream) create(r *etcdserverpb.WatchCreateRequest) error {
 
 // follow sends the events of a watch until it ends.
 func (t *watchStream) follow(ctx context.Context, w *watch) {
-	result := t.backend.Watch(ctx, "", "", w.start)
+	result := t.backend.Watch(ctx, w.start)
 	if result.CompactRevision != 0 {
 		t.end(w.id, &etcdserverpb.WatchResponse{
 			Header: header(result.CurrentRevision), CompactRevision: result.CompactRevision, CancelReason: server.ErrCompacted.Error(),
@@ -130,12 +133,13 @@ func (t *watchStream) follow(ctx context.Context, w *watch) {
 		return
 	}
 	// kine wants the channel read to its end, also of a watch that has ended.
-	for events := range result.Events {
+	for batch := range result.Eventc {
+		events := batch.Events
 		// What queued up meanwhile goes in the same message.
 		for more := true; more && len(events) < 1000; {
 			select {
-			case next, ok := <-result.Events:
-				events, more = append(events[:len(events):len(events)], next...), ok
+			case next, ok := <-result.Eventc:
+				events, more = append(events[:len(events):len(events)], next.Events...), ok
 			default:
 				more = false
 			}

@@ -5,14 +5,15 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
 
 // applyJob is work for the applier: committed entries, or a snapshot.
 type applyJob struct {
-	entries   []raftpb.Entry
-	responses []raftpb.Message
+	entries   []*raftpb.Entry
+	responses []*raftpb.Message
 	install   func() error
 	done      chan error // of install
 }
@@ -28,8 +29,8 @@ type applying struct {
 	commands  []state.Command
 	proposals []*proposal // of the commands; nil where nobody waits
 	bytes     int
-	responses []raftpb.Message // for Raft, once the commands are applied
-	skip      bool             // until a snapshot is installed, which has it all, or the group ends
+	responses []*raftpb.Message // for Raft, once the commands are applied
+	skip      bool              // until a snapshot is installed, which has it all, or the group ends
 }
 
 // apply is the applier's goroutine, the only one that changes the state machine.
@@ -74,11 +75,11 @@ func (g *Group) applyOne(a *applying, job *applyJob) error {
 	}
 	var err error
 	for i := range job.entries {
-		e := &job.entries[i]
+		e := job.entries[i]
 		if a.skip {
 			break
 		}
-		if e.Type != raftpb.EntryNormal {
+		if e.GetType() != raftpb.EntryNormal {
 			if err = g.applyBatch(a); err != nil {
 				return err
 			}
@@ -102,11 +103,11 @@ func (g *Group) applyOne(a *applying, job *applyJob) error {
 
 // add decodes an entry.
 func (a *applying) add(e *raftpb.Entry) error {
-	c := state.Command{Index: e.Index, Term: e.Term}
+	c := state.Command{Index: e.GetIndex(), Term: e.GetTerm()}
 	if len(e.Data) > 0 {
 		c.Request = new(pb.InternalRaftRequest)
-		if err := c.Request.Unmarshal(e.Data); err != nil {
-			return fmt.Errorf("decode entry %d of the log: %w", e.Index, err)
+		if err := proto.Unmarshal(e.Data, c.Request); err != nil {
+			return fmt.Errorf("decode entry %d of the log: %w", e.GetIndex(), err)
 		}
 	}
 	a.commands = append(a.commands, c)

@@ -480,7 +480,7 @@ func TestForwardedWritesAreNotRepeated(t *testing.T) {
 		w.change(func(r *rules) { r.cut = func(from, to uint64) bool { return from == other.id } })
 		sent := 0
 		w.net.setFate(func(from, to uint64, m *raftpb.Message) fate {
-			if m.Type == raftpb.MsgProp {
+			if m.GetType() == raftpb.MsgProp {
 				sent += len(m.Entries)
 			}
 			return w.fate(from, to, m)

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -142,12 +143,12 @@ func TestChangeOfAnotherMember(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		leader := w.leaderNode()
 		leader.write(time.Second)
-		add := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode, NodeID: 77}}}
-		data, err := add.Marshal()
+		add := raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: new(raftpb.ConfChangeAddLearnerNode), NodeId: new(uint64(77))}}}
+		data, err := proto.Marshal(&add)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := raftpb.Message{Type: raftpb.MsgProp, From: w.others(leader)[0].id, To: leader.id, Entries: []raftpb.Entry{{Type: raftpb.EntryConfChangeV2, Data: data}}}
+		m := raftpb.Message{Type: new(raftpb.MsgProp), From: new(w.others(leader)[0].id), To: new(leader.id), Entries: []*raftpb.Entry{{Type: new(raftpb.EntryConfChangeV2), Data: data}}}
 		if err := leader.group.Process(t.Context(), m); err != nil {
 			t.Fatal(err)
 		}
@@ -220,12 +221,12 @@ func TestNothingFollowsTheEndOfAJointChange(t *testing.T) {
 		leader.disk.mu.Lock()
 		defer leader.disk.mu.Unlock()
 		for i, r := range leader.disk.records {
-			if r.Entry == nil || r.Entry.Type == raftpb.EntryNormal {
+			if r.Entry == nil || r.Entry.GetType() == raftpb.EntryNormal {
 				continue
 			}
 			changes++
 			if next := leader.disk.records[i+1:]; len(next) > 0 && next[0].Entry != nil { // in one write with it
-				t.Errorf("entry %d follows a change of the members that was not applied", next[0].Entry.Index)
+				t.Errorf("entry %d follows a change of the members that was not applied", next[0].Entry.GetIndex())
 			}
 		}
 		if changes < 2 {

@@ -77,7 +77,7 @@ func (d *disk) Create(metadata []byte, hs raftpb.HardState, snap walpb.Snapshot)
 	d.synced = 1
 	l := &fakeLog{disk: d, life: d.life}
 	d.mu.Unlock()
-	if snap.Index > 0 {
+	if snap.GetIndex() > 0 {
 		return l, l.Mark(hs, snap)
 	}
 	return l, nil
@@ -94,9 +94,9 @@ func (d *disk) Open(snap walpb.Snapshot) (group.Log, error) {
 		d.records = d.records[:i] // of a write that did not come to its end
 	}
 	d.synced = len(d.records)
-	d.last = snap.Index
+	d.last = snap.GetIndex()
 	if n := len(c.Entries); n > 0 {
-		d.last = max(d.last, c.Entries[n-1].Index)
+		d.last = max(d.last, c.Entries[n-1].GetIndex())
 	}
 	return &fakeLog{disk: d, life: d.life}, nil
 }
@@ -109,11 +109,11 @@ func describe(records []group.LogRecord) string {
 	for _, r := range records {
 		switch {
 		case r.Entry != nil:
-			fmt.Fprintf(&b, " e%d/%d", r.Entry.Index, r.Entry.Term)
+			fmt.Fprintf(&b, " e%d/%d", r.Entry.GetIndex(), r.Entry.GetTerm())
 		case r.Hard != nil:
-			fmt.Fprintf(&b, " h%d/%d", r.Hard.Commit, r.Hard.Term)
+			fmt.Fprintf(&b, " h%d/%d", r.Hard.GetCommit(), r.Hard.GetTerm())
 		case r.Mark != nil:
-			fmt.Fprintf(&b, " MARK%d/%d", r.Mark.Index, r.Mark.Term)
+			fmt.Fprintf(&b, " MARK%d/%d", r.Mark.GetIndex(), r.Mark.GetTerm())
 		}
 	}
 	return b.String()
@@ -180,10 +180,10 @@ func (l *fakeLog) write(records ...group.LogRecord) error {
 	d.synced = len(d.records)
 	for _, r := range records {
 		if r.Entry != nil {
-			d.last = r.Entry.Index
+			d.last = r.Entry.GetIndex()
 		}
 		if r.Mark != nil {
-			d.last = max(d.last, r.Mark.Index)
+			d.last = max(d.last, r.Mark.GetIndex())
 		}
 	}
 	return nil
@@ -195,7 +195,7 @@ func (l *fakeLog) Save(hs raftpb.HardState, entries []raftpb.Entry) error {
 		e := entries[i]
 		records = append(records, group.LogRecord{Entry: &e})
 	}
-	if hs != (raftpb.HardState{}) {
+	if hs.GetTerm() != 0 || hs.GetVote() != 0 || hs.GetCommit() != 0 {
 		records = append(records, group.LogRecord{Hard: &hs})
 	}
 	if len(records) == 0 {
@@ -205,7 +205,7 @@ func (l *fakeLog) Save(hs raftpb.HardState, entries []raftpb.Entry) error {
 }
 
 func (l *fakeLog) Mark(hs raftpb.HardState, snap walpb.Snapshot) error {
-	hs.Commit = max(hs.Commit, snap.Index)
+	hs.Commit = new(max(hs.GetCommit(), snap.GetIndex()))
 	return l.write(group.LogRecord{Mark: &snap}, group.LogRecord{Hard: &hs})
 }
 
@@ -218,7 +218,7 @@ func (l *fakeLog) Release(index uint64) error {
 		return errCrashed
 	}
 	for i, r := range d.records {
-		if r.Entry != nil && r.Entry.Index >= index || r.Mark != nil && r.Mark.Index >= index {
+		if r.Entry != nil && r.Entry.GetIndex() >= index || r.Mark != nil && r.Mark.GetIndex() >= index {
 			n := d.rand.IntN(i + 1)
 			// What a new file begins with: the hard state.
 			for j := n - 1; j >= 0; j-- {

@@ -16,6 +16,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
@@ -136,7 +137,7 @@ func (f *fakeState) Apply(batch []state.Command) ([]state.Result, error) {
 		}
 		var what []byte
 		if c.Request != nil {
-			what, _ = c.Request.Marshal()
+			what, _ = proto.Marshal(c.Request)
 			f.execute(c.Request)
 		}
 		f.advance(c.Index, c.Term, what)
@@ -250,7 +251,7 @@ func verifyContent(_ context.Context, path string) (raftpb.SnapshotMetadata, err
 	if err != nil {
 		return raftpb.SnapshotMetadata{}, err
 	}
-	return raftpb.SnapshotMetadata{Index: c.Index, Term: c.Term, ConfState: c.Conf}, nil
+	return raftpb.SnapshotMetadata{Index: new(c.Index), Term: new(c.Term), ConfState: new(c.Conf)}, nil
 }
 
 func (*fakeState) StopWaiting() {}
@@ -265,7 +266,7 @@ func (f *fakeState) Snapshot(_ context.Context, path string) (raftpb.SnapshotMet
 	if err := gob.NewEncoder(&b).Encode(f.c); err != nil {
 		return raftpb.SnapshotMetadata{}, err
 	}
-	return raftpb.SnapshotMetadata{Index: f.c.Index, Term: f.c.Term, ConfState: f.c.Conf}, os.WriteFile(path, b.Bytes(), 0o600)
+	return raftpb.SnapshotMetadata{Index: new(f.c.Index), Term: new(f.c.Term), ConfState: new(f.c.Conf)}, os.WriteFile(path, b.Bytes(), 0o600)
 }
 
 func (f *fakeState) Sync(context.Context) (index, term uint64, cs raftpb.ConfState, err error) {

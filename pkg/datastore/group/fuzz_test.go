@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -31,14 +32,14 @@ func FuzzEntries(f *testing.F) {
 		{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 7}},
 		{Alarm: &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 1}},
 	} {
-		data, err := r.Marshal()
+		data, err := proto.Marshal(r)
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(data, uint8(raftpb.EntryNormal))
 	}
-	change := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode, NodeID: 2}}}
-	data, err := change.Marshal()
+	change := raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: new(raftpb.ConfChangeAddLearnerNode), NodeId: new(uint64(2))}}}
+	data, err := proto.Marshal(&change)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -53,18 +54,18 @@ func FuzzEntries(f *testing.F) {
 	})
 	f.Fuzz(func(t *testing.T, data []byte, kind uint8) {
 		if kind != uint8(raftpb.EntryNormal) {
-			_ = group.ReadChange(&raftpb.Entry{Index: 3, Term: 1, Type: raftpb.EntryType(kind % 3), Data: data})
+			_ = group.ReadChange(&raftpb.Entry{Index: new(uint64(3)), Term: new(uint64(1)), Type: new(raftpb.EntryType(kind % 3)), Data: data})
 			return
 		}
 		if st == nil {
 			st = newState(t, base)
 		}
-		first, err := put("k", "v").Marshal()
+		first, err := proto.Marshal(put("k", "v"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		next, _ := st.Applied()
-		if err := group.ApplyEntries(st, []raftpb.Entry{{Index: next + 1, Term: 1, Data: first}, {Index: next + 2, Term: 1, Data: data}}); err != nil {
+		if err := group.ApplyEntries(st, []raftpb.Entry{{Index: new(next + 1), Term: new(uint64(1)), Data: first}, {Index: new(next + 2), Term: new(uint64(1)), Data: data}}); err != nil {
 			if index, _ := st.Applied(); index != next { // else it was not even read
 				_ = st.Close(t.Context())
 				st = nil

@@ -23,11 +23,11 @@ type inbox struct {
 	closed        error // no more is taken
 	proposals     []*proposal
 	proposalBytes int
-	messages      []raftpb.Message
+	messages      []*raftpb.Message
 	messageBytes  int
 	room          chan struct{} // closed, and made anew, when messages were taken; nil while nobody waits for it
 	saved         []*saveJob    // done by the writer
-	applied       []raftpb.Message
+	applied       []*raftpb.Message
 	calls         []func()
 	round         *round // of reads that have not begun
 }
@@ -42,9 +42,9 @@ func (in *inbox) nudge() {
 // batch is what the loop took.
 type batch struct {
 	proposals []*proposal
-	messages  []raftpb.Message
+	messages  []*raftpb.Message
 	saved     []*saveJob
-	applied   []raftpb.Message
+	applied   []*raftpb.Message
 	calls     []func()
 }
 
@@ -70,8 +70,8 @@ func (in *inbox) take(b *batch) {
 }
 
 // message puts in a message of another member. It blocks while too much waits.
-func (in *inbox) message(ctx context.Context, m raftpb.Message) error {
-	size := messageSize(&m)
+func (in *inbox) message(ctx context.Context, m *raftpb.Message) error {
+	size := messageSize(m)
 	for {
 		in.mu.Lock()
 		if in.closed != nil {
@@ -152,7 +152,7 @@ func (in *inbox) done(jobs []*saveJob) {
 	in.nudge()
 }
 
-func (in *inbox) doneApplying(responses []raftpb.Message) {
+func (in *inbox) doneApplying(responses []*raftpb.Message) {
 	in.mu.Lock()
 	in.applied = append(in.applied, responses...)
 	in.mu.Unlock()

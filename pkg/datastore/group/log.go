@@ -50,10 +50,10 @@ type Contents struct {
 
 // After returns the entries that follow an index.
 func (c *Contents) After(index uint64) []raftpb.Entry {
-	if len(c.Entries) == 0 || c.Entries[len(c.Entries)-1].Index <= index {
+	if len(c.Entries) == 0 || c.Entries[len(c.Entries)-1].GetIndex() <= index {
 		return nil
 	}
-	if first := c.Entries[0].Index; index+1 > first {
+	if first := c.Entries[0].GetIndex(); index+1 > first {
 		return c.Entries[index+1-first:]
 	}
 	return c.Entries
@@ -64,11 +64,11 @@ func (c *Contents) After(index uint64) []raftpb.Entry {
 func (c *Contents) Last() (index, term uint64, err error) {
 	for _, e := range slices.Backward(c.Entries) {
 		if len(e.Data) > 0 {
-			return e.Index, e.Term, nil
+			return e.GetIndex(), e.GetTerm(), nil
 		}
 	}
 	if n := len(c.Snapshots); n > 0 {
-		return c.Snapshots[n-1].Index, c.Snapshots[n-1].Term, nil
+		return c.Snapshots[n-1].GetIndex(), c.Snapshots[n-1].GetTerm(), nil
 	}
 	return 0, 0, fmt.Errorf("%w: it does not say where it begins", ErrDamaged)
 }
@@ -76,7 +76,7 @@ func (c *Contents) Last() (index, term uint64, err error) {
 // Newest returns the newest mark at or below an index; ok is false if there is none.
 func (c *Contents) Newest(index uint64) (snap walpb.Snapshot, ok bool) {
 	for _, s := range c.Snapshots {
-		if s.Index <= index {
+		if s.GetIndex() <= index {
 			snap, ok = s, true
 		}
 	}
@@ -97,7 +97,7 @@ type contents struct {
 
 // mark takes a mark in. The one with which every log begins needs no hard state.
 func (c *contents) mark(s walpb.Snapshot) {
-	if c.marked = &s; s.Index == 0 {
+	if c.marked = &s; s.GetIndex() == 0 {
 		c.marked = nil
 		c.snapshot(s)
 	}
@@ -111,7 +111,7 @@ func (c *contents) hard(hs raftpb.HardState) bool {
 			return false
 		}
 	}
-	if c.marked != nil && c.marked.Index <= hs.Commit {
+	if c.marked != nil && c.marked.GetIndex() <= hs.GetCommit() {
 		c.snapshot(*c.marked)
 	}
 	c.written, c.marked = c.written[:0], nil
@@ -121,17 +121,17 @@ func (c *contents) hard(hs raftpb.HardState) bool {
 // entry takes an entry in; false if it does not follow what was read.
 func (c *contents) entry(e raftpb.Entry) bool {
 	if !c.based {
-		c.based, c.base = true, walpb.Snapshot{Index: e.Index - 1}
+		c.based, c.base = true, walpb.Snapshot{Index: new(e.GetIndex() - 1)}
 	}
-	if !c.installed && (e.Index <= c.base.Index && len(c.Entries) > 0 || e.Index > c.base.Index+1 && len(c.Entries) == 0) {
+	if !c.installed && (e.GetIndex() <= c.base.GetIndex() && len(c.Entries) > 0 || e.GetIndex() > c.base.GetIndex()+1 && len(c.Entries) == 0) {
 		// The first file that is left begins in the middle of things: with entries that a later leader replaced from an index on that was in a
 		// file that is gone, or with a mark of an entry that was there. A later mark has allowed to remove those files; Open makes sure.
-		c.base, c.Entries, c.Snapshots = walpb.Snapshot{Index: e.Index - 1}, nil, nil
+		c.base, c.Entries, c.Snapshots = walpb.Snapshot{Index: new(e.GetIndex() - 1)}, nil, nil
 	}
-	if e.Index <= c.base.Index {
+	if e.GetIndex() <= c.base.GetIndex() {
 		return len(c.Entries) == 0 // was replaced by a snapshot
 	}
-	at := e.Index - c.base.Index - 1
+	at := e.GetIndex() - c.base.GetIndex() - 1
 	if at > uint64(len(c.Entries)) {
 		return false
 	}
@@ -143,9 +143,9 @@ func (c *contents) entry(e raftpb.Entry) bool {
 // logged before is void. That includes entries with higher indexes, which Raft threw away when it took the snapshot.
 func (c *contents) snapshot(s walpb.Snapshot) {
 	switch {
-	case c.based && s.Index < c.base.Index:
+	case c.based && s.GetIndex() < c.base.GetIndex():
 		return // what it marks was released: a later mark allowed that
-	case c.based && s.Index == c.base.Index, c.holds(s):
+	case c.based && s.GetIndex() == c.base.GetIndex(), c.holds(s):
 		c.Snapshots = append(c.Snapshots, s)
 		return
 	}
@@ -156,8 +156,8 @@ func (c *contents) snapshot(s walpb.Snapshot) {
 }
 
 func (c *contents) holds(s walpb.Snapshot) bool {
-	if !c.based || s.Index <= c.base.Index || s.Index > c.base.Index+uint64(len(c.Entries)) {
+	if !c.based || s.GetIndex() <= c.base.GetIndex() || s.GetIndex() > c.base.GetIndex()+uint64(len(c.Entries)) {
 		return false
 	}
-	return c.Entries[s.Index-c.base.Index-1].Term == s.Term
+	return c.Entries[s.GetIndex()-c.base.GetIndex()-1].GetTerm() == s.GetTerm()
 }

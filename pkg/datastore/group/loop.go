@@ -37,7 +37,7 @@ type loopState struct {
 	foreign     []heldProposal
 	rounds      map[uint64]*round // of reads, by their context
 	roundID     uint64
-	postponed   []raftpb.Message     // reads of others, for a leader that is not settled
+	postponed   []*raftpb.Message    // reads of others, for a leader that is not settled
 	sending     map[uint64]*outgoing // snapshots on their way, by member
 	incoming    *incoming            // a snapshot on which Raft has not decided
 	installing  uint64               // index of a snapshot that is being installed
@@ -138,7 +138,7 @@ func (g *Group) failure() error {
 func (g *Group) loop(ctx context.Context) {
 	ticker := time.NewTicker(g.cfg.Tick)
 	defer ticker.Stop()
-	g.markedAt, g.firstTerm = time.Now(), g.raw.BasicStatus().Term
+	g.markedAt, g.firstTerm = time.Now(), g.raw.BasicStatus().GetTerm()
 	if cs := g.sm.ConfState(); len(cs.Voters) == 1 && cs.Voters[0] == g.self && len(cs.VotersOutgoing) == 0 {
 		_ = g.raw.Campaign() // nobody to wait for
 	}
@@ -218,25 +218,25 @@ func (g *Group) ready(rd raft.Ready) {
 		g.softState(*rd.SoftState)
 	}
 	if !raft.IsEmptyHardState(rd.HardState) {
-		g.hard = rd.HardState
+		g.hard = *rd.HardState
 		g.publish(raft.SoftState{Lead: g.lead, RaftState: g.role})
 	}
 	for _, rs := range rd.ReadStates {
 		g.readState(rs)
 	}
 	var save *saveJob
-	var apply raftpb.Message
-	out := rd.Messages[:0]
+	var apply *raftpb.Message
+	var out []raftpb.Message
 	for _, m := range rd.Messages {
 		switch {
-		case m.To == raft.LocalAppendThread:
+		case m.GetTo() == raft.LocalAppendThread:
 			save = &saveJob{append: m}
-		case m.To == raft.LocalApplyThread:
+		case m.GetTo() == raft.LocalApplyThread:
 			apply = m
-		case m.Type == raftpb.MsgSnap:
-			g.sendSnapshot(m)
+		case m.GetType() == raftpb.MsgSnap:
+			g.sendSnapshot(*m)
 		default:
-			out = append(out, m)
+			out = append(out, *m)
 		}
 	}
 	if len(out) > 0 {
@@ -245,7 +245,7 @@ func (g *Group) ready(rd raft.Ready) {
 	if save != nil {
 		g.toWriter(save)
 	}
-	if len(apply.Entries) > 0 {
+	if len(apply.GetEntries()) > 0 {
 		g.cfg.FailPoint("group:apply:before")
 		g.work.put(applyJob{entries: apply.Entries, responses: apply.Responses})
 		g.cfg.FailPoint("group:apply:handed-over")
@@ -254,15 +254,15 @@ func (g *Group) ready(rd raft.Ready) {
 
 // toWriter hands a storage message to the writer.
 func (g *Group) toWriter(job *saveJob) {
-	m := &job.append
+	m := job.append
 	if m.Snapshot != nil {
-		g.lastIndex = m.Snapshot.Metadata.Index
+		g.lastIndex = m.Snapshot.Metadata.GetIndex()
 		g.changeAt = min(g.changeAt, g.lastIndex) // it takes the place of the whole log
-		g.installing = m.Snapshot.Metadata.Index
-		job.file = g.chosen(m.Snapshot.Metadata.Index)
+		g.installing = m.Snapshot.Metadata.GetIndex()
+		job.file = g.chosen(m.Snapshot.Metadata.GetIndex())
 	}
 	if n := len(m.Entries); n > 0 {
-		g.lastIndex = m.Entries[n-1].Index
+		g.lastIndex = m.Entries[n-1].GetIndex()
 		for i := range m.Entries {
 			g.logged += int64(len(m.Entries[i].Data)) + 64
 		}
@@ -280,11 +280,11 @@ func (g *Group) saved(job *saveJob) {
 		g.saving--
 	}
 	if s := job.append.Snapshot; s != nil {
-		g.mem.restore(s.Metadata.Index, s.Metadata.Term)
-		g.appliedIndex, g.appliedTerm = s.Metadata.Index, s.Metadata.Term
-		g.marked, g.logged, g.markedAt = s.Metadata.Index, 0, time.Now()
+		g.mem.restore(s.Metadata.GetIndex(), s.Metadata.GetTerm())
+		g.appliedIndex, g.appliedTerm = s.Metadata.GetIndex(), s.Metadata.GetTerm()
+		g.marked, g.logged, g.markedAt = s.Metadata.GetIndex(), 0, time.Now()
 		g.joint = len(s.Metadata.ConfState.VotersOutgoing) > 0
-		if g.installing == s.Metadata.Index {
+		if g.installing == s.Metadata.GetIndex() {
 			g.installing = 0
 		}
 	}
@@ -292,16 +292,16 @@ func (g *Group) saved(job *saveJob) {
 		panic(err)
 	}
 	for _, m := range job.append.Responses {
-		if m.To == g.self {
+		if m.GetTo() == g.self {
 			_ = g.raw.Step(m)
 		}
 	}
 }
 
 // appliedTo is told by the applier that committed entries were applied.
-func (g *Group) appliedTo(m raftpb.Message) {
-	if n := len(m.Entries); n > 0 && m.Entries[n-1].Index > g.appliedIndex {
-		g.appliedIndex, g.appliedTerm = m.Entries[n-1].Index, m.Entries[n-1].Term
+func (g *Group) appliedTo(m *raftpb.Message) {
+	if n := len(m.Entries); n > 0 && m.Entries[n-1].GetIndex() > g.appliedIndex {
+		g.appliedIndex, g.appliedTerm = m.Entries[n-1].GetIndex(), m.Entries[n-1].GetTerm()
 		g.settleFormer(g.appliedTerm)
 	}
 	_ = g.raw.Step(m)
@@ -313,12 +313,12 @@ func (g *Group) appliedTo(m raftpb.Message) {
 }
 
 // receive takes in a message of another member.
-func (g *Group) receive(m raftpb.Message) {
-	g.heard.note(m.From, time.Now())
-	g.heardLeader(m.From)
-	switch m.Type {
+func (g *Group) receive(m *raftpb.Message) {
+	g.heard.note(m.GetFrom(), time.Now())
+	g.heardLeader(m.GetFrom())
+	switch m.GetType() {
 	case raftpb.MsgProp:
-		if slices.ContainsFunc(m.Entries, func(e raftpb.Entry) bool { return e.Type != raftpb.EntryNormal }) {
+		if slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal }) {
 			return // the leader alone decides on a change of members, from what it knows of them; an earlier version may pass one on
 		}
 		g.foreign = append(g.foreign, heldProposal{m, g.now + g.patience()})
@@ -338,7 +338,7 @@ func (g *Group) receive(m raftpb.Message) {
 func (g *Group) softState(s raft.SoftState) {
 	was, before := g.role, g.lead
 	g.role, g.lead, g.leadAt = s.RaftState, s.Lead, g.now
-	g.hard.Term = g.raw.BasicStatus().Term
+	g.hard.Term = new(g.raw.BasicStatus().GetTerm())
 	if g.role != was && (was == raft.StateLeader || g.role == raft.StateLeader) {
 		g.settled = false
 		g.setLeading(false)
@@ -350,17 +350,17 @@ func (g *Group) softState(s raft.SoftState) {
 		if g.lead != raft.None {
 			// What was sent to the former leader may be lost. Whether it is cannot be known, so it is not sent again; but nobody should
 			// wait for it as long as for a slow answer.
-			g.pending.hurry(g.hard.Term, time.Now().Add(g.election()))
-			g.log.Info("datastore leader elected", "leader", fmt.Sprintf("%x", g.lead), "term", g.hard.Term, "self", g.lead == g.self)
+			g.pending.hurry(g.hard.GetTerm(), time.Now().Add(g.election()))
+			g.log.Info("datastore leader elected", "leader", fmt.Sprintf("%x", g.lead), "term", g.hard.GetTerm(), "self", g.lead == g.self)
 		} else if before != raft.None {
-			g.log.Warn("datastore leader lost", "leader", fmt.Sprintf("%x", before), "term", g.hard.Term)
+			g.log.Warn("datastore leader lost", "leader", fmt.Sprintf("%x", before), "term", g.hard.GetTerm())
 		}
 	}
 }
 
 // settle notices that this leader has applied an entry of its own term, and with it all of former ones.
 func (g *Group) settle() {
-	if g.settled || g.role != raft.StateLeader || g.appliedTerm != g.raw.BasicStatus().Term {
+	if g.settled || g.role != raft.StateLeader || g.appliedTerm != g.raw.BasicStatus().GetTerm() {
 		return
 	}
 	g.settled = true

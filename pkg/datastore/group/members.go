@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -95,12 +96,12 @@ func (g *Group) proposeChange(id uint64, change state.Change, c *changing) {
 		return
 	}
 	list := pb.MemberListResponse{Header: &pb.ResponseHeader{MemberId: id}, Members: change.Set}
-	if cc.Context, err = list.Marshal(); err != nil {
+	if cc.Context, err = proto.Marshal(&list); err != nil {
 		c.finish(err)
 		return
 	}
 	g.changes[id] = c
-	err = g.raw.ProposeConfChange(cc)
+	err = g.raw.ProposeConfChange(&cc)
 	for g.raw.HasReady() {
 		g.ready(g.raw.Ready())
 	}
@@ -112,14 +113,14 @@ func (g *Group) proposeChange(id uint64, change state.Change, c *changing) {
 
 // seeChanges notes which changes Raft has taken. What was in the log from the first of these entries on is gone, changes too: a leader that was
 // cut off may have appended one that nobody else got. If it was waited for, this member would take no proposals when it leads again.
-func (g *Group) seeChanges(entries []raftpb.Entry) {
-	g.changeAt = min(g.changeAt, entries[0].Index-1)
+func (g *Group) seeChanges(entries []*raftpb.Entry) {
+	g.changeAt = min(g.changeAt, entries[0].GetIndex()-1)
 	for i := range entries {
-		if entries[i].Type == raftpb.EntryNormal {
+		if entries[i].GetType() == raftpb.EntryNormal {
 			continue
 		}
-		g.changeAt = entries[i].Index
-		if _, _, id, err := decodeChange(&entries[i]); err == nil && g.changes[id] != nil {
+		g.changeAt = entries[i].GetIndex()
+		if _, _, id, err := decodeChange(entries[i]); err == nil && g.changes[id] != nil {
 			g.changes[id].taken = true
 		}
 	}
@@ -131,21 +132,21 @@ func (g *Group) changePending() bool { return g.joint || g.changeAt > g.appliedI
 
 // decodeChange reads an entry that changes the configuration. An empty one leaves the joint state.
 func decodeChange(e *raftpb.Entry) (cc raftpb.ConfChangeV2, change state.Change, id uint64, err error) {
-	if e.Type == raftpb.EntryConfChange {
+	if e.GetType() == raftpb.EntryConfChange {
 		var v1 raftpb.ConfChange
-		err = v1.Unmarshal(e.Data)
-		cc = v1.AsV2()
+		err = proto.Unmarshal(e.Data, &v1)
+		cc = *v1.AsV2()
 	} else {
-		err = cc.Unmarshal(e.Data)
+		err = proto.Unmarshal(e.Data, &cc)
 	}
 	if err == nil && len(cc.Context) > 0 {
 		var list pb.MemberListResponse
-		if err = list.Unmarshal(cc.Context); err == nil {
+		if err = proto.Unmarshal(cc.Context, &list); err == nil {
 			change.Set, id = list.Members, list.GetHeader().GetMemberId()
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("decode the change of members in entry %d: %w", e.Index, err)
+		err = fmt.Errorf("decode the change of members in entry %d: %w", e.GetIndex(), err)
 	}
 	return cc, change, id, err
 }
@@ -164,14 +165,14 @@ func (g *Group) applyChange(e *raftpb.Entry) (superseded bool, err error) {
 		refused = fmt.Errorf("%w: member %x was removed before, and ids are never used again", ErrChange, change.Set[i].ID)
 		change = state.Change{}
 	} else {
-		if !g.commitStored(e.Index) {
+		if !g.commitStored(e.GetIndex()) {
 			return true, nil
 		}
 		ran := g.onLoop(func() {
-			if superseded = g.installing >= e.Index; superseded {
+			if superseded = g.installing >= e.GetIndex(); superseded {
 				return
 			}
-			cs = *g.raw.ApplyConfChange(cc)
+			cs = *g.raw.ApplyConfChange(&cc)
 			g.joint = len(cs.VotersOutgoing) > 0
 		})
 		if !ran || superseded {
@@ -180,10 +181,10 @@ func (g *Group) applyChange(e *raftpb.Entry) (superseded bool, err error) {
 		// Who leaves in a joint change has a say until the end of it.
 		change.Remove = missing(idsOf(before), idsOf(cs))
 	}
-	if err := g.sm.ApplyMembers(e.Index, e.Term, change, cs); err != nil {
-		return false, fmt.Errorf("apply the change of members in entry %d: %w", e.Index, err)
+	if err := g.sm.ApplyMembers(e.GetIndex(), e.GetTerm(), change, cs); err != nil {
+		return false, fmt.Errorf("apply the change of members in entry %d: %w", e.GetIndex(), err)
 	}
-	g.appliedUpTo(e.Index)
+	g.appliedUpTo(e.GetIndex())
 	g.membersChanged()
 	joint := len(cs.VotersOutgoing) > 0
 	g.in.call(func() { g.changed(id, joint, refused) })
@@ -270,7 +271,7 @@ func (g *Group) sayGoodbye() {
 	for _, m := range g.sm.Members() {
 		if m.ID != g.self {
 			// Without a term, so that it has no say in who leads.
-			out = append(out, raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: g.self, To: m.ID})
+			out = append(out, raftpb.Message{Type: new(raftpb.MsgHeartbeatResp), From: new(g.self), To: new(m.ID)})
 		}
 	}
 	g.cfg.Transport.Send(out)
@@ -303,7 +304,7 @@ func (g *Group) membersChanged() { g.cfg.Transport.Members(g.sm.Members()) }
 // leaveJoint makes sure that a joint change comes to its end. Raft leaves it by itself, but gives up if that falls into a transfer of leadership.
 func (g *Group) leaveJoint() {
 	if g.role == raft.StateLeader && g.settled && g.joint && g.changeAt <= g.appliedIndex && g.now%uint64(g.cfg.ElectionTicks) == 0 {
-		_ = g.raw.ProposeConfChange(raftpb.ConfChangeV2{})
+		_ = g.raw.ProposeConfChange(&raftpb.ConfChangeV2{})
 	}
 }
 
@@ -342,7 +343,7 @@ func (g *Group) view() outlook {
 
 // lag tells how many entries a member is behind, and whether it follows the log at all.
 func (g *Group) lag(id uint64) (entries uint64, following bool) {
-	commit := g.raw.BasicStatus().Commit
+	commit := g.raw.BasicStatus().GetCommit()
 	g.raw.WithProgress(func(its uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if its == id {
 			entries = commit - min(commit, pr.Match)
@@ -360,7 +361,7 @@ func planChange(change state.Change, cs raftpb.ConfState, now outlook) (raftpb.C
 	}
 	voters, learners := slices.Clone(cs.Voters), slices.Clone(cs.Learners)
 	add := func(t raftpb.ConfChangeType, id uint64) {
-		cc.Changes = append(cc.Changes, raftpb.ConfChangeSingle{Type: t, NodeID: id})
+		cc.Changes = append(cc.Changes, &raftpb.ConfChangeSingle{Type: new(t), NodeId: new(id)})
 	}
 	seen := map[uint64]bool{}
 	for _, m := range change.Set {

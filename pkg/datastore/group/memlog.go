@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // memlog is the part of the log that is kept in memory, as Raft wants it (raft.Storage): everything that is not applied yet, and some
@@ -15,7 +16,7 @@ type memlog struct {
 	conf raftpb.ConfState // at start only
 	// the entry before the first
 	baseIndex, baseTerm uint64
-	entries             []raftpb.Entry
+	entries             []*raftpb.Entry
 	bytes               int64
 
 	// snapshot names the state that a slow member could be given now.
@@ -24,16 +25,16 @@ type memlog struct {
 
 var _ raft.Storage = (*memlog)(nil)
 
-func newMemlog(hard raftpb.HardState, conf raftpb.ConfState, baseIndex, baseTerm uint64, entries []raftpb.Entry) *memlog {
+func newMemlog(hard raftpb.HardState, conf raftpb.ConfState, baseIndex, baseTerm uint64, entries []*raftpb.Entry) *memlog {
 	m := &memlog{hard: hard, conf: conf, baseIndex: baseIndex, baseTerm: baseTerm, entries: entries}
 	for i := range entries {
-		m.bytes += int64(entries[i].Size())
+		m.bytes += int64(proto.Size(entries[i]))
 	}
 	return m
 }
 
-func (m *memlog) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
-	return m.hard, m.conf, nil
+func (m *memlog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
+	return &m.hard, raftpb.EnsureConfState(&m.conf), nil
 }
 
 func (m *memlog) last() uint64 { return m.baseIndex + uint64(len(m.entries)) }
@@ -50,10 +51,10 @@ func (m *memlog) Term(i uint64) (uint64, error) {
 	case i > m.last():
 		return 0, raft.ErrUnavailable
 	}
-	return m.entries[i-m.baseIndex-1].Term, nil
+	return m.entries[i-m.baseIndex-1].GetTerm(), nil
 }
 
-func (m *memlog) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
+func (m *memlog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if lo <= m.baseIndex {
 		return nil, raft.ErrCompacted
 	}
@@ -63,7 +64,7 @@ func (m *memlog) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	found := m.entries[lo-m.baseIndex-1 : hi-m.baseIndex-1]
 	var size uint64
 	for i := range found {
-		if size += uint64(found[i].Size()); size > maxSize && i > 0 {
+		if size += uint64(proto.Size(found[i])); size > maxSize && i > 0 {
 			found = found[:i]
 			break
 		}
@@ -72,32 +73,32 @@ func (m *memlog) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	return found[:len(found):len(found)], nil
 }
 
-func (m *memlog) Snapshot() (raftpb.Snapshot, error) {
+func (m *memlog) Snapshot() (*raftpb.Snapshot, error) {
 	meta := m.snapshot()
-	if meta.Index == 0 || meta.Index < m.baseIndex {
-		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
+	if meta.GetIndex() == 0 || meta.GetIndex() < m.baseIndex {
+		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return raftpb.Snapshot{Metadata: meta}, nil
+	return raftpb.EnsureSnapshot(&raftpb.Snapshot{Metadata: &meta}), nil
 }
 
 // append adds entries; those at indexes that exist take the place of these and of all that follow.
-func (m *memlog) append(entries []raftpb.Entry) error {
-	if len(entries) > 0 && entries[0].Index <= m.baseIndex {
+func (m *memlog) append(entries []*raftpb.Entry) error {
+	if len(entries) > 0 && entries[0].GetIndex() <= m.baseIndex {
 		// Applied long ago, or replaced by a snapshot: Raft does not need them any more.
-		entries = entries[min(m.baseIndex-entries[0].Index+1, uint64(len(entries))):]
+		entries = entries[min(m.baseIndex-entries[0].GetIndex()+1, uint64(len(entries))):]
 	}
 	if len(entries) == 0 {
 		return nil
 	}
-	at := entries[0].Index - m.baseIndex - 1
+	at := entries[0].GetIndex() - m.baseIndex - 1
 	if at > uint64(len(m.entries)) {
-		return fmt.Errorf("entry %d does not follow %d", entries[0].Index, m.last())
+		return fmt.Errorf("entry %d does not follow %d", entries[0].GetIndex(), m.last())
 	}
 	for i := range m.entries[at:] {
-		m.bytes -= int64(m.entries[at+uint64(i)].Size())
+		m.bytes -= int64(proto.Size(m.entries[at+uint64(i)]))
 	}
 	for i := range entries {
-		m.bytes += int64(entries[i].Size())
+		m.bytes += int64(proto.Size(entries[i]))
 	}
 	if at < uint64(len(m.entries)) {
 		// Slices given out by Entries must not change: no capacity, so that this makes a copy.
@@ -119,12 +120,12 @@ func (m *memlog) compact(index uint64) {
 	}
 	n := index - m.baseIndex
 	for i := range m.entries[:n] {
-		m.bytes -= int64(m.entries[i].Size())
+		m.bytes -= int64(proto.Size(m.entries[i]))
 	}
-	m.baseTerm = m.entries[n-1].Term
+	m.baseTerm = m.entries[n-1].GetTerm()
 	m.baseIndex = index
 	// A copy, so that the old ones can be collected.
-	m.entries = append(make([]raftpb.Entry, 0, 2*(len(m.entries)-int(n))+64), m.entries[n:]...)
+	m.entries = append(make([]*raftpb.Entry, 0, 2*(len(m.entries)-int(n))+64), m.entries[n:]...)
 }
 
 // excess returns up to where entries may be dropped so that not more than count entries and size bytes of those at or below limit are
@@ -144,7 +145,7 @@ func (m *memlog) excess(limit, count uint64, size int64) uint64 {
 		if limit-index <= count && bytes <= size {
 			break
 		}
-		bytes -= int64(m.entries[i].Size())
+		bytes -= int64(proto.Size(m.entries[i]))
 		index++
 	}
 	return index

@@ -110,7 +110,7 @@ func (w *world) refill(n, from *node) {
 		return
 	}
 	c := st.copy()
-	if c.Index < max(1, log.Snapshots[0].Index) {
+	if c.Index < max(1, log.Snapshots[0].GetIndex()) {
 		w.event("refill refused")
 		return
 	}

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/group"
 )
@@ -109,7 +110,7 @@ func (e *end) Members(members []*pb.Member) {
 
 func (e *end) Send(messages []raftpb.Message) {
 	for _, m := range messages {
-		f := e.net.fate(e.id, m.To, &m)
+		f := e.net.fate(e.id, m.GetTo(), &m)
 		switch {
 		case f.drop:
 		case f.delay > 0:
@@ -122,9 +123,9 @@ func (e *end) Send(messages []raftpb.Message) {
 			})
 		default:
 			select {
-			case e.link(m.To).queue <- m:
+			case e.link(m.GetTo()).queue <- m:
 			default:
-				e.report(m.To)
+				e.report(m.GetTo())
 			}
 		}
 	}
@@ -159,25 +160,25 @@ func (e *end) link(to uint64) *link {
 
 // deliver gives a copy of a message to its member, as a wire would.
 func (n *network) deliver(m raftpb.Message) {
-	to := n.target(m.To)
+	to := n.target(m.GetTo())
 	if to == nil {
-		if from := n.target(m.From); from != nil {
-			from.ReportUnreachable(m.To)
+		if from := n.target(m.GetFrom()); from != nil {
+			from.ReportUnreachable(m.GetTo())
 		}
 		return
 	}
-	if to.Removed(m.From) {
-		if from := n.target(m.From); from != nil {
-			from.ReportRemoved(m.To)
+	if to.Removed(m.GetFrom()) {
+		if from := n.target(m.GetFrom()); from != nil {
+			from.ReportRemoved(m.GetTo())
 		}
 		return
 	}
-	data, err := m.Marshal()
+	data, err := proto.Marshal(&m)
 	if err != nil {
 		panic(err)
 	}
 	var got raftpb.Message
-	if err := got.Unmarshal(data); err != nil {
+	if err := proto.Unmarshal(data, &got); err != nil {
 		panic(err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -190,24 +191,24 @@ func (e *end) SendSnapshot(m raftpb.Message, path string, done func()) {
 		defer done()
 		err := e.sendSnapshot(m, path)
 		if g := e.net.target(e.id); g != nil {
-			g.ReportSnapshot(m.To, err == nil)
+			g.ReportSnapshot(m.GetTo(), err == nil)
 		}
 	})
 }
 
 func (e *end) sendSnapshot(m raftpb.Message, path string) error {
-	f := e.net.fate(e.id, m.To, &m)
+	f := e.net.fate(e.id, m.GetTo(), &m)
 	select {
 	case <-time.After(f.delay):
 	case <-e.net.closing:
 		return errors.New("network is closed")
 	}
-	to := e.net.target(m.To)
+	to := e.net.target(m.GetTo())
 	if f.drop || to == nil {
 		return errors.New("snapshot lost")
 	}
 	e.net.mu.Lock()
-	dir := e.net.ends[m.To].dir
+	dir := e.net.ends[m.GetTo()].dir
 	e.net.mu.Unlock()
 	in, err := os.Open(path)
 	if err != nil {

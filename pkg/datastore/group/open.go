@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -151,8 +152,8 @@ func (g *Group) openLog(ctx context.Context, id state.Identity) (*Contents, erro
 	if err := removeAll(g.cfg.Dir, OutgoingPrefix); err != nil {
 		return nil, err
 	}
-	meta := pb.Metadata{NodeID: id.MemberID, ClusterID: id.ClusterID}
-	metadata, err := meta.Marshal()
+	meta := pb.Metadata{NodeID: new(id.MemberID), ClusterID: new(id.ClusterID)}
+	metadata, err := proto.Marshal(&meta)
 	if err != nil {
 		return nil, fmt.Errorf("create the log: %w", err)
 	}
@@ -173,8 +174,8 @@ func (g *Group) openLog(ctx context.Context, id state.Identity) (*Contents, erro
 		}
 		return nil, err
 	}
-	if got := new(pb.Metadata); got.Unmarshal(c.Metadata) != nil || got.NodeID != id.MemberID || got.ClusterID != id.ClusterID {
-		return nil, remedy.Wrap(fmt.Errorf("the log is of member %x of group %x, the state of member %x of group %x", got.NodeID, got.ClusterID, id.MemberID, id.ClusterID),
+	if got := new(pb.Metadata); proto.Unmarshal(c.Metadata, got) != nil || got.GetNodeID() != id.MemberID || got.GetClusterID() != id.ClusterID {
+		return nil, remedy.Wrap(fmt.Errorf("the log is of member %x of group %x, the state of member %x of group %x", got.GetNodeID(), got.GetClusterID(), id.MemberID, id.ClusterID),
 			"put back the log and the state that belong together, or empty the data directory and let the member join again")
 	}
 	if applied, term, err = g.finishInstall(ctx, c, applied, term); err != nil {
@@ -183,19 +184,19 @@ func (g *Group) openLog(ctx context.Context, id state.Identity) (*Contents, erro
 	snap, ok := c.Newest(applied)
 	if len(c.Snapshots) > 0 && !ok {
 		// The log is not at fault. What this member has promised is in it, so a newer state of another member will do.
-		return nil, fmt.Errorf("%w: it ends at entry %d, and the log goes on from %d", state.ErrDamaged, applied, c.Snapshots[0].Index)
+		return nil, fmt.Errorf("%w: it ends at entry %d, and the log goes on from %d", state.ErrDamaged, applied, c.Snapshots[0].GetIndex())
 	}
 	if g.cfg.Adopt && ok && !follows(c, snap, applied, term) {
 		return g.adopt(c, applied, term)
 	}
-	gap := len(c.Entries) > 0 && c.Entries[0].Index > snap.Index+1
-	if last := lastIndex(c, snap); !ok || gap || last < applied || last < c.HardState.Commit {
-		if applied == firstIndex && len(c.Entries) == 0 && raft.IsEmptyHardState(c.HardState) {
+	gap := len(c.Entries) > 0 && c.Entries[0].GetIndex() > snap.GetIndex()+1
+	if last := lastIndex(c, snap); !ok || gap || last < applied || last < c.HardState.GetCommit() {
+		if applied == firstIndex && len(c.Entries) == 0 && raft.IsEmptyHardState(&c.HardState) {
 			// Power failed between the making of the file and its first mark.
 			return g.markFirst(c, applied, term)
 		}
 		return nil, replaceMe(fmt.Errorf("%w: it holds entries from %d to %d, but %d are applied and %d were committed",
-			ErrDamaged, snap.Index+1, last, applied, c.HardState.Commit), id.MemberID)
+			ErrDamaged, snap.GetIndex()+1, last, applied, c.HardState.GetCommit()), id.MemberID)
 	}
 	if g.wal, err = g.store.Open(snap); err != nil {
 		return nil, err
@@ -213,14 +214,14 @@ func Oldest(dir string, log *slog.Logger) (uint64, error) {
 	if len(c.Snapshots) == 0 {
 		return 0, fmt.Errorf("%w: it does not say where it begins", ErrDamaged)
 	}
-	return c.Snapshots[0].Index, nil
+	return c.Snapshots[0].GetIndex(), nil
 }
 
 func lastIndex(c *Contents, snap walpb.Snapshot) uint64 {
 	if n := len(c.Entries); n > 0 {
-		return max(snap.Index, c.Entries[n-1].Index)
+		return max(snap.GetIndex(), c.Entries[n-1].GetIndex())
 	}
-	return snap.Index
+	return snap.GetIndex()
 }
 
 // createLog makes the log of a member that has none.
@@ -228,8 +229,8 @@ func (g *Group) createLog(metadata []byte, applied, term uint64) (*Contents, err
 	hs, snap := raftpb.HardState{}, walpb.Snapshot{}
 	if applied > 0 {
 		cs := g.sm.ConfState()
-		hs = raftpb.HardState{Term: term, Commit: applied}
-		snap = walpb.Snapshot{Index: applied, Term: term, ConfState: &cs}
+		hs = raftpb.HardState{Term: new(term), Commit: new(applied)}
+		snap = walpb.Snapshot{Index: new(applied), Term: new(term), ConfState: &cs}
 	}
 	l, err := g.store.Create(metadata, hs, snap)
 	if err != nil {
@@ -246,8 +247,8 @@ func (g *Group) markFirst(c *Contents, applied, term uint64) (*Contents, error) 
 		return nil, err
 	}
 	cs := g.sm.ConfState()
-	c.HardState = raftpb.HardState{Term: term, Commit: applied}
-	c.Snapshots = append(c.Snapshots, walpb.Snapshot{Index: applied, Term: term, ConfState: &cs})
+	c.HardState = raftpb.HardState{Term: new(term), Commit: new(applied)}
+	c.Snapshots = append(c.Snapshots, walpb.Snapshot{Index: new(applied), Term: new(term), ConfState: &cs})
 	if err := l.Mark(c.HardState, c.Snapshots[len(c.Snapshots)-1]); err != nil {
 		_ = l.Close()
 		return nil, err
@@ -258,11 +259,11 @@ func (g *Group) markFirst(c *Contents, applied, term uint64) (*Contents, error) 
 
 // follows tells whether a log goes on after an entry.
 func follows(c *Contents, snap walpb.Snapshot, index, term uint64) bool {
-	if snap.Index == index {
-		return snap.Term == term
+	if snap.GetIndex() == index {
+		return snap.GetTerm() == term
 	}
 	held := c.After(index - 1)
-	return len(held) > 0 && held[0].Index == index && held[0].Term == term
+	return len(held) > 0 && held[0].GetIndex() == index && held[0].GetTerm() == term
 }
 
 // adopt lets the log go on after a state that was fetched from another member and is ahead of all that the log holds, or of which the log holds
@@ -274,11 +275,11 @@ func (g *Group) adopt(c *Contents, applied, term uint64) (*Contents, error) {
 		return nil, err
 	}
 	cs := g.sm.ConfState()
-	c.HardState.Commit = max(c.HardState.Commit, applied)
-	if term > c.HardState.Term {
-		c.HardState.Term, c.HardState.Vote = term, raft.None
+	c.HardState.Commit = new(max(c.HardState.GetCommit(), applied))
+	if term > c.HardState.GetTerm() {
+		c.HardState.Term, c.HardState.Vote = new(term), new(uint64(raft.None))
 	}
-	c.Snapshots, c.Entries = []walpb.Snapshot{{Index: applied, Term: term, ConfState: &cs}}, nil
+	c.Snapshots, c.Entries = []walpb.Snapshot{{Index: new(applied), Term: new(term), ConfState: &cs}}, nil
 	if err := l.Mark(c.HardState, c.Snapshots[0]); err != nil {
 		_ = l.Close()
 		return nil, err
@@ -292,15 +293,15 @@ func (g *Group) startRaft(c *Contents, id uint64) error {
 	applied, _ := g.sm.Applied()
 	snap, _ := c.Newest(applied)
 	hs := c.HardState
-	hs.Commit = max(hs.Commit, applied) // only committed entries are applied; the commit index is not synced by itself
-	entries := append([]raftpb.Entry(nil), c.After(snap.Index)...)
-	g.mem = newMemlog(hs, g.sm.ConfState(), snap.Index, snap.Term, entries)
+	hs.Commit = new(max(hs.GetCommit(), applied)) // only committed entries are applied; the commit index is not synced by itself
+	entries := entryPointers(c.After(snap.GetIndex()))
+	g.mem = newMemlog(hs, g.sm.ConfState(), snap.GetIndex(), snap.GetTerm(), entries)
 	g.mem.snapshot = g.snapshotMetadata
 	g.self = id
-	g.hard, g.known = hs, hs.Commit
+	g.hard, g.known = hs, hs.GetCommit()
 	g.lastIndex = g.mem.last()
 	g.appliedIndex, g.appliedTerm = g.sm.Applied()
-	g.marked = snap.Index
+	g.marked = snap.GetIndex()
 	g.joint = len(g.sm.ConfState().VotersOutgoing) > 0
 	g.applied.Store(applied)
 	g.sending = map[uint64]*outgoing{}

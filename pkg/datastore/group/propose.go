@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -43,7 +44,7 @@ func (p *proposal) finish(o outcome) { p.done <- o }
 
 // heldProposal is one that another member sent here.
 type heldProposal struct {
-	message  raftpb.Message
+	message  *raftpb.Message
 	patience uint64
 }
 
@@ -59,7 +60,7 @@ func (g *Group) Propose(ctx context.Context, r *pb.InternalRaftRequest) (state.R
 	}
 	r.Header.ID = p.id
 	var err error
-	if p.data, err = r.Marshal(); err != nil {
+	if p.data, err = proto.Marshal(r); err != nil {
 		return state.Result{}, fmt.Errorf("encode request: %w", err)
 	}
 	if len(p.data) > g.cfg.MaxRequest+requestOverhead {
@@ -257,21 +258,21 @@ func (g *Group) takeProposals() {
 
 // proposeAsLeader appends what waits here, of whatever member, as one batch. It returns false if Raft does not take it now.
 func (g *Group) proposeAsLeader() bool {
-	var entries []raftpb.Entry
+	var entries []*raftpb.Entry
 	size, theirs := 0, 0
 	for ; theirs < len(g.foreign) && size < maxBatchProposed; theirs++ {
 		for _, e := range g.foreign[theirs].message.Entries {
-			entries = append(entries, raftpb.Entry{Data: e.Data})
+			entries = append(entries, &raftpb.Entry{Data: e.Data})
 			size += len(e.Data)
 		}
 	}
 	own := g.firstHeld(size)
 	for _, p := range own {
-		entries = append(entries, raftpb.Entry{Data: p.data})
+		entries = append(entries, &raftpb.Entry{Data: p.data})
 	}
 	n := len(own)
 	if len(entries) > 0 {
-		if err := g.raw.Step(raftpb.Message{Type: raftpb.MsgProp, From: g.self, Entries: entries}); err != nil {
+		if err := g.raw.Step(&raftpb.Message{Type: new(raftpb.MsgProp), From: new(g.self), Entries: entries}); err != nil {
 			g.pending.returned(own)
 			return false
 		}
@@ -291,11 +292,11 @@ func (g *Group) forward() bool {
 	}
 	own := g.firstHeld(0)
 	if len(own) > 0 {
-		entries := make([]raftpb.Entry, len(own))
+		entries := make([]*raftpb.Entry, len(own))
 		for i, p := range own {
-			entries[i].Data = p.data
+			entries[i] = &raftpb.Entry{Data: p.data}
 		}
-		if err := g.raw.Step(raftpb.Message{Type: raftpb.MsgProp, From: g.self, Entries: entries}); err != nil {
+		if err := g.raw.Step(&raftpb.Message{Type: new(raftpb.MsgProp), From: new(g.self), Entries: entries}); err != nil {
 			g.pending.returned(own)
 			return false
 		}
@@ -311,7 +312,7 @@ func (g *Group) firstHeld(size int) []*proposal {
 		bytes += len(g.held[n].data)
 		n++
 	}
-	kept := g.pending.proposed(g.held[:n:n], g.hard.Term)
+	kept := g.pending.proposed(g.held[:n:n], g.hard.GetTerm())
 	if gone := n - len(kept); gone > 0 {
 		for _, p := range kept {
 			bytes -= len(p.data)

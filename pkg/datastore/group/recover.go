@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -123,11 +124,11 @@ func replay(ctx context.Context, dir string, st *state.State, log *slog.Logger) 
 		return err
 	}
 	for _, e := range c.After(applied) {
-		if index, _ := st.Applied(); e.Index != index+1 {
-			return fmt.Errorf("%w: the state has entries up to %d, the log goes on at %d", ErrDamaged, index, e.Index)
+		if index, _ := st.Applied(); e.GetIndex() != index+1 {
+			return fmt.Errorf("%w: the state has entries up to %d, the log goes on at %d", ErrDamaged, index, e.GetIndex())
 		}
-		if e.Type != raftpb.EntryNormal { // who belonged to the group does not matter any more
-			err = st.ApplyMembers(e.Index, e.Term, state.Change{}, st.ConfState())
+		if e.GetType() != raftpb.EntryNormal { // who belonged to the group does not matter any more
+			err = st.ApplyMembers(e.GetIndex(), e.GetTerm(), state.Change{}, st.ConfState())
 		} else {
 			var a applying
 			if err = a.add(&e); err == nil {
@@ -135,7 +136,7 @@ func replay(ctx context.Context, dir string, st *state.State, log *slog.Logger) 
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("apply entry %d: %w", e.Index, err)
+			return fmt.Errorf("apply entry %d: %w", e.GetIndex(), err)
 		}
 	}
 	return nil
@@ -143,8 +144,8 @@ func replay(ctx context.Context, dir string, st *state.State, log *slog.Logger) 
 
 // replaceLog puts an empty log of the new group in the place of the old one.
 func replaceLog(ctx context.Context, dir string, p plan, log *slog.Logger, failPoint func(label string)) (err error) {
-	meta := pb.Metadata{NodeID: p.MemberID, ClusterID: p.ClusterID}
-	metadata, err := meta.Marshal()
+	meta := pb.Metadata{NodeID: new(p.MemberID), ClusterID: new(p.ClusterID)}
+	metadata, err := proto.Marshal(&meta)
 	if err != nil {
 		return err
 	}
@@ -152,7 +153,7 @@ func replaceLog(ctx context.Context, dir string, p plan, log *slog.Logger, failP
 	store := NewWAL(path, log)
 	switch c, err := store.Read(); {
 	case err == nil && string(c.Metadata) == string(metadata):
-		if !raft.IsEmptyHardState(c.HardState) {
+		if !raft.IsEmptyHardState(&c.HardState) {
 			return nil // done before
 		}
 		// Power failed before its first mark.
@@ -179,7 +180,7 @@ func replaceLog(ctx context.Context, dir string, p plan, log *slog.Logger, failP
 	if err := st.Close(ctx); err != nil {
 		return err
 	}
-	l, err := store.Create(metadata, raftpb.HardState{Term: term, Commit: index}, walpb.Snapshot{Index: index, Term: term, ConfState: &cs})
+	l, err := store.Create(metadata, raftpb.HardState{Term: new(term), Commit: new(index)}, walpb.Snapshot{Index: new(index), Term: new(term), ConfState: &cs})
 	if err != nil {
 		return err
 	}

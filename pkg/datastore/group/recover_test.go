@@ -29,7 +29,7 @@ func survivor(t *testing.T) *member {
 		}
 	}
 	// What the leader logs now reaches nobody.
-	net.setFate(func(_, _ uint64, m *raftpb.Message) fate { return fate{drop: m.Type == raftpb.MsgApp} })
+	net.setFate(func(_, _ uint64, m *raftpb.Message) fate { return fate{drop: m.GetType() == raftpb.MsgApp} })
 	// On a busy machine the time may be up before it is logged, or another may have come to lead, and has it.
 	for before := m.group.Status().Index; m.group.Status().Index == before; {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

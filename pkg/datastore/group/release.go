@@ -53,7 +53,7 @@ func (g *Group) releaseNow(ctx context.Context) (uint64, error) {
 		return 0, errors.New("the state is empty")
 	}
 	done := make(chan error, 1)
-	g.writes.put(&saveJob{mark: &walpb.Snapshot{Index: index, Term: term, ConfState: &cs}, done: done})
+	g.writes.put(&saveJob{mark: &walpb.Snapshot{Index: new(index), Term: new(term), ConfState: &cs}, done: done})
 	select {
 	case err := <-done:
 		return index, err

@@ -23,7 +23,7 @@ func (g *Group) grantLeadership(to uint64) {
 	follows := false
 	g.raw.WithProgress(func(id uint64, typ raft.ProgressType, pr tracker.Progress) {
 		if id == to {
-			follows = typ == raft.ProgressTypePeer && pr.State == tracker.StateReplicate && pr.Match >= g.raw.BasicStatus().Commit
+			follows = typ == raft.ProgressTypePeer && pr.State == tracker.StateReplicate && pr.Match >= g.raw.BasicStatus().GetCommit()
 		}
 	})
 	if follows && g.reachable(to) {

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 )
@@ -29,7 +30,7 @@ const asideSuffix = ".damaged"
 func (g *Group) rescueLog(ctx context.Context, metadata []byte, damage error) (*Contents, error) {
 	index, term, cs, err := g.sm.Sync(ctx)
 	if err == nil {
-		err = g.store.Rescue(metadata, walpb.Snapshot{Index: index, Term: term, ConfState: &cs})
+		err = g.store.Rescue(metadata, walpb.Snapshot{Index: new(index), Term: new(term), ConfState: &cs})
 	}
 	switch {
 	case errors.Is(err, ErrDamaged):
@@ -46,12 +47,12 @@ func (g *Group) rescueLog(ctx context.Context, metadata []byte, damage error) (*
 // found in it, and is returned if more is lost than the state has.
 func Salvage(dir string, st StateMachine, damage error) (*Contents, error) {
 	id := st.Identity()
-	metadata, err := (&pb.Metadata{NodeID: id.MemberID, ClusterID: id.ClusterID}).Marshal()
+	metadata, err := proto.Marshal(&pb.Metadata{NodeID: new(id.MemberID), ClusterID: new(id.ClusterID)})
 	if err != nil {
 		return nil, err
 	}
 	index, term := st.Applied()
-	snap := walpb.Snapshot{Index: index, Term: term}
+	snap := walpb.Snapshot{Index: new(index), Term: new(term)}
 	hs, held, err := (&walStore{dir: filepath.Join(dir, "log")}).rescuable(metadata, snap)
 	if errors.Is(err, ErrDamaged) {
 		return nil, damage
@@ -69,12 +70,12 @@ func (s *walStore) rescuable(metadata []byte, snap walpb.Snapshot) (hs raftpb.Ha
 		return hs, nil, fmt.Errorf("%w: whose it is cannot be read", ErrDamaged)
 	}
 	// The entry itself has to be there: whatever was logged after it then is, too. A mark alone would not tell.
-	held = c.After(snap.Index - 1)
-	if snap.Index == 0 || len(held) == 0 || held[0].Index != snap.Index || held[0].Term != snap.Term || c.HardState.Commit > held[len(held)-1].Index {
-		return hs, nil, fmt.Errorf("%w: what can be read of it does not go on from entry %d", ErrDamaged, snap.Index)
+	held = c.After(snap.GetIndex() - 1)
+	if snap.GetIndex() == 0 || len(held) == 0 || held[0].GetIndex() != snap.GetIndex() || held[0].GetTerm() != snap.GetTerm() || c.HardState.GetCommit() > held[len(held)-1].GetIndex() {
+		return hs, nil, fmt.Errorf("%w: what can be read of it does not go on from entry %d", ErrDamaged, snap.GetIndex())
 	}
 	hs = c.HardState
-	hs.Commit = max(hs.Commit, snap.Index)
+	hs.Commit = new(max(hs.GetCommit(), snap.GetIndex()))
 	return hs, held, nil
 }
 
@@ -119,12 +120,12 @@ func salvage(dir string) (*Contents, error) {
 			return nil, err
 		}
 	}
-	if !s.sure || s.c.HardState.Term == 0 {
+	if !s.sure || s.c.HardState.GetTerm() == 0 {
 		return nil, fmt.Errorf("%w: nothing after the damage can be read", ErrDamaged)
 	}
 	for i := range s.c.Entries {
-		if s.c.Entries[i].Term > s.c.HardState.Term {
-			return nil, fmt.Errorf("%w: entry %d of it has a term that was not reached", ErrDamaged, s.c.Entries[i].Index)
+		if s.c.Entries[i].GetTerm() > s.c.HardState.GetTerm() {
+			return nil, fmt.Errorf("%w: entry %d of it has a term that was not reached", ErrDamaged, s.c.Entries[i].GetIndex())
 		}
 	}
 	return &s.c.Contents, nil
@@ -159,7 +160,7 @@ func (s *salvager) read(path string, last bool) error {
 		}
 		rec, length := frame(data[at:])
 		if rec != nil && continues(s.crc, rec) && s.take(rec) == nil {
-			s.crc, at = rec.Crc, at+length
+			s.crc, at = rec.GetCrc(), at+length
 			continue
 		}
 		if at == len(data) {
@@ -180,7 +181,7 @@ func (s *salvager) read(path string, last bool) error {
 }
 
 func (s *salvager) take(rec *walpb.Record) error {
-	if rec.Type == wal.CrcType {
+	if rec.GetType() == wal.CrcType {
 		return nil
 	}
 	return s.c.record(rec)
@@ -213,8 +214,8 @@ func resume(data []byte, from int) (at int, crc uint32, ok bool) {
 		if before == nil {
 			continue
 		}
-		if rec, _ := frame(data[at+length:]); rec != nil && continues(before.Crc, rec) {
-			return at + length, before.Crc, true
+		if rec, _ := frame(data[at+length:]); rec != nil && continues(before.GetCrc(), rec) {
+			return at + length, before.GetCrc(), true
 		}
 	}
 	return 0, 0, false

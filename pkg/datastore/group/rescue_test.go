@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/group"
 )
@@ -21,12 +22,12 @@ func replacedLog(t *testing.T) (w *writtenLog, whole *group.Contents) {
 	for i := range 6 {
 		w.save(300+40*i, 20*i)
 	}
-	other := []raftpb.Entry{{Term: 3, Index: 11, Data: []byte("other")}, {Term: 3, Index: 12, Data: make([]byte, 700)}}
-	if err := w.log.Save(raftpb.HardState{Term: 4, Vote: 2, Commit: 10}, other); err != nil {
+	other := []raftpb.Entry{{Term: new(uint64(3)), Index: new(uint64(11)), Data: []byte("other")}, {Term: new(uint64(3)), Index: new(uint64(12)), Data: make([]byte, 700)}}
+	if err := w.log.Save(raftpb.HardState{Term: new(uint64(4)), Vote: new(uint64(2)), Commit: new(uint64(10))}, other); err != nil {
 		t.Fatal(err)
 	}
 	w.note()
-	if err := w.log.Save(raftpb.HardState{Term: 5, Vote: 3, Commit: 11}, nil); err != nil {
+	if err := w.log.Save(raftpb.HardState{Term: new(uint64(5)), Vote: new(uint64(3)), Commit: new(uint64(11))}, nil); err != nil {
 		t.Fatal(err)
 	}
 	w.close()
@@ -50,7 +51,7 @@ func TestRescueLosesNothing(t *testing.T) {
 		stride = 1
 	}
 	for synced, write := range map[uint64]int{5: 2, 8: 4, 11: 7, 12: 7} { // the last write that has the entry
-		snap := walpb.Snapshot{Index: synced, Term: whole.After(synced - 1)[0].Term}
+		snap := walpb.Snapshot{Index: new(synced), Term: new(whole.After(synced - 1)[0].GetTerm())}
 		want := whole.After(synced - 1)
 		harmless := w.ends[write-2]
 		for at := int64(0); at < written; at += stride {
@@ -69,7 +70,7 @@ func TestRescueLosesNothing(t *testing.T) {
 				if !errors.Is(failed, group.ErrDamaged) || at > w.ends[0] && at/2 > w.ends[0] && at < harmless {
 					t.Fatalf("damage at %d, the state has up to %d: %v", at, synced, failed)
 				}
-			case hs.Term != 5 || hs.Vote != 3 || hs.Commit != max(synced, 11) || !reflect.DeepEqual(held, want):
+			case hs.GetTerm() != 5 || hs.GetVote() != 3 || hs.GetCommit() != max(synced, 11) || !reflect.DeepEqual(held, want):
 				t.Fatalf("damage at %d of %d, the state has up to %d: kept are %d entries of %d, and %+v", at, written, synced, len(held), len(want), hs)
 			}
 		}
@@ -80,7 +81,7 @@ func TestRescueLosesNothing(t *testing.T) {
 func TestRescuedLogGoesOn(t *testing.T) {
 	w, whole := replacedLog(t)
 	patch(t, w.file(), w.ends[1]+100, []byte{0xff, 0xfe})
-	snap := walpb.Snapshot{Index: 8, Term: 2, ConfState: &raftpb.ConfState{Voters: []uint64{1}}}
+	snap := walpb.Snapshot{Index: new(uint64(8)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1}}}
 	if err := w.store.Rescue([]byte("another's"), snap); !errors.Is(err, group.ErrDamaged) {
 		t.Fatalf("the log of another member: %v", err)
 	}
@@ -94,14 +95,14 @@ func TestRescuedLogGoesOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if mark, ok := c.Newest(8); !ok || mark.Index != 8 || c.HardState != whole.HardState || !reflect.DeepEqual(c.After(8), whole.After(8)) {
+	if mark, ok := c.Newest(8); !ok || mark.GetIndex() != 8 || !proto.Equal(&c.HardState, &whole.HardState) || !reflect.DeepEqual(c.After(8), whole.After(8)) {
 		t.Errorf("it begins at %+v, with %+v and %d entries", mark, c.HardState, len(c.Entries))
 	}
 	l, err := w.store.Open(snap)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(l.Save(raftpb.HardState{Term: 5, Vote: 3, Commit: 12}, []raftpb.Entry{{Term: 5, Index: 13}}), l.Close()); err != nil {
+	if err := errors.Join(l.Save(raftpb.HardState{Term: new(uint64(5)), Vote: new(uint64(3)), Commit: new(uint64(12))}, []raftpb.Entry{{Term: new(uint64(5)), Index: new(uint64(13))}}), l.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if c, err = w.store.Read(); err != nil || len(c.After(8)) != 5 {

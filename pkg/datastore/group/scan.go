@@ -89,8 +89,8 @@ func scan(dir string) (*Contents, tail, error) {
 		}
 	}
 	for i := range c.Entries {
-		if c.Entries[i].Term > c.HardState.Term {
-			return nil, tail{}, fmt.Errorf("%w: entry %d of it has term %d, but only %d was reached", ErrDamaged, c.Entries[i].Index, c.Entries[i].Term, c.HardState.Term)
+		if c.Entries[i].GetTerm() > c.HardState.GetTerm() {
+			return nil, tail{}, fmt.Errorf("%w: entry %d of it has term %d, but only %d was reached", ErrDamaged, c.Entries[i].GetIndex(), c.Entries[i].GetTerm(), c.HardState.GetTerm())
 		}
 	}
 	c.Torn = torn.size
@@ -118,26 +118,26 @@ func scanSegment(torn *tail, c *contents, crc uint32, first, last bool) (uint32,
 			break
 		}
 		if records == 0 {
-			if rec.Type != wal.CrcType {
+			if rec.GetType() != wal.CrcType {
 				return 0, damaged(path, 0, errors.New("it does not begin with a checksum"))
 			}
-			if !first && rec.Crc != crc {
+			if !first && rec.GetCrc() != crc {
 				return 0, damaged(path, 0, errors.New("it does not continue the file before it"))
 			}
 		}
 		records++
-		if rec.Type == wal.CrcType {
-			if records > 1 && rec.Crc != d.LastCRC() {
+		if rec.GetType() == wal.CrcType {
+			if records > 1 && rec.GetCrc() != d.LastCRC() {
 				return 0, damaged(path, d.LastOffset(), errors.New("checksum of what was before differs"))
 			}
-			d.UpdateCRC(rec.Crc)
+			d.UpdateCRC(rec.GetCrc())
 			continue
 		}
 		if err := c.record(&rec); err != nil {
 			return 0, damaged(path, d.LastOffset(), err)
 		}
 		// What wal.Create writes, before the first hard state, is complete when the file gets its name.
-		if rec.Type == wal.StateType || records <= headRecords || first && records == headRecords+1 {
+		if rec.GetType() == wal.StateType || records <= headRecords || first && records == headRecords+1 {
 			whole = d.LastOffset()
 		}
 	}
@@ -165,7 +165,7 @@ func damaged(path string, offset int64, err error) error {
 // record takes in what one record says. Its checksum covers the data, but not the type: each kind is looked at closely enough not to
 // be taken for another.
 func (c *contents) record(rec *walpb.Record) error {
-	switch rec.Type {
+	switch rec.GetType() {
 	case wal.MetadataType:
 		if c.Metadata != nil && string(c.Metadata) != string(rec.Data) {
 			return errors.New("it is of two members")
@@ -173,32 +173,32 @@ func (c *contents) record(rec *walpb.Record) error {
 		c.Metadata = rec.Data
 	case wal.StateType:
 		var hs raftpb.HardState
-		if err := hs.Unmarshal(rec.Data); err != nil {
+		if err := decodeRecord(rec.Data, &hs); err != nil {
 			return err
 		}
-		if hs.Term == 0 {
+		if hs.GetTerm() == 0 {
 			return errors.New("a hard state without a term")
 		}
 		if !c.hard(hs) {
-			return fmt.Errorf("entries before %d do not follow", c.written[len(c.written)-1].Index)
+			return fmt.Errorf("entries before %d do not follow", c.written[len(c.written)-1].GetIndex())
 		}
 	case wal.EntryType:
 		var e raftpb.Entry
-		if err := e.Unmarshal(rec.Data); err != nil {
+		if err := decodeRecord(rec.Data, &e); err != nil {
 			return err
 		}
-		if e.Type > raftpb.EntryConfChangeV2 || e.Term == 0 {
-			return fmt.Errorf("an impossible entry: type %d, term %d", e.Type, e.Term)
+		if e.GetType() > raftpb.EntryConfChangeV2 || e.GetTerm() == 0 {
+			return fmt.Errorf("an impossible entry: type %d, term %d", e.GetType(), e.GetTerm())
 		}
 		c.written = append(c.written, e)
 	case wal.SnapshotType:
 		var s walpb.Snapshot
-		if err := s.Unmarshal(rec.Data); err != nil {
+		if err := decodeRecord(rec.Data, &s); err != nil {
 			return err
 		}
 		c.mark(s)
 	default:
-		return fmt.Errorf("record of unknown type %d", rec.Type)
+		return fmt.Errorf("record of unknown type %d", rec.GetType())
 	}
 	return nil
 }
@@ -333,7 +333,7 @@ func frame(b []byte) (rec *walpb.Record, length int) {
 		return nil, 0
 	}
 	rec = new(walpb.Record)
-	if rec.Unmarshal(b[frameBytes:length-padding(b)]) != nil || rec.Type < wal.MetadataType || rec.Type > wal.SnapshotType {
+	if decodeRecord(b[frameBytes:length-padding(b)], rec) != nil || rec.GetType() < wal.MetadataType || rec.GetType() > wal.SnapshotType {
 		return nil, 0
 	}
 	return rec, length
@@ -341,7 +341,7 @@ func frame(b []byte) (rec *walpb.Record, length int) {
 
 // continues tells whether a record's checksum continues that of the one before it.
 func continues(crc uint32, rec *walpb.Record) bool {
-	return crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), rec.Data) == rec.Crc
+	return crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), rec.Data) == rec.GetCrc()
 }
 
 // chain returns the types of the records from the start of b on, each of which continues the checksum of the one before it.
@@ -353,6 +353,6 @@ func chain(b []byte) []int64 {
 		if rec == nil || len(types) > 0 && !continues(crc, rec) || len(types) == 0 && (&contents{}).record(rec) != nil {
 			return types
 		}
-		types, crc, b = append(types, rec.Type), rec.Crc, b[length:]
+		types, crc, b = append(types, rec.GetType()), rec.GetCrc(), b[length:]
 	}
 }

@@ -47,34 +47,34 @@ type outgoing struct {
 
 // snapshotMetadata tells Raft what a slow member could be given: the file is made when it is sent, and is not older.
 func (g *Group) snapshotMetadata() raftpb.SnapshotMetadata {
-	return raftpb.SnapshotMetadata{Index: g.appliedIndex, Term: g.appliedTerm}
+	return raftpb.SnapshotMetadata{Index: new(g.appliedIndex), Term: new(g.appliedTerm)}
 }
 
 // sendSnapshot makes a copy of the state for a member whose next entries are no longer in memory, and gives it to the transport. The
 // loop does not wait for that. The copy may be newer than what Raft asked for.
 func (g *Group) sendSnapshot(m raftpb.Message) {
-	out := &outgoing{from: m.Snapshot.Metadata.Index}
-	if before := g.sending[m.To]; before != nil {
+	out := &outgoing{from: m.Snapshot.Metadata.GetIndex()}
+	if before := g.sending[m.GetTo()]; before != nil {
 		if before.until == 0 || before.failed {
 			return // its end is reported to Raft, which then asks again if need be
 		}
 		out.tries = before.tries
 	}
-	g.sending[m.To] = out
-	path := filepath.Join(g.cfg.Dir, fmt.Sprintf("%s%x-%d", OutgoingPrefix, m.To, g.now))
+	g.sending[m.GetTo()] = out
+	path := filepath.Join(g.cfg.Dir, fmt.Sprintf("%s%x-%d", OutgoingPrefix, m.GetTo(), g.now))
 	ctx := g.workCtx
 	g.maintenance.Go(func() {
 		meta, err := g.makeSnapshot(ctx, path)
 		if err != nil {
 			_ = os.Remove(path)
 			if ctx.Err() == nil {
-				g.log.Warn("datastore snapshot for a member not made, it is tried again", "peer", fmt.Sprintf("%x", m.To), "err", err)
+				g.log.Warn("datastore snapshot for a member not made, it is tried again", "peer", fmt.Sprintf("%x", m.GetTo()), "err", err)
 			}
-			g.ReportSnapshot(m.To, false)
+			g.ReportSnapshot(m.GetTo(), false)
 			return
 		}
-		g.in.call(func() { out.from = max(out.from, meta.Index) })
-		m.Snapshot = &raftpb.Snapshot{Metadata: meta}
+		g.in.call(func() { out.from = max(out.from, meta.GetIndex()) })
+		m.Snapshot = &raftpb.Snapshot{Metadata: &meta}
 		g.cfg.Transport.SendSnapshot(m, path, func() { _ = os.Remove(path) })
 	})
 }
@@ -193,7 +193,7 @@ func (g *Group) ReceiveSnapshot(ctx context.Context, m raftpb.Message, path stri
 
 // prepare checks a received file, and gives it the name under which a start looks for it.
 func (g *Group) prepare(ctx context.Context, m *raftpb.Message, in *incoming) error {
-	if m.Snapshot == nil || m.Type != raftpb.MsgSnap || m.To != g.self {
+	if m.Snapshot == nil || m.GetType() != raftpb.MsgSnap || m.GetTo() != g.self {
 		return errors.New("it does not belong to its message")
 	}
 	content, err := g.cfg.VerifySnapshot(ctx, in.path)
@@ -201,13 +201,13 @@ func (g *Group) prepare(ctx context.Context, m *raftpb.Message, in *incoming) er
 		return err
 	}
 	meta := content.Metadata
-	if want := m.Snapshot.Metadata; meta.Index != want.Index || meta.Term != want.Term {
-		return fmt.Errorf("the file is of entry %d, term %d; announced was %d, term %d", meta.Index, meta.Term, want.Index, want.Term)
+	if want := m.Snapshot.Metadata; meta.GetIndex() != want.GetIndex() || meta.GetTerm() != want.GetTerm() {
+		return fmt.Errorf("the file is of entry %d, term %d; announced was %d, term %d", meta.GetIndex(), meta.GetTerm(), want.GetIndex(), want.GetTerm())
 	}
 	// The conf state is the file's: both come from one transaction of the sender's state.
-	m.Snapshot, in.content = &raftpb.Snapshot{Metadata: meta}, content
+	m.Snapshot, in.content = &raftpb.Snapshot{Metadata: &meta}, content
 	g.cfg.FailPoint("group:snapshot:received")
-	final := filepath.Join(g.cfg.Dir, installName(meta.Index, meta.Term))
+	final := filepath.Join(g.cfg.Dir, installName(meta.GetIndex(), meta.GetTerm()))
 	if err := os.Rename(in.path, final); err != nil {
 		return err
 	}
@@ -218,8 +218,8 @@ func (g *Group) prepare(ctx context.Context, m *raftpb.Message, in *incoming) er
 // offer lets Raft decide on a snapshot. It may be older than what this member has.
 func (g *Group) offer(m raftpb.Message, in *incoming) {
 	g.incoming = in
-	g.heard.note(m.From, time.Now())
-	_ = g.raw.Step(m)
+	g.heard.note(m.GetFrom(), time.Now())
+	_ = g.raw.Step(&m)
 	for g.raw.HasReady() {
 		g.ready(g.raw.Ready())
 	}
@@ -232,7 +232,7 @@ func (g *Group) offer(m raftpb.Message, in *incoming) {
 // chosen takes the file of the snapshot that Raft wants installed.
 func (g *Group) chosen(index uint64) *incoming {
 	in := g.incoming
-	if in == nil || in.content.Metadata.Index != index {
+	if in == nil || in.content.Metadata.GetIndex() != index {
 		panic(fmt.Sprintf("snapshot %d without a file", index))
 	}
 	g.incoming = nil
@@ -248,11 +248,11 @@ func installName(index, term uint64) string {
 // so; from then on a start completes the rest. Then the state is swapped, and only then Raft hears of it.
 func (g *Group) install(hard *raftpb.HardState, job *saveJob) error {
 	defer job.file.release()
-	takeHardState(hard, &job.append)
+	takeHardState(hard, job.append)
 	meta := job.append.Snapshot.Metadata
 	g.cfg.FailPoint("group:install:before-mark")
 	begin := g.syncs.begin()
-	err := g.wal.Mark(*hard, walpb.Snapshot{Index: meta.Index, Term: meta.Term, ConfState: &meta.ConfState})
+	err := g.wal.Mark(*hard, walpb.Snapshot{Index: new(meta.GetIndex()), Term: new(meta.GetTerm()), ConfState: meta.ConfState})
 	g.syncs.end(begin)
 	if err != nil {
 		return err
@@ -277,11 +277,11 @@ func (g *Group) install(hard *raftpb.HardState, job *saveJob) error {
 		return err
 	}
 	if len(job.append.Entries) > 0 {
-		if err := g.wal.Save(*hard, job.append.Entries); err != nil {
+		if err := g.wal.Save(*hard, entryValues(job.append.Entries)); err != nil {
 			return err
 		}
 	}
-	if err := g.wal.Release(meta.Index); err != nil {
+	if err := g.wal.Release(meta.GetIndex()); err != nil {
 		g.log.Warn("old datastore log not removed", "err", err)
 	}
 	g.answer([]*saveJob{job})
@@ -289,16 +289,16 @@ func (g *Group) install(hard *raftpb.HardState, job *saveJob) error {
 }
 
 // swap is the applier's part of install.
-func (g *Group) swap(in *incoming, meta raftpb.SnapshotMetadata) error {
+func (g *Group) swap(in *incoming, meta *raftpb.SnapshotMetadata) error {
 	g.cfg.FailPoint("group:install:before-swap")
 	if err := g.sm.InstallVerified(context.Background(), in.path, in.content); err != nil {
 		return fmt.Errorf("install the received snapshot: %w", err)
 	}
 	g.cfg.FailPoint("group:install:after-swap")
-	g.appliedUpTo(meta.Index)
+	g.appliedUpTo(meta.GetIndex())
 	g.membersChanged()
 	g.leaveIfRemoved()
-	g.log.Info("datastore state replaced by a snapshot of the leader", "index", meta.Index)
+	g.log.Info("datastore state replaced by a snapshot of the leader", "index", meta.GetIndex())
 	return nil
 }
 
@@ -333,7 +333,7 @@ func (g *Group) finishInstall(ctx context.Context, c *Contents, applied, term ui
 
 func marked(c *Contents, index, term uint64) bool {
 	for _, s := range c.Snapshots {
-		if s.Index == index && s.Term == term {
+		if s.GetIndex() == index && s.GetTerm() == term {
 			return true
 		}
 	}

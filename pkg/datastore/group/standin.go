@@ -55,7 +55,7 @@ func (g *Group) stand() {
 // standAtStart spares members that start together, as after a power cut, to wait an election time for a leader that there is not. They take turns until
 // one has been let stand, which raises the term; where there is a leader, PreVote refuses them.
 func (g *Group) standAtStart() {
-	if g.now >= 2*uint64(g.cfg.ElectionTicks) || g.lead != raft.None || g.hard.Term != g.firstTerm {
+	if g.now >= 2*uint64(g.cfg.ElectionTicks) || g.lead != raft.None || g.hard.GetTerm() != g.firstTerm {
 		return
 	}
 	voters := slices.Sorted(slices.Values(g.sm.ConfState().Voters))

@@ -24,10 +24,10 @@ type view struct {
 // publish shows what the loop knows.
 func (g *Group) publish(s raft.SoftState) {
 	old := g.seen.Load()
-	if old != nil && old.lead == s.Lead && old.role == s.RaftState && old.term == g.hard.Term {
+	if old != nil && old.lead == s.Lead && old.role == s.RaftState && old.term == g.hard.GetTerm() {
 		return
 	}
-	g.seen.Store(&view{lead: s.Lead, role: s.RaftState, term: g.hard.Term, changed: make(chan struct{})})
+	g.seen.Store(&view{lead: s.Lead, role: s.RaftState, term: g.hard.GetTerm(), changed: make(chan struct{})})
 	if old != nil {
 		close(old.changed)
 	}
@@ -86,14 +86,14 @@ func (g *Group) ReportUnreachable(id uint64) {
 
 // Process takes in a message of another member. It blocks while too many wait. What it takes may still be without effect.
 func (g *Group) Process(ctx context.Context, m raftpb.Message) error {
-	if raft.IsLocalMsg(m.Type) || m.Type == raftpb.MsgSnap || m.To != g.self || m.From == g.self {
-		return fmt.Errorf("message of type %s from member %x to %x is not for here", m.Type, m.From, m.To)
+	if raft.IsLocalMsg(m.GetType()) || m.GetType() == raftpb.MsgSnap || m.GetTo() != g.self || m.GetFrom() == g.self {
+		return fmt.Errorf("message of type %s from member %x to %x is not for here", m.GetType(), m.GetFrom(), m.GetTo())
 	}
-	if m.Type == raftpb.MsgTransferLeader {
-		g.in.call(func() { g.grantLeadership(m.From) }) // only the leader itself decides on that
+	if m.GetType() == raftpb.MsgTransferLeader {
+		g.in.call(func() { g.grantLeadership(m.GetFrom()) }) // only the leader itself decides on that
 		return nil
 	}
-	return g.in.message(ctx, m)
+	return g.in.message(ctx, &m)
 }
 
 // onLoop runs f on the loop's goroutine and waits for it; false if the loop has ended or not begun.
@@ -196,7 +196,7 @@ func (g *Group) Status() Status {
 	s.Role = roleName(v.role, s.Learner, g.sm.Removed(id.MemberID))
 	progress := map[uint64]Progress{}
 	g.onLoop(func() {
-		s.Index, s.Committed, s.First, s.LogBytes = g.lastIndex, g.raw.BasicStatus().Commit, g.mem.baseIndex+1, g.logged
+		s.Index, s.Committed, s.First, s.LogBytes = g.lastIndex, g.raw.BasicStatus().GetCommit(), g.mem.baseIndex+1, g.logged
 		if g.role == raft.StateLeader {
 			g.raw.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 				progress[id] = Progress{Match: pr.Match, State: stateName(pr.State)}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/state"
@@ -57,7 +58,7 @@ func (s *walStore) Create(metadata []byte, hs raftpb.HardState, snap walpb.Snaps
 		return nil, s.explain("create the log", err)
 	}
 	l := &walLog{wal: w, store: s}
-	if snap.Index > 0 {
+	if snap.GetIndex() > 0 {
 		if err := l.Mark(hs, snap); err != nil {
 			_ = w.Close()
 			return nil, err
@@ -106,7 +107,7 @@ func (s *walStore) tryOpenEnd(snap walpb.Snapshot) (*wal.WAL, error) {
 	for _, name := range nextNames {
 		_ = os.Remove(filepath.Join(s.dir, name))
 	}
-	w, err := wal.Open(zap.NewNop(), s.dir, snap)
+	w, err := wal.Open(zap.NewNop(), s.dir, &snap)
 	if err != nil {
 		return nil, s.explain("open the log", err)
 	}
@@ -174,7 +175,7 @@ func (l *walLog) provide(entries []raftpb.Entry) error {
 		}
 	}
 	for i := range entries {
-		l.lacking += entries[i].Size()
+		l.lacking += proto.Size(&entries[i])
 	}
 	var disk unix.Statfs_t
 	// Opening gives the unused end of the last file back and takes it again.
@@ -198,7 +199,7 @@ func (l *walLog) Save(hs raftpb.HardState, entries []raftpb.Entry) error {
 	if err := l.provide(entries); err != nil {
 		return err
 	}
-	if err := l.wal.Save(hs, entries); err != nil {
+	if err := l.wal.Save(completeHardState(&hs), entryPointers(entries)); err != nil {
 		return l.store.explain("write the log", err)
 	}
 	if len(entries) > 0 {
@@ -212,8 +213,8 @@ func (l *walLog) Save(hs raftpb.HardState, entries []raftpb.Entry) error {
 }
 
 func (l *walLog) Mark(hs raftpb.HardState, snap walpb.Snapshot) error {
-	hs.Commit = max(hs.Commit, snap.Index)
-	if err := l.wal.SaveSnapshot(snap); err != nil { // syncs
+	hs.Commit = new(max(hs.GetCommit(), snap.GetIndex()))
+	if err := l.wal.SaveSnapshot(&snap); err != nil { // syncs
 		return l.store.explain("write the log", err)
 	}
 	l.from = snap

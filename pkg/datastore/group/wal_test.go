@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/group"
 )
@@ -42,7 +43,7 @@ func newWrittenLog(t testing.TB) *writtenLog {
 		t.Fatalf("reading no log: %v", err)
 	}
 	var err error
-	w.log, err = w.store.Create([]byte("metadata"), raftpb.HardState{Term: 1, Commit: 1}, walpb.Snapshot{Index: 1, Term: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1}}})
+	w.log, err = w.store.Create([]byte("metadata"), raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(1))}, walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,10 +63,10 @@ func (w *writtenLog) save(sizes ...int) {
 	w.t.Helper()
 	var entries []raftpb.Entry
 	for _, size := range sizes {
-		entries = append(entries, raftpb.Entry{Term: 2, Index: w.next, Data: bytes.Repeat([]byte{byte(w.next) | 1}, size)})
+		entries = append(entries, raftpb.Entry{Term: new(uint64(2)), Index: new(w.next), Data: bytes.Repeat([]byte{byte(w.next) | 1}, size)})
 		w.next++
 	}
-	if err := w.log.Save(raftpb.HardState{Term: 2, Vote: 1, Commit: w.next - uint64(len(sizes)) - 1}, entries); err != nil {
+	if err := w.log.Save(raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(w.next - uint64(len(sizes)) - 1)}, entries); err != nil {
 		w.t.Fatal(err)
 	}
 	w.note()
@@ -109,11 +110,11 @@ func indexes(c *group.Contents) (first, last uint64) {
 		return 0, 0
 	}
 	for i := range c.Entries {
-		if c.Entries[i].Index != c.Entries[0].Index+uint64(i) {
+		if c.Entries[i].GetIndex() != c.Entries[0].GetIndex()+uint64(i) {
 			return 0, 0
 		}
 	}
-	return c.Entries[0].Index, c.Entries[len(c.Entries)-1].Index
+	return c.Entries[0].GetIndex(), c.Entries[len(c.Entries)-1].GetIndex()
 }
 
 // patch overwrites a part of a file, and returns what undoes it.
@@ -139,7 +140,7 @@ func TestWALRoundTrip(t *testing.T) {
 	w.save(100)
 	w.save(10, 5000, 0)
 	// A later leader replaces the last two.
-	if err := w.log.Save(raftpb.HardState{Term: 3, Commit: 3}, []raftpb.Entry{{Term: 3, Index: 4, Data: []byte("other")}}); err != nil {
+	if err := w.log.Save(raftpb.HardState{Term: new(uint64(3)), Commit: new(uint64(3))}, []raftpb.Entry{{Term: new(uint64(3)), Index: new(uint64(4)), Data: []byte("other")}}); err != nil {
 		t.Fatal(err)
 	}
 	w.close()
@@ -147,13 +148,13 @@ func TestWALRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f, l := indexes(c); f != 2 || l != 4 || c.Entries[2].Term != 3 {
-		t.Errorf("entries %d to %d, the last of term %d", f, l, c.Entries[2].Term)
+	if f, l := indexes(c); f != 2 || l != 4 || c.Entries[2].GetTerm() != 3 {
+		t.Errorf("entries %d to %d, the last of term %d", f, l, c.Entries[2].GetTerm())
 	}
-	if c.HardState.Term != 3 || c.HardState.Commit != 3 || string(c.Metadata) != "metadata" || c.Torn != 0 {
+	if c.HardState.GetTerm() != 3 || c.HardState.GetCommit() != 3 || string(c.Metadata) != "metadata" || c.Torn != 0 {
 		t.Errorf("contents %+v", c)
 	}
-	if s, ok := c.Newest(7); !ok || s.Index != 1 {
+	if s, ok := c.Newest(7); !ok || s.GetIndex() != 1 {
 		t.Errorf("newest mark %+v, %v", s, ok)
 	}
 }
@@ -174,7 +175,7 @@ func TestWhatClientsWereToldOf(t *testing.T) {
 	last(1, 1) // known by its mark
 	w.save(100, 10)
 	last(3, 2)
-	if err := w.log.Save(raftpb.HardState{Term: 3, Commit: 3}, []raftpb.Entry{{Term: 3, Index: 4}}); err != nil {
+	if err := w.log.Save(raftpb.HardState{Term: new(uint64(3)), Commit: new(uint64(3))}, []raftpb.Entry{{Term: new(uint64(3)), Index: new(uint64(4))}}); err != nil {
 		t.Fatal(err)
 	}
 	last(3, 2)
@@ -269,12 +270,12 @@ func cutWrite(t *testing.T, w *writtenLog, random *rand.Rand) {
 			want = after
 		}
 		got, err := w.store.Read()
-		if err != nil || got.HardState != want.HardState || !reflect.DeepEqual(got.Entries, want.Entries) {
+		if err != nil || !proto.Equal(&got.HardState, &want.HardState) || !reflect.DeepEqual(got.Entries, want.Entries) {
 			t.Fatalf("sectors at %v of the last write (%d to %d) lost: not the %d entries and the hard state that were written: %v", lost, begin, end, len(want.Entries), err)
 		}
 		w.next = 2 + uint64(len(want.Entries))
 	}
-	if w.log, err = w.store.Open(walpb.Snapshot{Index: 1, Term: 1}); err != nil {
+	if w.log, err = w.store.Open(walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1))}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -321,7 +322,7 @@ func goesOn(t *testing.T, dir string, kept uint64) {
 			t.Fatal(err)
 		}
 		last++
-		if err := l.Save(raftpb.HardState{Term: 5, Commit: kept}, []raftpb.Entry{{Term: 5, Index: last, Data: []byte("after")}}); err != nil {
+		if err := l.Save(raftpb.HardState{Term: new(uint64(5)), Commit: new(kept)}, []raftpb.Entry{{Term: new(uint64(5)), Index: new(last), Data: []byte("after")}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.Close(); err != nil {
@@ -447,12 +448,12 @@ func TestWALFiles(t *testing.T) {
 			t.Errorf("read: %v", err)
 		}
 	})
-	l, err := w.store.Open(walpb.Snapshot{Index: 1, Term: 1})
+	l, err := w.store.Open(walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	snap := walpb.Snapshot{Index: 100, Term: 2, ConfState: &raftpb.ConfState{Voters: []uint64{1}}}
-	if err := l.Mark(raftpb.HardState{Term: 2, Vote: 1, Commit: 99}, snap); err != nil {
+	snap := walpb.Snapshot{Index: new(uint64(100)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1}}}
+	if err := l.Mark(raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(uint64(99))}, snap); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Release(100); err != nil {
@@ -468,7 +469,7 @@ func TestWALFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s, ok := c.Newest(110); !ok || s.Index != 100 || len(c.After(100)) != int(w.next-101) {
+	if s, ok := c.Newest(110); !ok || s.GetIndex() != 100 || len(c.After(100)) != int(w.next-101) {
 		t.Errorf("newest mark %+v, %v; %d entries after it", s, ok, len(c.After(100)))
 	}
 	if l, err = w.store.Open(snap); err != nil {
@@ -490,7 +491,7 @@ func TestWALNextFileLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	var err error
-	if w.log, err = w.store.Open(walpb.Snapshot{Index: 1, Term: 1}); err != nil {
+	if w.log, err = w.store.Open(walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1))}); err != nil {
 		t.Fatal(err)
 	}
 	w.save(3 << 19)

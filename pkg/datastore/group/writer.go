@@ -12,8 +12,8 @@ import (
 
 // saveJob is something to write to the log: what Raft wants to be stored, a mark, or the commit index by itself.
 type saveJob struct {
-	append raftpb.Message // MsgStorageAppend
-	file   *incoming      // of the snapshot in it
+	append *raftpb.Message // MsgStorageAppend
+	file   *incoming       // of the snapshot in it
 	mark   *walpb.Snapshot
 	commit uint64
 	done   chan error // of a mark or commit; takes one
@@ -53,7 +53,7 @@ func (g *Group) write(hard raftpb.HardState, done <-chan struct{}) {
 				job.done <- g.mark(hard, *job.mark)
 				err = g.failure() // of the mark alone: a release that fails harms nothing
 			case job.commit > 0:
-				if hard.Commit = max(hard.Commit, job.commit); hard.Commit > 0 {
+				if hard.Commit = new(max(hard.GetCommit(), job.commit)); hard.GetCommit() > 0 {
 					err = g.wal.Save(hard, nil)
 				}
 				job.done <- err
@@ -80,9 +80,9 @@ func (g *Group) save(hard *raftpb.HardState, run []*saveJob) error {
 		return nil
 	}
 	before := *hard
-	var entries []raftpb.Entry
+	var entries []*raftpb.Entry
 	for i, job := range run {
-		takeHardState(hard, &job.append)
+		takeHardState(hard, job.append)
 		if i == 0 {
 			entries = job.append.Entries
 		} else if len(job.append.Entries) > 0 {
@@ -90,10 +90,10 @@ func (g *Group) save(hard *raftpb.HardState, run []*saveJob) error {
 		}
 	}
 	// The commit index alone is not worth a write: Raft learns it again, and it is stored with the next entries.
-	if raft.MustSync(*hard, before, len(entries)) {
+	if raft.MustSync(hard, &before, len(entries)) {
 		begin := g.syncs.begin()
 		g.cfg.FailPoint("group:log:save:before")
-		err := g.wal.Save(*hard, entries)
+		err := g.wal.Save(*hard, entryValues(entries))
 		g.syncs.end(begin)
 		if err != nil {
 			return err
@@ -109,8 +109,8 @@ func (g *Group) answer(run []*saveJob) {
 	var out []raftpb.Message
 	for _, job := range run {
 		for _, m := range job.append.Responses {
-			if m.To != g.self {
-				out = append(out, m)
+			if m.GetTo() != g.self {
+				out = append(out, *m)
 			}
 		}
 	}
@@ -121,8 +121,8 @@ func (g *Group) answer(run []*saveJob) {
 }
 
 func takeHardState(hard *raftpb.HardState, m *raftpb.Message) {
-	if m.Term != 0 || m.Vote != 0 || m.Commit != 0 {
-		*hard = raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 {
+		*hard = raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
 	}
 }
 
@@ -134,7 +134,7 @@ func (g *Group) mark(hard raftpb.HardState, snap walpb.Snapshot) error {
 		return err
 	}
 	g.cfg.FailPoint("group:release:after-mark")
-	err := g.wal.Release(snap.Index)
+	err := g.wal.Release(snap.GetIndex())
 	g.cfg.FailPoint("group:release:after")
 	return err
 }

@@ -134,8 +134,8 @@ func (t *Transport) receive(ctx context.Context, r io.Reader, g greeting) error 
 		if buf = next; cap(buf) > maxChunk {
 			buf = nil
 		}
-		if m.From != g.from {
-			return fmt.Errorf("message of member %s over the connection of %s", formatID(m.From), formatID(g.from))
+		if m.GetFrom() != g.from {
+			return fmt.Errorf("message of member %s over the connection of %s", formatID(m.GetFrom()), formatID(g.from))
 		}
 		if t.handler.Removed(g.from) {
 			return refusedError{Gone}

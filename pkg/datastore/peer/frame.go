@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // The wire. A connection begins with a greeting of 40 bytes, big endian:
@@ -102,7 +103,7 @@ func readAnswer(r io.Reader) error {
 
 // writeMessage appends a message as a frame. buf is reused and returned.
 func writeMessage(w *bufio.Writer, m *raftpb.Message, buf []byte) ([]byte, error) {
-	size := m.Size()
+	size := proto.Size(m)
 	if size > MaxFrame {
 		return buf, fmt.Errorf("message of %d bytes: %w", size, errTooLarge)
 	}
@@ -111,7 +112,7 @@ func writeMessage(w *bufio.Writer, m *raftpb.Message, buf []byte) ([]byte, error
 	}
 	buf = buf[:size+4]
 	binary.BigEndian.PutUint32(buf, uint32(size))
-	if _, err := m.MarshalToSizedBuffer(buf[4:]); err != nil {
+	if _, err := (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(buf[:4], m); err != nil {
 		return buf, err
 	}
 	_, err := w.Write(buf)
@@ -125,7 +126,7 @@ func readMessage(r io.Reader, buf []byte) (raftpb.Message, []byte, error) {
 	if err != nil {
 		return m, frame, err
 	}
-	if err := m.Unmarshal(frame); err != nil {
+	if err := proto.Unmarshal(frame, &m); err != nil {
 		return m, frame, fmt.Errorf("decode message: %w", err)
 	}
 	return m, frame, nil

@@ -14,7 +14,7 @@ func SnapshotStream(t *testing.T, cluster, from, to uint64, content []byte) []by
 	var out bytes.Buffer
 	out.Write(greeting{kind: magicSnapshot, cluster: cluster, from: from, to: to}.marshal())
 	w := bufio.NewWriter(&out)
-	m := raftpb.Message{Type: raftpb.MsgSnap, From: from, To: to, Snapshot: &raftpb.Snapshot{}}
+	m := raftpb.Message{Type: new(raftpb.MsgSnap), From: new(from), To: new(to), Snapshot: &raftpb.Snapshot{}}
 	if _, err := writeMessage(w, &m, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func SnapshotStream(t *testing.T, cluster, from, to uint64, content []byte) []by
 func FuzzFrames(f *testing.F) {
 	var out bytes.Buffer
 	w := bufio.NewWriter(&out)
-	m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Entries: []raftpb.Entry{{Index: 3, Data: []byte("x")}}}
+	m := raftpb.Message{Type: new(raftpb.MsgApp), From: new(uint64(1)), To: new(uint64(2)), Entries: []*raftpb.Entry{{Index: new(uint64(3)), Data: []byte("x")}}}
 	if _, err := writeMessage(w, &m, nil); err != nil {
 		f.Fatal(err)
 	}

@@ -189,12 +189,12 @@ func (t *Transport) Send(messages []raftpb.Message) {
 	_, self := t.handler.Identity()
 	for i := range messages {
 		m := &messages[i]
-		if m.To == 0 || m.From != self {
+		if m.GetTo() == 0 || m.GetFrom() != self {
 			continue
 		}
-		r := t.peer(m.To)
+		r := t.peer(m.GetTo())
 		if r == nil || !r.put(*m) {
-			t.handler.ReportUnreachable(m.To)
+			t.handler.ReportUnreachable(m.GetTo())
 		}
 	}
 }

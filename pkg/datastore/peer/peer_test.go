@@ -179,20 +179,20 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	const count = 5000
 	big := bytes.Repeat([]byte("x"), 1<<20)
 	for i := range count {
-		m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Index: uint64(i)}
+		m := raftpb.Message{Type: new(raftpb.MsgApp), From: new(uint64(1)), To: new(uint64(2)), Index: new(uint64(i))}
 		if i%1000 == 0 {
-			m.Entries = []raftpb.Entry{{Data: big}}
+			m.Entries = []*raftpb.Entry{{Data: big}}
 		}
 		a.Send([]raftpb.Message{m})
 	}
 	for i := range count {
-		if m := receive(t, b.group); m.Index != uint64(i) {
-			t.Fatalf("message %d came as number %d", m.Index, i)
+		if m := receive(t, b.group); m.GetIndex() != uint64(i) {
+			t.Fatalf("message %d came as number %d", m.GetIndex(), i)
 		} else if i%1000 == 0 && !bytes.Equal(m.Entries[0].Data, big) {
 			t.Fatalf("message %d was changed on its way", i)
 		}
 	}
-	b.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeatResp, From: 2, To: 1}})
+	b.Send([]raftpb.Message{{Type: new(raftpb.MsgHeartbeatResp), From: new(uint64(2)), To: new(uint64(1))}})
 	receive(t, a.group)
 }
 
@@ -200,8 +200,8 @@ func TestMessagesArriveInOrder(t *testing.T) {
 func TestSpeaksForNobodyElse(t *testing.T) {
 	a, b := start(t, newGroup(7, 1), "127.0.0.1:0"), start(t, newGroup(7, 2), "127.0.0.1:0")
 	connect(a, b)
-	a.Send([]raftpb.Message{{Type: raftpb.MsgReadIndex, From: 3, To: 2}, {Type: raftpb.MsgApp, From: 1, To: 2, Index: 5}})
-	if m := receive(t, b.group); m.Index != 5 {
+	a.Send([]raftpb.Message{{Type: new(raftpb.MsgReadIndex), From: new(uint64(3)), To: new(uint64(2))}, {Type: new(raftpb.MsgApp), From: new(uint64(1)), To: new(uint64(2)), Index: new(uint64(5))}})
+	if m := receive(t, b.group); m.GetIndex() != 5 {
 		t.Errorf("%v came", m)
 	}
 }
@@ -209,13 +209,13 @@ func TestSpeaksForNobodyElse(t *testing.T) {
 func TestReconnects(t *testing.T) {
 	a, b := start(t, newGroup(7, 1), "127.0.0.1:0"), start(t, newGroup(7, 2), "127.0.0.1:0")
 	connect(a, b)
-	a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: 1, To: 2}})
+	a.Send([]raftpb.Message{{Type: new(raftpb.MsgHeartbeat), From: new(uint64(1)), To: new(uint64(2))}})
 	receive(t, b.group)
 	b.stop()
 	again := start(t, newGroup(7, 2), b.addr)
 	deadline := time.After(time.Minute)
 	for {
-		a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: 1, To: 2}})
+		a.Send([]raftpb.Message{{Type: new(raftpb.MsgHeartbeat), From: new(uint64(1)), To: new(uint64(2))}})
 		select {
 		case <-again.group.messages:
 			return
@@ -229,13 +229,13 @@ func TestReconnects(t *testing.T) {
 func TestFollowsANewAddress(t *testing.T) {
 	a, b := start(t, newGroup(7, 1), "127.0.0.1:0"), start(t, newGroup(7, 2), "127.0.0.1:0")
 	connect(a, b)
-	a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: 1, To: 2}})
+	a.Send([]raftpb.Message{{Type: new(raftpb.MsgHeartbeat), From: new(uint64(1)), To: new(uint64(2))}})
 	receive(t, b.group)
 	moved := start(t, newGroup(7, 2), "127.0.0.1:0")
 	connect(a, moved)
 	deadline := time.After(time.Minute)
 	for {
-		a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: 1, To: 2}})
+		a.Send([]raftpb.Message{{Type: new(raftpb.MsgHeartbeat), From: new(uint64(1)), To: new(uint64(2))}})
 		select {
 		case <-moved.group.messages:
 			return
@@ -267,7 +267,7 @@ func TestRefusals(t *testing.T) {
 			b := start(t, g, "127.0.0.1:0")
 			a := start(t, row.from, "127.0.0.1:0")
 			a.Members([]*etcdserverpb.Member{{ID: row.claim, PeerURLs: []string{b.addr}}})
-			a.Send([]raftpb.Message{{Type: raftpb.MsgHeartbeat, From: row.from.self, To: row.claim}})
+			a.Send([]raftpb.Message{{Type: new(raftpb.MsgHeartbeat), From: new(row.from.self), To: new(row.claim)}})
 			select {
 			case got := <-a.refused:
 				if got != row.want {
@@ -291,7 +291,7 @@ func TestSendNeverBlocks(t *testing.T) {
 	}
 	defer silent.Close()
 	a.Members([]*etcdserverpb.Member{{ID: 2, PeerURLs: []string{silent.Addr().String()}}})
-	m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Entries: []raftpb.Entry{{Data: make([]byte, 1<<20)}}}
+	m := raftpb.Message{Type: new(raftpb.MsgApp), From: new(uint64(1)), To: new(uint64(2)), Entries: []*raftpb.Entry{{Data: make([]byte, 1<<20)}}}
 	for range 1000 {
 		a.Send([]raftpb.Message{m})
 	}
@@ -312,7 +312,7 @@ func TestSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
-	a.SendSnapshot(raftpb.Message{Type: raftpb.MsgSnap, From: 1, To: 2, Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 5}}}, path, func() { close(done) })
+	a.SendSnapshot(raftpb.Message{Type: new(raftpb.MsgSnap), From: new(uint64(1)), To: new(uint64(2)), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(5))}}}, path, func() { close(done) })
 	select {
 	case got := <-b.group.snapshots:
 		if data, err := os.ReadFile(got); err != nil || !bytes.Equal(data, content) {
@@ -327,7 +327,7 @@ func TestSnapshot(t *testing.T) {
 	<-done
 	// Whoever cannot be reached, the sender is told and may remove the file.
 	done = make(chan struct{})
-	a.SendSnapshot(raftpb.Message{Type: raftpb.MsgSnap, From: 1, To: 9, Snapshot: &raftpb.Snapshot{}}, path, func() { close(done) })
+	a.SendSnapshot(raftpb.Message{Type: new(raftpb.MsgSnap), From: new(uint64(1)), To: new(uint64(9)), Snapshot: &raftpb.Snapshot{}}, path, func() { close(done) })
 	<-done
 	if ok := <-a.group.reported; ok {
 		t.Fatal("a snapshot to nobody was called delivered")
@@ -394,7 +394,7 @@ func TestSnapshotLeavesRoom(t *testing.T) {
 	if err := os.WriteFile(path, make([]byte, 5<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a.SendSnapshot(raftpb.Message{Type: raftpb.MsgSnap, From: 1, To: 2, Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 5}}}, path, func() {})
+	a.SendSnapshot(raftpb.Message{Type: new(raftpb.MsgSnap), From: new(uint64(1)), To: new(uint64(2)), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(5))}}}, path, func() {})
 	if ok := <-a.group.reported; ok {
 		t.Error("it was taken")
 	}

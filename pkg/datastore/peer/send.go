@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -43,7 +44,7 @@ func newRemote(m *etcdserverpb.Member) *remote {
 
 // put queues a message; false if it was dropped.
 func (r *remote) put(m raftpb.Message) bool {
-	size := m.Size()
+	size := proto.Size(&m)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed || len(r.queue) >= maxQueuedCount || r.bytes+size > maxQueued {

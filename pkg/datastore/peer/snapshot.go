@@ -29,22 +29,22 @@ const (
 // longer needed; the group is told how it ended.
 func (t *Transport) SendSnapshot(m raftpb.Message, path string, done func()) {
 	t.mu.Lock()
-	ctx, r, ended := t.running, t.peers[m.To], t.ended
+	ctx, r, ended := t.running, t.peers[m.GetTo()], t.ended
 	if ctx != nil && r != nil && !ended {
 		t.wg.Go(func() {
 			defer done()
 			err := t.sendSnapshot(ctx, r, m, path)
 			if err != nil {
-				t.log.Warn("snapshot not delivered, it is tried again", "peer", formatID(m.To), "err", err)
+				t.log.Warn("snapshot not delivered, it is tried again", "peer", formatID(m.GetTo()), "err", err)
 			}
-			t.handler.ReportSnapshot(m.To, err == nil)
+			t.handler.ReportSnapshot(m.GetTo(), err == nil)
 		})
 		t.mu.Unlock()
 		return
 	}
 	t.mu.Unlock()
 	done()
-	t.handler.ReportSnapshot(m.To, false)
+	t.handler.ReportSnapshot(m.GetTo(), false)
 }
 
 func (t *Transport) sendSnapshot(ctx context.Context, r *remote, m raftpb.Message, path string) error {
@@ -73,7 +73,7 @@ func (t *Transport) sendSnapshot(ctx context.Context, r *remote, m raftpb.Messag
 	if err := readAnswer(conn); err != nil {
 		return err
 	}
-	t.log.Info("snapshot delivered", "peer", formatID(m.To), "index", m.Snapshot.Metadata.Index, "bytes", size, "took", time.Since(start).Round(time.Millisecond))
+	t.log.Info("snapshot delivered", "peer", formatID(m.GetTo()), "index", m.Snapshot.Metadata.GetIndex(), "bytes", size, "took", time.Since(start).Round(time.Millisecond))
 	return nil
 }
 
@@ -122,8 +122,8 @@ func (t *Transport) takeSnapshot(ctx context.Context, conn net.Conn, r io.Reader
 	if err != nil {
 		return err
 	}
-	if m.Type != raftpb.MsgSnap || m.From != g.from || m.Snapshot == nil {
-		return fmt.Errorf("a message of type %s instead of a snapshot", m.Type)
+	if m.GetType() != raftpb.MsgSnap || m.GetFrom() != g.from || m.Snapshot == nil {
+		return fmt.Errorf("a message of type %s instead of a snapshot", m.GetType())
 	}
 	if err := os.MkdirAll(t.cfg.Dir, 0o700); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // data is the whole state as memory holds it, without the values. Apply alone changes it.
@@ -145,7 +146,7 @@ func (d *data) loadSmall(ctx context.Context, c *conn) error {
 		}},
 		{"SELECT id, pb, sum FROM member", func(row []driver.Value) error {
 			m := &pb.Member{}
-			if err := m.Unmarshal(blob(row[1])); err != nil {
+			if err := proto.Unmarshal(blob(row[1]), m); err != nil {
 				return damaged("member %x: %v", integer(row[0]), err)
 			}
 			d.members[m.ID] = m
@@ -177,7 +178,7 @@ func (d *data) sum() int64 {
 		sum += alarmSum(int64(a.kind), int64(a.member))
 	}
 	for _, m := range d.members {
-		data, _ := m.Marshal() // fails for no message of this kind
+		data, _ := proto.Marshal(m) // fails for no message of this kind
 		sum += memberSum(m.ID, data)
 	}
 	for id := range d.removed {

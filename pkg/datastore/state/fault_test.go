@@ -423,7 +423,7 @@ func tryDescribe(t *testing.T, s *state.State) (string, error) {
 		return "", err
 	}
 	index, term := s.Applied()
-	return fmt.Sprint(resp, hash, compacted, current, index, term, s.Leases(), s.Members(), s.ConfState(), s.Identity(), s.Alarms(), s.Removed(1234), s.ClusterVersion()), nil
+	return fmt.Sprint(resp, hash, compacted, current, index, term, s.Leases(), s.Members(), new(s.ConfState()), s.Identity(), s.Alarms(), s.Removed(1234), s.ClusterVersion()), nil
 }
 
 // One full disk is like one dead box. Two of three, or those of a half of a joint change, leave nobody who could store what is confirmed.

@@ -14,6 +14,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -95,7 +96,7 @@ func (m *meta) sum(confState []byte) int64 {
 }
 
 func (m *meta) write(c *conn) error {
-	conf, err := m.confState.Marshal()
+	conf, err := proto.Marshal(new(copyConf(m.confState)))
 	if err != nil {
 		return fmt.Errorf("encode the configuration of the group: %w", err)
 	}
@@ -114,7 +115,7 @@ func readMeta(ctx context.Context, c *conn) (m meta, err error) {
 		if m.sum(blob(row[4])) != integer(row[9]) || m.revision < 1 || m.compacted < -1 || m.compacted > m.revision {
 			return damaged("the row that says how far it is does not match its sum")
 		}
-		if err := m.confState.Unmarshal(blob(row[4])); err != nil {
+		if err := proto.Unmarshal(blob(row[4]), &m.confState); err != nil {
 			return damaged("the configuration of the group can not be read: %v", err)
 		}
 		return nil
@@ -126,7 +127,7 @@ func readMeta(ctx context.Context, c *conn) (m meta, err error) {
 }
 
 func writeMember(c *conn, m *pb.Member) error {
-	data, err := m.Marshal()
+	data, err := proto.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode member %x: %w", m.ID, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
@@ -90,12 +91,12 @@ func (s *member) must(r *pb.InternalRaftRequest) any {
 
 func clone(t testing.TB, r *pb.InternalRaftRequest) *pb.InternalRaftRequest {
 	t.Helper()
-	data, err := r.Marshal()
+	data, err := proto.Marshal(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	out := &pb.InternalRaftRequest{}
-	if err := out.Unmarshal(data); err != nil {
+	if err := proto.Unmarshal(data, out); err != nil {
 		t.Fatal(err)
 	}
 	return out

@@ -117,5 +117,5 @@ func allBut(t *testing.T, s *state.State) string {
 		t.Fatal(err)
 	}
 	status := s.Status()
-	return fmt.Sprint(k, status.AppliedIndex, status.Compacted, status.Keys, status.Versions, s.Leases(), s.Members(), s.ConfState(), s.Identity())
+	return fmt.Sprint(k, status.AppliedIndex, status.Compacted, status.Keys, status.Versions, s.Leases(), s.Members(), new(s.ConfState()), s.Identity())
 }

@@ -108,7 +108,7 @@ func (s *State) inspect(ctx context.Context, c *conn) error {
 }
 
 func (m *meta) snapshot() SnapshotMetadata {
-	return SnapshotMetadata{Index: m.applied, Term: m.term, ConfState: copyConf(m.confState)}
+	return SnapshotMetadata{Index: new(m.applied), Term: new(m.term), ConfState: new(copyConf(m.confState))}
 }
 
 // VerifySnapshot proves that the file at path is a whole state: its structure, its tables and no others, every row's sum. It may

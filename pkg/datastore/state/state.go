@@ -339,6 +339,7 @@ func (s *State) ConfState() raftpb.ConfState {
 func copyConf(cs raftpb.ConfState) raftpb.ConfState {
 	cs.Voters, cs.Learners = slices.Clone(cs.Voters), slices.Clone(cs.Learners)
 	cs.VotersOutgoing, cs.LearnersNext = slices.Clone(cs.VotersOutgoing), slices.Clone(cs.LearnersNext)
+	cs.AutoLeave = new(cs.GetAutoLeave()) // always set, so that the stored bytes stay those of earlier releases
 	return cs
 }
 

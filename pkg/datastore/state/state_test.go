@@ -154,7 +154,7 @@ func TestSnapshotInstall(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "snapshot")
 	meta, err := a.Snapshot(t.Context(), path)
-	if err != nil || meta.Index != 100 {
+	if err != nil || meta.GetIndex() != 100 {
 		t.Fatal(meta, err)
 	}
 	if entries, _ := os.ReadDir(filepath.Dir(path)); len(entries) != 1 {

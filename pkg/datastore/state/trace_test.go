@@ -12,6 +12,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
@@ -76,7 +77,7 @@ func field(t testing.TB, r *bufio.Reader) ([]byte, bool) {
 func (s *store) compareCommand(n int, data []byte, trace *bufio.Reader) {
 	s.t.Helper()
 	r := &pb.InternalRaftRequest{}
-	if err := r.Unmarshal(data); err != nil {
+	if err := proto.Unmarshal(data, r); err != nil {
 		s.t.Fatal(err)
 	}
 	answer, err := s.do(r)
@@ -91,7 +92,7 @@ func (s *store) compareRange(n int, trace *bufio.Reader) {
 	s.t.Helper()
 	data, _ := field(s.t, trace)
 	r := &pb.RangeRequest{}
-	if err := r.Unmarshal(data); err != nil {
+	if err := proto.Unmarshal(data, r); err != nil {
 		s.t.Fatal(err)
 	}
 	resp, err := s.Range(s.t.Context(), r)
@@ -126,7 +127,7 @@ func encode(t testing.TB, answer any) []byte {
 	case *pb.AlarmResponse:
 		m.Header = nil
 	}
-	data, err := answer.(interface{ Marshal() ([]byte, error) }).Marshal()
+	data, err := proto.Marshal(answer.(proto.Message))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -132,7 +132,7 @@ func (d *Driver) listen(ctx context.Context, failed chan<- error) (*kubeletplugi
 	if err := errors.Join(os.MkdirAll(registry, 0o750), os.MkdirAll(own, 0o750)); err != nil {
 		return nil, err
 	}
-	return kubeletplugin.Start(ctx, plugin{d, failed},
+	return kubeletplugin.Start(ctx, plugin{d, failed}, kubeletplugin.HealthService(false),
 		kubeletplugin.DriverName(driverName), kubeletplugin.KubeClient(d.cfg.Client), kubeletplugin.NodeName(d.cfg.Node),
 		kubeletplugin.RegistrarDirectoryPath(registry), kubeletplugin.PluginDataDirectoryPath(own))
 }

@@ -76,3 +76,8 @@ func allocated(c *resourceapi.ResourceClaim) (results []resourceapi.DeviceReques
 	}
 	return results
 }
+
+// WatchHealthStatus implements kubeletplugin.DRAPlugin. The driver does not offer the health service.
+func (plugin) WatchHealthStatus(context.Context, chan<- kubeletplugin.DeviceHealthReport) error {
+	return kubeletplugin.ErrHealthNotSupported
+}

@@ -51,7 +51,7 @@ func newChain(opts options.CompletedOptions, cfg Config) (*chain, error) {
 	for _, g := range cfg.Groups {
 		schemes = append(schemes, g.Scheme)
 	}
-	generic, informers, storage, err := upstream.BuildGenericConfig(opts, schemes, controlplane.DefaultGenericAPIResourceConfigSource(), definitions(cfg.Groups))
+	generic, informers, storage, err := upstream.BuildGenericConfig(opts, schemes, controlplane.DefaultGenericAPIResourceConfigSource(), definitions(cfg.Groups), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -61,13 +61,18 @@ func newChain(opts options.CompletedOptions, cfg Config) (*chain, error) {
 		generic.Authentication.Authenticator = union.New(tokens, generic.Authentication.Authenticator)
 	}
 	if cfg.Authorizer != nil {
-		generic.Authorization.Authorizer = authorizers.New(cfg.Authorizer, generic.Authorization.Authorizer)
+		generic.Authorization.Authorizer, err = authorizers.New(
+			authorizers.NamedAuthorizer{AuthorizerName: "atoll", Authorizer: cfg.Authorizer},
+			authorizers.NamedAuthorizer{AuthorizerName: "kubernetes", Authorizer: generic.Authorization.Authorizer})
+		if err != nil {
+			return nil, err
+		}
 	}
 	if generic.AuditBackend != nil {
 		generic.AuditBackend = anyPatch{generic.AuditBackend}
 	}
 	resolver := webhook.NewDefaultServiceResolver()
-	own, initializers, err := upstream.CreateConfig(opts, generic, informers, storage, resolver, nil)
+	own, initializers, err := upstream.CreateConfig(opts, generic, informers, nil, storage, resolver, nil)
 	if err != nil {
 		return nil, err
 	}

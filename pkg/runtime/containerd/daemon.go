@@ -1,8 +1,10 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"os"
 	"sync"
 
 	"github.com/containerd/containerd/v2/cmd/containerd/command"
@@ -69,16 +71,16 @@ func Main(ctx context.Context, args []string) error {
 	background.Go(func() { _ = lean.NewIdle(slog.New(slog.DiscardHandler)).Run(ctx, func() {}) })
 	defer background.Wait()
 	defer cancel()
-	return command.App().RunContext(ctx, args)
+	return command.App().Run(ctx, args)
 }
 
 // Ctr is containerd's debugging client, ctr, pointed at this node's daemon and at Kubernetes' namespace unless args or the
 // environment (CONTAINERD_ADDRESS, CONTAINERD_NAMESPACE) say otherwise.
 func Ctr(ctx context.Context, socket string, args []string) error {
-	app := ctr.New()
-	for _, f := range app.Flags {
-		setDefault(f, "address", socket)
-		setDefault(f, "namespace", "k8s.io")
+	defaults := []string{ // first, because the last occurrence of a flag wins
+		"ctr",
+		"--address=" + cmp.Or(os.Getenv("CONTAINERD_ADDRESS"), socket),
+		"--namespace=" + cmp.Or(os.Getenv("CONTAINERD_NAMESPACE"), "k8s.io"),
 	}
-	return app.RunContext(ctx, append([]string{"ctr"}, args...))
+	return ctr.New().Run(ctx, append(defaults, args...))
 }

@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"text/template"
-
-	"github.com/urfave/cli/v2"
 )
 
 // Settings is what the daemon's configuration file says. All paths are absolute.
@@ -114,10 +111,4 @@ func MayLowerOOMScore() bool {
 		}
 	}
 	return false
-}
-
-func setDefault(f cli.Flag, name, value string) {
-	if s, ok := f.(*cli.StringFlag); ok && slices.Contains(s.Names(), name) {
-		s.Value = value
-	}
 }

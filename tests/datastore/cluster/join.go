@@ -98,7 +98,7 @@ func (c *Cluster) Replace(ctx context.Context, old *Member) (*Member, time.Durat
 // Exchange is Replace as a site does it: the old member is there until the blank one takes its vote, both in one change. Only atoll knows that; with others
 // it is Replace.
 func (c *Cluster) Exchange(ctx context.Context, old *Member) (*Member, time.Duration, error) {
-	return c.replace(ctx, old, c.opts.Subject.Kind == Atoll)
+	return c.replace(ctx, old, c.opts.Subject.Kind == Atoll || c.opts.Subject.Kind == Released)
 }
 
 func (c *Cluster) replace(ctx context.Context, old *Member, atOnce bool) (*Member, time.Duration, error) {

@@ -17,6 +17,8 @@ const (
 	Atoll Kind = "atoll"
 	Etcd  Kind = "etcd"
 	Kine  Kind = "kine" // stock kine on SQLite: one member, no membership, no general transactions
+	// Released is the member of the latest release, which benchmarks compare with.
+	Released Kind = "806ea0a9"
 	// Unsynced is etcd that never waits for its disk: what it acknowledges is lost with the power.
 	Unsynced Kind = "unsynced"
 	// Split is members of etcd that are said to be a group and are each alone: nothing that is promised of a group holds.
@@ -48,7 +50,7 @@ func FromEnvironment() (Subject, error) {
 // Find returns the subject of one kind.
 func Find(kind Kind) (Subject, error) {
 	s := Subject{Kind: kind}
-	name := map[Kind]string{Atoll: "member", Etcd: "etcd", Kine: "kine", Split: "etcd", Unsynced: "etcd"}[kind]
+	name := map[Kind]string{Atoll: "member", Released: "member-" + string(Released), Etcd: "etcd", Kine: "kine", Split: "etcd", Unsynced: "etcd"}[kind]
 	if name == "" {
 		return s, remedy.Wrap(fmt.Errorf("there is no subject %q", kind), "use one of %s, %s, %s, %s, %s", Atoll, Etcd, Kine, Split, Unsynced)
 	}
@@ -90,7 +92,9 @@ func Root() (string, error) {
 }
 
 // Grouped reports whether several members of the subject make one group.
-func (s Subject) Grouped() bool { return s.Kind == Etcd || s.Kind == Atoll || s.Kind == Unsynced }
+func (s Subject) Grouped() bool {
+	return s.Kind == Etcd || s.Kind == Atoll || s.Kind == Released || s.Kind == Unsynced
+}
 
 // Restless returns arguments with which a member writes its state all the time, so that a fault of the disk meets such a write. Others than atoll need none.
 func (s Subject) Restless() []string {
@@ -117,7 +121,7 @@ type spec struct {
 func (s Subject) arguments(m spec) []string {
 	var args []string
 	switch s.Kind {
-	case Atoll:
+	case Atoll, Released:
 		args = atollArguments(m)
 	case Etcd, Split, Unsynced:
 		args = etcdArguments(m, s.Kind == Split)

@@ -18,13 +18,13 @@ import (
 func TestLogIsReadFromTheDisk(t *testing.T) {
 	_, dir := newDisk(t, 256) // the log allocates two files of 64 MiB
 	store := group.NewWAL(filepath.Join(dir, "log"), slog.New(slog.DiscardHandler))
-	log, err := store.Create([]byte("metadata"), raftpb.HardState{Term: 1, Commit: 1}, walpb.Snapshot{Index: 1, Term: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1}}})
+	log, err := store.Create([]byte("metadata"), raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(1))}, walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for index := uint64(2); index < 5; index++ {
 		value := bytes.Repeat([]byte{'a' + byte(index)}, 1000)
-		if err := log.Save(raftpb.HardState{Term: 1, Commit: index - 1}, []raftpb.Entry{{Term: 1, Index: index, Data: value}}); err != nil {
+		if err := log.Save(raftpb.HardState{Term: new(uint64(1)), Commit: new(index - 1)}, []raftpb.Entry{{Term: new(uint64(1)), Index: new(index), Data: value}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -27,6 +27,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
 	_ "modernc.org/sqlite" // the driver
 
 	"github.com/atollhq/atoll/tests/datastore/cluster"
@@ -376,7 +377,7 @@ func watchSlowly(ctx context.Context, m *cluster.Member, pause time.Duration) (b
 				return behind, err
 			}
 		}
-		if read += resp.Size(); read < slowRoom {
+		if read += proto.Size(resp); read < slowRoom {
 			continue
 		}
 		read = 0

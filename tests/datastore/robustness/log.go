@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atollhq/atoll/tests/datastore/cluster"
 )
@@ -38,12 +39,12 @@ func exportLog(kind cluster.Kind, dataDir, to string) error {
 		return fmt.Errorf("make a log in %s: %w", dir, err)
 	}
 	for i := range entries {
-		entries[i].Index = uint64(i + 1)
+		entries[i].Index = new(uint64(i + 1))
 	}
 	hard := raftpb.HardState{}
 	if len(entries) > 0 {
 		last := entries[len(entries)-1]
-		hard = raftpb.HardState{Term: last.Term, Commit: last.Index}
+		hard = raftpb.HardState{Term: new(last.GetTerm()), Commit: new(last.GetIndex())}
 	}
 	return errors.Join(out.Save(hard, entries), out.Close())
 }
@@ -68,12 +69,12 @@ func readLog(dir string) ([]raftpb.Entry, error) {
 	}
 	var commands []raftpb.Entry
 	for _, e := range all {
-		if e.Type != raftpb.EntryNormal || len(e.Data) == 0 || e.Data[0] == 0 {
+		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 || e.Data[0] == 0 {
 			continue
 		}
 		var request pb.InternalRaftRequest
-		if err := request.Unmarshal(e.Data); err != nil {
-			return nil, fmt.Errorf("entry %d: %w", e.Index, err)
+		if err := proto.Unmarshal(e.Data, &request); err != nil {
+			return nil, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 		}
 		if request.Put != nil || request.DeleteRange != nil || request.Txn != nil || request.Compaction != nil || request.LeaseGrant != nil || request.LeaseRevoke != nil {
 			commands = append(commands, e)
