@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,7 +54,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		response.Errors = append(response.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	}
 	for _, alarm := range s.State.Alarms() {
-		response.Errors = append(response.Errors, alarm.String())
+		response.Errors = append(response.Errors, fmt.Sprintf("memberID:%d alarm:%s ", alarm.MemberID, alarm.Alarm)) // protobuf varies its own text
 	}
 	return response, nil
 }

@@ -93,7 +93,7 @@ func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.List
 		return remedy.Wrap(fmt.Errorf("open external datastore: %w", err), "check the endpoint of the datastore, and that the database answers from this machine")
 	}
 	bridge := server.New(backend, "unix", notifyInterval, version)
-	kine := kinefront.NewBridge(backend)
+	kine := kinefront.NewBridge(strictDeletes{backend})
 	etcdserverpb.RegisterKVServer(g, &kinefront.Front{KVServer: kvServer{kine, backend}, Kine: kine})
 	etcdserverpb.RegisterLeaseServer(g, bridge)
 	etcdserverpb.RegisterClusterServer(g, bridge)

@@ -50,6 +50,14 @@ func behindTheFront(t *testing.T, c *clientv3.Client) {
 			t.Errorf("limit %d: %d of %d keys, more: %v", limit, len(got.Kvs), got.Count, got.More)
 		}
 	}
+	never := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision("/never"), "=", 5))
+	if got, err := never.Then(clientv3.OpDelete("/never", clientv3.WithPrevKV())).Else(clientv3.OpGet("/never")).Commit(); err != nil || got.Succeeded {
+		t.Errorf("a conditional delete of a key that never existed: %v, %v", got, err)
+	}
+	got, err := c.Txn(ctx).Then(clientv3.OpGet("/list/000"), clientv3.OpDelete("/list/000")).Commit()
+	if err != nil || got.Responses[0].GetResponseDeleteRange().GetDeleted() != 1 {
+		t.Errorf("an unconditional delete: %v, %v", got, err)
+	}
 	const compaction = "compact_rev_key"
 	done, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Version(compaction), "=", 0)).
 		Then(clientv3.OpPut(compaction, "5")).Else(clientv3.OpGet(compaction)).Commit()

@@ -69,7 +69,7 @@ func (s kvServer) DeleteRange(ctx context.Context, r *etcdserverpb.DeleteRangeRe
 		return nil, status.Error(codes.Unimplemented, "on an external database keys are deleted one by one")
 	}
 	for range tries {
-		revision, before, deleted, err := s.backend.Delete(ctx, string(r.Key), 0)
+		revision, before, err := s.backend.Get(ctx, string(r.Key), 0, false)
 		if err != nil {
 			return nil, err
 		}
@@ -77,8 +77,12 @@ func (s kvServer) DeleteRange(ctx context.Context, r *etcdserverpb.DeleteRangeRe
 		if before == nil {
 			return answer, nil
 		}
+		revision, _, deleted, err := s.backend.Delete(ctx, string(r.Key), before.ModRevision)
+		if err != nil {
+			return nil, err
+		}
 		if deleted {
-			answer.Deleted = 1
+			answer.Header.Revision, answer.Deleted = revision, 1
 			if r.PrevKv {
 				answer.PrevKvs = []*mvccpb.KeyValue{keyValue(before)}
 			}
@@ -86,4 +90,27 @@ func (s kvServer) DeleteRange(ctx context.Context, r *etcdserverpb.DeleteRangeRe
 		}
 	}
 	return nil, overtaken()
+}
+
+// Txn implements etcdserverpb.KVServer. kine accepts a get with an unconditional delete, but then deletes nothing.
+func (s kvServer) Txn(ctx context.Context, r *etcdserverpb.TxnRequest) (*etcdserverpb.TxnResponse, error) {
+	if len(r.Compare)+len(r.Failure) > 0 || len(r.Success) != 2 || r.Success[0].GetRequestRange() == nil || r.Success[1].GetRequestDeleteRange() == nil {
+		return s.KVServer.Txn(ctx, r)
+	}
+	del := r.Success[1].GetRequestDeleteRange()
+	done, err := s.DeleteRange(ctx, &etcdserverpb.DeleteRangeRequest{Key: del.Key, RangeEnd: del.RangeEnd, PrevKv: true})
+	if err != nil {
+		return nil, err
+	}
+	op := &etcdserverpb.ResponseOp{Response: &etcdserverpb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: done}}
+	return &etcdserverpb.TxnResponse{Header: done.Header, Succeeded: true, Responses: []*etcdserverpb.ResponseOp{op}}, nil
+}
+
+// strictDeletes corrects kine's databases, which confirm the deletion of a key that never existed. kine's bridge then
+// panics if the client asks for the previous value.
+type strictDeletes struct{ server.Backend }
+
+func (b strictDeletes) Delete(ctx context.Context, key string, revision int64) (int64, *server.KeyValue, bool, error) {
+	current, kv, deleted, err := b.Backend.Delete(ctx, key, revision)
+	return current, kv, deleted && kv != nil, err
 }

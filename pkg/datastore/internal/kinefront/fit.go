@@ -42,10 +42,6 @@ const (
 )
 
 func fitOf(r *pb.TxnRequest) fit {
-	if len(r.Compare) == 0 && len(r.Success) == 2 && len(r.Failure) == 0 {
-		key := r.Success[0].GetRequestRange().GetKey()
-		return looseIf(gets(r.Success[0], key) && deletes(r.Success[1], key))
-	}
 	if len(r.Compare) != 1 || len(r.Success) != 1 || len(r.Failure) > 1 {
 		return unfit
 	}
@@ -59,7 +55,7 @@ func fitOf(r *pb.TxnRequest) fit {
 	}
 	revision := c.GetModRevision()
 	creates := revision == 0 && len(r.Failure) == 0 && puts(then, c.Key)
-	changes := elseGets && (puts(then, c.Key) || revision != 0 && deletes(then, c.Key)) // kine deletes any revision at 0
+	changes := elseGets && (puts(then, c.Key) || revision != 0 && deletes(then, c.Key))
 	switch {
 	case !creates && !changes:
 		return unfit
