@@ -249,7 +249,7 @@ func endpoints(s shell, c *cluster.Cluster) {
 			s.t.Errorf("status: %+v", got)
 		}
 		// Kubernetes asks for progress only of versions that it knows to answer.
-		if !strings.HasPrefix(got.Version, "3.6.") {
+		if !strings.HasPrefix(got.Version, "3.7.") {
 			s.t.Errorf("version %q", got.Version)
 		}
 	}

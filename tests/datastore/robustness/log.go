@@ -46,11 +46,11 @@ func exportLog(kind cluster.Kind, dataDir, to string) error {
 		last := entries[len(entries)-1]
 		hard = raftpb.HardState{Term: new(last.GetTerm()), Commit: new(last.GetIndex())}
 	}
-	return errors.Join(out.Save(hard, entries), out.Close())
+	return errors.Join(out.Save(&hard, entries), out.Close())
 }
 
 // readLog returns the commands of a log. It works on a copy, because a torn end is mended in place.
-func readLog(dir string) ([]raftpb.Entry, error) {
+func readLog(dir string) ([]*raftpb.Entry, error) {
 	temp, err := os.MkdirTemp("", "log")
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func readLog(dir string) ([]raftpb.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	var commands []raftpb.Entry
+	var commands []*raftpb.Entry
 	for _, e := range all {
 		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 || e.Data[0] == 0 {
 			continue
@@ -84,12 +84,12 @@ func readLog(dir string) ([]raftpb.Entry, error) {
 }
 
 // readAll reads from the oldest mark that entries follow, which is where the log of a group begins if nothing of it was released.
-func readAll(lg *zap.Logger, dir string) ([]raftpb.Entry, error) {
+func readAll(lg *zap.Logger, dir string) ([]*raftpb.Entry, error) {
 	marks, err := wal.ValidSnapshotEntries(lg, dir)
 	if err != nil {
 		return nil, err
 	}
-	for _, mark := range append([]walpb.Snapshot{{}}, marks...) {
+	for _, mark := range append([]*walpb.Snapshot{{}}, marks...) {
 		entries, err := readFrom(lg, dir, mark)
 		if errors.Is(err, wal.ErrSliceOutOfRange) || errors.Is(err, wal.ErrSnapshotNotFound) || errors.Is(err, wal.ErrFileNotFound) {
 			continue
@@ -99,7 +99,7 @@ func readAll(lg *zap.Logger, dir string) ([]raftpb.Entry, error) {
 	return nil, fmt.Errorf("no mark in %s has entries after it", dir)
 }
 
-func readFrom(lg *zap.Logger, dir string, mark walpb.Snapshot) ([]raftpb.Entry, error) {
+func readFrom(lg *zap.Logger, dir string, mark *walpb.Snapshot) ([]*raftpb.Entry, error) {
 	w, err := wal.OpenForRead(lg, dir, mark)
 	if err != nil {
 		return nil, err

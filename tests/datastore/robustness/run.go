@@ -11,11 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/tests/v3/framework/e2e"
+	"github.com/anishathalye/porcupine"
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
+	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
@@ -68,14 +69,6 @@ func Allowed(name string) bool {
 	return !f.disks && !f.root || os.Geteuid() == 0
 }
 
-// process shows a member to etcd's packages, which ask it for nothing but its address.
-type process struct {
-	e2e.EtcdProcess
-	member *cluster.Member
-}
-
-func (p process) EndpointsGRPC() []string { return []string{p.member.Endpoint()} }
-
 // Run starts a group, makes traffic, lets the faults happen, and checks. Faults of the subject are reported to t.
 func Run(ctx context.Context, t *testing.T, opts Options) error {
 	lg := zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))
@@ -118,9 +111,17 @@ func Run(ctx context.Context, t *testing.T, opts Options) error {
 		}
 	}
 	config := validate.Config{ExpectRevisionUnique: load.traffic.ExpectUniqueRevision()}
-	visualize := validate.ValidateAndReturnVisualize(t, lg, config, reports, persisted, checkWithin)
-	if t.Failed() && visualize != nil {
-		return errors.Join(save(filepath.Join(opts.Dir, "clients"), reports), visualize(filepath.Join(opts.Dir, "history.html")))
+	if len(persisted) == 0 { // etcd would skip its checks of watches
+		return errors.New("the members' logs hold no request")
+	}
+	result := validate.ValidateAndReturnVisualize(lg, config, reports, persisted, checkWithin)
+	if err := result.Error(); err != nil {
+		t.Error(err)
+		if result.Assumptions.Error() != nil {
+			return nil
+		}
+		return errors.Join(save(filepath.Join(opts.Dir, "clients"), reports),
+			porcupine.VisualizePath(result.Linearization.Model, result.Linearization.Info, filepath.Join(opts.Dir, "history.html")))
 	}
 	return nil
 }
@@ -146,14 +147,14 @@ func (s *scene) trafficAndFaults(ctx context.Context, t *testing.T, load load, o
 	pace := opts.pace()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	clus := &e2e.EtcdProcessCluster{}
-	for _, m := range s.cluster.Members {
-		clus.Procs = append(clus.Procs, process{member: m})
-	}
 	base := time.Now()
 	ids := identity.NewIDProvider()
-	all := clients{endpoints: clus.EndpointsGRPC(), ids: ids, base: base}
-	if err := all.put(ctx, "start"); err != nil { // the checks want the first write answered
+	all, watchers := clients{set: client.NewSet(ids, base)}, client.NewSet(ids, base)
+	for _, m := range s.cluster.Members {
+		all.endpoints = append(all.endpoints, m.Endpoint())
+	}
+	// The checks want a read of the empty store, and the first write answered.
+	if err := errors.Join(traffic.CheckEmptyDatabaseAtStart(ctx, zap.NewNop(), all.endpoints, all.set), all.put(ctx, "start")); err != nil {
 		t.Error(err)
 		return nil
 	}
@@ -182,14 +183,18 @@ func (s *scene) trafficAndFaults(ctx context.Context, t *testing.T, load load, o
 			t.Error(err)
 			return err
 		}
-		operations = all.reports()
+		operations = all.set.Reports()
 		lastRevision <- highestRevision(operations)
 		// A watch that never gets to the end would wait for ever.
 		time.AfterFunc(watchedToTheEnd, cancel)
 		return nil
 	})
 	g.Go(func() error {
-		watches = client.CollectClusterWatchEvents(ctx, t, clus, lastRevision, client.WatchConfig{RequestProgress: load.progress && pace.askProgress}, base, ids)
+		watch := client.CollectClusterWatchEventsParam{Lg: zap.NewNop(), Endpoints: all.endpoints, MaxRevisionChan: lastRevision, ClientSet: watchers}
+		if err := client.CollectClusterWatchEvents(ctx, watch); err != nil {
+			t.Error(err)
+		}
+		watches = watchers.Reports()
 		return nil
 	})
 	_ = g.Wait() // reported to t
@@ -236,7 +241,7 @@ func (s *scene) persisted(lg *zap.Logger, opts Options) ([]model.EtcdRequest, er
 	if opts.Subject.Kind == cluster.Split {
 		dirs = dirs[:1] // their logs have nothing in common
 	}
-	return report.PersistedRequestsDirs(lg, dirs)
+	return report.PersistedRequests(lg, dirs)
 }
 
 // keep copies the data of a failed run out of disks that are about to go.

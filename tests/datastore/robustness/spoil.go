@@ -12,10 +12,10 @@ import (
 // pass proves nothing.
 func Lies() map[string]string {
 	return map[string]string{
-		"stale read":    "Failed linearization", // a read answers what was overwritten before it began
-		"lost write":    "Failed linearization", // a confirmed write has the revision of the one before
+		"stale read":    "linearization: Failure", // a read answers what was overwritten before it began
+		"lost write":    "linearization: Failure", // a confirmed write has the revision of the one before
 		"dropped event": "broke Reliable",
-		"doubled event": "Failed validating watch history", // broke Unique, or Ordered when the answer has several events
+		"doubled event": "watch: Failure", // broke Unique, or Ordered when the answer has several events
 		"swapped order": "broke Ordered",
 	}
 }

@@ -2,6 +2,7 @@ package robustness
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -10,24 +11,23 @@ import (
 
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
-	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/traffic"
+	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 )
 
 // load is one kind of traffic of etcd's.
 type load struct {
-	name     string
-	traffic  traffic.Traffic
-	progress bool // the watches that collect everything ask for progress after each message
+	name    string
+	traffic traffic.Traffic
 }
 
 func loads() []load {
 	return []load{
-		{"kubernetes", traffic.Kubernetes, false},
-		{"kubernetes-create-delete", traffic.KubernetesCreateDelete, true},
-		{"put", traffic.EtcdPut, true},
-		{"put-delete-lease", traffic.EtcdPutDeleteLease, false},
+		{"kubernetes", traffic.Kubernetes},
+		{"kubernetes-create-delete", traffic.KubernetesCreateDelete},
+		{"put", traffic.EtcdPut},
+		{"put-delete-lease", traffic.EtcdPutDeleteLease},
 	}
 }
 
@@ -43,14 +43,19 @@ func (g guarded) guard(loop string) {
 	}
 }
 
-func (g guarded) RunTrafficLoop(ctx context.Context, c *client.RecordingClient, limiter *rate.Limiter, ids identity.Provider, lm identity.LeaseIDStorage, nonUnique traffic.ConcurrencyLimiter, finish <-chan struct{}) {
+func (g guarded) RunKeyValueLoop(ctx context.Context, c *client.RecordingClient, p traffic.RunTrafficLoopParam) {
 	defer g.guard("traffic")
-	g.Traffic.RunTrafficLoop(ctx, c, limiter, ids, lm, nonUnique, finish)
+	g.Traffic.RunKeyValueLoop(ctx, c, p)
 }
 
-func (g guarded) RunCompactLoop(ctx context.Context, c *client.RecordingClient, period time.Duration, finish <-chan struct{}) {
+func (g guarded) RunWatchLoop(ctx context.Context, c *client.RecordingClient, p traffic.RunWatchLoopParam) {
+	defer g.guard("watch")
+	g.Traffic.RunWatchLoop(ctx, c, p)
+}
+
+func (g guarded) RunCompactLoop(ctx context.Context, c *client.RecordingClient, p traffic.RunCompactLoopParam) {
 	defer g.guard("compaction")
-	g.Traffic.RunCompactLoop(ctx, c, period, finish)
+	g.Traffic.RunCompactLoop(ctx, c, p)
 }
 
 // Traffics are the kinds of traffic.
@@ -67,29 +72,32 @@ type pace struct {
 	profile       traffic.Profile
 	atLeast       time.Duration
 	progressEvery string // unasked
-	askProgress   bool   // where the load does; each answer brings the next question, which takes all of a core
 }
 
 // pace is gentle: the machine has few cores, and checking must end.
 func (o Options) pace() pace {
 	if o.Long {
 		return pace{
-			profile: traffic.Profile{MaximalQPS: 40, BurstableQPS: 40, ClientCount: 6, MaxNonUniqueRequestConcurrency: 2, CompactPeriod: 2 * time.Second},
+			profile: traffic.Profile{
+				KeyValue:   &traffic.KeyValue{MaximalQPS: 40, BurstableQPS: 40, MemberClientCount: 6, MaxNonUniqueRequestConcurrency: 2},
+				Compaction: &traffic.Compaction{Period: 2 * time.Second},
+			},
 			atLeast: longRun, progressEvery: "250ms",
 		}
 	}
 	return pace{
-		profile:       traffic.Profile{MaximalQPS: 200, BurstableQPS: 1000, ClientCount: 8, MaxNonUniqueRequestConcurrency: 3, CompactPeriod: traffic.DefaultCompactionPeriod},
-		progressEvery: "100ms", askProgress: true,
+		profile: traffic.Profile{
+			KeyValue:   &traffic.KeyValue{MaximalQPS: 200, BurstableQPS: 1000, MemberClientCount: 8, MaxNonUniqueRequestConcurrency: 3},
+			Compaction: &traffic.CompactionDefault,
+		},
+		progressEvery: "100ms",
 	}
 }
 
 // clients are those that make the traffic of one run.
 type clients struct {
 	endpoints []string
-	ids       identity.Provider
-	base      time.Time
-	made      []*client.RecordingClient
+	set       *client.ClientSet
 }
 
 // simulate runs etcd's loops until finish is closed, and ends with a write that is answered, as its checks want. etcd's SimulateTraffic does the same, but makes
@@ -103,31 +111,27 @@ func (all *clients) simulate(ctx context.Context, kind traffic.Traffic, profile 
 }
 
 func (all *clients) loop(ctx context.Context, kind traffic.Traffic, profile traffic.Profile, finish <-chan struct{}) error {
-	limiter := rate.NewLimiter(rate.Limit(profile.MaximalQPS), profile.BurstableQPS)
-	leases, nonUnique := identity.NewLeaseIDStorage(), traffic.NewConcurrencyLimiter(profile.MaxNonUniqueRequestConcurrency)
+	writes := traffic.RunTrafficLoopParam{
+		QPSLimiter: rate.NewLimiter(rate.Limit(profile.KeyValue.MaximalQPS), profile.KeyValue.BurstableQPS),
+		IDs:        all.set.IdentityProvider(), LeaseIDStorage: identity.NewLeaseIDStorage(), Finish: finish,
+		KeyStore: traffic.NewKeyStore(10, "key"), Storage: traffic.NewKubernetesStorage(),
+		NonUniqueRequestConcurrencyLimiter: traffic.NewConcurrencyLimiter(profile.KeyValue.MaxNonUniqueRequestConcurrency),
+	}
+	watches := traffic.RunWatchLoopParam{
+		Config: traffic.WatchDefault, QPSLimiter: writes.QPSLimiter, KeyStore: writes.KeyStore, Storage: writes.Storage, Finish: finish, Logger: zap.NewNop(),
+	}
+	compactions := traffic.RunCompactLoopParam{Period: profile.Compaction.Period, Finish: finish}
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	for i := range profile.ClientCount {
-		c, err := all.connect(all.endpoints[i%len(all.endpoints)])
-		if err != nil {
-			return err
-		}
-		loops.Go(func() {
-			defer c.Close()
-			kind.RunTrafficLoop(ctx, c, limiter, all.ids, leases, nonUnique, finish)
-		})
-	}
-	c, err := all.connect(all.endpoints...)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	kind.RunCompactLoop(ctx, c, profile.CompactPeriod, finish)
-	return nil
+	return errors.Join(
+		traffic.SimulateKeyValueTraffic(ctx, &loops, profile.KeyValue, all.endpoints, all.set, kind, writes),
+		traffic.SimulateWatchTraffic(ctx, &loops, &watches.Config, all.endpoints, all.set, kind, watches),
+		traffic.SimulateCompactionTraffic(ctx, &loops, profile.Compaction, all.endpoints, all.set, kind, compactions),
+	)
 }
 
 func (all *clients) put(ctx context.Context, key string) error {
-	c, err := all.connect(all.endpoints...)
+	c, err := all.set.NewClient(all.endpoints)
 	if err != nil {
 		return err
 	}
@@ -136,20 +140,4 @@ func (all *clients) put(ctx context.Context, key string) error {
 		return fmt.Errorf("put %s, while nothing is wrong: %w", key, err)
 	}
 	return nil
-}
-
-func (all *clients) connect(endpoints ...string) (*client.RecordingClient, error) {
-	c, err := client.NewRecordingClient(endpoints, all.ids, all.base)
-	if err == nil {
-		all.made = append(all.made, c)
-	}
-	return c, err
-}
-
-func (all *clients) reports() []report.ClientReport {
-	var reports []report.ClientReport
-	for _, c := range all.made {
-		reports = append(reports, c.Report())
-	}
-	return reports
 }

@@ -20,7 +20,6 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
-	"google.golang.org/grpc"
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
@@ -67,16 +66,14 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	}
 	client, err := kubernetes.New(clientv3.Config{
 		TLS: tlsConfig, Endpoints: []string{member.URL}, DialTimeout: 10 * time.Second,
-		//lint:ignore SA1019 upstream's own file waits like this
-		DialOptions: []grpc.DialOption{grpc.WithBlock()},
-		Logger:      zaptest.NewLogger(t, zaptest.Level(zapcore.ErrorLevel)),
+		Logger: zaptest.NewLogger(t, zaptest.Level(zapcore.ErrorLevel)),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The suites count the requests that the code under test makes.
-	client.KV = storagetesting.NewKVRecorder(client.KV)
-	client.Kubernetes = storagetesting.NewKubernetesRecorder(client.Kubernetes)
+	lists := storagetesting.NewKubernetesRecorder(client.Kubernetes)
+	client.KV, client.Kubernetes = storagetesting.NewKVRecorder(client.KV, lists), lists
 	return client
 }
 
