@@ -17,6 +17,7 @@ func TestShop(t *testing.T) {
 		name string
 		play func()
 	}{
+		{"requests pass through kine", s.requestsPassThroughKine},
 		{"a ready till refuses sales", s.readyTillRefusesSales},
 		{"every node restarts", s.restartInTurn},
 		{"the database's node dies while the uplink is cut", s.databaseNodeDiesOffline},
