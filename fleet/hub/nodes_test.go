@@ -29,7 +29,8 @@ func TestSitesAsNodes(t *testing.T) {
 	defer watch.Stop()
 	var made hub.MadeToken
 	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "node-a"}, &made)
-	shop := open(t, enrolShop(t, "", made.Text))
+	// Otherwise the shop would answer an earlier test's release, at any time, with a report that replaces those below.
+	shop := open(t, enrolShop(t, "", made.Text), func(s *shop) { s.manual = true })
 	awaitPhase(t, "node-a", "Connected")
 	since := time.Now().Add(-time.Hour).UTC()
 	boxes := []wire.Node{

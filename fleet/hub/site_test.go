@@ -42,6 +42,9 @@ type shop struct {
 	old     bool                              // announces no capability level
 	amend   func(*wire.Desired, *wire.Report) // called with mu held, before a report is sent
 	poke    func()
+
+	kubernetes string // in the hello
+	manual     bool   // the test sends all reports; set before the shop connects
 }
 
 // enrolShop lets a site in with a token.
@@ -59,15 +62,18 @@ func enrolShop(t *testing.T, name, token string) enrol.Identity {
 	return id
 }
 
-func open(t *testing.T, id enrol.Identity) *shop {
+func open(t *testing.T, id enrol.Identity, options ...func(*shop)) *shop {
 	t.Helper()
-	return openWith(t, id, func(*http.ServeMux) {})
+	return openWith(t, id, func(*http.ServeMux) {}, options...)
 }
 
 // openWith adds what the hub may ask of the site.
-func openWith(t *testing.T, id enrol.Identity, more func(*http.ServeMux)) *shop {
+func openWith(t *testing.T, id enrol.Identity, more func(*http.ServeMux), options ...func(*shop)) *shop {
 	t.Helper()
 	s := &shop{t: t, id: id, bundles: map[wire.Digest][]byte{}, sick: map[string]string{}, ended: make(chan struct{})}
+	for _, set := range options {
+		set(s)
+	}
 	pokes := http.NewServeMux()
 	wake := make(chan struct{}, 1)
 	poke := func() {
@@ -125,6 +131,7 @@ func (s *shop) hello() wire.Hello {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := wire.Hello{Site: s.id.Site, Node: "n1", Epoch: 1, Versions: wire.Versions{Atoll: "test", Wire: wire.Version}, Time: time.Now()}
+	h.Versions.Kubernetes = s.kubernetes
 	if !s.old {
 		h.Versions.Capability = wire.Capability
 	}
@@ -173,7 +180,7 @@ func (s *shop) sync(ctx context.Context) error {
 	if err := s.ask(ctx, http.MethodPost, wire.PathHello, s.hello(), &welcome); err != nil {
 		return err
 	}
-	if welcome.Generation == 0 {
+	if welcome.Generation == 0 || s.manual {
 		return nil
 	}
 	var envelope wire.Envelope
