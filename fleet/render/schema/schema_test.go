@@ -2,6 +2,7 @@ package schema_test
 
 import (
 	"encoding/json"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -21,10 +22,10 @@ func kinds(t testing.TB, version string) *schema.Kinds {
 }
 
 func TestVersions(t *testing.T) {
-	if all := schema.Versions(); !slices.Equal(all, []string{"1.34", "1.35", "1.36"}) {
+	if all := schema.Versions(); !slices.Equal(all, []string{"1.34", "1.35", "1.36", "1.37"}) {
 		t.Errorf("versions: %v", all)
 	}
-	for asked, want := range map[string]string{"": "v1.36.", "1.36": "v1.36.", "1.35": "v1.35.", "1.20": "v1.34.", "1.99": "v1.36."} {
+	for asked, want := range map[string]string{"": "v1.37.", "1.36": "v1.36.", "1.35": "v1.35.", "1.20": "v1.34.", "1.99": "v1.37."} {
 		if got := kinds(t, asked).Version; !strings.HasPrefix(got, want) {
 			t.Errorf("%q gives %s", asked, got)
 		}
@@ -34,6 +35,18 @@ func TestVersions(t *testing.T) {
 		if k := kinds(t, "").Lookup(apiVersion, kind); k == nil || k.Namespaced != namespaced {
 			t.Errorf("%s: %+v", name, k)
 		}
+	}
+}
+
+// The hub takes the newest schema for its own Kubernetes when it decides whether a site would skip a minor version.
+func TestTheNewestVersionIsTheLinkedOne(t *testing.T) {
+	modules, err := os.ReadFile("../../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := schema.Versions()
+	if newest := all[len(all)-1]; !strings.Contains(string(modules), "k8s.io/kubernetes v"+newest+".") {
+		t.Errorf("go.mod does not have Kubernetes %s: add its release to gen/main.go and run go generate", newest)
 	}
 }
 

@@ -31,6 +31,7 @@ import (
 	"k8s.io/kubernetes/pkg/apis/resource"
 	"k8s.io/kubernetes/pkg/apis/scheduling"
 	"k8s.io/kubernetes/pkg/apis/storage"
+	"k8s.io/kubernetes/pkg/apis/storagemigration"
 	"k8s.io/kubernetes/pkg/registry/admissionregistration/mutatingadmissionpolicy"
 	"k8s.io/kubernetes/pkg/registry/admissionregistration/mutatingadmissionpolicybinding"
 	"k8s.io/kubernetes/pkg/registry/admissionregistration/mutatingwebhookconfiguration"
@@ -47,6 +48,8 @@ import (
 	"k8s.io/kubernetes/pkg/registry/batch/cronjob"
 	"k8s.io/kubernetes/pkg/registry/batch/job"
 	signingrequest "k8s.io/kubernetes/pkg/registry/certificates/certificates"
+	"k8s.io/kubernetes/pkg/registry/certificates/clustertrustbundle"
+	"k8s.io/kubernetes/pkg/registry/certificates/podcertificaterequest"
 	"k8s.io/kubernetes/pkg/registry/coordination/lease"
 	"k8s.io/kubernetes/pkg/registry/core/configmap"
 	"k8s.io/kubernetes/pkg/registry/core/endpoint"
@@ -78,6 +81,7 @@ import (
 	"k8s.io/kubernetes/pkg/registry/rbac/role"
 	"k8s.io/kubernetes/pkg/registry/rbac/rolebinding"
 	"k8s.io/kubernetes/pkg/registry/resource/deviceclass"
+	"k8s.io/kubernetes/pkg/registry/resource/devicetaintrule"
 	"k8s.io/kubernetes/pkg/registry/resource/resourceclaim"
 	"k8s.io/kubernetes/pkg/registry/resource/resourceclaimtemplate"
 	"k8s.io/kubernetes/pkg/registry/resource/resourceslice"
@@ -88,6 +92,7 @@ import (
 	"k8s.io/kubernetes/pkg/registry/storage/storageclass"
 	"k8s.io/kubernetes/pkg/registry/storage/volumeattachment"
 	"k8s.io/kubernetes/pkg/registry/storage/volumeattributesclass"
+	migration "k8s.io/kubernetes/pkg/registry/storagemigration/storagemigration"
 
 	// The versions of the groups, which put themselves into legacyscheme.
 	_ "k8s.io/kubernetes/pkg/apis/admissionregistration/install"
@@ -107,6 +112,7 @@ import (
 	_ "k8s.io/kubernetes/pkg/apis/resource/install"
 	_ "k8s.io/kubernetes/pkg/apis/scheduling/install"
 	_ "k8s.io/kubernetes/pkg/apis/storage/install"
+	_ "k8s.io/kubernetes/pkg/apis/storagemigration/install"
 )
 
 // definitionScheme has the kinds that extend an API server, which are no part of legacyscheme.
@@ -143,6 +149,8 @@ func builtin(definitions *runtime.Scheme) map[schema.GroupKind]rest.RESTCreateSt
 		batch.Kind("CronJob"):                          cronjob.Strategy,
 		batch.Kind("Job"):                              job.Strategy,
 		certificates.Kind("CertificateSigningRequest"): signingrequest.Strategy,
+		certificates.Kind("ClusterTrustBundle"):        clustertrustbundle.Strategy,
+		certificates.Kind("PodCertificateRequest"):     podcertificaterequest.NewStrategy(),
 		coordination.Kind("Lease"):                     lease.Strategy,
 		discovery.Kind("EndpointSlice"):                endpointslice.Strategy,
 
@@ -179,6 +187,7 @@ func builtin(definitions *runtime.Scheme) map[schema.GroupKind]rest.RESTCreateSt
 		rbac.Kind("RoleBinding"):        rolebinding.Strategy,
 
 		resource.Kind("DeviceClass"):           deviceclass.Strategy,
+		resource.Kind("DeviceTaintRule"):       devicetaintrule.Strategy,
 		resource.Kind("ResourceClaim"):         resourceclaim.NewStrategy(anyNamespace{}, nil),
 		resource.Kind("ResourceClaimTemplate"): resourceclaimtemplate.NewStrategy(anyNamespace{}),
 		resource.Kind("ResourceSlice"):         resourceslice.Strategy,
@@ -190,6 +199,8 @@ func builtin(definitions *runtime.Scheme) map[schema.GroupKind]rest.RESTCreateSt
 		storage.Kind("StorageClass"):          storageclass.Strategy,
 		storage.Kind("VolumeAttachment"):      volumeattachment.Strategy,
 		storage.Kind("VolumeAttributesClass"): volumeattributesclass.Strategy,
+
+		storagemigration.Kind("StorageVersionMigration"): migration.Strategy,
 	}
 }
 

@@ -17,7 +17,8 @@ import (
 )
 
 // releases of Kubernetes: the one that this atoll carries, and those before that sites may still run.
-func releases() []string { return []string{"v1.34.9", "v1.35.6", "v1.36.3"} }
+// Only add to the list: the kinds of a version are the .Capabilities of its charts, which must not change.
+func releases() []string { return []string{"v1.34.9", "v1.35.6", "v1.36.3", "v1.37.3"} }
 
 // enums are in the API servers' code but not in the published descriptions. Only closed sets that people get wrong.
 func enums() map[string][]any {
