@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
@@ -33,6 +34,9 @@ func TestInit(t *testing.T) {
 	expect(2, "more than one", "init", dir, dir)
 	expect(0, filepath.Join(dir, "fleet.yaml"), "init", dir)
 	expect(0, "", "plan", dir)
+	if text := read("fleet.yaml"); !strings.Contains(text, "\nkubernetes: \""+skew.Own().String()+`"`) {
+		t.Errorf("fleet.yaml does not name this binary's Kubernetes:\n%s", text)
+	}
 
 	modeline := regexp.MustCompile(`^# yaml-language-server: \$schema=(\S+)\n`)
 	for name, key := range map[string]string{"fleet.yaml": "groups", "apps/hello/app.yaml": "dependsOn", "sites/sites.yaml": "timeZone"} {

@@ -1,7 +1,9 @@
 package render
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -9,10 +11,15 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
+
+// defaultChartKubernetes is what charts see if fleet.yaml names no version. Never raise it: the first push after a
+// hub's upgrade would render such charts for a Kubernetes that no site runs yet.
+const defaultChartKubernetes = "1.36"
 
 // chartAPIs are the inputs of a chart's .Capabilities.
 type chartAPIs struct {
@@ -26,13 +33,10 @@ func builtinAPIs(fleet *repo.Fleet) (chartAPIs, error) {
 	if !slices.ContainsFunc(fleet.Apps, func(a *repo.App) bool { return a.Engine == repo.Helm }) {
 		return chartAPIs{}, nil
 	}
-	kinds, err := schema.Version(fleet.Kubernetes)
+	apis := chartAPIs{kubernetes: cmp.Or(fleet.Kubernetes, defaultChartKubernetes)}
+	kinds, err := schema.Version(apis.kubernetes)
 	if err != nil {
 		return chartAPIs{}, err
-	}
-	apis := chartAPIs{kubernetes: fleet.Kubernetes}
-	if apis.kubernetes == "" {
-		apis.kubernetes = strings.TrimPrefix(minorVersion.FindString(kinds.Version), "v")
 	}
 	// Kubernetes serves no alpha or beta API unless it is asked to.
 	stable := slices.DeleteFunc(slices.Collect(maps.Keys(kinds.Kinds)), func(kind string) bool {
@@ -40,6 +44,32 @@ func builtinAPIs(fleet *repo.Fleet) (chartAPIs, error) {
 	})
 	apis.builtin = withGroupVersions(append(stable, "metrics.k8s.io/v1beta1/NodeMetrics", "metrics.k8s.io/v1beta1/PodMetrics"))
 	return apis, nil
+}
+
+// warnOfChartKubernetes warns if a chart reads .Capabilities, and these may not be the fleet's. oldest may be unknown.
+func (w *work) warnOfChartKubernetes(oldest skew.Minor) {
+	i := slices.IndexFunc(w.variants, func(v *variant) bool { return v.helm.readsCapabilities })
+	if i < 0 {
+		return
+	}
+	var problem string
+	switch stated := skew.MinorOf(w.fleet.Kubernetes); {
+	case stated == 0:
+		problem = "is not set"
+	case stated > oldest:
+		problem = "is newer than a site's " + oldest.String()
+	case stated > skew.Own():
+		problem = "is newer than the APIs that this atoll knows"
+	default:
+		return
+	}
+	suggested := min(cmp.Or(oldest, skew.MinorOf(defaultChartKubernetes)), skew.Own())
+	w.warnOf(repo.Finding{
+		File: repo.FleetFile, Key: "kubernetes",
+		Text: fmt.Sprintf("%s, and charts that read .Capabilities (app %s) are rendered for Kubernetes %s",
+			problem, w.variants[i].app.Name, w.apis.kubernetes),
+		Try: fmt.Sprintf("name the oldest version that a site runs, as in `kubernetes: %q`", suggested),
+	})
 }
 
 // withGroupVersions adds apps/v1 for apps/v1/Deployment, as a cluster's discovery does.

@@ -30,6 +30,16 @@ func (w *work) holdBack(s *place) {
 				level, reason, *s.level), upgradeRemedy)
 		}
 	}
+	holdDependents(s, cause)
+	for _, a := range s.apps {
+		if by := cause[a.v.app.Name]; by != "" {
+			w.protectUpgrade(a.v, by)
+		}
+	}
+}
+
+// holdDependents holds back the apps that depend on the held apps in cause, and adds them to it.
+func holdDependents(s *place, cause map[string]string) {
 	for known := 0; known != len(cause); {
 		known = len(cause)
 		for _, a := range s.apps {
@@ -39,11 +49,6 @@ func (w *work) holdBack(s *place) {
 				cause[app.Name] = cause[app.DependsOn[i]]
 				a.refuse("the site needs an upgrade (the app depends on "+app.DependsOn[i]+", which is held back)", upgradeRemedy)
 			}
-		}
-	}
-	for _, a := range s.apps {
-		if by := cause[a.v.app.Name]; by != "" {
-			w.protectUpgrade(a.v, by)
 		}
 	}
 }

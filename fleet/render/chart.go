@@ -21,8 +21,9 @@ type helmResult struct {
 	defaults json.RawMessage
 	// atSite reports that the chart travels in the bundle. Unless siteOnly is set too, the hub's rendering is complete, and
 	// sites that cannot render charts apply that one.
-	atSite, siteOnly bool
-	secretBytes      int // of the encrypted values
+	atSite, siteOnly  bool
+	secretBytes       int // of the encrypted values
+	readsCapabilities bool
 }
 
 // takeDocuments makes a variant's objects and hooks of a chart's output.
@@ -71,7 +72,7 @@ func chartFinding(v *variant, text string) (repo.Finding, bool) {
 	case strings.Contains(text, "is not in charts/"):
 		f.Key, f.Try = "dependencies", "run `atoll fleet lock`, or run `helm dependency build` and commit charts/"
 	case strings.Contains(text, "requires kubeVersion"):
-		f.Key, f.Try = "kubeVersion", "use a version of the chart that supports the fleet's Kubernetes"
+		f.Key, f.Try = "kubeVersion", "use a version of the chart that supports the fleet's Kubernetes, or correct `kubernetes:` in fleet.yaml"
 	}
 	return f, true
 }

@@ -29,6 +29,8 @@ type variant struct {
 	requires      int           // the capability level that a site needs for it
 	inUse         bool          // by a site
 	greedy        bool          // it needs more memory or time than it may have
+
+	upgrade *clusterVersion // nil without a ClusterVersion
 }
 
 func (v *variant) applied() []repo.Overlay {

@@ -52,7 +52,7 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 		}}
 	}
 	v.helm.words, v.helm.values, v.helm.defaults = preview.Words, layers, preview.Defaults
-	v.helm.chart = request.Chart
+	v.helm.chart, v.helm.readsCapabilities = request.Chart, preview.ReadsCapabilities
 	v.helm.chart.APIVersions, v.helm.chart.Values = preview.APIVersions, asWritten(layers)
 	v.helm.siteOnly = preview.Generates || slices.ContainsFunc(layers, valuesLayer.encrypted)
 	v.helm.atSite = v.helm.siteOnly || preview.Varies

@@ -73,10 +73,10 @@ func guessAgain(o *object, values map[string]any, guessed map[string]bool) map[s
 	return filled
 }
 
-// objections says what is wrong with an object that has its values in place: what the oldest Kubernetes of the fleet does not know, and what an API
+// objections says what is wrong with an object that has its values in place: what the oldest or newest Kubernetes of the fleet does not know, and what an API
 // server would refuse besides. What a guess is to blame for is left out: the values of the sites are looked at once there are any.
 func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.Problem {
-	problems := w.kinds.Check(filled)
+	problems := w.schemaProblems(filled)
 	if slices.ContainsFunc(problems, g.at) {
 		return slices.DeleteFunc(problems, g.at) // the guess does not fit, so an API server would speak of little else
 	}
@@ -99,7 +99,8 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 	}
 	w.warnOfCoreDNS(o, filled, g)
 	w.warnOfTradeChecks(o, filled, g)
-	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), deviceProblems(o, filled, g))
+	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), deviceProblems(o, filled, g),
+		w.clusterVersionProblems(o, filled, g))
 }
 
 // refused is what an API server says of an object, without what is known of it already.

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -29,7 +30,7 @@ type Site struct {
 	Labels    map[string]string
 	Variables map[string]any // string, int64, bool or json.Number
 	TimeZone  string
-	// Kubernetes is the version that the site runs, as v1.36.3, when it is known. Objects must suit the oldest.
+	// Kubernetes is the version that the site runs, as v1.36.3, when it is known. Objects must suit the oldest and the newest.
 	Kubernetes string
 	Offline    bool // for the plan: it will get this later
 	// Capability is the site's capability level. Nil is the level of this binary.
@@ -44,6 +45,10 @@ type Site struct {
 	NodeSizes []NodeSize
 	// VirtualIP is the address in force, and ServerVIP the servers' vip setting, when they are known.
 	VirtualIP, ServerVIP string
+	// Atoll is the version that the site runs, when it is known.
+	Atoll string
+	// OtherKubernetes lists the versions of servers that differ from Kubernetes, as during an upgrade.
+	OtherKubernetes []string
 }
 
 // Index is what sites were told to run before, for the plan.
@@ -134,7 +139,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if err != nil {
 		return nil, repo.Findings{{File: repo.FleetFile, Key: "kubernetes", Text: err.Error()}}
 	}
-	w := &work{renderer: r, fleet: fleet, kinds: kinds.With(), server: newServer(), offline: map[string]bool{}}
+	w := &work{renderer: r, fleet: fleet, oldest: kinds, kinds: kinds.With(), server: newServer(), offline: map[string]bool{}}
 	if err := w.addOwnKind(); err != nil {
 		return nil, repo.Findings{{File: repo.FleetFile, Text: err.Error()}}
 	}
@@ -156,6 +161,14 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	w.finishBuilds()
 	w.addCustomKinds()
 	w.addBuiltinKinds()
+	w.findClusterVersions()
+	if !r.Accepted {
+		w.kubernetesOf = kubernetesByAtoll(sites)
+		if err := w.loadNewest(); err != nil {
+			return nil, repo.Findings{{File: repo.FleetFile, Key: "kubernetes", Text: err.Error()}}
+		}
+		w.warnOfChartKubernetes(skew.MinorOf(version))
+	}
 	for _, v := range w.variants {
 		w.checkObjects(v)
 	}
@@ -198,6 +211,7 @@ type place struct {
 	adopted       bool
 	virtualIP     string
 	serverVIP     string
+	runs          skew.Site
 }
 
 // onSite is an app on a site. It is small, because there is one for every site and app.
@@ -225,6 +239,9 @@ type work struct {
 	// incomplete tells that some variant could not be built, and with it, perhaps, definitions of kinds that others use.
 	incomplete bool
 	imageSets  []*imageSet
+
+	oldest, newest *schema.Kinds         // without custom kinds; newest is nil if it is the same
+	kubernetesOf   map[string]skew.Minor // by version of atoll
 }
 
 // add notes what is wrong with the commit, as long as it can be refused.
@@ -241,6 +258,7 @@ func (w *work) allSites(given []Site) []*place {
 		p := &place{name: s.Name, file: "site " + s.Name, labels: s.Labels, timeZone: s.TimeZone, level: s.Capability}
 		p.architectures, p.nodes, p.nodeSizes, p.adopted = s.Architectures, s.Nodes, s.NodeSizes, s.Adopted
 		p.virtualIP, p.serverVIP = s.VirtualIP, s.ServerVIP
+		p.runs = skew.NewSite(s.Atoll, s.Kubernetes, s.OtherKubernetes)
 		if w.fleet.Site(s.Name) == nil { // a declaration replaces them
 			p.own = make(map[string]repo.Given, len(s.Variables))
 			for name, v := range s.Variables {

@@ -65,6 +65,7 @@ func (w *work) checkSites(ctx context.Context) {
 	w.pinImages(ctx)
 	for _, s := range w.sites {
 		w.holdBack(s)
+		holdSkippingUpgrade(s)
 	}
 	general := w.warnings
 	w.warnings = nil // the plan shows the first warnings only, and those about sites matter most

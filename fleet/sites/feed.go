@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -27,7 +28,7 @@ type Event struct {
 	Created bool
 	// SpecChanged tells that what people decide about the site is not what it was.
 	SpecChanged bool
-	// CapabilityChanged reports that the site was upgraded or downgraded to another capability level, or adopted.
+	// CapabilityChanged reports that the site was upgraded, downgraded or adopted, or first reported its version.
 	CapabilityChanged bool
 }
 
@@ -230,7 +231,7 @@ func (f *feed) apply(events []Event) {
 		if there {
 			e.Before, e.SpecChanged = before.Labels, before.Generation != e.Site.Generation
 			e.CapabilityChanged = before.Status.AssumedCapability() != e.Site.Status.AssumedCapability() ||
-				before.Status.Adopted != e.Site.Status.Adopted
+				before.Status.Adopted != e.Site.Status.Adopted || skew.SiteOf(&before.Status) != skew.SiteOf(&e.Site.Status)
 		}
 		if e.Deleted {
 			f.db.records.remove(e.Site.Name, e.Version)

@@ -51,6 +51,8 @@ func (p pass) run(spec *wire.Chart) (texts, error) {
 	}
 	capabilities := common.DefaultCapabilities.Copy()
 	capabilities.KubeVersion, capabilities.APIVersions = *version, spec.APIVersions
+	// Helm takes these from the build, so an upgrade would change the output. They stay as the first releases had them.
+	capabilities.HelmVersion.KubeClientVersion, capabilities.HelmVersion.GoVersion = "v1.37", "go1.26.8"
 	release := common.ReleaseOptions{
 		Name: spec.Release, Namespace: spec.Namespace, Revision: p.revision, IsInstall: !p.upgrade, IsUpgrade: p.upgrade,
 	}

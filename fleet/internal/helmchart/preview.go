@@ -32,6 +32,8 @@ type Preview struct {
 	Generates bool `json:"generates,omitempty"`
 	// Varies reports that the chart looks at the cluster, or renders an upgrade differently from an installation.
 	Varies bool `json:"varies,omitempty"`
+	// ReadsCapabilities reports that the output may depend on the Kubernetes version.
+	ReadsCapabilities bool `json:"readsCapabilities,omitempty"`
 	// Words are the domain-like words of the chart's source, among which are the API groups that it can ask for.
 	Words []string `json:"words,omitempty"`
 	// Defaults are the values of the chart itself, as JSON.
@@ -48,7 +50,7 @@ func (r *Request) Render() (*Preview, error) {
 		return nil, fmt.Errorf("%s%w", InvalidChart, err)
 	}
 	text := source(c, r.Chart.Values)
-	p := &Preview{Words: dottedWords(text)}
+	p := &Preview{Words: dottedWords(text), ReadsCapabilities: mentionsAny(text, ".Capabilities")}
 	if p.Defaults, err = json.Marshal(c.Values); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render"
 )
 
@@ -26,6 +27,7 @@ func TargetOf(s *api.Site) render.Site {
 		Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone, Offline: s.Status.Phase != api.PhaseConnected,
 		Kubernetes: s.Status.Kubernetes, Variables: make(map[string]any, len(s.Spec.Variables)),
 		Capability: new(s.Status.AssumedCapability()), Nodes: len(s.Status.Nodes), Adopted: s.Status.Adopted,
+		Atoll: s.Status.Agent, OtherKubernetes: skew.OtherServers(&s.Status),
 	}
 	if settings := s.Status.NodeSettings; settings != nil {
 		t.VirtualIP, t.ServerVIP = settings.VirtualIP, settings.Flags["vip"]

@@ -2,6 +2,8 @@ apiVersion: atoll.dev/v1
 kind: ClusterVersion
 metadata:
   name: atoll
+  annotations:
+    atoll.dev/kubernetes: "1.37" # of this version: `atoll version` prints it
 spec:
   version: v0.4.0 # as `atoll version` says it
   programs: # sha256sum atoll-linux-*

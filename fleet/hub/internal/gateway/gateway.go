@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
@@ -78,6 +79,7 @@ type Gateway struct {
 	rescues    *rescues
 	notifier   *notifier
 	vault      *vault
+	upgrades   *lru.Cache // bundleUpgrade by digest
 	patcher    *content.Patcher
 	blobs      http.Handler
 	batches    http.Handler
@@ -98,7 +100,7 @@ func New(cfg Config) (*Gateway, error) {
 	nonces := proof.NewNonces(seed[:])
 	g := &Gateway{
 		cfg: cfg, workspaces: newWorkspaces(), vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
-		patcher: content.NewPatcher(cfg.Blobs), blobs: content.Handler(cfg.Blobs),
+		patcher: content.NewPatcher(cfg.Blobs), blobs: content.Handler(cfg.Blobs), upgrades: lru.New(maxCachedBundles),
 	}
 	g.fetches = semaphore.NewWeighted(int64(cap(g.workspaces) * 3 / 4))
 	g.batches = parcel.Handler(g.blobs)

@@ -10,7 +10,7 @@ import (
 
 // patch returns the difference between a site's reported apps and its desired state, or nil.
 func (g *Gateway) patch(ctx context.Context, state sites.State, capability int, in *workspace) (*wire.Patch, error) {
-	d, err := state.Desired(ctx)
+	d, err := g.deliverable(ctx, state)
 	if err != nil {
 		return nil, err
 	}

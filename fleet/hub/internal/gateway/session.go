@@ -96,7 +96,8 @@ var errNotRecorded = errors.New("the site's row lacks what its hello says")
 // for dead, or if the database failed when the site connected.
 func (g *Gateway) isRecorded(st *api.SiteStatus, hello wire.Hello) bool {
 	return st.Phase == api.PhaseConnected && st.Hub == g.cfg.HubID && st.Node == hello.Node && st.Generation == hello.Generation &&
-		st.Agent == hello.Versions.Atoll && st.Capability == hello.Versions.Capability && st.Adopted == hello.Versions.Adopted
+		st.Agent == hello.Versions.Atoll && st.Capability == hello.Versions.Capability && st.Adopted == hello.Versions.Adopted &&
+		st.Kubernetes == hello.Versions.Kubernetes
 }
 
 func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hello, in *workspace) wire.Welcome {
@@ -145,7 +146,7 @@ func (g *Gateway) composeDesired(ctx context.Context, w http.ResponseWriter, sit
 	}
 	defer g.fetches.Release(1)
 	return g.compose(ctx, site, func(state sites.State, in *workspace) (any, error) {
-		d, err := state.Desired(ctx)
+		d, err := g.deliverable(ctx, state)
 		if err != nil {
 			return nil, err
 		}
@@ -203,6 +204,10 @@ func (g *Gateway) serveBlob(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) writeSiteError(w http.ResponseWriter, site string, err error) {
 	if errors.Is(err, sites.ErrNotFound) {
 		httpjson.WriteProblem(w, http.StatusNotFound, errors.New("nothing is known yet of what this site is to run"))
+		return
+	}
+	if errors.Is(err, errStaleAssignment) {
+		httpjson.WriteProblem(w, http.StatusServiceUnavailable, err)
 		return
 	}
 	g.cfg.Log.Warn("a site's request failed", "site", site, "err", err)

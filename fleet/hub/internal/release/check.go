@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -174,7 +175,8 @@ func (p *Publisher) takeChecked(commit string) checkedCommit {
 func (p *Publisher) capabilityChanged(rendered []render.Site) bool {
 	return slices.ContainsFunc(rendered, func(then render.Site) bool {
 		now, known := p.cfg.Sites.Remembered(then.Name)
-		return known && (then.Capability != nil && *then.Capability != now.Status.AssumedCapability() || then.Adopted != now.Status.Adopted)
+		return known && (then.Capability != nil && *then.Capability != now.Status.AssumedCapability() || then.Adopted != now.Status.Adopted ||
+			skew.NewSite(then.Atoll, then.Kubernetes, then.OtherKubernetes) != skew.SiteOf(&now.Status))
 	})
 }
 
