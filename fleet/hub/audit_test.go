@@ -24,7 +24,7 @@ func TestAnApplyInYAMLIsAudited(t *testing.T) {
 		t.Fatal(body)
 	}
 	eventually(t, "the audit log", func() string {
-		if log, _ := os.ReadFile(filepath.Join(shared.dir, "audit.log")); !strings.Contains(string(log), "metadata: {name: unseen}") {
+		if log, _ := os.ReadFile(filepath.Join(shared.dir, "audit.log")); !strings.Contains(string(log), `"kind":"ClusterRole","metadata":{"name":"unseen"}`) {
 			return "it does not have the patch"
 		}
 		return ""

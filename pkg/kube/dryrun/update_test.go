@@ -60,7 +60,7 @@ func TestUpdate(t *testing.T) {
 		"claim shrinks":         {claim, "2Gi", "1Gi", "spec.resources.requests.storage: field can not be less than"},
 		"access mode":           {claim, "ReadWriteOnce", "ReadWriteMany", "spec.accessModes: spec is immutable"},
 		"default written out":   {set, "replicas: 1", "replicas: 2, podManagementPolicy: OrderedReady", ""},
-		"claim template":        {strings.Replace(set, "1, ", "2, ", 1), "2Gi", "3Gi", "spec.volumeClaimTemplates: updates to"},
+		"claim template":        {strings.Replace(set, "1, ", "2, ", 1), "2Gi", "3Gi", "spec.volumeClaimTemplates: field is immutable"},
 		"to LoadBalancer":       {service, "ClusterIP", "LoadBalancer", ""},
 		"from LoadBalancer":     {local, "LoadBalancer, externalTrafficPolicy: Local", "ClusterIP", ""},
 		"port of LoadBalancer":  {local, "80", "81", ""},
