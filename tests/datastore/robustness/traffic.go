@@ -88,7 +88,7 @@ func (o Options) pace() pace {
 	return pace{
 		profile: traffic.Profile{
 			KeyValue:   &traffic.KeyValue{MaximalQPS: 200, BurstableQPS: 1000, MemberClientCount: 8, MaxNonUniqueRequestConcurrency: 3},
-			Compaction: &traffic.CompactionDefault,
+			Compaction: new(traffic.CompactionDefault),
 		},
 		progressEvery: "100ms",
 	}
