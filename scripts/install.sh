@@ -515,6 +515,22 @@ EOF
     say "the data and the settings are encrypted"
 }
 
+# check_upgrade refuses a binary that does not fit the node's data or its Kubernetes flags. Older releases lack the
+# command (exit code 2); the installed binary then checks in their place.
+check_upgrade() {
+    if [ -n "$root" ] || [ "$role" = hub ] || [ ! -e "$work/atoll" ] || [ ! -x "$bin_dir/atoll" ]; then return 0; fi
+    set --
+    while IFS= read -r cu_arg; do set -- "$@" "$cu_arg"; done <<EOF
+$args
+EOF
+    for cu_binary in "$work/atoll" "$bin_dir/atoll"; do
+        cu_rc=0
+        cu_out=$("$cu_binary" upgrade-check install "$work/atoll" "$@" 2>&1) || cu_rc=$?
+        [ $cu_rc != 3 ] || fatal "$(cause_of "$cu_out"); nothing was changed" "$(remedy_of "$cu_out" "use another version")"
+        [ $cu_rc = 2 ] || break
+    done
+}
+
 install_binary() {
     [ -e "$work/atoll" ] || return 0
     # A link to the hub's binary is replaced: the node upgrades its own file.
@@ -1117,6 +1133,7 @@ main() {
     trap 'exit 130' INT TERM HUP
     obtain_binary
     encrypt_disk "$@"
+    check_upgrade
     # First what undoes an installation, last what would make the init system start it.
     if [ "$role" = hub ]; then
         hub_uninstall_script | write_file "$root$bin_dir/atoll-hub-uninstall.sh" 0755

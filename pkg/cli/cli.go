@@ -92,7 +92,7 @@ func newApp(s Streams) *cli.App {
 		backup.Command(backup.Env{Out: s.Out, Err: s.Err, StatusSocket: node.StatusSocket, Bucket: node.BackupBucket}),
 		volumeCommand(s), diskCommand(s), deviceCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
 		hubCommand(s), fleetcli.Command(s, hubBackup(s)),
-		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), renderCommand(s),
+		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), upgradeCheckCommand(s), renderCommand(s),
 	}
 	app.Action = func(c *cli.Context) error {
 		if c.Bool("version") {
@@ -132,7 +132,10 @@ func versionCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "version",
 		Usage: "print the version of atoll and of its embedded components",
-		Action: func(*cli.Context) error {
+		Action: func(c *cli.Context) error {
+			if refusal := stagedRefusal(c.Context); refusal != nil {
+				fmt.Fprintln(s.Out, refusal) // with exit code 0, after which older nodes report the whole line at once
+			}
 			printVersion(s.Out)
 			return nil
 		},

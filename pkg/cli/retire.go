@@ -140,6 +140,11 @@ var errNoRetirement = remedy.Wrap(errors.New("the atoll on this machine is locke
 	"run the command on a working server; for --local, stop atoll first")
 
 func askRetirement(ctx context.Context, path string, r retire.Request, answer any) error {
+	return postToNode(ctx, path, r, answer, errNoRetirement)
+}
+
+// postToNode calls a handler on the status socket. unsupported is the error if the node lacks that handler.
+func postToNode(ctx context.Context, path string, r, answer any, unsupported error) error {
 	body, err := json.Marshal(r)
 	if err != nil {
 		return err
@@ -160,7 +165,7 @@ func askRetirement(ctx context.Context, path string, r retire.Request, answer an
 	}
 	var problem peers.Problem
 	if peers.Decode(response.Body, &problem) != nil || problem.Text == "" {
-		return errNoRetirement
+		return unsupported
 	}
 	return problem.Err()
 }

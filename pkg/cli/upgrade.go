@@ -21,12 +21,14 @@ import (
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/kubeminor"
 	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/upgrade"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
 )
 
@@ -39,9 +41,13 @@ func upgradeCommand(s Streams) *cli.Command {
 			"several servers at once. An agent that is offline is upgraded when it returns.\n\nExample:\n\n   sudo atoll upgrade --to ./atoll-linux-amd64 --yes",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "binary of the new version"},
+			&cli.BoolFlag{Name: "confirm", Usage: "end the emulation of the previous Kubernetes minor version now; the site then cannot go back"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
+			if c.Bool("confirm") {
+				return confirmUpgrade(c, s)
+			}
 			file := c.String("to")
 			if file == "" {
 				return argument.Wrong(remedy.Wrap(errors.New("there is no file"), "name the file of the new version with --to"))
@@ -59,7 +65,10 @@ func upgradeCommand(s Streams) *cli.Command {
 				},
 				Say: func(text string) { fmt.Fprintf(s.Err, "%5.1f s  %s\n", time.Since(began).Seconds(), text) },
 			}
-			return upgradeSite(c, u)
+			if err := upgradeSite(c, u); err != nil {
+				return cmp.Or(upgrade.ParseRefusal(err.Error()), err)
+			}
+			return nil
 		},
 	}
 }
@@ -98,6 +107,26 @@ func upgradeSite(c *cli.Context, u *rolling.Upgrade) error {
 		return err
 	}
 	u.Say(fmt.Sprintf("all %d nodes run the new version", did.Boxes))
+	return nil
+}
+
+func confirmUpgrade(c *cli.Context, s Streams) error {
+	if c.IsSet("to") {
+		return argument.Wrong(remedy.Wrap(errors.New("--confirm does not go with --to"), "upgrade first, then confirm"))
+	}
+	if !c.Bool("yes") {
+		return argument.Wrong(remedy.Wrap(
+			errors.New("the site could no longer go back to the previous Kubernetes minor version"), "add --yes to do it"))
+	}
+	if _, err := status.Ask(c.Context, node.StatusSocket); err != nil {
+		return err
+	}
+	var minor kubeminor.Minor
+	tooOld := errors.New("the running atoll is locked, or too old for this command")
+	if err := postToNode(c.Context, kubeminor.ConfirmPath, struct{}{}, &minor, tooOld); err != nil {
+		return remedy.Wrap(fmt.Errorf("confirm the upgrade: %w", err), "run this on a server, once all servers are upgraded and healthy")
+	}
+	fmt.Fprintf(s.Out, "Kubernetes %s is confirmed. Nodes that still emulate restart atoll in turn; pods keep running.\n", minor)
 	return nil
 }
 

@@ -99,11 +99,12 @@ func (n *Node) runMember(ctx context.Context, agent *formation.Agent, cluster fo
 		return agent.KeepName(ctx)
 	}))
 	proxy := members.Add(n.apiProxy(agent.Servers))
+	minor := members.Add(n.agentMinor(), run.Needs(proxy))
 	joined := members.Add(run.Func("site", func(ctx context.Context, ready func()) error {
 		ready()
 		<-ctx.Done()
 		return nil
-	}), run.Needs(proxy))
+	}), run.Needs(proxy, minor))
 	unpacked, loader := n.addRuntime(&members)
 	if err := n.addWorkload(&members, unpacked, loader, joined, joined); err != nil {
 		return err

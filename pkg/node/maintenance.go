@@ -35,7 +35,7 @@ func (n *Node) newMaintenance(server bool) *maintenance.Site {
 		},
 	}
 	if server {
-		n.upgrades.TakeTurn = site.BeginUpgrade
+		n.upgrades.TakeTurn, n.upgrades.OtherNodes = site.BeginUpgrade, n.otherNodes
 	}
 	return site
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
+	"github.com/atollhq/atoll/pkg/internal/kubeminor"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/settings/store"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup"
@@ -76,6 +77,7 @@ type Node struct {
 	vip     *virtualip.Address
 
 	upgrades *upgrader.Upgrader
+	minor    atomic.Pointer[kubeminor.Server] // of a server, once it belongs to a site
 	name     registration.Name
 	trying   bool // the program is new, and has to show that it works
 
@@ -154,6 +156,11 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 			return err
 		}
 	}
+	if n.cfg.Role == config.Server {
+		if err := minorOnDisk(n.cfg).Check(kubeminor.Own()); err != nil {
+			return err
+		}
+	}
 	lean.Start(lean.Room)
 	if err := n.loadSiteSettings(); err != nil {
 		return err
@@ -172,6 +179,11 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 	}
 	if n.trying, err = n.upgrades.Start(ctx, n.log); err != nil {
 		return err
+	}
+	if n.cfg.Role == config.Agent && !n.trying { // the site may upgrade an agent that has been off for several minors
+		if err := minorOnDisk(n.cfg).Check(kubeminor.Own()); err != nil {
+			return err
+		}
 	}
 	n.trouble(n.upgrades.Problems)
 	n.kubeLog, err = process.Init(process.Config{Verbosity: n.cfg.Verbosity, OnExit: func(code int, stack []byte) {

@@ -10,7 +10,9 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/node/internal/diskpeers"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
 	"github.com/atollhq/atoll/pkg/version"
@@ -33,7 +35,7 @@ func (n *Node) readiness(g *run.Group, began time.Time, box string) run.Componen
 		if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 			n.log.Warn("cannot tell the init system that the node is ready", "err", err)
 		}
-		annotations := map[string]string{rolling.VersionAnnotation: version.Version}
+		annotations := map[string]string{rolling.VersionAnnotation: version.Version, upgrader.FlagsAnnotation: kubeargs.Summary(n.cfg)}
 		if n.disk == nil {
 			diskpeers.Disown(ctx, n.asKubelet, n.cfg.NodeName, annotations)
 		}

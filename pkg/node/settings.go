@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/pkg/internal/kubeminor"
 	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/rekey"
@@ -23,6 +24,7 @@ func (n *Node) onSocket() http.Handler {
 	n.serveDiagnosisCommands(mux)
 	n.sessions.retirement.Routes(mux)
 	mux.Handle("POST "+maintenance.UpgradePath, peers.JSON(n.decideUpgrade))
+	mux.Handle("POST "+kubeminor.ConfirmPath, peers.JSON(n.confirmMinor))
 	mux.Handle("POST "+command.Path, command.Handler(n.backupCommand))
 	mux.Handle("POST "+survivor.Path, &n.sessions.recovery)
 	mux.HandleFunc(admin.Path, n.serveVolumeCommands)

@@ -45,17 +45,7 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 			}
 			return n.hubPrograms(sum), true
 		},
-		Gate: func(ctx context.Context, labels map[string]string) string {
-			n.mu.Lock()
-			gate := n.upgradeGate
-			n.mu.Unlock()
-			if gate != nil {
-				if reason := gate(ctx, labels); reason != "" {
-					return reason
-				}
-			}
-			return n.sessions.site.UpgradeGate(ctx, n.volumes.UpgradeGate(ctx))
-		},
+		Gate: n.siteUpgradeGate,
 		Online: func() bool {
 			n.mu.Lock()
 			online := n.hubOnline
@@ -68,4 +58,26 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 		Name: "cluster-version", Leads: site.leads.Settled, Confirm: site.leads.Confirm,
 	}, controller.Run, n.log), run.Needs(own), run.Restartable())
 	return nil
+}
+
+// siteUpgradeGate is restartGate with the windows and the hold of a site that has a hub.
+func (n *Node) siteUpgradeGate(ctx context.Context, labels map[string]string) string {
+	n.mu.Lock()
+	gate := n.upgradeGate
+	n.mu.Unlock()
+	if gate != nil {
+		if reason := gate(ctx, labels); reason != "" {
+			return reason
+		}
+	}
+	return n.restartGate(ctx)
+}
+
+// restartGate says why power, volumes or another operation allow no server to restart now, or returns "".
+func (n *Node) restartGate(ctx context.Context) string {
+	noSpare := ""
+	if n.volumes != nil {
+		noSpare = n.volumes.UpgradeGate(ctx)
+	}
+	return n.sessions.site.UpgradeGate(ctx, noSpare)
 }

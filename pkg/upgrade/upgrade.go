@@ -159,7 +159,7 @@ func (s Slot) Stage(ctx context.Context, from io.Reader, want string) (p Program
 	if err := s.Room(); err != nil {
 		return p, err
 	}
-	file, err := os.CreateTemp(s.Dir, ".staged-*")
+	file, err := os.CreateTemp(s.Dir, StagedPrefix+"*")
 	if err != nil {
 		return p, fmt.Errorf("keep the new binary: %w", err)
 	}
@@ -205,6 +205,9 @@ func says(ctx context.Context, program string) (version string, err error) {
 		version, _, _ = strings.Cut(strings.TrimSpace(string(out)), "\n") // after it come those of its parts
 		if err == nil && strings.HasPrefix(version, "atoll ") {
 			return version, nil
+		}
+		if strings.HasPrefix(version, refusalPrefix) {
+			return "", Refusal(version)
 		}
 		var ended *exec.ExitError
 		if errors.As(err, &ended) {

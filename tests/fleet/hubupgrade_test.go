@@ -26,7 +26,7 @@ import (
 // A hub of the first release is replaced with today's in the middle of a rollout. Scripts, browsers and the old client
 // must get the answers that they got before.
 func TestHubUpgrade(t *testing.T) {
-	tier.Full(t, 3*time.Minute, tier.FirstRelease)
+	tier.Soak(t, 3*time.Minute, tier.FirstRelease)
 	t.Run("SQLite", func(t *testing.T) { upgradeHub(t) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		upgradeHub(t, "--datastore", fleetDatabase(t), "--secret-file", write(t, "a secret that all replicas share"))

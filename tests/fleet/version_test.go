@@ -175,7 +175,7 @@ func (s *releasedShop) holdings() string {
 // A fleet on the first release is upgraded as docs/fleet/upgrade.md says: the hub, then a three-node site through a
 // ClusterVersion. Meanwhile a rollout waits after its canary, and a till on the LAN keeps selling.
 func TestClusterVersion(t *testing.T) {
-	tier.Full(t, 5*time.Minute, tier.FirstRelease)
+	tier.Soak(t, 5*time.Minute, tier.FirstRelease)
 	old, today := offeredBinary(t, firstrelease.Binary(t)), offeredBinary(t, binary(t))
 	today.file = download(t, today.file)
 	l := lab.New(t, lab.Options{Binary: firstrelease.Binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second})
@@ -247,9 +247,6 @@ func TestClusterVersion(t *testing.T) {
 	h.awaitRollout(release+"-atoll", api.RolloutHalted)
 	passed("a broken version")
 
-	if !tier.Long() {
-		return
-	}
 	w.commit("back to the first release", old.app())
 	release = w.push()
 	s.awaitVersion("it runs "+release, old)

@@ -47,6 +47,7 @@ func (*Server) Name() string { return "metrics-server" }
 // Run implements run.Component.
 func (s *Server) Run(ctx context.Context, ready func()) error {
 	opts := options.NewOptions()
+	opts.GenericServerRunOptions.ComponentGlobalsRegistry = process.Detached(opts.GenericServerRunOptions.ComponentName)
 	args := process.Args{
 		"kubeconfig":                      s.cfg.Kubeconfig,
 		"authentication-kubeconfig":       s.cfg.Kubeconfig,

@@ -16,6 +16,9 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
+// ErrNoFlag is in the errors of Parse and Check for a flag that the component does not have.
+var ErrNoFlag = errors.New("has no flag")
+
 // Args is a set of command-line arguments of an upstream component: flag name without dashes to value.
 type Args map[string]string
 
@@ -95,8 +98,8 @@ func explain(component string, fs *pflag.FlagSet, err error) error {
 	var known []string
 	fs.VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
 	if near := config.Nearest(name, known); near != "" {
-		return remedy.Wrap(fmt.Errorf("%s has no flag %s, the nearest is %s", component, name, near), "write %s=VALUE in %s, or remove it", near, setting)
+		return remedy.Wrap(fmt.Errorf("%s %w %s, the nearest is %s", component, ErrNoFlag, name, near), "write %s=VALUE in %s, or remove it", near, setting)
 	}
-	return remedy.Wrap(fmt.Errorf("%s has no flag %s", component, name),
+	return remedy.Wrap(fmt.Errorf("%s %w %s", component, ErrNoFlag, name),
 		"remove it from %s, or look for its name at https://kubernetes.io/docs/reference/command-line-tools-reference/%s/", setting, component)
 }

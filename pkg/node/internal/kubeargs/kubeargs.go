@@ -6,7 +6,6 @@
 package kubeargs
 
 import (
-	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -14,12 +13,8 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/kube/apiserver"
-	"github.com/atollhq/atoll/pkg/kube/controllers"
 	"github.com/atollhq/atoll/pkg/kube/failover"
-	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/pki"
 )
@@ -205,27 +200,6 @@ func APIServerUserArgs(cfg config.Config) []string {
 		}
 	}
 	return append(args, cfg.APIServerArgs...)
-}
-
-// Check reports every extra flag in the configuration that its upstream component would reject.
-func Check(l *config.Loaded) error {
-	var errs []error
-	for _, list := range []struct {
-		setting string
-		args    []string
-		check   func([]string) error
-	}{
-		{"kube-apiserver-arg", l.Config.APIServerArgs, apiserver.Check},
-		{"kube-controller-manager-arg", l.Config.ControllerManagerArgs, controllers.CheckManager},
-		{"kube-scheduler-arg", l.Config.SchedulerArgs, controllers.CheckScheduler},
-		{"kubelet-arg", l.Config.KubeletArgs, kubelet.Check},
-		{"kube-proxy-arg", l.Config.KubeProxyArgs, proxy.Check},
-	} {
-		if len(list.args) > 0 {
-			errs = append(errs, l.Blame(list.setting, list.check(list.args)))
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // All returns the flags of every upstream component of a server, by component name.

@@ -1,6 +1,7 @@
 package kubeargs_test
 
 import (
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -83,5 +84,23 @@ func TestNoPullForImagesThatAreThere(t *testing.T) {
 	args := kubeargs.APIServer(cfg, layout.New(cfg.DataDir), netip.MustParseAddr("192.0.2.1"), "unix:///e").With(kubeargs.APIServerUserArgs(cfg))
 	if got, want := args["feature-gates"], "KubeletEnsureSecretPulledImages=false,PodsAPI=true,B=true"; got != want {
 		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+// Another node's summary shows unknown flags and gates, and no values.
+func TestSummary(t *testing.T) {
+	for line, want := range map[string]string{
+		"kubelet-arg: [max-pods=50, manifest-url-header=key:secret]":     "<nil>",
+		"kube-apiserver-arg: ['feature-gates=kube:PodsAPI=true']":        "<nil>",
+		"kube-apiserver-arg: [insecure-port=0]":                          "kube-apiserver has no flag insecure-port",
+		"kube-scheduler-arg: [feature-gates=DynamicKubeletConfig=false]": "unrecognized feature gate: DynamicKubeletConfig",
+	} {
+		l := load(t, line)
+		summary := kubeargs.Summary(l.Config)
+		for _, err := range []error{kubeargs.CheckSummary(summary), kubeargs.Check(l)} {
+			if !strings.Contains(fmt.Sprint(err), want) || strings.Contains(summary, "secret") {
+				t.Errorf("%s: the summary is %s and the error %v, want %s", line, summary, err, want)
+			}
+		}
 	}
 }

@@ -67,6 +67,7 @@ type Paths struct {
 	PodAddresses                 string // the address reserved for each pod
 	FlannelConf, WireGuardKey    string
 	KubeletConfig, StaticPods    string
+	KubernetesMinor              string // the node's copy of the site's confirmed minor
 	VolumePlugins                string
 	NodeID, NodeName             string
 	Address                      string // the node IP of the last start
@@ -120,6 +121,7 @@ func New(data string) Paths {
 		FlannelConf:       agent("etc", "flannel", "net-conf.json"),
 		WireGuardKey:      agent("wireguard.key"),
 		KubeletConfig:     agent("etc", "kubelet.yaml"),
+		KubernetesMinor:   agent("etc", "kubernetes.json"),
 		StaticPods:        agent("pod-manifests"),
 		VolumePlugins:     agent("volume-plugins"),
 		NodeID:            agent("etc", "node-id"),

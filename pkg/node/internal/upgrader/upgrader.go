@@ -15,8 +15,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/pkg/internal/kubeminor"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade"
@@ -52,7 +56,10 @@ type peerClient interface {
 type Upgrader struct {
 	// TakeTurn fails while another operation disturbs the site. It is nil on an agent, and set before the first request.
 	TakeTurn func(context.Context) error
+	// OtherNodes lists the other nodes of the site. It is nil on an agent, and set before the first request.
+	OtherNodes func() []*corev1.Node
 
+	minors      atomic.Pointer[Minors]
 	slot        upgrade.Slot
 	shelf       rolling.Shelf
 	failure     func() string // why this node does not work, or ""
@@ -61,7 +68,8 @@ type Upgrader struct {
 	servers func(context.Context) ([]status.Server, error)
 	peers   peerClient
 
-	work sync.Mutex // held while a binary is staged, and from the start of an upgrade until the process ends
+	work        sync.Mutex // held while a binary is staged, and from the start of an upgrade until the process ends
+	stagedMinor kubeminor.Minor
 
 	mu        sync.Mutex
 	staged    upgrade.Program
@@ -82,10 +90,15 @@ func New(dataDir string, failure func() string) (*Upgrader, error) {
 	u := &Upgrader{
 		slot: upgrade.Slot{
 			Dir: filepath.Join(dataDir, "upgrade"), Exe: upgrade.ExeOf(exe), Running: OwnBinary, // the file may have been replaced
-			Own:    sync.OnceValues(func() (string, error) { return upgrade.Sum(OwnBinary) }),
-			Accept: canUnlock(dataDir),
+			Own: sync.OnceValues(func() (string, error) { return upgrade.Sum(OwnBinary) }),
 		},
 		failure: failure, diskFailure: func() string { return health.FirstFailure(health.DiskProblems(dataDir)) }, restart: make(chan struct{}), local: http.NewServeMux(),
+	}
+	u.slot.Accept = func(ctx context.Context, file string) error {
+		if err := canUnlock(dataDir)(ctx, file); err != nil {
+			return err
+		}
+		return u.preflight(ctx, file)
 	}
 	u.shelf = rolling.Shelf{Dir: filepath.Join(u.slot.Dir, "programs"), Room: u.slot.Room}
 	for pattern, handler := range u.routes() {
@@ -116,8 +129,7 @@ func (u *Upgrader) begin(ctx context.Context, want, request string) error {
 		time.AfterFunc(200*time.Millisecond, func() { u.once.Do(func() { close(u.restart) }) }) // after the response is sent
 		return nil
 	}
-	u.setBusy(false)
-	u.work.Unlock()
+	u.release()
 	return err
 }
 
@@ -154,6 +166,9 @@ func (u *Upgrader) tryStaged(ctx context.Context, want, request string) error {
 	if err := u.checkPeers(ctx); err != nil {
 		return err
 	}
+	if err := u.prepareMinor(ctx); err != nil {
+		return err
+	}
 	if u.TakeTurn != nil {
 		if err := u.TakeTurn(ctx); err != nil {
 			return fmt.Errorf("%w: %w", errLater, err)
@@ -176,7 +191,7 @@ func (u *Upgrader) stagePrevious(ctx context.Context, want string) (p upgrade.Pr
 		defer file.Close()
 		p, err = u.slot.Stage(ctx, file, want)
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, upgrade.ErrNotIt) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, upgrade.ErrNotIt) && !errors.As(err, new(upgrade.Refusal)) {
 		u.mu.Lock()
 		u.lost = want
 		u.mu.Unlock()
