@@ -58,7 +58,7 @@ func TestShopUpgradesKubernetes(t *testing.T) {
 		s.awaitOutput(last, addRemovedGate, "") // the leader has checked the binary already, so the start fails
 		s.awaitKubernetes(s.others(last[0]), "37", "36")
 		s.awaitKubernetes(s.nodes, "36", "36")
-		s.awaitRolledBack("ended 3 times")
+		s.awaitRolledBack("(ended 3 times|SidecarContainers)") // the second if the same server leads and checks again
 		s.awaitOutput(s.nodes, dropRemovedGate+"; atoll version", old.version)
 		s.awaitWhole()
 	})

@@ -103,6 +103,13 @@ func TestKubernetesMinor(t *testing.T) {
 	want(install+"/etc/new sh /install.sh server --kubelet-arg feature-gates=SidecarContainers=true", "unrecognized feature gate")
 	want(install+"/etc/new sh /install.sh server", "exit 0")
 	wantSamePods(t, server, before)
+
+	// After the confirmation, the snapshot is the way back.
+	must(t, server.Stop(within(t, time.Minute, "the stop")))
+	want("rm -r /run/systemd; mv /etc/old $(command -v atoll) && atoll snapshot restore --replace "+
+		"$(find /var/lib/atoll -name 'before-upgrade-*.atollsnap' | sort | tail -n 1)", "exit 0")
+	must(t, server.Start(within(t, time.Minute, "the start")))
+	await("atoll status && atoll kubectl get --raw /version && atoll kubectl get deployment web", `"minor": "36".*exit 0`, server)
 }
 
 // A blank server with the next minor joins a site of the third release, and does not take the site with it.

@@ -50,6 +50,13 @@ func (n *Node) runAs(site Minor) error {
 	return n.Emulate(uint(site))
 }
 
+// Running returns the minor that this process behaves as, or zero before that is chosen.
+func (n *Node) Running() Minor {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.running
+}
+
 // remember does not fail, because a full disk must not keep a node from starting.
 func (n *Node) remember(r record) {
 	if err := n.Disk.write(r); err != nil {

@@ -20,6 +20,7 @@ const FlagsAnnotation = "atoll.dev/component-flags"
 
 // Minors decides on binaries of another Kubernetes minor; see kubeminor.Server.
 type Minors interface {
+	Running() kubeminor.Minor
 	Refuses(ctx context.Context, to kubeminor.Minor) error
 	Prepare(ctx context.Context, to kubeminor.Minor) error
 }
@@ -86,4 +87,19 @@ func (u *Upgrader) prepareMinor(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", errLater, err)
 	}
 	return nil
+}
+
+// previousTooOld reports whether the previous binary predates the confirmed minor. The status then does not offer that
+// binary, so a return is refused at staging, before its snapshot can displace the one from before the upgrade.
+func (u *Upgrader) previousTooOld() bool {
+	m := u.minors.Load()
+	if m == nil {
+		return false
+	}
+	u.askPrevious.Do(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), peerTimeout)
+		defer cancel()
+		u.previousMinor, _ = kubeminor.OfBinary(ctx, u.slot.Previous()) // stagePrevious handles a missing file
+	})
+	return u.previousMinor != 0 && u.previousMinor < (*m).Running()
 }

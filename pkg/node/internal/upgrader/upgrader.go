@@ -71,6 +71,9 @@ type Upgrader struct {
 	work        sync.Mutex // held while a binary is staged, and from the start of an upgrade until the process ends
 	stagedMinor kubeminor.Minor
 
+	askPrevious   sync.Once
+	previousMinor kubeminor.Minor
+
 	mu        sync.Mutex
 	staged    upgrade.Program
 	lost      string // SHA-256 of the previous binary, if that is no longer kept
@@ -238,9 +241,10 @@ func (u *Upgrader) status() (s rolling.Status, err error) {
 	}
 	s.Ails = u.failure()
 	s.Healthy, s.Arch = s.Ails == "", runtime.GOARCH
+	canReturn := s.State == upgrade.Done && !u.previousTooOld()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if s.State == upgrade.Done && s.From != u.lost {
+	if canReturn && s.From != u.lost {
 		s.Kept = s.From
 	}
 	s.Staged, s.StagedVersion, s.Busy = u.staged.Sum, u.staged.Version, u.busy
