@@ -15,10 +15,11 @@ type clusterVersion struct {
 	declared map[string]wire.Variable
 }
 
-func (w *work) findClusterVersions() {
+func (w *work) findClusterVersions(sites []Site) {
 	for _, v := range w.variants {
 		for _, o := range v.objects {
 			if target, ok := skew.TargetOf(o.data); ok {
+				w.warnOfEarlyConfirmation(v, o, skew.MinorOf(target.Kubernetes), sites)
 				v.upgrade = &clusterVersion{target, map[string]wire.Variable{}}
 				for name, d := range w.declared(v.app) {
 					v.upgrade.declared[name] = d.Variable
@@ -76,6 +77,9 @@ func (w *work) clusterVersionProblems(o *object, filled wire.Manifest, g guesses
 		p.Text = fmt.Sprintf("%q is not a Kubernetes version", t.Kubernetes)
 	case known != 0 && known != stated:
 		p.Text = fmt.Sprintf("is %s, but atoll %s has Kubernetes %s", stated, t.Atoll, known)
+	case known == 0 && stated > skew.Own()+1:
+		w.warnOf(o.finding(p.Path, fmt.Sprintf("is %s, far ahead of this atoll's %s", stated, skew.Own()), p.Try))
+		return nil
 	default:
 		return nil
 	}

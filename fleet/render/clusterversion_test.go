@@ -38,6 +38,7 @@ func TestUpgradesThatSkipAMinorAreHeld(t *testing.T) {
 		"unstated, far":     {older, "v2", "", []string{held, "might skip"}},
 		"unstated, running": {older, "v1", "", []string{passes, `set it to "` + older, "!refused"}},
 		"no version":        {"v1.36.3", "v2", "latest", []string{"refused", "is not a Kubernetes version"}},
+		"mistyped":          {"", "v2", "1.73", []string{"far ahead", "!refused"}},
 		"a site knows":      {"v1.36.3", "v1", "1.37", []string{"refused", "atoll v1 has Kubernetes 1.36"}},
 		"the hub knows":     {"v1.36.3", version.Version, previous, []string{"refused", "has Kubernetes " + skew.Own().String()}},
 	} {
@@ -69,5 +70,24 @@ func TestObjectsMustSuitTheNewestKubernetes(t *testing.T) {
 		files := repoOf("till/app.yaml", "", "till/m.yaml", till, "atoll/app.yaml", "", "atoll/m.yaml", clusterVersionOf("v2", row.target))
 		sites := []render.Site{{Name: "a", Kubernetes: "v1.35.1"}, {Name: "b", Kubernetes: row.second}}
 		expectText(t, name, outcomeOf(files, sites, render.Index{}), row.want...)
+	}
+}
+
+func TestTheTrialPeriodIsChecked(t *testing.T) {
+	for _, row := range []struct {
+		runs, annotation string
+		want             []string
+	}{
+		{"v1.36.3", "atoll.dev/confirm-after: 72h", []string{"!warning", "!refused"}},
+		{"v1.36.3", "atoll.dev/confirm-after: 3d", []string{"refused", "such as 72h"}},
+		{"v1.36.3", "atoll.dev/confirm-after: -1h", []string{"refused"}},
+		{"v1.37.3", "atoll.dev/confirmAfter: 72h", []string{"has no effect", "!refused"}},
+		{"v1.36.3", "team: ops", []string{"while waves still bake", "72h or more", "!refused"}},
+		{"v1.37.3", "team: ops", []string{"!warning", "!refused"}},
+	} {
+		files := repoOf("atoll/app.yaml", "strategy: {waves: [{count: 1, bake: 24h}, {percent: 10, bake: 24h}]}",
+			"atoll/m.yaml", strings.Replace(clusterVersionOf("v2", "1.37"), "annotations: {", "annotations: {"+row.annotation+", ", 1))
+		sites := []render.Site{{Name: "oslo", Atoll: "v1", Kubernetes: row.runs}}
+		expectText(t, row.annotation, outcomeOf(files, sites, render.Index{}), row.want...)
 	}
 }

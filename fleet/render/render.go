@@ -161,7 +161,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	w.finishBuilds()
 	w.addCustomKinds()
 	w.addBuiltinKinds()
-	w.findClusterVersions()
+	w.findClusterVersions(sites)
 	if !r.Accepted {
 		w.kubernetesOf = kubernetesByAtoll(sites)
 		if err := w.loadNewest(); err != nil {

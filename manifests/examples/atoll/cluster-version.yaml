@@ -4,6 +4,7 @@ metadata:
   name: atoll
   annotations:
     atoll.dev/kubernetes: "1.37" # of this version: `atoll version` prints it
+    atoll.dev/confirm-after: 168h # sites can go back to the previous minor version until the rollout is over
 spec:
   version: v0.4.0 # as `atoll version` says it
   programs: # sha256sum atoll-linux-*

@@ -12,25 +12,20 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
-)
 
-const (
-	// defaultPeriod covers a day of trade, so that an upgrade at night can still be undone in the evening.
-	defaultPeriod = 24 * time.Hour
-	// periodAnnotation is no field of the ClusterVersion, because older sites would reject that.
-	periodAnnotation = "atoll.dev/confirm-after"
+	"github.com/atollhq/atoll/internal/contract/confirm"
 )
 
 // Period returns the trial period that the site's ClusterVersion asks for, or why the ClusterVersion allows no
 // confirmation. api is nil at a site that cannot have a ClusterVersion.
 func Period(ctx context.Context, api dynamic.Interface) (time.Duration, error) {
 	if api == nil {
-		return defaultPeriod, nil
+		return confirm.DefaultPeriod, nil
 	}
 	versions := schema.GroupVersionResource{Group: "atoll.dev", Version: "v1", Resource: "clusterversions"}
 	o, err := api.Resource(versions).Get(ctx, "atoll", metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return defaultPeriod, nil
+		return confirm.DefaultPeriod, nil
 	} else if err != nil {
 		return 0, fmt.Errorf("read the ClusterVersion: %w", err)
 	}
@@ -46,13 +41,9 @@ func Period(ctx context.Context, api dynamic.Interface) (time.Duration, error) {
 	if ready == nil || ready.Status != metav1.ConditionTrue || ready.ObservedGeneration != o.GetGeneration() {
 		return 0, errors.New("the ClusterVersion is not ready")
 	}
-	text, set := o.GetAnnotations()[periodAnnotation]
-	if !set {
-		return defaultPeriod, nil
-	}
-	period, err := time.ParseDuration(text)
-	if err != nil || period < 0 {
-		return 0, fmt.Errorf("the ClusterVersion's annotation %s is %q; write a duration such as 72h", periodAnnotation, text)
+	period, err := confirm.Period(o.GetAnnotations()[confirm.Annotation])
+	if err != nil {
+		return 0, fmt.Errorf("the ClusterVersion's annotation %s: %w", confirm.Annotation, err)
 	}
 	return period, nil
 }
