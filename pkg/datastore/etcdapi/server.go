@@ -27,6 +27,9 @@ func NewServer(options ...grpc.ServerOption) *grpc.Server {
 	return grpc.NewServer(append([]grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCodec()),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
+		// With fixed windows gRPC does not estimate the bandwidth, which takes a ping and its answer for most requests.
+		grpc.StaticStreamWindowSize(maxMessageBytes),
+		grpc.StaticConnWindowSize(4 * maxMessageBytes),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing}),

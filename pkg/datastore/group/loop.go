@@ -227,7 +227,7 @@ func (g *Group) ready(rd raft.Ready) {
 	var save *saveJob
 	var apply *raftpb.Message
 	var out []raftpb.Message
-	for _, m := range rd.Messages {
+	for i, m := range rd.Messages {
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			save = &saveJob{append: m}
@@ -236,7 +236,7 @@ func (g *Group) ready(rd raft.Ready) {
 		case m.GetType() == raftpb.MsgSnap:
 			g.sendSnapshot(*m)
 		default:
-			out = append(out, *m)
+			out = append(slices.Grow(out, len(rd.Messages)-i), *m)
 		}
 	}
 	if len(out) > 0 {

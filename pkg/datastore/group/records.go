@@ -28,6 +28,16 @@ func entryPointers(entries []raftpb.Entry) []*raftpb.Entry {
 	return out
 }
 
+// borrowEntries is entryPointers for a caller that keeps none of the entries, in two allocations.
+func borrowEntries(entries []raftpb.Entry) []*raftpb.Entry {
+	copies, out := make([]raftpb.Entry, len(entries)), make([]*raftpb.Entry, len(entries))
+	for i := range entries {
+		out[i] = &copies[i]
+		copyEntry(out[i], &entries[i])
+	}
+	return out
+}
+
 func copyEntry(to, from *raftpb.Entry) {
 	to.Term, to.Index, to.Type, to.Data = from.Term, from.Index, from.Type, from.Data
 	if to.Type == nil {

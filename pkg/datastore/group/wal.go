@@ -199,7 +199,7 @@ func (l *walLog) Save(hs raftpb.HardState, entries []raftpb.Entry) error {
 	if err := l.provide(entries); err != nil {
 		return err
 	}
-	if err := l.wal.Save(completeHardState(&hs), entryPointers(entries)); err != nil {
+	if err := l.wal.Save(completeHardState(&hs), borrowEntries(entries)); err != nil {
 		return l.store.explain("write the log", err)
 	}
 	if len(entries) > 0 {
