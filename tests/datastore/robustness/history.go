@@ -137,7 +137,8 @@ func pinDeletes(reports []report.ClientReport) {
 	}
 	for v, op := range first {
 		if d, ok := seen[v]; ok && op.Call < d.seen.Nanoseconds() {
-			op.Output, op.Return = model.MaybeEtcdResponse{Persisted: true, PersistedRevision: d.revision}, min(op.Return, d.seen.Nanoseconds())
+			// op.Return is when the client gave up, which says nothing of when the delete took effect.
+			op.Output, op.Return = model.MaybeEtcdResponse{Persisted: true, PersistedRevision: d.revision}, d.seen.Nanoseconds()
 		}
 	}
 }
