@@ -19,7 +19,10 @@ foreign_lists() {
 	# shellcheck disable=SC1091
 	. /etc/os-release
 	if [ -n "${DEBIAN_RELEASE:-}" ]; then
-		source="[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $DEBIAN_RELEASE main"
+		# shellcheck disable=SC2016 # apt's own placeholder
+		source=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)}
+		[ -n "$source" ] || die "apt knows no Debian mirror" "apt-get update, or set DEBIAN_MIRROR to a mirror's URL"
+		source="[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $source $DEBIAN_RELEASE main"
 	elif [ "$ID" = ubuntu ] && [ "$GOARCH" != amd64 ]; then
 		# Ubuntu keeps its other architectures on another server.
 		source="http://ports.ubuntu.com/ubuntu-ports $VERSION_CODENAME main universe"
