@@ -80,7 +80,8 @@ func TestStreams(t *testing.T) {
 			if conn := dial(t); conn != nil {
 				exchange(t, conn, 200_000)
 			}
-			if took := time.Since(began); took < 300*time.Millisecond { // 200 ms each way, less the last frame
+			// Each way takes 200 ms, less the limiter's 50 ms of credit and 17 ms for the last frame.
+			if took := time.Since(began); took < 250*time.Millisecond {
 				t.Errorf("took only %s", took)
 			}
 		})
