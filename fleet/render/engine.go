@@ -135,10 +135,13 @@ func buildRaw(fleet *repo.Fleet, v *variant) repo.Findings {
 	objects, findings := v.readFolder(v.files, v.path, skip...)
 	v.objects = objects
 	for _, o := range v.applied() {
+		if o.Path == "" { // an overlay may have only patches
+			continue
+		}
 		more, bad := v.readFolder(fleet.Files, o.Path, patchFiles(v.app)...)
 		findings = append(findings, bad...)
 		for _, m := range more {
-			if i := slices.IndexFunc(v.objects, func(old *object) bool { return old.id() == m.id() }); i >= 0 {
+			if i := slices.IndexFunc(v.objects, func(old *object) bool { return v.placedID(old) == v.placedID(m) }); i >= 0 {
 				v.objects[i] = m
 			} else {
 				v.objects = append(v.objects, m)
@@ -146,6 +149,15 @@ func buildRaw(fleet *repo.Fleet, v *variant) repo.Findings {
 		}
 	}
 	return findings
+}
+
+// placedID is equal for two manifests of which only one spells out the app's namespace.
+func (v *variant) placedID(o *object) id {
+	i := o.id()
+	if i.Namespace == "" && o.annotation(SchemaAnnotation) != "off" { // such an object may never get a namespace
+		i.Namespace = v.app.Namespace
+	}
+	return i
 }
 
 func (v *variant) readFolder(files fs.FS, dir string, skip ...string) ([]*object, repo.Findings) {

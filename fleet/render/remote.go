@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +59,11 @@ func readLock(files fs.FS) (lockfile.Lock, error) {
 
 // assembleChart points the variant at a chart that has all of its dependencies in charts/.
 func assembleChart(ctx context.Context, v *variant, sources *fetch.Session) repo.Findings {
-	if c := v.app.Chart; c != nil {
+	c := v.app.Chart
+	for _, o := range v.applied() {
+		c = cmp.Or(o.Chart, c)
+	}
+	if c != nil {
 		chart, err := sources.Chart(ctx, lockfile.ChartRef{Repository: c.Repository, Name: c.Name, Version: c.Version})
 		if err != nil {
 			return repo.Findings{{File: v.app.File, Line: c.Line, Key: "chart", Text: err.Error(), Try: remedy.Of(err)}}
@@ -117,7 +122,13 @@ func (r *Renderer) resolveApp(ctx context.Context, fleet *repo.Fleet, app *repo.
 		return findings
 	}
 	if app.Engine == repo.Helm {
-		return assembleChart(ctx, v, sources)
+		findings := assembleChart(ctx, v, sources)
+		for i, o := range app.Overlays {
+			if o.Chart != nil {
+				findings = append(findings, assembleChart(ctx, &variant{app: app, overlays: []int{i}}, sources)...)
+			}
+		}
+		return findings
 	}
 	_, findings := r.prepareKustomize(ctx, fleet, v, sources)
 	for i := range app.Overlays { // a variant builds the path of one overlay at most

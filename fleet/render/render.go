@@ -413,7 +413,7 @@ func (w *work) setNamespace(v *variant, o *object) {
 		m["namespace"] = app.Namespace
 	case !k.Namespaced && namespace != "":
 		if app.Engine == repo.Raw {
-			w.add(o.finding([]string{"metadata", "namespace"}, "a "+o.kind()+" has no namespace", "take it away"))
+			w.warnOf(o.finding([]string{"metadata", "namespace"}, "is ignored: a "+o.kind()+" has no namespace", "remove the key"))
 		}
 		delete(m, "namespace")
 	}

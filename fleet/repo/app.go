@@ -86,6 +86,7 @@ type Overlay struct {
 	Line   int
 
 	Patches []Patch // applied after the app's own
+	Chart   *Chart  // replaces the app's; nil keeps it
 }
 
 // Variable declares what sites may say, and what values make sense.
@@ -355,7 +356,7 @@ func (l *loader) readTarget(v value, fields map[string]value) Target {
 }
 
 func (l *loader) readOverlay(a *App, v value) {
-	fields := v.fields("name", "sites", "group", "cohort", "path", "values", "valuesFiles", "patches")
+	fields := v.fields("name", "sites", "group", "cohort", "path", "values", "valuesFiles", "patches", "chart")
 	o := Overlay{Target: l.readTarget(v, fields), Line: v.node.Line}
 	if f, ok := fields["name"]; ok {
 		o.Name = f.name()
@@ -373,9 +374,9 @@ func (l *loader) readOverlay(a *App, v value) {
 	if len(o.Values) > 0 && a.Engine != Helm {
 		v.finding("has values, and the engine is "+string(a.Engine), "use path")
 	}
-	o.Patches = l.readPatches(a, fields)
-	if len(o.Values) == 0 && o.Path == "" && len(o.Patches) == 0 {
-		v.finding("changes nothing", "add path (raw, kustomize), values (helm) or patches")
+	o.Patches, o.Chart = l.readPatches(a, fields), readOverlayChart(a, fields)
+	if len(o.Values) == 0 && o.Path == "" && len(o.Patches) == 0 && o.Chart == nil {
+		v.finding("changes nothing", "add path (raw, kustomize), values or chart (helm), or patches")
 	}
 	a.Overlays = append(a.Overlays, o)
 }

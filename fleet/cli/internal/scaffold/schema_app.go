@@ -17,11 +17,7 @@ func appSchema() schema {
 			"checksum": matching("sha256: followed by the archive's SHA-256 in hex.", `^sha256:[0-9a-f]{64}$`),
 			"path":     text("Directory inside the archive."),
 		}, "url", "checksum"),
-		"chart": object("Take a Helm chart from a chart repository or registry. `atoll fleet lock` pins it.", properties{
-			"repository": matching("URL of the chart repository, or oci://host/path without the chart's name.", `^(https?|oci)://`),
-			"name":       text("Name of the chart."),
-			"version":    text("A version such as 1.2.3, or a range such as ~1.2."),
-		}, "repository", "name", "version"),
+		"chart":   object("Take a Helm chart from a chart repository or registry. `atoll fleet lock` pins it.", chartKeys(), "repository", "name", "version"),
 		"release": name("Helm release name. The default is the app's name."),
 		"targets": list("Sites that get the app. Without targets, every site does.", object("A set of sites.", withTarget(properties{}))),
 		"require": matching("Label selector of the only sites at which the app may run, also in a failover.", `\S`),
@@ -29,6 +25,7 @@ func appSchema() schema {
 			"name":    name("Name shown in the plan."),
 			"path":    text("kustomize: directory built instead of the app's path. raw: objects to add or replace."),
 			"patches": patches(),
+			"chart":   object("Another chart or version. Keys that are left out come from the app's chart.", chartKeys()),
 		})), "name")),
 		"variables":       mapOf("Variables that groups and sites may set, used in manifests as ${name}.", variable()),
 		"dependsOn":       list("Apps that must be healthy at a site before this one is applied.", name("")),
@@ -47,6 +44,14 @@ func appSchema() schema {
 		}),
 		"restartOnConfigChange": boolean("Restart pods when their ConfigMaps or Secrets change. The default is true."),
 	})))
+}
+
+func chartKeys() properties {
+	return properties{
+		"repository": matching("URL of the chart repository, or oci://host/path without the chart's name.", `^(https?|oci)://`),
+		"name":       text("Name of the chart."),
+		"version":    text("A version such as 1.2.3, or a range such as ~1.2."),
+	}
 }
 
 func withValues(keys properties) properties {
