@@ -176,6 +176,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if !r.Accepted {
 		w.scanSecrets()
 		w.warnOfSelectors()
+		w.warnOfTimeZones()
 	}
 	if len(w.findings) > 0 {
 		return nil, w.findings.Sorted()
@@ -482,7 +483,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 		w.warnOfPulls(o, filled, g)
 	}
 	for _, p := range w.objections(o, filled, g) {
-		f := o.finding(p.Path, p.Text, p.Try+o.allowHint(p.Key() == "kind"))
+		f := o.finding(p.Path, p.Text, remedyFor(p, filled)+o.allowHint(p.Key() == "kind"))
 		if site != nil {
 			f.Text += " (with the variables of site " + site.name + ")"
 		}
