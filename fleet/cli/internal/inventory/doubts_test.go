@@ -46,3 +46,26 @@ func TestDamagedFilesAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestATitleThatIsTheNameOfTheKeyColumn(t *testing.T) {
+	for _, title := range []string{"Site;;", "SITE", ";Site:;\n;;\nExported in May;;"} {
+		sites, problems := read(t, title+"\nsite;time zone\ns1;Europe/Oslo\n").Sites()
+		if len(problems) > 0 || len(sites) != 1 || sites[0].TimeZone != "Europe/Oslo" {
+			t.Errorf("%q: got %+v and %v", title, sites, problems)
+		}
+	}
+	// The second file is two that were joined, and s0 must not vanish as a title.
+	for _, top := range []string{"Site,all", "site\ns0"} {
+		_, problems := read(t, top+"\nsite,time zone,label:a\ns1,Europe/Oslo,b\n").Sites()
+		if len(problems) == 0 || !strings.Contains(problems[0].Text, "the header in line 1") {
+			t.Errorf("%q: got %v", top, problems)
+		}
+	}
+}
+
+func TestAFixedTimeZoneGetsOneNote(t *testing.T) {
+	notes := read(t, "site,time zone\ns1,UTC\ns2,EST\ns3,EST\n").Notes
+	if len(notes) != 1 || !strings.HasPrefix(notes[0], "line 3") || !strings.Contains(notes[0], "America/New_York") {
+		t.Errorf("got %q", notes)
+	}
+}

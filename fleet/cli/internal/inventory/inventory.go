@@ -81,8 +81,9 @@ func Read(r io.Reader, encoding string) (*File, error) {
 	table.Rows = slices.DeleteFunc(table.Rows, func(r sheet.Row) bool {
 		if len(r.Cells) > len(table.Header) {
 			f.problems = append(f.problems, Problem{
-				Line: r.Line, Text: fmt.Sprintf("the row has %d cells, and the header has %d", len(r.Cells), len(table.Header)),
-				Try: "put a cell that contains the delimiter in quotes, or name the column",
+				Line: r.Line, Text: fmt.Sprintf("the row has %d cells, and the header in line %d has %d",
+					len(r.Cells), table.HeaderLine, len(table.Header)),
+				Try: "put a cell that contains the delimiter in quotes, or name the column; if that line is a title, delete it",
 			})
 		}
 		return len(r.Cells) > len(table.Header)
@@ -90,6 +91,9 @@ func Read(r io.Reader, encoding string) (*File, error) {
 	for _, c := range f.columns {
 		if c.kind != colPassword { // a note would tell what the password looks like
 			f.Notes = append(f.Notes, table.Doubts(c.index, c.title)...)
+		}
+		if c.kind == colTimeZone {
+			f.noteZones(c)
 		}
 	}
 	return f, nil

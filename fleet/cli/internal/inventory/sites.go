@@ -7,6 +7,8 @@ import (
 	_ "time/tzdata" // Windows has no zone database
 
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/atollhq/atoll/fleet/internal/timezone"
 )
 
 // Site is what the rows of one site say about it.
@@ -85,4 +87,15 @@ func (s *Site) set(c column, cell Cell) (text, try string) {
 		s.Variables[c.key] = cell
 	}
 	return "", ""
+}
+
+// noteZones names each doubtful time zone once, at its first row.
+func (f *File) noteZones(c column) {
+	seen := map[string]bool{}
+	for _, r := range f.table.Rows {
+		if text, try := timezone.Doubt(r.Cells[c.index]); text != "" && !seen[text] {
+			seen[text] = true
+			f.Notes = append(f.Notes, fmt.Sprintf("line %d, column %s: %s; %s", r.Line, c.title, text, try))
+		}
+	}
 }

@@ -129,14 +129,8 @@ func (t *Table) findHeader(text, candidates, key string) (body string, delimiter
 	for line := range strings.Lines(text) {
 		t.HeaderLine++
 		if strings.Trim(line, delimiters+"\" \n") != "" {
-			width := 0
-			for _, d := range candidates {
-				cells, err := newReader(text, d).Read()
-				if err == nil && len(cells) > width && slices.ContainsFunc(cells, func(c string) bool { return Fold(c) == key }) {
-					t.Header, delimiter, width = clean(cells), d, len(cells)
-				}
-			}
-			if width > 0 {
+			t.Header, delimiter = headerAt(text, candidates, key)
+			if t.Header != nil && (filled(t.Header) > 1 || !headerFollows(text[len(line):], candidates, key)) {
 				if titles > 0 {
 					t.Notes = append(t.Notes, fmt.Sprintf("the header is in line %d; the text above it is skipped", t.HeaderLine))
 				}
@@ -149,6 +143,44 @@ func (t *Table) findHeader(text, candidates, key string) (body string, delimiter
 		text = text[len(line):]
 	}
 	return "", 0, false
+}
+
+// headerAt splits the first line by the delimiter that gives the most cells. It returns nil if no cell is the key.
+func headerAt(text, candidates, key string) (header []string, delimiter rune) {
+	width := 0
+	for _, d := range candidates {
+		cells, err := newReader(text, d).Read()
+		if err == nil && len(cells) > width && slices.ContainsFunc(cells, func(c string) bool { return Fold(c) == key }) {
+			header, delimiter, width = clean(cells), d, len(cells)
+		}
+	}
+	return header, delimiter
+}
+
+// headerFollows reports whether a header of several columns comes before anything that looks like a row. A line above
+// such a header that holds the key alone is a title.
+func headerFollows(text, candidates, key string) bool {
+	for range maxTitleLines {
+		if header, _ := headerAt(text, candidates, key); filled(header) > 1 {
+			return true
+		}
+		line, rest, _ := strings.Cut(text, "\n")
+		cells := strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune(candidates+`"`, r) })
+		if len(cells) > 0 && identifier.MatchString(strings.TrimSpace(cells[0])) {
+			break
+		}
+		text = rest
+	}
+	return false
+}
+
+func filled(cells []string) (n int) {
+	for _, cell := range cells {
+		if cell != "" {
+			n++
+		}
+	}
+	return n
 }
 
 func (t *Table) readRows(body string, delimiter rune) error {
