@@ -66,7 +66,7 @@ func (h *Hub) wireRegions(p *parts, releases *release.Config) error {
 		},
 		Gate: p.gate, StillValid: p.users.StillValid, ToLeader: p.forward.ToLeader, Audit: p.audit.Record, Log: h.log.With("component", "regions"),
 	})
-	p.counts.Regions, releases.Regions.Names = p.parent, p.parent.Names
+	p.counts.Regions, releases.Regions.Names, releases.Regions.Plans = p.parent, p.parent.Names, p.parent.Plans
 
 	settings, err := h.cfg.Parent.settings()
 	if settings == nil {

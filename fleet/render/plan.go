@@ -29,6 +29,10 @@ type Plan struct {
 	Warnings     []string `json:"warnings,omitempty"`
 	// Images are those of the apps that change. The bytes above include the images that the hub serves.
 	Images []ImagePlan `json:"images,omitempty"`
+	// Unplanned counts the sites of the regions that gave their parent no plan. Sites does not include them.
+	Unplanned int `json:"unplanned,omitempty"`
+	// Refusing names the regions that will refuse the commit. Warnings has their reasons.
+	Refusing []string `json:"refusing,omitempty"`
 }
 
 // AppPlan is what happens to one app.
@@ -295,6 +299,9 @@ func (p Plan) String() string {
 
 // headline holds only figures, and no text from the repository.
 func (p Plan) headline() string {
+	if p.Sites == 0 && p.Unplanned > 0 {
+		return "No plan for the " + plural(p.Unplanned, "site") + " in the regions"
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %s %s something new", p.SitesChanged, plural(p.Sites, "site"), prose.Pick(p.SitesChanged, "gets", "get"))
 	if p.Offline > 0 {
@@ -303,6 +310,12 @@ func (p Plan) headline() string {
 	if p.SitesChanged > 0 {
 		fmt.Fprintf(&b, "; at most %s to fetch for a site, %s for all", size(p.BytesPerSite), size(p.BytesTotal))
 		b.WriteString(p.uncountedImages())
+	}
+	if p.Unplanned > 0 {
+		b.WriteString("; no plan for " + plural(p.Unplanned, "more site") + " in the regions")
+	}
+	if len(p.Refusing) > 0 {
+		b.WriteString("; " + plural(len(p.Refusing), "region") + " will refuse the commit")
 	}
 	return b.String()
 }

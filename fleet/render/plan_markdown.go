@@ -28,7 +28,11 @@ const (
 // says what the plan has not checked. Both may be empty.
 func (p Plan) Markdown(rollout, note string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "### atoll plan: no problems, %s\n\n%s.\n", prose.Count(len(p.Warnings), "warning"), p.headline())
+	verdict := "no problems"
+	if len(p.Refusing) > 0 {
+		verdict = "refused by " + prose.Count(len(p.Refusing), "region")
+	}
+	fmt.Fprintf(&b, "### atoll plan: %s, %s\n\n%s.\n", verdict, prose.Count(len(p.Warnings), "warning"), p.headline())
 	writeAppTable(&b, p.Apps)
 	var removals, hooks, images, warnings strings.Builder
 	for _, a := range p.Apps {

@@ -24,6 +24,33 @@ func encryptedSecret(w *worktree, flags ...string) {
 	w.h.atoll(append(append([]string{"fleet", "secret", "encrypt"}, flags...), file)...)
 }
 
+// A parent without sites of its own plans for those of its regions, and foresees a region's refusal.
+func TestRegionsPlan(t *testing.T) {
+	tier.Soak(t, 3*time.Minute)
+	parent := newHub(t, porttest.Reserve(t).String())
+	parent.start()
+	east := addRegion(parent, "east", porttest.Reserve(t).String())
+	west := addRegion(parent, "west", porttest.Reserve(t).String(), "--parent-role", "operator")
+	simulate(east.hubProcess, "east", 2)
+	simulate(west.hubProcess, "west", 3)
+	parent.awaitOutput(`5 connected`, "fleet", "status")
+	w, files := newWorktree(parent, "ann"), first()
+	files["fleet.yaml"] = fleetOf("{name: all, percent: 100}")
+	w.commit("first", files)
+	parent.expectOutput(false, `(?s)^5 of 5 sites get.*shop +new +5 +1 .*west +3 +3 +accepted`, "fleet", "plan", "--hub", w.dir)
+
+	encryptedSecret(w, "--region", "east")
+	w.commit("a secret for east", nil)
+	parent.expectOutput(false, `^5 of 5 sites get`, "fleet", "plan", "--hub", w.dir) // no region uses its key for this plan
+	parent.expectOutput(false, `west will refuse.*not encrypted to this hub`, "fleet", "plan", "--hub", "--trusted", w.dir)
+
+	west.cut()
+	out := w.git("push", "hub", "main")
+	t.Log(out)
+	expectMatch(t, out, "2 of 2 sites get", "no plan for 3 more sites", "region west is not in this plan")
+	awaitRegionSites(parent, "east", w.released(out), 2)
+}
+
 // Three real hubs with simulated sites: who owns what, what is refused, and what a region does after missing an undo.
 func TestRegions(t *testing.T) {
 	tier.Soak(t, 5*time.Minute)
@@ -41,13 +68,15 @@ func TestRegions(t *testing.T) {
 	}
 
 	t.Log("A push reaches the parent's own site, then east, then west. Each hub creates the declared sites that name it.")
+	parent.awaitOutput(`5 connected`, "fleet", "status")
 	w, files := newWorktree(parent, "ann"), first()
 	files["fleet.yaml"] = fleetOf("{name: all, percent: 100}")
 	files["sites/lost.yaml"] = "site: lost\nlabels: {fleet.atoll.dev/region: north}\n"
 	w.commit("first", files)
 	out := w.git("push", "hub", "main")
 	t.Log(out)
-	expectMatch(t, out, "east, then west", "lost is declared for region north")
+	expectMatch(t, out, "east, then west", "lost is declared for region north",
+		`east +2 +2 +accepted`, "no plan for 2 more sites", "west is not in this plan: its --parent-role is viewer")
 	good := w.released(out)
 	parent.awaitRollout(good, api.RolloutDone)
 	everywhere(good)

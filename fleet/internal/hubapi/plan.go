@@ -23,3 +23,11 @@ type Plan struct {
 	Rollout  string        `json:"rollout,omitempty"` // changes of windows, and the waves, as a push prints them
 	Findings repo.Findings `json:"findings,omitempty"`
 }
+
+// RegionPlan is what a parent has learnt from asking one region for its plan.
+type RegionPlan struct {
+	Name   string
+	Sites  int // as the parent knows them
+	Answer Plan
+	Err    error // why there is no answer
+}

@@ -204,6 +204,11 @@ func (f *follower) remove(ctx context.Context) error {
 func call(ctx context.Context, regions *channel.Listener, method, region, path string, header http.Header, body []byte, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
+	return callUntilDone(ctx, regions, method, region, path, header, body, into)
+}
+
+// callUntilDone is call with no deadline but that of ctx.
+func callUntilDone(ctx context.Context, regions *channel.Listener, method, region, path string, header http.Header, body []byte, into any) error {
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+region+path, bytes.NewReader(body))
 	if err != nil {
 		return err

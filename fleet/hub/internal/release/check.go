@@ -45,6 +45,9 @@ type review struct {
 // With keep, it stores the bundles and keeps the rendering for Publish.
 func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
 	r, err := p.review(ctx, commit, tree, p.cfg.Strict, p.cfg.Pins)
+	if err == nil {
+		p.coverRegions(ctx, &r, true, regionsWaitPush)
+	}
 	if r.summary != nil {
 		fmt.Fprint(out, r.summary.String(), r.rollout)
 	}

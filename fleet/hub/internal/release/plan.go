@@ -145,5 +145,8 @@ func (p *planner) planFiles(ctx context.Context, seed string, files fs.FS, trust
 	if try := remedy.Of(err); try != "" { // a refusal that belongs to no file, such as a clash of windows
 		return hubapi.Plan{Findings: repo.Findings{{File: ".", Text: err.Error(), Try: try}}}, nil
 	}
+	if err == nil {
+		p.coverRegions(ctx, &r, trusted, regionsWaitPlan)
+	}
 	return hubapi.Plan{Plan: r.summary, Rollout: r.rollout}, err
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/regionapi"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -17,6 +19,8 @@ import (
 type Regions struct {
 	// Names returns the regions of a parent, and their order in words.
 	Names func(context.Context) (names []string, order string, err error)
+	// Plans asks the regions what a release of files would do at their sites.
+	Plans func(ctx context.Context, files fs.FS, trusted bool) []hubapi.RegionPlan
 	// Own is the name of a region, and Prepare steers its rollouts before they are created.
 	Own     string
 	Prepare func(ctx context.Context, o *api.Rollout, changed []string) error
@@ -66,11 +70,11 @@ func ownsSite(own string, regions []string, label string, stored *api.Site) (kee
 	return label == own, ""
 }
 
-// noteRegions adds to a parent's plan that the plan leaves the regions out.
+// noteRegions adds to a parent's plan in which order the regions get the release.
 func (p *Publisher) noteRegions(ctx context.Context, out io.Writer) error {
 	regions, order, err := p.cfg.Regions.names(ctx)
 	if len(regions) > 0 {
-		fmt.Fprintf(out, "\nThis plan covers the hub's own sites. The regions follow, and each checks the commit for its sites: %s\n", order)
+		fmt.Fprintf(out, "\nThe regions follow any sites of this hub, each in its own waves: %s\n", order)
 	}
 	return err
 }
