@@ -26,7 +26,7 @@ func (r *Renderer) Check(ctx context.Context, files fs.FS, sites []Site, previou
 
 // mayBeDefinedElsewhere tells whether the kind of an object may be one of an app that was left out. Groups of custom kinds have a dot.
 func (w *work) mayBeDefinedElsewhere(o *object) bool {
-	return w.fleet.Partial && strings.Contains(o.id().Group, ".") && w.kinds.Lookup(textAt(o.data, "apiVersion"), o.kind()) == nil
+	return (w.fleet.Partial || w.unconverted) && strings.Contains(o.id().Group, ".") && w.kinds.Lookup(textAt(o.data, "apiVersion"), o.kind()) == nil
 }
 
 // addLayoutFindings takes over what package repo holds against a new commit only.

@@ -179,8 +179,11 @@ func oneOrList(o *object) ([]*object, repo.Findings) {
 			findings = append(findings, o.finding([]string{key}, "is missing", "begin objects with apiVersion, kind and metadata, or move the file out of the app's path"))
 		}
 	}
-	if len(findings) > 0 || !strings.HasSuffix(o.kind(), "List") {
-		return []*object{o}, findings
+	if len(findings) > 0 {
+		return nil, findings
+	}
+	if !strings.HasSuffix(o.kind(), "List") {
+		return []*object{o}, nil
 	}
 	items, ok := o.data["items"].([]any)
 	if !ok {

@@ -158,6 +158,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 		w.planApp(ctx, app)
 	}
 	w.offerCustomAPIs(ctx)
+	w.explainLeftovers(ctx)
 	w.finishBuilds()
 	w.addCustomKinds()
 	w.addBuiltinKinds()
@@ -240,6 +241,8 @@ type work struct {
 	// incomplete tells that some variant could not be built, and with it, perhaps, definitions of kinds that others use.
 	incomplete bool
 	imageSets  []*imageSet
+	// unconverted is set if Flux's objects refuse the commit. Their charts may define the kinds that others use.
+	unconverted bool
 
 	oldest, newest *schema.Kinds         // without custom kinds; newest is nil if it is the same
 	kubernetesOf   map[string]skew.Minor // by version of atoll
@@ -388,35 +391,6 @@ func (w *work) checkObjects(v *variant) {
 	for _, o := range v.all() {
 		w.checkOctals(o)
 		w.checkFilled(o, sample, guessed, nil)
-	}
-}
-
-func (w *work) setNamespace(v *variant, o *object) {
-	app := v.app
-	m := o.metadata()
-	if m == nil {
-		m = map[string]any{}
-		o.data["metadata"] = m
-	}
-	apiVersion, _ := o.data["apiVersion"].(string)
-	k := w.kinds.Lookup(apiVersion, o.kind())
-	namespace, _ := m["namespace"].(string)
-	switch {
-	case k == nil && (o.unchecked || definedElsewhere(app, o)):
-		if o.unchecked = true; namespace == "" { // the site takes it away if the kind has none
-			m["namespace"] = app.Namespace
-		}
-	case k == nil:
-		if w.incomplete && v.missing == "" && namespace == "" && o.annotation(SchemaAnnotation) != "off" {
-			v.missing = "whether " + o.kind() + " has a namespace is not known until all apps can be rendered"
-		}
-	case k.Namespaced && namespace == "":
-		m["namespace"] = app.Namespace
-	case !k.Namespaced && namespace != "":
-		if app.Engine == repo.Raw {
-			w.warnOf(o.finding([]string{"metadata", "namespace"}, "is ignored: a "+o.kind()+" has no namespace", "remove the key"))
-		}
-		delete(m, "namespace")
 	}
 }
 

@@ -14,9 +14,13 @@ type Finding struct {
 	Key  string `json:"key,omitempty"`  // as variables.lanes.type
 	Text string `json:"text"`           // what is wrong
 	Try  string `json:"try,omitempty"`  // what to do, as an imperative sentence
+	// Example is the content of a file that Try tells the reader to write.
+	Example string `json:"example,omitempty"`
 }
 
-// String is the finding on one line, and its remedy on a second.
+const maxExampleBytes = 128 << 10
+
+// String is the finding on one line, and its remedy on a second, above any example.
 func (f Finding) String() string {
 	var b strings.Builder
 	b.WriteString(f.File)
@@ -30,6 +34,12 @@ func (f Finding) String() string {
 	b.WriteString(printable(f.Text))
 	if f.Try != "" {
 		b.WriteString("\n  try: " + printable(f.Try))
+	}
+	if len(f.Example) > maxExampleBytes { // a part of a file would be pasted as the whole
+		return b.String() + "\n    (too long to show: move large values into files)"
+	}
+	for line := range strings.Lines(f.Example) {
+		b.WriteString("\n    " + withoutControls(strings.TrimSuffix(line, "\n")))
 	}
 	return b.String()
 }
@@ -79,11 +89,12 @@ func printable(s string) string {
 	if len(s) > longest {
 		s = s[:longest] + "..."
 	}
+	return withoutControls(strings.ReplaceAll(strings.ReplaceAll(s, "\n", " "), "\t", " "))
+}
+
+func withoutControls(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r == '\n' || r == '\t' {
-			return ' '
-		}
-		if r < ' ' || r >= 0x7f && r < 0xa0 || r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 {
+		if r < ' ' && r != '\t' || r >= 0x7f && r < 0xa0 || r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 {
 			return '?'
 		}
 		return r

@@ -11,6 +11,7 @@ type layout struct {
 	fleetFile string   // fleet.yaml in some spelling; empty if there is none
 	namedApp  []string // app.yaml in any spelling, whatever is in them
 	siteFiles []string
+	nested    []string // fleet.yaml in a directory
 	warnings  Findings // about files that seem meant to be read, and are not
 }
 
@@ -35,6 +36,8 @@ func (y *layout) note(name string) {
 		y.warn(name, "is not read: sites are declared in .yaml, .yml and .json files", "save it as YAML, with one document for each site")
 	case inDirectory && strings.EqualFold(top, SitesFolder) && isYAML(name), !inDirectory && spells(name, SitesFolder+".yaml"):
 		y.warn(name, "is not read: sites are declared in the directory sites/", "move it there, if it declares sites")
+	case spells(name, FleetFile):
+		y.nested = append(y.nested, name)
 	case strings.EqualFold(extension, ".txt") && isYAML(strings.TrimSuffix(name, extension)):
 		y.warn(name, "is not read as YAML, because its name ends in "+extension, "remove "+extension+" from the name")
 	}

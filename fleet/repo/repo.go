@@ -58,6 +58,8 @@ type Fleet struct {
 	Windows []api.Window
 	// Selectors are those of groups, targets, overlays and waves. Only a caller that knows all sites can check them.
 	Selectors []Selector
+	// NestedFleetFiles are named fleet.yaml but are not at the root, as those of Rancher Fleet.
+	NestedFleetFiles []string
 }
 
 // Selector is a label selector and where it was written.
@@ -116,7 +118,7 @@ func Load(files fs.FS) (*Fleet, Findings) {
 
 // readAll reads the files that the walk has found. others are definitions of apps that are not named exactly app.yaml.
 func (l *loader) readAll(others []string) *loader {
-	l = &loader{files: l.files, layout: l.layout, fleet: &Fleet{Files: l.files}}
+	l = &loader{files: l.files, layout: l.layout, fleet: &Fleet{Files: l.files, NestedFleetFiles: l.layout.nested}}
 	strays := l.findApps(l.layout.namedApp, others)
 	if len(l.appFiles) > MaxApps {
 		l.add(l.appFiles[MaxApps], 0, "", fmt.Sprintf("more than %d apps", MaxApps), "join small apps that always go together")
@@ -278,6 +280,12 @@ func (l *loader) readFleet() {
 	}
 	v, ok := l.single(l.layout.fleetFile)
 	if !ok {
+		return
+	}
+	if v.node != nil && !hasKey(v.node, "fleet") && slices.ContainsFunc(
+		[]string{"defaultNamespace", "helm", "kustomize", "targetCustomizations"}, func(key string) bool { return hasKey(v.node, key) }) {
+		v.finding("is a bundle file of Rancher Fleet",
+			"move the bundle into a directory of its own, run `atoll fleet init .`, and plan again to see the bundle's app.yaml")
 		return
 	}
 	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy", "windows", "freezes")

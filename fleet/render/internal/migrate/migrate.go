@@ -1,0 +1,149 @@
+// Package migrate translates Flux's objects and Rancher Fleet's fleet.yaml into app.yaml, for the messages of a plan.
+//
+// A translation takes the keys that it understands out of its input. Whatever remains becomes a TODO comment, so no
+// setting is lost silently. Messages reach logs and pull requests, so values that look like secrets are left out too.
+package migrate
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// Repository is where a translation looks up the files that its input names.
+type Repository struct {
+	Files fs.FS
+	// IsSecret reports whether a value must not be printed.
+	IsSecret func(key, value string) bool
+
+	sources []Tree // Flux's, in all files; nil until one is needed
+}
+
+// app is an app.yaml.
+type app struct {
+	identity `yaml:",inline"`
+	Targets  []target `yaml:"targets,omitempty"`
+	content  `yaml:",inline"`
+	Overlays []overlay `yaml:"overlays,omitempty"`
+}
+
+// identity holds the keys that no overlay can change.
+type identity struct {
+	Namespace       string              `yaml:"namespace,omitempty"`
+	NamespaceLabels Tree                `yaml:"namespaceLabels,omitempty"`
+	Release         string              `yaml:"release,omitempty"`
+	Engine          repo.Engine         `yaml:"engine,omitempty"`
+	Archive         archive             `yaml:"archive,omitempty"`
+	DependsOn       []string            `yaml:"dependsOn,omitempty,flow"`
+	Guards          guards              `yaml:"guards,omitempty"`
+	Variables       map[string]variable `yaml:"variables,omitempty"`
+}
+
+// content holds the keys that an overlay has too.
+type content struct {
+	Path        string   `yaml:"path,omitempty"`
+	Chart       chart    `yaml:"chart,omitempty"`
+	ValuesFiles []string `yaml:"valuesFiles,omitempty,flow"`
+	Values      Tree     `yaml:"values,omitempty"`
+	Patches     []patch  `yaml:"patches,omitempty"`
+
+	layers []string // directories of raw manifests, each of which needs an overlay
+}
+
+type (
+	archive struct{ URL, Checksum, Path string }
+	target  struct{ Sites string }
+	guards  struct {
+		KeepOnRemoval bool `yaml:"keepOnRemoval"`
+	}
+	variable struct {
+		Type    string
+		Default any
+	}
+	chart struct {
+		Repository string `yaml:",omitempty"`
+		Name       string `yaml:",omitempty"`
+		Version    string `yaml:",omitempty"`
+	}
+	patch struct {
+		Target Tree   `yaml:",omitempty,flow"`
+		Path   string `yaml:",omitempty"`
+		Patch  string `yaml:",omitempty"`
+	}
+	overlay struct {
+		Name, Sites string
+		content     `yaml:",inline"`
+	}
+)
+
+// translation is the work on one app.yaml.
+type translation struct {
+	*Repository
+	dir   string // of the new app.yaml
+	todos []string
+}
+
+func (t *translation) todo(format string, args ...any) {
+	text := "# TODO: " + repo.Printable(fmt.Sprintf(format, args...)) + "\n"
+	if !slices.Contains(t.todos, text) {
+		t.todos = append(t.todos, text)
+	}
+}
+
+// leftOver names the keys that the translation has not taken. hints are by the beginning of a key.
+func (t *translation) leftOver(rest Tree, hints map[string]string) {
+	for _, key := range keysOf(rest, "") {
+		hint := "has no equivalent in app.yaml"
+		for prefix, text := range hints {
+			if key == prefix || strings.HasPrefix(key, prefix+".") {
+				key, hint = prefix, "is not carried over: "+text
+			}
+		}
+		t.todo("%s %s", key, hint)
+	}
+}
+
+// relative returns a path of the repository as the new app.yaml names it.
+func (t *translation) relative(name string) string {
+	rel, _ := filepath.Rel(filepath.FromSlash(t.dir), filepath.FromSlash(name)) // both are below one root
+	return filepath.ToSlash(rel)
+}
+
+func (r *Repository) exists(name ...string) bool {
+	_, err := fs.Stat(r.Files, path.Join(name...))
+	return err == nil
+}
+
+// patchesOf reads the entries of a kustomization's patches, whose paths start at dir.
+func patchesOf(entries []any, dir string) (all []patch) {
+	for _, entry := range entries {
+		p := patch{Target: get[Tree](entry, "target"), Patch: get[string](entry, "patch")}
+		if file := get[string](entry, "path"); file != "" {
+			p.Path = path.Join(dir, file)
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+func toYAML(value any) string {
+	var out strings.Builder
+	e := yaml.NewEncoder(&out)
+	e.SetIndent(2)
+	if e.Encode(value) != nil || e.Close() != nil || out.String() == "{}\n" { // plain data always encodes
+		return ""
+	}
+	return out.String()
+}
+
+// text writes the app, below its TODO comments.
+func (t *translation) text(a app) string {
+	return strings.Join(t.todos, "") + toYAML(a)
+}
