@@ -253,7 +253,7 @@ func ParseSchedule(text string) (Schedule, error) {
 	}
 	c, err := cron.ParseStandard(text)
 	if err != nil {
-		return Schedule{}, remedy.Wrap(fmt.Errorf("schedule of snapshots %q: %w", text, err), "give five fields as in cron, such as \"0 3 * * *\" for three in the morning, or \"@every 6h\"")
+		return Schedule{}, remedy.Wrap(fmt.Errorf("schedule of snapshots %q: %w", text, err), "give five fields as in cron, with 0 for Sunday, such as \"0 3 * * *\" for three in the morning, or \"@every 6h\"")
 	}
 	return Schedule{c}, nil
 }

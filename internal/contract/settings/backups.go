@@ -73,7 +73,7 @@ func (b Backups) validate(ps *problems) {
 		ps.add(err.Error(), "give the public key that age-keygen prints: age1...", "backups", "recipients")
 	}
 	if _, err := b.ParseSchedule(); err != nil {
-		ps.add(fmt.Sprintf("%q is not a schedule: %v", b.Schedule, err), `write five fields as in cron, such as "0 3 * * *", or "@every 6h"`,
+		ps.add(fmt.Sprintf("%q is not a schedule: %v", b.Schedule, err), `write five fields as in cron, with 0 for Sunday, such as "0 3 * * *", or "@every 6h"`,
 			"backups", "schedule")
 	}
 }
