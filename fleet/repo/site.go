@@ -10,6 +10,8 @@ import (
 	_ "time/tzdata" // the hub's image has no zones of its own
 
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/atollhq/atoll/internal/duration"
 )
 
 // Site is a site as the repository declares it.
@@ -106,7 +108,7 @@ func (v value) duration(lowest, highest time.Duration) time.Duration {
 	if s == "" {
 		return 0
 	}
-	d, err := parseDuration(s)
+	d, err := duration.Parse(s)
 	if err != nil {
 		v.finding(fmt.Sprintf("%q is not a duration", s), "write a number and one of the units s, m, h, d and w, as 90s, 1h30m or 7d")
 		return 0

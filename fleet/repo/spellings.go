@@ -2,7 +2,6 @@ package repo
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -90,29 +89,6 @@ func (v value) labelValue() string {
 		return v.node.Value
 	}
 	return v.text()
-}
-
-var durationPart = regexp.MustCompile(`([\d.]+) ?([a-z]+) ?`)
-
-// parseDuration reads Go's durations, and also days, weeks and units that are written out. A day is 24 hours. Capitals
-// stay errors, because 1M may mean a month.
-func parseDuration(text string) (time.Duration, error) {
-	return time.ParseDuration(durationPart.ReplaceAllStringFunc(text, func(part string) string {
-		m := durationPart.FindStringSubmatch(part)
-		n, err := strconv.ParseFloat(m[1], 64)
-		if err != nil {
-			return part
-		}
-		switch m[2] {
-		case "w", "week", "weeks":
-			return fmt.Sprintf("%fh", n*7*24)
-		case "d", "day", "days":
-			return fmt.Sprintf("%fh", n*24)
-		case "hr", "hrs", "hour", "hours", "min", "mins", "minute", "minutes", "sec", "secs", "second", "seconds":
-			return m[1] + m[2][:1]
-		}
-		return m[1] + m[2]
-	}))
 }
 
 // formatLimit writes a duration as a person would type it.
