@@ -36,6 +36,34 @@ spec:
                       name: {type: string, maxLength: 63, pattern: '^[A-Za-z][-A-Za-z0-9_]*$'}
                       unit: {description: Shown after the value., type: string, maxLength: 16}
                       writable: {description: Whether a Device may have a desired value for the property., type: boolean}
+                      writeOnly: {description: 'The writable property is never read, and takes only commands.', type: boolean}
+                      offset:
+                        description: A number that is added after scaling.
+                        x-kubernetes-preserve-unknown-fields: true
+                      bit:
+                        description: Reads one bit. Bit 0 is the lowest of a number, or the leftmost of an SNMP octet string without an encoding.
+                        type: integer
+                        minimum: 0
+                        maximum: 1023
+                      bitCount: {description: 'Reads this many bits, starting at bit. They are signed in a signed register.', type: integer, minimum: 1, maximum: 64}
+                      errorValues:
+                        description: Numbers, before scaling, by which the device reports that it has no reading.
+                        type: array
+                        maxItems: 16
+                        items:
+                          x-kubernetes-preserve-unknown-fields: true
+                      states:
+                        description: Words that the device sends and takes in place of numbers. A write uses the first word for its value.
+                        type: array
+                        maxItems: 32
+                        items:
+                          type: object
+                          required: [text, value]
+                          properties:
+                            text: {description: The word. Reading ignores its case., type: string, minLength: 1, maxLength: 64}
+                            value:
+                              description: The number for the word.
+                              x-kubernetes-preserve-unknown-fields: true
                       minimum:
                         description: The lowest number that may be written. For a property that is not writable, a lower reading is bad.
                         x-kubernetes-preserve-unknown-fields: true
@@ -67,7 +95,19 @@ spec:
                           type:
                             description: The type of a register's value; uint16 when absent.
                             type: string
-                            enum: [int16, uint16, int32, uint32, int64, uint64, float32, float64]
+                            enum: [int16, uint16, int32, uint32, int64, uint64, float32, float64, string]
+                          length: {description: The number of registers of a string., type: integer, minimum: 1, maximum: 64}
+                          block:
+                            description: The range to request in place of the value alone. Properties with the same block share one request.
+                            type: object
+                            required: [start, count]
+                            properties:
+                              start: {description: The first address., type: integer, minimum: 0, maximum: 65535}
+                              count: {description: At most 125 registers or 2000 bits., type: integer, minimum: 1, maximum: 2000}
+                          byteOrder:
+                            description: Which byte of each register is sent first; highFirst when absent.
+                            type: string
+                            enum: [highFirst, lowFirst]
                           wordOrder:
                             description: Which word of a longer value has the lowest address; highFirst when absent.
                             type: string
@@ -79,6 +119,14 @@ spec:
                         type: object
                         required: [oid]
                         properties:
+                          encoding:
+                            description: How to read an octet string. When absent, text, or bigEndian for hrPrinterDetectedErrorState.
+                            type: string
+                            enum: [text, hex, bigEndian, littleEndian]
+                          writeType:
+                            description: The type to write. When absent, the type that was read, or integer for a write-only property.
+                            type: string
+                            enum: [integer, gauge, timeTicks, string]
                           oid:
                             description: The numeric OID of one instance, such as 1.3.6.1.2.1.1.3.0.
                             type: string
@@ -91,7 +139,7 @@ spec:
                         type: object
                         properties:
                           topic:
-                            description: The topic of the value, below the device's topic; the device's topic itself when absent.
+                            description: The topic of the value, below the device's topic; the device's topic itself when absent. With {topic} for the device's topic, a complete topic.
                             type: string
                             maxLength: 200
                             pattern: '^[^+#\x00-\x1f]+$'
@@ -99,8 +147,12 @@ spec:
                             description: The value's key in a JSON message, with dots between nested keys and indexes. When absent, the whole message is the value.
                             type: string
                             maxLength: 200
+                          commandPayload:
+                            description: The message for a desired value, in which {value} stands for the value; the value alone when absent.
+                            type: string
+                            maxLength: 1024
                           commandTopic:
-                            description: The topic below the device's topic to which a desired value is published, as a plain number.
+                            description: The topic to which a desired value is published, written like topic.
                             type: string
                             maxLength: 200
                             pattern: '^[^+#\x00-\x1f]+$'
@@ -150,18 +202,25 @@ spec:
                   type: integer
                   minimum: 1
                   maximum: 86400
+                timeoutSeconds: {description: How long a Modbus or SNMP device may take to answer; 3 when absent., type: integer, minimum: 1, maximum: 60}
+                pauseMilliseconds: {description: The wait before each Modbus or SNMP request., type: integer, minimum: 0, maximum: 10000}
                 modbus:
                   description: Has either address or serial.
                   type: object
                   properties:
                     address:
-                      description: HOST or HOST:PORT for Modbus TCP. The port is 502 when absent.
+                      description: HOST or HOST:PORT. The port is 502 when absent.
                       type: string
                       maxLength: 260
                       pattern: '^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9A-Fa-f:.]+\])(:([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?$'
                     unit: {description: The unit identifier; 1 when absent., type: integer, minimum: 0, maximum: 255}
+                    transport: {description: For an address; tcp when absent., type: string, enum: [tcp, udp]}
+                    framing: {description: 'When absent, tcp for an address and rtu for a serial port.', type: string, enum: [tcp, rtu, ascii]}
+                    connectDelaySeconds: {description: The wait between connecting and the first request., type: integer, minimum: 0, maximum: 15}
+                    disconnect: {description: Closes the connection after each cycle., type: boolean}
+                    writeMultiple: {description: Writes with functions 15 and 16 without trying 5 and 6., type: boolean}
                     serial:
-                      description: The port for Modbus RTU.
+                      description: The port for Modbus RTU or ASCII.
                       type: object
                       required: [port]
                       properties:
@@ -169,6 +228,7 @@ spec:
                         node: {description: The node that has the port. Optional for a port in /dev/serial/by-id., type: string, maxLength: 253}
                         baudRate: {description: 19200 when absent., type: integer, enum: [1200, 2400, 4800, 9600, 19200, 38400, 57600, 115200]}
                         parity: {description: Even when absent., type: string, enum: [none, even, odd]}
+                        dataBits: {description: 8 when absent., type: integer, minimum: 7, maximum: 8}
                         stopBits: {description: 1 when absent., type: integer, minimum: 1, maximum: 2}
                 snmp:
                   type: object
@@ -179,13 +239,15 @@ spec:
                       type: string
                       maxLength: 260
                       pattern: '^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9A-Fa-f:.]+\])(:([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?$'
-                    version: {type: string, enum: [v2c, v3]}
+                    version: {type: string, enum: [v1, v2c, v3]}
+                    context: {description: The context name for v3., type: string, maxLength: 32}
+                    transport: {description: The transport; udp when absent., type: string, enum: [udp, tcp]}
                     secret:
-                      description: A Secret in kube-system. For v2c it has the key community; for v3 username, authPassword and, for encryption, privPassword.
+                      description: A Secret in kube-system. For v1 and v2c it has the key community; for v3 username, authPassword and, for encryption, privPassword.
                       type: string
                       maxLength: 253
                       pattern: '^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$'
-                    authProtocol: {description: For v3; SHA when absent., type: string, enum: [MD5, SHA, SHA224, SHA256, SHA384, SHA512]}
+                    authProtocol: {description: For v3; SHA when absent., type: string, enum: [MD5, SHA, SHA224, SHA256, SHA384, SHA512, none]}
                     privProtocol: {description: For v3; AES when absent., type: string, enum: [DES, AES, AES192, AES256, AES192C, AES256C]}
                 mqtt:
                   description: The device publishes to the broker in spec.mqtt of the SiteSettings.
@@ -198,7 +260,7 @@ spec:
                       maxLength: 200
                       pattern: '^[^+#\x00-\x1f]+$'
                 desired:
-                  description: Numbers to write, by property. A value from Git is kept up; one set by hand is written once, within five minutes.
+                  description: Numbers to write, by property. A value from Git is kept up; one set by hand is sent at most once, within five minutes.
                   type: object
                   maxProperties: 64
                   additionalProperties:
@@ -248,7 +310,7 @@ spec:
                     type: object
                     properties:
                       value: {type: string}
-                      state: {description: 'One of pending, applied, expired and refused.', type: string}
+                      state: {description: 'One of pending, applied, unknown, failed, expired and refused.', type: string}
                       standing: {description: Whether the value is from Git or a manifest file., type: boolean}
                       setAt: {description: When the value was set by hand., type: string, format: date-time}
 ---

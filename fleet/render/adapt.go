@@ -63,6 +63,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, setsUplink) {
 			v.requires = max(v.requires, wire.CapabilityUplink)
 		}
+		if slices.ContainsFunc(v.objects, usesDeviceOptions) {
+			v.requires = max(v.requires, wire.CapabilityVerdict)
+		}
 		if slices.ContainsFunc(v.objects, needsDevicesLevel) {
 			v.requires = max(v.requires, wire.CapabilityDevices)
 		}

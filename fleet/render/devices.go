@@ -17,7 +17,7 @@ import (
 )
 
 // deviceProblems runs the site's validator on a Device or a DeviceModel that has passed its schema.
-func deviceProblems(o *object, filled map[string]any, g guesses) (problems []schema.Problem) {
+func (w *work) deviceProblems(o *object, filled map[string]any, g guesses) (problems []schema.Problem) {
 	var found []device.Problem
 	var spec device.Spec
 	var model device.Model
@@ -26,9 +26,23 @@ func deviceProblems(o *object, filled map[string]any, g guesses) (problems []sch
 	} else if o.is(settings.Group, device.ModelKind) && convert(filled["spec"], &model) {
 		found = model.Validate()
 	}
+	for _, p := range model.Warnings() {
+		w.warnOf(o.finding(append([]string{"spec"}, p.Path...), p.Text, p.Remedy))
+	}
 	for _, p := range found {
 		if problem := (schema.Problem{Path: append([]string{"spec"}, p.Path...), Text: p.Text, Try: p.Remedy}); !g.in(problem) || len(p.Path) == 0 {
 			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// explainDeviceAddress replaces the schema's regular expression for an address with words.
+func explainDeviceAddress(o *object, problems []schema.Problem) []schema.Problem {
+	for i, p := range problems {
+		value, _, mismatch := strings.Cut(p.Text, ", does not match ")
+		if mismatch && o.is(settings.Group, device.Kind) && strings.HasSuffix(p.Key(), ".address") {
+			problems[i].Text, problems[i].Try = value+", must be HOST or HOST:PORT", device.AddressRemedy
 		}
 	}
 	return problems
@@ -56,6 +70,8 @@ func twinObjectsOf(v *variant) (all []twinObject) {
 				}
 			}
 			delete(spec, "intervalSeconds")
+			delete(spec, "timeoutSeconds")
+			delete(spec, "pauseMilliseconds")
 			t.tree = map[string]any{"spec": spec}
 		}
 		for _, r := range substitute.References(t.tree) {
@@ -78,6 +94,26 @@ type twinSet struct {
 type filledDevice struct {
 	*object
 	spec device.Spec
+}
+
+// check treats every desired value as standing, because it comes from Git.
+func (d filledDevice) check(m device.Model) []device.Problem {
+	return append(d.spec.Check(m), d.spec.CheckStanding(m, func(string) bool { return true })...)
+}
+
+// excess finds the first device beyond a site's limit. That is only a warning, because the site drives the others.
+func (s *twinSet) excess(site string) (f repo.Finding, found bool) {
+	series := 0
+	for i, d := range s.devices {
+		if models := s.models[d.spec.Model]; len(models) > 0 && models[0] != nil {
+			series += device.Series(models[0].Properties)
+		}
+		if series > device.MaxSeries {
+			return d.finding(nil, fmt.Sprintf("site %s will not read about %d of its %d devices: they have more than %d properties, counting two more for each device",
+				site, len(s.devices)-i, len(s.devices), device.MaxSeries), "remove devices or properties"), true
+		}
+	}
+	return f, false
 }
 
 // add fills in an object's variables. Without values, an object that has variables is left to the checks of the sites.
@@ -116,10 +152,10 @@ func (s *twinSet) findings() (all []repo.Finding) {
 			}
 			all = append(all, d.finding([]string{"spec", "model"}, "there is no DeviceModel "+d.spec.Model, try))
 		}
-		if len(models) == 0 || slices.ContainsFunc(models, func(m *device.Model) bool { return m == nil || len(d.spec.Check(*m)) == 0 }) {
+		if len(models) == 0 || slices.ContainsFunc(models, func(m *device.Model) bool { return m == nil || len(d.check(*m)) == 0 }) {
 			continue
 		}
-		for _, p := range d.spec.Check(*models[0]) {
+		for _, p := range d.check(*models[0]) {
 			all = append(all, d.finding(append([]string{"spec"}, p.Path...), p.Text, p.Remedy))
 		}
 	}
@@ -166,7 +202,11 @@ func (w *work) checkDevices() {
 				continue
 			}
 			checked[key] = true
-			for _, f := range w.twinsAt(s, objects, incomplete).findings() {
+			twins := w.twinsAt(s, objects, incomplete)
+			if f, found := twins.excess(s.name); found && isNew(f) {
+				w.warnOf(f)
+			}
+			for _, f := range twins.findings() {
 				if f.Text += " (at site " + s.name + ")"; !isNew(f) {
 					continue
 				} else if authors {

@@ -1,6 +1,7 @@
 package render_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -40,6 +41,13 @@ func TestDevicesAreCheckedAtThePush(t *testing.T) {
 		{`holding: 20`, `register: 20`, "a/m.yaml:6"},
 		{`name: setpoint`, `name: temperature`, "a/m.yaml:7"},
 		{`:502`, `:70000`, "a/m.yaml:12: spec.modbus.address"},
+		{`10.4.21.50`, `10.4.21.300`, "a/m.yaml:12: spec.modbus.address: 10.4.21.300 is not an IP address"},
+		{`10.4.21.50`, `10.004.021.050`, "refused"},
+		{`10.4.21.50`, `tcp://10.4.21.50`, "must be HOST or HOST:PORT"},
+		{`holding: 20`, `holding: 40021`, "40021 looks like a register number"},
+		{`holding: 20`, `holding: 40021`, "!refused"},
+		{`name: temperature`, `name: temperature, limit: {above: 8, for: 1d}`, "!refused"},
+		{`writable: true`, `writable: true, writeOnly: true`, "setpoint is write-only"},
 		{`unit: 1`, `unit: 256`, "a/m.yaml:12: spec.modbus.unit"},
 	} {
 		manifest := strings.Replace(fridgeModel+"---\n"+fridgeDevice, row[0], row[1], 1)
@@ -63,5 +71,37 @@ func TestDevicesAreCheckedWithEachSitesVariables(t *testing.T) {
 			"models/app.yaml", row[1], "models/m.yaml", fridgeModel,
 			"sites/s1.yaml", "site: s1\nlabels: {cold: 'yes'}\nvariables: {fridge: 10.4.20.50, cold: '4'}\n", "sites/s2.yaml", "site: s2\nvariables: "+row[0]+"\n")
 		expectText(t, row[0]+row[1], outcomeOf(files, nil, render.Index{}), row[2])
+	}
+}
+
+func TestOlderSitesDoNotGetNewDeviceOptions(t *testing.T) {
+	const held = "needs capability level 12"
+	old := []render.Site{{Name: "s", Capability: new(wire.CapabilityRuns)}}
+	for _, row := range [][3]string{
+		{`name: temperature`, `name: temperature, limit: {above: 8, for: 24h}`, "!" + held},
+		{`name: temperature`, `name: temperature, limit: {above: 8, for: 1d}`, held},
+		{`name: temperature`, `name: temperature, bit: 0`, held},
+		{`writable: true`, `writable: true, offset: -40`, held},
+		{`holding: 20`, `holding: 20, byteOrder: lowFirst`, held},
+		{`model: fridge`, `model: fridge, timeoutSeconds: 9`, held},
+		{`unit: 1`, `framing: rtu`, held},
+	} {
+		manifest := strings.Replace(fridgeModel+"---\n"+fridgeDevice, row[0], row[1], 1)
+		expectText(t, row[1], outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", manifest), old, render.Index{}), row[2])
+	}
+}
+
+func TestTooManyDevicePropertiesWarn(t *testing.T) {
+	for devices, want := range map[int]string{125: "!8000 properties", 127: "site s will not read about 2 of its 127 devices"} {
+		manifest := fridgeModel
+		for i := range 60 {
+			manifest += fmt.Sprintf("  - {name: p%d, modbus: {input: %[1]d}}\n", i)
+		}
+		for i := range devices {
+			manifest += "---\n" + strings.Replace(fridgeDevice, "fridge-1", fmt.Sprint("fridge-", i), 1)
+		}
+		got := outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", manifest), []render.Site{{Name: "s"}}, render.Index{})
+		expectText(t, "many devices", got, want)
+		expectText(t, "many devices", got, "!refused")
 	}
 }

@@ -76,7 +76,7 @@ func guessAgain(o *object, values map[string]any, guessed map[string]bool) map[s
 // objections says what is wrong with an object that has its values in place: what the oldest or newest Kubernetes of the fleet does not know, and what an API
 // server would refuse besides. What a guess is to blame for is left out: the values of the sites are looked at once there are any.
 func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.Problem {
-	problems := w.schemaProblems(filled)
+	problems := explainDeviceAddress(o, w.schemaProblems(filled))
 	if slices.ContainsFunc(problems, g.at) {
 		return slices.DeleteFunc(problems, g.at) // the guess does not fit, so an API server would speak of little else
 	}
@@ -99,7 +99,7 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 	}
 	w.warnOfCoreDNS(o, filled, g)
 	w.warnOfTradeChecks(o, filled, g)
-	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), deviceProblems(o, filled, g),
+	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), w.deviceProblems(o, filled, g),
 		w.clusterVersionProblems(o, filled, g), w.confirmationProblems(o, filled, g))
 }
 

@@ -72,7 +72,9 @@ func printDevices(w io.Writer, twins []devices.Twin) error {
 		if len(t.Reported) == 0 {
 			table.WriteString(head + "\t-\t-\t-\t-\t\n")
 		}
-		for _, name := range slices.Sorted(maps.Keys(t.Reported)) {
+		names := slices.AppendSeq(slices.Collect(maps.Keys(t.Reported)), maps.Keys(t.Desired)) // write-only properties have no reading
+		slices.Sort(names)
+		for _, name := range slices.Compact(names) {
 			r, value, age, desired := t.Reported[name], "-", "-", ""
 			if !r.Time.IsZero() {
 				value, age = strings.TrimSpace(r.Value+" "+wire.OneLine(t.Units[name])), duration.HumanDuration(max(0, t.Time.Sub(r.Time)))
@@ -80,7 +82,7 @@ func printDevices(w io.Writer, twins []devices.Twin) error {
 			if d, ok := t.Desired[name]; ok {
 				desired = fmt.Sprintf("%s (%s)", wire.OneLine(d.Value), d.State)
 			}
-			table.WriteString(strings.Join([]string{head, name, value, string(r.Quality), age, desired}, "\t") + "\n")
+			table.WriteString(strings.Join([]string{head, wire.OneLine(name), value, cmp.Or(string(r.Quality), "-"), age, desired}, "\t") + "\n")
 		}
 		if t.Summary() != "" {
 			problems.WriteString(t.Name + ": " + wire.OneLine(t.Summary()) + "\n")

@@ -30,6 +30,11 @@ spec:
 	snmpdConfig = `rwcommunity s3cret
 createUser shop SHA-256 auth-password AES priv-password
 rwuser shop priv
+createUser guest
+rouser guest noauth
+createUser office SHA auth-password
+rouser office auth .1 printer
+override .1.3.6.1.2.1.25.3.5.1.2.1 octet_str 0x30
 override .1.3.6.1.4.1.8072.9999.1.0 integer -185
 override .1.3.6.1.4.1.8072.9999.2.0 counter 4000000000
 override .1.3.6.1.4.1.8072.9999.3.0 octet_str "Toner low"
@@ -44,6 +49,12 @@ spec:
   - {name: pages, snmp: {oid: .1.3.6.1.4.1.8072.9999.2.0}}
   - {name: display, snmp: {oid: 1.3.6.1.4.1.8072.9999.3.0}}
   - {name: offset, writable: true, snmp: {oid: 1.3.6.1.4.1.8072.9999.4.0}}
+  - {name: errors, snmp: {oid: 1.3.6.1.2.1.25.3.5.1.2.1}}
+  - {name: noToner, bit: 3, snmp: {oid: 1.3.6.1.2.1.25.3.5.1.2.1}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: guest, namespace: kube-system}, stringData: {username: guest}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: office, namespace: kube-system}, stringData: {username: office, authPassword: auth-password}}
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: v2, namespace: kube-system}, stringData: {community: s3cret}}
 ---
@@ -85,7 +96,7 @@ func TestDeviceProtocols(t *testing.T) {
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 2, Servers: 1, Images: []string{}})
 	noError(t, l.Up(t.Context()))
 	site := l.Site(1)
-	for name, part := range map[string]func(deviceSite){"tcp": modbusTCP, "rtu": modbusRTU, "snmp": snmpAgent, "mqtt": mqttSensor} {
+	for name, part := range map[string]func(deviceSite){"tcp": modbusTCP, "rtu": modbusRTU, "variants": modbusVariants, "snmp": snmpAgent, "mqtt": mqttSensor} {
 		t.Run(name, func(t *testing.T) { part(deviceSite{newDeviceRack(t, root, site), site, site.Node(1)}) })
 	}
 	out, err := site.Node(1).Exec(t.Context(), "sh", "-c", "atoll device list; atoll kubectl get devices -o wide; atoll status")
@@ -124,6 +135,17 @@ func modbusTCP(s deviceSite) {
 	s.await("fridge-1", "OK", "setpoint=0", "setpoint:applied")
 }
 
+// modbusVariants covers what mbpoll cannot speak, so pymodbus alone judges the frames.
+func modbusVariants(s deviceSite) {
+	applyOn(s.t, s.server, strings.NewReplacer("meter", "converter", "coil: 3", "coil: 11, block: {start: 0, count: 16}").Replace(meterModel))
+	for i, row := range [][2]string{{"udp", "transport: udp"}, {"tcp-rtu", "framing: rtu, writeMultiple: true"}, {"tcp-ascii", "framing: ascii, disconnect: true"}} {
+		port := fmt.Sprint(510 + i)
+		s.serve(row[0], "/usr/bin/python3", "testdata/modbus_device.py", row[0], s.address, port)
+		s.device(row[0], fmt.Sprintf("model: converter, modbus: {address: '%s:%s', %s}, desired: {cold: -0.1, intLow: -70000, relay: 1}", s.address, port, row[1]))
+		s.await(row[0], "OK", "cold=-0.1", "intLow=-70000", "relay=1", "total=4294967295", "door=1")
+	}
+}
+
 func modbusRTU(s deviceSite) {
 	nodePort, hostPort := s.serveRTU(s.site.Node(2))
 	line := fmt.Sprintf("serial: {port: %s, node: n2, parity: none}", nodePort)
@@ -156,8 +178,9 @@ func (s deviceSite) meter(name, modbus, target, node string) {
 }
 
 func snmpAgent(s deviceSite) {
+	proxy := "proxy -Cn printer -v2c -c s3cret " + s.address + " .1.3\n"
 	serve := func() func() {
-		return s.serve("snmpd", "/usr/sbin/snmpd", "-f", "-Lo", "-C", "-c", write(s.t, snmpdConfig), "udp:"+s.address+":161")
+		return s.serve("snmpd", "/usr/sbin/snmpd", "-f", "-Lo", "-C", "-c", write(s.t, snmpdConfig+proxy), "udp:"+s.address+":161,tcp:"+s.address+":161")
 	}
 	stop := serve()
 	get := func(object, want string) {
@@ -173,10 +196,17 @@ func snmpAgent(s deviceSite) {
 		s.await(name, "OK", "cold=-18.5", "pages=4000000000", "display=Toner low", "offset="+offset)
 		get("4", "INTEGER: "+offset)
 	}
+	for name, login := range map[string]string{
+		"v1": "version: v1, secret: v2", "tcp": "version: v2c, secret: v2, transport: tcp",
+		"guest": "version: v3, secret: guest, authProtocol: none", "context": "version: v3, secret: office, context: printer",
+	} {
+		s.device("printer-"+name, spec+login+"}")
+		awaitLive(s.t, s.server, "printer-"+name, "OK", "cold=-18.5", "errors=48", "noToner=1")
+	}
 	s.device("printer-wrong", spec+"version: v3, secret: wrong, authProtocol: SHA256}")
 	s.device("printer-none", spec+"version: v2c, secret: none}")
 	s.await("printer-wrong", "Silent", "?credentials")
-	s.await("printer-none", "Silent", "?Secret kube-system/none")
+	s.await("printer-none", "Fault", "?Secret kube-system/none")
 	stop()
 	s.await("printer-v3", "Silent", "cold=-18.5/bad")
 	serve()
@@ -195,7 +225,9 @@ func mqttSensor(s deviceSite) {
 	s.await("sensor", "Silent", "cold=/bad", "level:pending") // the retained message proves nothing
 	publish("shop/sensor", `{"probe": {"celsius": -18.25}}`)
 	publish("shop/sensor/level", "1")
-	s.await("sensor", "OK", "cold=-18.25", "level=1", "level:applied")
+	awaitLive(s.t, s.server, "sensor", "OK", "cold=-18.25", "level=1", "level:unknown")
+	publish("shop/sensor/level", "2.5")
+	s.await("sensor", "level=2.5", "level:applied")
 	s.await("sensor", "Silent", "cold=-18.25/bad")
 	if got, err := os.ReadFile(filepath.Join(s.dir, "commands.log")); err != nil || string(got) != "2.5\n" {
 		s.t.Errorf("the sensor got %q, %v", got, err)

@@ -51,6 +51,8 @@ func TestRaw(t *testing.T) {
 		{`modbus: {coil: 0}`, `true`, "1"},
 		{`modbus: {coil: 0}`, `2`, "does not fit"},
 		{`snmp: {oid: "1.3", scale: 10}`, `15`, "not a multiple of 10"},
+		{`offset: -40, modbus: {holding: 0, scale: 0.5}`, `-18`, "44"},
+		{`states: [{text: open, value: 1}], mqtt: {}`, `2`, "not a state"},
 		{`mqtt: {commandTopic: set}`, `21.5`, "21.5"},
 	} {
 		raw, problem := parse[device.Property](t, "{name: p, writable: true, "+row.property+"}").Raw(parse[device.Number](t, row.desired))
@@ -92,6 +94,18 @@ func TestValidateModel(t *testing.T) {
 		`mqtt: {}, maximum: 9, limit: {above: 8}`:       "",
 		`modbus: {holding: 1}, limit: {below: -25}`:     "needs negative readings",
 		`mqtt: {}, writable: true`:                      "commandTopic",
+
+		`mqtt: {}, offset: x`:                                "properties.0.offset",
+		`mqtt: {}, errorValues: [1, x]`:                      "errorValues.1",
+		`mqtt: {}, states: [{text: a, value: b}]`:            "states.0.value",
+		`mqtt: {}, bitCount: 2`:                              "needs bit",
+		`mqtt: {commandPayload: x}`:                          "for writable",
+		`modbus: {input: 1}, bit: 16`:                        "no such bit",
+		`modbus: {holding: 1}, bit: 1, writable: true`:       "neighbours",
+		`modbus: {input: 1, type: string}`:                   "go together",
+		`modbus: {input: 9, block: {start: 0, count: 9}}`:    "outside the block",
+		`modbus: {input: 9, block: {start: 0, count: 126}}`:  "at most 125",
+		`modbus: {coil: 1}, writable: true, writeOnly: true`: "no property can be read",
 	} {
 		wantProblem(t, property, parse[device.Model](t, "properties: [{name: p, "+property+"}]").Validate(), want)
 	}
@@ -112,6 +126,15 @@ func TestValidateDevice(t *testing.T) {
 		`modbus: {address: a}, desired: {u: 1}`:            `desired.u: model m has no property "u"`,
 		`modbus: {address: a}, limits: {t: {above: -15}}`:  "limits.t: the limit needs negative readings",
 		`modbus: {address: a}, limits: {t: {above: warm}}`: "limits.t.above",
+
+		`modbus: {address: "[fd00::1]:502"}`:          "",
+		`modbus: {address: 3com.example}`:             "",
+		`modbus: {address: "[fd00:::1]"}`:             "not an IP address",
+		`snmp: {address: "10.4.21:161"}`:              "snmp.address",
+		`snmp: {version: v1, context: a}`:             "for SNMP v3",
+		`mqtt: {}, timeoutSeconds: 1`:                 "not polled",
+		`modbus: {address: a, framing: rtu, unit: 0}`: "every device",
+		`modbus: {serial: {node: a, dataBits: 7}}`:    "8 data bits",
 	} {
 		spec := parse[device.Spec](t, "{model: m, "+fields+"}")
 		wantProblem(t, fields, append(spec.Validate(), spec.Check(model)...), want)

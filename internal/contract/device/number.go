@@ -49,6 +49,23 @@ func (p Property) Scale() *big.Rat {
 	return cmp.Or(scale, "1").Rat()
 }
 
+// Numeric reports whether the model computes with the property's value. Otherwise a text stays as the device sent it.
+func (p Property) Numeric() bool {
+	_, scale := p.protocol()
+	return p.Limit != nil || p.Writable || p.Bit != nil || p.Minimum+p.Maximum+p.Offset != "" ||
+		len(p.ErrorValues)+len(p.States) > 0 || scale != "" && Outside(p.Scale(), "1", "1")
+}
+
+// StateText returns the first word for a number of the device, or "".
+func (p Property) StateText(raw *big.Rat) string {
+	for _, state := range p.States {
+		if state.Value.Rat().Cmp(raw) == 0 {
+			return state.Text
+		}
+	}
+	return ""
+}
+
 // Outside reports whether a value is below low or above high. A bound may be absent.
 func Outside(value *big.Rat, low, high Number) bool {
 	l, h := low.Rat(), high.Rat()
@@ -69,7 +86,10 @@ func (p Property) Raw(desired Number) (*big.Rat, *Problem) {
 			Remedy: "choose a value in that range, or change the DeviceModel",
 		}
 	}
-	raw := new(big.Rat).Quo(value, p.Scale())
+	raw := new(big.Rat).Sub(value, cmp.Or(p.Offset, "0").Rat())
+	if raw.Quo(raw, p.Scale()); len(p.States) > 0 && p.StateText(raw) == "" {
+		return nil, &Problem{Text: fmt.Sprintf("%s is not a state of %s", desired, p.Name), Remedy: "choose a value from the property's states"}
+	}
 	bits, signed, float := 128, true, p.MQTT != nil // an SNMP object's type is known only once the object has been read
 	if r := p.Modbus; r != nil && r.Coil != nil {
 		bits, signed = 1, false

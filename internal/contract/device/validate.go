@@ -1,7 +1,6 @@
 package device
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -43,7 +42,7 @@ func (ps *problems) checkLimit(l Limit, path ...string) {
 		ps.add("the limit has no bound", "set above, below or both", path...)
 	}
 	if d, err := l.Duration(); err != nil || d < 0 {
-		ps.add(fmt.Sprintf("%q is not a duration", l.For), "write it as 90s, 10m or 1h", append(path, "for")...)
+		ps.add(fmt.Sprintf("%q is not a duration", l.For), "write it as 90s, 10m, 1h or 1d", append(path, "for")...)
 	}
 }
 
@@ -56,7 +55,7 @@ func (ps *problems) checkReach(p Property, l Limit, path ...string) {
 		ps.add("the limit can never raise an alarm, because a reading beyond minimum or maximum counts as a broken probe",
 			"widen minimum and maximum to what the probe can measure", path...)
 	}
-	if p.Modbus == nil || p.Scale().Sign() < 0 {
+	if p.Modbus == nil || p.Scale().Sign() < 0 || p.Offset != "" {
 		return
 	}
 	if _, signed, _ := p.Modbus.Layout(); !signed && (below != nil && below.Sign() <= 0 || above != nil && above.Sign() < 0) {
@@ -80,7 +79,22 @@ func (p Property) protocol() (name string, scale Number) {
 
 // Validate returns the mistakes of a model that has passed its schema.
 func (m Model) Validate() []Problem {
+	_, ps := m.Usable()
+	return ps
+}
+
+// Readable reports whether the model has a property that shows whether a device answers.
+func (m Model) Readable() bool {
+	return slices.ContainsFunc(m.Properties, func(p Property) bool { return !p.WriteOnly })
+}
+
+// Usable returns the model without the properties that have mistakes, and the mistakes.
+func (m Model) Usable() (Model, []Problem) {
+	var usable Model
 	var ps problems
+	if !m.Readable() {
+		ps.add("no property can be read, so nothing shows whether the device answers", "add a property without writeOnly", "properties")
+	}
 	for i, p := range m.Properties {
 		at := func(path ...string) []string { return append([]string{"properties", strconv.Itoa(i)}, path...) }
 		if count(p.Modbus != nil, p.SNMP != nil, p.MQTT != nil) != 1 {
@@ -101,11 +115,17 @@ func (m Model) Validate() []Problem {
 		if p.Modbus != nil {
 			ps.checkRegister(*p.Modbus, p.Writable, at("modbus")...)
 		}
+		if len(ps) == before {
+			ps.checkOptions(p, at)
+		}
 		if p.Limit != nil && len(ps) == before {
 			ps.checkReach(p, *p.Limit, at("limit")...)
 		}
+		if len(ps) == before {
+			usable.Properties = append(usable.Properties, p)
+		}
 	}
-	return ps
+	return usable, ps
 }
 
 func (ps *problems) checkRegister(r Register, writable bool, path ...string) {
@@ -114,11 +134,19 @@ func (ps *problems) checkRegister(r Register, writable bool, path ...string) {
 		ps.add("needs exactly one of holding, input, coil and discrete", "give the address in one table", path...)
 	case writable && r.Holding == nil && r.Coil == nil:
 		ps.add("Modbus cannot write to an input", "use holding or coil, or remove writable", path...)
-	case r.Holding == nil && r.Input == nil && (r.Type != "" || r.WordOrder != "" || r.Scale != ""):
-		ps.add("a bit has no type, wordOrder or scale", "remove those fields", path...)
+	case r.IsBit() && (r.Type+r.WordOrder+r.ByteOrder != "" || r.Scale != ""):
+		ps.add("a bit has no type, wordOrder, byteOrder or scale", "remove those fields", path...)
 	case words == 1 && r.WordOrder != "":
 		ps.add("a 16-bit value has no word order", "set a 32-bit or 64-bit type, or remove wordOrder", append(path, "wordOrder")...)
-	case int(*cmp.Or(r.Holding, r.Input, r.Coil, r.Discrete))+words > 1<<16:
+	case (r.Type == "string") != (r.Length > 0):
+		ps.add("type string and length go together", "set both or neither", path...)
+	case r.Type == "string" && (writable || r.WordOrder != ""):
+		ps.add("a string cannot be written, and has no word order", "remove writable and wordOrder", path...)
+	case r.Block != nil && (r.Address() < r.Block.Start || int(r.Address()-r.Block.Start)+words > int(r.Block.Count)):
+		ps.add("the value lies outside the block", "correct start or count", append(path, "block")...)
+	case r.Block != nil && (!r.IsBit() && r.Block.Count > 125 || int(r.Block.Start)+int(r.Block.Count) > 1<<16):
+		ps.add("a block has at most 125 registers, and ends by address 65535", "lower count", append(path, "block")...)
+	case int(r.Address())+words > 1<<16:
 		ps.add("the value ends beyond register 65535", "check the address", path...)
 	}
 }
@@ -139,6 +167,7 @@ func (s Spec) Validate() []Problem {
 	case m.Serial != nil && m.Serial.Node == "" && !strings.HasPrefix(m.Serial.Port, "/dev/serial/by-id/"):
 		ps.add("several nodes may have a port of this name", "set node, or use the port's name in /dev/serial/by-id", "modbus", "serial", "port")
 	}
+	ps.checkConnection(s)
 	return ps
 }
 
@@ -167,7 +196,9 @@ func (s Spec) Check(m Model) []Problem {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Limits)) {
-		if i := find("limits", name); i >= 0 {
+		if i := find("limits", name); i >= 0 && m.Properties[i].WriteOnly {
+			ps.add(name+" is write-only, and so has no reading", "remove the limit", "limits", name)
+		} else if i >= 0 {
 			ps.checkLimit(s.Limits[name], "limits", name)
 			ps.checkReach(m.Properties[i], s.Limits[name], "limits", name)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/device"
@@ -19,10 +20,12 @@ const (
 	// Writes that do not hold are repeated ever more slowly, because many devices keep settings in an EEPROM.
 	firstRewrite, lastRewrite = 2 * time.Second, time.Hour
 	// heldAfter is how long after a write the value must still be there for the delay to start afresh.
-	heldAfter = time.Minute
+	heldAfter = lastRewrite
 	// stubbornFrom writes in a row that do not hold are a fault.
 	stubbornFrom = 3
 )
+
+var errNotKept = errors.New("the device does not keep the value")
 
 // write is a Write with what only its driver knows.
 type write struct {
@@ -30,6 +33,8 @@ type write struct {
 	raw      *big.Rat // nil while the value is refused
 	readBack string
 	tries    int
+	losses   int // how often the device has shown the value and then another
+	sending  bool
 	triedAt  time.Time
 	err      error
 }
@@ -56,7 +61,7 @@ func (t *twin) followDesired() {
 		kept[name], w.raw = w, nil
 	}
 	for _, p := range t.plan.properties {
-		if w := kept[p.Name]; w != nil {
+		if w := kept[p.Name]; w != nil && (!w.Standing || !p.WriteOnly) {
 			if w.raw, _ = p.Raw(device.Number(w.Value)); w.raw != nil { // the plan's mistakes have the reason
 				w.readBack = readBack(p, w.raw)
 			}
@@ -65,75 +70,123 @@ func (t *twin) followDesired() {
 	t.writes = kept
 }
 
-// expire ends the commands that are too old. One from before the process started has ended too: after a power failure
-// the clock may not show how long ago that was.
-func (t *twin) expire(processStarted, now time.Time) {
+// expire ends the commands that must not be sent any more. Until sharedUntil another node, or this one before a
+// restart, may have sent a command without having had the time to record that.
+func (t *twin) expire(sharedUntil, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.sharedUntil = sharedUntil
 	for _, w := range t.writes {
-		age := now.Sub(w.SetAt)
-		if open := w.State == Pending || w.State == Refused; open && !w.Standing {
-			if age > commandLife || age < -clockSlack || w.SetAt.Before(processStarted.Truncate(time.Second)) {
-				w.State = Expired
-			}
+		w.expire(sharedUntil, now)
+	}
+}
+
+// expire compares ages, because sharedUntil has a monotonic clock and so survives a correction of the time.
+func (w *write) expire(sharedUntil, now time.Time) {
+	switch age := now.Sub(w.SetAt); {
+	case w.Standing || w.sending || !w.open():
+	case w.raw != nil && !w.SetAt.IsZero() && age >= now.Sub(sharedUntil):
+		w.State = Unknown
+	case age > commandLife || age < -clockSlack:
+		w.State = Expired
+	}
+}
+
+func (w *write) open() bool { return w.Standing || w.State == Pending || w.State == Refused }
+
+// retire keeps a cycle that is still running from sending a command that the twin's successor would send too.
+func (t *twin) retire() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.retired = true
+	for _, w := range t.writes {
+		if w.sending && !w.Standing {
+			w.State = Unknown
 		}
 	}
 }
 
-// due returns the writes to make. Only a device that has just answered with another value is written to.
+// due returns the writes to make. Only a device that has just answered is written to.
 func (t *twin) due(p *plan, now time.Time) (due []command) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.silence != nil || t.plan.modelObject != p.modelObject || t.plan.Generation != p.Generation {
 		return nil
 	}
+	answers := slices.ContainsFunc(p.readable, func(p device.Property) bool { return t.fresh(t.readings[p.Name], now) })
 	for _, property := range p.properties {
 		w, r := t.writes[property.Name], t.readings[property.Name]
-		if w == nil || w.raw == nil || !w.Standing && (w.State == Applied || w.State == Expired) {
+		if w == nil || w.raw == nil || !answers {
 			continue
 		}
-		if !t.fresh(r, now) || r.err != nil || !r.readAt.After(w.triedAt) {
-			continue
-		}
-		if r.Value == w.readBack {
-			if w.State, w.err = Applied, nil; now.Sub(w.triedAt) > heldAfter {
-				w.tries = 0
+		if !property.WriteOnly {
+			if !t.fresh(r, now) || r.err != nil || r.answeredIn != t.cycles || !r.readAt.After(w.triedAt) {
+				continue
 			}
-			continue
+			if r.Value == w.readBack {
+				w.holds(r.readAt)
+				continue
+			}
 		}
-		if w.State = Pending; w.tries >= stubbornFrom {
-			w.err = cmp.Or(w.err, errors.New("the device does not keep the value"))
-		}
-		if w.tries == 0 || now.Sub(w.triedAt) >= retry.Exact(firstRewrite, lastRewrite, w.tries-1) {
+		if w.open() && w.differs(now) {
 			due = append(due, command{property, w.raw, w})
 		}
 	}
 	return due
 }
 
-// wanted reports whether a command still stands after the wait for the site's consent.
-func (t *twin) wanted(c command) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.writes[c.property.Name] == c.write && c.write.State == Pending && c.write.raw != nil && c.write.raw.Cmp(c.raw) == 0
+// holds notes that the device shows the value, which also settles an unknown outcome.
+func (w *write) holds(at time.Time) {
+	if w.open() || w.State == Unknown {
+		w.State, w.err = Applied, nil
+	}
+	if at.Sub(w.triedAt) > heldAfter {
+		w.tries, w.losses = 0, 0
+	}
 }
 
-// wrote notes an attempt. A command is not repeated after a success, since a coil such as "start defrost" resets itself.
-func (t *twin) wrote(c command, err error, now time.Time) {
+// differs notes that the device does not show the value, and reports whether the time has come to write.
+func (w *write) differs(now time.Time) bool {
+	if w.State == Applied {
+		w.losses++
+	}
+	if w.State = Pending; w.tries >= stubbornFrom {
+		w.err = cmp.Or(w.err, errNotKept)
+	}
+	return w.tries == 0 || now.Sub(w.triedAt) >= retry.Exact(firstRewrite, lastRewrite, w.tries-1)
+}
+
+// send marks a command as on its way, if it still stands after the waits for the line and for the site's consent.
+func (t *twin) send(c command, now time.Time) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w := c.write
-	if w.tries, w.triedAt, w.err = w.tries+1, now, err; err == nil && !w.Standing {
-		w.State = Applied
+	w.expire(t.sharedUntil, now)
+	if t.retired || t.writes[c.property.Name] != w || w.State != Pending || w.raw == nil || w.raw.Cmp(c.raw) != 0 {
+		return errors.New("the value is no longer desired")
 	}
+	w.sending = true
+	return nil
+}
+
+// wrote notes an attempt. A command is not repeated when the device shows another value afterwards, since a coil such
+// as "start defrost" resets itself.
+func (t *twin) wrote(c command, outcome WriteState, err error, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	w := c.write
+	if w.sending && !w.Standing {
+		w.State = outcome
+	}
+	w.tries, w.triedAt, w.err, w.sending = w.tries+1, now, err, false
 }
 
 func (t *twin) desired() map[string]Write {
 	all := make(map[string]Write, len(t.writes))
 	for name, w := range t.writes {
 		shown := w.Write
-		switch open := w.Standing || w.State == Pending || w.State == Refused; {
-		case open && w.raw == nil && t.plan.invalid == "":
+		switch {
+		case w.open() && w.raw == nil && t.plan.invalid == "":
 			shown.State = Refused
 		case w.State == Refused:
 			shown.State = Pending
@@ -143,11 +196,24 @@ func (t *twin) desired() map[string]Write {
 	return all
 }
 
-func (t *twin) writeFaults() (faults []string) {
+// writeFaults drops a command that has ended after some minutes, or one timeout would be a fault for ever.
+func (t *twin) writeFaults(now time.Time) (faults []string) {
 	for _, p := range t.plan.properties {
-		if w := t.writes[p.Name]; w != nil && w.err != nil && w.State == Pending {
-			faults = append(faults, fmt.Sprintf("set %s to %s: %v", p.Name, w.Value, w.err))
+		var err error
+		w := t.writes[p.Name]
+		switch {
+		case w == nil || w.State == Expired:
+		case w.losses >= stubbornFrom:
+			err = cmp.Or(w.err, errNotKept)
+		case w.State == Pending || now.Sub(w.triedAt) < commandLife:
+			err = w.err
 		}
+		if err == nil {
+			continue
+		} else if w.State == Unknown {
+			err = fmt.Errorf("the outcome is unknown: %w", err)
+		}
+		faults = append(faults, fmt.Sprintf("set %s to %s: %v", p.Name, w.Value, err))
 	}
 	return faults
 }

@@ -1,12 +1,12 @@
 package devices
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"math/big"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,25 +15,32 @@ import (
 )
 
 const (
-	// answerTimeout is below the time for which a new leader waits, so a write of the old one has ended by then.
-	answerTimeout = time.Second
+	// askAgainAfter keeps requests that fail at once from being repeated in a tight loop.
+	askAgainAfter = 200 * time.Millisecond
+	// probeEvery is how often a link spends a timeout on a property that its device ignores.
+	probeEvery = time.Minute
 	// silentEvery keeps the timeouts of silent units from starving the others on a shared connection.
 	silentEvery = 10 * time.Second
 )
 
 // driver speaks one protocol over one connection, which it opens when needed. One goroutine uses it.
 type driver interface {
-	// read returns a sample for each property, or an error if the device does not answer.
-	read(ctx context.Context, p *plan) ([]sample, error)
-	// write directly follows a read of the same device, and makes one attempt.
-	write(ctx context.Context, p *plan, property device.Property, raw *big.Rat) error
+	// read returns an error if the device does not answer.
+	read(ctx context.Context, p *plan, property device.Property) (sample, error)
+	// write calls consent directly before sending, and sends nothing if consent fails. The outcome counts only after
+	// consent, and is Pending only if the device has certainly not acted.
+	write(ctx context.Context, p *plan, property device.Property, raw *big.Rat, consent func() error) (WriteState, error)
+	endCycle(p *plan)
 	close()
 }
 
+// setupError is a mistake at the site that keeps a driver from asking, and so says nothing about the device.
+type setupError struct{ error }
+
 // link runs the cycles of the devices that share a connection, one at a time.
 type link struct {
-	driver  driver
-	started time.Time // of the process
+	driver   driver
+	activity activity
 	// mayWrite returns nil if no other node can be writing.
 	mayWrite func(context.Context) error
 	log      *slog.Logger
@@ -65,8 +72,8 @@ func (l *link) run(ctx context.Context) {
 		t, wait := l.next(time.Now())
 		if t == nil {
 			loop.WaitUntil(ctx, l.wake, time.After(wait))
-		} else if err := l.cycle(ctx, t); err != nil {
-			l.postpone(t)
+		} else {
+			l.cycle(ctx, t)
 		}
 	}
 }
@@ -94,55 +101,83 @@ func (l *link) next(now time.Time) (first *twin, wait time.Duration) {
 	return first, 0
 }
 
-func (l *link) postpone(t *twin) {
-	if t.view("", time.Now()).State == OK { // one lost answer is not silence
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	later := time.Now().Add(silentEvery)
-	if due := l.due[t]; len(l.due) > 1 && !due.IsZero() && due.Before(later) {
-		l.due[t] = later
-	}
-}
-
-// cycle reads a device and makes the writes that are due. The error is why the device did not answer.
-func (l *link) cycle(ctx context.Context, t *twin) (err error) {
-	p := t.current()
-	defer func() { // the protocol libraries parse what any device sends, and must not end the node
-		if r := recover(); r != nil {
-			err = fmt.Errorf("the driver has failed: %v", r)
-			if p.serial() != nil && strings.Contains(err.Error(), "index out of range") { // select(2) takes low descriptors only
-				err = fmt.Errorf("%w; atoll may have more than 1,024 files open, so move the port to another node", err)
-			}
-			l.driver.close()
-			t.observe(p, nil, err)
-		}
-	}()
-	if p.invalid != "" {
-		return nil
-	}
-	samples, err := l.driver.read(ctx, p)
-	t.observe(p, samples, err)
-	for _, c := range t.due(p, time.Now()) {
-		if l.mayWrite(ctx) != nil || ctx.Err() != nil {
-			break
-		}
-		if t.expire(l.started, time.Now()); !t.wanted(c) {
+// cycle reads a device and makes the writes that are due.
+func (l *link) cycle(ctx context.Context, t *twin) {
+	p, order := t.beginCycle()
+	defer l.driver.endCycle(p)
+	for _, property := range order {
+		if t.rests(property.Name, probeEvery*time.Duration(l.members()), time.Now()) {
 			continue
 		}
-		failure := l.driver.write(ctx, p, c.property, c.raw)
-		t.wrote(c, failure, time.Now())
-		l.log.Info("wrote to a device", "device", p.Name, "property", c.property.Name, "value", scaled(c.property, c.raw), "err", failure)
-		l.readAgain(t)
+		var s sample
+		err := l.request(p, func() (err error) { s, err = l.driver.read(ctx, p, property); return err })
+		if err != nil {
+			l.afterMiss(t, t.missed(property.Name, err, time.Now()))
+			break
+		}
+		t.observe(p, property, s)
 	}
-	return err
+	for _, c := range t.due(p, time.Now()) {
+		if !l.write(ctx, t, p, c) {
+			break
+		}
+	}
 }
 
-func (l *link) readAgain(t *twin) {
+// request recovers from panics, because drivers parse what any device sends and must not end the node.
+func (l *link) request(p *plan, do func() error) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("the driver has failed: %v", r)
+			l.driver.close()
+		}
+	}()
+	l.activity.begin(p, time.Now())
+	return do()
+}
+
+// write makes one attempt, and reports whether further writes may follow in this cycle.
+func (l *link) write(ctx context.Context, t *twin, p *plan, c command) bool {
+	var denied error
+	outcome, sent := Unknown, false
+	consent := func() error {
+		if denied = cmp.Or(l.mayWrite(ctx), ctx.Err()); denied == nil {
+			denied = t.send(c, time.Now())
+		}
+		sent = sent || denied == nil
+		return denied
+	}
+	err := l.request(p, func() (err error) { outcome, err = l.driver.write(ctx, p, c.property, c.raw, consent); return err })
+	if denied != nil && !sent {
+		return false
+	}
+	t.wrote(c, outcome, err, time.Now())
+	l.log.Info("wrote to a device", "device", p.Name, "property", c.property.Name, "value", scaled(c.property, c.raw), "err", err)
+	l.reschedule(t, time.Now())
+	return err == nil // a device that may have died answers a read first, or every command would end as unknown
+}
+
+func (l *link) afterMiss(t *twin, again bool) {
+	now := time.Now()
+	switch crowded := l.members() > 1 && t.view("", now).Silent(); {
+	case crowded && (again || t.current().spec.Interval() < silentEvery || t.current().spec.MQTT != nil):
+		l.reschedule(t, now.Add(silentEvery))
+	case again:
+		l.reschedule(t, now.Add(askAgainAfter))
+	}
+}
+
+// reschedule sets the time of a device's next cycle, unless the device has left or schedule was called meanwhile.
+func (l *link) reschedule(t *twin, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, member := l.due[t]; member {
-		l.due[t] = time.Time{}
+	if !l.due[t].IsZero() {
+		l.due[t] = at
 	}
+}
+
+func (l *link) members() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.due)
 }

@@ -50,7 +50,7 @@ func (s *Service) List(ctx context.Context) ([]Twin, error) {
 	for name, p := range plans {
 		t, ok := driven[name]
 		if !ok {
-			t = s.undriven(p, time.Now())
+			t = undriven(p, time.Now())
 		}
 		all = append(all, t)
 	}
@@ -71,9 +71,9 @@ func (t Twin) lastRead() (last time.Time) {
 }
 
 // undriven returns the stored status of a device that no node answers for, with all values bad.
-func (s *Service) undriven(p *plan, now time.Time) Twin {
+func undriven(p *plan, now time.Time) Twin {
 	t := newTwin(p, p.status, now)
-	t.expire(s.started, now)
+	t.expire(now.Add(-commandLife), now) // the missing driver may have sent what would otherwise expire
 	switch port := p.serial(); {
 	case port == nil: // a server takes over within seconds
 	case port.Node != "":

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/big"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -20,7 +18,9 @@ import (
 	"github.com/atollhq/atoll/internal/mqtt"
 )
 
-const maxMessageBytes = 64 << 10
+const brokerTimeout = 5 * time.Second
+
+var errNotAllowed = errors.New("the broker refuses the subscription")
 
 // mqttDriver follows the topics of all MQTT devices over one connection to the site's broker.
 type mqttDriver struct {
@@ -37,6 +37,8 @@ type mqttDriver struct {
 func topicOf(p *plan, below string) string {
 	if below == "" {
 		return p.spec.MQTT.Topic
+	} else if strings.Contains(below, device.TopicPlaceholder) {
+		return strings.ReplaceAll(below, device.TopicPlaceholder, p.spec.MQTT.Topic)
 	}
 	return strings.TrimSuffix(p.spec.MQTT.Topic, "/") + "/" + strings.TrimPrefix(below, "/")
 }
@@ -58,7 +60,7 @@ func (d *mqttDriver) connect(ctx context.Context) (err error) {
 		}
 	}
 	if d.close(); broker.URL == "" {
-		return errors.New("the site has no broker; set spec.mqtt in the SiteSettings")
+		return setupError{errors.New("the site has no broker; set spec.mqtt in the SiteSettings")}
 	}
 	d.dialled, d.accepted = broker, map[string]bool{}
 	d.conn, err = mqtt.Dial(ctx, mqtt.Config{
@@ -68,14 +70,18 @@ func (d *mqttDriver) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// subscribe asks for no retained message: its age is unknown, and its sender may have been dead for days.
+// subscribe asks for no retained message: its age is unknown, and its sender may have been dead for days. Nor must
+// this client's own command pass for a reading, where a device has one topic for both.
 func (d *mqttDriver) subscribe(ctx context.Context, topic string) error {
 	if d.accepted[topic] {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
-	if _, err := d.conn.Client.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: topic, RetainHandling: 2}}}); err != nil {
+	options := paho.SubscribeOptions{Topic: topic, RetainHandling: 2, NoLocal: !strings.HasPrefix(topic, "$share/")}
+	if ack, err := d.conn.Client.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{options}}); err != nil && ack != nil {
+		return fmt.Errorf("%w to %s; check its access rules", errNotAllowed, topic)
+	} else if err != nil {
 		return fmt.Errorf("subscribe to %s: %w", topic, err)
 	}
 	d.accepted[topic] = true
@@ -94,63 +100,24 @@ func (d *mqttDriver) receive(topic string, payload []byte, at time.Time) {
 	}
 }
 
-var errNoField = errors.New("the message lacks the field")
-
-// fieldOf returns a value from a JSON message, or the whole message without a field. Booleans, on and off become
-// 1 and 0.
-func fieldOf(payload []byte, field string) (string, error) {
-	if len(payload) > maxMessageBytes {
-		return "", errors.New("the message is larger than 64 KiB")
-	}
-	if field != "" && !json.Valid(payload) {
-		return "", errors.New("the message is not JSON")
-	}
-	for key := range strings.FieldsFuncSeq(field, func(r rune) bool { return strings.ContainsRune(".[]", r) }) {
-		if payload = member(payload, key); payload == nil {
-			return "", fmt.Errorf("%w %s", errNoField, field)
-		}
-	}
-	text := strings.TrimSpace(string(payload))
-	if text == "null" {
-		return "", errors.New("the value is null")
-	}
-	var quoted string
-	if json.Unmarshal(payload, &quoted) == nil {
-		text = quoted
-	}
-	return cmp.Or(map[string]string{"true": "1", "false": "0", "on": "1", "off": "0"}[strings.ToLower(text)], text), nil
-}
-
-// member returns the value of a key in a JSON object, or of an index in an array, or nil.
-func member(value []byte, key string) json.RawMessage {
-	var array []json.RawMessage
-	if i, err := strconv.ParseUint(key, 10, 16); err == nil && json.Unmarshal(value, &array) == nil && int(i) < len(array) {
-		return array[i]
-	}
-	var object map[string]json.RawMessage
-	if json.Unmarshal(value, &object) != nil {
-		return nil
-	}
-	return object[key]
-}
-
-func (d *mqttDriver) read(ctx context.Context, p *plan) (samples []sample, err error) {
+func (d *mqttDriver) read(ctx context.Context, p *plan, property device.Property) (sample, error) {
 	if err := d.connect(ctx); err != nil {
-		return nil, err
+		return sample{}, err
 	}
-	for _, property := range p.properties {
-		topic := topicOf(p, property.MQTT.Topic)
-		s := d.follow(topic, property.MQTT.Field)
-		if err := d.subscribe(ctx, topic); err != nil {
-			return nil, err
-		}
-		if s.err == nil && !s.at.IsZero() {
-			s = sampleOfText(property, s.value, s.at)
-		}
-		samples = append(samples, s)
+	topic := topicOf(p, property.MQTT.Topic)
+	s := d.follow(topic, property.MQTT.Field)
+	if err := d.subscribe(ctx, topic); errors.Is(err, errNotAllowed) {
+		return sample{at: time.Now(), err: err}, nil
+	} else if err != nil {
+		return sample{}, err
 	}
-	return samples, nil
+	if s.err == nil && !s.at.IsZero() {
+		s = sampleOfText(property, s.value, s.at)
+	}
+	return s, nil
 }
+
+func (*mqttDriver) endCycle(*plan) {}
 
 // follow returns the last sample of a field, and has receive look for the field from now on.
 func (d *mqttDriver) follow(topic, field string) sample {
@@ -165,13 +132,20 @@ func (d *mqttDriver) follow(topic, field string) sample {
 }
 
 // write publishes without retaining, at QoS 0 and with an expiry, so that no broker keeps the command for a device that
-// is switched off.
-func (d *mqttDriver) write(ctx context.Context, p *plan, property device.Property, raw *big.Rat) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+// is switched off, or delivers it twice. Only the device's next message can confirm the command.
+func (d *mqttDriver) write(ctx context.Context, p *plan, property device.Property, raw *big.Rat, consent func() error) (WriteState, error) {
+	if err := d.connect(ctx); err != nil {
+		return Pending, err
+	}
+	if err := consent(); err != nil {
+		return Pending, err
+	}
+	payload := strings.ReplaceAll(cmp.Or(property.MQTT.CommandPayload, device.ValuePlaceholder), device.ValuePlaceholder, textOf(property, raw))
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	_, err := d.conn.Publish(ctx, &paho.Publish{
-		Topic: topicOf(p, property.MQTT.CommandTopic), Payload: []byte(device.Format(raw)),
+		Topic: topicOf(p, property.MQTT.CommandTopic), Payload: []byte(payload),
 		Properties: &paho.PublishProperties{MessageExpiry: new(uint32(10))},
 	})
-	return err
+	return Unknown, err
 }

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/atollhq/atoll/internal/contract/device"
 )
@@ -15,7 +17,8 @@ type plan struct {
 	*object
 	modelObject *object           // nil if there is none
 	properties  []device.Property // with the device's own limits in place
-	// invalid says why the device is not driven at all. With a mistake in a desired value or a limit it is still read.
+	readable    []device.Property // those that are not write-only
+	// invalid says why the device is not driven at all. A mistake in one property, value or limit leaves the rest.
 	invalid  string
 	mistakes []string
 }
@@ -25,8 +28,17 @@ func newPlan(o, model *object) *plan {
 	if p.invalid = invalid(o, model); p.invalid != "" {
 		return p
 	}
+	usable, problems := model.model.Usable()
+	for _, problem := range problems {
+		p.mistakes = append(p.mistakes, "DeviceModel "+model.Name+": "+describe(problem))
+	}
+	if !usable.Readable() {
+		p.invalid = p.mistakes[0]
+		return p
+	}
+	standing := func(name string) bool { return o.origins[name].standing }
 	wrongLimits := map[string]bool{}
-	for _, problem := range o.spec.Check(model.model) {
+	for _, problem := range slices.Concat(o.spec.Check(usable), o.spec.CheckStanding(usable, standing)) {
 		if problem.Path[0] == "model" {
 			p.invalid = describe(problem)
 			return p
@@ -34,11 +46,13 @@ func newPlan(o, model *object) *plan {
 		p.mistakes = append(p.mistakes, describe(problem))
 		wrongLimits[problem.Path[1]] = wrongLimits[problem.Path[1]] || problem.Path[0] == "limits"
 	}
-	for _, property := range model.model.Properties {
+	for _, property := range usable.Properties {
 		if limit, ok := o.spec.Limits[property.Name]; ok && !wrongLimits[property.Name] {
 			property.Limit = &limit
 		}
-		p.properties = append(p.properties, property)
+		if p.properties = append(p.properties, property); !property.WriteOnly {
+			p.readable = append(p.readable, property)
+		}
 	}
 	return p
 }
@@ -52,9 +66,6 @@ func invalid(o, model *object) string {
 	case model.err != nil:
 		return fmt.Sprintf("DeviceModel %s: %v", model.Name, model.err)
 	}
-	if problems := model.model.Validate(); len(problems) > 0 {
-		return "DeviceModel " + model.Name + ": " + describe(problems[0])
-	}
 	if problems := o.spec.Validate(); len(problems) > 0 {
 		return describe(problems[0])
 	}
@@ -63,6 +74,15 @@ func invalid(o, model *object) string {
 
 func describe(p device.Problem) string {
 	return fmt.Sprintf("%s: %s; %s", strings.Join(append([]string{"spec"}, p.Path...), "."), p.Text, p.Remedy)
+}
+
+// afterCommands returns now, or a later time if a server whose clock is ahead has stamped one of the plan's commands.
+func (p *plan) afterCommands(now time.Time) time.Time {
+	var ahead time.Duration
+	for _, o := range p.origins {
+		ahead = max(ahead, o.at.Add(time.Millisecond).Sub(now))
+	}
+	return now.Add(min(ahead, clockSlack))
 }
 
 func (p *plan) serial() *device.Serial {
@@ -83,7 +103,7 @@ func (p *plan) endpoint() string {
 	case p.serial() != nil:
 		return "rtu://" + p.serial().Port
 	}
-	return "tcp://" + net.JoinHostPort(splitAddress(p.spec.Modbus.Address, "502"))
+	return cmp.Or(p.spec.Modbus.Transport, "tcp") + "://" + net.JoinHostPort(splitAddress(p.spec.Modbus.Address, "502"))
 }
 
 // target is a register or a coil that can be written.
@@ -122,11 +142,6 @@ func splitAddress(address, defaultPort string) (host, port string) {
 		return host, port
 	}
 	return strings.Trim(address, "[]"), defaultPort
-}
-
-// scaled returns the property's value for a number from the device.
-func scaled(p device.Property, raw *big.Rat) string {
-	return device.Format(new(big.Rat).Mul(raw, p.Scale()))
 }
 
 // readBack returns the value that a device shows after raw was written. A float32 differs from what was asked for.

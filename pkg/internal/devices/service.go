@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"reflect"
 	"slices"
@@ -12,21 +13,23 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gosnmp/gosnmp"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/internal/contract/device"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/internal/devices/modbus"
 )
 
 const (
 	reconcileEvery = time.Second
 	// leaderlessAfter outlasts an election, after which the new leader reads the devices.
 	leaderlessAfter = 5 * time.Second
-	// maxSeries bounds the metrics of a site's devices, which must fit one batch of telemetry beside the node's own. A
-	// device has one series for each property, and two more.
-	maxSeries = 8000
+	// confirmWithin is below the time for which a new leader waits, so the old one has sent its last write by then.
+	confirmWithin = time.Second
 )
 
 // Role is a node's part in driving the network devices.
@@ -60,11 +63,13 @@ type Config struct {
 
 // Service drives the devices that are assigned to one node. It is a run.Component.
 type Service struct {
-	cfg     Config
-	started time.Time
+	cfg       Config
+	newDriver func(*plan) driver
 
 	// These belong to Run.
-	links           map[string]*link // by endpoint
+	started         time.Time
+	links           map[string]*link     // by endpoint
+	sharedUntil     map[string]time.Time // by device: when another driver may last have sent a command
 	leaderlessSince time.Time
 	reading         bool // the network devices
 
@@ -77,7 +82,10 @@ type Service struct {
 
 // New returns a service that does nothing until it runs.
 func New(cfg Config) *Service {
-	return &Service{cfg: cfg, started: time.Now(), links: map[string]*link{}, twins: map[string]*twin{}, loaded: func() bool { return false }}
+	return &Service{
+		cfg: cfg, newDriver: cfg.driverFor, loaded: func() bool { return false },
+		links: map[string]*link{}, sharedUntil: map[string]time.Time{}, twins: map[string]*twin{},
+	}
 }
 
 // Name implements run.Component.
@@ -85,6 +93,8 @@ func (s *Service) Name() string { return "devices" }
 
 // Run implements run.Component.
 func (s *Service) Run(ctx context.Context, ready func()) error {
+	s.started = time.Now() // an earlier run may have sent commands
+	clear(s.sharedUntil)
 	ready()
 	defer s.running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -137,9 +147,13 @@ func (s *Service) readsNetwork(now time.Time) bool {
 func (s *Service) reconcile(ctx context.Context, devices, models []*object) {
 	now := time.Now()
 	plans, network := s.replan(devices, models), s.readsNetwork(now)
-	mine := map[string]bool{}
+	mine, leads := map[string]bool{}, s.cfg.Role() == Leader
+	maps.DeleteFunc(s.sharedUntil, func(name string, _ time.Time) bool { return plans[name] == nil })
 	for name, p := range plans {
 		mine[name] = p.invalid == "" && (p.serial() == nil && network || p.serial() != nil && s.hasPort(p))
+		if p.invalid == "" && (!mine[name] || p.serial() == nil && !leads) {
+			s.sharedUntil[name] = p.afterCommands(now)
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,10 +161,14 @@ func (s *Service) reconcile(ctx context.Context, devices, models []*object) {
 	earlier := map[string]Status{}
 	for name, t := range s.twins {
 		old := t.current()
-		if p := plans[name]; mine[name] && (p == old || sameDevice(old, p)) {
+		p := plans[name]
+		if mine[name] && (p == old || sameDevice(old, p)) {
 			continue
-		} else if mine[name] && p.UID == old.UID {
+		}
+		if t.retire(); mine[name] && p.UID == old.UID {
 			earlier[name] = t.view("", now).Status
+		} else if p != nil && p.UID == old.UID { // the stored status may lack what this twin has sent
+			s.sharedUntil[name] = old.afterCommands(now)
 		}
 		delete(s.twins, name)
 		if l := s.links[old.endpoint()]; l.remove(t) {
@@ -159,6 +177,7 @@ func (s *Service) reconcile(ctx context.Context, devices, models []*object) {
 		}
 	}
 	for name, p := range plans {
+		shared := cmp.Or(s.sharedUntil[name], s.started)
 		switch t := s.twins[name]; {
 		case !mine[name]:
 			continue
@@ -167,12 +186,14 @@ func (s *Service) reconcile(ctx context.Context, devices, models []*object) {
 			if !known {
 				from = p.status
 			}
-			s.twins[name] = newTwin(p, from, now)
-			s.linkFor(ctx, p).schedule(s.twins[name])
+			l := s.linkFor(ctx, p)
+			t = newTwin(p, from, now)
+			s.twins[name], t.line, t.sharedUntil = t, &l.activity, shared
+			l.schedule(t)
 		case t.current() != p && t.follow(p):
 			s.linkFor(ctx, p).schedule(t)
 		}
-		s.twins[name].expire(s.started, now)
+		s.twins[name].expire(shared, now)
 	}
 }
 
@@ -203,8 +224,8 @@ func (s *Service) replan(devices, models []*object) map[string]*plan {
 		if rival := p.claim(setters); rival != "" {
 			p = &plan{object: o, invalid: "device " + rival + " sets the same register; correct the address or the unit, or remove one desired value"}
 		}
-		if series += len(p.properties) + 2; series > maxSeries {
-			p = &plan{object: o, invalid: fmt.Sprintf("the site's devices have more than %d properties, counting two more for each device; remove some", maxSeries)}
+		if series += device.Series(p.properties); series > device.MaxSeries {
+			p = &plan{object: o, invalid: fmt.Sprintf("the site's devices have more than %d properties, counting two more for each device; remove some", device.MaxSeries)}
 		}
 		plans[o.Name] = p
 	}
@@ -223,13 +244,8 @@ func (s *Service) linkFor(ctx context.Context, p *plan) *link {
 	if l := s.links[p.endpoint()]; l != nil {
 		return l
 	}
-	l := &link{driver: &modbusDriver{}, started: s.started, mayWrite: s.leads, log: s.cfg.Log, wake: make(chan struct{}, 1), due: map[*twin]time.Time{}}
-	switch {
-	case p.spec.SNMP != nil:
-		l.driver = &snmpDriver{secret: s.cfg.Secret}
-	case p.spec.MQTT != nil:
-		l.driver = &mqttDriver{broker: s.cfg.Broker, latest: map[string]map[string]sample{}}
-	case p.serial() != nil:
+	l := &link{driver: s.newDriver(p), mayWrite: s.leads, log: s.cfg.Log, wake: make(chan struct{}, 1), due: map[*twin]time.Time{}}
+	if p.serial() != nil {
 		l.mayWrite = func(context.Context) error { return nil } // the cable decides
 	}
 	ctx, l.stop = context.WithCancel(ctx)
@@ -238,9 +254,19 @@ func (s *Service) linkFor(ctx context.Context, p *plan) *link {
 	return l
 }
 
+func (c Config) driverFor(p *plan) driver {
+	switch {
+	case p.spec.SNMP != nil:
+		return &snmpDriver{secret: c.Secret, connect: (*gosnmp.GoSNMP).Connect}
+	case p.spec.MQTT != nil:
+		return &mqttDriver{broker: c.Broker, latest: map[string]map[string]sample{}}
+	}
+	return newModbusDriver(modbus.Open)
+}
+
 // leads is asked before each write, because a leader that is cut off learns only later that it was replaced.
 func (s *Service) leads(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
 	if s.cfg.Role() != Leader {
 		return errNotLeader

@@ -105,11 +105,3 @@ func TestOnlyAConfirmedLeaderWrites(t *testing.T) {
 		t.Errorf("a stopped service answers with %v", err)
 	}
 }
-
-func TestOnlySerialPortsAreOpened(t *testing.T) {
-	for _, path := range []string{"/dev/null", t.TempDir()} {
-		if err := checkSerialPort(path); err == nil || !strings.Contains(err.Error(), "not a serial port") {
-			t.Errorf("%s: %v", path, err)
-		}
-	}
-}

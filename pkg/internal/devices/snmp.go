@@ -14,18 +14,21 @@ import (
 	"github.com/gosnmp/gosnmp"
 
 	"github.com/atollhq/atoll/internal/contract/device"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 const (
-	// oidsPerRequest keeps answers within the small datagrams that embedded agents send.
-	oidsPerRequest = 10
+	// printerErrors is hrPrinterDetectedErrorState. Its bits can look like text: "no toner, low toner" is the digit 0.
+	printerErrors = ".1.3.6.1.2.1.25.3.5.1.2."
 	// secretEvery is how soon a changed Secret is noticed.
 	secretEvery = 30 * time.Second
 )
 
-// snmpDriver speaks SNMP v2c and v3 with one agent.
+// snmpDriver speaks SNMP with one agent. Each request has one OID, because an agent fails or drops a whole request
+// for one object that it cannot deliver, and small agents take no more.
 type snmpDriver struct {
-	secret func(ctx context.Context, name string) (map[string][]byte, error)
+	secret  func(ctx context.Context, name string) (map[string][]byte, error)
+	connect func(*gosnmp.GoSNMP) error
 
 	agent    device.SNMP
 	login    snmpLogin
@@ -43,8 +46,10 @@ func loginOf(agent device.SNMP, data map[string][]byte) (snmpLogin, error) {
 	switch {
 	case agent.Version != "v3" && l.community == "":
 		return l, errors.New("the key community is missing")
-	case agent.Version == "v3" && (l.username == "" || l.authPassword == ""):
+	case agent.Version == "v3" && (l.username == "" || l.authPassword == "" && agent.AuthProtocol != "none"):
 		return l, errors.New("the key username or authPassword is missing")
+	case agent.AuthProtocol == "none" && l.authPassword+l.privPassword != "":
+		return l, errors.New("authProtocol none takes no password")
 	case agent.PrivProtocol != "" && l.privPassword == "":
 		return l, errors.New("the key privPassword is missing")
 	}
@@ -65,22 +70,36 @@ func (d *snmpDriver) refreshLogin(ctx context.Context, agent device.SNMP) error 
 		login, err = loginOf(agent, data)
 	}
 	if err != nil {
-		return fmt.Errorf("read Secret kube-system/%s: %w", agent.Secret, err)
+		return setupError{fmt.Errorf("read Secret kube-system/%s: %w; create or correct the Secret", agent.Secret, err)}
 	}
 	if !known || login != d.login {
 		d.close()
+	}
+	if !known {
+		d.types = map[string]gosnmp.Asn1BER{}
 	}
 	d.agent, d.login, d.loggedAt = agent, login, time.Now()
 	return nil
 }
 
-func (d *snmpDriver) open(ctx context.Context) error {
+// prepare leaves an open client. The client never repeats a request, which could be a write.
+func (d *snmpDriver) prepare(ctx context.Context, p *plan) error {
+	retry.Sleep(ctx, p.spec.Pause())
+	if err := d.refreshLogin(ctx, *p.spec.SNMP); err != nil || d.client != nil {
+		return err
+	}
 	host, portText := splitAddress(d.agent.Address, "161")
 	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil {
 		return err
 	}
-	c := &gosnmp.GoSNMP{Context: ctx, Target: host, Port: uint16(port), Timeout: answerTimeout, Version: gosnmp.Version2c, Community: d.login.community}
+	c := &gosnmp.GoSNMP{
+		Context: ctx, Target: host, Port: uint16(port), Transport: d.agent.Transport, Timeout: p.spec.Timeout(),
+		Version: gosnmp.Version2c, Community: d.login.community, ContextName: d.agent.Context,
+	}
+	if d.agent.Version == "v1" {
+		c.Version = gosnmp.Version1
+	}
 	if d.agent.Version == "v3" {
 		usm := &gosnmp.UsmSecurityParameters{
 			UserName: d.login.username, AuthenticationPassphrase: d.login.authPassword, PrivacyProtocol: gosnmp.NoPriv,
@@ -89,17 +108,19 @@ func (d *snmpDriver) open(ctx context.Context) error {
 			}[cmp.Or(d.agent.AuthProtocol, "SHA")],
 		}
 		c.Version, c.Community, c.SecurityModel, c.SecurityParameters, c.MsgFlags = gosnmp.Version3, "", gosnmp.UserSecurityModel, usm, gosnmp.AuthNoPriv
-		if d.login.privPassword != "" {
+		if d.agent.AuthProtocol == "none" {
+			c.MsgFlags, usm.AuthenticationProtocol = gosnmp.NoAuthNoPriv, gosnmp.NoAuth
+		} else if d.login.privPassword != "" {
 			c.MsgFlags, usm.PrivacyPassphrase = gosnmp.AuthPriv, d.login.privPassword
 			usm.PrivacyProtocol = map[string]gosnmp.SnmpV3PrivProtocol{
 				"DES": gosnmp.DES, "AES": gosnmp.AES, "AES192": gosnmp.AES192, "AES256": gosnmp.AES256, "AES192C": gosnmp.AES192C, "AES256C": gosnmp.AES256C,
 			}[cmp.Or(d.agent.PrivProtocol, "AES")]
 		}
 	}
-	if err := c.Connect(); err != nil {
+	if err := d.connect(c); err != nil {
 		return err
 	}
-	d.client, d.types = c, map[string]gosnmp.Asn1BER{}
+	d.client = c
 	return nil
 }
 
@@ -110,46 +131,34 @@ func (d *snmpDriver) close() {
 	}
 }
 
-func (d *snmpDriver) read(ctx context.Context, p *plan) (samples []sample, err error) {
-	if err = d.refreshLogin(ctx, *p.spec.SNMP); err == nil && d.client == nil {
-		err = d.open(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	for properties := range slices.Chunk(p.properties, oidsPerRequest) {
-		more, err := d.get(properties)
-		if err != nil {
-			d.close() // a v3 agent that has restarted must be discovered again
-			return samples, fmt.Errorf("%w; check the address and the credentials", withoutLocalPort(err))
-		}
-		samples = append(samples, more...)
-	}
-	return samples, nil
-}
+func (*snmpDriver) endCycle(*plan) {}
 
-func (d *snmpDriver) get(properties []device.Property) (samples []sample, err error) {
-	var oids []string
-	for _, p := range properties {
-		oids = append(oids, "."+strings.TrimPrefix(p.SNMP.OID, "."))
+func oidOf(p device.Property) string { return "." + strings.TrimPrefix(p.SNMP.OID, ".") }
+
+func (d *snmpDriver) read(ctx context.Context, p *plan, property device.Property) (sample, error) {
+	if err := d.prepare(ctx, p); err != nil {
+		return sample{}, err
 	}
-	answer, err := d.client.Get(oids)
-	if err != nil {
-		return nil, err
-	}
-	for i, p := range properties {
-		s := sample{at: time.Now()}
-		switch {
-		case answer.Error != gosnmp.NoError:
-			s.err = fmt.Errorf("the agent answers %s", answer.Error)
-		case len(answer.Variables) != len(oids) || answer.Variables[i].Name != oids[i]:
-			s.err = errors.New("the agent answers with another OID")
-		default:
-			s, d.types[p.SNMP.OID] = sampleOfVariable(p, answer.Variables[i], s.at), answer.Variables[i].Type
+	oid := oidOf(property)
+	answer, err := d.client.Get([]string{oid})
+	s := sample{at: time.Now()}
+	switch {
+	case err != nil:
+		d.close() // a v3 agent that has restarted must be discovered again
+		if errors.Is(err, gosnmp.ErrMaxRetriesExceeded) {
+			err = errors.New("request timed out")
 		}
-		samples = append(samples, s)
+		return sample{}, fmt.Errorf("%w; check the address and the credentials", withoutLocalPort(err))
+	case answer.Error == gosnmp.AuthorizationError:
+		s.err = fmt.Errorf("the agent answers %s; check the user's rights and spec.snmp.context", answer.Error)
+	case answer.Error != gosnmp.NoError:
+		s.err = fmt.Errorf("the agent answers %s", answer.Error)
+	case len(answer.Variables) != 1 || answer.Variables[0].Name != oid:
+		s.err = errors.New("the agent answers with another OID")
+	default:
+		s, d.types[oid] = sampleOfVariable(property, answer.Variables[0], s.at), answer.Variables[0].Type
 	}
-	return samples, nil
+	return s, nil
 }
 
 func sampleOfVariable(p device.Property, v gosnmp.SnmpPDU, at time.Time) sample {
@@ -157,33 +166,86 @@ func sampleOfVariable(p device.Property, v gosnmp.SnmpPDU, at time.Time) sample 
 	case nil:
 		return sample{at: at, err: fmt.Errorf("the agent answers %s for %s", v.Type, p.SNMP.OID)}
 	case []byte:
-		return sampleOfText(p, string(value), at)
+		return sampleOfOctets(p, value, at)
 	case float32, float64:
-		return sampleOfText(p, fmt.Sprint(value), at)
+		if raw := device.Number(fmt.Sprint(value)).Rat(); raw != nil {
+			return sampleOfNumber(p, raw, at)
+		}
+		return sample{at: at, err: fmt.Errorf("the device reports %v", value)}
 	case string: // an address or an OID
 		return sampleOfText(p, value, at)
 	}
-	return sample{value: scaled(p, new(big.Rat).SetInt(gosnmp.ToBigInt(v.Value))), at: at}
+	return sampleOfNumber(p, new(big.Rat).SetInt(gosnmp.ToBigInt(v.Value)), at)
 }
 
-// write uses the type with which the agent has answered.
-func (d *snmpDriver) write(_ context.Context, _ *plan, p device.Property, raw *big.Rat) error {
-	v := gosnmp.SnmpPDU{Name: p.SNMP.OID, Type: d.types[p.SNMP.OID]}
+func sampleOfOctets(p device.Property, octets []byte, at time.Time) sample {
+	switch encoding := p.SNMP.Encoding; {
+	case encoding == "" && p.Bit != nil:
+		// MIBs count bits from the left, and agents leave out trailing zero octets.
+		end := *p.Bit + cmp.Or(p.BitCount, 1)
+		padded := make([]byte, (end+7)/8)
+		copy(padded, octets)
+		octets, p.Bit = padded, new(8*uint(len(padded))-end)
+	case encoding == "hex":
+		return sampleOfText(p, strings.ReplaceAll(fmt.Sprintf("% x", octets), " ", ":"), at)
+	case encoding == "text" || encoding == "" && !strings.HasPrefix(oidOf(p), printerErrors):
+		s := sampleOfText(p, string(octets), at)
+		if s.err != nil && encoding == "" {
+			s.err = fmt.Errorf("%w (for binary values, set bit or snmp.encoding)", s.err)
+		}
+		return s
+	case len(octets) > 16:
+		return sample{at: at, err: fmt.Errorf("%d bytes are too many for a number", len(octets))}
+	case encoding == "littleEndian":
+		slices.Reverse(octets)
+	}
+	return sampleOfNumber(p, new(big.Rat).SetInt(new(big.Int).SetBytes(octets)), at)
+}
+
+func (d *snmpDriver) write(ctx context.Context, p *plan, property device.Property, raw *big.Rat, consent func() error) (WriteState, error) {
+	if err := d.prepare(ctx, p); err != nil {
+		return Pending, err
+	}
+	v, err := d.variableOf(property, raw)
+	if err == nil {
+		err = consent()
+	}
+	if err != nil {
+		return Pending, err
+	}
+	answer, err := d.client.Set([]gosnmp.SnmpPDU{v})
+	switch {
+	case err != nil:
+		d.close()
+		return Unknown, withoutLocalPort(err)
+	case answer.PDUType != gosnmp.GetResponse || answer.Error == gosnmp.NoError && len(answer.Variables) == 0:
+		return Unknown, errors.New("the agent's answer is no confirmation")
+	case answer.Error == gosnmp.NoError:
+		return Applied, nil
+	case answer.Error == gosnmp.UndoFailed || answer.Error == gosnmp.GenErr: // also a proxy's timeout
+		return Unknown, fmt.Errorf("the agent answers %s", answer.Error)
+	}
+	return Failed, fmt.Errorf("the agent answers %s", answer.Error)
+}
+
+// variableOf uses the model's type, or else the type with which the agent has answered.
+func (d *snmpDriver) variableOf(p device.Property, raw *big.Rat) (gosnmp.SnmpPDU, error) {
+	declared := map[string]gosnmp.Asn1BER{
+		"integer": gosnmp.Integer, "gauge": gosnmp.Gauge32, "timeTicks": gosnmp.TimeTicks, "string": gosnmp.OctetString,
+	}[p.SNMP.WriteType]
+	v := gosnmp.SnmpPDU{Name: oidOf(p), Type: cmp.Or(declared, gosnmp.Integer)}
+	if declared == 0 && !p.WriteOnly {
+		v.Type = d.types[v.Name]
+	}
 	switch n := raw.Num(); {
-	case d.client == nil:
-		return errors.New("the connection was lost")
 	case v.Type == gosnmp.Integer && device.Fits(n, 32, true):
 		v.Value = int(n.Int64())
 	case (v.Type == gosnmp.Gauge32 || v.Type == gosnmp.TimeTicks) && device.Fits(n, 32, false):
 		v.Value = uint32(n.Uint64())
 	case v.Type == gosnmp.OctetString:
-		v.Value = n.String()
+		v.Value = textOf(p, raw)
 	default:
-		return fmt.Errorf("an object of type %s cannot take %s", v.Type, n)
+		return v, fmt.Errorf("an object of type %s cannot take %s", v.Type, n)
 	}
-	answer, err := d.client.Set([]gosnmp.SnmpPDU{v})
-	if err == nil && answer.Error != gosnmp.NoError {
-		err = fmt.Errorf("the agent answers %s", answer.Error)
-	}
-	return withoutLocalPort(err)
+	return v, nil
 }

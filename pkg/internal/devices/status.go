@@ -22,7 +22,7 @@ type State string
 // The states. Each device has the first that applies.
 const (
 	Alarm    State = "Alarm"    // a limit is exceeded
-	Silent   State = "Silent"   // no reading for three cycles
+	Silent   State = "Silent"   // the device does not answer
 	Fault    State = "Fault"    // the declaration, a reading or a write fails
 	Starting State = "Starting" // this driver has no reading yet
 	OK       State = "OK"
@@ -45,7 +45,9 @@ const (
 	Pending WriteState = "pending"
 	Applied WriteState = "applied"
 	Expired WriteState = "expired"
-	Refused WriteState = "refused"
+	Refused WriteState = "refused" // by the site's checks
+	Failed  WriteState = "failed"  // the device has rejected the command
+	Unknown WriteState = "unknown" // the command may have reached the device, and is not sent again
 )
 
 // Twin is the live state of a device. It crosses releases between nodes: add fields, and never change what one means.

@@ -9,42 +9,17 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/atollhq/atoll/internal/contract/device"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
-const (
-	maxTextBytes    = 64
-	maxProblemBytes = 400
-)
-
-// sample is a driver's result for one property. The zero value means that there is no news.
-type sample struct {
-	value string
-	at    time.Time
-	err   error // the device answers, but not with a usable value
-}
-
-// sampleOfText takes a value that a device sends as text, which may be a number.
-func sampleOfText(p device.Property, text string, at time.Time) sample {
-	text = strings.TrimFunc(text, func(r rune) bool { return r == 0 || unicode.IsSpace(r) })
-	if raw := device.Number(text).Rat(); raw != nil {
-		return sample{value: scaled(p, raw), at: at}
-	}
-	text = strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return '?'
-		}
-		return r
-	}, prose.Truncate(text, maxTextBytes))
-	return sample{value: prose.Truncate(text, maxTextBytes), at: at}
-}
+const maxProblemBytes = 400
 
 // reading is a Reading with what only its driver knows.
 type reading struct {
 	Reading
+	polling
 	// readAt is zero for a value from an earlier driver. It has a monotonic clock, so setting the time freshens nothing.
 	readAt time.Time
 	err    error
@@ -53,18 +28,25 @@ type reading struct {
 // twin is what a node knows of a device that it drives. Its methods decide, and do no I/O.
 type twin struct {
 	started time.Time
+	line    *activity // of the link
 
 	mu        sync.Mutex
 	plan      *plan
 	readings  map[string]*reading
 	writes    map[string]*write
-	silence   error // of the last attempt
+	silence   error // of the last cycle, if no request was answered
 	wasSilent bool  // for the earlier driver, and until this one has an answer
+	// sharedUntil is the last time at which another driver may have had the device.
+	sharedUntil time.Time
+	retired     bool
+
+	cycles, answeredIn, silentCycles int
+	missedAt                         time.Time
 }
 
 // newTwin continues from the status of an earlier driver, whose values are bad until they have been read again.
 func newTwin(p *plan, earlier Status, now time.Time) *twin {
-	t := &twin{started: now, readings: map[string]*reading{}, writes: map[string]*write{}, wasSilent: earlier.Silent()}
+	t := &twin{started: now, line: &activity{}, readings: map[string]*reading{}, writes: map[string]*write{}, wasSilent: earlier.Silent()}
 	for name, r := range earlier.Reported {
 		t.readings[name] = &reading{Reading: r}
 	}
@@ -83,7 +65,7 @@ func (t *twin) follow(p *plan) bool {
 	t.plan = p
 	if p.invalid == "" { // a model that is missing for a moment must not cost the limits' timers
 		kept := map[string]*reading{}
-		for _, property := range p.properties {
+		for _, property := range p.readable {
 			kept[property.Name] = cmp.Or(t.readings[property.Name], &reading{})
 		}
 		t.readings = kept
@@ -98,23 +80,22 @@ func (t *twin) current() *plan {
 	return t.plan
 }
 
-// observe takes the result of a cycle with plan p: a sample for each property, or why the device did not answer.
-func (t *twin) observe(p *plan, samples []sample, silence error) {
+// observe takes the answer to a request that was made with plan p.
+func (t *twin) observe(p *plan, property device.Property, s sample) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.silence = silence
-	for i, s := range samples {
-		property := p.properties[i]
-		r := t.readings[property.Name]
-		if r == nil || s.at.IsZero() || t.plan.modelObject != p.modelObject {
-			continue
-		}
-		number := device.Number(s.value).Rat()
-		t.wasSilent = false
-		if r.readAt, r.err = s.at, cmp.Or(s.err, implausible(property, s.value, number)); r.err == nil {
-			r.Value, r.Time = s.value, s.at.UTC().Truncate(time.Second)
-			r.checkLimit(property.Limit, number, s.at)
-		}
+	r := t.readings[property.Name]
+	if r == nil || t.plan.modelObject != p.modelObject {
+		return
+	}
+	if t.answered(r); s.at.IsZero() {
+		return
+	}
+	number := device.Number(s.value).Rat()
+	t.wasSilent = false
+	if r.readAt, r.err = s.at, cmp.Or(s.err, implausible(property, s.value, number)); r.err == nil {
+		r.Value, r.Time = s.value, s.at.UTC().Truncate(time.Second)
+		r.checkLimit(property.Limit, number, s.at)
 	}
 }
 
@@ -123,7 +104,7 @@ func implausible(p device.Property, value string, number *big.Rat) error {
 	switch {
 	case value == "":
 		return errors.New("the value is empty")
-	case number == nil && (p.Limit != nil || p.Writable || p.Minimum+p.Maximum != "" || p.Scale().Cmp(big.NewRat(1, 1)) != 0):
+	case number == nil && p.Numeric():
 		return fmt.Errorf("%q is not a number", value)
 	case number != nil && !p.Writable && device.Outside(number, p.Minimum, p.Maximum):
 		return fmt.Errorf("%s is outside the model's minimum and maximum", value)
@@ -144,14 +125,6 @@ func (r *reading) checkLimit(limit *device.Limit, number *big.Rat, at time.Time)
 	r.Alarm = r.Alarm || at.Sub(r.OutsideSince) >= lasting
 }
 
-// staleAfter lets one cycle fail, and leaves half a cycle for the news to reach the status.
-func (p *plan) staleAfter() time.Duration { return p.spec.Interval() * 5 / 2 }
-
-// fresh is evaluated whenever somebody looks, so a driver that hangs cannot leave a value good.
-func (t *twin) fresh(r *reading, now time.Time) bool {
-	return !r.readAt.IsZero() && now.Sub(r.readAt) < t.plan.staleAfter()
-}
-
 func (t *twin) view(node string, now time.Time) Twin {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -159,13 +132,13 @@ func (t *twin) view(node string, now time.Time) Twin {
 	s := Status{State: OK, Time: now.UTC().Truncate(time.Second), Node: node, Reported: map[string]Reading{}, Desired: t.desired()}
 	var values, alarms, faults []string
 	units := map[string]string{}
-	answers, overdue := false, now.Sub(t.started) >= p.staleAfter()
+	answers := false
 	for name, r := range t.readings {
 		shown := r.Reading
 		shown.Quality = Bad
 		s.Reported[name] = shown
 	}
-	for _, property := range p.properties {
+	for _, property := range p.readable {
 		r := t.readings[property.Name]
 		fresh, shown := t.fresh(r, now), s.Reported[property.Name]
 		switch answers = answers || fresh; {
@@ -173,10 +146,12 @@ func (t *twin) view(node string, now time.Time) Twin {
 			shown.Quality = Good
 		case fresh:
 			faults = append(faults, property.Name+": "+r.err.Error())
-		case overdue:
-			faults = append(faults, property.Name+" is not reported")
-		default:
+		case r.readAt.IsZero() && !t.overdue(r, t.started, now):
 			s.State = Starting
+		case r.missErr != nil:
+			faults = append(faults, property.Name+": "+r.missErr.Error())
+		default:
+			faults = append(faults, property.Name+" is not reported")
 		}
 		if shown.Alarm = shown.Alarm && property.Limit != nil; shown.Alarm {
 			alarms = append(alarms, alarmText(property, r.Value))
@@ -186,11 +161,13 @@ func (t *twin) view(node string, now time.Time) Twin {
 		}
 		s.Reported[property.Name], values = shown, append(values, valueText(property, shown))
 	}
-	faults = append(append(faults, p.mistakes...), t.writeFaults()...)
+	faults = append(append(faults, p.mistakes...), t.writeFaults(now)...)
 	switch {
 	case p.invalid != "":
 		s.State, s.Problem = Fault, p.invalid
-	case !answers && (overdue || t.wasSilent):
+	case errors.As(t.silence, new(setupError)):
+		s.State, s.Problem = Fault, t.silence.Error()
+	case !answers && (s.State != Starting || t.wasSilent):
 		s.State, s.Problem = Silent, noAnswer
 		if t.silence != nil {
 			s.Problem += ": " + t.silence.Error()

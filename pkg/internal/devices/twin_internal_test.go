@@ -71,11 +71,12 @@ func (b *bench) planWith(setpoint, manager string) *plan {
 // read lets time pass and has the device answer. It returns the number of writes, which all succeed.
 func (b *bench) read(after time.Duration, temperature, setpoint string) int {
 	b.now = b.now.Add(after)
-	b.observe(b.plan, []sample{{value: temperature, at: b.now}, {value: setpoint, at: b.now}}, nil)
-	b.expire(b.began, b.now)
+	b.observe(b.plan, b.plan.properties[0], sample{value: temperature, at: b.now})
+	b.observe(b.plan, b.plan.properties[1], sample{value: setpoint, at: b.now})
+	b.expire(b.began.Add(-time.Second), b.now)
 	due := b.due(b.plan, b.now)
 	for _, c := range due {
-		b.wrote(c, nil, b.now)
+		b.wrote(c, Applied, b.send(c, b.now), b.now)
 	}
 	return len(due)
 }
@@ -145,7 +146,7 @@ func TestWhichValuesAreWritten(t *testing.T) {
 		"by hand, out of range":         {"-26", "kubectl-patch", nil, 0, 0, Refused},
 		"by hand, a day later":          {"4", "kubectl-patch", nil, day, 0, Expired},
 		"by hand, with the clock back":  {"4", "kubectl-patch", nil, -time.Hour, 0, Expired},
-		"by hand, before a power cut":   {"4", "kubectl-patch", func(b *bench) { b.began = b.now.Add(time.Second) }, time.Second, 0, Expired},
+		"by hand, before a power cut":   {"4", "kubectl-patch", func(b *bench) { b.began = b.now.Add(time.Second) }, time.Second, 0, Unknown},
 		"by hand, changed at the panel": {"4", "kubectl-patch", func(b *bench) { b.read(0, "1", "2"); b.takeOver() }, time.Minute, 0, Applied},
 		"by hand, and another field a day later": {"4", "kubectl-patch", func(b *bench) {
 			b.now = b.now.Add(day)
@@ -207,9 +208,12 @@ func TestFieldOf(t *testing.T) {
 		{`{"a": null}`, "a", "the value is null"}, {`{}`, "a", "the message lacks the field a"}, {`online`, "a", "the message is not JSON"},
 		{`{"a": [{"b": 1}, {"b": 2}]}`, "a.1.b", "2"}, {`{"a": [{"b": 1}]}`, "a[0].b", "1"}, {`{"a": [1]}`, "a.1", "the message lacks the field a.1"},
 		{`{"0": 5}`, "0", "5"}, {"off", "", "0"}, {`{"state": "ON"}`, "state", "1"},
+		{`{"1.8.0": 5}`, "1.8.0", "5"}, {`{"1.8.0": 5}`, `1\.8\.0`, "5"}, {`{"air": {"PM2.5": [7]}}`, "air.PM2.5[0]", "7"},
+		{`{"a.b": 1, "a": {"b": 2}}`, "a.b", "2"}, {`{"a.b": 1, "a": {"b": 2}}`, `["a.b"]`, "1"},
+		{`{"a": nan, "info": "nan"}`, "info", "nan"}, {`{"a": -Infinity}`, "a", "the value is null"}, {`{"a": 4.50}`, "a", "4.5"},
 	} {
 		got, err := fieldOf([]byte(row[0]), row[1])
-		if err != nil {
+		if got = sampleOfText(device.Property{MQTT: &device.Message{}}, got, time.Time{}).value; err != nil {
 			got = err.Error()
 		}
 		if got != row[2] {
