@@ -2,6 +2,7 @@ package render
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -97,6 +98,11 @@ func (w *work) warnOfLocalData(s *place, objects []placed) {
 		if !o.is("apps", "Deployment") && !o.is("apps", "StatefulSet") || o.annotation(localDataMarker) == "accepted" {
 			continue
 		}
+		if path := unpinnedHostData(o.data); path != "" {
+			w.warnOf(namedFinding(o.object, nil,
+				fmt.Sprintf("writes to the node's %s and may run on any node: on another node it starts without those files", path),
+				fmt.Sprintf("use a claim with storageClassName: %s, or annotate the %s with `%s: accepted`", volumeapi.ClassName, o.kind(), localDataMarker)))
+		}
 		claims := slices.Concat(claimsIn(o.data), mountedClaims(o, objects))
 		i := slices.IndexFunc(claims, isLocal)
 		if i < 0 {
@@ -122,4 +128,38 @@ func mountedClaims(workload placed, objects []placed) (claims []map[string]any) 
 		}
 	}
 	return claims
+}
+
+// systemPath matches the host paths that hold a node's devices, sockets, settings and logs, and not an app's data.
+var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|tmp|etc|lib|var/(run|log|lib/kubelet))(/|$)|$)`)
+
+// unpinnedHostData returns a host path that a workload mounts writable, unless the workload chooses its node.
+func unpinnedHostData(workload map[string]any) string {
+	pod, _ := dryrun.At(workload, []string{"spec", "template", "spec"}).(map[string]any)
+	if pod["nodeName"] != nil || dryrun.At(pod, []string{"affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution"}) != nil {
+		return ""
+	}
+	selector, _ := pod["nodeSelector"].(map[string]any)
+	for label := range selector {
+		if label != "kubernetes.io/os" && label != "kubernetes.io/arch" {
+			return ""
+		}
+	}
+	written := map[string]bool{}
+	containers, _ := pod["containers"].([]any)
+	for _, container := range containers {
+		mounts, _ := dryrun.At(container, []string{"volumeMounts"}).([]any)
+		for _, mount := range mounts {
+			if dryrun.At(mount, []string{"readOnly"}) != true {
+				written[textAt(mount, "name")] = true
+			}
+		}
+	}
+	volumes, _ := pod["volumes"].([]any)
+	for _, volume := range volumes {
+		if path := textAt(volume, "hostPath", "path"); path != "" && written[textAt(volume, "name")] && !systemPath.MatchString(path) {
+			return path
+		}
+	}
+	return ""
 }

@@ -112,3 +112,21 @@ func TestStorageThatNoSiteCanProvide(t *testing.T) {
 		expectText(t, name, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", row.after), sites, previous), row.want...)
 	}
 }
+
+func TestHostDataInThePlan(t *testing.T) {
+	const warned = "writes to the node's /srv/db"
+	const manifest = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: db}, spec: {selector: {matchLabels: {a: b}},
+  template: {metadata: {labels: {a: b}}, spec: {nodeSelector: {kubernetes.io/os: linux},
+    containers: [{name: db, image: "db:1", volumeMounts: [{name: v, mountPath: /d, readOnly: false}]}],
+    volumes: [{name: v, hostPath: {path: /srv/db}}]}}}}`
+	for name, row := range map[string]struct{ from, to, want string }{
+		"on any node": {"", "", warned},
+		"pinned":      {"io/os", "io/hostname", "!writes to"},
+		"read-only":   {"false", "true", "!writes to"},
+		"a socket":    {"/srv/db", "/run/dbus", "!writes to"},
+	} {
+		files := repoOf("a/app.yaml", "namespace: db\nnamespaceLabels: {pod-security.kubernetes.io/enforce: privileged}",
+			"a/m.yaml", strings.Replace(manifest, row.from, row.to, 1))
+		expectText(t, name, outcomeOf(files, []render.Site{{Name: "s", Nodes: 3}}, render.Index{}), row.want, "!refused")
+	}
+}
