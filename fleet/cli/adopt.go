@@ -27,6 +27,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -98,8 +99,9 @@ func connectCluster(c *cli.Context) (*adopt.Cluster, error) {
 	if path == "" {
 		return nil, argument.Wrong(remedy.Wrap(errors.New("no cluster is named"), "add --cluster-kubeconfig FILE; --kubeconfig names the hub"))
 	}
-	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(&clientcmd.ClientConfigLoadingRules{ExplicitPath: path},
-		&clientcmd.ConfigOverrides{CurrentContext: c.String("cluster-context")}).ClientConfig()
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(&clientcmd.ClientConfigLoadingRules{ExplicitPath: path},
+		&clientcmd.ConfigOverrides{CurrentContext: c.String("cluster-context")})
+	config, err := yamlfile.Load(path, loader.ClientConfig)
 	if err != nil {
 		return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("read the cluster's kubeconfig: %w", err), "check it with `kubectl --kubeconfig %s get nodes`", path))
 	}

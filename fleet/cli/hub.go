@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -84,12 +85,16 @@ func hubFile(c *cli.Context) (string, error) {
 	return filepath.Abs(path)
 }
 
+func readKubeconfig(path string) (*rest.Config, error) {
+	return yamlfile.Load(path, func() (*rest.Config, error) { return clientcmd.BuildConfigFromFlags("", path) })
+}
+
 func hubConfig(c *cli.Context) (*rest.Config, error) {
 	path, err := hubFile(c)
 	if err != nil {
 		return nil, err
 	}
-	config, err := clientcmd.BuildConfigFromFlags("", path)
+	config, err := readKubeconfig(path)
 	if err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("read %s: %w", path, err), "log in again with `atoll fleet login`")
 	}

@@ -16,6 +16,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -92,7 +93,7 @@ func siteNames(c *cli.Context, h *hubclient.Client) ([]string, error) {
 
 // sitesConfig makes contexts for sites out of the credentials for the hub in file.
 func sitesConfig(file string, names []string, namespace string) (*clientcmdapi.Config, error) {
-	login, err := clientcmd.LoadFromFile(file)
+	login, err := yamlfile.Load(file, func() (*clientcmdapi.Config, error) { return clientcmd.LoadFromFile(file) })
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", file, err)
 	}

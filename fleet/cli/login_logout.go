@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/ssoapi"
@@ -65,7 +64,7 @@ func fleetLogout(s Streams) *cli.Command {
 }
 
 func endAtHub(ctx context.Context, kubeconfig, token string) error {
-	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	config, err := readKubeconfig(kubeconfig)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", kubeconfig, err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -59,11 +60,7 @@ func fleetSecret(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					r, err := recipientOf(c)
-					if err != nil {
-						return err
-					}
-					return encryptFile(s, file, append(hubKeys(s, r), c.StringSlice("recipient")...), c.String("encrypted-regex"))
+					return encryptFile(c, s, file)
 				},
 			},
 		},
@@ -73,7 +70,7 @@ func fleetSecret(s Streams) *cli.Command {
 // mostManifest bounds a file that is encrypted.
 const mostManifest = 4 << 20
 
-func encryptFile(s Streams, file string, recipients []string, keys string) error {
+func encryptFile(c *cli.Context, s Streams, file string) error {
 	in, mode := s.In, os.FileMode(0o644)
 	if file != "-" {
 		f, err := os.Open(file)
@@ -93,7 +90,14 @@ func encryptFile(s Streams, file string, recipients []string, keys string) error
 	if len(text) > mostManifest {
 		return fmt.Errorf("%s has more than %d bytes", file, mostManifest)
 	}
-	out, err := secrets.Encrypt(text, recipients, keys, time.Now())
+	if bad := yamlfile.Check(text); bad != nil {
+		return bad.Err(file)
+	}
+	r, err := recipientOf(c)
+	if err != nil {
+		return err
+	}
+	out, err := secrets.Encrypt(text, append(hubKeys(s, r), c.StringSlice("recipient")...), c.String("encrypted-regex"), time.Now())
 	if err != nil {
 		return remedy.Wrap(fmt.Errorf("encrypt %s: %w", file, err), "write a Secret with stringData; for Helm values, pass --encrypted-regex '.*'")
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
@@ -114,7 +113,7 @@ func moveEnd(c *cli.Context, own *hubclient.Client, name, site string) (none hub
 		}
 		return own.MoveEnd(name, site), nil
 	}
-	config, err := clientcmd.BuildConfigFromFlags("", path)
+	config, err := readKubeconfig(path)
 	if err != nil {
 		return none, fmt.Errorf("read %s: %w", path, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
 // buildHelm renders a chart as `helm install` would on a site of the fleet. A chart whose output differs by site gives a
@@ -27,6 +28,10 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 	files, err := helmchart.ReadDir(v.files, v.path, skip...)
 	if err != nil {
 		return repo.Findings{engineFinding(v.app, err)}
+	}
+	unreadable, overLimit := checkChartYAML(v, files)
+	if overLimit && !r.Accepted {
+		return unreadable
 	}
 	layers, findings := readValues(fleet, v)
 	if len(findings) > 0 {
@@ -42,7 +47,9 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 		SkipKubeVersion: r.Accepted, SkipSchema: r.Accepted || slices.Contains(v.app.Allow.Schema, helmchart.SchemaFile),
 	}
 	preview, findings := r.previewChart(ctx, v, request, layers)
-	if len(findings) > 0 {
+	if len(findings) > 0 && len(unreadable) > 0 {
+		return unreadable // Helm's parser decides what is a syntax error, but names no cause
+	} else if len(findings) > 0 {
 		return findings
 	}
 	if secrets.EncryptedValues(preview.Defaults) != nil && !r.Accepted {
@@ -57,6 +64,22 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 	v.helm.siteOnly = preview.Generates || slices.ContainsFunc(layers, valuesLayer.encrypted)
 	v.helm.atSite = v.helm.siteOnly || preview.Varies
 	return takeDocuments(v, preview.Output)
+}
+
+// chartYAML matches the files that Helm parses when it loads a chart and its unpacked subcharts.
+var chartYAML = regexp.MustCompile(`^(charts/[^/]+/)*((Chart|requirements)\.(yaml|lock)|values\.yaml)$`)
+
+func checkChartYAML(v *variant, files []wire.ChartFile) (findings repo.Findings, overLimit bool) {
+	for _, f := range files {
+		if !chartYAML.MatchString(f.Name) {
+			continue
+		}
+		if p := yamlfile.Check(append([]byte(f.Text), f.Data...)); p != nil {
+			findings = append(findings, repo.Finding{File: templatePath(v, "chart/"+f.Name), Line: p.Line, Text: p.Text, Try: p.Try})
+			overLimit = overLimit || p.OverLimit
+		}
+	}
+	return findings, overLimit
 }
 
 // templatePath turns chart/templates/x.yaml into a path of the repository.

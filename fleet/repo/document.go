@@ -1,12 +1,8 @@
 package repo
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,14 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atollhq/atoll/fleet/secrets"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/config"
-)
-
-// Limits of one YAML file. They are far above what people write, and keep a file from costing more than it is worth.
-const (
-	maxDocuments = MaxSites
-	maxNodes     = 500_000 // plus one for every four bytes, so that only aliases reach the limit
-	maxDepth     = 100
 )
 
 // Document is one YAML document with the place of everything in it.
@@ -33,81 +23,34 @@ type Document struct {
 // ParseYAML splits a file into documents. Aliases are resolved (within limits), so that what follows never sees one.
 // The comments that sops encrypts as items of lists are dropped.
 func ParseYAML(file string, data []byte) ([]Document, Findings) {
-	dec := yaml.NewDecoder(bytes.NewReader(withoutInnerMarks(data)))
 	var docs []Document
-	budget := maxNodes + len(data)/4
-	for {
-		var n yaml.Node
-		err := dec.Decode(&n)
-		if errors.Is(err, io.EOF) {
-			return docs, nil
-		}
-		if err != nil {
-			if f, found := encodingFinding(file, data); found {
-				return docs, Findings{f}
-			}
-			return docs, Findings{withInvisibleCause(syntaxFinding(file, err), data)}
-		}
-		if len(docs) == maxDocuments {
-			return docs, Findings{{File: file, Line: n.Line, Text: fmt.Sprintf("more than %d documents", maxDocuments), Try: "split the file"}}
-		}
-		if n.Kind != yaml.DocumentNode || len(n.Content) != 1 {
-			docs = append(docs, Document{File: file})
-			continue
-		}
-		root, err := plain(n.Content[0], &budget, 0)
-		if err != nil {
-			return docs, Findings{{File: file, Line: n.Content[0].Line, Text: err.Error(), Try: "write it with less nesting and fewer aliases"}}
-		}
+	p := yamlfile.Each(data, func(root *yaml.Node) {
+		root = plain(root)
 		secrets.DropCommentNodes(root)
 		docs = append(docs, Document{File: file, Root: root})
+	})
+	if p != nil {
+		return docs, Findings{{File: file, Line: p.Line, Text: p.Text, Try: p.Try}}
 	}
+	return docs, nil
 }
 
-var yamlLine = regexp.MustCompile(`(?:^|: )line (\d+): `)
-
-func syntaxFinding(file string, err error) Finding {
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	f := Finding{File: file, Text: "not YAML: " + text, Try: "mind indentation, colons and quotes around this line"}
-	if m := yamlLine.FindStringSubmatch(text); m != nil {
-		f.Line, _ = strconv.Atoi(m[1])
-		f.Text = "not YAML: " + strings.Replace(text, strings.TrimPrefix(m[0], ": "), "", 1)
-	}
-	return f
-}
-
-// plain copies a tree without aliases and merge keys' indirections. It stops where aliases of aliases would grow without bounds.
-func plain(n *yaml.Node, budget *int, depth int) (*yaml.Node, error) {
-	if *budget--; *budget < 0 {
-		return nil, fmt.Errorf("more than %d values, aliases counted", maxNodes)
-	}
-	if depth > maxDepth {
-		return nil, fmt.Errorf("nested deeper than %d", maxDepth)
-	}
-	if n.Kind == yaml.AliasNode {
-		if n.Alias == nil {
-			return nil, errors.New("an alias of nothing")
-		}
-		c, err := plain(n.Alias, budget, depth+1)
-		if err != nil {
-			return nil, err
-		}
+// plain copies a tree without aliases and merge keys' indirections. yamlfile has bounded the result.
+func plain(n *yaml.Node) *yaml.Node {
+	if n.Alias != nil {
+		c := plain(n.Alias)
 		c.Line, c.Column = n.Line, n.Column
-		return c, nil
+		return c
 	}
 	c := *n
 	c.Content = make([]*yaml.Node, 0, len(n.Content))
 	for _, child := range n.Content {
-		p, err := plain(child, budget, depth+1)
-		if err != nil {
-			return nil, err
-		}
-		c.Content = append(c.Content, p)
+		c.Content = append(c.Content, plain(child))
 	}
 	if c.Kind == yaml.MappingNode {
 		mergeKeys(&c)
 	}
-	return &c, nil
+	return &c
 }
 
 // mergeKeys does what "<<" asks for: keys that the mapping has itself win.

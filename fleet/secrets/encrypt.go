@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"filippo.io/age"
 	"filippo.io/age/armor"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
 // EncryptedKeys are the fields that Encrypt encrypts: what a Secret hides.
@@ -38,20 +41,11 @@ func Encrypt(manifest []byte, recipients []string, keys string, now time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	var docs []*yaml.Node
-	for d := yaml.NewDecoder(bytes.NewReader(manifest)); ; {
-		var n yaml.Node
-		err := d.Decode(&n)
-		if err != nil && err.Error() == "EOF" {
-			break
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read the manifest: %w", err)
-		}
-		if len(n.Content) == 1 && n.Content[0].Kind == yaml.MappingNode {
-			docs = append(docs, n.Content[0])
-		}
+	docs, bad := yamlfile.Read(manifest)
+	if bad != nil {
+		return nil, fmt.Errorf("read the manifest: %w", bad.Err(""))
 	}
+	docs = slices.DeleteFunc(docs, func(n *yaml.Node) bool { return n.Kind != yaml.MappingNode })
 	if len(docs) == 0 {
 		return nil, errors.New("read the manifest: it holds no object")
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -101,14 +101,13 @@ func parseDotenv(text string) (*file, error) {
 
 func parseYAML(data []byte) (*file, error) {
 	f := &file{}
-	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
-		var document yaml.Node
-		if err := decoder.Decode(&document); errors.Is(err, io.EOF) && f.documents != nil {
-			return f, nil
-		} else if err != nil {
-			return nil, errNotEncrypted
-		}
-		root := document.Content[0]
+	roots, bad := yamlfile.Read(data)
+	if bad != nil && bad.OverLimit {
+		return nil, bad.Err("")
+	} else if bad != nil {
+		return nil, errNotEncrypted
+	}
+	for _, root := range roots {
 		if root.ShortTag() == "!!null" {
 			continue
 		}
@@ -126,6 +125,10 @@ func parseYAML(data []byte) (*file, error) {
 		_ = eachCipherNode(root, nil, func(*yaml.Node, []string) error { f.encrypted = true; return nil }) // never fails
 		f.documents = append(f.documents, root)
 	}
+	if f.documents == nil {
+		return nil, errNotEncrypted
+	}
+	return f, nil
 }
 
 // eachCipherNode visits the encrypted values of a document, with the keys that lead to each.

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/internal/contract/gateway/crd"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -70,9 +71,9 @@ func gatewayAPIConfig(c *cli.Context) (*rest.Config, error) {
 		}
 		file = pki.PathsIn(dir).AdminKubeconfig
 	}
-	cfg, err := clientcmd.BuildConfigFromFlags("", file)
+	cfg, err := yamlfile.Load(file, func() (*rest.Config, error) { return clientcmd.BuildConfigFromFlags("", file) })
 	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("read the kubeconfig: %w", err), "run this with sudo on a server, or set --kubeconfig")
+		return nil, remedy.Wrap(fmt.Errorf("read the kubeconfig %s: %w", file, err), "run this with sudo on a server, or set --kubeconfig")
 	}
 	cfg.Timeout = time.Minute
 	return cfg, nil

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -118,20 +118,16 @@ func readBounded(path string) ([]byte, fs.FileMode, error) {
 // parseFile turns YAML into entries. It knows the shape of a configuration (a mapping to scalars, lists of scalars or
 // mappings of scalars), not the names in it.
 func parseFile(path string, data []byte) ([]entry, error) {
-	var doc yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
+	roots, bad := yamlfile.Read(data)
+	switch {
+	case bad != nil:
+		return nil, &problem{"config", bad.Err(path)}
+	case len(roots) == 0:
 		return nil, nil // empty, or nothing but comments
-	} else if err != nil {
-		return nil, syntaxError(path, err)
-	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		if err != nil {
-			return nil, syntaxError(path, err)
-		}
+	case len(roots) > 1:
 		return nil, problemf("config", "remove the line with --- and what follows it, or make a drop-in of it", "%s has more than one YAML document", path)
 	}
-	top := doc.Content[0]
+	top := roots[0]
 	if top.Kind == yaml.ScalarNode && top.Tag == "!!null" {
 		return nil, nil
 	}
@@ -152,16 +148,6 @@ func parseFile(path string, data []byte) ([]entry, error) {
 		entries = append(entries, e)
 	}
 	return entries, errors.Join(errs...)
-}
-
-// syntaxError gives the line that the YAML library names in its text.
-func syntaxError(path string, err error) error {
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	if rest, ok := strings.CutPrefix(text, "line "); ok {
-		line, what, _ := strings.Cut(rest, ": ")
-		return problemf("config", "correct the YAML in that line or the one before; indent with spaces and quote values with a colon in them", "%s:%s: %s", path, line, what)
-	}
-	return problemf("config", "correct the YAML of that file", "%s: %s", path, text)
 }
 
 func parseEntry(path string, key, value *yaml.Node) (entry, error) {

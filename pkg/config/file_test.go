@@ -45,9 +45,9 @@ func TestWrongFiles(t *testing.T) {
 		{"tag", "debug: !!str true\n", []string{"config.yaml:1: debug uses an anchor, alias or tag"}},
 		{"merge key", "<<: {debug: true}\n", []string{"expected the name of a setting"}},
 		{"key that is no text", "[a]: b\n", []string{"config.yaml:1: expected the name of a setting"}},
-		{"bad indent", "debug: true\n tls-san: a\n", []string{"config.yaml:2:", "correct the YAML"}},
-		{"tab", "tls-san:\n\t- a\n", []string{"config.yaml:2:", "correct the YAML"}},
-		{"not UTF-8", "debug: \xff\xfe\n", []string{"correct the YAML"}},
+		{"bad indent", "debug: true\n tls-san: a\n", []string{"config.yaml:2:", "mind indentation"}},
+		{"tab", "tls-san:\n\t- a\n", []string{"config.yaml:2:", "indent with spaces"}},
+		{"not UTF-8", "debug: \xff\xfe\n", []string{"save the file as UTF-8"}},
 		{"secret of the wrong shape is not quoted", "token: [hush, hush2]\n", []string{"config.yaml:1: token: expected a text"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {

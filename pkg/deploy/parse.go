@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -79,11 +81,20 @@ func (p *parser) fail(doc, line int, object string, err error) {
 }
 
 func (p *parser) yaml(data []byte) {
+	if bad := yamlfile.Check(data); bad != nil && bad.OverLimit { // the documents share the limits
+		p.fail(0, bad.Line, "", bad.Err(""))
+		return
+	}
 	for i, part := range split(data) {
-		raw, err := yaml.YAMLToJSONStrict(part.text)
+		var raw []byte
+		err := yamlfile.Guard(part.text, func() (err error) {
+			raw, err = yaml.YAMLToJSONStrict(part.text)
+			return err
+		})
 		if err != nil {
+			try := cmp.Or(remedy.Of(err), "correct the file")
 			line, err := inFile(err, part.line)
-			p.fail(i+1, line, "", remedy.Wrap(err, "correct the file; the objects of its last good version stay as they are"))
+			p.fail(i+1, line, "", remedy.Wrap(err, "%s; the objects of the file's last good version stay as they are", try))
 			continue
 		}
 		p.object(i+1, part.line, raw)

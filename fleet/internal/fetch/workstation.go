@@ -18,6 +18,8 @@ import (
 	"helm.sh/helm/v4/pkg/helmpath"
 	"oras.land/oras-go/v2/registry/remote/auth"
 	"oras.land/oras-go/v2/registry/remote/credentials"
+
+	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
 // Environment variables that move the files of a workstation.
@@ -71,6 +73,9 @@ func readHostsFile(file string) ([]Host, error) {
 		return nil, errNoHostsFile
 	} else if err != nil {
 		return nil, err
+	}
+	if bad := yamlfile.Check(data); bad != nil {
+		return nil, bad.Err("")
 	}
 	var content struct {
 		Hosts []hostEntry `yaml:"hosts"`
@@ -141,7 +146,7 @@ func helmRepositories() []Host {
 			CAFile   string `yaml:"caFile"`
 		} `yaml:"repositories"`
 	}
-	if err != nil || yaml.Unmarshal(data, &content) != nil {
+	if err != nil || yamlfile.Check(data) != nil || yaml.Unmarshal(data, &content) != nil {
 		return nil
 	}
 	var hosts []Host

@@ -15,6 +15,8 @@ import (
 	"slices"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
 // Name is the file's path in a fleet repository.
@@ -94,7 +96,7 @@ func Parse(data []byte) (Lock, error) {
 	var head struct {
 		Version int `yaml:"lock"`
 	}
-	if err := yaml.Unmarshal(data, &head); err != nil {
+	if err := yamlfile.Guard(data, func() error { return yaml.Unmarshal(data, &head) }); err != nil {
 		return Lock{}, err
 	}
 	if head.Version > Version {

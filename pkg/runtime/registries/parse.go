@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/config"
 )
 
@@ -20,21 +19,20 @@ const maxEntries = 1000
 // parse reads the YAML strictly: what is not known is an error with its line and the nearest name. It does not check the values.
 func parse(file string, data []byte) (Config, error) {
 	r := &reader{file: file}
-	var doc yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
-		return Config{}, nil
-	} else if err != nil {
-		return Config{}, r.syntax(err)
-	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		if err != nil {
-			return Config{}, r.syntax(err)
+	roots, bad := yamlfile.Read(data)
+	switch {
+	case bad != nil:
+		if bytes.Contains(data, []byte(" *:")) {
+			bad.Try += `; put quotes around "*"`
 		}
+		return Config{}, place{file, max(bad.Line, 1)}.wrong(bad.Try, "%s", bad.Text)
+	case len(roots) == 0:
+		return Config{}, nil
+	case len(roots) > 1:
 		return Config{}, place{file, 1}.wrong("remove the line with --- and what follows it", "the file has more than one YAML document")
 	}
 	c := Config{}
-	r.mapping(doc.Content[0], "the file", []string{"mirrors", "configs"}, func(name string, _, v *yaml.Node) {
+	r.mapping(roots[0], "the file", []string{"mirrors", "configs"}, func(name string, _, v *yaml.Node) {
 		switch name {
 		case "mirrors":
 			c.Mirrors = map[string]Mirror{}
@@ -55,17 +53,6 @@ type reader struct {
 
 func (r *reader) wrong(n *yaml.Node, try, format string, args ...any) {
 	r.errs = append(r.errs, place{r.file, n.Line}.wrong(try, format, args...))
-}
-
-func (r *reader) syntax(err error) error {
-	const try = `correct the YAML there or in the line before: indent with spaces, and put quotes around "*"`
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	if rest, ok := strings.CutPrefix(text, "line "); ok {
-		number, what, _ := strings.Cut(rest, ": ")
-		line, _ := strconv.Atoi(number)
-		return place{r.file, line}.wrong(try, "%s", what)
-	}
-	return place{r.file, 1}.wrong(try, "%s", text)
 }
 
 func (r *reader) mirror(host string, key, value *yaml.Node) Mirror {

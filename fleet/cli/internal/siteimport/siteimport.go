@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/cli/internal/inventory"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -137,6 +138,9 @@ func readTarget(files fs.FS, target string) (map[string]string, error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n") // Git converts line endings on Windows
 	if !strings.HasPrefix(text, marker) {
 		return nil, remedy.Wrap(fmt.Errorf("%s exists, and was not written by an import", target), "name another file with --to")
+	}
+	if bad := yamlfile.Check(data); bad != nil {
+		return nil, bad.Err(target)
 	}
 	docs := map[string]string{}
 	for _, text := range strings.Split(text+"\n", "\n---\n")[1:] {

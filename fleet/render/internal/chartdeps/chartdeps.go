@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
 	"github.com/atollhq/atoll/fleet/render/internal/layerfs"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -134,7 +135,7 @@ type manifest struct {
 func readManifest(files fs.FS, dir string) (m manifest, ok bool) {
 	read := func(name string, into any) bool {
 		data, err := repo.ReadFile(files, path.Join(dir, name))
-		return err == nil && yaml.Unmarshal(data, into) == nil
+		return err == nil && yamlfile.Guard(data, func() error { return yaml.Unmarshal(data, into) }) == nil
 	}
 	if !read("Chart.yaml", &m.Metadata) {
 		return m, false
@@ -210,7 +211,7 @@ func vendored(files fs.FS, dir string) map[string]bool {
 			chartYAML = packagedChartYAML(files, name)
 		}
 		var m chart.Metadata
-		if yaml.Unmarshal(chartYAML, &m) == nil && m.Name != "" {
+		if yamlfile.Guard(chartYAML, func() error { return yaml.Unmarshal(chartYAML, &m) }) == nil && m.Name != "" {
 			names[m.Name] = true
 		}
 	}
