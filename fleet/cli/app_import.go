@@ -44,6 +44,12 @@ func appImport(s Streams) *cli.Command {
 			&cli.StringSliceFlag{Name: "image", Usage: "SERVICE=IMAGE, for a service that Compose builds or to replace its image; repeatable"},
 			&cli.StringSliceFlag{Name: "volume-size", Usage: "SIZE of all volumes, or VOLUME=SIZE; repeatable (default: " + compose.DefaultVolumeSize + ")"},
 			&cli.StringSliceFlag{Name: "secret", Usage: "also encrypt the variable or mounted file of this name; repeatable"},
+			&cli.StringSliceFlag{Name: "plain", Usage: "do not encrypt the mounted files with this name or pattern, such as 'region_*.toml'; repeatable"},
+			&cli.StringSliceFlag{Name: "data", Usage: "make replicated volumes of the bind mounts at or below this path; repeatable"},
+			&cli.StringSliceFlag{Name: "seed", Usage: "VOLUME or VOLUME=SERVICE, to copy the image's files into the new volume as Docker does; repeatable"},
+			&cli.StringSliceFlag{Name: "user", Usage: "SERVICE=UID or SERVICE=UID:GID, in place of a user name; repeatable"},
+			&cli.StringSliceFlag{Name: "task", Usage: "run this service once, as a Job; repeatable"},
+			&cli.StringSliceFlag{Name: "worker", Usage: "restart this service whenever it exits; repeatable"},
 			&cli.StringSliceFlag{Name: "recipient", Usage: "additional public age key (age1...) that can decrypt the Secrets; repeatable"},
 			&cli.StringFlag{Name: "hub-recipient", Usage: "the hub's public age key, to import without asking the hub"},
 			&cli.BoolFlag{Name: "allow-privileged", Usage: "accept host paths, host namespaces and privileges, and lift Pod Security for the app's namespace"},
@@ -69,6 +75,8 @@ func importOptions(c *cli.Context) (o compose.Options, err error) {
 		Paths: c.Args().Slice(), EnvFiles: c.StringSlice("env-file"), Profiles: c.StringSlice("profile"),
 		Shell: os.LookupEnv, FromShell: c.StringSlice("env"), Name: c.String("name"), Secrets: c.StringSlice("secret"),
 		AllowPrivileged: c.Bool("allow-privileged"), VolumeSizes: map[string]resource.Quantity{}, Images: map[string]string{},
+		Plain: c.StringSlice("plain"), Data: c.StringSlice("data"), Tasks: c.StringSlice("task"), Workers: c.StringSlice("worker"),
+		Seeds: map[string]string{}, Users: map[string]string{},
 	}
 	if len(o.Paths) == 0 {
 		return o, remedy.Wrap(errors.New("name a Compose file or its directory"), "atoll fleet app import compose.yaml")
@@ -78,6 +86,16 @@ func importOptions(c *cli.Context) (o compose.Options, err error) {
 		if o.Images[service] = image; image == "" {
 			return o, remedy.Wrap(fmt.Errorf("--image %s is not SERVICE=IMAGE", word), "write it like api=hub.example.com/api:2.4")
 		}
+	}
+	for _, word := range c.StringSlice("user") {
+		service, id, _ := strings.Cut(word, "=")
+		if o.Users[service] = id; id == "" {
+			return o, remedy.Wrap(fmt.Errorf("--user %s is not SERVICE=UID", word), "write it like db=999 or db=999:999")
+		}
+	}
+	for _, word := range c.StringSlice("seed") {
+		volume, service, _ := strings.Cut(word, "=")
+		o.Seeds[volume] = service
 	}
 	for _, word := range c.StringSlice("volume-size") {
 		volume, text, named := strings.Cut(word, "=")
@@ -123,6 +141,9 @@ func importApp(c *cli.Context, s Streams, options compose.Options) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		fmt.Fprintln(s.Out, filepath.Join(dir, name))
+	}
+	if app.HasSecrets() && len(c.StringSlice("recipient")) == 0 {
+		warnings = append(warnings, "only the hub can decrypt secret-*.yaml; to read or edit these files, import with --recipient and your own age key")
 	}
 	for _, note := range slices.Concat(app.Notes, warnings) {
 		fmt.Fprintln(s.Err, "note:", note)

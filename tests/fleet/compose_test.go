@@ -129,7 +129,7 @@ func compareProject(t *testing.T, docker, path string, keys *secrets.Keyring) (o
 		outcome = "imported with flags"
 	}
 	noError(t, os.WriteFile(filepath.Join(root, "fleet.yaml"), []byte("fleet: 1\n"), 0o600))
-	if out, errs, err := run(binary(t), "fleet", "plan"); err != nil || strings.Contains(out, "warning") {
+	if out, errs, err := run(binary(t), "fleet", "plan"); err != nil || strings.Count(out, "warning:") > strings.Count(out, "writes to the node's") {
 		t.Errorf("plan: %v\n%s%s", err, out, errs)
 	}
 	app := readImportedApp(t, filepath.Join(root, "app"), keys)
@@ -242,6 +242,9 @@ func (app importedApp) compare(t *testing.T, name string, want *dockerService) {
 func (app importedApp) compareVolumes(t *testing.T, pod corev1.PodSpec, want *dockerService) {
 	mounts := pod.Containers[0].VolumeMounts
 	for _, v := range want.Volumes {
+		if v.Source == v.Target && (v.Source == "/etc/localtime" || v.Source == "/etc/timezone") {
+			continue // replaced by TZ
+		}
 		i := slices.IndexFunc(mounts, func(m corev1.VolumeMount) bool { return m.MountPath == v.Target })
 		if i < 0 || v.ReadOnly && !mounts[i].ReadOnly {
 			t.Errorf("%+v is not among %+v", v, mounts)

@@ -34,6 +34,11 @@ type Options struct {
 	Images          map[string]string            // by service
 	VolumeSizes     map[string]resource.Quantity // by claim; the key "" replaces DefaultVolumeSize
 	Secrets         []string                     // names of further variables and files to encrypt
+	Plain           []string                     // patterns of mounted files that stay readable
+	Data            []string                     // bind-mounted paths that become replicated volumes
+	Seeds           map[string]string            // by claim, the service whose image has its first files; may be empty
+	Users           map[string]string            // UID[:GID] by service
+	Tasks, Workers  []string                     // services that run once, and for ever
 	AllowPrivileged bool
 }
 
@@ -69,8 +74,8 @@ func (a *App) Files(recipients []string, now time.Time) (map[string][]byte, erro
 // Import must not run beside other users of logrus, whose output it captures.
 func Import(ctx context.Context, o Options) (*App, error) {
 	t := &translator{
-		Options: o, notes: map[string][]string{}, objects: map[string][]runtime.Object{}, owners: map[objectID]string{},
-		secretFlagsUsed: map[string]bool{},
+		Options: o, notes: map[noteID]noteSubjects{}, objects: map[string][]runtime.Object{}, owners: map[objectID]string{},
+		flagsUsed: map[flagValue]bool{}, seeds: map[string]*seed{}, secretValues: map[string]string{},
 	}
 	if err := t.load(ctx); err != nil {
 		return nil, err
@@ -88,13 +93,16 @@ type translator struct {
 	source
 
 	refusals repo.Findings
-	notes    map[string][]string         // subjects by text
+	notes    map[noteID]noteSubjects
 	objects  map[string][]runtime.Object // by file name
 	owners   map[objectID]string
 
-	secretValues    []string
-	secretFlagsUsed map[string]bool
-	privileged      bool // the namespace needs the Pod Security level privileged
+	binds        []bindMount
+	seeds        map[string]*seed  // by claim
+	secretValues map[string]string // the name that makes each value a secret
+	flagsUsed    map[flagValue]bool
+	usesTimeZone bool
+	privileged   bool // the namespace needs the Pod Security level privileged
 }
 
 func (t *translator) translate() {
@@ -102,26 +110,38 @@ func (t *translator) translate() {
 	t.checkKeys()
 	t.collectSecretValues()
 	services := t.nameServices()
+	t.collectBinds(services)
 	for _, s := range services {
 		t.container(s)
 		t.security(s)
 		t.mounts(s)
 	}
+	t.prepareSeeds(services)
+	t.findReferences(services)
 	services = t.foldOneOffs(services)
 	for _, s := range services {
+		t.addSeeds(s)
 		t.workload(s, services)
 	}
 	t.network(services)
+	t.exemptFromSubstitution()
 	t.checkSecretBytes()
 	t.checkFlags()
 }
 
+// flagValue is one use of a repeatable flag.
+type flagValue struct{ flag, value string }
+
 // checkFlags refuses a flag that names nothing, since a misspelt --secret would leave a value in clear text.
 func (t *translator) checkFlags() {
-	for name := range t.Images {
-		if _, ok := t.project.Services[name]; !ok {
-			t.refuse(nil, fmt.Sprintf("--image names %q, which is not a service", name),
-				"name one of "+strings.Join(t.project.ServiceNames(), ", "))
+	for flag, names := range map[string][]string{"image": sortedKeys(t.Images), "user": sortedKeys(t.Users), "task": t.Tasks, "worker": t.Workers} {
+		for _, name := range names {
+			if _, ok := t.project.Services[name]; !ok {
+				t.refuse(nil, fmt.Sprintf("--%s names %q, which is not a service", flag, name),
+					"name one of "+strings.Join(t.project.ServiceNames(), ", "))
+			} else if flag == "task" && slices.Contains(t.Workers, name) {
+				t.refuse(nil, "--task and --worker both name "+name, "keep one of the flags")
+			}
 		}
 	}
 	for name := range t.VolumeSizes {
@@ -129,25 +149,16 @@ func (t *translator) checkFlags() {
 			t.refuse(nil, fmt.Sprintf("--volume-size names %q, which is not a volume in use", name), "correct the name")
 		}
 	}
-	for _, name := range t.Secrets {
-		if !t.secretFlagsUsed[name] {
-			t.refuse(nil, fmt.Sprintf("--secret names %q, which is neither a variable nor a mounted file", name),
-				"correct the name; name a file without its directory")
+	unused := func(flag string, values []string, is, try string) {
+		for _, value := range values {
+			if !t.flagsUsed[flagValue{flag, value}] {
+				t.refuse(nil, fmt.Sprintf("--%s names %q, which is %s", flag, value, is), try)
+			}
 		}
 	}
-}
-
-// refuse records that the key at a path cannot be translated. A nil path stands for the whole project.
-func (t *translator) refuse(at []string, text, try string) {
-	file, line := t.locate(at)
-	t.refusals = append(t.refusals, repo.Finding{File: file, Line: line, Key: printable(strings.Join(at, ".")), Text: text, Try: try})
-}
-
-// note records a difference from Docker. Subjects with the same text share a line.
-func (t *translator) note(subject, text string) {
-	if !slices.Contains(t.notes[text], subject) {
-		t.notes[text] = append(t.notes[text], subject)
-	}
+	unused("secret", t.Secrets, "neither a variable nor a mounted file", "correct the name; name a file without its directory")
+	unused("plain", t.Plain, "not a mounted file, or is declared a secret", "correct the name; name a file without its directory")
+	unused("data", t.Data, "not the source of a bind mount", "write the path as the Compose file does")
 }
 
 func (t *translator) add(file string, object runtime.Object) {
@@ -167,18 +178,18 @@ func (t *translator) app() (*App, error) {
 			a.plain[file] = text
 		}
 	}
-	for text, subjects := range t.notes {
-		slices.Sort(subjects)
-		a.Notes = append(a.Notes, printable(strings.Join(subjects, ", ")+": "+text))
-	}
-	slices.Sort(a.Notes)
+	a.Notes = t.printedNotes()
 	return a, nil
 }
 
 func (t *translator) appFile() []byte {
-	text := fmt.Sprintf("name: %[1]q\nnamespace: %[1]q\ndescription: imported from a Compose file\n"+
-		"# A ${...} in these manifests belongs to a container's shell or configuration, and is not a site's variable.\n"+
-		"substitute: \"off\"\n", t.Name)
+	text := fmt.Sprintf("name: %[1]q\nnamespace: %[1]q\ndescription: imported from a Compose file\n", t.Name)
+	if t.usesTimeZone {
+		text += "# For timezone.yaml. An annotation exempts the objects whose ${...} belongs to a container.\nsubstitute: variables\n"
+	} else {
+		text += "# A ${...} in these manifests belongs to a container's shell or configuration, and is not a site's variable.\n" +
+			"substitute: \"off\"\n"
+	}
 	if t.privileged {
 		text += "namespaceLabels: {pod-security.kubernetes.io/enforce: privileged}\n"
 	}

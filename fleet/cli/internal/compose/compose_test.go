@@ -170,7 +170,7 @@ func TestRefusals(t *testing.T) {
 	for _, r := range []row{
 		{name: "known key", web: "ulimits: {nofile: 9}", want: "compose.yaml:4: services.web.ulimits: cannot be translated\n  try: remove"},
 		{name: "key that only the schema has", web: "pull_refresh_after: 1h", want: ":4: services.web.pull_refresh_after: cannot"},
-		{name: "task or worker", rest: "  seed: {image: seed:1, command: seed, depends_on: [web]}", want: "services.seed.command: may be a task"},
+		{name: "task or worker", rest: "  seed: {image: seed:1, command: seed, depends_on: [web]}", want: "services.seed.restart: the service may be a task"},
 		{name: "misspelt key", web: "prots: [80]", want: "services.web additional properties 'prots' not allowed"},
 		{name: "nested key", web: "volumes: [/a:/a:rshared]", want: "services.web.volumes.bind.propagation: cannot"},
 		{name: "key of an override", files: files{"compose.override.yaml": "services:\n  web:\n    dns: [1.1.1.1]"}, want: "override.yaml:3: services.web.dns"},
@@ -181,6 +181,7 @@ func TestRefusals(t *testing.T) {
 		{name: "variable in an env file", web: "env_file: e", files: files{"e": "A=${B}"}, want: "${B}: is not set"},
 		{name: "broken env file", files: files{".env": `PASSWORD="hunter2`}, want: "line 1: unterminated quoted value", secret: "hunter2"},
 		{name: "broken template", web: "environment: {PASSWORD: 'hunter2${'}", want: "environment.PASSWORD", secret: "hunter2"},
+		{name: "crowded line", web: "command: " + strings.Repeat("${A:-b}", 1001), want: "more than 1000 variables"},
 		{name: "CR line ends", files: files{".env": "A=1\rB=2\r"}, want: "LF or CRLF"},
 		{name: "Latin-1", web: "env_file: e", files: files{"e": "SHOP=K\xf6ln\n"}, want: "SHOP is not UTF-8"},
 		{name: "privileged", web: "privileged: true", want: "--allow-privileged"},

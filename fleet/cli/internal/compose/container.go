@@ -48,17 +48,17 @@ func (t *translator) image(s *service) {
 		return
 	}
 	if s.Build != nil {
-		t.note(s.Name, "sites do not build; push the image before you push the app")
+		t.note(s.key("build"), s.Name, "sites do not build; push the image before you push the app")
 	}
 	if strings.HasSuffix(reference.TagNameOnly(named).String(), ":latest") {
-		t.note(s.Name, "the tag latest can give each node another version; use a fixed tag, or an image that the hub serves")
+		t.note(s.key("image"), s.Name, "the tag latest can give each node another version; use a fixed tag, or an image that the hub serves")
 	}
 	switch s.PullPolicy {
 	case "", types.PullPolicyMissing:
 	case types.PullPolicyNever:
 		s.main.ImagePullPolicy = corev1.PullNever
 	default:
-		t.note(s.Name, "pull_policy became IfNotPresent, so that the container starts while the uplink is down")
+		t.note(s.key("pull_policy"), s.Name, "pull_policy became IfNotPresent, so that the container starts while the uplink is down")
 	}
 	if parts := strings.Split(s.Platform, "/"); len(parts) > 1 && parts[0] == "linux" && (parts[1] == "amd64" || parts[1] == "arm64") {
 		s.pod.NodeSelector = map[string]string{corev1.LabelArchStable: parts[1]}
@@ -85,6 +85,7 @@ func (t *translator) command(s *service) {
 		if t.isSecretWord(words, i) {
 			name := fmt.Sprint("COMPOSE_ARG_", i)
 			t.addSecretVariable(s, name, word)
+			t.noteEncrypted(s.key("command"), "$("+name+")", word)
 			escaped[i] = "$(" + name + ")"
 		}
 	}
@@ -139,6 +140,7 @@ func (t *translator) healthcheck(s *service) {
 		FailureThreshold: int32(retries),
 	}
 	s.main.ReadinessProbe = &ready
+	t.note(s.key("healthcheck"), s.Name, "other services reach the name only while the health check passes")
 	// Without a startup probe, a long interval would be added to every restart and failover. As in Docker's
 	// start_period, failures before the first success do no harm.
 	if period := seconds(h.StartInterval, defaultStartInterval); period < ready.PeriodSeconds {
@@ -168,7 +170,7 @@ func (t *translator) probeCommand(s *service, test []string) []string {
 		words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
 	t.addSecretVariable(s, "COMPOSE_HEALTHCHECK", strings.Join(words, " "))
-	t.note(s.Name, "the health check holds a secret, so it is encrypted, and needs /bin/sh in the image")
+	t.note(s.key("healthcheck"), s.Name, "the health check holds a secret, so it is encrypted, and needs /bin/sh in the image")
 	return []string{"/bin/sh", "-c", `eval "exec $COMPOSE_HEALTHCHECK"`}
 }
 

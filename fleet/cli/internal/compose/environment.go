@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -35,7 +36,7 @@ const (
 
 func (t *translator) markedSecret(name string) bool {
 	marked := slices.Contains(t.Secrets, name)
-	t.secretFlagsUsed[name] = marked
+	t.flagsUsed[flagValue{"secret", name}] = marked
 	return marked
 }
 
@@ -47,7 +48,7 @@ func (t *translator) isSecretVariable(name, value string) bool {
 func (t *translator) collectSecretValues() {
 	add := func(name, value string) {
 		if t.isSecretVariable(name, value) {
-			t.secretValues = append(t.secretValues, value)
+			t.addSecretValue(name, value)
 		}
 	}
 	for name, value := range t.project.Environment {
@@ -58,15 +59,15 @@ func (t *translator) collectSecretValues() {
 			add(name, value)
 		}
 	}
-	for _, secret := range t.project.Secrets {
+	for name, secret := range t.project.Secrets {
 		text := secret.Content
 		if secret.File != "" {
-			if files, _, err := readTree(secret.File); err == nil && len(files) == 1 { // fileObject reports the error
-				text = string(files[0].data)
+			if set, err := readTree(secret.File); err == nil && len(set.files) == 1 { // fileObject reports the error
+				text = string(set.files[0].data)
 			}
 		}
 		if text = strings.TrimSpace(text); text != "" {
-			t.secretValues = append(t.secretValues, text)
+			t.addSecretValue(name, text)
 		}
 	}
 	for name := range t.interpolated {
@@ -74,10 +75,36 @@ func (t *translator) collectSecretValues() {
 	}
 }
 
+func (t *translator) addSecretValue(name, value string) {
+	t.secretValues[value] = min(name, cmp.Or(t.secretValues[value], name)) // the same name in every import
+}
+
+// findSecret says what makes a text secret, and where. why is empty for an ordinary text.
+func (t *translator) findSecret(text string) (why string, offset int) {
+	if at := credential.FindStringIndex(text); at != nil {
+		return "what looks like a password or a key", at[0]
+	}
+	for secret, name := range t.secretValues {
+		if at := strings.Index(text, secret); at >= 0 && (text == secret || len(secret) >= minContained) {
+			if found := "the value of " + name; why == "" || found < why {
+				why, offset = found, at
+			}
+		}
+	}
+	return why, offset
+}
+
 func (t *translator) holdsSecret(text string) bool {
-	return credential.MatchString(text) || slices.ContainsFunc(t.secretValues, func(secret string) bool {
-		return text == secret || len(secret) >= minContained && strings.Contains(text, secret)
-	})
+	why, _ := t.findSecret(text)
+	return why != ""
+}
+
+func (t *translator) noteEncrypted(at []string, name, value string) {
+	why, _ := t.findSecret(value)
+	if why == "" || t.isSecretVariable(name, value) {
+		why = "the name of the variable or flag"
+	}
+	t.note(at, name, "encrypted because of "+why)
 }
 
 // isSecretWord judges one word of a command, which may be the value of a flag such as --password.
@@ -104,7 +131,7 @@ func (t *translator) isSecretWord(words []string, i int) bool {
 // noteClearText names a value that the user had kept outside the Compose file, and that is now in the manifests.
 func (t *translator) noteClearText(name, value string) {
 	if value != "" && !t.holdsSecret(value) {
-		t.note(name, "from outside the Compose file, and written in clear text; --secret NAME encrypts a variable")
+		t.note(nil, name, "from outside the Compose file, and written in clear text; --secret NAME encrypts a variable")
 	}
 }
 
@@ -113,17 +140,18 @@ func (t *translator) environment(s *service) {
 		value := s.Environment[name]
 		switch {
 		case value == nil:
-			t.note(name, "has no value and stays unset; --env NAME takes the value from your shell")
+			t.note(s.item("environment", name), name, "has no value and stays unset; --env NAME takes the value from your shell")
 		case len(validation.IsRelaxedEnvVarName(name)) > 0:
 			t.refuse(s.key("environment"), fmt.Sprintf("%q cannot name a variable", name), "use printable ASCII, and save env files as UTF-8")
 		case !isText([]byte(*value)) || strings.ContainsRune(*value, '\uFFFD'):
 			t.refuse(s.key("environment"), "the value of "+name+" is not UTF-8 text", "save env files as UTF-8")
 		case t.holdsSecret(*value):
 			t.addSecretVariable(s, name, *value)
+			t.noteEncrypted(s.item("environment", name), name, *value)
 		default:
 			s.main.Env = append(s.main.Env, corev1.EnvVar{Name: name, Value: escape(*value)})
 			if strings.HasSuffix(*value, " +0000 UTC") {
-				t.note(name, "YAML has turned an unquoted date into "+*value+", as it does for Docker Compose")
+				t.note(s.item("environment", name), name, "YAML has turned an unquoted date into "+*value+", as it does for Docker Compose")
 			} else if !t.writtenInFile(s, name, *value) {
 				t.noteClearText(name, *value)
 			}

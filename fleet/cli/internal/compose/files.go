@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	corev1 "k8s.io/api/core/v1"
@@ -22,9 +24,10 @@ const (
 )
 
 type file struct {
-	path string // with slashes, below the mounted directory; the base name of a single file
-	data []byte
-	mode int32
+	path   string // with slashes, below the mounted directory; the base name of a single file
+	source string // absolute; empty for content in the Compose file
+	data   []byte
+	mode   int32
 }
 
 // fileSet is the content of one bind mount, config or secret.
@@ -32,14 +35,20 @@ type fileSet struct {
 	name, owner   string
 	files         []file
 	isDir, secret bool
+	dirs          []string // below the mounted directory
+	at            []string // the key that mounts the files
+}
+
+func (set fileSet) hasBinary() bool {
+	return slices.ContainsFunc(set.files, func(f file) bool { return !isText(f.data) })
 }
 
 // readTree reads a file, or the files below a directory. Links inside a directory are refused, because they could
 // bring any file of the user's machine into Git.
-func readTree(root string) (files []file, isDir bool, err error) {
+func readTree(root string) (set fileSet, err error) {
 	resolved, err := filepath.EvalSymlinks(root)
 	if err != nil {
-		return nil, false, err
+		return set, err
 	}
 	var entries, total int64
 	err = filepath.WalkDir(resolved, func(name string, entry fs.DirEntry, err error) error {
@@ -58,30 +67,32 @@ func readTree(root string) (files []file, isDir bool, err error) {
 		case entry.Name() == ".git": // no pattern finds a secret in its compressed objects
 			return errors.New("holds a Git repository")
 		case entry.IsDir():
-			isDir = true
+			if set.isDir = true; name != resolved {
+				set.dirs = append(set.dirs, filepath.ToSlash(name[len(resolved)+1:]))
+			}
 			return nil
 		case !entry.Type().IsRegular():
 			return fmt.Errorf("%s is not a regular file", entry.Name())
-		case isDir && slices.Contains([]string{".gitkeep", ".gitignore", ".keep"}, entry.Name()):
+		case set.isDir && slices.Contains([]string{".gitkeep", ".gitignore", ".keep"}, entry.Name()):
 			return nil
 		}
-		f := file{path: filepath.Base(root), mode: 0o644}
+		f := file{path: filepath.Base(root), source: root + name[len(resolved):], mode: 0o644}
 		if info.Mode()&0o111 != 0 {
 			f.mode = 0o755
 		}
-		if isDir {
+		if set.isDir {
 			f.path = filepath.ToSlash(name[len(resolved)+1:])
 		}
 		f.data, err = os.ReadFile(name)
-		files, total = append(files, f), total+info.Size()
+		set.files, total = append(set.files, f), total+info.Size()
 		return err
 	})
-	return files, isDir, err
+	return set, err
 }
 
 // fileObject mounts an entry of the top-level section configs or secrets.
 func (t *translator) fileObject(s *service, section string, use types.FileReferenceConfig, object types.FileObjectConfig) {
-	set := fileSet{name: use.Source, owner: section + " " + use.Source, secret: section == "secrets"}
+	var set fileSet
 	at := []string{section, use.Source}
 	_, hasVariable := t.project.Environment[object.Environment]
 	switch {
@@ -89,7 +100,7 @@ func (t *translator) fileObject(s *service, section string, use types.FileRefere
 		return
 	case object.File != "":
 		var err error
-		if set.files, set.isDir, err = readTree(object.File); errors.Is(err, fs.ErrNotExist) {
+		if set, err = readTree(object.File); errors.Is(err, fs.ErrNotExist) {
 			t.refuse(append(at, "file"), object.File+" is missing", "import where the project is complete")
 			return
 		} else if err != nil {
@@ -101,10 +112,11 @@ func (t *translator) fileObject(s *service, section string, use types.FileRefere
 		return
 	default:
 		set.files = []file{{path: label(use.Source), data: []byte(object.Content), mode: 0o444}}
-		if object.Environment != "" && !set.secret {
+		if object.Environment != "" && section != "secrets" {
 			t.noteClearText(object.Environment, object.Content)
 		}
 	}
+	set.name, set.owner, set.secret, set.at = use.Source, section+" "+use.Source, section == "secrets", at
 	if len(set.files) == 0 {
 		t.refuse(append(at, "file"), object.File+" holds no files", "import where the project is complete")
 		return
@@ -123,14 +135,19 @@ func (t *translator) fileObject(s *service, section string, use types.FileRefere
 
 // mountFiles projects a ConfigMap and a Secret into one volume, so that a key file does not make its neighbours unreadable in Git.
 func (t *translator) mountFiles(s *service, set fileSet, target string) {
+	s.files = append(s.files, set.files...)
+	for _, dir := range set.dirs {
+		if !slices.ContainsFunc(set.files, func(f file) bool { return strings.HasPrefix(f.path, dir+"/") }) {
+			t.note(set.at, path.Join(set.name, dir), "an empty directory is left out; put a file such as README there to keep the directory")
+		}
+	}
 	wanted := cmp.Or(path.Clean("/" + set.name)[1:], "project")
 	plain := &corev1.ConfigMap{TypeMeta: kind("v1", "ConfigMap"), Data: map[string]string{}, BinaryData: map[string][]byte{}}
 	secret := &corev1.Secret{StringData: map[string]string{}, Data: map[string][]byte{}}
 	var plainItems, secretItems []corev1.KeyToPath
 	for _, f := range set.files {
 		text, binary, items := plain.Data, plain.BinaryData, &plainItems
-		base := path.Base(f.path)
-		if len(f.data) > 0 && (t.markedSecret(base) || set.secret || secretFile.MatchString(base) || t.holdsSecret(string(f.data))) {
+		if t.isSecretFile(set, f) {
 			text, binary, items = secret.StringData, secret.Data, &secretItems
 		}
 		key := freeKey(f.path, text, binary)
@@ -163,4 +180,31 @@ func (t *translator) mountFiles(s *service, set fileSet, target string) {
 		m.SubPath = set.files[0].path
 	}
 	t.mount(s, wanted, fmt.Sprint(set.owner, " ", set.files[0].mode), corev1.VolumeSource{Projected: volume}, m)
+}
+
+// isSecretFile decides whether a file is encrypted, and explains a decision that the user has not asked for.
+func (t *translator) isSecretFile(set fileSet, f file) bool {
+	base := path.Base(f.path)
+	if t.markedSecret(base) || set.secret {
+		return len(f.data) > 0
+	}
+	plain := len(f.data) == 0
+	for _, pattern := range t.Plain {
+		if matched, _ := path.Match(pattern, base); matched || pattern == base {
+			plain, t.flagsUsed[flagValue{"plain", pattern}] = true, true
+		}
+	}
+	why, offset := t.findSecret(string(f.data))
+	switch {
+	case plain:
+		return false
+	case why != "":
+		base = fmt.Sprint(base, ":", 1+bytes.Count(f.data[:offset], []byte("\n")))
+	case secretFile.MatchString(base):
+		why = "the file's name"
+	default:
+		return false
+	}
+	t.note(set.at, base, "encrypted because of "+why+"; --plain NAME keeps a file readable")
+	return true
 }

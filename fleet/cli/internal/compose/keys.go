@@ -12,7 +12,7 @@ import (
 func translatedKeys() []string {
 	keys := []string{"name"}
 	for prefix, names := range map[string]string{
-		"services.*.": `build cap_add cap_drop command container_name cpus dns_search entrypoint env_file environment expose
+		"services.*.": `build cap_add cap_drop command container_name cpus devices dns_search entrypoint env_file environment expose
 			extra_hosts group_add hostname image init ipc links mem_limit mem_reservation network_mode pid platform privileged
 			profiles pull_policy read_only restart scale security_opt shm_size stdin_open stop_grace_period stop_signal sysctls
 			tmpfs tty user working_dir networks.*.aliases logging.driver`,
@@ -61,16 +61,15 @@ func omittedKeys() map[string]string {
 func remedies() map[string]string {
 	const (
 		address = "remove the key, and reach the service by its name; a pod has no fixed address"
-		device  = "remove the key, import, and claim the device as docs/site/usb-devices.md describes"
 		limit   = "remove the key; cpus, mem_limit and mem_reservation are translated"
 		owner   = "remove the key; the file belongs to root, and mode can make it readable to others"
-		content = "give the content with `file:`"
+		content = "replace the key with `file:`"
 	)
 	return map[string]string{
 		"services.*.networks.*.ipv4_address": address, "services.*.networks.*.ipv6_address": address,
 		"services.*.networks.*.mac_address": address, "services.*.mac_address": address, "networks.*.ipam": address,
-		"services.*.devices": device, "services.*.gpus": device, "services.*.device_cgroup_rules": device,
-		"services.*.deploy.resources.reservations.devices": device,
+		"services.*.gpus": claimDevice, "services.*.device_cgroup_rules": claimDevice,
+		"services.*.deploy.resources.reservations.devices": claimDevice,
 		"services.*.cpu_shares":                            limit, "services.*.cpu_quota": limit, "services.*.cpuset": limit,
 		"services.*.memswap_limit": limit, "services.*.pids_limit": limit, "services.*.oom_kill_disable": limit,
 		"services.*.secrets.uid": owner, "services.*.secrets.gid": owner,
@@ -78,7 +77,7 @@ func remedies() map[string]string {
 		"secrets.*.external": content, "configs.*.external": content,
 		"services.*.ulimits":        "remove the key; containers inherit the limits of the node's atoll service",
 		"services.*.dns":            "remove the key, and set dns.forwarders in the SiteSettings",
-		"services.*.volumes_from":   "mount the same named volumes in both services",
+		"services.*.volumes_from":   "remove the key, and mount the same named volumes in both services",
 		"services.*.external_links": "remove the key; another app's service is reached as SERVICE.NAMESPACE",
 		"services.*.post_start":     "remove the key, import, and add lifecycle.postStart to the container",
 		"services.*.pre_stop":       "remove the key, import, and add lifecycle.preStop to the container",
@@ -108,7 +107,7 @@ func (t *translator) checkKeys() {
 		case slices.Contains(translated, pattern), t.unused(at):
 		case value == nil, isList && len(items) == 0, isMapping && len(fields) == 0, value == false && remedies[pattern] != "":
 		case omitted[pattern] != "":
-			t.note(strings.Join(at, "."), "left out: "+omitted[pattern])
+			t.note(at, strings.Join(at, "."), "left out: "+omitted[pattern])
 		case isList && hasChildren(pattern):
 			for _, item := range items {
 				walk(item, at, pattern)
@@ -122,7 +121,7 @@ func (t *translator) checkKeys() {
 				}
 			}
 		case strings.HasPrefix(at[len(at)-1], "x-"):
-			t.note(strings.Join(at, "."), "an extension, read only through its anchors")
+			t.note(at, strings.Join(at, "."), "an extension, read only through its anchors")
 		case remedies[pattern] != "":
 			t.refuse(at, "cannot be translated", remedies[pattern])
 		default:
@@ -154,7 +153,7 @@ func (t *translator) unused(at []string) bool {
 		_, used = t.project.Secrets[name]
 	}
 	if !used && at[1] != "default" {
-		t.note(strings.Join(at, "."), "left out: no imported service uses this")
+		t.note(at, strings.Join(at, "."), "left out: no imported service uses this")
 	}
 	return !used
 }

@@ -27,7 +27,7 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// maxFileBytes bounds a Compose file and an env file that the command line names.
+// maxFileBytes bounds a Compose file and an env file.
 const maxFileBytes = 1 << 20
 
 // source is a loaded project.
@@ -39,6 +39,7 @@ type source struct {
 	mainFile     string
 	documents    []document      // the last one wins
 	interpolated map[string]bool // names of the variables that the Compose files use
+	expanded     expansion
 }
 
 func (t *translator) load(ctx context.Context) error {
@@ -49,7 +50,7 @@ func (t *translator) load(ctx context.Context) error {
 	t.mainFile = paths[0]
 	details := types.ConfigDetails{}
 	for _, path := range paths {
-		text, err := readLimited(path)
+		d, err := readDocument(path)
 		if err != nil {
 			return err
 		}
@@ -57,17 +58,28 @@ func (t *translator) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		t.documents = append(t.documents, parseDocument(path, text))
-		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute, Content: text})
+		t.documents = append(t.documents, d)
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute, Content: d.text})
 	}
 	details.WorkingDir = filepath.Dir(details.ConfigFiles[0].Filename)
 
+	named := slices.Clone(t.documents)
 	warnings, restore := captureWarnings()
 	defer restore()
 	if details.Environment, err = t.variables(filepath.Dir(paths[0])); err != nil {
 		return err
 	}
-	err = t.parse(ctx, details)
+	for _, d := range named {
+		if err := t.readReferences(d, scope{dir: filepath.Dir(paths[0]), variables: details.Environment}); err != nil {
+			return err
+		}
+	}
+	if err = t.parse(ctx, details); ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if refused := (repo.Findings{}); errors.As(err, &refused) {
+		return refused
+	}
 	t.reportWarnings(warnings.messages)
 	if err != nil && len(t.refusals) == 0 { // otherwise an unset variable is the likely cause
 		t.refusals = append(t.refusals, t.loadFinding(err))
@@ -85,7 +97,7 @@ func (t *translator) composeFiles() ([]string, error) {
 	if info, err := os.Stat(first); err != nil || !info.IsDir() || len(t.Paths) > 1 {
 		override := firstExisting(filepath.Dir(first), cli.DefaultOverrideFileNames)
 		if len(override) > 0 && !slices.ContainsFunc(t.Paths, func(p string) bool { return filepath.Clean(p) == override[0] }) {
-			t.note(override[0], "not read; to include this file, name it too, or name its directory")
+			t.note(nil, override[0], "not read; to include this file, name it too, or name its directory")
 		}
 		return t.Paths, nil
 	}
@@ -113,7 +125,7 @@ func readLimited(path string) ([]byte, error) {
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 	if err == nil && len(text) > maxFileBytes {
-		err = fmt.Errorf("%s is larger than 1 MiB", path)
+		err = repo.Findings{{File: path, Text: "is larger than 1 MiB", Try: "split the file"}}
 	}
 	return text, err
 }
@@ -138,8 +150,11 @@ func (t *translator) parse(ctx context.Context, details types.ConfigDetails) (er
 		o.Profiles, o.Interpolate.Substitute = profiles, t.substitute
 	}
 	t.project, err = loader.LoadWithContext(ctx, details, options, loader.WithoutUnnecessaryResources, func(o *loader.Options) {
-		o.Listeners = append(o.Listeners, t.recordInclude)
+		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true // labels are left out
 	})
+	if err == nil {
+		err = t.resolveEnvironments()
+	}
 	if err != nil {
 		return err
 	}
@@ -152,20 +167,6 @@ func (t *translator) parse(ctx context.Context, details types.ConfigDetails) (er
 		return err
 	}
 	return json.Unmarshal(text, &t.model)
-}
-
-// recordInclude lets refusals name the included file that has the key.
-func (t *translator) recordInclude(event string, details map[string]any) {
-	paths, _ := details["path"].(types.StringList)
-	dir, _ := details["workingdir"].(string)
-	for _, path := range paths {
-		if !filepath.IsAbs(path) {
-			path = filepath.Join(dir, path)
-		}
-		if text, err := readLimited(path); err == nil && event == "include" { // compose-go reports the error
-			t.documents = slices.Insert(t.documents, 0, parseDocument(path, text))
-		}
-	}
 }
 
 // quotedValue matches the part of compose-go's messages that repeats a value, which may be a password.
@@ -187,13 +188,13 @@ func (t *translator) loadFinding(err error) repo.Finding {
 func (t *translator) noteUnread() {
 	for name := range t.interpolated {
 		if _, inShell := t.Shell(name); inShell && !slices.Contains(t.FromShell, name) {
-			t.note(name, "the value in your shell was not used; --env NAME takes it")
+			t.note(nil, name, "the value in your shell was not used; --env NAME takes it")
 		}
 	}
 	if t.project.Environment[consts.ComposeFilePath] != "" {
-		t.note(consts.ComposeFilePath, "not used; name its files on the command line")
+		t.note(nil, consts.ComposeFilePath, "not used; name its files on the command line")
 	}
 	for name, s := range t.project.DisabledServices {
-		t.note(name, "left out; --profile "+strings.Join(s.Profiles, " or ")+" includes it")
+		t.note([]string{"services", name, "profiles"}, name, "left out; --profile "+strings.Join(s.Profiles, " or ")+" includes it")
 	}
 }

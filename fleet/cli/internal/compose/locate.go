@@ -2,6 +2,8 @@ package compose
 
 import (
 	"bytes"
+	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,30 +14,48 @@ import (
 
 // document is a file of the project, kept to give refusals a line: compose-go's result has no positions.
 type document struct {
-	name string
-	text []byte
-	root *yaml.Node // nil for an env file, and for YAML that does not parse
+	name  string
+	text  []byte
+	roots []*yaml.Node // none for an env file
 }
 
-func parseDocument(name string, text []byte) document {
-	d := document{name: name, text: text}
-	var n yaml.Node
-	if yaml.Unmarshal(text, &n) == nil && len(n.Content) == 1 {
-		d.root = n.Content[0]
+// place is a line of a file, or with line 0 the whole file.
+type place struct {
+	file string
+	line int
+}
+
+// itemMark begins an element of a path that selects an item of a list. Messages leave such an element out.
+const itemMark = "\x00"
+
+// item returns the path of a service's mount by its target, or of a variable by its name.
+func (s *service) item(list, name string) []string { return s.key(list, itemMark+name) }
+
+func keyName(at []string) string {
+	key, _, _ := strings.Cut(strings.Join(at, "."), "."+itemMark)
+	return printable(key)
+}
+
+// shown turns an absolute path of the project into one that begins like the path on the command line.
+func (t *translator) shown(absolute string) string {
+	if relative, ok := below(t.project.WorkingDir, absolute); ok {
+		return filepath.Join(filepath.Dir(t.mainFile), relative)
 	}
-	return d
+	return absolute
 }
 
 // locate returns the file and line that have the longest part of a path. A key that a service gets through extends is
 // thus reported at that service.
-func (t *translator) locate(at []string) (file string, line int) {
-	file, deepest := t.mainFile, 1
+func (t *translator) locate(at []string) place {
+	found, deepest := place{file: t.mainFile}, 1
 	for _, d := range t.documents {
-		if depth, found := descend(d.root, at); depth >= deepest {
-			file, line, deepest = d.name, found, depth
+		for _, root := range d.roots {
+			if depth, line := descend(root, at); depth >= deepest {
+				found, deepest = place{d.name, line}, depth
+			}
 		}
 	}
-	return file, line
+	return found
 }
 
 func descend(n *yaml.Node, at []string) (depth, line int) {
@@ -55,13 +75,18 @@ func child(n *yaml.Node, name string, seen map[*yaml.Node]bool) (key, value *yam
 		return nil, nil
 	}
 	seen[n] = true
+	wanted, isItem := strings.CutPrefix(name, itemMark)
+	names := func(word string) bool { return isItem && path.Clean(word) == path.Clean(wanted) }
+	if slices.ContainsFunc(strings.FieldsFunc(n.Value, func(r rune) bool { return r == ':' || r == '=' }), names) {
+		return n, n
+	}
 	further := []*yaml.Node{n.Alias}
 	if n.Kind == yaml.SequenceNode {
 		further = n.Content
 	}
 	if n.Kind == yaml.MappingNode {
 		for pair := range slices.Chunk(n.Content, 2) {
-			if pair[0].Value == name {
+			if pair[0].Value == wanted || pair[0].Value == "target" && names(pair[1].Value) {
 				return pair[0], pair[1]
 			} else if pair[0].Value == "<<" {
 				further = append(further, pair[1])

@@ -19,6 +19,12 @@ type service struct {
 	main   corev1.Container
 	pod    corev1.PodSpec // without main
 	job    bool
+	files  []file // that the service mounts
+
+	// calledPorts are the ports at which the project's settings address the service.
+	calledPorts []types.ServicePortConfig
+	// proxiedAt is where a proxy that resolves names only once refers to the service.
+	proxiedAt *place
 }
 
 // key returns the path of one of the service's keys.

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -24,6 +25,7 @@ func (t *translator) network(all []*service) {
 	for _, s := range all {
 		if !s.job {
 			rewrites += t.serviceNames(s)
+			t.noteHiddenUpstreams(s, all)
 			t.isolate(s, all, t.publish(s, published))
 		}
 	}
@@ -41,15 +43,20 @@ func (t *translator) serviceNames(s *service) (rewrites string) {
 	spec := corev1.ServiceSpec{Selector: s.labels(), Ports: t.exposed(s)}
 	if len(spec.Ports) == 0 {
 		spec.ClusterIP = corev1.ClusterIPNone
-		t.note(s.Name, "the name resolves to the pod, whose address changes; if a client resolves names only once, as nginx does, list the ports under expose")
+		t.note(s.key(), s.Name, "the name resolves to the pod, whose address changes; if a client resolves names only once, as nginx does, list the ports under expose")
 	} else {
-		t.note(s.Name, "other services reach only the ports under expose and ports")
+		var ports []string
+		for _, p := range spec.Ports {
+			ports = append(ports, p.Name)
+		}
+		t.noteAt(*cmp.Or(s.proxiedAt, new(t.locate(s.key("expose")))), s.Name,
+			"has a fixed address, where other services reach only "+strings.Join(ports, ", ")+"; list further ports under expose")
 	}
 	names := []string{s.object}
 	for _, host := range s.hosts {
 		if !isLabel(host) {
 			rewrites += fmt.Sprintf("rewrite name prefix %[1]s.%[3]s.svc. %[2]s.%[3]s.svc. answer auto\n", host, s.object, t.Name)
-			t.note(host, "no Service may have such a name, so dns.yaml maps it; if another app has the ConfigMap coredns-custom, move the key there")
+			t.note(s.key(), host, "no Service may have such a name, so dns.yaml maps it; if another app has the ConfigMap coredns-custom, move the key there")
 		} else if host != s.object {
 			names = append(names, host)
 		}

@@ -30,9 +30,9 @@ func servicePort(protocol string, port, target uint32) corev1.ServicePort {
 	}
 }
 
-// exposed returns all ports of a service that lists its ports under expose, and nil for any other.
+// exposed returns all known ports of a service that needs a fixed address, and nil for any other.
 func (t *translator) exposed(s *service) (ports []corev1.ServicePort) {
-	if len(s.Expose) == 0 {
+	if len(s.Expose) == 0 && s.proxiedAt == nil {
 		return nil
 	}
 	all := slices.Clone(s.Ports)
@@ -43,7 +43,7 @@ func (t *translator) exposed(s *service) (ports []corev1.ServicePort) {
 		}
 		all = append(all, parsed...)
 	}
-	for _, p := range all {
+	for _, p := range append(all, s.calledPorts...) {
 		port := servicePort(p.Protocol, p.Target, p.Target)
 		if len(ports) == maxPorts {
 			t.refuse(s.key("expose"), fmt.Sprintf("has more than %d ports", maxPorts), "remove the key; other services then reach every port")
@@ -59,7 +59,7 @@ func (t *translator) exposed(s *service) (ports []corev1.ServicePort) {
 func (t *translator) publish(s *service, taken map[portID]string) (ports []corev1.ServicePort) {
 	at := s.key("ports")
 	if len(s.Ports) > maxPorts {
-		t.refuse(at, fmt.Sprintf("has more than %d ports", maxPorts), "publish fewer, or use network_mode: host")
+		t.refuse(at, fmt.Sprintf("has more than %d ports", maxPorts), "publish fewer, or replace the key with network_mode: host and pass --allow-privileged")
 		return nil
 	}
 	for _, p := range s.Ports {
@@ -69,7 +69,7 @@ func (t *translator) publish(s *service, taken map[portID]string) (ports []corev
 		holder := taken[portID(port.Name)]
 		switch {
 		case address.IsLoopback():
-			t.note(s.Name, "ports on the loopback address are not published; use kubectl port-forward")
+			t.note(at, s.Name, "ports on the loopback address are not published; use kubectl port-forward")
 		case p.HostIP != "" && !address.IsUnspecified():
 			t.refuse(at, "a port is published on every node, and not only on "+p.HostIP, "remove the address")
 		case err != nil || number == 0:

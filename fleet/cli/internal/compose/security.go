@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ func (t *translator) security(s *service) {
 	s.main.SecurityContext, s.pod.SecurityContext = c, &corev1.PodSecurityContext{}
 	t.user(s)
 	t.hostNamespaces(s)
+	t.devices(s)
 	if s.ReadOnly {
 		c.ReadOnlyRootFilesystem = new(true)
 	}
@@ -31,7 +33,9 @@ func (t *translator) security(s *service) {
 	for _, option := range s.SecurityOpt {
 		switch strings.Replace(option, "=", ":", 1) {
 		case "no-new-privileges", "no-new-privileges:true":
-			c.AllowPrivilegeEscalation = new(false)
+			if c.AllowPrivilegeEscalation = new(false); s.Privileged {
+				t.refuse(s.key("security_opt"), "Kubernetes rejects "+option+" in a privileged container", "remove the option")
+			}
 		case "no-new-privileges:false":
 		case "seccomp:unconfined":
 			c.SeccompProfile = &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeUnconfined}
@@ -67,7 +71,7 @@ func baseline(pod corev1.PodSpec) bool {
 func (t *translator) needPrivilege(at []string, what, otherwise string) {
 	t.privileged = true
 	if t.AllowPrivileged {
-		t.note(strings.Join(at, "."), "the namespace gets the Pod Security level privileged")
+		t.note(at, keyName(at), "the namespace gets the Pod Security level privileged")
 	} else {
 		t.refuse(at, "Pod Security forbids "+what, otherwise+", or pass --allow-privileged")
 	}
@@ -87,7 +91,7 @@ func (t *translator) hostNamespaces(s *service) {
 	}
 	if s.pod.HostNetwork {
 		s.pod.DNSPolicy = corev1.DNSClusterFirstWithHostNet
-		t.note(s.Name, "listens only on the node where its pod runs, and not on the virtual IP")
+		t.note(s.key("network_mode"), s.Name, "listens only on the node where its pod runs, and not on the virtual IP")
 	}
 }
 
@@ -95,11 +99,15 @@ func (t *translator) user(s *service) {
 	id := func(key, text string) *int64 {
 		n, err := strconv.ParseUint(text, 10, 31)
 		if err != nil && text != "root" {
-			t.refuse(s.key(key), fmt.Sprintf("Kubernetes takes a number, and not the name %q", text), "write the ID that the name has in the image")
+			try := "write the ID that the name has in the image"
+			if key == "user" {
+				try = "pass --user " + s.Name + "=UID:GID with the numbers that `id` prints in the container"
+			}
+			t.refuse(s.key(key), fmt.Sprintf("Kubernetes takes a number, and not the name %q", text), try)
 		}
 		return new(int64(n))
 	}
-	user, group, _ := strings.Cut(s.User, ":")
+	user, group, _ := strings.Cut(cmp.Or(t.Users[s.Name], s.User), ":")
 	if user != "" {
 		s.main.SecurityContext.RunAsUser = id("user", user)
 	}
@@ -108,5 +116,18 @@ func (t *translator) user(s *service) {
 	}
 	for _, group := range s.GroupAdd {
 		s.pod.SecurityContext.SupplementalGroups = append(s.pod.SecurityContext.SupplementalGroups, *id("group_add", group))
+	}
+}
+
+const claimDevice = "remove the key, import, and claim the device as docs/site/usb-devices.md describes"
+
+// devices accepts what a privileged container has anyway: the node's devices under their own names.
+func (t *translator) devices(s *service) {
+	for _, d := range s.Devices {
+		if s.Privileged && strings.HasPrefix(d.Source, "/dev/") && cmp.Or(d.Target, d.Source) == d.Source {
+			t.note(s.key("devices"), s.Name, "sees the devices of whichever node runs the pod, without udev's links; docs/site/usb-devices.md makes a pod follow a device")
+		} else {
+			t.refuse(s.key("devices"), "cannot be translated", claimDevice)
+		}
 	}
 }

@@ -2,11 +2,8 @@ package compose
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -19,15 +16,12 @@ import (
 )
 
 func (t *translator) mounts(s *service) {
-	written, _ := t.written(s.key("volumes")...).([]any)
-	for i, v := range s.Volumes {
+	for _, v := range s.Volumes {
 		switch v.Type {
 		case types.VolumeTypeVolume:
 			t.namedVolume(s, v)
 		case types.VolumeTypeBind:
-			fields, _ := written[i].(map[string]any)
-			source, _ := fields["source"].(string)
-			t.bind(s, v, source)
+			t.bind(t.newBind(s, v))
 		case types.VolumeTypeTmpfs:
 			t.memory(s, v.Target, cmp.Or(v.Tmpfs, &types.ServiceVolumeTmpfs{}).Size, v.ReadOnly)
 		default:
@@ -81,7 +75,7 @@ func (t *translator) checkMountPoints(s *service) {
 			// The runtime cannot create a mount point in a read-only volume.
 			if s.volume(outer.Name).Projected != nil && strings.HasPrefix(inner.MountPath, outer.MountPath+"/") {
 				t.refuse(s.key("volumes"), fmt.Sprintf("%s lies inside %s, whose files become read-only", inner.MountPath, outer.MountPath),
-					"mount the files one by one, or put them into the image")
+					"pass --data with the source of "+outer.MountPath+", or mount its files one by one")
 			}
 		}
 	}
@@ -89,7 +83,7 @@ func (t *translator) checkMountPoints(s *service) {
 
 func (t *translator) namedVolume(s *service, v types.ServiceVolumeConfig) {
 	if v.Source == "" { // Compose keeps an anonymous volume when it recreates the container
-		t.claim(s, s.object+"-"+path.Base(v.Target), s.Name+" "+v.Target, v)
+		t.noteUnseeded(s, v, t.claim(s, s.object+"-"+path.Base(v.Target), s.Name+" "+v.Target, v))
 		return
 	}
 	volume := t.project.Volumes[v.Source]
@@ -98,7 +92,7 @@ func (t *translator) namedVolume(s *service, v types.ServiceVolumeConfig) {
 	}
 	// Two keys with one name are one volume.
 	first := slices.IndexFunc(sortedKeys(t.project.Volumes), func(key string) bool { return t.project.Volumes[key].Name == volume.Name })
-	t.claim(s, sortedKeys(t.project.Volumes)[max(first, 0)], volume.Name, v)
+	t.noteUnseeded(s, v, t.claim(s, sortedKeys(t.project.Volumes)[max(first, 0)], volume.Name, v))
 }
 
 func (t *translator) claim(s *service, wanted, owner string, v types.ServiceVolumeConfig) (name string) {
@@ -120,69 +114,15 @@ func (t *translator) claim(s *service, wanted, owner string, v types.ServiceVolu
 				Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: capacity}},
 			},
 		})
-		t.note(name, "a replicated volume of "+capacity.String()+" (--volume-size); it starts empty, without the image's files at its path")
+		t.note(s.item("volumes", v.Target), name, "a replicated volume of "+capacity.String()+" (--volume-size), without the data that Docker has stored")
 	}
-	if user := s.main.SecurityContext.RunAsUser; user != nil && *user != 0 {
-		t.note(s.Name, "root owns the top directory of a new volume, and anyone may write there; point PostgreSQL's PGDATA at a subdirectory")
+	if user := s.main.SecurityContext.RunAsUser; user != nil && *user != 0 && !t.isSeeded(name) {
+		t.note(s.key("user"), s.Name, "root owns the top directory of a new volume, and anyone may write there; point PostgreSQL's PGDATA at a subdirectory")
 	}
 	source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}
 	subPath := cmp.Or(v.Volume, &types.ServiceVolumeVolume{}).Subpath
 	t.mount(s, name, "claim "+name, source, corev1.VolumeMount{MountPath: v.Target, ReadOnly: v.ReadOnly, SubPath: subPath})
 	return name
-}
-
-// bind tells apart what people bind-mount: the project's configuration, the project's data, and the host's own files.
-func (t *translator) bind(s *service, v types.ServiceVolumeConfig, written string) {
-	at := s.key("volumes")
-	relative, err := filepath.Rel(t.project.WorkingDir, v.Source)
-	inProject := err == nil && filepath.IsLocal(relative)
-	switch {
-	case strings.HasSuffix(written, "docker.sock"):
-		t.refuse(at, written+": a site has no Docker daemon", "remove the service; an Ingress replaces a proxy that reads Docker's labels")
-	case strings.HasPrefix(written, "~"):
-		t.refuse(at, written+": a site has no home directory", "use a named volume, or move the files into the project")
-	case path.IsAbs(written) && !inProject:
-		t.needPrivilege(at, "mounting the node's "+written, "use a named volume for data, and TZ for the time zone")
-		t.note(written, "each node has its own, so these files do not move with the pod")
-		source := corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: written}}
-		t.mount(s, "host-"+written, "host "+written, source, corev1.VolumeMount{MountPath: v.Target, ReadOnly: v.ReadOnly})
-	default:
-		t.projectPath(s, v, filepath.ToSlash(relative))
-	}
-}
-
-func (t *translator) projectPath(s *service, v types.ServiceVolumeConfig, relative string) {
-	const dataOrConfig = "use a named volume for data; put large files into the image"
-	at := s.key("volumes")
-	files, isDir, err := readTree(v.Source)
-	missing := errors.Is(err, fs.ErrNotExist)
-	empty := err == nil && isDir && len(files) == 0
-	switch {
-	case missing && (path.Ext(relative) != "" || !t.isWritten(v.Source)), empty && !t.isWritten(v.Source):
-		t.refuse(at, relative+" is missing or empty", "import where the project is complete, or use a named volume for data")
-	case missing || empty:
-		name := t.claim(s, relative, v.Source, v)
-		t.note(relative, "holds no files, and became the volume "+name)
-	case err != nil:
-		t.refuse(at, fmt.Sprintf("%s: %v", relative, err), dataOrConfig)
-	case t.isWritten(v.Source) && slices.ContainsFunc(files, func(f file) bool { return !isText(f.data) }):
-		t.refuse(at, relative+" is writable and holds binary files, so it may be data", "add :ro to copy the files into the app; "+dataOrConfig)
-	default:
-		if !v.ReadOnly {
-			t.note(relative, "copied into the app, and mounted read-only; use a named volume if the service writes there")
-		}
-		t.mountFiles(s, fileSet{name: relative, owner: v.Source, files: files, isDir: isDir}, v.Target)
-	}
-}
-
-// isWritten reports whether any service mounts a path writable.
-func (t *translator) isWritten(source string) bool {
-	for _, s := range t.project.Services {
-		if slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Source == source && !v.ReadOnly }) {
-			return true
-		}
-	}
-	return false
 }
 
 func (t *translator) tmpfs(s *service, entry string) {

@@ -46,7 +46,7 @@ func (t *translator) foldOneOffs(all []*service) []*service {
 			if step := byName[name]; step != nil && s.DependsOn[name].Condition == types.ServiceConditionCompletedSuccessfully {
 				steps = append(steps, step)
 			} else {
-				t.note(s.Name, "depends_on does not delay the start; a container that exits for want of a service is restarted")
+				t.note(s.key("depends_on"), s.Name, "depends_on does not delay the start; a container that exits for want of a service is restarted")
 			}
 		}
 		return steps
@@ -79,9 +79,12 @@ const podKeys = "ports expose dns_search extra_hosts group_add hostname init ipc
 
 func (t *translator) addInitContainer(s, step *service) {
 	why := fmt.Sprintf("%s becomes an init container of %s", step.Name, s.Name)
+	if slices.Contains(t.Workers, step.Name) {
+		t.refuse(step.key(), why+", and so has to end", "remove --worker "+step.Name)
+	}
 	for key := range strings.FieldsSeq(podKeys) {
 		if value := t.written(step.key(key)...); value != nil && !reflect.DeepEqual(value, t.written(s.key(key)...)) {
-			t.refuse(step.key(key), why+", which has another value", "remove the key, or give both services the same value")
+			t.refuse(step.key(key), why+", which has another value", "remove the key, or move the key to "+s.Name)
 		}
 	}
 	for network := range step.Networks {
@@ -95,7 +98,7 @@ func (t *translator) addInitContainer(s, step *service) {
 	for _, v := range step.pod.Volumes {
 		s.addVolume(v)
 	}
-	t.note(step.Name, "runs to completion before every start of "+s.Name+", so it must be safe to repeat and to run twice at once")
+	t.note(step.key(), step.Name, "runs to completion before every start of "+s.Name+", so it must be safe to repeat and to run twice at once")
 }
 
 // restartPolicy returns the service's policy in the words of `restart:`, or "" if it has none.
@@ -127,24 +130,14 @@ func (t *translator) workload(s *service, all []*service) {
 	}
 	meta := metav1.ObjectMeta{Name: s.object, Labels: s.labels()}
 	template := corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: s.labels()}, Spec: s.pod}
-	policy := s.restartPolicy()
-	silent := len(s.Ports)+len(s.Expose) == 0 && !s.hasHealthcheck() && s.GetScale() == 1
-	s.job = policy == types.RestartPolicyNo && silent
+	s.job = t.isTask(s, all)
 	if s.job {
 		template.Spec.RestartPolicy = corev1.RestartPolicyOnFailure // the services that the Job needs may start later
 		t.add("service-"+s.object, &batchv1.Job{TypeMeta: kind("batch/v1", "Job"), ObjectMeta: meta, Spec: batchv1.JobSpec{Template: template}})
-		t.note(s.Name, `restart "no" without ports became a Job, which is retried until it succeeds; set restart: always for a server`)
 		return
 	}
-	if policy != types.RestartPolicyAlways && policy != types.RestartPolicyUnlessStopped {
-		if silent && s.mayBeTask(all) {
-			t.refuse(s.key("command"), "may be a task, which Docker runs once and a site would repeat for ever",
-				`set restart: "no" for a task, or restart: always for a worker`)
-		}
-		t.note(s.Name, `restarts whenever it exits; set restart: "no" for a task that runs once`)
-	}
 	if !s.hasHealthcheck() {
-		t.note(s.Name, "has no healthcheck in the Compose file, so it counts as healthy whenever it runs")
+		t.note(s.key(), s.Name, "has no healthcheck in the Compose file, so it counts as healthy whenever it runs")
 	}
 	// Compose stops a container before it starts the next, and programs that own files or a device rely on that.
 	strategy := appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
@@ -154,6 +147,33 @@ func (t *translator) workload(s *service, all []*service) {
 	t.add("service-"+s.object, &appsv1.Deployment{TypeMeta: kind("apps/v1", "Deployment"), ObjectMeta: meta, Spec: appsv1.DeploymentSpec{
 		Replicas: new(int32(s.GetScale())), Selector: &metav1.LabelSelector{MatchLabels: s.labels()}, Template: template, Strategy: strategy,
 	}})
+}
+
+// isTask decides whether a service runs once.
+func (t *translator) isTask(s *service, all []*service) bool {
+	policy, at, inFile := s.restartPolicy(), s.key("restart"), `"no" or always`
+	if s.Deploy != nil && s.Deploy.RestartPolicy != nil {
+		at, inFile = s.key("deploy", "restart_policy", "condition"), "none or any"
+	}
+	possible := len(s.Ports)+len(s.Expose) == 0 && s.GetScale() == 1
+	silent, asked := possible && !s.hasHealthcheck(), slices.Contains(t.Tasks, s.Name)
+	switch {
+	case slices.Contains(t.Workers, s.Name):
+	case asked && !possible:
+		t.refuse(s.key(), "has ports or replicas, which a task cannot have", "remove those keys, or --task "+s.Name)
+	case asked, silent && policy == types.RestartPolicyNo:
+		t.note(at, s.Name, "became a Job, which is retried until it succeeds and has no name in DNS; pass --worker SERVICE for a server")
+		return true
+	case policy == types.RestartPolicyAlways, policy == types.RestartPolicyUnlessStopped:
+	case silent && s.mayBeTask(all):
+		t.refuse(at, "the service may be a task, which Docker runs once and a site would repeat for ever",
+			fmt.Sprintf("pass --task %[1]s or --worker %[1]s, or set this key to %s", s.Name, inFile))
+	case possible:
+		t.note(at, s.Name, "restarts whenever it exits; pass --task SERVICE for a task that runs once")
+	default:
+		t.note(at, s.Name, "restarts whenever it exits")
+	}
+	return false
 }
 
 // mayBeTask recognises a migration or a seed: a command of its own, on a service that uses others and serves none.
@@ -180,7 +200,7 @@ func (t *translator) placeWithVolumes(s *service, all []*service) {
 		}
 	}
 	if len(group) > 1 {
-		t.note(s.Name, "services that share a volume run on one server")
+		t.note(s.key("volumes"), s.Name, "services that share a volume run on one server")
 	}
 	if len(group) > 2 {
 		s.pod.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
