@@ -2,6 +2,8 @@ package metrics
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -26,8 +28,9 @@ func sales(sold, refused int) string {
 type bench struct {
 	t *testing.T
 	*Meter
-	spec *wire.MetricRule
-	now  time.Time
+	spec     *wire.MetricRule
+	now      time.Time
+	restarts map[string]int32 // by pod
 }
 
 func newBench(t *testing.T, spec *wire.MetricRule) *bench {
@@ -44,8 +47,8 @@ func (b *bench) release(key string) {
 func (b *bench) after(d time.Duration, pods ...string) {
 	var readings []reading
 	for i := 0; i < len(pods); i += 2 {
-		samples, err := b.rules[0].query.parse(strings.NewReader(pods[i+1]))
-		readings = append(readings, reading{pod: types.UID(pods[i]), serves: true, samples: samples, err: err})
+		page, err := b.rules[0].query.parse(&http.Response{Body: io.NopCloser(strings.NewReader(pods[i+1]))})
+		readings = append(readings, reading{pod: types.UID(pods[i]), restarts: b.restarts[pods[i]], page: page, err: err})
 	}
 	b.now = b.now.Add(d)
 	b.observe(b.rules[0], readings, nil, b.now)
@@ -63,6 +66,7 @@ func (b *bench) want(verdict wire.MetricsVerdict, figures string) Status {
 // period plays a whole period on a new pod.
 func (b *bench) period(sold, refused int) {
 	b.after(time.Second)
+	b.after(time.Second, "pod", "")
 	b.after(time.Second, "pod", sales(sold, refused))
 	b.after(time.Minute, "pod", sales(sold, refused))
 }
@@ -90,9 +94,11 @@ func TestResetsAndReplacedPods(t *testing.T) {
 	b.after(0, "a", sales(100, 10), "b", "sales_total{")
 	b.after(time.Second, "a", sales(104, 11), "b", sales(500, 500)) // b's first answer is its baseline
 	b.want(wire.MetricsPending, "5 of 50")
-	b.after(time.Second, "a", sales(3, 2), "b", sales(501, 500)) // a has restarted
+	b.restarts = map[string]int32{"a": 1}
+	b.after(time.Second, "a", sales(3, 2), "b", sales(501, 500))
+	b.after(time.Second, "a", sales(6, 4), "c", sales(9000, 0)) // c has replaced b, and has loaded its counters
 	b.want(wire.MetricsPending, "11 of 50")
-	b.after(time.Minute, "a", sales(3, 2), "c", sales(32, 7)) // c has replaced b
+	b.after(time.Minute, "a", sales(6, 4), "c", sales(9032, 7))
 	if st := b.want(wire.MetricsBreached, "20 % of 50 events, above"); !st.Failed || st.RollBack {
 		t.Errorf("%+v", st)
 	}
@@ -166,12 +172,63 @@ func TestMistakesDoNotPass(t *testing.T) {
 	if st := b.Status(b.now.Add(25 * time.Hour)); len(st.Warnings) != 1 {
 		t.Errorf("a day without the metric: %+v", st)
 	}
-	b = newBench(t, ratio(`sales_total{result="refusd"}`, "sales_total"))
+	b = newBench(t, ratio(`sales_total{result="failed"}`, "sales_total"))
 	b.period(80, 20)
 	b.want(wire.MetricsPassed, "no series matches bad")
 	b = newBench(t, ratio(`sales_total{result="refused"}`, `sales_total{result="sold"}`))
 	b.period(0, 80)
 	b.want(wire.MetricsBreached, "100 % of 80 events")
+}
+
+func TestOnlyRealEventsAndErrorsCount(t *testing.T) {
+	const refused, passed, pending, unreadable = `sales_total{result="refused"}`, wire.MetricsPassed, wire.MetricsPending, wire.MetricsUnreadable
+	trade := func(more string) func(int) string { return func(n int) string { return sales(100*n, 0) + more } }
+	inTurn := func(pages ...string) func(int) string { return func(n int) string { return pages[n%len(pages)] } }
+	for name, row := range map[string]struct {
+		bad     string
+		page    func(scrape int) string
+		verdict wire.MetricsVerdict
+		figures string
+	}{
+		"no error yet":                  {"errors_total", trade("# TYPE errors_total counter\n"), passed, "0 % of"},
+		"no error yet in OpenMetrics":   {"errors_total", trade("# TYPE errors counter\n# EOF\n"), passed, "0 % of"},
+		"no error yet in a histogram":   {"errors_count", trade("# TYPE errors histogram\n"), passed, "0 % of"},
+		"_total is missing":             {"errors", trade("# TYPE errors counter\nerrors_total 9\n# EOF\n"), unreadable, "expose no errors"},
+		"_total is too much":            {"errors_total", trade("# TYPE errors counter\nerrors 9\n"), unreadable, "expose no errors_total"},
+		"another metric is broken":      {refused, trade("sales_total_eur 1,5\n"), passed, "0 % of"},
+		"a misspelt value":              {`sales_total{result="refusd"}`, trade(""), unreadable, `the pods write "refused"`},
+		"a misspelt alternative":        {`sales_total{result=~"lost|Refused"}`, trade(""), unreadable, `the pods write "refused"`},
+		"a value that has not occurred": {`sales_total{result="unsold"}`, trade(""), passed, "no series matches bad"},
+		"two idle workers":              {refused, inTurn(sales(7, 0), sales(4, 0)), unreadable, "sales_total keeps falling"},
+		"three that are far apart":      {refused, inTurn(sales(1000, 0), sales(4000, 0), sales(7000, 0)), unreadable, "keeps falling"},
+		"a worker without the series":   {refused, inTurn(sales(70, 0), ""), pending, " 0 of 50"},
+		"a worker that seldom answers":  {refused, func(n int) string { return sales(700*min((n+1)%30, 1), 0) }, pending, " 0 of 50"},
+		"a series twice":                {refused, inTurn(sales(7, 0) + sales(4, 0)), pending, " 0 of 50"},
+		"one reload in the container":   {refused, func(n int) string { return sales((n+195)%200, 0) }, passed, "0 % of 50 events"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spec := salesRule(wire.BreachHalt)
+			spec.Ratio.Bad = row.bad
+			b := newBench(t, spec)
+			for n := range 100 {
+				b.after(spec.Period/10, "a", row.page(n))
+			}
+			b.want(row.verdict, row.figures)
+		})
+	}
+}
+
+func TestMisspelt(t *testing.T) {
+	for want, pairs := range map[bool]string{
+		true:  "refusd/refused eror/error fialed/failed refuzed/refused ERROR/error timed-out/timed_out canceled/cancelled",
+		false: "500/200 5xx/2xx nok/ok ko/ok unpaid/paid async/sync https/http lane_a/lane_b http5xx/http2xx a_b_c/a_d_c error/",
+	} {
+		for pair := range strings.FieldsSeq(pairs) {
+			if a, b, _ := strings.Cut(pair, "/"); misspelt(a, b) != want || misspelt(b, a) != want {
+				t.Errorf("%s: want %t", pair, want)
+			}
+		}
+	}
 }
 
 func FuzzAnswer(f *testing.F) {
@@ -181,7 +238,7 @@ func FuzzAnswer(f *testing.F) {
 		quantile.Ratio, quantile.Quantile = nil, &wire.MetricQuantile{Histogram: "wait", Q: 0.5}
 		for _, spec := range []*wire.MetricRule{salesRule(wire.BreachHalt), quantile} {
 			b := newBench(t, spec)
-			b.after(0)
+			b.after(0, "a", "")
 			b.after(time.Second, "a", answer)
 			b.after(time.Minute, "a", answer)
 			if _, err := recordFormat.Marshal(b.record); err != nil || b.Status(b.now).Figures == "" {

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/internal/exposition"
 )
 
 const (
@@ -28,10 +30,10 @@ const (
 
 // reading is one pod's part of a scrape. The texts of errors reach the hub, so they name no pod and no address.
 type reading struct {
-	pod     types.UID
-	serves  bool // only such a pod is asked
-	samples model.Vector
-	err     error
+	pod      types.UID
+	restarts int32            // of all its containers
+	page     *exposition.Page // nil unless the pod has answered
+	err      error
 }
 
 // scrape lists a rule's pods and asks those that serve.
@@ -49,7 +51,8 @@ func scrape(ctx context.Context, c *cluster.Cluster, q query) ([]reading, error)
 	readings := make([]reading, len(list.Items))
 	var asked []int
 	for i := range list.Items {
-		if readings[i] = (reading{pod: list.Items[i].UID, serves: serves(&list.Items[i])}); readings[i].serves {
+		pod := &list.Items[i]
+		if readings[i] = (reading{pod: pod.UID, restarts: restartsOf(pod)}); serves(pod) {
 			asked = append(asked, i)
 		}
 	}
@@ -60,7 +63,7 @@ func scrape(ctx context.Context, c *cluster.Cluster, q query) ([]reading, error)
 	g.SetLimit(podsAtOnce)
 	for _, i := range asked {
 		g.Go(func() error {
-			readings[i].samples, readings[i].err = scrapePod(ctx, c, q, &list.Items[i])
+			readings[i].page, readings[i].err = scrapePod(ctx, c, q, &list.Items[i])
 			return nil
 		})
 	}
@@ -77,12 +80,20 @@ func serves(pod *corev1.Pod) bool {
 	return false
 }
 
-func scrapePod(ctx context.Context, c *cluster.Cluster, q query, pod *corev1.Pod) (model.Vector, error) {
+func restartsOf(pod *corev1.Pod) (n int32) {
+	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		n += c.RestartCount
+	}
+	return n
+}
+
+func scrapePod(ctx context.Context, c *cluster.Cluster, q query, pod *corev1.Pod) (*exposition.Page, error) {
 	port := portOf(pod, q.rule.Port)
 	if port == 0 {
 		return nil, fmt.Errorf("a pod has no port named %s", q.rule.Port)
 	}
-	answer, err := health.GetFromPod(ctx, c, pod, port, q.rule.Path, "text/plain;version=0.0.4")
+	address := "http://" + net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(int(port))) + "/" + strings.TrimPrefix(q.rule.Path, "/")
+	answer, err := exposition.Get(ctx, health.PodTransport{Cluster: c, Pod: pod, Port: port}, address)
 	if err != nil {
 		return nil, fmt.Errorf("a pod does not answer on port %d", port)
 	}
@@ -90,11 +101,7 @@ func scrapePod(ctx context.Context, c *cluster.Cluster, q query, pod *corev1.Pod
 	if answer.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("a pod answers %s with status %d", q.rule.Path, answer.StatusCode)
 	}
-	// Such a page mentions no metric, and would pass for an app that has not counted anything yet.
-	if kind := answer.Header.Get("Content-Type"); strings.Contains(kind, "html") || strings.Contains(kind, "json") {
-		return nil, fmt.Errorf("a pod answers %s with HTML or JSON, and not as text/plain", q.rule.Path)
-	}
-	return q.parse(answer.Body)
+	return q.parse(answer)
 }
 
 // portOf resolves the number or name of a port, or returns 0.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http/httptest"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/exposition/expositiontest"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 )
 
@@ -52,8 +54,8 @@ func TestSameFiguresAsPrometheus(t *testing.T) {
 			for _, target := range targets {
 				pod := &corev1.Pod{}
 				pod.Status.PodIP, r.query.rule.Port, _ = net.SplitHostPort(target) // a listener's address has a port
-				samples, err := scrapePod(t.Context(), nil, r.query, pod)
-				readings = append(readings, reading{types.UID(target), true, samples, err})
+				page, err := scrapePod(t.Context(), nil, r.query, pod)
+				readings = append(readings, reading{pod: types.UID(target), page: page, err: err})
 			}
 			r.observe(readings, nil, now)
 			checktest.NoError(t, r.problem)
@@ -69,15 +71,53 @@ func TestSameFiguresAsPrometheus(t *testing.T) {
 		scrapeAll()
 	}
 
-	free := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
-	checktest.NoError(t, free.Close())
-	p := telemetrytest.StartPrometheus(t, telemetrytest.Network{}, free.Addr().String(), fmt.Sprintf(
-		"scrape_configs: [{job_name: tills, scrape_interval: 1s, static_configs: [{targets: [%q, %q]}]}]\n", targets[0], targets[1]))
+	p := prometheusFor(t, targets)
 	checktest.Eventually(t, "both targets", func() bool { return p.Value("sum(sale_seconds_count)", time.Now()) == "3000" })
 	for promQL, r := range rules {
 		want := checktest.Must(strconv.ParseFloat(p.Value(promQL, time.Now()), 64))
 		if t.Logf("%s: Prometheus %v, the rule %v", promQL, want, r.Last.Value); !(math.Abs(r.Last.Value-want) <= 1e-12*want) {
 			t.Error("they differ")
+		}
+	}
+}
+
+func prometheusFor(t *testing.T, targets []string) *telemetrytest.Prometheus {
+	free := checktest.Must(net.Listen("tcp", "127.0.0.1:0"))
+	checktest.NoError(t, free.Close())
+	return telemetrytest.StartPrometheus(t, telemetrytest.Network{}, free.Addr().String(), fmt.Sprintf(
+		"scrape_configs: [{job_name: tills, scrape_interval: 1s, static_configs: [{targets: ['%s']}]}]\n", strings.Join(targets, "', '")))
+}
+
+func TestRulesReadWhatPrometheusReads(t *testing.T) {
+	for _, row := range expositiontest.Pages() {
+		address, spec := row.Serve(t), salesRule(wire.BreachHalt)
+		spec.Path, spec.Port = "/metrics", fmt.Sprint(address.Port())
+		q, sum := checktest.Must(newQuery(spec)), tally{}
+		page, err := scrapePod(t.Context(), nil, q, &corev1.Pod{Status: corev1.PodStatus{PodIP: address.Addr().String()}})
+		if err == nil {
+			sum.add(q, page.Samples)
+		}
+		if (err != nil) != row.Unreadable || err == nil && sum.Events != expositiontest.Sales || strings.Contains(fmt.Sprint(err), "secret") {
+			t.Errorf("%s: %v sales, %v", row.Name, sum.Events, err)
+		}
+	}
+}
+
+func TestPrometheusAgreesWithTheTable(t *testing.T) {
+	telemetrytest.Binary(t, "prometheus")
+	var targets []string
+	for _, row := range expositiontest.Pages() {
+		targets = append(targets, row.Serve(t).String())
+	}
+	p := prometheusFor(t, targets)
+	for i, row := range expositiontest.Pages() {
+		query, want := fmt.Sprintf("sum(sales_total{instance=%q})", targets[i]), fmt.Sprint(expositiontest.Sales)
+		if row.Unreadable || row.Lenient {
+			query, want = fmt.Sprintf("up{instance=%q}", targets[i]), "0"
+		}
+		checktest.Eventually(t, row.Name, func() bool { return len(p.Query(query, time.Now())) > 0 })
+		if got := p.Value(query, time.Now()); got != want {
+			t.Errorf("%s: %s is %s, want %s", row.Name, query, got, want)
 		}
 	}
 }

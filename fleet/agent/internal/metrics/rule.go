@@ -16,7 +16,7 @@ type result struct {
 	Events   float64 `json:"events"`
 	Breached bool    `json:"breached,omitempty"`
 	// Unmatched means that no series matched the ratio's bad selector. Either nothing has ever failed, or a label's
-	// value is misspelt, and only a person can tell which.
+	// value is wrong, and only a person can tell which.
 	Unmatched bool `json:"unmatched,omitempty"`
 }
 
@@ -42,9 +42,7 @@ type rule struct {
 	invalid error         // from newQuery
 	timeout time.Duration // for which a problem is tolerated
 
-	// pods is nil before the first listing. A pod with nil counters was in that listing and has not answered yet: its
-	// first answer is only a baseline, since it may hold events of an earlier release, or ones that are counted already.
-	pods      map[types.UID]counters
+	pods      map[types.UID]*counters // nil for a pod that has not answered yet
 	scrapedAt time.Time
 	absent    string // why no event can be counted, although nothing need be wrong
 	problem   error
@@ -71,7 +69,7 @@ func (r *rule) observe(readings []reading, err error, now time.Time) (changed bo
 	}
 	last := &result{Value: r.Open.value(r.query), Events: r.Open.events()}
 	last.Breached = last.Value > r.query.rule.Max
-	last.Unmatched = r.query.rule.Ratio != nil && r.Open.Bad == 0 &&
+	last.Unmatched = len(r.query.bad.Matchers) > 0 && r.Open.Bad == 0 &&
 		!slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.bad) })
 	if r.Shown == nil || r.Shown.Breached != last.Breached {
 		r.Shown = last
@@ -82,31 +80,44 @@ func (r *rule) observe(readings []reading, err error, now time.Time) (changed bo
 
 // count adds the pods' new events to the open period, and returns the samples of all pods.
 func (r *rule) count(readings []reading) (all model.Vector, err error) {
-	pods := make(map[types.UID]counters, len(readings))
+	pods, badDeclared := make(map[types.UID]*counters, len(readings)), false
 	for _, p := range readings {
-		before, known := r.pods[p.pod]
-		if !known && r.pods != nil { // created since the last listing, so all of its events are new
-			before = counters{}
+		if pods[p.pod], err = r.pods[p.pod], cmp.Or(err, p.err); p.page != nil {
+			all, badDeclared = append(all, p.page.Samples...), badDeclared || p.page.Declares(r.query.bad.Name)
 		}
-		pods[p.pod], all, err = before, append(all, p.samples...), cmp.Or(err, p.err)
 	}
 	r.pods = pods
-	if err := r.query.check(all); err != nil {
+	if err := r.query.check(all, badDeclared); err != nil {
 		return nil, err
 	}
 	r.absent = "no pod with " + r.query.rule.Pods + " is ready"
 	for _, p := range readings {
-		if !p.serves || p.err != nil {
-			continue
+		if p.page != nil {
+			r.absent, err = "", cmp.Or(err, r.countPod(p))
 		}
-		if before := pods[p.pod]; before != nil {
-			r.Open.add(r.query, before, p.samples)
-		}
-		pods[p.pod], r.absent = countersOf(p.samples), ""
 	}
 	// Client libraries expose a labelled series only after its first event, so this is no error.
 	if r.absent == "" && !slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.total) }) {
 		r.absent = fmt.Sprintf("the pods expose no matching series of %s", r.query.total.Name)
 	}
 	return all, err
+}
+
+// countPod begins the period again after a fall, because the rises before it may have been changes of worker too.
+func (r *rule) countPod(p reading) error {
+	c := r.pods[p.pod]
+	if c == nil || c.restarts != p.restarts {
+		c = &counters{restarts: p.restarts, series: map[model.Fingerprint]counter{}}
+		r.pods[p.pod] = c
+	}
+	selected := slices.DeleteFunc(slices.Clone(p.page.Samples), func(s *model.Sample) bool { return !r.query.selects(s) })
+	if gains, trusted := c.advance(selected); trusted {
+		r.Open.add(r.query, gains)
+	} else {
+		r.Open, r.Elapsed = tally{}, 0
+	}
+	if c.erratic != "" {
+		return fmt.Errorf("%s keeps falling although no container has restarted; let the pod's workers share their counters", c.erratic)
+	}
+	return nil
 }

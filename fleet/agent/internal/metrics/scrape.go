@@ -1,33 +1,21 @@
 package metrics
 
 import (
-	"bufio"
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"math"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/series"
+	"github.com/atollhq/atoll/internal/exposition"
 )
 
-// Limits of one pod's answer.
-const (
-	maxBodyBytes = 16 << 20
-	maxKeptBytes = 1 << 20 // of the lines that mention the rule's metrics
-	maxLineBytes = 64 << 10
-	maxBuckets   = 200
-)
-
-// errFormat quotes nothing, because a container's output stays at the site.
-var errFormat = errors.New("a pod's answer is not in Prometheus's text format")
+const maxBuckets = 200
 
 // query is a rule's selectors. For a quantile, total selects the buckets and bad is unused.
 type query struct {
@@ -46,80 +34,47 @@ func newQuery(rule *wire.MetricRule) (q query, err error) {
 	if err != nil {
 		return q, fmt.Errorf("a selector %w", err)
 	}
+	for _, matchers := range [][]series.Matcher{q.total.Matchers, q.bad.Matchers} {
+		for i, m := range matchers {
+			if m.Label == model.BucketLabel { // Prometheus may show le="1.0" for le="1"
+				matchers[i].Value = exposition.Bound(m.Value)
+			}
+		}
+	}
 	return q, nil
 }
 
-// familyOf strips the suffixes that the text format adds to the name in a TYPE line.
-func familyOf(name string) string {
-	for _, suffix := range []string{"_bucket", "_count", "_sum"} {
-		if family, ok := strings.CutSuffix(name, suffix); ok {
-			return family
-		}
-	}
-	return name
-}
-
 // parse returns the samples of the query's metrics in a pod's answer, whatever their labels.
-func (q query) parse(body io.Reader) (samples model.Vector, err error) {
-	kept, err := q.filter(body)
+func (q query) parse(answer *http.Response) (*exposition.Page, error) {
+	histogram := strings.TrimSuffix(q.total.Name, "_bucket")
+	names := []string{q.total.Name, q.bad.Name, histogram}
+	page, err := exposition.Read(answer, exposition.Filter{Tolerant: true, Keep: func(name string) bool { return slices.Contains(names, name) }})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("scrape a pod: %w", err)
 	}
-	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(kept)
-	if err != nil {
-		return nil, errFormat
+	if kind := page.Type(histogram); q.rule.Quantile != nil && kind != "" && kind != model.MetricTypeHistogram {
+		return nil, fmt.Errorf("%s has the type %s, and a quantile needs a histogram", histogram, kind)
 	}
-	for name, family := range families {
-		switch kind := strings.ToLower(family.GetType().String()); {
-		case q.rule.Quantile != nil && name+"_bucket" == q.total.Name && kind != "histogram":
-			return nil, fmt.Errorf("%s has the type %s, and a quantile needs a histogram", name, kind)
-		case (name == q.total.Name || name == q.bad.Name) && kind != "counter" && kind != "untyped":
+	for _, name := range []string{q.total.Name, q.bad.Name} {
+		if kind := page.Type(name); kind != "" && kind != model.MetricTypeCounter {
 			return nil, fmt.Errorf("%s is a %s, and a ratio needs a counter or a _count", name, kind)
 		}
-		all, err := expfmt.ExtractSamples(&expfmt.DecodeOptions{}, family)
-		if err != nil {
-			return nil, errFormat
-		}
-		samples = append(samples, slices.DeleteFunc(all, func(s *model.Sample) bool { return !named(s, q.total) && !named(s, q.bad) })...)
 	}
-	for _, s := range samples {
-		if !(s.Value >= 0 && s.Value < 1e18) { // also NaN; sums of such values stay finite, as JSON requires
-			return nil, fmt.Errorf("%s has a value that is not a count", s.Metric[model.MetricNameLabel])
+	for _, s := range page.Samples {
+		if le, has := s.Metric[model.BucketLabel]; has { // also of a histogram without a TYPE line
+			s.Metric[model.BucketLabel] = model.LabelValue(exposition.Bound(string(le)))
+		}
+		if q.selects(s) && !(s.Value >= 0 && s.Value < 1e18) { // also NaN; sums of such values stay finite, as JSON requires
+			return nil, fmt.Errorf("%s has a value that is not a count", exposition.Name(s))
 		}
 	}
-	return samples, nil
+	return page, nil
 }
 
-// filter keeps the lines that mention the query's metrics. The parser needs many times the size of its input, and apps
-// expose megabytes that no rule reads.
-func (q query) filter(body io.Reader) (*bytes.Buffer, error) {
-	total, bad := []byte(familyOf(q.total.Name)), []byte(familyOf(q.bad.Name))
-	limited, kept := &io.LimitedReader{R: body, N: maxBodyBytes + 1}, &bytes.Buffer{}
-	lines := bufio.NewScanner(limited)
-	lines.Buffer(nil, maxLineBytes)
-	for lines.Scan() {
-		if line := lines.Bytes(); bytes.Contains(line, total) || len(bad) > 0 && bytes.Contains(line, bad) {
-			kept.Write(line)
-			kept.WriteByte('\n')
-		}
-		if kept.Len() > maxKeptBytes {
-			return nil, fmt.Errorf("a pod's series of %s take more than %d MiB", total, maxKeptBytes>>20)
-		}
-	}
-	switch err := lines.Err(); {
-	case limited.N == 0:
-		return nil, fmt.Errorf("a pod's answer is larger than %d MiB", maxBodyBytes>>20)
-	case errors.Is(err, bufio.ErrTooLong):
-		return nil, errFormat
-	case err != nil:
-		return nil, errors.New("a pod's answer breaks off")
-	}
-	return kept, nil
-}
+func (q query) selects(s *model.Sample) bool { return matches(s, q.total) || matches(s, q.bad) }
 
 func named(s *model.Sample, selector series.Selector) bool {
-	return string(s.Metric[model.MetricNameLabel]) == selector.Name
+	return exposition.Name(s) == selector.Name
 }
 
 func matches(s *model.Sample, selector series.Selector) bool {
@@ -137,8 +92,9 @@ func boundOf(le string) float64 {
 	return bound
 }
 
-// check finds in the samples of all pods the mistakes that would let every release pass.
-func (q query) check(samples model.Vector) error {
+// check finds in the samples of all pods the mistakes that would let every release pass. badDeclared means that a pod
+// announces the metric bad, as libraries do for a labelled counter before its first event.
+func (q query) check(samples model.Vector, badDeclared bool) error {
 	for _, selector := range []series.Selector{q.total, q.bad} {
 		if label := missingLabel(samples, selector); label != "" {
 			return fmt.Errorf("%s has no label %s", selector.Name, label)
@@ -146,10 +102,10 @@ func (q query) check(samples model.Vector) error {
 	}
 	if q.rule.Ratio != nil {
 		counts := slices.ContainsFunc(samples, func(s *model.Sample) bool { return s.Value > 0 && matches(s, q.total) })
-		if counts && !slices.ContainsFunc(samples, func(s *model.Sample) bool { return named(s, q.bad) }) {
+		if counts && !badDeclared && !slices.ContainsFunc(samples, func(s *model.Sample) bool { return named(s, q.bad) }) {
 			return fmt.Errorf("the pods count events and expose no %s; correct the name, or let the app start it at 0", q.bad.Name)
 		}
-		return nil
+		return checkSpelling(samples, q.bad)
 	}
 	bounds, judges := map[float64]bool{}, false
 	for _, s := range samples {

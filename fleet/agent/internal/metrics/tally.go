@@ -15,25 +15,10 @@ type tally struct {
 	Buckets map[string]float64 `json:"buckets,omitempty"` // cumulative, by the label le
 }
 
-// counters are the values of one pod's series at a scrape.
-type counters map[model.Fingerprint]float64
-
-func countersOf(samples model.Vector) counters {
-	c := make(counters, len(samples))
-	for _, s := range samples {
-		c[s.Metric.Fingerprint()] = float64(s.Value)
-	}
-	return c
-}
-
-// add counts what one pod's series have gained since its last scrape. As in Prometheus, a value that has fallen was
-// reset. Unlike there, a new series counts from zero, or the first failure of each kind would be lost.
-func (t *tally) add(q query, before counters, samples model.Vector) {
-	for _, s := range samples {
+// add counts what one pod's series have gained since its last scrape.
+func (t *tally) add(q query, gains model.Vector) {
+	for _, s := range gains {
 		gain := float64(s.Value)
-		if last := before[s.Metric.Fingerprint()]; last <= gain {
-			gain -= last
-		}
 		if matches(s, q.bad) {
 			t.Bad += gain
 		}

@@ -3,33 +3,29 @@ package collect_test
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/exposition/expositiontest"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/collect"
 )
 
 // scrape returns the series of a pod with an answer, one a line, and then the node's problems.
-func scrape(t *testing.T, answer string, annotations map[string]string) (text string) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/metrics" {
-			http.Redirect(w, r, "/metrics", http.StatusFound)
-			return
-		}
-		_, _ = io.WriteString(w, answer)
-	}))
-	defer server.Close()
-	address := netip.MustParseAddrPort(server.Listener.Addr().String())
+func scrape(t *testing.T, answer string, annotations map[string]string) string {
+	return scrapeAt(t, expositiontest.Page{Body: answer}.Serve(t), annotations)
+}
+
+func scrapeAt(t *testing.T, address netip.AddrPort, annotations map[string]string) (text string) {
 	pod := collect.Pod{Namespace: "shop", Name: "pos", Running: true, Address: address.Addr()}
 	pod.Annotations = map[string]string{collect.AnnotationPort: fmt.Sprint(address.Port())}
 	maps.Copy(pod.Annotations, annotations)
@@ -75,9 +71,9 @@ func TestScrapeOfAPod(t *testing.T) {
 		"a series twice":      {answer: "a 1\na 2\nup 7\n", want: "[{__name__ a} {namespace shop} {pod pos}] 1\n" + up},
 		"too many series":     {answer: many.String(), want: failed + "the pod has more than 2000 series"},
 		"keep":                {many.String() + "a 1\n", collect.AnnotationKeep, "a|b", "[{__name__ a} {namespace shop} {pod pos}] 1\n" + up},
-		"too long":            {answer: strings.Repeat("#\n", 1<<20), want: failed + "the answer is longer"},
-		"a web page":          {answer: "<html>\n", want: failed + "text format parsing error in line 1"},
-		"a redirect":          {"", collect.AnnotationPath, "/old", failed + "the pod answers with status 302"},
+		"keep a family":       {"# TYPE t summary\nt_sum 3\na 1\n", collect.AnnotationKeep, "t", "[{__name__ t_sum} {namespace shop} {pod pos}] 3\n" + up},
+		"too long":            {answer: strings.Repeat("#"+strings.Repeat("x", 1<<10)+"\n", 16<<10), want: failed + "the answer is larger"},
+		"a web page":          {answer: "<html>\n", want: failed + "line 1 of the answer is not"},
 		"a path without /":    {"", collect.AnnotationPath, "metrics", failed + "telemetry.atoll.dev/path does not begin"},
 		"a port's name":       {"", collect.AnnotationPort, "http", failed + "telemetry.atoll.dev/port is not a port number"},
 		"a bad expression":    {"", collect.AnnotationKeep, "(", failed + "telemetry.atoll.dev/keep is not a regular"},
@@ -86,6 +82,18 @@ func TestScrapeOfAPod(t *testing.T) {
 	} {
 		if got := scrape(t, row.answer, map[string]string{row.annotation: row.value}); !strings.HasPrefix(got, row.want) {
 			t.Errorf("%s: got\n%.600s\nwant\n%s", name, got, row.want)
+		}
+	}
+}
+
+func TestTelemetryReadsWhatPrometheusReads(t *testing.T) {
+	for _, page := range expositiontest.Pages() {
+		got, sum := scrapeAt(t, page.Serve(t), map[string]string{collect.AnnotationKeep: "sales_total"}), 0
+		for _, found := range regexp.MustCompile(`(?s)__name__ sales_total}.*?}\] (\d+)`).FindAllStringSubmatch(got, -1) {
+			sum += checktest.Must(strconv.Atoi(found[1]))
+		}
+		if strings.Contains(got, "scrapes fail") != page.Unreadable || !page.Unreadable && sum != expositiontest.Sales {
+			t.Errorf("%s: %s", page.Name, got)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/exposition"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -32,8 +32,7 @@ const (
 
 // Limits of a scrape.
 const (
-	scrapeTimeout = 4 * time.Second
-	maxBodyBytes  = 1 << 20
+	scrapeTimeout = 10 * time.Second // Prometheus's default
 	maxPodSeries  = 2000
 	maxNodeSeries = 5000
 	maxNodeBytes  = 2 << 20 // of the encoded series
@@ -119,35 +118,29 @@ func scrapePod(ctx context.Context, p Pod, millis int64) ([]telemetry.Series, er
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a regular expression", AnnotationKeep)
 	}
-	body, err := fetch(ctx, "http://"+netip.AddrPortFrom(p.Address, uint16(port)).String()+path)
-	if err != nil {
-		return nil, err
-	}
-	return parseExposition(body, keep, p, millis)
-}
-
-// fetch uses no proxy and follows no redirect, so that an annotation reaches only the pod's own address.
-func fetch(ctx context.Context, address string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if invalid := (*url.Error)(nil); errors.As(err, &invalid) {
-		return nil, fmt.Errorf("%s is not a path: %w", AnnotationPath, invalid.Err)
+	filter := exposition.Filter{Keep: func(name string) bool { return name != "up" && keep.MatchString(name) }}
+	page, err := fetch(ctx, "http://"+netip.AddrPortFrom(p.Address, uint16(port)).String()+path, filter)
+	if errors.Is(err, exposition.ErrTooMuchKept) {
+		return nil, tooMany(err)
 	} else if err != nil {
 		return nil, err
 	}
-	request.Header.Set("Accept", "text/plain;version=0.0.4")
-	response, err := (&http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10}).RoundTrip(request)
-	if err != nil {
+	return podSeries(page, p, millis)
+}
+
+// fetch uses no proxy, so that an annotation reaches only the pod's own address.
+func fetch(ctx context.Context, address string, filter exposition.Filter) (*exposition.Page, error) {
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
+	defer cancel()
+	response, err := exposition.Get(ctx, &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10}, address)
+	if invalid, ok := errors.AsType[*url.Error](err); ok {
+		return nil, fmt.Errorf("%s is not a path: %w", AnnotationPath, invalid.Err)
+	} else if err != nil {
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("the pod answers with status %d", response.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxBodyBytes+1))
-	if len(body) > maxBodyBytes {
-		return nil, remedy.Wrap(fmt.Errorf("the answer is longer than %d bytes", maxBodyBytes), "make the pod expose fewer metrics")
-	}
-	return body, err
+	return exposition.Read(response, filter)
 }
