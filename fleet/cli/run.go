@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -101,14 +102,10 @@ func readJobFile(s Streams, file string) (*batchv1.Job, error) {
 		in = f
 	}
 	data, err := io.ReadAll(io.LimitReader(in, runapi.MaxFileBytes+1))
-	var job *batchv1.Job
-	if err == nil {
-		job, err = runapi.ReadJob(data)
-	}
 	if err != nil {
-		return nil, remedy.Wrap(fmt.Errorf("read %s: %w", file, err), "`kubectl create job NAME --image IMAGE --dry-run=client -o yaml` prints a Job to start from")
+		return nil, remedy.Wrap(fmt.Errorf("read the Job: %w", err), "check the path after -f")
 	}
-	return job, nil
+	return render.ReadJob(file, data)
 }
 
 func runRequest(c *cli.Context, s Streams) (*runapi.Request, error) {

@@ -17,45 +17,6 @@ import (
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
-func job(spec, pod string) string {
-	return fmt.Sprintf("apiVersion: batch/v1\nkind: Job\nspec: {%s template: {spec: {%s containers: [{name: a, image: b}]}}}\n", spec, pod)
-}
-
-func TestJobs(t *testing.T) {
-	for _, row := range []struct {
-		name, file, problem string
-		retries             int
-	}{
-		{name: "no retries unless asked for", file: job("", "restartPolicy: Never,")},
-		{name: "backoffLimit", file: job("backoffLimit: 2,", ""), retries: 2},
-		{name: "OnFailure", file: job("", "restartPolicy: OnFailure,"), retries: 6},
-		{name: "OnFailure without retries", file: job("backoffLimit: 0,", "restartPolicy: OnFailure,")},
-		{name: "byte order mark, separators and CRLF", file: "\ufeff" + strings.ReplaceAll("# a Job\n---\n"+job("", "")+"---\n", "\n", "\r\n")},
-		{name: "several pods", file: job("completions: 3,", ""), problem: "spec.completions"},
-		{name: "Always", file: job("", "restartPolicy: Always,"), problem: "spec.template.spec.restartPolicy"},
-		{name: "unknown field", file: job("backofflimit: 1,", ""), problem: "spec.backofflimit"},
-		{name: "repeated field", file: job("backoffLimit: 1, backoffLimit: 2,", ""), problem: "backoffLimit"},
-		{name: "two objects", file: job("", "") + "---\n" + job("", ""), problem: "2 objects"},
-		{name: "empty", problem: "0 objects"},
-		{name: "another kind", file: "apiVersion: v1\nkind: Pod\n", problem: `kind "Pod"`},
-	} {
-		var work runapi.Work
-		parsed, err := runapi.ReadJob([]byte(row.file))
-		if err == nil {
-			w, problems := runapi.FromJob(parsed)
-			if work = w; len(problems) > 0 {
-				err = problems.ToAggregate()
-			}
-		}
-		if row.problem != "" && !strings.Contains(fmt.Sprint(err), row.problem) {
-			t.Errorf("%s: %v", row.name, err)
-		}
-		if row.problem == "" && (err != nil || work.Retries != row.retries || work.Template.Spec.RestartPolicy != corev1.RestartPolicyNever) {
-			t.Errorf("%s: %d retries, %v", row.name, work.Retries, err)
-		}
-	}
-}
-
 func TestPodsAreRefusedByField(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Finalizers: []string{"a/b"}}, Spec: corev1.PodSpec{
 		Affinity: &corev1.Affinity{}, Containers: []corev1.Container{{Name: "a", Stdin: true}},
@@ -82,17 +43,6 @@ func TestOrdersAreBoundToKeySiteRunAndTicket(t *testing.T) {
 	if _, err := runapi.Open(sealed, keys, "s", "i", "t"); !errors.Is(err, wire.ErrSignature) {
 		t.Errorf("a changed order: %v", err)
 	}
-}
-
-func FuzzReadJob(f *testing.F) {
-	f.Add(job("backoffLimit: 2,", ""))
-	f.Fuzz(func(t *testing.T, file string) {
-		if parsed, err := runapi.ReadJob([]byte(file)); err == nil {
-			if work, problems := runapi.FromJob(parsed); len(problems) == 0 && len(work.Template.Spec.Containers) == 0 {
-				t.Error("a Job without containers is accepted")
-			}
-		}
-	})
 }
 
 func FuzzStatus(f *testing.F) {

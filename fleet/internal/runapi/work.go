@@ -1,26 +1,18 @@
 package runapi
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	kubejson "k8s.io/apimachinery/pkg/runtime/serializer/json"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-	kubeyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/utils/ptr"
-	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
@@ -47,43 +39,6 @@ type Work struct {
 // Containers returns the init containers and the containers of a pod, in the order of their start.
 func Containers(spec *corev1.PodSpec) []corev1.Container {
 	return slices.Concat(spec.InitContainers, spec.Containers)
-}
-
-// ReadJob reads a YAML or JSON file with exactly one Job, and refuses unknown and repeated fields.
-func ReadJob(data []byte) (*batchv1.Job, error) {
-	if len(data) > MaxFileBytes {
-		return nil, fmt.Errorf("the file is larger than %d KiB", MaxFileBytes>>10)
-	}
-	var documents [][]byte
-	for reader := kubeyaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(data))); ; {
-		document, err := reader.Read()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err == nil {
-			document, err = yaml.YAMLToJSONStrict(document)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if string(document) != "null" {
-			documents = append(documents, document)
-		}
-	}
-	if len(documents) != 1 {
-		return nil, fmt.Errorf("the file has %d objects, and a run takes exactly one Job", len(documents))
-	}
-	var kind metav1.TypeMeta
-	if json.Unmarshal(documents[0], &kind) != nil || kind != (metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}) {
-		return nil, fmt.Errorf("the file has kind %q of apiVersion %q, and a run takes a Job of batch/v1", kind.Kind, kind.APIVersion)
-	}
-	job, scheme := &batchv1.Job{}, runtime.NewScheme()
-	scheme.AddKnownTypes(batchv1.SchemeGroupVersion, job)
-	strict := kubejson.NewSerializerWithOptions(kubejson.DefaultMetaFactory, scheme, scheme, kubejson.SerializerOptions{Strict: true})
-	if _, _, err := strict.Decode(documents[0], nil, job); err != nil {
-		return nil, err
-	}
-	return job, nil
 }
 
 // refusals collects the fields that a site cannot honour.
