@@ -140,6 +140,9 @@ func (tx *Tx) Assign(ctx context.Context, assignments map[string]history.Assignm
 			rows = append(rows, sites.Assignment{Site: site, Release: a.Release, Commit: base.Commit, Apart: a.Overrides, Apps: apps, Given: a.Given, Terms: a.Terms})
 		}
 	}
+	if err := tx.withholdOutside(ctx, rows); err != nil {
+		return err
+	}
 	changed, err := tx.sites.Assign(ctx, rows)
 	if len(changed) > 0 {
 		tx.log.Info("sites have something new to run", "sites", len(changed))

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/residency"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -39,6 +40,10 @@ func (p *Publisher) WouldAssign(ctx context.Context, site *api.Site) (apps []wir
 	if !p.cfg.Catalog.Has(assignment.Release) {
 		return nil, nil, sites.ErrNotFound
 	}
+	rules, err := residency.Read(ctx, p.cfg.Sites)
+	if err != nil {
+		return nil, nil, err
+	}
 	bundles = map[wire.Digest][]byte{}
 	for _, release := range slices.Compact(slices.Sorted(slices.Values(assignment.Releases()))) {
 		if !p.cfg.Catalog.Has(release) {
@@ -52,7 +57,7 @@ func (p *Publisher) WouldAssign(ctx context.Context, site *api.Site) (apps []wir
 			return nil, nil, fmt.Errorf("render %s: %w", release, err)
 		}
 		for _, a := range rendered.Sites[site.Name] {
-			if assignment.ReleaseOf(a.App) == release {
+			if assignment.ReleaseOf(a.App) == release && rules.Permits(a.App, site.Labels) {
 				apps = append(apps, wire.App{Name: a.App, Bundle: a.Digest, Size: a.Size, Variables: a.Variables, Unfit: wire.OneLine(a.Unfit)})
 				bundles[a.Digest] = rendered.Bundles[a.Digest]
 			}

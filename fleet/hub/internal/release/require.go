@@ -3,12 +3,15 @@ package release
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/residency"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // newlyOutside returns a render.Renderer.NewlyOutside that compares with a release. The release is read only if a
@@ -32,8 +35,12 @@ func (p *Publisher) newlyOutside(ctx context.Context, release string) func(app, 
 	}
 }
 
-// checkGuests reports a commit that would leave an app of a failover on a host outside the app's require.
+// checkGuests reports a commit that would leave an app of a failover on a host outside the app's require, and warns
+// of the other sites that the renderer cannot see: those that follow no release.
 func (p *Publisher) checkGuests(ctx context.Context, fleet *repo.Fleet) (repo.Findings, error) {
+	if err := p.warnOfPinned(ctx, fleet); err != nil {
+		return nil, err
+	}
 	err := residency.CheckGuests(ctx, p.cfg.Sites, fleet)
 	breach, ok := errors.AsType[*residency.Breach](err)
 	if !ok {
@@ -44,4 +51,36 @@ func (p *Publisher) checkGuests(ctx context.Context, fleet *repo.Fleet) (repo.Fi
 		f.File, f.Line = fleet.Apps[i].File, fleet.Apps[i].RequireLine
 	}
 	return repo.Findings{f}, nil
+}
+
+// warnOfPinned names the pinned and suspended sites that have an app outside its require, since no rollout removes it.
+func (p *Publisher) warnOfPinned(ctx context.Context, fleet *repo.Fleet) error {
+	rules, outside := residency.Rules{}.With(fleet), map[string][]string{}
+	if len(rules) == 0 {
+		return nil
+	}
+	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
+		if s.Pin == "" && !s.Suspend {
+			return
+		}
+		labels := s.Labels
+		if declared := fleet.Site(s.Site); declared != nil {
+			labels = declared.Labels
+		}
+		for _, a := range s.Apps {
+			if !rules.Permits(a.App, labels) {
+				outside[a.App] = append(outside[a.App], s.Site)
+			}
+		}
+	})
+	for _, app := range fleet.Apps {
+		if names := slices.Sorted(slices.Values(outside[app.Name])); len(names) > 0 {
+			fleet.Warnings = append(fleet.Warnings, repo.Finding{
+				File: app.File, Line: app.RequireLine, Key: "require", Try: "end the pin or the suspension",
+				Text: fmt.Sprintf("app %s requires %s, and stays at %s outside that (%s)",
+					app.Name, app.Require, prose.Count(len(names), "pinned or suspended site"), prose.Some(names, 5)),
+			})
+		}
+	}
+	return err
 }

@@ -1,4 +1,5 @@
-// Package residency applies the apps' require selectors where no commit is rendered: to label edits and recoveries.
+// Package residency applies the apps' require selectors beyond their own commit: to label edits, recoveries and the
+// assignment of older releases.
 //
 // The selectors of the newest release count at once, whichever release a site is assigned. They are kept in one row of
 // the site database, so every replica can read them without the repository. A fleet without require has no such row.
