@@ -141,6 +141,7 @@ func (s *shop) retireLockedServer(n, other *lab.Node) {
 	s.logf("the database's server is locked; no sales for %v", s.sales.outages(began))
 	expectMatch(s.t, s.hub.kubectl("get", "--raw", "/v1/metrics/sites"), `node_encrypted\{.*mode="tpm".*\} 1`, `node_locked\{.*\} 1`)
 	s.hubSays("disk is locked", "fleet", "alerts")
+	s.hubSays(n.Hostname()+" has a locked disk", "fleet", "site", "show", shopName)
 	s.scriptSays(other, "atoll node retire --yes "+n.Hostname(), "add --unreachable", "exit 1")
 	s.scriptSays(other, "atoll node retire --yes --timeout 1m --unreachable "+n.Hostname(), "may still hold keys", "exit 0")
 	noError(s.t, n.Stop(s.t.Context()))

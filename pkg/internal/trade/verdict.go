@@ -43,6 +43,7 @@ type Server struct {
 	Name    string
 	Working bool
 	Learner bool // has no vote
+	Locked  bool // runs, and waits for the key of its encrypted disk
 }
 
 // reason is a problem, and whether it stops the trade.
@@ -135,7 +136,29 @@ func (f Facts) serverReasons() []reason {
 		r.Text = fmt.Sprintf("%s: the site lacks %d", count, f.ExpectedServers-len(working))
 		r.Remedy = "add servers with the token that `sudo atoll token site` prints; if fewer are intended, set spec.trade.servers in the SiteSettings"
 	}
-	return []reason{{TradeReason: r}}
+	return []reason{{TradeReason: f.withLocked(r)}}
+}
+
+// withLocked corrects the advice for servers that are locked: their power and cables are fine, and a recovery or a
+// replacement would discard them.
+func (f Facts) withLocked(r status.TradeReason) status.TradeReason {
+	var locked, others []string
+	for _, name := range r.Names {
+		if slices.ContainsFunc(f.Servers, func(s Server) bool { return s.Name == name && s.Locked }) {
+			locked = append(locked, name)
+		} else {
+			others = append(others, name)
+		}
+	}
+	if len(locked) == 0 {
+		return r
+	}
+	r.Text += "; " + prose.List(locked) + prose.Pick(len(locked), " has a locked disk", " have locked disks")
+	r.Remedy = "run `sudo atoll status` on " + prose.List(locked) + ", which says what the unlock waits for"
+	if len(others) > 0 {
+		r.Remedy += "; check the power and the cables of " + prose.List(others)
+	}
+	return r
 }
 
 // blocked reports whether one of the app's volumes takes no writes. Its pod may well be ready meanwhile.

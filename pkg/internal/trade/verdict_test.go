@@ -117,3 +117,15 @@ func TestDecide(t *testing.T) {
 		}
 	}
 }
+
+func TestALockedServerNeedsNoCable(t *testing.T) {
+	f := shop()
+	f.Servers[1].Working, f.Servers[1].Locked = false, true
+	if r := trade.Decide(f).Reasons[0]; !strings.Contains(r.Text, "n2 has a locked disk") || strings.Contains(r.Remedy, "cable") {
+		t.Errorf("%+v", r)
+	}
+	f.NoQuorum, f.Servers[2].Working = true, false
+	if r := trade.Decide(f).Reasons[0]; !strings.HasSuffix(r.Remedy, "the unlock waits for; check the power and the cables of n3") {
+		t.Errorf("%+v", r)
+	}
+}

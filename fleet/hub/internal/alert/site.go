@@ -157,6 +157,8 @@ func appendNodes(found []Finding, st *api.SiteStatus, now time.Time) []Finding {
 	return found
 }
 
+const lockedRemedy = "Run `sudo atoll status` on each locked node, which says what the unlock waits for."
+
 func nodeDown(n *api.SiteNode, st *api.SiteStatus, now time.Time) Finding {
 	f := Finding{
 		Key: Key{Type: alertapi.NodeDown, Subject: n.Name}, Critical: true, Since: timeOf(n.Since), Delay: startDelay,
@@ -164,7 +166,7 @@ func nodeDown(n *api.SiteNode, st *api.SiteStatus, now time.Time) Finding {
 	}
 	if n.Locked {
 		f.Text += ": its encrypted disk is locked"
-		f.Remedy = "Run `sudo atoll status` on the node, which says what the unlock waits for."
+		f.Remedy = lockedRemedy
 	}
 	var firstReady time.Time
 	for i := range st.Nodes {

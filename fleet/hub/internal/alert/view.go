@@ -58,6 +58,7 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 	digest, lastSite := fnv.New64a(), ""
 	var line []byte
 	var ownRemedy string
+	var locked int
 	for _, m := range g.Members {
 		if !filter.takes(m) {
 			continue
@@ -65,7 +66,9 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 		if v.Count++; v.Count <= maxProblems {
 			v.Problems = append(v.Problems, alertapi.Problem{Site: m.Site, Subject: m.Subject, Text: m.Text, Since: m.Since, Recovering: !m.gone.IsZero()})
 		}
-		ownRemedy = m.Remedy
+		if ownRemedy = m.Remedy; ownRemedy == lockedRemedy {
+			locked++
+		}
 		if m.Critical {
 			v.Severity = alertapi.Critical
 		}
@@ -89,8 +92,10 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 		v.Subject = v.Problems[0].Subject
 	}
 	v.Summary, v.Remedy, v.Path = summary(&v.Alert, g.Scope), remedy(&v.Alert), path(&v.Alert)
-	if v.Count == 1 && ownRemedy != "" {
+	if v.Count == 1 && ownRemedy != "" || locked == v.Count {
 		v.Remedy = ownRemedy
+	} else if locked > 0 {
+		v.Remedy = lockedRemedy + " For the others: " + v.Remedy
 	}
 	return v
 }

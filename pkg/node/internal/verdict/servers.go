@@ -5,15 +5,18 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/atollhq/atoll/internal/contract/diskkey"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/trade"
@@ -61,6 +64,9 @@ func (m *member) askServers(ctx context.Context, f *trade.Facts) {
 	}
 	if t := m.Settings().Accepted.Spec.Trade; t != nil && t.Servers > 0 && len(f.Servers) > 0 {
 		f.ExpectedServers = t.Servers
+	}
+	for i, s := range f.Servers {
+		f.Servers[i].Locked = !s.Working && m.isLocked(ctx, s.Name)
 	}
 	slices.SortFunc(f.Servers, func(a, b trade.Server) int { return strings.Compare(a.Name, b.Name) })
 	f.Checks = trade.Combine(m.checker.Results(), results...)
@@ -115,6 +121,21 @@ func (m *member) askMembers(ctx context.Context) ([]trade.Server, [][]trade.Resu
 		servers = append(servers, trade.Server{Name: name, Working: answers, Learner: listed && !voter})
 	}
 	return servers, results
+}
+
+// isLocked asks an encrypted server whether it waits for its disk's key.
+func (m *member) isLocked(ctx context.Context, name string) bool {
+	node, err := m.Core.Nodes().Lister().Get(name)
+	if err != nil || node.Annotations[diskkey.ModeAnnotation] == "" {
+		return false
+	}
+	// A short deadline of its own, because waiting for a silent server may have used up that of the verdict.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 100*time.Millisecond)
+	defer cancel()
+	return slices.ContainsFunc(node.Status.Addresses, func(a corev1.NodeAddress) bool {
+		addr, err := netip.ParseAddr(a.Address)
+		return err == nil && a.Type == corev1.NodeInternalIP && diskkey.Locked(ctx, addr)
+	})
 }
 
 // ask returns a server's results. One of an older release answers, but without any.
