@@ -173,6 +173,8 @@ func printRunOutput(c *cli.Context, s Streams, h *hubclient.Client, name, site s
 					fmt.Fprintf(s.Err, "Note: %s could not read the whole log: %s\n", source, o.Problem)
 				} else if o.Truncated {
 					fmt.Fprintf(s.Err, "Note: the hub has only the end of the output of %s\n", source)
+				} else if o.Text == "" {
+					fmt.Fprintf(s.Err, "Note: the log of %s is empty\n", source)
 				}
 				for line := range strings.Lines(o.Text) {
 					fmt.Fprintln(w, prefix+strings.TrimSuffix(line, "\n"))

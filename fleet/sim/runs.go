@@ -120,6 +120,12 @@ func (p simulatedPods) Logs(_ context.Context, pod *corev1.Pod, _ string, _ int)
 	return io.NopCloser(strings.NewReader(fmt.Sprintf("%s\nran at %s\n", strings.Join(pod.Spec.Containers[0].Args, " "), p.name))), nil
 }
 
+func (simulatedPods) RotatedLog(context.Context, *corev1.Pod, string, int) ([]byte, error) {
+	return nil, nil
+}
+
+func (simulatedPods) Events(context.Context, *corev1.Pod) ([]corev1.Event, error) { return nil, nil }
+
 func (s *Sim) allSites() []*site {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,13 +9,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/podstart"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/internal/contract/fault"
 	"github.com/atollhq/atoll/internal/contract/operation"
 )
 
 const (
 	// stuckAfter is how long a pod may wait for a node, an image or a Secret that the site lacks.
 	stuckAfter = 5 * time.Minute
+	// slowAfter is when a start without any error is worth a message. Such a start may take wire.PullMost, as in a release.
+	slowAfter = time.Minute
 	// deadAfter is how long a pod may outlast its grace period before its node counts as dead.
 	deadAfter = time.Minute
 
@@ -67,7 +72,7 @@ func startedContainers(pod *corev1.Pod) (names []string) {
 }
 
 // assess reads an attempt's progress from its pod.
-func assess(pod *corev1.Pod, attempts int, now time.Time) runapi.Progress {
+func assess(pod *corev1.Pod, w wait, attempts int, now time.Time) runapi.Progress {
 	p := runapi.Progress{State: runapi.Running, Node: pod.Spec.NodeName, Attempts: attempts}
 	var code *int32
 	var reason string
@@ -105,7 +110,7 @@ func assess(pod *corev1.Pod, attempts int, now time.Time) runapi.Progress {
 	case pod.DeletionTimestamp != nil:
 		p.Message, p.Finished = "the pod is being deleted", time.Time{}
 	default:
-		p.Message, p.Finished = obstacle(pod), time.Time{}
+		p.Message, p.Finished = w.why, time.Time{}
 	}
 	return p
 }
@@ -130,7 +135,28 @@ func explain(reason, message string) string {
 	return runapi.Line(strings.Trim(reason+": "+message, ": "))
 }
 
-// obstacle says why a pod cannot start, or returns "" for one that is on its way.
+// wait is why a pod has not started, and how long after its creation that is tolerated. It is zero for a pod that is on
+// its way.
+type wait struct {
+	why   string
+	limit time.Duration
+}
+
+func waitOf(pod *corev1.Pod, events []corev1.Event, now time.Time) wait {
+	switch why := cmp.Or(fault.MissingDevice(pod), obstacle(pod), podstart.Failure(events)); {
+	case why != "":
+		return wait{runapi.Line(why), stuckAfter}
+	case len(startedContainers(pod)) > 0 || now.Sub(pod.CreationTimestamp.Time) < slowAfter:
+		return wait{}
+	case pod.Spec.NodeName == "":
+		return wait{"the scheduler " + pod.Spec.SchedulerName + " has not placed the pod", stuckAfter}
+	case len(containerStatuses(pod)) == 0:
+		return wait{"node " + pod.Spec.NodeName + " has not taken the pod", stuckAfter}
+	}
+	return wait{"node " + pod.Spec.NodeName + " is still mounting volumes or pulling images", wire.PullMost}
+}
+
+// obstacle returns the cause that a pod's own status gives, or "".
 func obstacle(pod *corev1.Pod) string {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse {
@@ -146,12 +172,12 @@ func obstacle(pod *corev1.Pod) string {
 }
 
 // whyStop returns the result for a pod that has not ended and has to be deleted, or nil.
-func whyStop(pod *corev1.Pod, rec record, cancel bool, now time.Time) *stop {
+func whyStop(pod *corev1.Pod, w wait, rec record, cancel bool, now time.Time) *stop {
 	expires := rec.Order.Expires
-	switch why := obstacle(pod); {
+	switch why := w.why; {
 	case cancel:
 		return &stop{runapi.Cancelled, cancelled}
-	case why != "" && pod.Status.Phase == corev1.PodPending && now.Sub(pod.CreationTimestamp.Time) > stuckAfter:
+	case why != "" && pod.Status.Phase == corev1.PodPending && now.Sub(pod.CreationTimestamp.Time) > w.limit:
 		return &stop{runapi.Failed, "the pod did not start: " + why}
 	case len(startedContainers(pod)) > 0: // the kubelet enforces the deadline
 		return nil

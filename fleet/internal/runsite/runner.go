@@ -31,6 +31,8 @@ import (
 const (
 	stepTimeout = time.Minute
 	tidyEvery   = 10 * time.Minute
+	// reportAfter keeps a passing error of the API or the datastore off the uplink.
+	reportAfter = 10 * time.Second
 )
 
 // KV is the site's datastore; agent.KV states the contract.
@@ -48,6 +50,9 @@ type Pods interface {
 	Get(ctx context.Context, namespace, name string) (*corev1.Pod, error)
 	Delete(ctx context.Context, namespace, name string) error
 	Logs(ctx context.Context, pod *corev1.Pod, container string, lastLines int) (io.ReadCloser, error)
+	// RotatedLog returns the output that precedes Logs, or at least its last bytes; nothing if the log was never rotated.
+	RotatedLog(ctx context.Context, pod *corev1.Pod, container string, lastBytes int) ([]byte, error)
+	Events(ctx context.Context, pod *corev1.Pod) ([]corev1.Event, error)
 }
 
 // Images puts the hub's images on the site's nodes.
@@ -90,18 +95,20 @@ type run struct {
 	// Guarded by Runner.mu:
 	order    *runapi.Order // the highest action so far
 	progress runapi.Progress
-	changed  chan struct{} // closed when progress changes
+	problem  string        // why the steps keep failing
+	changed  chan struct{} // closed when progress or problem changes
 	streams  int
 	detached time.Time
 
 	// Used by Runner.Run alone:
-	record      *record // nil before the start
-	revision    int64
-	loaded      bool   // record and revision are as in the datastore
-	admitted    bool   // the API server has accepted the pod in a dry run
-	created     string // the last pod that this term has created
-	dropped     bool   // the output is deleted
-	logFailures int
+	record       *record // nil before the start
+	revision     int64
+	loaded       bool   // record and revision are as in the datastore
+	admitted     bool   // the API server has accepted the pod in a dry run
+	created      string // the last pod that this term has created
+	dropped      bool   // the output is deleted
+	logFailures  int
+	failingSince time.Time // zero if the last step succeeded
 }
 
 // New returns a runner that has read nothing yet.
@@ -160,6 +167,7 @@ func (r *Runner) stepAll(ctx context.Context) (count int, busy bool) {
 		if err != nil {
 			r.cfg.Log.Debug("a step of a run is repeated", "id", one.id, "err", err)
 		}
+		r.noteStep(one, err)
 		busy = busy || again || err != nil
 		switch order, progress := r.state(one); {
 		case progress.State.Final():
@@ -173,6 +181,32 @@ func (r *Runner) stepAll(ctx context.Context) (count int, busy bool) {
 		r.cfg.Images.Want(wanted)
 	}
 	return len(all), busy
+}
+
+// noteStep tells the hub of steps that keep failing. The first text stays, because each change crosses the uplink.
+func (r *Runner) noteStep(one *run, err error) {
+	if err == nil {
+		one.failingSince = time.Time{}
+	} else if one.failingSince.IsZero() {
+		one.failingSince = r.cfg.Now()
+	}
+	var problem string
+	if r.failingFor(one) > reportAfter {
+		problem = runapi.Line("the site tries again: " + err.Error())
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if (problem == "") != (one.problem == "") {
+		close(one.changed)
+		one.problem, one.changed = problem, make(chan struct{})
+	}
+}
+
+func (r *Runner) failingFor(one *run) time.Duration {
+	if one.failingSince.IsZero() {
+		return 0
+	}
+	return r.cfg.Now().Sub(one.failingSince)
 }
 
 func (r *Runner) state(one *run) (*runapi.Order, runapi.Progress) {
@@ -239,6 +273,9 @@ func (r *Runner) report(ctx context.Context, one *run, conn io.Writer, received 
 	for {
 		r.mu.Lock()
 		status, changed := runapi.Status{Ticket: one.ticket, Progress: one.progress}, one.changed
+		if one.problem != "" && !status.State.Final() {
+			status.Message = one.problem
+		}
 		r.mu.Unlock()
 		var err error
 		if status.State.Final() && r.cfg.Reach > access.None {

@@ -1,6 +1,7 @@
 package runsite_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -23,6 +24,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/runsite"
 	"github.com/atollhq/atoll/fleet/internal/runsite/memory"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/contract/fault"
 	"github.com/atollhq/atoll/internal/stream"
 )
 
@@ -35,11 +37,16 @@ type site struct {
 	ahead atomic.Int64 // of the clock
 	rival atomic.Value // string
 
-	mu        sync.Mutex
-	pod       *corev1.Pod
-	createErr error
-	created   int
-	role      access.Role
+	mu           sync.Mutex
+	pod          *corev1.Pod
+	createErr    error
+	created      int
+	role         access.Role
+	events       []corev1.Event
+	log, rotated string
+	rotatedErr   error
+
+	outputBytes int
 
 	depose   func()
 	conn     *stream.Conn
@@ -49,6 +56,7 @@ type site struct {
 
 func newSite(t *testing.T, reach access.Role) *site {
 	s := &site{t: t, key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), reach: reach, depose: func() {}}
+	s.log = "a long log\nthe end\n"
 	t.Cleanup(func() { s.depose() })
 	s.elect()
 	s.await(runapi.Absent)
@@ -78,7 +86,7 @@ func (s *site) elect() {
 }
 
 func (s *site) order(action runapi.Action, retries int) {
-	work := runapi.Work{Namespace: "shop", Retries: retries, OutputBytes: 8}
+	work := runapi.Work{Namespace: "shop", Retries: retries, OutputBytes: cmp.Or(s.outputBytes, 8)}
 	work.Template.Spec.Containers = []corev1.Container{{Name: "main"}}
 	order := &runapi.Order{Site: "shop", ID: "id", Ticket: s.ticket, Action: action, Name: "count", Role: "admin", Work: work}
 	checktest.NoError(s.t, runapi.Send(s.conn, checktest.Must(runapi.Seal(order, s.key))))
@@ -136,6 +144,9 @@ func (s *site) wantCreated(n int) {
 func (s *site) Create(ctx context.Context, _ *runapi.Order, role access.Role, pod *corev1.Pod, dryRun bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if apierrors.IsInternalError(s.createErr) && s.ahead.Load() < int64(time.Minute) {
+		s.ahead.Add(int64(10 * time.Second)) // a webhook's timeout
+	}
 	if s.role = role; dryRun || s.createErr != nil {
 		return s.createErr
 	}
@@ -162,8 +173,14 @@ func (s *site) Delete(context.Context, string, string) error {
 }
 
 func (s *site) Logs(context.Context, *corev1.Pod, string, int) (io.ReadCloser, error) {
-	return io.NopCloser(strings.NewReader("a long log\nthe end\n")), nil
+	return io.NopCloser(strings.NewReader(s.log)), nil
 }
+
+func (s *site) RotatedLog(context.Context, *corev1.Pod, string, int) ([]byte, error) {
+	return []byte(s.rotated), s.rotatedErr
+}
+
+func (s *site) Events(context.Context, *corev1.Pod) ([]corev1.Event, error) { return s.events, nil }
 
 func TestTheNextLeaderFollowsThePodAndTidiesUp(t *testing.T) {
 	s := newSite(t, access.Operator)
@@ -240,14 +257,83 @@ func TestACancelledRunNeverStarts(t *testing.T) {
 	s.wantCreated(0)
 }
 
-func TestAStuckPodFailsWithItsCause(t *testing.T) {
-	s := newSite(t, access.Admin)
-	s.order(runapi.Start, 0)
-	s.awaitPod(1)
-	s.setStatus(corev1.PodPending, corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}})
-	s.ahead.Store(int64(6 * time.Minute))
-	if status := s.await(runapi.Failed); status.Message != "the pod did not start: ImagePullBackOff" {
-		t.Error(status.Message)
+func TestARunThatCannotStartSaysWhyAndEnds(t *testing.T) {
+	const creating, slow = "ContainerCreating", "node n1 is still mounting volumes or pulling images"
+	mount := corev1.Event{Reason: "FailedMount", Message: `secret "absent" not found`}
+	for name, row := range map[string]struct {
+		waiting string
+		events  []corev1.Event
+		change  func(*corev1.Pod)
+		why     string
+	}{
+		"an image":                   {waiting: "ImagePullBackOff", why: "ImagePullBackOff"},
+		"a Secret in env":            {waiting: "CreateContainerConfigError", why: "CreateContainerConfigError"},
+		"a mounted Secret":           {waiting: creating, events: []corev1.Event{mount}, why: mount.Message},
+		"the network":                {waiting: creating, events: []corev1.Event{{Reason: "FailedCreatePodSandBox", Message: "no IP"}}, why: "no IP"},
+		"a pull after a late Secret": {waiting: creating, events: []corev1.Event{mount, {Reason: "Pulling"}}, why: slow},
+		"a dead node":                {change: func(p *corev1.Pod) { p.Status.ContainerStatuses = nil }, why: "node n1 has not taken the pod"},
+		"another scheduler": {
+			change: func(p *corev1.Pod) { p.Spec = corev1.PodSpec{SchedulerName: "own"} }, why: "the scheduler own has not placed the pod",
+		},
+		"a device": {waiting: creating, why: "no scanner", change: func(p *corev1.Pod) {
+			p.Status.Conditions = []corev1.PodCondition{{Type: fault.DeviceMissing, Message: "no scanner"}}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, access.Admin)
+			s.with(func() { s.events = row.events })
+			s.order(runapi.Start, 0)
+			s.awaitPod(1)
+			s.setStatus(corev1.PodPending, corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: row.waiting}})
+			if row.change != nil {
+				s.with(func() { row.change(s.pod) })
+			}
+			s.ahead.Store(int64(2 * time.Minute))
+			s.awaitStatus(row.why, func(st *runapi.Status) bool { return st.State == runapi.Running && st.Message == row.why })
+			if s.ahead.Store(int64(6 * time.Minute)); row.why == slow {
+				s.ahead.Add(int64(wire.PullMost))
+			}
+			if status := s.await(runapi.Failed); status.Message != "the pod did not start: "+row.why {
+				t.Error(status.Message)
+			}
+		})
+	}
+}
+
+func TestAWebhookThatIsDownEndsTheRun(t *testing.T) {
+	for _, action := range []runapi.Action{runapi.Prepare, runapi.Start} {
+		s := newSite(t, access.Admin)
+		s.with(func() { s.createErr = apierrors.NewInternalError(errors.New("failed calling webhook")) })
+		s.order(action, 0)
+		s.awaitStatus("the cause", func(st *runapi.Status) bool { return !st.State.Final() && strings.Contains(st.Message, "webhook") })
+		s.ahead.Store(int64(time.Hour))
+		if status := s.await(runapi.Failed); !strings.Contains(status.Message, "failed calling webhook") {
+			t.Error(status.Message)
+		}
+	}
+}
+
+func TestOutputSurvivesARotationOrIsReportedLost(t *testing.T) {
+	for name, row := range map[string]struct {
+		rotated, log  string
+		err           error
+		text, problem string
+	}{
+		"no output":           {},
+		"an empty file":       {rotated: "ERROR\n", text: "ERROR\n"},
+		"both files":          {rotated: strings.Repeat("a", 500), log: "b", text: strings.Repeat("a", 99) + "b"},
+		"no access":           {err: errors.New("disabled"), problem: "a rotation may have taken earlier lines: disabled"},
+		"a removed container": {log: "unable to retrieve container logs for containerd://1", problem: "the node no longer has the container's log"},
+	} {
+		s := newSite(t, access.Admin)
+		s.with(func() { s.rotated, s.log, s.rotatedErr, s.outputBytes = row.rotated, row.log, row.err, 100 })
+		s.order(runapi.Start, 0)
+		s.awaitPod(1)
+		s.setStatus(corev1.PodFailed, exited(1))
+		want := runapi.Output{Container: "main", Text: row.text, Truncated: row.rotated != "", Problem: row.problem}
+		if got := s.await(runapi.Failed).Output[0]; got != want {
+			t.Errorf("%s: %+v", name, got)
+		}
 	}
 }
 

@@ -2,9 +2,7 @@ package runsite
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"reflect"
 	"time"
 
@@ -12,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/internal/podstart"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -23,9 +22,6 @@ const (
 	keepOffer = time.Hour
 	// keepRecord exceeds runapi.MaxExpiry, so that a hub that was restored from a backup finds the record.
 	keepRecord = 30 * 24 * time.Hour
-
-	logTimeout  = 15 * time.Second
-	logAttempts = 3
 )
 
 // step advances one run, and reports whether it needs another step soon.
@@ -62,8 +58,9 @@ func (r *Runner) beforeStart(ctx context.Context, one *run) (again bool, err err
 	case progress.State == runapi.Ready || !attached:
 		return false, nil
 	default:
-		r.publish(one, r.prepare(ctx, one, order))
-		return true, nil
+		progress, err = r.prepare(ctx, one, order)
+		r.publish(one, progress)
+		return true, err
 	}
 }
 
@@ -90,41 +87,45 @@ func (r *Runner) role(order *runapi.Order) access.Role {
 }
 
 // prepare asks the API server first, so that a pod which it refuses costs no download.
-func (r *Runner) prepare(ctx context.Context, one *run, order *runapi.Order) runapi.Progress {
+func (r *Runner) prepare(ctx context.Context, one *run, order *runapi.Order) (runapi.Progress, error) {
 	if r.role(order) < access.Operator {
-		return runapi.Progress{State: runapi.Skipped, Message: "a run needs hub-reach operator or admin, and the site has " + r.cfg.Reach.String()}
+		return runapi.Progress{State: runapi.Skipped, Message: "a run needs hub-reach operator or admin, and the site has " + r.cfg.Reach.String()}, nil
 	}
 	if !one.admitted {
 		now := r.cfg.Now()
 		err := r.cfg.Pods.Create(ctx, order, r.role(order), newPod(newAttempt(record{Order: *order, Begun: now}, ""), now), true)
-		if isRefusal(err) {
-			return runapi.Progress{State: runapi.Failed, Message: refused + err.Error()}
+		if r.isRefusal(one, err) {
+			return runapi.Progress{State: runapi.Failed, Message: refused + err.Error()}, nil
 		}
 		if err != nil {
-			return runapi.Progress{State: runapi.Preparing, Message: "the site's API does not answer: " + err.Error()}
+			return runapi.Progress{State: runapi.Preparing}, fmt.Errorf("check the pod: %w", err)
 		}
 		one.admitted = true
 	}
 	if r.cfg.Images != nil && len(order.Work.Images) > 0 {
 		missing, err := r.cfg.Images.Missing(one.id)
 		if err != nil {
-			return runapi.Progress{State: runapi.Failed, Message: "the site cannot use an image: " + err.Error()}
+			return runapi.Progress{State: runapi.Failed, Message: "the site cannot use an image: " + err.Error()}, nil
 		}
 		if missing != "" {
-			return runapi.Progress{State: runapi.Preparing, Message: missing}
+			return runapi.Progress{State: runapi.Preparing, Message: missing}, nil
 		}
 	}
 	if r.cfg.Wait != nil {
 		if why := r.cfg.Wait(ctx); why != "" {
-			return runapi.Progress{State: runapi.Preparing, Message: why}
+			return runapi.Progress{State: runapi.Preparing, Message: why}, nil
 		}
 	}
-	return runapi.Progress{State: runapi.Ready}
+	return runapi.Progress{State: runapi.Ready}, nil
 }
 
 const refused = "the site refuses the pod: "
 
-func isRefusal(err error) bool {
+// isRefusal also counts an internal error that lasts, as from an admission webhook that is down.
+func (r *Runner) isRefusal(one *run, err error) bool {
+	if apierrors.IsInternalError(err) {
+		return r.failingFor(one) > stuckAfter
+	}
 	return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsNotFound(err) ||
 		apierrors.IsRequestEntityTooLargeError(err)
 }
@@ -142,7 +143,12 @@ func (r *Runner) follow(ctx context.Context, one *run, rec record, cancel bool) 
 		return err
 	}
 	now := r.cfg.Now()
-	rec.UID, rec.Progress = pod.UID, assess(pod, rec.Progress.Attempts, now)
+	var events []corev1.Event
+	if podstart.SettingUp(pod) && now.Sub(pod.CreationTimestamp.Time) > reportAfter {
+		events, _ = r.cfg.Pods.Events(ctx, pod) // without them, the pod ends later and with a vaguer cause
+	}
+	wait := waitOf(pod, events, now)
+	rec.UID, rec.Progress = pod.UID, assess(pod, wait, rec.Progress.Attempts, now)
 	if rec.Progress.State.Final() {
 		if rec.Stop == nil {
 			err = r.collect(ctx, one, pod)
@@ -153,7 +159,7 @@ func (r *Runner) follow(ctx context.Context, one *run, rec record, cancel bool) 
 		return r.endAttempt(ctx, one, rec, rec.Progress.State, rec.Progress.Message)
 	}
 	if rec.Stop == nil {
-		if rec.Stop = whyStop(pod, rec, cancel, now); rec.Stop != nil {
+		if rec.Stop = whyStop(pod, wait, rec, cancel, now); rec.Stop != nil {
 			err = r.collect(ctx, one, pod) // the log goes with the pod
 		}
 	}
@@ -179,11 +185,11 @@ func (r *Runner) withoutPod(ctx context.Context, one *run, rec record, cancel bo
 		return r.finish(ctx, one, rec, runapi.Cancelled, cancelled)
 	}
 	err := r.cfg.Pods.Create(ctx, &rec.Order, r.role(&rec.Order), newPod(rec, r.cfg.Now()), false)
-	if isRefusal(err) {
+	if r.isRefusal(one, err) {
 		return r.finish(ctx, one, rec, runapi.Failed, refused+err.Error())
 	}
 	if err != nil && !apierrors.IsAlreadyExists(err) {
-		return err
+		return fmt.Errorf("create the pod: %w", err)
 	}
 	one.created = rec.Pod
 	r.cfg.Log.Info("run started", "run", rec.Order.Name, "user", rec.Order.User, "namespace", rec.Order.Work.Namespace, "pod", rec.Pod)
@@ -262,53 +268,4 @@ func (r *Runner) tidy(ctx context.Context, one *run, action runapi.Action) error
 		delete(r.runs, one.id) // with its ticket, for which the hub would order the start again
 	}
 	return nil
-}
-
-// collect stores the end of each container's log. A log that stays unreadable, as on a dead node, delays no result.
-func (r *Runner) collect(ctx context.Context, one *run, pod *corev1.Pod) error {
-	names := startedContainers(pod)
-	logCtx, cancel := context.WithTimeout(ctx, logTimeout)
-	defer cancel()
-	var output []runapi.Output
-	var failure error
-	for _, name := range names {
-		o, err := r.readLog(logCtx, pod, name, one.record.Order.Work.OutputBytes/len(names))
-		if err != nil {
-			o.Problem, failure = runapi.Line(err.Error()), err
-		}
-		output = append(output, o)
-	}
-	if failure != nil {
-		if one.logFailures++; one.logFailures < logAttempts {
-			return failure
-		}
-	}
-	return r.writeOutput(ctx, one.id, output)
-}
-
-func (r *Runner) readLog(ctx context.Context, pod *corev1.Pod, container string, maxBytes int) (runapi.Output, error) {
-	o := runapi.Output{Container: container}
-	log, err := r.cfg.Pods.Logs(ctx, pod, container, maxBytes+1) // a line has at least one byte
-	if err != nil {
-		return o, err
-	}
-	end := &tailWriter{keep: maxBytes + 1}
-	_, err = io.Copy(end, log)
-	o.Text, o.Truncated = runapi.Tail(string(end.data), maxBytes)
-	o.Truncated = o.Truncated || end.dropped
-	return o, errors.Join(err, log.Close())
-}
-
-// tailWriter keeps the last bytes that are written to it.
-type tailWriter struct {
-	keep    int
-	data    []byte
-	dropped bool
-}
-
-func (w *tailWriter) Write(p []byte) (int, error) {
-	if w.data = append(w.data, p...); len(w.data) > w.keep {
-		w.data, w.dropped = append(w.data[:0], w.data[len(w.data)-w.keep:]...), true
-	}
-	return len(p), nil
 }

@@ -40,14 +40,19 @@ func Marked(marks map[string]string, objects ...*unstructured.Unstructured) bool
 	return slices.ContainsFunc(objects, func(o *unstructured.Unstructured) bool { return ssautils.AnyInMetadata(o, marks) })
 }
 
-// LastEvent returns the message of an object's newest event with one of the reasons; empty if there is none.
-func (c *Cluster) LastEvent(ctx context.Context, o metav1.Object, reasons ...string) string {
+// Events returns an object's events, or none if they cannot be read: an event only adds detail.
+func (c *Cluster) Events(ctx context.Context, o metav1.Object) []corev1.Event {
 	var events corev1.EventList
 	if c.Client.List(ctx, &events, client.InNamespace(o.GetNamespace()), client.MatchingFields{"involvedObject.uid": string(o.GetUID())}) != nil {
-		return "" // an event only adds detail
+		return nil
 	}
+	return events.Items
+}
+
+// LastEvent returns the message of an object's newest event with one of the reasons; empty if there is none.
+func (c *Cluster) LastEvent(ctx context.Context, o metav1.Object, reasons ...string) string {
 	var last corev1.Event
-	for _, e := range events.Items {
+	for _, e := range c.Events(ctx, o) {
 		if slices.Contains(reasons, e.Reason) && !e.LastTimestamp.Before(&last.LastTimestamp) {
 			last = e
 		}

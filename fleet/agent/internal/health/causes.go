@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/fleet/internal/podstart"
 )
 
 // unreadyCause says why a pod is not ready although none of its containers has crashed; empty if that is not known.
@@ -29,13 +30,18 @@ func unreadyCause(ctx context.Context, c *cluster.Cluster, p *corev1.Pod) string
 			return fmt.Sprintf("init container %s has not finished", status.Name)
 		}
 	}
-	if p.Status.Phase != corev1.PodPending {
-		return ""
-	}
-	if message := c.LastEvent(ctx, p, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"); message != "" {
+	if message := SetupFailure(ctx, c, p); message != "" {
 		return "its pods cannot start: " + message
 	}
 	return ""
+}
+
+// SetupFailure says why a pod does not get its volumes, its devices or its network; empty if that is not known.
+func SetupFailure(ctx context.Context, c *cluster.Cluster, p *corev1.Pod) string {
+	if !podstart.SettingUp(p) {
+		return ""
+	}
+	return podstart.Failure(c.Events(ctx, p))
 }
 
 // probeResult matches the parts of a probe's event that are safe to send to the hub. The rest may quote the output of a

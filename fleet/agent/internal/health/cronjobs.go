@@ -178,5 +178,5 @@ func runCause(ctx context.Context, c *cluster.Cluster, job *batchv1.Job, failed 
 	if cause := TroubleOf(pod); cause != "" || PullOf(pod) != "" {
 		return cause, nil
 	}
-	return c.LastEvent(ctx, pod, "FailedMount", "FailedAttachVolume"), nil
+	return SetupFailure(ctx, c, pod), nil
 }

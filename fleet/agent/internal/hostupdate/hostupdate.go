@@ -7,6 +7,7 @@ package hostupdate
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ const (
 	stepEvery   = time.Second
 	gateEvery   = 5 * time.Second
 	stepTimeout = 30 * time.Second
+	// reportAfter is the number of failed steps in a row that outlasts an election.
+	reportAfter = 6
 )
 
 // Config is what Run needs.
@@ -76,6 +79,7 @@ func (d *Driver) Confirm(p *wire.HostProgress) {
 // Run takes one step at once, for what the last leader has left, and then steps only during an update.
 func (d *Driver) Run(ctx context.Context, cfg Config) {
 	var step hosts.Step
+	var failures int
 	for cfg.Lead != nil {
 		var state string
 		var err error
@@ -84,6 +88,11 @@ func (d *Driver) Run(ctx context.Context, cfg Config) {
 		}
 		if err == nil {
 			state, err = d.step(ctx, cfg, step)
+		}
+		if failures++; err == nil {
+			failures = 0
+		} else if failures >= reportAfter {
+			d.reportError(cfg, err)
 		}
 		var next <-chan time.Time
 		switch {
@@ -98,6 +107,23 @@ func (d *Driver) Run(ctx context.Context, cfg Config) {
 		if !loop.WaitUntil(ctx, d.wake, next) {
 			return
 		}
+	}
+}
+
+// reportError keeps the first text, because the hub fails a site whose progress has not changed for two hours.
+func (d *Driver) reportError(cfg Config, err error) {
+	const prefix = "the site tries again: "
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.order == nil {
+		return
+	}
+	if d.progress.ID != d.order.ID {
+		d.progress = wire.HostProgress{ID: d.order.ID} // without a state, the hub shows the site as waiting
+	}
+	if !hosts.Final(d.progress.State) && !strings.HasPrefix(d.progress.Text, prefix) {
+		d.progress.Text = wire.OneLine(prefix + err.Error())
+		cfg.Changed()
 	}
 }
 

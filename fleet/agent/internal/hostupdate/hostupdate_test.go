@@ -1,43 +1,34 @@
 package hostupdate_test
 
 import (
-	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/agent/internal/hostupdate"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/hosts"
 )
 
-func TestAnOrderPassesReachAndGate(t *testing.T) {
-	for reach, want := range map[access.Role]string{access.Operator: "frozen", access.Viewer: "needs hub-reach operator"} {
-		synctest.Test(t, func(t *testing.T) {
-			d, steps := hostupdate.New(), 0
-			step := func(_ context.Context, order *hosts.Order, gate string) (p hosts.Progress, _ error) {
-				if steps++; order != nil {
-					p = hosts.Progress{ID: order.ID, State: hosts.Postponed, Text: gate}
-				}
-				return p, nil
-			}
-			go d.Run(t.Context(), hostupdate.Config{
-				Lead: func() (hosts.Step, error) { return step, nil }, Gate: func(context.Context, map[string]string) string { return "frozen" },
-				Reach: reach, Changed: func() {}, Log: slog.New(slog.DiscardHandler),
-			})
-			time.Sleep(time.Hour)
-			if synctest.Wait(); steps != 1 || d.Unsent() != nil {
-				t.Errorf("an idle site took %d steps, and reports %+v", steps, d.Unsent())
-			}
-			d.SetOrder(&wire.HostUpdate{ID: "1"})
-			synctest.Wait()
-			p := d.Unsent()
-			if d.Confirm(p); p == nil || !strings.Contains(p.Text, want) || d.Unsent() != nil {
-				t.Errorf("with %v: %+v, then %+v", reach, p, d.Unsent())
-			}
+func TestAnUpdateThatCannotStartSaysWhyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := hostupdate.New()
+		d.SetOrder(&wire.HostUpdate{ID: "january"})
+		go d.Run(t.Context(), hostupdate.Config{
+			Lead:    func() (hosts.Step, error) { return nil, fmt.Errorf("no space at %s", time.Now()) },
+			Changed: func() {}, Log: slog.New(slog.DiscardHandler),
 		})
-	}
+		time.Sleep(time.Minute)
+		p := d.Unsent()
+		if p == nil || p.ID != "january" || !strings.Contains(p.Text, "no space") {
+			t.Fatalf("the progress is %+v", p)
+		}
+		d.Confirm(p)
+		if time.Sleep(time.Hour); d.Unsent() != nil {
+			t.Error("a new text restarts the hub's deadline")
+		}
+	})
 }

@@ -62,3 +62,16 @@ func (p Pods) Logs(ctx context.Context, pod *corev1.Pod, container string, lastL
 	options := &corev1.PodLogOptions{Container: container, TailLines: new(int64(lastLines))}
 	return client.Pods(pod.Namespace).GetLogs(pod.Name, options).Stream(ctx)
 }
+
+// Events implements runsite.Pods.
+func (p Pods) Events(ctx context.Context, pod *corev1.Pod) ([]corev1.Event, error) {
+	client, err := typedcore.NewForConfig(p.Kube)
+	if err != nil {
+		return nil, err
+	}
+	list, err := client.Events(pod.Namespace).List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.uid=" + string(pod.UID)})
+	if err != nil {
+		return nil, err
+	}
+	return list.Items, nil
+}

@@ -219,7 +219,8 @@ func hookState(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstr
 		case corev1.PodFailed:
 			v.State, cause = wire.StateDegraded, health.FailureOf(&pod)
 		default:
-			v.State, cause, pulls = wire.StateProgressing, health.TroubleOf(&pod), health.PullOf(&pod) != ""
+			v.State, pulls = wire.StateProgressing, health.PullOf(&pod) != ""
+			cause = cmp.Or(health.TroubleOf(&pod), health.SetupFailure(ctx, c, &pod))
 		}
 	}
 	switch {

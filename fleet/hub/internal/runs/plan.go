@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apiserver/pkg/authentication/user"
@@ -121,6 +122,9 @@ func (r *run) progress(m *member, site *api.Site, now time.Time) runapi.Progress
 		p = runapi.Progress{State: runapi.Skipped, Message: "the site was deleted"}
 	case r.whyEnded(now) != "":
 		p = runapi.Progress{State: runapi.NotStarted, Message: r.whyEnded(now)}
+		if m.Message != "" {
+			p.Message += "; the site last said: " + m.Message
+		}
 	case m.live:
 		p.State = runapi.Preparing
 	default:
@@ -190,6 +194,9 @@ func (r *run) reply(m *member, site *api.Site, status *runapi.Status, now time.T
 	switch {
 	case status.State.Final():
 		next.action, next.store, next.done = runapi.DropOutput, true, true
+		if lost := lostOutput(status); lost != "" {
+			next.result.Message = strings.TrimPrefix(status.Message+"; no output: "+lost, "; ")
+		}
 	case site == nil || r.gaveUp(now):
 		next.done = true
 	case status.State == runapi.Running:
@@ -214,6 +221,21 @@ func (r *run) reply(m *member, site *api.Site, status *runapi.Status, now time.T
 		next.action, next.result.State, next.result.Ticket, next.store = runapi.Start, runapi.Running, status.Ticket, m.Ticket == ""
 	}
 	return next
+}
+
+// lostOutput says why a result has no output although a container ran, or returns "". An empty cell in the table of
+// results would read as a Job that printed nothing.
+func lostOutput(status *runapi.Status) (why string) {
+	if len(status.Output) == 0 && !status.Started.IsZero() {
+		return "the site no longer has it"
+	}
+	for _, o := range status.Output {
+		if o.Text != "" {
+			return ""
+		}
+		why = cmp.Or(why, o.Problem)
+	}
+	return why
 }
 
 func (r *run) phase(now time.Time) string {

@@ -156,3 +156,21 @@ func TestCollectable(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestResultsKeepTheirCauses(t *testing.T) {
+	r, now := runAt("a"), time.Now()
+	for want, output := range map[string][]runapi.Output{
+		"":                                     {{}},
+		"no output: the node is down":          {{Problem: "the node is down"}},
+		"no output: the site no longer has it": nil,
+	} {
+		status := &runapi.Status{Progress: runapi.Progress{State: runapi.Failed, Started: now}, Output: output}
+		if got := r.reply(r.members[0], connected("a"), status, now).result.Message; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	r.members[0].Progress = runapi.Progress{State: runapi.Preparing, Message: "the disk is full"}
+	if got := r.progress(r.members[0], connected("a"), now.Add(2*time.Hour)); got.Message != "the run expired; the site last said: the disk is full" {
+		t.Errorf("%+v", got)
+	}
+}
