@@ -26,6 +26,9 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	// The proxy does not wait for the API: after a reboot it serves its stored routes.
 	proxy := supervisor.New(supervisor.Config{Dir: n.paths.Ingress, Binary: filepath.Join(n.bundle.Paths().Bin, supervisor.BinaryName)}, n.log)
 	g.Add(proxy, run.Needs(unpacked), run.Restartable())
+	if server != nil {
+		server.shedConnections = proxy.Shed
+	}
 	gateways, err := n.gatewaySource(server != nil)
 	if err != nil {
 		return err

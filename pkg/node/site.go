@@ -44,6 +44,8 @@ type siteServer struct {
 	client  *clientv3.Client // of the datastore on this server
 
 	settingsUnusable func(error) // see Host.SettingsUnusable
+	shedConnections  func()      // of the ingress proxy
+	quickFailover    func() bool
 }
 
 // connect makes the client. It dials when it is used.

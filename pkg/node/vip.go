@@ -1,6 +1,10 @@
 package node
 
 import (
+	"context"
+	"time"
+
+	"github.com/atollhq/atoll/pkg/internal/volume/supervisor"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
@@ -17,6 +21,7 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	local.Servers = site.box.Servers
 	cfg := virtualip.Server{
 		NodeIP: n.addr, Memory: vip.InDatastore(site.client), Leadership: site.leads, Datastore: site.store, API: local, Components: g.Status,
+		ShedConnections: site.shedConnections,
 		Certify: func() error {
 			set, err := pki.Ensure(n.cfg.DataDir, n.subject(), n.clock, n.log)
 			if err == nil {
@@ -28,5 +33,11 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	n.trouble(n.vip.Problems)
 	n.advise(n.vip.Notes)
 	g.Add(n.vip.Component(cfg, n.log), run.Needs(store), run.Restartable())
+	nodes := n.informers.Core().V1().Nodes().Lister()
+	leaving := func(ctx context.Context) bool {
+		node, err := nodes.Get(n.cfg.NodeName)
+		return err == nil && node.Spec.Unschedulable || supervisor.ShuttingDown(ctx)
+	}
+	g.Add(n.vip.Departure(cfg, leaving, n.log), run.Needs(store), run.StopWithin(virtualip.DepartureTimeout+time.Second))
 	return nil
 }

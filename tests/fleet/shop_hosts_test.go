@@ -38,7 +38,7 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 	s := openShopForHostUpdates(t)
 	database, began := s.databaseNode(s.nodes[0]), time.Now()
 	var rebooted []*lab.Node
-	var moves []outage // in which the database or the virtual IP moves
+	var moves []outage // in which the database moves
 	out, err := s.updateHosts(func(n *lab.Node) {
 		if got := s.cordoned(); got != n.Hostname() {
 			t.Errorf("%s reboots while %q is cordoned", n.Hostname(), got)
@@ -57,13 +57,11 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 		}
 		addresses, err := n.Exec(t.Context(), "ip", "addr")
 		noError(t, err)
-		stopping := time.Now()
 		noError(t, n.Stop(t.Context()))
 		s.kill(n)
 		s.start(n)
 		if rebooted = append(rebooted, n); strings.Contains(addresses, s.vip.String()+"/") {
 			s.logf("%s held the virtual IP", n.Hostname())
-			moves = append(moves, outage{from: stopping, to: time.Now().Add(time.Second)})
 		}
 	})
 	if err != nil || len(rebooted) != 3 || rebooted[2] != database {
@@ -72,7 +70,7 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 	for _, o := range s.sales.outages(began) {
 		s.logf("no sales for %s", o)
 		if !slices.ContainsFunc(moves, func(m outage) bool { return o.from.After(m.from) && o.from.Before(m.to) }) {
-			t.Errorf("a gap while neither the database nor the virtual IP moved: %s", o)
+			t.Errorf("a gap while the database did not move: %s", o)
 		}
 	}
 	s.wantHostsSettled(3)

@@ -18,7 +18,7 @@ type Degraded struct {
 
 const (
 	// successorChecks in a row, successorPause apart, must find this server unhealthy and another healthy: 10 s in all.
-	// A move breaks connections and takes 2.4 s. That is not worth it for a short stall, nor after a power cut, when the
+	// A move breaks long-lived connections. That is not worth it for a short stall, nor after a power cut, when the
 	// servers become healthy within seconds of each other.
 	successorChecks = 5
 	successorPause  = 2 * time.Second

@@ -2,13 +2,12 @@ package vip
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
 	"time"
-
-	"github.com/atollhq/atoll/internal/retry"
 )
 
 // Survivor lets a server without quorum hold an IPv4 address for which nothing else on its LAN answers. The address
@@ -36,7 +35,17 @@ const (
 
 // survive holds the address whenever there is no leader and no other holder, until ctx ends.
 func (h *Holder) survive(ctx context.Context) {
-	for wait := survivorPoll; retry.Sleep(ctx, wait+rand.N(survivorPoll/4)); { // two survivors must not probe in step
+	for wait := survivorPoll; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-h.deposed:
+			h.log.Info("this server holds the virtual IP until the new leader asks for it")
+			h.cfg.Handover.Begin()
+			h.failed(h.holdAlone(ctx, h.Status().Address, true))
+			continue
+		case <-time.After(wait + rand.N(survivorPoll/4)): // two survivors must not probe in step
+		}
 		wait = survivorPoll
 		addr := h.Status().Address
 		if !addr.Is4() || h.asLeader.Load() || !h.cfg.Survivor.Leaderless() {
@@ -44,7 +53,9 @@ func (h *Holder) survive(ctx context.Context) {
 		}
 		free, err := h.unanswered(ctx, addr)
 		if free {
-			err = h.holdAlone(ctx, addr)
+			h.log.Info("this server holds the virtual IP without quorum", "address", addr)
+			h.holds(true)
+			err = h.holdAlone(ctx, addr, false)
 			wait = survivorYield
 		}
 		if ctx.Err() == nil {
@@ -64,7 +75,7 @@ func (h *Holder) unanswered(ctx context.Context, addr netip.Addr) (bool, error) 
 
 // holdAlone returns when another machine has the address or probes for it, or when this server holds it as the leader.
 // That a leader exists is not enough: the leader may still be starting.
-func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr) (err error) {
+func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr, deposed bool) (err error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	process := ctx
@@ -74,10 +85,14 @@ func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr) (err error) {
 		defer cancel() // also on an error: without watching, this server could keep the address from a leader
 		_ = h.cfg.Survivor.LAN.AwaitRival(ctx, addr)
 	})
-	h.log.Info("this server holds the virtual IP without quorum", "address", addr)
-	h.holds(true)
 	defer func() {
 		if h.asLeader.Load() || process.Err() != nil && h.keep(addr) {
+			return
+		}
+		if deposed {
+			err = errors.Join(err, h.letGo(process, addr))
+			h.holds(false)
+			h.log.Info("this server no longer holds the site's address", "address", addr)
 			return
 		}
 		if dropErr := h.cfg.LAN.Drop(addr); err == nil {

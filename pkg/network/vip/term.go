@@ -51,6 +51,9 @@ func (t *term) round(ctx context.Context) {
 	}
 	now := t.cfg.Clock()
 	number, leading := t.cfg.Leadership.Term()
+	if number > t.number {
+		t.handOver(now)
+	}
 	if number != t.number || leading != t.leading {
 		t.number, t.leading, t.confirmAt, t.since = number, leading, 0, 0
 		t.sick = 0 // nobody asks how a server is that does not lead, so what was known of it is old
@@ -138,7 +141,9 @@ func (t *term) take(ctx context.Context) {
 		return
 	}
 	if stranger != nil && t.predecessorMayAnswer(now) {
-		t.notBefore = now + reclaimPoll
+		if t.notBefore = now + reclaimPoll; now < t.since+handoverWithin {
+			t.notBefore = now + tick/2
+		}
 		return
 	}
 	if err != nil || stranger != nil {

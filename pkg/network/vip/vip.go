@@ -7,7 +7,8 @@
 // With Config.Survivor, a server without quorum also holds the address while nothing else on its LAN answers for it.
 // Each side of a split LAN may then have a holder.
 //
-// With Config.Restart, the address outlasts an orderly stop for a grace period, in which the new leader waits.
+// With Config.Restart, the address outlasts an orderly stop for a grace period, in which the new leader waits. With
+// Config.Handover, it also outlasts a transfer of the leadership, until the new leader asks for it.
 //
 // Nothing is on disk. An address that was chosen by `auto` is in the datastore (Memory).
 //
@@ -62,6 +63,7 @@ type Config struct {
 	Survivor   *Survivor // nil: without a majority nobody holds the address
 	Restart    *Restart  // nil: a server that stops gives the address up at once
 	Degraded   *Degraded // nil: a server that is not Healthy gives the address up
+	Handover   *Handover // nil: a server that no longer leads gives the address up at once
 
 	Healthy func() bool               // whether what the address fronts works on this server; nil: always
 	Yield   func(ctx context.Context) // hands leadership to another server when Healthy has said no for a while; may be nil
@@ -93,7 +95,7 @@ func New(cfg Config, log *slog.Logger) (*Holder, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = boottime
 	}
-	return &Holder{cfg: cfg, log: log.With("component", "vip"), status: Status{Address: cfg.Address}}, nil
+	return &Holder{cfg: cfg, log: log.With("component", "vip"), status: Status{Address: cfg.Address}, deposed: make(chan struct{}, 1)}, nil
 }
 
 // Holder stands for the address on one server.
@@ -101,7 +103,8 @@ type Holder struct {
 	cfg Config
 	log *slog.Logger
 
-	asLeader atomic.Bool // the address is held by a confirmed leadership
+	asLeader atomic.Bool   // the address is held by a confirmed leadership
+	deposed  chan struct{} // see handOver
 
 	mu     sync.Mutex
 	status Status

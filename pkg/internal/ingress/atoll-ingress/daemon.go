@@ -51,6 +51,9 @@ func (d *daemon) session(ctx context.Context, conn *net.UnixConn) error {
 		if err != nil {
 			return err
 		}
+		if update.Shed {
+			d.proxy.Shed()
+		}
 		var result control.Result
 		if update.Table != nil {
 			result.Problems = d.apply(update.Table, sockets)

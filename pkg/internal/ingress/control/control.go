@@ -37,6 +37,7 @@ type Hello struct {
 // Update carries a table and the sockets of its listeners. An Update without a table only checks that the proxy responds.
 type Update struct {
 	Table json.RawMessage `json:"table,omitempty"`
+	Shed  bool            `json:"shed,omitempty"` // see proxy.Proxy.Shed
 }
 
 // Result is sent once the table of an Update is live.

@@ -22,8 +22,10 @@ type clientConn struct {
 	clientText string
 	tls        *tls.Conn // nil on an HTTP listener
 
-	timedOut atomic.Bool // the last read ran into its deadline
-	closed   sync.Once
+	timedOut  atomic.Bool // the last read ran into its deadline
+	idle      atomic.Bool // between two requests
+	dismissed atomic.Bool // a response has announced the end, and may still be in a buffer
+	closed    sync.Once
 }
 
 func newClientConn(socket net.Conn, l *listener) *clientConn {
@@ -51,6 +53,7 @@ func (c *clientConn) Read(p []byte) (int, error) {
 // stateChanged answers 408 to an incomplete request header, which net/http would answer with 400 or not at all. The
 // server reports StateActive when it has read some of a header and has stopped reading, whatever the reason.
 func (c *clientConn) stateChanged(top net.Conn, state http.ConnState) {
+	c.idle.Store(state == http.StateIdle)
 	if c.timedOut.Swap(false) && state == http.StateActive {
 		writeStatus(top, http.StatusRequestTimeout)
 		_ = top.Close()

@@ -16,6 +16,7 @@ import (
 	"net/netip"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atollhq/atoll/pkg/internal/ingress/accesslog"
@@ -55,6 +56,7 @@ type Proxy struct {
 	passwords *passwords
 	clients   clientCount
 	draining  sync.WaitGroup
+	shedding  atomic.Int32 // calls of Shed that are in force
 
 	mu           sync.Mutex
 	listeners    map[netip.AddrPort]*listener

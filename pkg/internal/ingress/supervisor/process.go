@@ -118,10 +118,14 @@ func (p *process) receive() {
 // update sends a table and returns once the table is live. Without a table it checks that the proxy responds. After an
 // error, the process must not be updated again.
 func (p *process) update(ctx context.Context, table []byte, sockets control.Sockets) ([]route.Problem, error) {
+	return p.send(ctx, control.Update{Table: table}, sockets)
+}
+
+func (p *process) send(ctx context.Context, update control.Update, sockets control.Sockets) ([]route.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = p.conn.Close() })()
-	if err := control.Send(p.conn, control.Update{Table: table}, sockets); err == nil {
+	if err := control.Send(p.conn, update, sockets); err == nil {
 		select {
 		case result := <-p.results:
 			return result.Problems, nil

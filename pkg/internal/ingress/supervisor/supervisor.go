@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/pkg/internal/ingress/control"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
@@ -51,6 +52,7 @@ type Supervisor struct {
 	log     *slog.Logger
 	applied chan struct{}
 	changed chan struct{}
+	shed    chan struct{}
 
 	mu     sync.Mutex
 	wanted *route.Table // nil before the first Apply
@@ -66,7 +68,9 @@ type state struct {
 // New returns a supervisor that has not touched the disk yet.
 func New(cfg Config, log *slog.Logger) *Supervisor {
 	cfg.ResponseTimeout = cmp.Or(cfg.ResponseTimeout, 30*time.Second)
-	return &Supervisor{cfg: cfg, log: log, applied: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
+	return &Supervisor{
+		cfg: cfg, log: log, applied: make(chan struct{}, 1), changed: make(chan struct{}, 1), shed: make(chan struct{}, 1),
+	}
 }
 
 // Name implements run.Component.
@@ -79,6 +83,9 @@ func (s *Supervisor) Apply(table route.Table) {
 	s.mu.Unlock()
 	loop.Wake(s.applied)
 }
+
+// Shed makes the proxy end the connections that clients keep between requests, and returns at once.
+func (s *Supervisor) Shed() { loop.Wake(s.shed) }
 
 // Serving returns the sorted local ports on which a proxy with routes accepts requests.
 func (s *Supervisor) Serving() []uint16 {
@@ -133,6 +140,10 @@ func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		case <-s.applied:
+		case <-s.shed:
+			if r.current != nil {
+				_, _ = r.current.send(ctx, control.Update{Shed: true}, nil) // reconcile finds a proxy that has failed
+			}
 		case <-r.proxyLost():
 		case <-check:
 		}

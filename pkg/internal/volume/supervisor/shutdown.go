@@ -23,7 +23,7 @@ const (
 func (s *Supervisor) stopIfShuttingDown(ctx context.Context) {
 	// Run's context has ended, and each step has a deadline of its own.
 	ctx = context.WithoutCancel(ctx)
-	if !s.State().Running || !shuttingDown(ctx) {
+	if !s.State().Running || !ShuttingDown(ctx) {
 		return
 	}
 	mounts, err := s.Mounts()
@@ -47,8 +47,8 @@ func (s *Supervisor) stopIfShuttingDown(ctx context.Context) {
 	_ = s.call(stopping, control.Request{Operation: control.OpStop, Force: true})
 }
 
-// shuttingDown is false without systemd, since other init systems do not announce a shutdown.
-func shuttingDown(ctx context.Context) bool {
+// ShuttingDown reports whether the machine is going down. Only systemd announces that.
+func ShuttingDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, shutdownQueryTimeout)
 	defer cancel()
 	// systemctl exits with an error in every state but "running".

@@ -36,6 +36,8 @@ type Server struct {
 	Components func() []run.Status
 	// Certify adds the current address to the server's certificate.
 	Certify func() error
+	// ShedConnections ends the connections that clients keep between requests.
+	ShedConnections func()
 }
 
 // hold serves one choice and watches the LAN for its faults, until ctx ends.
@@ -76,6 +78,7 @@ func (a *Address) newHolder(s Server, choice string, log *slog.Logger) (*vip.Hol
 		Healthy:  func() bool { return s.API.Healthy() && serves() },
 		Degraded: &vip.Degraded{Routes: serves, Successor: s.API.AnyReady},
 		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil }},
+		Handover: &vip.Handover{Begin: s.ShedConnections, DeferConnections: deferConnections},
 		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
 			if serves() && s.API.Check(ctx) == nil {
 				s.Datastore.RequestLeadership()
