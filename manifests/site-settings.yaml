@@ -35,6 +35,10 @@ spec:
                   type: array
                   maxItems: 100
                   items: {type: string, maxLength: 64}
+                failover:
+                  description: How soon the pods of a silent server move, quick (6 s) or patient (18 s). Without a value, sites founded below capability level 12 are patient, and others quick.
+                  type: string
+                  maxLength: 64
                 registries:
                   description: Mirrors and credentials for image pulls, in the shape of registries.yaml.
                   type: object

@@ -69,7 +69,7 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsDevicesLevel) {
 			v.requires = max(v.requires, wire.CapabilityDevices)
 		}
-		if slices.ContainsFunc(v.objects, releasesVirtualIPs) {
+		if slices.ContainsFunc(v.objects, needsVerdictLevel) {
 			v.requires = max(v.requires, wire.CapabilityVerdict)
 		}
 		w.checkMetricRules(v)

@@ -10,7 +10,8 @@ func setsVirtualIP(o *object) bool {
 	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "virtualIP"}) != nil
 }
 
-// releasesVirtualIPs reports whether an object has a field that a site below level wire.CapabilityVerdict would refuse.
-func releasesVirtualIPs(o *object) bool {
-	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "releasedVirtualIPs"}) != nil
+// needsVerdictLevel reports whether an object has a field that a site below level wire.CapabilityVerdict would refuse.
+func needsVerdictLevel(o *object) bool {
+	return o.is(settings.Group, settings.Kind) &&
+		(dryrun.At(o.data, []string{"spec", "releasedVirtualIPs"}) != nil || dryrun.At(o.data, []string{"spec", "failover"}) != nil)
 }

@@ -6,8 +6,10 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/liveness"
 	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/version"
 )
 
 // addFailover adds what lets the pods of a dead node run elsewhere, and what keeps them from running twice. The first needs the
@@ -19,16 +21,30 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 		Nodes: core.Nodes().Lister(), Synced: core.Nodes().Informer().HasSynced,
 		LAN: vip.OnLANOf(func() netip.Addr { return n.addr }), Log: n.log,
 	}
-	movable := failover.Movable(core.Pods().Lister(), core.PersistentVolumeClaims().Lister(), core.PersistentVolumes().Lister())
-	controller := failover.New(failover.Config{
-		Client: n.asController, Factory: n.informers, Leading: site.leads.Leads, Quorum: site.leads.Quorum, Heard: w.Heard, Answers: w.Answers,
-		Removed: w.Removed, Movable: movable,
-	}, n.log)
+	pods, claims, volumes := core.Pods().Lister(), core.PersistentVolumeClaims().Lister(), core.PersistentVolumes().Lister()
+	movable := failover.Movable(pods, claims, volumes)
 	fence := failover.NewFence(failover.FenceConfig{
 		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Confirm, Alone: w.Alone, Released: n.paths.FenceReleased,
-		Movable: movable, Freezer: failover.Cgroups{},
+		Movable: movable, Freezer: failover.Cgroups{}, Quick: site.quickFailover,
+	}, n.log)
+	controller := failover.New(failover.Config{
+		Client: n.asController, Factory: n.informers, Leading: site.leads.Leads, Quorum: site.leads.Quorum, Heard: w.Heard, Answers: w.Answers,
+		Removed: w.Removed, Movable: movable, Steady: fence.Steady, Guarded: failover.Guarded(pods, claims, volumes),
 	}, n.log)
 	n.trouble(controller.Problems, health.Fenced(fence.Problems))
 	g.Add(controller, run.Needs(api), run.Restartable())
 	g.Add(fence, run.Restartable())
+}
+
+// addFailoverMode is ready when the site's default is known, which a new site records before its first object.
+func (n *Node) addFailoverMode(g *run.Group, site *siteServer, store *run.Handle) *run.Handle {
+	if n.externalDatastore() {
+		return store
+	}
+	mode := &liveness.Mode{
+		KV: site.client, Prefix: kubeargs.StoragePrefix(n.cfg), Settings: n.settings.Current,
+		Nodes: n.informers.Core().V1().Nodes().Lister(), Version: version.Version,
+	}
+	site.quickFailover = mode.Quick
+	return g.Add(mode, run.Needs(store))
 }

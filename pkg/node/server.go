@@ -185,10 +185,11 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	mux.OrAnother(proxy.Instead) // the kubeconfig for people names the port of this server, see WriteAdminKubeconfig
 	parts.Add(proxy)
 	minor := parts.Add(n.serverMinor(site), run.Needs(store))
+	failoverMode := n.addFailoverMode(parts, site, store)
 	api := parts.Add(apiserver.New(apiserver.Config{
 		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
 		Stale: site.store.Degraded, IsOut: registration.IsRevoked,
-	}, n.log), run.Needs(store, minor), run.StopWithin(8*time.Second))
+	}, n.log), run.Needs(store, minor, failoverMode), run.StopWithin(8*time.Second))
 	manifests, err := n.manifestsPart()
 	if err != nil {
 		return err

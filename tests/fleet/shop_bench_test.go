@@ -30,13 +30,18 @@ func TestShopBenchmark(t *testing.T) {
 		t.Fatal("ATOLL_BENCH_LOSS_FOR must be a positive duration, such as 10m")
 	}
 	benchmarks := map[string]func(*shop){
-		"node":  func(s *shop) { s.benchmark("the database's node dies", rounds, s.killDatabaseNode) },
+		"node": func(s *shop) {
+			s.benchmark("the database's node dies, a follower", rounds, func() []milestone { return s.killDatabaseNode(false) })
+		},
+		"leader": func(s *shop) {
+			s.benchmark("the database's node dies, the leader", rounds, func() []milestone { return s.killDatabaseNode(true) })
+		},
 		"power": func(s *shop) { s.benchmark("all three lose power", rounds, s.cutPower) },
 		"loss":  func(s *shop) { s.loseFrames(lossFor) },
 	}
 	for fault := range strings.SplitSeq(faults, ",") {
 		if benchmarks[fault] == nil {
-			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, power or loss, separated by commas", fault)
+			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, leader, power or loss, separated by commas", fault)
 		}
 	}
 	s := openShop(t, shopOptions{noChecks: true}) // the same shop for every binary
@@ -102,8 +107,39 @@ func (l *timeline) addRecovery(db *lab.Node) {
 	}
 }
 
-func (s *shop) killDatabaseNode() []milestone {
-	dead := s.databaseNode(s.nodes[0])
+// awaitFailoverReady waits for the short promises of a binary that knows them.
+func (s *shop) awaitFailoverReady() {
+	if _, quick := s.logged(time.Time{}, "name=failover-mode", s.nodes[0]); quick {
+		s.awaitPromises("4s")
+	} else {
+		s.awaitPromises("12s")
+	}
+	s.awaitWhole()
+	s.awaitSelling()
+}
+
+// placeDatabase moves the database to the leader, or away from it.
+func (s *shop) placeDatabase(onLeader bool) *lab.Node {
+	leader := s.vipHolder()
+	if (s.databaseNode(leader) == leader) != onLeader {
+		barred := []string{leader.Hostname()}
+		if others := s.others(leader); onLeader {
+			barred = []string{others[0].Hostname(), others[1].Hostname()}
+		}
+		s.on(leader, append([]string{"kubectl", "cordon"}, barred...)...)
+		s.on(leader, "kubectl", "-n", "shop", "delete", "pod", "db-0")
+		s.awaitSelling()
+		s.on(leader, append([]string{"kubectl", "uncordon"}, barred...)...)
+	}
+	s.awaitFailoverReady()
+	if db := s.databaseNode(leader); (db == s.vipHolder()) == onLeader {
+		return db
+	}
+	return s.placeDatabase(onLeader) // the leader has changed meanwhile
+}
+
+func (s *shop) killDatabaseNode(asLeader bool) []milestone {
+	dead := s.placeDatabase(asLeader)
 	left := s.others(dead)
 	s.logf("%s dies; %s leads", dead.Hostname(), s.vipHolder().Hostname())
 	l := timeline{shop: s, fault: time.Now()}
@@ -111,7 +147,6 @@ func (s *shop) killDatabaseNode() []milestone {
 	s.awaitSelling()
 	l.addLogged("another server leads, if the leader died", "datastore leader elected", left...)
 	l.addLogged("another server has the virtual IP, likewise", "this server holds the site's address", left...)
-	l.addLogged("the node is marked as silent", `action="mark as silent"`, left...)
 	l.addLogged("the node is fenced", `action="take out of service"`, left...)
 	l.addLogged("the database's pod is deleted", "pod=db-0 node="+dead.Hostname(), left...)
 	l.addRecovery(s.databaseNode(left[0]))
@@ -164,8 +199,7 @@ func (s *shop) benchmark(title string, rounds int, round func() []milestone) {
 
 // loseFrames makes every node's link lose 5 % of the frames in each direction, and counts failovers.
 func (s *shop) loseFrames(duration time.Duration) {
-	s.awaitWhole()
-	s.awaitSelling()
+	s.awaitFailoverReady()
 	lossy := lab.Quality{Loss: 0.05}
 	noError(s.t, s.site.ShapeLAN(lab.Shape{To: lossy, From: lossy}))
 	began := time.Now()
@@ -175,7 +209,7 @@ func (s *shop) loseFrames(duration time.Duration) {
 		{"changes of the leader", "self=true"},
 		{"times that a server took the virtual IP", "this server holds the site's address"},
 		{"nodes marked as silent", `action="mark as silent"`},
-		{"nodes that froze their pods", "this node is cut off"},
+		{"nodes taken out of service", `action="take out of service"`},
 		{"moves of the database", "volume mounted"},
 	} {
 		times := s.logTimes(began, event.text, s.nodes...)
@@ -184,6 +218,7 @@ func (s *shop) loseFrames(duration time.Duration) {
 			s.t.Errorf("%s: at %v", event.name, times)
 		}
 	}
+	table += fmt.Sprintf("| freezes | %d %v |\n", len(s.logTimes(began, "this node is cut off", s.nodes...)), s.freezes(began))
 	fmt.Printf("%s| sales refused or slower than 2 s | %d of %d |\n\n", table, len(s.sales.refused(began)), len(s.sales.since(began)))
 	noError(s.t, s.site.HealLAN())
 }

@@ -82,6 +82,8 @@ func TestShopUpgradesKubernetes(t *testing.T) {
 		s.awaitRolledBack(`has confirmed 1\.37`)
 		s.awaitKubernetes(s.nodes, "37", "37")
 	})
+	time.Sleep(time.Minute) // a quick site would make its short promises now
+	s.awaitPromises("12s")
 	s.wantAllSales()
 	if after := s.workloads(); after != before {
 		t.Errorf("after the upgrades the shop has\n%s\nand before it had\n%s", after, before)

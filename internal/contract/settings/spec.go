@@ -29,6 +29,7 @@ const (
 type Spec struct {
 	VirtualIP              string     `json:"virtualIP,omitempty"` // wins over the servers' vip
 	ReleasedVirtualIPs     []string   `json:"releasedVirtualIPs,omitempty"`
+	Failover               Failover   `json:"failover,omitempty"`
 	Registries             Registries `json:"registries,omitzero"`
 	CertificateAuthorities []string   `json:"certificateAuthorities,omitempty"` // PEM
 	DNS                    DNS        `json:"dns,omitzero"`

@@ -48,6 +48,7 @@ func (s Spec) Validate() []Problem {
 	for i, text := range s.ReleasedVirtualIPs {
 		validateVirtualIP(text, &ps, "releasedVirtualIPs", i)
 	}
+	s.Failover.validate(&ps)
 	s.Registries.validate(&ps)
 	for i, text := range s.CertificateAuthorities {
 		if err := checkCertificates(text); err != nil {

@@ -59,6 +59,9 @@ type Node struct {
 	// Removed is set for a server that is no longer a member of the datastore, as after `atoll member recover`. The
 	// site has already given such a server up, so it needs no promise and does not count towards the limit.
 	Removed bool
+
+	Quick   bool // it has made the short promise, and this server's own contact is steady
+	Guarded bool // see the function of that name
 }
 
 // Kind of an action.
@@ -159,7 +162,7 @@ func (s Settings) about(n Node, lost bool) (Action, bool) {
 	// Before the Node is marked: a marked one may be deleted at any moment, and its pods would then stay for a minute.
 	case lost && n.Removed && !n.Out && !n.OutOther:
 		return Action{TakeOut, n.Name, "it is silent, and no longer a member of the datastore"}, true
-	case lost && n.Ready != "Unknown":
+	case lost && n.Ready != "Unknown" && (!n.Quick || n.Out || n.OutOther || !s.fenced(n)): // a quick TakeOut also marks
 		return Action{MarkUnknown, n.Name, fmt.Sprintf("its lease was not renewed for %s, and the machine does not answer on the LAN for %s", round(n.Lease), round(n.LAN))}, true
 	case lost && !n.Out && !n.OutOther && s.fenced(n):
 		return Action{TakeOut, n.Name, fmt.Sprintf("silent for %s; it freezes what may run elsewhere after %s", round(n.Contact), n.Promise)}, true
@@ -173,7 +176,7 @@ func (s Settings) about(n Node, lost bool) (Action, bool) {
 
 // silent means that nobody hears of the node in any way.
 func (s Settings) silent(n Node) bool {
-	return n.Lease >= s.LeaseSilence && n.LAN >= s.LANSilence && (!n.ContactKnown || n.Contact >= s.ContactSilence)
+	return silentQuickly(n) || n.Lease >= s.LeaseSilence && n.LAN >= s.LANSilence && (!n.ContactKnown || n.Contact >= s.ContactSilence)
 }
 
 // off means that an agent has been silent for so long that its silence has nothing to do with one that begins now. Servers are taken out of service
@@ -189,19 +192,22 @@ func (s Settings) missing(n Node) bool {
 
 // fenced means that what may run elsewhere does not run on the node, whether the machine is dead or only cut off.
 func (s Settings) fenced(n Node) bool {
-	return n.Promise > 0 && n.ContactKnown && n.Contact >= n.Promise+s.FenceMargin && n.LAN >= s.OutLANSilence
+	return n.Promise > 0 && n.ContactKnown && n.Contact >= s.fencedAfter(n) && (silentQuickly(n) || n.LAN >= s.OutLANSilence)
 }
 
-// nextDecision is a tick, or less if a silent node's fence expires sooner: its pods should not wait for the tick.
+// nextDecision is a tick, or the end of a silent node's fence if the next round would overrun it.
 func (s Settings) nextDecision(nodes []Node) time.Duration {
 	const slack = 20 * time.Millisecond // a round that ends just too early costs another
-	next := tick
+	var due []time.Duration
 	for _, n := range nodes {
-		if left := n.Promise + s.FenceMargin - n.Contact; left > 0 && n.Promise > 0 && n.ContactKnown {
-			next = min(next, left+slack)
+		if left := s.fencedAfter(n) - n.Contact; left > 0 && left < tick*3/2 && n.Promise > 0 && n.ContactKnown {
+			due = append(due, left+slack)
 		}
 	}
-	return next
+	if len(due) == 0 {
+		return tick
+	}
+	return slices.Min(due)
 }
 
 func (s Settings) back(n Node) bool {

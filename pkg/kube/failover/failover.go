@@ -42,7 +42,7 @@ import (
 
 // Names on Node objects.
 const (
-	// PromiseAnnotation says after how long without contact the node freezes pods that may run elsewhere: "12s".
+	// PromiseAnnotation says after how long without contact the node freezes pods that may run elsewhere: "12s" or "4s".
 	PromiseAnnotation = "atoll.dev/freezes-after"
 	taintValue        = "atoll" // of the out-of-service taint, where it is ours; a person's we leave alone
 	serverLabel       = "node-role.kubernetes.io/control-plane"
@@ -73,6 +73,10 @@ type Config struct {
 	Answers func(ctx context.Context, addr netip.Addr) bool
 	// Movable is as in FenceConfig. Nil: nobody is told what waits for a node.
 	Movable func(node string) ([]types.UID, error)
+	// Steady is this server's Fence.Steady. While it is false or nil, short promises count as long ones.
+	Steady func() bool
+	// Guarded allows the short margin; see the function of that name. Nil: never.
+	Guarded func(node string) bool
 
 	Settings Settings // zero: DefaultSettings
 }
@@ -139,7 +143,7 @@ func (c *Controller) waiting(name string) error {
 	if _, server := node.Labels[serverLabel]; server {
 		forget = "atoll member remove " + name
 	}
-	return remedy.Wrap(fmt.Errorf("node %s is silent, and its pods of StatefulSets (%d) wait for it", name, len(pods)),
+	return remedy.Wrap(fmt.Errorf("node %s is silent, and its pods of StatefulSets or with replicated volumes (%d) wait for it", name, len(pods)),
 		"switch it on, or start atoll on it; if it is lost for good, `%s` lets them run elsewhere", forget)
 }
 
@@ -181,6 +185,7 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	}
 	now := time.Now()
 	o.begin(now, nodes)
+	o.steady = c.cfg.Steady != nil && c.cfg.Steady()
 	for _, n := range nodes {
 		if lease, err := leases.Leases(corev1.NamespaceNodeLease).Get(n.Name); err == nil {
 			o.lease(n.Name, lease.ResourceVersion)
@@ -197,6 +202,7 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	for i, n := range nodes {
 		if o.suspect(n) {
 			seen[i].Removed = c.cfg.Removed != nil && c.cfg.Removed(n)
+			seen[i].Guarded = seen[i].Quick && c.cfg.Guarded != nil && c.cfg.Guarded(n.Name)
 			c.log.Debug("node is suspected", "node", n.Name, "lease", seen[i].Lease, "lan", seen[i].LAN, "contact", seen[i].Contact, "known", seen[i].ContactKnown)
 		}
 	}
@@ -209,7 +215,9 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	c.mu.Unlock()
 	var errs []error
 	for _, a := range d.Actions {
-		if err := c.do(ctx, a, o); err != nil {
+		// The version on which the decision rests, so that a takeover fails if the node has resumed its pods since.
+		node := nodes[slices.IndexFunc(nodes, func(n *corev1.Node) bool { return n.Name == a.Node })]
+		if err := c.do(ctx, a, node, o); err != nil {
 			errs = append(errs, fmt.Errorf("%s node %s: %w", a.Kind, a.Node, err))
 		}
 	}
@@ -270,13 +278,9 @@ func internalAddress(n *corev1.Node) netip.Addr {
 }
 
 // do carries one action out. Everything may be done twice.
-func (c *Controller) do(ctx context.Context, a Action, o *observer) error {
+func (c *Controller) do(ctx context.Context, a Action, node *corev1.Node, o *observer) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	node, err := c.nodes.Get(a.Node)
-	if err != nil {
-		return err
-	}
 	if a.Kind != Sweep {
 		c.log.Info("fail-over", "action", string(a.Kind), "node", a.Node, "why", a.Why)
 	}
@@ -288,7 +292,11 @@ func (c *Controller) do(ctx context.Context, a Action, o *observer) error {
 			return err
 		}
 		o.tookOut(a.Node, time.Now())
-		return c.sweep(ctx, node)
+		err := c.sweep(ctx, node)
+		if o.quick(node) && readiness(node) != "Unknown" {
+			err = errors.Join(err, c.markUnknown(ctx, node, a.Why))
+		}
+		return err
 	case Sweep:
 		return c.sweep(ctx, node)
 	case BringBack:

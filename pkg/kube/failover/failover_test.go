@@ -279,7 +279,7 @@ func TestAnotherMachineHasTheAddress(t *testing.T) {
 			if _, out := x.node("c"); out != ofSite {
 				t.Errorf("out of service %v; the other machine is of the site: %v", out, ofSite)
 			}
-			want := map[bool]string{true: "node c is dead", false: "node c is silent, and its pods of StatefulSets (1) wait for it"}[ofSite]
+			want := map[bool]string{true: "node c is dead", false: "node c is silent, and its pods of StatefulSets or with replicated volumes (1) wait for it"}[ofSite]
 			if p := x.c.Problems(); len(p) != 1 || p[0].Error() != want {
 				t.Errorf("problems: %v, want %s", p, want)
 			}

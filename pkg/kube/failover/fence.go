@@ -2,27 +2,17 @@ package failover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
-	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
-	corelisters "k8s.io/client-go/listers/core/v1"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -52,6 +42,8 @@ type FenceConfig struct {
 	// Movable lists pods on a node that the site may run elsewhere under the same identity: see Movable.
 	Movable func(node string) ([]types.UID, error)
 	Freezer Freezer
+	// Quick reports whether the site wants quick failover, and all its servers know it. Nil: never.
+	Quick func() bool
 }
 
 // Freezer stops all processes of a pod and lets them go on; Cgroups is one.
@@ -68,14 +60,27 @@ type Fence struct {
 	cfg FenceConfig
 	log *slog.Logger
 
-	mu     sync.Mutex
-	frozen int
-	spared bool // cut off, but nothing is paused: the promise was taken back
+	tightened chan struct{} // tells enforce of a shorter promise
+
+	mu sync.Mutex // also orders freezing and thawing
+	state
+}
+
+// state is what the goroutines of a Fence share. Times are monotonic.
+type state struct {
+	last      time.Time     // the last question that was answered was sent then
+	since     time.Time     // answers have come without a break since then
+	obeyed    time.Duration // the promise that this node goes by
+	released  bool          // the promise is taken back: the group has said so, and so says the file
+	cutAt     time.Time     // zero once the pods have been resumed
+	lapses    int           // counts each time that the promise was found to have run out
+	leftovers bool          // frozen pods may remain, of an earlier process or killed ones
+	frozen    int
 }
 
 // NewFence makes the component.
 func NewFence(cfg FenceConfig, log *slog.Logger) *Fence {
-	return &Fence{cfg: cfg, log: log.With("component", "fence")}
+	return &Fence{cfg: cfg, log: log.With("component", "fence"), tightened: make(chan struct{}, 1)}
 }
 
 // Name implements run.Component.
@@ -88,8 +93,8 @@ func (f *Fence) Problems() []error {
 	const try = "switch the other servers on, or repair the network of this node; if they are lost for good, run `atoll member recover --last-survivor --yes --restart` here"
 	switch {
 	case f.frozen > 0:
-		return []error{remedy.Wrap(fmt.Errorf("%d pods of StatefulSets are paused: the other servers were lost at once, so they may be well and run these pods; all other pods of this node go on", f.frozen), try)}
-	case f.spared:
+		return []error{remedy.Wrap(fmt.Errorf("%d pods of StatefulSets or with replicated volumes are paused: the other servers were lost at once, so they may be well and run these pods; all other pods of this node go on", f.frozen), try)}
+	case !f.cutAt.IsZero() && f.released:
 		return []error{remedy.Wrap(errors.New("the other servers are out of reach; all pods of this node go on, because the others were too few before to run them elsewhere"), try)}
 	}
 	return nil
@@ -99,258 +104,119 @@ func (f *Fence) Problems() []error {
 func (f *Fence) Run(ctx context.Context, ready func()) error {
 	ready()
 	if err := f.cfg.Freezer.Usable(); err != nil {
-		f.log.Warn("this node cannot fence itself, so its StatefulSet pods stay with it when it is silent", "err", err)
+		f.log.Warn("this node cannot fence itself, so its stateful pods stay with it when it is silent", "err", err)
 		<-ctx.Done()
 		return nil
 	}
-	w := &watch{Fence: f, last: time.Now(), answers: make(chan time.Time, 1)}
-	if f.cfg.Released != "" {
-		_, err := os.Stat(f.cfg.Released)
-		w.released = err == nil
-	}
+	_, err := os.Stat(f.cfg.Released)
+	f.mu.Lock()
+	f.state = state{last: time.Now(), obeyed: FreezeAfter, released: err == nil, leftovers: true}
+	f.mu.Unlock()
+	// Only this goroutine waits for the API, so that a slow request delays neither a question nor a freeze.
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
+	answered := make(chan struct{}, 1)
+	wg.Go(func() { f.ask(ctx, answered) })
+	wg.Go(func() { f.enforce(ctx) })
+	p := promiser{Fence: f}
+	for loop.WaitUntil(ctx, answered, nil) {
+		if err := errors.Join(f.resume(ctx), p.reconcile(ctx)); err != nil && ctx.Err() == nil {
+			f.log.Debug("the promise and the paused pods of this node are as before", "err", err)
+		}
+	}
+	p.relax(context.WithoutCancel(ctx))
+	return nil
+}
+
+// ask sends questions to the majority. They overlap, so that a lost one costs an interval and not its timeout.
+func (f *Fence) ask(ctx context.Context, answered chan struct{}) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for {
-		w.ask(ctx, &wg)
-		w.round(ctx)
-		select {
-		case <-ctx.Done():
-			return nil
-		case sent := <-w.answers:
-			w.contact(ctx, sent)
-		case <-ticker.C:
-		}
-	}
-}
-
-// watch is what the goroutine of Run knows. Times are monotonic.
-type watch struct {
-	*Fence
-	last     time.Time // the last question that was answered was sent then
-	since    time.Time // answers have come without a break since then; zero: they do not
-	asked    time.Time
-	asking   bool
-	promised bool
-	released bool // the promise is taken back: the group has said so, and so says the file
-	cut      bool
-	answers  chan time.Time // of the question under way: when it was sent, or zero when it failed
-}
-
-func (w *watch) ask(ctx context.Context, wg *sync.WaitGroup) {
-	if w.asking || time.Since(w.asked) < contactEvery {
-		return
-	}
-	w.asking, w.asked = true, time.Now()
-	wg.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, 2*contactEvery)
-		defer cancel()
-		sent := time.Now()
-		if w.cfg.Contact(ctx) != nil {
-			sent = time.Time{}
-		}
-		w.answers <- sent // has room: one question at a time
-	})
-}
-
-func (w *watch) contact(ctx context.Context, sent time.Time) {
-	w.asking = false
-	if sent.IsZero() {
-		w.since = time.Time{}
-		return
-	}
-	if w.last = sent; w.since.IsZero() {
-		w.since = sent
-	}
-	var err error
-	switch alone := w.cfg.Alone != nil && w.cfg.Released != "" && w.cfg.Alone(); {
-	case alone && !w.released:
-		err = w.release(ctx)
-	case !alone && !w.promised:
-		err = w.promise(ctx)
-	}
-	if err != nil && ctx.Err() == nil {
-		w.log.Debug("the promise of this node is as before", "err", err)
-	}
-}
-
-// promise tells the Controllers of all servers. It holds here before anybody hears of it.
-func (w *watch) promise(ctx context.Context) error {
-	if w.released {
-		if err := os.Remove(w.cfg.Released); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if err := atomicfile.SyncDir(filepath.Dir(w.cfg.Released)); err != nil {
-			return err
-		}
-		w.released = false
-	}
-	if err := w.annotate(ctx, FreezeAfter.String()); err != nil {
-		return err
-	}
-	w.promised = true
-	return nil
-}
-
-// release takes the promise back. It holds here until the group has agreed: whoever has a majority later knows that nothing of this
-// node may be moved.
-func (w *watch) release(ctx context.Context) error {
-	w.promised = false // nobody knows what becomes of a write that fails
-	if err := w.annotate(ctx, nil); err != nil {
-		return err
-	}
-	if err := atomicfile.Write(w.cfg.Released, []byte("what runs here stays here\n"), 0o600); err != nil {
-		return err
-	}
-	w.released = true
-	return nil
-}
-
-// annotate sets the promise in the Node object; nil removes it.
-func (w *watch) annotate(ctx context.Context, promise any) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]any{PromiseAnnotation: promise}}})
-	if err != nil {
-		return err
-	}
-	_, err = w.cfg.Client.CoreV1().Nodes().Patch(ctx, w.cfg.Node, types.MergePatchType, patch, metav1.PatchOptions{})
-	return err
-}
-
-func (w *watch) round(ctx context.Context) {
-	switch {
-	case time.Since(w.last) >= FreezeAfter && w.released:
-		if !w.cut {
-			w.log.Warn("this node has lost contact; its pods go on, because the others are no majority without it")
-		}
-		w.cut = true
-		w.note(0)
-	case time.Since(w.last) >= FreezeAfter:
-		if !w.cut {
-			w.log.Warn("this node is cut off: pods that may run elsewhere are paused")
-		}
-		w.cut = true
-		w.freeze()
-	case !w.since.IsZero() && time.Since(w.since) >= thawAfter:
-		w.cut = false
-		w.thaw(ctx)
-	}
-}
-
-// freeze stops everything that may run elsewhere; again and again, because a pod may start meanwhile.
-func (w *watch) freeze() {
-	pods, err := w.cfg.Movable(w.cfg.Node)
-	if err != nil {
-		w.log.Warn("pods to pause are not known", "err", err)
-		return
-	}
-	frozen := 0
-	for _, uid := range pods {
-		if err := w.cfg.Freezer.Freeze(uid); err != nil {
-			w.log.Warn("pod is not paused", "uid", uid, "err", err)
-			continue
-		}
-		frozen++
-	}
-	w.note(frozen)
-}
-
-// thaw lets those go on that are still this node's by what the API says now. The others must not run again: the kubelet, which
-// would give them half a minute to end in good order, only clears up.
-func (w *watch) thaw(ctx context.Context) {
-	frozen, err := w.cfg.Freezer.Frozen()
-	if err != nil || len(frozen) == 0 {
-		w.note(0)
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-	list, err := w.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", w.cfg.Node).String()})
-	if err != nil {
-		return // next time
-	}
-	ours := map[types.UID]bool{}
-	for _, p := range list.Items {
-		ours[p.UID] = p.Spec.NodeName == w.cfg.Node && p.DeletionTimestamp == nil
-	}
-	left := 0
-	for _, uid := range frozen {
-		if !ours[uid] {
-			w.log.Info("pod runs elsewhere by now, ending it here", "uid", uid)
-			if err := w.cfg.Freezer.Kill(uid); err != nil {
-				w.log.Warn("pod is not ended, it stays paused", "uid", uid, "err", err)
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, 2*contactEvery)
+			defer cancel()
+			if sent := time.Now(); f.cfg.Contact(ctx) == nil {
+				f.noteAnswer(sent)
+				loop.Wake(answered)
 			}
-			left++
-			continue
-		}
-		if err := w.cfg.Freezer.Thaw(uid); err != nil {
-			w.log.Warn("pod cannot go on", "uid", uid, "err", err)
-			left++
-		} else {
-			w.log.Info("pod goes on", "uid", uid)
-		}
-	}
-	w.note(left)
-}
-
-func (w *watch) note(frozen int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.frozen, w.spared = frozen, w.cut && w.released
-}
-
-// Movable returns a function that lists the pods of a node that the site may run elsewhere under the same identity: those of
-// StatefulSets whose volumes do not tie them to the node. The listers may be cut off from the API; what they knew last counts.
-func Movable(pods corelisters.PodLister, claims corelisters.PersistentVolumeClaimLister, volumes corelisters.PersistentVolumeLister) func(node string) ([]types.UID, error) {
-	return func(node string) ([]types.UID, error) {
-		all, err := pods.List(labels.Everything())
-		if err != nil {
-			return nil, err
-		}
-		found := map[types.UID]bool{}
-		for _, p := range all {
-			if p.Spec.NodeName == node && ofStatefulSet(p) && p.Annotations[KeepAnnotation] != "keep" && !tied(p, claims, volumes) {
-				found[p.UID] = true
-			}
-		}
-		return slices.Sorted(maps.Keys(found)), nil
-	}
-}
-
-func ofStatefulSet(p *corev1.Pod) bool {
-	owner := metav1.GetControllerOf(p)
-	return owner != nil && owner.Kind == "StatefulSet"
-}
-
-// tied tells whether a volume of the pod exists on some nodes only, such as local storage: the site cannot start it elsewhere.
-func tied(p *corev1.Pod, claims corelisters.PersistentVolumeClaimLister, volumes corelisters.PersistentVolumeLister) bool {
-	for _, v := range p.Spec.Volumes {
-		if v.PersistentVolumeClaim == nil {
-			continue
-		}
-		claim, err := claims.PersistentVolumeClaims(p.Namespace).Get(v.PersistentVolumeClaim.ClaimName)
-		if err != nil {
-			continue
-		}
-		volume, err := volumes.Get(claim.Spec.VolumeName)
-		if err == nil && volume.Spec.NodeAffinity != nil && volume.Spec.NodeAffinity.Required != nil && oneNode(volume.Spec.NodeAffinity.Required) {
-			return true
-		}
-	}
-	return false
-}
-
-// oneNode tells whether a selector names a single host, as those of local volumes do. A zone has several.
-func oneNode(s *corev1.NodeSelector) bool {
-	for _, term := range s.NodeSelectorTerms {
-		names := slices.ContainsFunc(append(slices.Clone(term.MatchExpressions), term.MatchFields...), func(r corev1.NodeSelectorRequirement) bool {
-			return r.Operator == corev1.NodeSelectorOpIn && len(r.Values) == 1 && (r.Key == corev1.LabelHostname || r.Key == "metadata.name")
 		})
-		if !names {
-			return false
+		every := contactEvery
+		if f.quick() {
+			every = quickContactEvery
+		}
+		if !loop.WaitUntil(ctx, nil, time.After(every)) {
+			return
 		}
 	}
-	return len(s.NodeSelectorTerms) == 1
+}
+
+func (f *Fence) noteAnswer(sent time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.freezeIfDue() // after a stall of this process, the answer may overtake the timer
+	if f.since.IsZero() || time.Since(f.last) >= min(f.obeyed, f.longestGap()) {
+		f.since = time.Now()
+	}
+	if sent.After(f.last) {
+		f.last = sent
+	}
+}
+
+// longestGap is the time without an answer that still counts as unbroken contact.
+func (f *Fence) longestGap() time.Duration {
+	if f.quick() {
+		return quickFreezeAfter
+	}
+	return 3 * contactEvery
+}
+
+// enforce keeps the promise, on a timer of its own.
+func (f *Fence) enforce(ctx context.Context) {
+	for {
+		f.mu.Lock()
+		left := f.freezeIfDue()
+		f.mu.Unlock()
+		if left <= 0 {
+			left = time.Second // a pod may start meanwhile
+		}
+		if !loop.WaitUntil(ctx, f.tightened, time.After(left)) {
+			return
+		}
+	}
+}
+
+// freezeIfDue returns how long the pods may still run without another answer. The caller holds mu.
+func (f *Fence) freezeIfDue() (left time.Duration) {
+	if left = f.obeyed - time.Since(f.last); left > 0 {
+		return left
+	}
+	if !f.released {
+		f.freeze()
+	}
+	if f.lapses++; f.cutAt.IsZero() {
+		if f.cutAt = time.Now(); f.released {
+			f.log.Warn("this node has lost contact; its pods go on, because the others are no majority without it")
+		} else {
+			f.log.Warn("this node is cut off: pods that may run elsewhere are paused", "pods", f.frozen, "after", f.obeyed)
+		}
+	}
+	return left
+}
+
+// freeze stops everything that may run elsewhere. The caller holds mu.
+func (f *Fence) freeze() {
+	pods, err := f.cfg.Movable(f.cfg.Node)
+	if err != nil {
+		f.log.Warn("pods to pause are not known", "err", err)
+		return
+	}
+	f.frozen = 0
+	for _, uid := range pods {
+		if err := f.cfg.Freezer.Freeze(uid); err != nil {
+			f.log.Warn("pod is not paused", "uid", uid, "err", err)
+			continue
+		}
+		f.frozen++
+	}
 }

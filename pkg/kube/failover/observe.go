@@ -11,6 +11,7 @@ import (
 type observer struct {
 	settings Settings
 	now      time.Time
+	steady   bool // see Config.Steady
 	nodes    map[string]*seen
 }
 
@@ -74,7 +75,12 @@ func (o *observer) contact(node string, ago time.Duration) {
 func (o *observer) suspect(n *corev1.Node) bool {
 	s := o.nodes[n.Name]
 	return s != nil && (!s.silentOnLAN.IsZero() || // until it answers
-		o.now.Sub(s.leaseAt) > o.settings.LeaseSilence-o.settings.LANSilence || (s.contactKnown && s.contact >= missedContact))
+		o.now.Sub(s.leaseAt) > o.settings.LeaseSilence-o.settings.LANSilence || (s.contactKnown && s.contact >= missedContact) ||
+		o.quick(n) && s.contactKnown && s.contact >= quickSuspicion)
+}
+
+func (o *observer) quick(n *corev1.Node) bool {
+	return o.steady && n.Annotations[PromiseAnnotation] == quickFreezeAfter.String()
 }
 
 // silentFor is how long no renewal of a node's Lease was seen.
@@ -115,7 +121,7 @@ func (o *observer) view(nodes []*corev1.Node) []Node {
 			v.OutOther = v.OutOther || (t.Key == corev1.TaintNodeOutOfService && !isOurs(t))
 		}
 		if promise, err := time.ParseDuration(n.Annotations[PromiseAnnotation]); err == nil && promise > 0 {
-			v.Promise = promise
+			v.Promise, v.Quick = promise, o.quick(n)
 		}
 		out = append(out, v)
 	}

@@ -14,6 +14,10 @@ func unsupported(spec settings.Spec, cluster settings.Cluster) error {
 		return remedy.Wrap(errors.New("spec.virtualIP has no effect: the leader of the built-in datastore holds that address"),
 			"remove spec.virtualIP from this site's SiteSettings, and put a load balancer before the servers")
 	}
+	if spec.Failover != "" && spec.Backups == nil && cluster.ExternalDatastore {
+		return remedy.Wrap(errors.New("spec.failover has no effect: only the built-in datastore can fence a server"),
+			"remove spec.failover from this site's SiteSettings")
+	}
 	if spec.Backups == nil || !cluster.ExternalDatastore {
 		return nil
 	}

@@ -125,7 +125,10 @@ func (c *Controller) take(ctx context.Context, id string) (catalog.Entry, error)
 		case e.Filling():
 			return errFilling(id)
 		}
-		if err := placement.CheckTakeover(e.Record, e.Mounted, c.observe(c.catalog.Cached()).Servers, c.cfg.Node); err != nil {
+		// A fenced owner's pods never run again, even if the node is back and has not unmounted the volume yet.
+		owner, err := c.objects.Nodes.Get(e.Record.Owner)
+		inUse := e.Mounted && (err != nil || !outOfService(owner))
+		if err := placement.CheckTakeover(e.Record, inUse, c.observe(c.catalog.Cached()).Servers, c.cfg.Node); err != nil {
 			return err
 		}
 		e.Record, e.Mounted = e.Record.WithOwner(c.cfg.Node), true

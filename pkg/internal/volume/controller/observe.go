@@ -173,8 +173,12 @@ func (c *Controller) liveness(name string, answers bool) placement.Liveness {
 		return placement.Silent
 	case !peers.Dead(node):
 		return placement.Up
-	case slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService }):
+	case outOfService(node):
 		return placement.Out
 	}
 	return placement.Silent
+}
+
+func outOfService(node *corev1.Node) bool {
+	return slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService })
 }

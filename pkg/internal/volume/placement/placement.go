@@ -25,7 +25,7 @@ type Liveness int
 const (
 	// Up means that the kubelet reports, or has not been silent for long.
 	Up Liveness = iota
-	// Silent means that Kubernetes has lost contact and evicts the node's pods. Those of StatefulSets may run on.
+	// Silent means that Kubernetes has lost contact and evicts the node's pods. They may still run there.
 	Silent
 	// Out means that the node is out of service: none of its pods that may run elsewhere still runs there.
 	Out
@@ -203,6 +203,10 @@ func CheckTakeover(r record.Record, mounted bool, servers Servers, node string) 
 	if mounted && servers.Up(r.Owner) {
 		return remedy.Wrap(api.Errorf(api.ErrInUse, "the volume is mounted on node %s", r.Owner),
 			"wait until the pod there has ended; to share the volume, delete this pod, and let the default scheduler place the next one")
+	}
+	if owner, _ := servers.Find(r.Owner); mounted && owner.Liveness == Silent {
+		return remedy.Wrap(api.Errorf(api.ErrInUse, "the volume is mounted on node %s, which is silent and may still serve it", r.Owner),
+			"wait for the failover, or switch that node on; if it is lost for good, run `atoll member remove %s`", r.Owner)
 	}
 	if nodes := missing(r, servers); len(nodes) > 0 && !r.IsCurrent(node) && servers.Has(r.Owner) {
 		return remedy.Wrap(&record.MissingError{Nodes: nodes}, "switch %s on; if that is impossible, `atoll volume list` shows what is left", strings.Join(nodes, " or "))

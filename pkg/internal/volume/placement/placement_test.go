@@ -124,7 +124,7 @@ func TestOwnerAndTakeover(t *testing.T) {
 		{"mounted on a live node", "n1 n2 n3", all, true, "n1", "mounted on node n1"},
 		{"mounted while atoll restarts", "n1:old n2 n3", all, true, "n1", "mounted on node n1"},
 		{"idle on a silent node", "n1:silent n2 n3", all, false, "n2", ""},
-		{"mounted on a silent node", "n1:silent n2 n3", all, true, "n1", ""},
+		{"mounted on a silent node", "n1:silent n2 n3", all, true, "n1", "may still serve it"},
 		{"mounted on a dead node", "n1:out n2 n3", volume("n1", "n1 n2 n3", "n1 n3"), true, "n3", ""},
 		{"a till that went on alone", "n1:out n2 n3", volume("n1", "n1 n2 n3", "n1"), true, "n1", "only the copy on n1"},
 		{"that till was removed", "n2 n3", volume("n1", "n1 n2 n3", "n1"), true, "n2", ""},
