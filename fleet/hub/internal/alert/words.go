@@ -144,7 +144,7 @@ func remedy(a *alertapi.Alert) string {
 	case alertapi.DeviceAlarm:
 		return "Have the shop check the device, and the goods that depend on it. " + show + " shows the readings."
 	case alertapi.DeviceFailing:
-		return "Have the device's power and cable checked; a silent device raises no alarm. " + show + " gives the cause."
+		return show + " gives the cause. If the device is silent, have its power and cable checked: a silent device raises no alarm."
 	case alertapi.CertificateOverdue:
 		if site == "" {
 			return "The hub renews its certificate by itself. Look for the error in its log, and check its clock and that its data directory is writable."
