@@ -67,7 +67,8 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.image-verifier.v1
   enable_unprivileged_icmp = true
   device_ownership_from_security_context = false
   [plugins."io.containerd.cri.v1.runtime".cni]
-    bin_dirs = [{{printf "%q" .CNIBin}}]
+    # The first directory changes with each release. Further plugins install themselves into the second.
+    bin_dirs = [{{printf "%q" .CNIBin}}, "/opt/cni/bin"]
     conf_dir = {{printf "%q" .CNIConf}}
   [plugins."io.containerd.cri.v1.runtime".containerd]
     default_runtime_name = "runc"
