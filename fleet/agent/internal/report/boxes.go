@@ -40,13 +40,15 @@ type Nodes struct {
 	sent  []wire.Node          // that the hub has confirmed
 	at    time.Time            // when
 
+	reserved map[string]int64 // bytes of each node's memory that are not allocatable
+
 	retired, sentRetired []wire.RetiredNode
 }
 
 const usageSteps = 20 // of what a box has
 
 func NewNodes(cfg Config, changed func()) *Nodes {
-	return &Nodes{cfg: cfg, changed: changed, nodes: map[string]wire.Node{}}
+	return &Nodes{cfg: cfg, changed: changed, nodes: map[string]wire.Node{}, reserved: map[string]int64{}}
 }
 
 // Run watches until ctx ends.
@@ -121,6 +123,7 @@ func (b *Nodes) set(o any) {
 	now.UsedCPU, now.UsedMemory, now.Pods = was.UsedCPU, was.UsedMemory, was.Pods
 	now.Locked = was.Locked && !now.Ready
 	b.nodes[now.Name] = now
+	b.reserved[now.Name] = max(0, n.Status.Capacity.Memory().Value()-now.Memory)
 	if !known || now != was {
 		b.changed()
 	}
@@ -134,6 +137,7 @@ func (b *Nodes) gone(o any) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.nodes, n.Name)
+		delete(b.reserved, n.Name)
 		b.changed()
 	}
 }
@@ -178,6 +182,30 @@ type usage struct {
 	Usage    struct{ CPU, Memory resource.Quantity }
 }
 
+// podMemory returns the bytes that each pod uses, or nothing while the metrics API has no figures.
+func (b *Nodes) podMemory(ctx context.Context, client kubernetes.Interface) map[cache.ObjectName]int64 {
+	var list struct {
+		Items []struct {
+			Metadata   cache.ObjectName
+			Containers []usage
+		}
+	}
+	data, err := client.Discovery().RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1beta1/pods").DoRaw(ctx)
+	if err == nil {
+		err = json.Unmarshal(data, &list)
+	}
+	if err != nil {
+		b.cfg.Log.Debug("pod metrics cannot be read", "err", err)
+	}
+	used := map[cache.ObjectName]int64{}
+	for _, pod := range list.Items {
+		for _, c := range pod.Containers {
+			used[pod.Metadata] += c.Usage.Memory.Value()
+		}
+	}
+	return used
+}
+
 // measure reads what the nodes use, and reports whether the metrics API had figures.
 func (b *Nodes) measure(ctx context.Context, client kubernetes.Interface, pods metadata.Interface) bool {
 	ctx, cancel := context.WithTimeout(ctx, pace.RequestTimeout)
@@ -196,17 +224,23 @@ func (b *Nodes) measure(ctx context.Context, client kubernetes.Interface, pods m
 	}
 	b.mu.Unlock()
 	counts := map[string]int{}
+	byPod, podsByNode := b.podMemory(ctx, client), map[string]int64{}
 	for _, name := range names {
 		found, err := pods.Resource(corev1.SchemeGroupVersion.WithResource("pods")).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + name, ResourceVersion: "0"})
 		if err == nil {
 			counts[name] = len(found.Items)
+			for _, pod := range found.Items {
+				podsByNode[name] += byPod[cache.NewObjectName(pod.Namespace, pod.Name)]
+			}
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, u := range list.Items {
 		if n, ok := b.nodes[u.Metadata.Name]; ok {
-			n.UsedCPU, n.UsedMemory = step(n.UsedCPU, u.Usage.CPU.MilliValue(), n.CPU), step(n.UsedMemory, u.Usage.Memory.Value(), n.Memory)
+			// The hub subtracts this from the allocatable memory, so the system counts only beyond its reservation.
+			memory := max(podsByNode[n.Name], u.Usage.Memory.Value()-b.reserved[n.Name])
+			n.UsedCPU, n.UsedMemory = step(n.UsedCPU, u.Usage.CPU.MilliValue(), n.CPU), step(n.UsedMemory, memory, n.Memory)
 			b.nodes[n.Name] = n
 		}
 	}
