@@ -54,7 +54,7 @@ func checkCapabilities(_ context.Context, m *machine) finding {
 func checkOOMScores(_ context.Context, m *machine) finding {
 	have, err := m.capabilities()
 	if err == nil && have&(1<<capSysResource) == 0 {
-		return note("give it CAP_SYS_RESOURCE, if you can", "no CAP_SYS_RESOURCE: when memory runs out, the kernel does not spare the containers that Kubernetes marks as important")
+		return note("give it CAP_SYS_RESOURCE, if you can", "no CAP_SYS_RESOURCE: when memory runs out, the kernel spares neither atoll nor the containers that Kubernetes marks as important")
 	}
 	return ok("can be lowered for important containers")
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strconv"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
+	"github.com/atollhq/atoll/pkg/internal/oom"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
@@ -121,6 +123,7 @@ func noPolicy() run.Component {
 func (n *Node) addKubeProxy(g *run.Group, api, unpacked *run.Handle) {
 	args := kubeargs.Proxy(n.cfg, n.paths, n.addr)
 	args["kubeconfig"] = layout.KubeProxyViewKubeconfig
+	args["oom-score-adj"] = strconv.Itoa(oom.Score()) // kube-proxy applies it to the whole process
 	kubeProxy := proxy.New(proxy.Config{Args: args, UserArgs: n.cfg.KubeProxyArgs, Healthz: kubeargs.ProxyHealthz}, n.log)
 	g.Add(n.withView(kubeProxy, n.paths.KubeProxyKubeconfig, layout.KubeProxyViewKubeconfig), run.Needs(api, unpacked), run.Lingers())
 }

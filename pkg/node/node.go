@@ -161,6 +161,7 @@ func (n *Node) prepare(ctx context.Context, began time.Time) error {
 			return err
 		}
 	}
+	machine.ProtectFromOOM(n.cfg.KubeletArgs, n.log)
 	lean.Start(lean.Room)
 	if err := n.loadSiteSettings(); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/oom"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/internal/hardware"
@@ -46,11 +47,16 @@ func (n *Node) kubelet() run.Component {
 		n.log.Warn("this host has no /etc/hosts, without which no pod starts", "err", err)
 	}
 	return run.Func("kubelet", func(ctx context.Context, ready func()) error {
+		reserved, err := kubelet.MemoryToReserve(n.paths.KubeletConfig, n.cfg.Role == config.Server, machine.MemoryBytes())
+		if err != nil {
+			return err
+		}
 		file, err := kubelet.Settings{
 			ContainerdSocket: ContainerdSocket, ImageSocket: n.kubeletImageSocket(), ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
 			ResolvConf: clusterdns.PodResolvConf(n.cfg.ResolvConf, n.paths.ResolvConf, n.log),
 			ClientCA:   n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
 			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: machine.SystemdCgroups(), GracefulShutdown: machine.SystemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
+			ReservedMemoryBytes: reserved, OOMScore: int32(oom.Score()),
 		}.File()
 		if err != nil {
 			return err

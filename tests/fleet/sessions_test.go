@@ -70,7 +70,7 @@ func TestSessions(t *testing.T) {
 	token := s.h.atoll("fleet", "site", "add", "store-1", "--servers", "0", "--label", "region=south")
 	for i, n := range s.site.Nodes() {
 		giveShell(t, n)
-		settings := "hub-allow: [shell]\n"
+		settings := "hub-allow: [shell]\nkubelet-arg: [oom-score-adj=100]\n"
 		if i < 3 {
 			settings = fmt.Sprintf("hub: %s\nhub-token: %s\nhub-allow:\n  - shell\n  - reboot\n  - %s:631\n  - n4:10250\n  - localhost:22\n  - '*.default.svc:80'\n",
 				s.h.url(), token, lan)
@@ -120,6 +120,9 @@ func (s *sessionsSite) shells(t *testing.T) {
 	data := strings.Repeat("\x00\xff0123456789\n", 100_000)
 	if out, errs, code := s.ann.runOn("store-1/n4", data, "cat; env >&2; exit 42"); out != data || code != 42 || strings.Contains(errs, "NOTIFY_SOCKET") {
 		t.Errorf("exit code %d, %d of %d bytes: %s", code, len(out), len(data), errs)
+	}
+	if out, errs, _ := s.ann.runOn("store-1/n4", "", "cat /proc/$PPID/oom_score_adj /proc/self/oom_score_adj"); out != "100\n0\n" {
+		t.Errorf("the OOM scores of atoll and of a command: %q %s", out, errs)
 	}
 	s.ann.isRefused(t, "knows no node n9", "ssh", "store-1/n9")
 	s.ann.isRefused(t, "there is no site store-9", "ssh", "store-9/n1")

@@ -26,6 +26,7 @@ var leaves = []string{
 	"pkg/internal/daemon",
 	"pkg/internal/lantcp",
 	"pkg/internal/maintenance",
+	"pkg/internal/oom",
 	"pkg/internal/peers",
 	"pkg/internal/ports",
 	"pkg/lean",

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/atollhq/atoll/pkg/internal/oom"
 )
 
 //go:embed apt.sh
@@ -95,6 +97,7 @@ func detached(ctx context.Context, argv []string) *exec.Cmd {
 	cmd.Dir, cmd.SysProcAttr, cmd.WaitDelay = "/", &syscall.SysProcAttr{Setsid: true}, time.Minute
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root"}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
+	oom.Unprotect(cmd)
 	return cmd
 }
 

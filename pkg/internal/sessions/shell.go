@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/stream"
+	"github.com/atollhq/atoll/pkg/internal/oom"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -60,6 +61,7 @@ func (s *Service) command(r session.Request) *exec.Cmd {
 	if r.Terminal != nil {
 		cmd.Env = append(cmd.Env, "TERM="+cmp.Or(r.Terminal.Type, "xterm"))
 	}
+	oom.Unprotect(cmd)
 	return cmd
 }
 
@@ -72,8 +74,6 @@ func (s *Service) shell(conn *stream.Conn, r session.Request) (outcome string, e
 	if err != nil {
 		return "", remedy.Wrap(fmt.Errorf("start a shell on node %s: %w", s.cfg.Node, err), "check root's shell in /etc/passwd there")
 	}
-	// The kernel spares atoll when memory runs out, and must not spare what a user starts.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("0"), 0)
 	go files.feed(conn) // ends with the stream, which the caller closes
 	out := session.NewSender(conn)
 	exited, finished := make(chan struct{}), make(chan struct{})

@@ -84,10 +84,13 @@ func (k *Kubelet) load(ctx context.Context) (*options.KubeletServer, error) {
 	if err != nil {
 		return nil, err
 	}
+	reserved := config.KubeReserved["memory"]
+	delete(config.KubeReserved, "memory") // to see what the arguments reserve
 	flags := options.NewKubeletFlags()
 	if err := parse(flags, config, k.cfg.Args, k.cfg.UserArgs); err != nil {
 		return nil, err
 	}
+	reserveByDefault(config, reserved)
 	if err := options.ValidateKubeletFlags(flags); err != nil {
 		return nil, remedy.Wrap(err, "check --kubelet-arg")
 	}

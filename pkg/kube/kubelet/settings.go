@@ -23,6 +23,8 @@ type Settings struct {
 	SystemdCgroup         bool
 	GracefulShutdown      bool // the init system announces shutdowns (logind)
 	ProtectKernelDefaults bool
+	ReservedMemoryBytes   int64 // kept from pods; see MemoryToReserve
+	OOMScore              int32 // of the whole process, to which the kubelet applies it periodically
 }
 
 // File renders Settings as the kubelet's configuration file. What is not named has upstream's default.
@@ -56,8 +58,7 @@ func (s Settings) File() ([]byte, error) {
 		ProtectKernelDefaults: s.ProtectKernelDefaults,
 		SeccompDefault:        &yes,
 		SerializeImagePulls:   &no,
-		// The OOM score belongs to the whole process, and lowering it needs a capability that containers lack.
-		OOMScoreAdj: new(int32),
+		OOMScoreAdj:           &s.OOMScore,
 		// Shares of a shop's small disk, as K3s has them: upstream's 10 and 15 % of a full 32 GB card would evict for nothing.
 		EvictionHard: map[string]string{
 			"memory.available": "100Mi", "nodefs.available": "5%", "nodefs.inodesFree": "5%", "imagefs.available": "5%", "imagefs.inodesFree": "5%",
@@ -69,6 +70,9 @@ func (s Settings) File() ([]byte, error) {
 		ImageGCLowThresholdPercent:  new(int32(85)),
 		// With upstream's 5 min a shop whose disk has room again would wait that long for its pods.
 		EvictionPressureTransitionPeriod: metav1.Duration{Duration: 30 * time.Second},
+	}
+	if s.ReservedMemoryBytes > 0 {
+		c.KubeReserved = map[string]string{"memory": fmt.Sprintf("%dMi", s.ReservedMemoryBytes>>20)}
 	}
 	if s.ImageSocket != "" {
 		c.ImageServiceEndpoint = "unix://" + s.ImageSocket

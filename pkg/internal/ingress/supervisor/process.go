@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/daemon"
 	"github.com/atollhq/atoll/pkg/internal/ingress/control"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
+	"github.com/atollhq/atoll/pkg/internal/oom"
 )
 
 // process is a connection to a running proxy.
@@ -79,6 +80,8 @@ func attach(ctx context.Context, cfg Config, socketName string) (*process, contr
 		sockets.Close()
 		return nil, nil, err
 	}
+	// A proxy that an earlier release started has inherited no protection. atoll logs a missing capability at its start.
+	_ = oom.Set(p.handle.Pid, oom.Score())
 	go p.receive()
 	return p, sockets, nil
 }
