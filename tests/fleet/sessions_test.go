@@ -121,6 +121,7 @@ func (s *sessionsSite) shells(t *testing.T) {
 	if out, errs, code := s.ann.runOn("store-1/n4", data, "cat; env >&2; exit 42"); out != data || code != 42 || strings.Contains(errs, "NOTIFY_SOCKET") {
 		t.Errorf("exit code %d, %d of %d bytes: %s", code, len(out), len(data), errs)
 	}
+	noError(t, s.site.Node(4).WriteFile("/usr/bin/sh", []byte("#!/lab/bin/sh\nexec /lab/bin/sh \"$@\"\n"), 0o755))
 	if out, errs, _ := s.ann.runOn("store-1/n4", "", "cat /proc/$PPID/oom_score_adj /proc/self/oom_score_adj"); out != "100\n0\n" {
 		t.Errorf("the OOM scores of atoll and of a command: %q %s", out, errs)
 	}

@@ -74,6 +74,8 @@ func (s *Service) shell(conn *stream.Conn, r session.Request) (outcome string, e
 	if err != nil {
 		return "", remedy.Wrap(fmt.Errorf("start a shell on node %s: %w", s.cfg.Node, err), "check root's shell in /etc/passwd there")
 	}
+	_ = oom.Set(cmd.Process.Pid, 0) // for hosts without sh, on which Unprotect does nothing
+
 	go files.feed(conn) // ends with the stream, which the caller closes
 	out := session.NewSender(conn)
 	exited, finished := make(chan struct{}), make(chan struct{})
