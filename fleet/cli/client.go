@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -16,7 +17,7 @@ import (
 // Main runs one command line of the client, binary name first. The exit codes are those of the full binary: 0 done,
 // 1 failed, 2 usage error, 3 a check found problems.
 func Main(ctx context.Context, s Streams, args []string) int {
-	err := clientApp(s).RunContext(ctx, args)
+	err := cmdline.Run(ctx, clientApp(s), args)
 	var passedOn term.ExitCode
 	switch {
 	case err == nil:

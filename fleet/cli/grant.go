@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -19,7 +20,7 @@ import (
 func grantFlags(more ...cli.Flag) []cli.Flag {
 	return append(more,
 		&cli.StringFlag{Name: "role", Usage: "role to grant: viewer, operator or admin"},
-		&cli.StringFlag{Name: "sites", Usage: "label selector for the sites of the grant, such as region=south; all sites if omitted"},
+		cmdline.Selector("the sites of the grant (all if omitted)"),
 		sessionsFlag(),
 	)
 }

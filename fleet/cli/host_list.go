@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -32,7 +33,7 @@ type hostRow struct {
 func hostSiteFlags(more ...cli.Flag) []cli.Flag {
 	return hubFlags(append([]cli.Flag{
 		&cli.StringFlag{Name: "site", Usage: "the name of one site"},
-		&cli.StringFlag{Name: "sites", Usage: "a label selector, such as region=south"},
+		cmdline.Selector("several sites"),
 	}, more...)...)
 }
 

@@ -16,6 +16,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -31,13 +32,13 @@ func fleetKubeconfig(s Streams) *cli.Command {
 		Flags: hubFlags(
 			&cli.StringSliceFlag{Name: "site", Usage: "site to include; repeatable"},
 			&cli.BoolFlag{Name: "all", Usage: "include every site that you may view"},
-			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "include the sites that match this label selector, such as region=south"},
+			cmdline.Selector("the sites to include"),
 			&cli.StringFlag{Name: "namespace", Usage: "default namespace of the contexts"},
 			&cli.StringFlag{Name: "to", Usage: "file to write; standard output if omitted"},
 		),
 		Action: func(c *cli.Context) error {
 			names := c.StringSlice("site")
-			chosen := c.Bool("all") || c.String("selector") != ""
+			chosen := c.Bool("all") || c.String("sites") != ""
 			if (len(names) > 0) == chosen || c.NArg() > 0 {
 				return argument.Wrong(remedy.Wrap(errors.New("no sites are selected, or --site is combined with --selector or --all"), "atoll fleet kubeconfig --site NAME, or --selector region=south, or --all"))
 			}
@@ -77,7 +78,7 @@ func fleetKubeconfig(s Streams) *cli.Command {
 
 // siteNames lists the sites that are chosen by a selector, or all.
 func siteNames(c *cli.Context, h *hubclient.Client) ([]string, error) {
-	list, err := h.Sites(c.Context, c.String("selector"), "")
+	list, err := h.Sites(c.Context, c.String("sites"), "")
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -207,7 +208,7 @@ func siteList(s Streams) *cli.Command {
 		Usage:       "list sites",
 		Description: "Examples:\n\n   atoll fleet site list -l region=south\n   atoll fleet site list -o json",
 		Flags: hubFlags(
-			&cli.StringFlag{Name: "selector", Aliases: []string{"l"}, Usage: "label selector, such as region=south,!lab"},
+			cmdline.Selector("the sites to list"),
 			&cli.StringFlag{Name: "phase", Usage: "only sites in this phase: Pending, Connected, Away (offline), Revoked or Unknown (its region is cut off)"},
 			&cli.BoolFlag{Name: "unencrypted", Usage: "only sites with nodes whose disks atoll does not encrypt, with the names of those nodes"},
 			outputFlag(allFormats),
@@ -217,7 +218,7 @@ func siteList(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			list, err := h.Sites(c.Context, c.String("selector"), api.Phase(c.String("phase")))
+			list, err := h.Sites(c.Context, c.String("sites"), api.Phase(c.String("phase")))
 			if err != nil {
 				return err
 			}

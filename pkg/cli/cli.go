@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	fleetcli "github.com/atollhq/atoll/fleet/cli"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/cli/backup"
@@ -68,7 +69,7 @@ func run(ctx context.Context, s Streams, args []string) error {
 	if name := filepath.Base(args[0]); slices.Contains(asItself, name) {
 		args = append([]string{"atoll", name}, args[1:]...)
 	}
-	return newApp(s).RunContext(ctx, args)
+	return cmdline.Run(ctx, newApp(s), args)
 }
 
 func newApp(s Streams) *cli.App {

@@ -1,0 +1,21 @@
+// Package cmdline declares the conventions that all commands share, in the full binary and in the fleet client.
+//
+// Commands take their common flags from this package, and Run applies the rules that urfave/cli cannot express.
+// The tests in pkg/cli check every command of the tree against them.
+package cmdline
+
+import (
+	"context"
+
+	"github.com/urfave/cli/v2"
+)
+
+// Run runs one command line, the binary's name first.
+func Run(ctx context.Context, app *cli.App, args []string) error {
+	l := scan(app, args[1:])
+	if err := l.joinSelectors(); err != nil {
+		return err
+	}
+	l.warnOfRepeatedSite(app.ErrWriter)
+	return app.RunContext(ctx, append([]string{args[0]}, l.args()...))
+}

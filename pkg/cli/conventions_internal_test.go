@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/pkg/argument"
+)
+
+// probe is the outcome of a command line in a tree whose actions do nothing.
+type probe struct {
+	ran       *cli.Context // nil if no action was reached
+	out, errs string
+	err       error
+}
+
+func probeLine(t *testing.T, line string, more ...string) (p probe) {
+	t.Helper()
+	var out, errs strings.Builder
+	app := newApp(Streams{Out: &out, Err: &errs})
+	walkCommands("atoll", app.Commands, func(_ string, c *cli.Command) {
+		if c.Action != nil {
+			c.Action = func(c *cli.Context) error { p.ran = c; return nil }
+		}
+	})
+	for _, c := range app.Commands {
+		argument.InAnyOrder(c)
+	}
+	p.err = cmdline.Run(t.Context(), app, append(strings.Fields(line), more...))
+	p.out, p.errs = out.String(), errs.String()
+	return p
+}
+
+func (p probe) refused() bool { return p.ran == nil && errors.As(p.err, &argument.UsageError{}) }
+
+func (p probe) has(flag, value string) bool { return p.ran != nil && p.ran.String(flag) == value }
+
+func flagOf(c *cli.Command, names ...string) cli.Flag {
+	for _, f := range c.Flags {
+		if slices.ContainsFunc(f.Names(), func(name string) bool { return slices.Contains(names, name) }) {
+			return f
+		}
+	}
+	return nil
+}
+
+// eachCommandWith visits the commands that have one of the flags.
+func eachCommandWith(t *testing.T, flags string, visit func(name string, c *cli.Command)) {
+	t.Helper()
+	found := false
+	walkCommands("atoll", newApp(Streams{}).Commands, func(name string, c *cli.Command) {
+		if flagOf(c, strings.Fields(flags)...) != nil {
+			found = true
+			visit(name, c)
+		}
+	})
+	if !found {
+		t.Fatalf("no command has any of: %s", flags)
+	}
+}
+
+func TestRepeatedSelectorsNarrow(t *testing.T) {
+	eachCommandWith(t, "sites selector", func(name string, _ *cli.Command) {
+		for flags, want := range map[string]string{
+			"-l a=1":                                "a=1",
+			"--selector a=1":                        "a=1",
+			"--sites a=1 --sites b=2":               "a=1,b=2",
+			"-l a=1 --selector=b=2 word --sites !c": "a=1,b=2,!c",
+			"-l a=1 --kubeconfig -l word -- -l b=2": "a=1",
+		} {
+			if p := probeLine(t, name+" "+flags); !p.has("sites", want) {
+				t.Errorf("%s %s does not select %s (use cmdline.Selector): %v", name, flags, want, p.err)
+			}
+		}
+		if !probeLine(t, name+" -l a=1 -l", "").refused() {
+			t.Errorf("%s accepts an empty second selector", name)
+		}
+	})
+	if p := probeLine(t, "atoll fleet run --site a --site b"); !p.has("site", "b") || !strings.Contains(p.errs, "only the last: b") {
+		t.Errorf("a repeated --site: %+v", p)
+	}
+}
