@@ -75,6 +75,8 @@ func userGrant(s Streams) *cli.Command {
 				if name, err = oneArgument(c, "user"); err != nil {
 					return err
 				}
+			} else if c.Args().Present() {
+				fmt.Fprintln(s.Err, "Warning: unused argument: with --of-group, the role is granted to the group and to no user")
 			}
 			g, err := grantOf(c, kind, name)
 			if err != nil {

@@ -17,5 +17,6 @@ func Run(ctx context.Context, app *cli.App, args []string) error {
 		return err
 	}
 	l.warnOfRepeatedSite(app.ErrWriter)
+	l.warnOfStrayArguments(app.ErrWriter)
 	return app.RunContext(ctx, append([]string{args[0]}, l.args()...))
 }

@@ -85,3 +85,29 @@ func TestRepeatedSelectorsNarrow(t *testing.T) {
 		t.Errorf("a repeated --site: %+v", p)
 	}
 }
+
+func TestStrayArgumentsAreReported(t *testing.T) {
+	walkCommands("atoll", newApp(Streams{}).Commands, func(name string, c *cli.Command) {
+		if c.Action == nil || c.SkipFlagParsing {
+			return
+		}
+		p := probeLine(t, name+" secret secret secret")
+		if strings.Contains(p.errs, "unused argument") == strings.Contains(c.ArgsUsage, "...") || strings.Contains(p.errs, "secret secret") {
+			t.Errorf("%s %s, with three arguments: %q", name, c.ArgsUsage, p.errs)
+		}
+	})
+	for line, want := range map[string]string{
+		"fleet site list region=south":    "put -l before a selector",
+		"fleet site list -- x":            "1 unused argument",
+		"snapshot restore a b":            "1 unused argument",
+		"fleet site list -l region=south": "",
+		"fleet site show a -o json":       "",
+		"fleet diff r-1 r-2":              "",
+		"fleet tunnel a b:22":             "",
+	} {
+		p := probeLine(t, "atoll "+line)
+		if p.ran == nil || p.err != nil || p.out != "" || !strings.Contains(p.errs, want) || want == "" && p.errs != "" {
+			t.Errorf("%s: %+v, want it to run and to warn %q", line, p, want)
+		}
+	}
+}
