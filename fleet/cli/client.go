@@ -46,7 +46,7 @@ func clientApp(s Streams) *cli.App {
 	app.Flags = []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the version", DisableDefaultText: true}}
 	app.Reader, app.Writer, app.ErrWriter = s.In, s.Out, s.Err
 	app.ExitErrHandler = func(*cli.Context, error) {} // Main chooses the exit code
-	app.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return argument.Wrong(err) }
+	app.OnUsageError = func(c *cli.Context, err error, _ bool) error { return cmdline.FlagError(c.Command, err) }
 	app.Commands = []*cli.Command{
 		Command(s, backupNotInClient()),
 		{Name: "version", Usage: "print the version", Action: printVersion},

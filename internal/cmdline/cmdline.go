@@ -5,6 +5,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/urfave/cli/v2"
@@ -13,7 +14,7 @@ import (
 // Run runs one command line, the binary's name first.
 func Run(ctx context.Context, app *cli.App, args []string) error {
 	l := scan(app, args[1:])
-	if err := l.joinSelectors(); err != nil {
+	if err := cmp.Or(l.checkCommand(), l.joinSelectors()); err != nil {
 		return err
 	}
 	l.warnOfRepeatedSite(app.ErrWriter)

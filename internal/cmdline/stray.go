@@ -35,7 +35,9 @@ func (l *line) warnOfStrayArguments(w io.Writer) {
 	if most > 0 {
 		takes = "only " + c.ArgsUsage
 	}
-	if findFlag(c.Flags, "sites") != nil && strings.Contains(given[most], "=") {
+	if near := nearestCommand(c, given[0]); near != "" {
+		advice = fmt.Sprintf("did you mean `%s %s`?", l.name(), near)
+	} else if findFlag(c.Flags, "sites") != nil && strings.Contains(given[most], "=") {
 		advice = "put -l before a selector"
 	}
 	fmt.Fprintf(w, "Warning: %s: `%s` takes %s; %s\n", prose.Count(len(given)-most, "unused argument"), l.name(), takes, advice)

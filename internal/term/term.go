@@ -9,8 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/cmdline"
 )
 
 // Streams are the standard input, output and error of a command.
@@ -32,7 +31,7 @@ func IsTerminal(stream any) bool {
 func ReportUsageErrors(c *cli.Command) {
 	if c.OnUsageError == nil {
 		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
-			return argument.Wrong(remedy.Wrap(err, "see `%s --help`", c.HelpName))
+			return cmdline.FlagError(c, err)
 		}
 	}
 	for _, sub := range c.Subcommands {

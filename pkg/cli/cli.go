@@ -82,7 +82,7 @@ func newApp(s Streams) *cli.App {
 	app.EnableBashCompletion = true
 	app.Reader, app.Writer, app.ErrWriter = s.In, s.Out, s.Err
 	app.ExitErrHandler = func(*cli.Context, error) {} // Main decides about exit codes
-	app.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return argument.Wrong(err) }
+	app.OnUsageError = func(c *cli.Context, err error, _ bool) error { return cmdline.FlagError(c.Command, err) }
 	app.CommandNotFound = nil
 	app.Commands = []*cli.Command{
 		unlessRetired(s, config.Server, serverCommand(s)), unlessRetired(s, config.Agent, agentCommand(s)), nodeCommand(s),
@@ -122,6 +122,9 @@ func unknownCommand(app *cli.App, name string) error {
 	err := fmt.Errorf("there is no command %q", name)
 	if name == "crictl" {
 		return remedy.Wrap(err, "use `atoll ctr containers list`, or a crictl of your own with --runtime-endpoint unix://%s", node.ContainerdSocket)
+	}
+	if app.Command("fleet").Command(name) != nil {
+		return remedy.Wrap(err, "did you mean `atoll fleet %s`?", name)
 	}
 	if near := config.Nearest(name, names); near != "" {
 		return remedy.Wrap(err, "did you mean `atoll %s`?", near)

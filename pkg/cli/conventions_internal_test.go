@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // probe is the outcome of a command line in a tree whose actions do nothing.
@@ -108,6 +109,32 @@ func TestStrayArgumentsAreReported(t *testing.T) {
 		p := probeLine(t, "atoll "+line)
 		if p.ran == nil || p.err != nil || p.out != "" || !strings.Contains(p.errs, want) || want == "" && p.errs != "" {
 			t.Errorf("%s: %+v, want it to run and to warn %q", line, p, want)
+		}
+	}
+}
+
+func TestTyposGetSuggestions(t *testing.T) {
+	walkCommands("atoll", newApp(Streams{}).Commands, func(name string, c *cli.Command) {
+		for _, sub := range c.VisibleCommands() {
+			p := probeLine(t, name, sub.Name[:1]+sub.Name, "word")
+			if !strings.Contains(remedy.Of(p.err)+p.errs, "`"+name+" "+sub.Name+"`?") || c.Action == nil && !p.refused() {
+				t.Errorf("a typo in %s %s: %+v", name, sub.Name, p)
+			}
+		}
+	})
+	for line, want := range map[string]string{
+		"fleet stauts -o json":         "atoll fleet status",
+		"fleet help stauts":            "atoll fleet status",
+		"fleet site ls":                "site list",
+		"fleet site describe a":        "site show",
+		"fleet rollout status":         "rollout show",
+		"fleet rollout pause":          "rollout hold",
+		"rollout list":                 "atoll fleet rollout",
+		"fleet site show a --outptu x": "--output?",
+		"--verison":                    "--version?",
+	} {
+		if p := probeLine(t, "atoll "+line); !p.refused() || !strings.Contains(remedy.Of(p.err), want) {
+			t.Errorf("%s: %v (%s), want %q", line, p.err, remedy.Of(p.err), want)
 		}
 	}
 }
