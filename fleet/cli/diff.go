@@ -32,7 +32,7 @@ func fleetDiff(s Streams) *cli.Command {
 			"Without --site, variants are compared, with names of variables in place of values; with it, the objects of that site. What is encrypted stays so.\n\n" +
 			"Examples:\n\n   atoll fleet diff .\n   atoll fleet diff --site store-0421 --app pos .\n   atoll fleet diff r-000012\n   atoll fleet diff r-000010 r-000012\n   atoll fleet diff --against ../fleet-before .",
 		Flags: hubFlags(
-			outputFlag("table (the diff alone), json or yaml"),
+			outputFlag(allFormats),
 			&cli.StringFlag{Name: "site", Usage: "for one site, with its variables"},
 			&cli.StringFlag{Name: "app", Usage: "of one app"},
 			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, in place of the newest release"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/cli/internal/inventory"
 	"github.com/atollhq/atoll/fleet/cli/internal/provision"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -34,7 +35,7 @@ func fleetEnroll(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet enroll -f machines.csv --dry-run --accept-new-host-keys\n" +
 			"   atoll fleet enroll -f machines.csv --user admin --ask-password\n   atoll fleet enroll -f tills.csv --via store-0421/n1",
 		Flags: hubFlags(append(csvFlags(),
-			&cli.BoolFlag{Name: "dry-run", Usage: "log in and inspect every machine, but install nothing"},
+			cmdline.DryRun("log in and inspect every machine, but install nothing"),
 			&cli.StringFlag{Name: "user", Usage: "SSH user for rows without one: root, or a user who may run sudo", Value: "root"},
 			&cli.StringSliceFlag{Name: "identity", Aliases: []string{"i"}, Usage: "private key for rows without one, in place of ssh-agent and ~/.ssh/id_*; repeatable"},
 			&cli.BoolFlag{Name: "ask-password", Usage: "ask for the SSH and sudo password of rows without one"},
@@ -42,10 +43,10 @@ func fleetEnroll(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "known-hosts", Usage: "file with the machines' host keys", DefaultText: "~/.ssh/known_hosts"},
 			&cli.BoolFlag{Name: "accept-new-host-keys", Usage: "trust and record the keys of unknown machines, also in a dry run; a changed key is still refused"},
 			&cli.StringFlag{Name: "via", Usage: "enrolled node, as SITE/NODE, through which to reach the rows without a via of their own"},
-			&cli.StringFlag{Name: "reason", Usage: "reason for the audit log of tunnels through a node", Value: "atoll fleet enroll"},
+			cmdline.FleetReason("reason for the audit log of tunnels through a node"),
 			&cli.StringFlag{Name: "site-token-file", Usage: "file with the site token, to add machines to one running site whose servers are not listed"},
 			&cli.IntFlag{Name: "parallel", Usage: "how many machines to work on at a time", Value: 20},
-			&cli.DurationFlag{Name: "wait", Usage: "how long to wait for the nodes to be Ready at the hub; 0 does not wait", Value: 10 * time.Minute},
+			&cli.DurationFlag{Name: "wait", Aliases: []string{"timeout"}, Usage: "how long to wait for the nodes to be Ready at the hub; 0 does not wait", Value: 10 * time.Minute},
 			outputFlag(allFormats),
 		)...),
 		Action: func(c *cli.Context) error { return enroll(c, s) },

@@ -58,7 +58,7 @@ func newConnector(c *cli.Context, s Streams, machines []inventory.Machine) (*con
 		passphrase = func(path string) ([]byte, error) { return askSecret(c.Context, s, "Passphrase of "+path+": ") }
 	}
 	n := &connector{
-		reason: c.String("reason"), knownHosts: cmp.Or(c.String("known-hosts"), filepath.Join(home, ".ssh", "known_hosts")),
+		reason: cmp.Or(c.String("reason"), "atoll fleet enroll"), knownHosts: cmp.Or(c.String("known-hosts"), filepath.Join(home, ".ssh", "known_hosts")),
 		keys: map[string][]ssh.Signer{}, keysChosen: c.IsSet("identity"), tunnels: map[string]chan struct{}{},
 		keyring: sshexec.NewKeyring(passphrase),
 	}

@@ -88,7 +88,7 @@ func hostReason(c *cli.Context) (string, error) {
 }
 
 func hostUpdates(s Streams) *cli.Command {
-	return &cli.Command{Name: "updates", Usage: "list the host updates", Flags: hubFlags(outputFlag(allFormats)), Action: func(c *cli.Context) error {
+	return &cli.Command{Name: "updates", Usage: "list the host updates", Flags: hubFlags(outputFlag(listFormats)), Action: func(c *cli.Context) error {
 		if c.Args().Present() {
 			return argument.Wrong(remedy.Wrap(errors.New("this command takes no argument"), "use `atoll fleet host show` for one update"))
 		}
@@ -100,13 +100,8 @@ func hostUpdates(s Streams) *cli.Command {
 		if err != nil {
 			return err
 		}
-		return printAs(s, c.String("output"), all, func(w io.Writer) error {
-			table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(table, "UPDATE\tSTATE\tREASON\tMESSAGE")
-			for _, u := range all {
-				fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", u.Name, u.Status.Rollout.State, wire.OneLine(u.Spec.Reason), u.Status.Rollout.Message)
-			}
-			return table.Flush()
+		return printList(c, s, "UPDATE\tSTATE\tREASON\tMESSAGE", all, func(u api.HostUpdate) []any {
+			return []any{u.Name, u.Status.Rollout.State, wire.OneLine(u.Spec.Reason), u.Status.Rollout.Message}
 		})
 	}}
 }

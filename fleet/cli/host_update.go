@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
@@ -25,8 +26,8 @@ import (
 
 func hostWaitFlags(before ...cli.Flag) []cli.Flag {
 	return append(before,
-		&cli.BoolFlag{Name: "wait", Usage: "follow the update, and fail unless every selected site is updated"},
-		&cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long, and exit with an error; 0 waits to the end"},
+		cmdline.Wait("follow the update, and fail unless every selected site is updated"),
+		cmdline.Timeout(0),
 		outputFlag(allFormats))
 }
 
@@ -43,6 +44,7 @@ func hostUpdate(s Streams) *cli.Command {
 			&cli.BoolFlag{Name: "all", Usage: "update all sites"},
 			&cli.BoolFlag{Name: "allow-downtime", Usage: "include sites with fewer than three servers, which are down during a reboot"},
 			&cli.IntFlag{Name: "at-once", Usage: "update at most this many sites at a time"},
+			cmdline.DryRun("list the sites that would be updated, and change nothing"),
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the operation"},
 		)...),
 		Action: func(c *cli.Context) error { return updateHosts(c, s) },
@@ -63,7 +65,9 @@ func hostUpdateSpec(c *cli.Context) (spec api.HostUpdateSpec, err error) {
 			return spec, argument.Wrong(remedy.Wrap(fmt.Errorf("read --sites: %w", err), "write a label selector, such as region=south"))
 		}
 	}
-	spec.Reason, err = hostReason(c)
+	if !c.Bool("dry-run") {
+		spec.Reason, err = hostReason(c)
+	}
 	return spec, cmp.Or(err, checkOutput(c))
 }
 
@@ -76,20 +80,24 @@ func updateHosts(c *cli.Context, s Streams) error {
 	if err != nil {
 		return err
 	}
-	included := len(sites)
+	var included []string
 	for _, site := range sites {
 		if why := hostorder.WhySkipped(&site, spec.AllowDowntime); why != "" {
 			fmt.Fprintf(s.Err, "%s is skipped: %s\n", site.Name, why)
-			included--
+		} else {
+			included = append(included, site.Name)
 		}
 	}
 	switch {
 	case len(sites) == 0:
 		return remedy.Wrap(errors.New("no site is selected"), "`atoll fleet site list` shows the sites")
-	case included == 0:
+	case len(included) == 0:
 		return remedy.Wrap(errors.New("every selected site is skipped"), "remove the causes that are listed above")
+	case c.Bool("dry-run"):
+		fmt.Fprintf(s.Err, "Dry run: this would update and might reboot every node of %s\n", prose.Count(len(included), "site"))
+		return printList(c, s, "SITE", included, func(name string) []any { return []any{name} })
 	case !c.Bool("yes"):
-		return argument.Wrong(remedy.Wrap(fmt.Errorf("this updates and may reboot every node of %s", prose.Count(included, "site")), "add --yes to confirm"))
+		return argument.Wrong(remedy.Wrap(fmt.Errorf("this updates and may reboot every node of %s", prose.Count(len(included), "site")), "add --yes to confirm"))
 	}
 	u, err := h.CreateHostUpdate(c.Context, time.Now().UTC().Format("h-20060102-1504-")+rand.String(4), spec)
 	if apierrors.IsNotFound(err) {

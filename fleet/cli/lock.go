@@ -32,7 +32,7 @@ func fleetLock(s Streams) *cli.Command {
 			"the hub refuses a push with a reference that is not pinned. Existing pins are kept, and unused ones are removed.\n\n" +
 			"Examples:\n\n   atoll fleet lock\n   atoll fleet lock --update .",
 		Flags: []cli.Flag{
-			outputFlag("table, json or yaml"),
+			outputFlag(allFormats),
 			&cli.BoolFlag{Name: "update", Usage: "resolve all version ranges, branches and tags again"},
 		},
 		Action: func(c *cli.Context) error {

@@ -13,14 +13,14 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-func outputFlag(formats string) *cli.StringFlag {
-	return &cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + formats, Value: "table"}
-}
+// outputFlag takes the formats besides table, separated by spaces.
+func outputFlag(formats string) cli.Flag { return cmdline.Output(strings.Fields(formats)...) }
 
 // printAs writes v as JSON or YAML, or calls table.
 func printAs(s Streams, format string, v any, table func(w io.Writer) error) error {
@@ -55,10 +55,22 @@ func printTable[T any](w io.Writer, header string, items []T, row func(T) []any)
 
 // printList writes items in the format of --output.
 func printList[T any](c *cli.Context, s Streams, header string, items []T, row func(T) []any) error {
+	if c.String("output") == "name" {
+		for _, item := range items {
+			if _, err := fmt.Fprintln(s.Out, row(item)[0]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	return printAs(s, c.String("output"), items, func(w io.Writer) error { return printTable(w, header, items, row) })
 }
 
-const allFormats = "table, json or yaml"
+const (
+	allFormats = "json yaml"
+	// listFormats is for lists whose first column is the name that other commands take.
+	listFormats = allFormats + " name"
+)
 
 // writeFile replaces a file, atomically except on Windows, which cannot sync a directory as atomicfile does.
 func writeFile(path string, data []byte, perm fs.FileMode) error {

@@ -37,7 +37,7 @@ func fleetPlan(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet plan .\n   atoll fleet plan --against ../fleet-before .\n   atoll fleet plan -o json manifests/examples/fleet\n" +
 			"   atoll fleet plan --hub -o markdown . >plan.md",
 		Flags: hubFlags(
-			outputFlag("table, markdown, json or yaml"),
+			outputFlag("markdown "+allFormats),
 			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, to show what changes"},
 			fetchFlag(),
 			&cli.BoolFlag{Name: "hub", Usage: "send the files to the hub that you are logged in to, and print its plan"},

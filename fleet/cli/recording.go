@@ -39,7 +39,7 @@ func recordingList(s Streams) *cli.Command {
 		Usage:       "list the 200 newest shells that you may replay",
 		ArgsUsage:   "[SITE]",
 		Description: "Examples:\n\n   atoll fleet recording list store-0421",
-		Flags:       hubFlags(outputFlag(allFormats), &cli.StringFlag{Name: "before", Usage: "list the shells before this `ID`"}),
+		Flags:       hubFlags(outputFlag(listFormats), &cli.StringFlag{Name: "before", Usage: "list the shells before this `ID`"}),
 		Action: func(c *cli.Context) error {
 			if c.NArg() > 1 {
 				return argument.Wrong(remedy.Wrap(errors.New("name one site, or none"), "see `%s --help`", c.Command.HelpName))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -24,9 +25,9 @@ func recoveryFlags(more ...cli.Flag) []cli.Flag {
 		&cli.StringFlag{Name: "key", Usage: "file with the owner's secret age key; it does not leave this machine", TakesFile: true},
 		&cli.StringFlag{Name: "before", Usage: "ignore backups after this time, such as 2026-03-01T08:00:00Z"},
 		&cli.BoolFlag{Name: "empty", Usage: "go ahead if there is no backup: the apps start without their data"},
-		&cli.BoolFlag{Name: "dry-run", Usage: "check the request and the key, and change nothing"},
+		cmdline.DryRun("check the request and the key, and change nothing"),
 		&cli.BoolFlag{Name: "cancel", Usage: "cancel the operation; no volume with data is deleted"},
-		&cli.DurationFlag{Name: "timeout", Usage: "stop following after this long, and exit with an error; 0 follows to the end"},
+		cmdline.Timeout(0),
 		outputFlag(allFormats),
 	)...)
 }

@@ -54,7 +54,7 @@ func fleetHub(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list the regions, in the order of rollouts",
 				Description: "Example:\n\n   atoll fleet hub list",
-				Flags:       hubFlags(outputFlag(allFormats)),
+				Flags:       hubFlags(outputFlag(listFormats)),
 				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.Regions(c.Context)
 					if err != nil {

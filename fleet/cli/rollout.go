@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -28,7 +29,7 @@ func fleetRollout(s Streams) *cli.Command {
 		Name:  "rollout",
 		Usage: "inspect, hold, resume, promote and undo rollouts",
 		Subcommands: []*cli.Command{
-			rolloutList(s), rolloutShow(s),
+			rolloutList(s), withRolloutWait(s, rolloutShow(s)),
 			rolloutSteer(s, "hold", "keep the release from all sites that have not activated it yet", func(*api.Rollout, *cli.Context) (hubapi.Steering, string, error) {
 				return hubapi.Steering{Hold: new(true)}, "held", nil
 			}),
@@ -70,7 +71,7 @@ func rolloutList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list rollouts, newest last",
 		Description: "Example:\n\n   atoll fleet rollout list",
-		Flags:       hubFlags(outputFlag(allFormats)),
+		Flags:       hubFlags(outputFlag(listFormats)),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			list, err := h.Rollouts(c.Context, "")
 			if err != nil {
@@ -162,7 +163,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 		ArgsUsage: "NAME",
 		Description: "The change takes effect within seconds. The hub's audit log records the user and the reason.\nWithout --reason, the command prompts for one on a terminal.\n\n" +
 			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
-		Flags: hubFlags(append(more, &cli.StringFlag{Name: "reason", Aliases: []string{"m"}, Usage: "reason, saved in the rollout and the audit log"})...),
+		Flags: hubFlags(append(more, cmdline.FleetReason("reason, saved in the rollout and the audit log; required"))...),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, all, err := rolloutNow(c.Context, h, name)
 			if err != nil {

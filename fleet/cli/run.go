@@ -17,12 +17,13 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func runWaitFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "wait", Usage: "follow the run to its end, also for sites that are away, and fail unless all sites succeed"}
+	return cmdline.Wait("follow the run to its end, also for sites that are away, and fail unless all sites succeed")
 }
 
 func fleetRun(s Streams) *cli.Command {
@@ -42,10 +43,10 @@ func fleetRun(s Streams) *cli.Command {
 			&cli.IntFlag{Name: "max-failures", Usage: "halt when this many sites have failed; 0 is no limit", Value: runapi.DefaultMaxFailures},
 			&cli.DurationFlag{Name: "expires", Usage: "let no site start after this long; at most 336h", Value: runapi.DefaultExpiry},
 			&cli.StringFlag{Name: "name", Usage: "the run's name, which the hub refuses a second time; default: the Job's, with a random suffix"},
-			&cli.StringFlag{Name: "reason", Usage: "why you need this, for the audit log", EnvVars: []string{"ATOLL_REASON"}},
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the sites, and run nothing"},
+			cmdline.FleetReason("why you need this, for the audit log"),
+			cmdline.DryRun("show the sites, and run nothing"),
 			&cli.BoolFlag{Name: "detach", Usage: "return at once"},
-			runWaitFlag(), outputFlag(allFormats),
+			runWaitFlag(), cmdline.Timeout(0), outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error { return startRun(c, s) },
 		Subcommands: []*cli.Command{
@@ -56,7 +57,7 @@ func fleetRun(s Streams) *cli.Command {
 					return err
 				}
 				return showRun(c, s, h, run, c.Bool("wait"))
-			}, runWaitFlag(), outputFlag(allFormats)),
+			}, runWaitFlag(), cmdline.Timeout(0), outputFlag(allFormats)),
 			onRun("logs", "print the output of the sites at which a run has ended", func(c *cli.Context, h *hubclient.Client, name string) error {
 				return printRunOutput(c, s, h, name, c.String("site"))
 			}, &cli.StringFlag{Name: "site", Usage: "print only this site's output, without its name before each line"}, outputFlag(allFormats)),
@@ -124,6 +125,8 @@ func runRequest(c *cli.Context, s Streams) (*runapi.Request, error) {
 		problem, advice = "it is unclear which sites are meant", "give one of --site NAME, --sites SELECTOR and --all"
 	case c.IsSet("any") && q.Any < 1: // nor must a count of 0
 		problem, advice = "--any is less than 1", "give a number of sites"
+	case c.IsSet("timeout") && c.Bool("detach"):
+		problem, advice = "--timeout contradicts --detach", "give one of them"
 	case c.Bool("wait") && c.Bool("detach"):
 		problem, advice = "--wait contradicts --detach", "give one of them"
 	}

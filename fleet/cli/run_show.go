@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -30,7 +31,7 @@ const (
 )
 
 func runList(s Streams) *cli.Command {
-	return &cli.Command{Name: "list", Usage: "list the runs", Flags: hubFlags(outputFlag(allFormats)), Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
+	return &cli.Command{Name: "list", Usage: "list the runs", Flags: hubFlags(outputFlag(listFormats)), Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 		if c.Args().Present() {
 			return argument.Wrong(remedy.Wrap(errors.New("this command takes no argument"), "use `atoll fleet run show` for one run"))
 		}
@@ -96,7 +97,8 @@ func followRun(ctx context.Context, h *hubclient.Client, name string, toTheEnd b
 // showRun prints a run. After following it, the error says whether every site has succeeded.
 func showRun(c *cli.Context, s Streams, h *hubclient.Client, r runapi.Run, follow bool) (err error) {
 	if follow {
-		if err = followRun(c.Context, h, r.Name, c.Bool("wait"), s.Err); err == nil {
+		err = cmdline.WithinTimeout(c, func(ctx context.Context) error { return followRun(ctx, h, r.Name, c.Bool("wait"), s.Err) })
+		if err == nil {
 			r, err = h.Run(c.Context, r.Name, true)
 		}
 		if err != nil {

@@ -211,7 +211,7 @@ func siteList(s Streams) *cli.Command {
 			cmdline.Selector("the sites to list"),
 			&cli.StringFlag{Name: "phase", Usage: "only sites in this phase: Pending, Connected, Away (offline), Revoked or Unknown (its region is cut off)"},
 			&cli.BoolFlag{Name: "unencrypted", Usage: "only sites with nodes whose disks atoll does not encrypt, with the names of those nodes"},
-			outputFlag(allFormats),
+			outputFlag(listFormats),
 		),
 		Action: func(c *cli.Context) error {
 			h, err := connectHub(c)
@@ -223,17 +223,11 @@ func siteList(s Streams) *cli.Command {
 				return err
 			}
 			if c.Bool("unencrypted") {
-				return printUnencrypted(s, c.String("output"), list)
+				return printUnencrypted(c, s, list)
 			}
-			return printAs(s, c.String("output"), list, func(w io.Writer) error {
-				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-				fmt.Fprintln(tw, "SITE\tPHASE\tRELEASE\tAPPS\tBACKUP\tLABELS\tMESSAGE")
-				for i := range list {
-					st := list[i].Status
-					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", list[i].Name, st.Phase, onTheWay(st), ofAll(st.Apps), backupColumn(st.Storage),
-						joinPairs(list[i].Labels), siteMessage(&st))
-				}
-				return tw.Flush()
+			return printList(c, s, "SITE\tPHASE\tRELEASE\tAPPS\tBACKUP\tLABELS\tMESSAGE", list, func(site api.Site) []any {
+				st := site.Status
+				return []any{site.Name, st.Phase, onTheWay(st), ofAll(st.Apps), backupColumn(st.Storage), joinPairs(site.Labels), siteMessage(&st)}
 			})
 		},
 	}
@@ -365,7 +359,7 @@ func siteRevoke(s Streams) *cli.Command {
 			"If the site enrolled with a group token, that token is revoked too, because the nodes store it.\nEnrolled sites are unaffected; new sites that present the token wait for approval.\n\n" +
 			"Examples:\n\n   atoll fleet site revoke store-0421 --reason stolen --yes\n   atoll fleet site revoke store-0422 --reason rebuilt --keep-token --yes",
 		Flags: hubFlags(
-			&cli.StringFlag{Name: "reason", Usage: "reason, saved in the audit log and shown to the site"},
+			cmdline.FleetReason("reason, saved in the audit log and shown to the site"),
 			&cli.BoolFlag{Name: "keep-token", Usage: "keep the group token valid; use only if the nodes are not compromised"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the operation"},
 		),

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/cli/internal/inventory"
 	"github.com/atollhq/atoll/fleet/cli/internal/siteimport"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -31,7 +32,7 @@ func siteImport(s Streams) *cli.Command {
 		Flags: append(csvFlags(),
 			&cli.StringFlag{Name: "to", Usage: "file to write, relative to the repository; use one per CSV file", Value: siteimport.DefaultFile},
 			&cli.BoolFlag{Name: "prune", Usage: "drop the sites of an earlier import that the CSV file no longer lists; they stay at the hub"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "print the YAML instead of writing it"},
+			cmdline.DryRun("print the YAML instead of writing it"),
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error { return importSites(c, s) },

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/mover"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -35,7 +36,7 @@ func siteMove(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "to", Usage: "the new `HUB`"},
 			&cli.StringFlag{Name: "from", Usage: "the old `HUB`", DefaultText: "your hub, or its region that has the site"},
 			&cli.StringSliceFlag{Name: "allow-change", Usage: "an `APP` that the new hub may change or remove; repeatable"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "compare the apps, and change nothing"},
+			cmdline.DryRun("compare the apps, and change nothing"),
 			&cli.BoolFlag{Name: "cancel", Usage: "end a move that the site has not taken, and delete the copied backups"},
 			&cli.DurationFlag{Name: "timeout", Usage: "stop waiting for the site after this long; 0 waits to the end", Value: 10 * time.Minute},
 			outputFlag(allFormats),

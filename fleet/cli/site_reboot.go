@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/retry"
@@ -25,7 +26,7 @@ func siteReboot(s Streams) *cli.Command {
 			"You need a grant with --sessions reboot, and the node's hub-allow must list reboot.\n\n" +
 			"Examples:\n\n   atoll fleet site reboot store-0421/n2 --reason \"kernel update\"",
 		Flags: hubFlags(reasonFlag(),
-			&cli.BoolFlag{Name: "dry-run", Usage: "only check, and list what would be interrupted"},
+			cmdline.DryRun("only check, and list what would be interrupted"),
 			&cli.BoolFlag{Name: "force", Usage: "reboot although the site cannot spare the node, or cannot check that"},
 		),
 		Action: func(c *cli.Context) error {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/contract/survivor"
@@ -34,8 +35,8 @@ func siteRecover(s Streams) *cli.Command {
 		Flags: hubFlags(reasonFlag(),
 			&cli.StringFlag{Name: "use", Usage: "for volumes whose backup is newer than the survivor's copy: backup or copy", DefaultText: "ask"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm that the other servers are lost for good"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be lost"},
-			&cli.DurationFlag{Name: "timeout", Usage: "stop following after this long, and exit with an error; 0 follows to the end"},
+			cmdline.DryRun("only say what would be lost"),
+			cmdline.Timeout(0),
 		),
 		Action: func(c *cli.Context) error {
 			name, err := oneArgument(c, "site")

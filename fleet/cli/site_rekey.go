@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
+	"github.com/atollhq/atoll/internal/cmdline"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
@@ -39,9 +40,9 @@ func siteRekey(s Streams) *cli.Command {
 			&cli.BoolFlag{Name: "keep-ingress-ca", Usage: "keep the CA that the tills trust, although a thief has its key"},
 			&cli.StringFlag{Name: "code", Usage: "accept the new hub identity with this code, which the status of a server at the site shows"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the operation"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "check the request, list the secrets to replace, and change nothing"},
-			&cli.BoolFlag{Name: "wait", Usage: "follow the rekey until the site is connected and trades"},
-			&cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long, and exit with an error; 0 waits to the end", Value: 30 * time.Minute},
+			cmdline.DryRun("check the request, list the secrets to replace, and change nothing"),
+			cmdline.Wait("follow the rekey until the site is connected and trades"),
+			cmdline.Timeout(30*time.Minute),
 			outputFlag(allFormats),
 		),
 		Action: func(c *cli.Context) error { return rekeySite(c, s) },

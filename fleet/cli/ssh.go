@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 	xterm "golang.org/x/term"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/internal/term"
@@ -22,8 +23,8 @@ import (
 // exitNoSession is ssh's exit code for its own failures, which scripts can tell from those of the command.
 const exitNoSession = 255
 
-func reasonFlag() cli.Flag {
-	return &cli.StringFlag{Name: "reason", Usage: "why you need this, for the audit logs; required", EnvVars: []string{"ATOLL_REASON"}}
+func reasonFlag() *cli.StringFlag {
+	return cmdline.FleetReason("why you need this, for the audit logs; required")
 }
 
 func lifetimeFlag() cli.Flag {
@@ -46,6 +47,8 @@ func sessionRequest(c *cli.Context, r session.Request) (site string, _ session.R
 }
 
 func fleetSSH(s Streams) *cli.Command {
+	reason := reasonFlag()
+	reason.Aliases = nil // `ssh NODE mkdir -m 700 DIR` must be refused, not run without its -m
 	return &cli.Command{
 		Name:      "ssh",
 		Usage:     "open a recorded root shell on a node, or run a command there",
@@ -54,7 +57,7 @@ func fleetSSH(s Streams) *cli.Command {
 			"The exit code is the command's, or 255 if the session fails.\n\n" +
 			"Examples:\n\n   atoll fleet ssh store-0421/n2 --reason \"ticket 4711\"\n" +
 			"   atoll fleet ssh store-0421/n2 --reason \"ticket 4711\" -- df -h /var",
-		Flags: hubFlags(reasonFlag(), lifetimeFlag(),
+		Flags: hubFlags(reason, lifetimeFlag(),
 			&cli.BoolFlag{Name: "tty", Aliases: []string{"t"}, Usage: "give the command a terminal, as a shell gets"},
 			&cli.BoolFlag{Name: "no-stdin", Aliases: []string{"n"}, Usage: "do not read standard input"},
 		),

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -27,12 +29,13 @@ func fleetStatus(s Streams) *cli.Command {
 			"The exit code is then 3 unless all of them are done. Without a terminal, each change prints one line.\n\n" +
 			"Examples:\n\n   atoll fleet status\n   atoll fleet status --watch\n   atoll fleet status --watch -o json",
 		Flags: hubFlags(
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "keep updating until the rollouts of the newest release have ended"},
+			cmdline.Wait("keep updating until the rollouts of the newest release have ended"),
+			cmdline.Timeout(0),
 			outputFlag(allFormats),
 		),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
-			if c.Bool("watch") {
-				return watchStatus(c.Context, s, c.String("output"), h.Status)
+			if c.Bool("wait") {
+				return cmdline.WithinTimeout(c, func(ctx context.Context) error { return watchStatus(ctx, s, c.String("output"), h.Status) })
 			}
 			st, err := h.Status(c.Context)
 			if err != nil {
@@ -117,7 +120,7 @@ func fleetApp(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list apps",
 				Description: "Example:\n\n   atoll fleet app list",
-				Flags:       hubFlags(outputFlag(allFormats)),
+				Flags:       hubFlags(outputFlag(listFormats)),
 				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.Apps(c.Context)
 					if err != nil {
@@ -164,7 +167,7 @@ func fleetRelease(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list releases, newest last",
 				Description: "Example:\n\n   atoll fleet release list",
-				Flags:       hubFlags(outputFlag(allFormats)),
+				Flags:       hubFlags(outputFlag(listFormats)),
 				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.Releases(c.Context)
 					if err != nil {

@@ -76,7 +76,7 @@ func fleetToken(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list tokens; the hub does not store their secrets",
 				Description: "Example:\n\n   atoll fleet token list",
-				Flags:       hubFlags(outputFlag(allFormats)),
+				Flags:       hubFlags(outputFlag(listFormats)),
 				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.EnrolTokens(c.Context)
 					if err != nil {
@@ -175,7 +175,7 @@ func fleetUser(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list user tokens",
 				Description: "Example:\n\n   atoll fleet user list",
-				Flags:       hubFlags(outputFlag(allFormats)),
+				Flags:       hubFlags(outputFlag(listFormats)),
 				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.UserTokens(c.Context)
 					if err != nil {

@@ -14,10 +14,11 @@ import (
 // Run runs one command line, the binary's name first.
 func Run(ctx context.Context, app *cli.App, args []string) error {
 	l := scan(app, args[1:])
-	if err := cmp.Or(l.checkCommand(), l.joinSelectors()); err != nil {
+	if err := cmp.Or(l.checkCommand(), l.joinSelectors(), l.checkOutput(app.ErrWriter)); err != nil {
 		return err
 	}
 	l.warnOfRepeatedSite(app.ErrWriter)
 	l.warnOfStrayArguments(app.ErrWriter)
+	l.warnOfIdleTimeout(app.ErrWriter)
 	return app.RunContext(ctx, append([]string{args[0]}, l.args()...))
 }

@@ -51,6 +51,7 @@ func readItem(flags []cli.Flag, args []string) (item, bool) {
 	_, value, attached := strings.Cut(args[0], "=")
 	switch f := findFlag(flags, flagName(args[0])); {
 	case f == nil:
+		return attachedOutput(flags, args[0])
 	case attached || !takesValue(f):
 		return item{args[:1], f, value}, true
 	case len(args) > 1:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 )
@@ -33,7 +34,7 @@ func configCommand(s Streams) *cli.Command {
 			Description: "With sudo, the output includes the flags and environment of the installed service, which only root can read.\n\n" +
 				"Examples:\n\n   sudo atoll config view\n   atoll config view --role agent -o json",
 			Flags: append([]cli.Flag{
-				outputFlag("table or json"),
+				cmdline.LenientOutput("json"),
 				roleFlag(),
 			}, config.FlagsNamed("data-dir")...),
 			Action: func(c *cli.Context) error {

@@ -138,3 +138,38 @@ func TestTyposGetSuggestions(t *testing.T) {
 		}
 	}
 }
+
+func TestCommonFlags(t *testing.T) {
+	t.Setenv("ATOLL_REASON", "ticket")
+	expect := func(line, flag, want string) {
+		t.Helper()
+		if p := probeLine(t, line); !p.has(flag, want) {
+			t.Errorf("%s: --%s is not %q (declare the flag with internal/cmdline): %v", line, flag, want, p.err)
+		}
+	}
+	eachCommandWith(t, "output", func(name string, _ *cli.Command) {
+		expect(name+" -ojson", "output", "json")
+		expect(name+" word -o wide", "output", "table")
+		if p := probeLine(t, name+" -o xml"); !p.refused() && !strings.Contains(p.errs, "xml") {
+			t.Errorf("%s ignores an unknown format", name)
+		}
+	})
+	eachCommandWith(t, "reason", func(name string, _ *cli.Command) {
+		if name != "atoll fleet ssh" {
+			expect(name+" -m why", "reason", "why")
+		} else if !probeLine(t, name+" a/n1 mkdir -m 700 dir").refused() {
+			t.Error("ssh takes -m away from the remote command")
+		}
+		if strings.HasPrefix(name, "atoll fleet ") {
+			expect(name, "reason", "ticket")
+		}
+	})
+	eachCommandWith(t, "wait watch", func(name string, _ *cli.Command) {
+		expect(name+" --timeout 1m", "timeout", "1m0s")
+		if name != "atoll fleet enroll" { // released with --wait DURATION
+			expect(name+" -w", "wait", "true")
+			expect(name+" word --watch", "wait", "true")
+		}
+	})
+	eachCommandWith(t, "at-once", func(name string, _ *cli.Command) { expect(name+" --dry-run", "dry-run", "true") })
+}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/internal/devices"
 	"github.com/atollhq/atoll/pkg/node"
@@ -31,7 +32,7 @@ func deviceCommand(s Streams) *cli.Command {
 			ArgsUsage: "[NAME ...]",
 			Description: "Runs on a server, and needs neither the hub nor quorum.\n\n" +
 				"Examples:\n\n   sudo atoll device list\n   sudo atoll device list -o json fridge-1",
-			Flags:  []cli.Flag{outputFlag("table or json")},
+			Flags:  []cli.Flag{cmdline.Output("json")},
 			Action: func(c *cli.Context) error { return listDevices(c, s) },
 		}},
 	}

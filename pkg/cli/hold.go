@@ -17,6 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -33,7 +34,7 @@ func holdCommand(s Streams) *cli.Command {
 			"A second hold replaces the first.\n\n" +
 			"Examples:\n\n   sudo atoll hold --reason stocktaking --for 4h\n   sudo atoll hold --reason 'card terminal under repair'",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "reason", Usage: "why, for the people who run the fleet"},
+			cmdline.Reason("why, for the people who run the fleet"),
 			&cli.StringFlag{Name: "for", Usage: "end the hold after this time, such as 90m, 4h or 2d", DefaultText: "until atoll resume"},
 		},
 		Action: func(c *cli.Context) error {

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/cli/volume"
@@ -55,7 +56,7 @@ func memberList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list the servers of this site",
 		Description: "Example:\n\n   sudo atoll member list",
-		Flags:       []cli.Flag{outputFlag("table or json")},
+		Flags:       []cli.Flag{cmdline.LenientOutput("json")},
 		Action: func(c *cli.Context) error {
 			ctx, cancel := context.WithTimeout(c.Context, memberWithin)
 			defer cancel()
@@ -183,7 +184,7 @@ func memberRecover(s Streams) *cli.Command {
 			&cli.BoolFlag{Name: "last-survivor", Usage: "confirm that this server is the only one left"},
 			&cli.BoolFlag{Name: "leave-living", Usage: "proceed although other servers of the site answer; the result is two separate sites"},
 			&cli.BoolFlag{Name: "restart", Usage: "let the running atoll restart itself and recover; safe in a remote shell"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be lost"},
+			cmdline.DryRun("only say what would be lost"),
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/retired"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -34,7 +35,7 @@ func nodeCommand(s Streams) *cli.Command {
 			"Examples:\n\n   sudo atoll node retire n3\n   sudo atoll node retire --reason \"end of lease\" --yes n3\n   sudo atoll node retire --local --yes",
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
-			&cli.StringFlag{Name: "reason", Usage: "text for the hub's audit trail, at most 400 bytes"},
+			cmdline.Reason("text for the hub's audit trail, at most 400 bytes"),
 			&cli.BoolFlag{Name: "abandon-volumes", Usage: "proceed although only this node has the data of a volume"},
 			&cli.BoolFlag{Name: "force", Usage: "proceed although pods cannot run elsewhere or a volume keeps one copy; ignores PodDisruptionBudgets"},
 			&cli.BoolFlag{Name: "unreachable", Usage: "proceed although the node does not answer; its keys then stay on its disk"},

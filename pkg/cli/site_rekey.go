@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	contract "github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -34,7 +35,7 @@ func siteCommand(s Streams) *cli.Command {
 			"Examples:\n\n   sudo atoll site rekey --without n3 --reason burglary --yes\n   sudo atoll site rekey --status",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "without", Usage: "remove this lost `NODE`, and give it no new keys"},
-			&cli.StringFlag{Name: "reason", Usage: "why, for the log"},
+			cmdline.Reason("why, for the log"),
 			&cli.BoolFlag{Name: "keep-ingress-ca", Usage: "keep the CA that tills trust, to replace it later"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm the change"},
 			&cli.BoolFlag{Name: "status", Usage: "follow the latest rekey, and start none"},

@@ -9,16 +9,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
-
-func outputFlag(formats string) *cli.StringFlag {
-	return &cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + formats, Value: "table"}
-}
 
 func statusCommand(s Streams) *cli.Command {
 	return &cli.Command{
@@ -27,12 +23,9 @@ func statusCommand(s Streams) *cli.Command {
 		Description: "The first word is OK, DEGRADED or NOT OK. DEGRADED means that the node runs but something needs attention,\n" +
 			"such as lost quorum or an app that is down. The exit code is 3 for NOT OK, and 0 otherwise.\n\n" +
 			"Examples:\n\n   sudo atoll status\n   sudo atoll status --verbose\n   sudo atoll status -o json",
-		Flags: []cli.Flag{outputFlag("table or json"), &cli.BoolFlag{Name: "verbose", Usage: "also list every component, and the pods that are not ready"}},
+		Flags: []cli.Flag{cmdline.Output("json"), &cli.BoolFlag{Name: "verbose", Usage: "also list every component, and the pods that are not ready"}},
 		Action: func(c *cli.Context) error {
 			format := c.String("output")
-			if format != "table" && format != "json" {
-				return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no output format %q", format), "use table or json"))
-			}
 			report, err := status.Ask(c.Context, node.StatusSocket)
 			if errors.Is(err, status.ErrNotRunning) {
 				err = whyNotRunning(c, err)

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -99,7 +100,7 @@ func tokenList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list expiring tokens, without their secrets",
 		Description: "Example:\n\n   sudo atoll token list",
-		Flags:       append([]cli.Flag{outputFlag("table or json")}, config.FlagsNamed("data-dir")...),
+		Flags:       append([]cli.Flag{cmdline.LenientOutput("json")}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			store, _, err := tokenStore(c)
 			if err != nil {

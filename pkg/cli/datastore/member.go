@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -107,7 +108,7 @@ func memberCommand(s Streams) *cli.Command {
 func memberList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name: "list", Usage: "list the members",
-		Flags: append(clientFlags(), &cli.StringFlag{Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "table or json"}),
+		Flags: append(clientFlags(), cmdline.Output("json")),
 		Action: func(c *cli.Context) error {
 			form := c.String("output")
 			if form != "table" && form != "json" {

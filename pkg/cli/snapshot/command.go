@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
@@ -169,7 +170,7 @@ func listCommand(s Streams, at Sockets) *cli.Command {
 		Aliases:     []string{"ls"},
 		Usage:       "list the snapshots on this server",
 		Description: "Examples:\n\n   sudo atoll snapshot list\n   sudo atoll snapshot list --dir /media/usb -o json",
-		Flags:       flags(&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: table or json", Value: "table"}),
+		Flags:       flags(cmdline.LenientOutput("json")),
 		Action: func(c *cli.Context) error {
 			_, folder, err := place(c, at)
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
@@ -25,7 +26,7 @@ func (v Commands) list() *cli.Command {
 		Usage: "list the replicated volumes, with their usage and the state of each copy",
 		Description: "Run it on any server; it works without quorum too. `atoll kubectl get pvc -A` lists the claims of all classes.\n\n" +
 			"Examples:\n\n   sudo atoll volume list\n   sudo atoll volume list -o json",
-		Flags: []cli.Flag{&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: table or json", Value: "table"}},
+		Flags: []cli.Flag{cmdline.Output("json")},
 		Action: func(c *cli.Context) error {
 			format := c.String("output")
 			if format != "table" && format != "json" {
