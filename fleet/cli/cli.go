@@ -27,7 +27,7 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 		Subcommands: slices.Concat(
 			[]*cli.Command{fleetLogin(s), fleetLogout(s), fleetStatus(s), fleetSite(s), fleetApp(s), fleetRelease(s), fleetRollout(s), fleetWindow(s), fleetWhy(s)},
 			[]*cli.Command{fleetAlerts(s), fleetReceiver(s), fleetService(s), fleetHost(s), fleetRun(s)},
-			[]*cli.Command{fleetSSH(s), fleetTunnel(s), fleetRecording(s)},
+			[]*cli.Command{fleetKubectl(s), fleetSSH(s), fleetTunnel(s), fleetRecording(s)},
 			[]*cli.Command{fleetAdopt(s), fleetLeave(s), fleetHub(s)},
 			[]*cli.Command{fleetInit(s), fleetEnroll(s), fleetMedia(s)},
 			repositoryCommands(s),

@@ -18,7 +18,11 @@ import (
 
 // hubFlags adds the flags of every command that contacts a hub.
 func hubFlags(more ...cli.Flag) []cli.Flag {
-	return append(more, regionFlag(), &cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig file for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}})
+	return append(more, regionFlag(), hubKubeconfigFlag())
+}
+
+func hubKubeconfigFlag() cli.Flag {
+	return &cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig file for the hub", EnvVars: []string{"ATOLL_FLEET_KUBECONFIG"}}
 }
 
 // loginFile is the kubeconfig that `atoll fleet login` writes.
