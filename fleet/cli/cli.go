@@ -17,7 +17,7 @@ type Streams = term.Streams
 
 // Command returns `atoll fleet`. The caller supplies `atoll fleet backup`, which needs the hub's own code.
 func Command(s Streams, backup *cli.Command) *cli.Command {
-	return &cli.Command{
+	fleet := &cli.Command{
 		Name:  "fleet",
 		Usage: "manage sites, releases and rollouts through the hub",
 		Description: "Commands use the hub that --kubeconfig or ATOLL_FLEET_KUBECONFIG names, otherwise the one saved by\n" +
@@ -34,4 +34,6 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 			[]*cli.Command{fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), fleetGitCredential(s), backup},
 		),
 	}
+	completeSites(fleet)
+	return fleet
 }

@@ -49,6 +49,7 @@ func clientApp(s Streams) *cli.App {
 	app.OnUsageError = func(c *cli.Context, err error, _ bool) error { return cmdline.FlagError(c.Command, err) }
 	app.Commands = []*cli.Command{
 		Command(s, backupNotInClient()),
+		cmdline.CompletionCommand(s.Out),
 		{Name: "version", Usage: "print the version", Action: printVersion},
 	}
 	app.Action = func(c *cli.Context) error {

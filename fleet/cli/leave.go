@@ -20,7 +20,7 @@ func fleetLeave(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "leave",
 		Usage:     "remove the fleet agent from an adopted cluster, and leave its apps running",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "Deletes the agent, its state and the access of the hub's users, and revokes the site's key. No pod of an app restarts.\n" +
 			"The command can be repeated. It needs a kubeconfig that does not go through the hub.\n\n" +
 			"Example:\n\n   atoll fleet leave --cluster-kubeconfig k3s.yaml --yes store-0421",

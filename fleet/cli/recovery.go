@@ -47,7 +47,7 @@ func siteRestore(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
 		Usage:     "bring a lost site back on blank nodes, with its objects and volumes",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "Prints the install command for the blank nodes, waits for them, and restores the site's last backup before any app starts.\n" +
 			"The restore ends when the site can trade. " + repeatable +
 			"Example:\n\n   atoll fleet site restore store-0421 --key owner.txt",
@@ -60,7 +60,7 @@ func siteFailover(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "failover",
 		Usage:     "run a site's apps, with their last backup, on another site",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "The apps keep their variables and secrets, and run beside the host's own in namespaces that end with --NAME.\n" +
 			"The site itself stops them whenever it reaches the hub. If it is connected, it first makes a last backup.\n" + repeatable +
 			"Examples:\n\n   atoll fleet site failover store-0421 --to store-0107 --key owner.txt\n" +
@@ -79,7 +79,7 @@ func siteFailback(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "failback",
 		Usage:     "return a site's apps to it, with the data that they have written meanwhile",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "The host stops the apps and makes a last backup, which the site restores. The site's former volumes are kept under new names.\n" + repeatable +
 			"Examples:\n\n   atoll fleet site failback store-0421 --key owner.txt\n   atoll fleet site failback store-0421 --key owner.txt --new-nodes",
 		Flags: recoveryFlags(nodeFlags(

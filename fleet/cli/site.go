@@ -271,7 +271,7 @@ func siteShow(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "show",
 		Usage:       "show the status of a site, its apps, nodes, devices and volumes",
-		ArgsUsage:   "NAME",
+		ArgsUsage:   "SITE",
 		Description: "Example:\n\n   atoll fleet site show store-0421",
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: func(c *cli.Context) error {
@@ -354,7 +354,7 @@ func siteRevoke(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "revoke",
 		Usage:     "revoke a site's key and disconnect the site, for example after a theft",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "The site's apps keep running. To readmit the site, run `atoll fleet site rekey`, or create a new token for it.\n\n" +
 			"If the site enrolled with a group token, that token is revoked too, because the nodes store it.\nEnrolled sites are unaffected; new sites that present the token wait for approval.\n\n" +
 			"Examples:\n\n   atoll fleet site revoke store-0421 --reason stolen --yes\n   atoll fleet site revoke store-0422 --reason rebuilt --keep-token --yes",
@@ -413,7 +413,7 @@ func siteDelete(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "delete",
 		Usage:       "delete a site's labels, variables, key and status from the hub",
-		ArgsUsage:   "NAME",
+		ArgsUsage:   "SITE",
 		Description: "The site's apps keep running. The next push recreates a site that the repository declares.\n\nExample:\n\n   atoll fleet site delete --yes store-0421",
 		Flags:       hubFlags(&cli.BoolFlag{Name: "yes", Usage: "confirm the operation"}),
 		Action: func(c *cli.Context) error {

@@ -27,7 +27,7 @@ func siteBackupsList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "list",
 		Usage:     "list a site's backup repositories, the newest last",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "A site starts a new repository whenever it is rebuilt on blank nodes. The site may have been deleted.\n\n" +
 			"Example:\n\n   atoll fleet site backups list store-0421",
 		Flags: hubFlags(outputFlag(allFormats)),
@@ -53,7 +53,7 @@ func siteBackupsDelete(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "delete",
 		Usage:     "delete all backups of a deleted site, or one repository of any site",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "This cannot be undone. Backups that the site has sent to its own bucket or share stay there.\n\n" +
 			"Examples:\n\n   atoll fleet site backups delete store-0421 --yes\n" +
 			"   atoll fleet site backups delete store-0422 --repository 0123456789abcdef --yes",

@@ -23,7 +23,7 @@ func siteBackupsCheck(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "check",
 		Usage:     "check now that the hub has every object of a site's newest backup",
-		ArgsUsage: "[NAME...]",
+		ArgsUsage: "[SITE...]",
 		Description: "Without a name, all enrolled sites are checked. The hub does the same every hour. It compares names and sizes, and\n" +
 			"cannot read the content; `atoll backup verify` at the site does that. A site whose backup is damaged or missing is asked\n" +
 			"for a new one, and the exit code is 3.\n\n" +

@@ -16,7 +16,7 @@ func siteDiagnose(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "diagnose",
 		Usage:     "check every node of a site, and save their status, logs, events and settings without secrets",
-		ArgsUsage: "NAME",
+		ArgsUsage: "SITE",
 		Description: "Names the cause when disk, clock, uplink, DNS or pod network is broken; the exit code is then 3.\n" +
 			"Needs the role operator at the site.\n\n" +
 			"Examples:\n\n   atoll fleet site diagnose store-0421 --to store-0421.tar.gz",

@@ -13,6 +13,11 @@ import (
 
 // Run runs one command line, the binary's name first.
 func Run(ctx context.Context, app *cli.App, args []string) error {
+	// The library would run the command instead if the line contains "--", which is also how every long flag begins.
+	if last := len(args) - 1; last > 0 && args[last] == "--generate-bash-completion" {
+		complete(ctx, app, args[1:last])
+		return nil
+	}
 	l := scan(app, args[1:])
 	if err := cmp.Or(l.checkCommand(), l.joinSelectors(), l.checkOutput(app.ErrWriter)); err != nil {
 		return err

@@ -93,7 +93,7 @@ func newApp(s Streams) *cli.App {
 		backup.Command(backup.Env{Out: s.Out, Err: s.Err, StatusSocket: node.StatusSocket, Bucket: node.BackupBucket}),
 		volumeCommand(s), diskCommand(s), deviceCommand(s), gatewayAPICommand(s), upgradeCommand(s), datastore.Command(datastore.Streams{Out: s.Out, Err: s.Err}),
 		hubCommand(s), fleetcli.Command(s, hubBackup(s)),
-		completionCommand(s), versionCommand(s), containerdCommand(), guardCommand(), upgradeCheckCommand(s), renderCommand(s),
+		cmdline.CompletionCommand(s.Out), versionCommand(s), containerdCommand(), guardCommand(), upgradeCheckCommand(s), renderCommand(s),
 	}
 	app.Action = func(c *cli.Context) error {
 		if c.Bool("version") {

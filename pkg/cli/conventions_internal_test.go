@@ -173,3 +173,17 @@ func TestCommonFlags(t *testing.T) {
 	})
 	eachCommandWith(t, "at-once", func(name string, _ *cli.Command) { expect(name+" --dry-run", "dry-run", "true") })
 }
+
+func TestCompletionOffersFlagsAndRunsNothing(t *testing.T) {
+	walkCommands("atoll", newApp(Streams{}).Commands, func(name string, c *cli.Command) {
+		p := probeLine(t, name+" -- --generate-bash-completion")
+		if p.ran != nil {
+			t.Errorf("completion runs %s", name)
+		}
+		for _, f := range c.VisibleFlags() {
+			if flag := f.Names()[0]; len(flag) > 1 && !strings.Contains(p.out, "--"+flag+"\n") {
+				t.Errorf("%s does not offer --%s", name, flag)
+			}
+		}
+	})
+}
