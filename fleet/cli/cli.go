@@ -35,5 +35,6 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 		),
 	}
 	completeSites(fleet)
+	explainNotFound(fleet)
 	return fleet
 }

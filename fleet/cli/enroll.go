@@ -28,7 +28,7 @@ func fleetEnroll(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:    "enroll",
 		Aliases: []string{"enrol"},
-		Usage:   "install the machines in a CSV file over SSH, and enrol their sites",
+		Usage:   "install the machines in a CSV file over SSH, and enroll their sites",
 		Description: "The file has one row per machine. The columns site and host are required; user, password, identity, port, host key,\n" +
 			"node, role, via and args are optional. Machines that have joined a cluster are never changed, so it is safe to\n" +
 			"interrupt the command and to run it again.\n\n" +

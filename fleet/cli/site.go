@@ -71,7 +71,7 @@ func siteAdd(s Streams) *cli.Command {
 			&cli.StringSliceFlag{Name: "variable", Usage: "site variable, key=value; 12 is an integer, true a boolean, \"12\" a string; repeatable"},
 			&cli.IntFlag{Name: "servers", Usage: "number of server nodes: 1, 3 or 5; 0 creates only a hub token, for nodes that already have a site token", Value: 3},
 			&cli.StringFlag{Name: "timezone", Usage: "the site's IANA time zone, such as America/Chicago"},
-			&cli.DurationFlag{Name: "expires", Usage: "how long the token can enrol the site; 0 never expires", Value: 30 * 24 * time.Hour},
+			&cli.DurationFlag{Name: "expires", Usage: "how long the token can enroll the site; 0 never expires", Value: 30 * 24 * time.Hour},
 			outputFlag(allFormats),
 		)...),
 		Action: func(c *cli.Context) error {

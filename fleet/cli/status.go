@@ -55,7 +55,8 @@ func newestProgress(st hubapi.Status) sites.Progress {
 
 func progressLine(st hubapi.Status) string {
 	n := newestProgress(st)
-	return fmt.Sprintf("%s: %d of %s active, %d with failures, %d away", st.Newest, n.Active, prose.Count(n.Sites, "site"), n.Failed, n.Away)
+	return fmt.Sprintf("%s: %d of %s active, %d with failures, %s away", st.Newest, n.Active, prose.Count(n.Sites, "site"), n.Failed,
+		prose.Count(n.Away, "assigned site"))
 }
 
 // unfinished are the rollouts that have not brought the newest release everywhere.

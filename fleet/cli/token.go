@@ -28,8 +28,8 @@ func fleetToken(s Streams) *cli.Command {
 					"   atoll fleet token create --site store-0422 --servers 0",
 				Flags: hubFlags(installFlags(
 					&cli.StringFlag{Name: "site", Usage: "the only site that may use the token"},
-					&cli.StringFlag{Name: "group", Usage: "give sites that enrol with the token the label group=VALUE"},
-					&cli.StringSliceFlag{Name: "label", Usage: "label, key=value, for sites that enrol with the token; repeatable"},
+					&cli.StringFlag{Name: "group", Usage: "give sites that enroll with the token the label group=VALUE"},
+					&cli.StringSliceFlag{Name: "label", Usage: "label, key=value, for sites that enroll with the token; repeatable"},
 					&cli.IntFlag{Name: "uses", Usage: "how many sites may use the token", Value: 1},
 					&cli.IntFlag{Name: "servers", Usage: "server nodes per site: 1, 3 or 5; 0 creates only a hub token, for nodes that already have a site token", Value: 3},
 					&cli.DurationFlag{Name: "expires", Usage: "how long the token is valid; a group's site token is rounded up to a full hour; 0 never expires", Value: 72 * time.Hour},

@@ -25,5 +25,6 @@ func Run(ctx context.Context, app *cli.App, args []string) error {
 	l.warnOfRepeatedSite(app.ErrWriter)
 	l.warnOfStrayArguments(app.ErrWriter)
 	l.warnOfIdleTimeout(app.ErrWriter)
+	l.warnOfEarlyFlags(app.ErrWriter)
 	return app.RunContext(ctx, append([]string{args[0]}, l.args()...))
 }

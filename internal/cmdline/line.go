@@ -12,6 +12,7 @@ type line struct {
 	command *cli.Command // the deepest command that the line names
 	path    []string     // the command's full name
 	head    []string     // everything up to and including the command's name
+	early   []item       // the flags of the parent command
 	items   []item       // the command's flags and arguments
 	tail    []string     // not interpreted: from "--" or an unknown flag on, or another program's arguments
 }
@@ -29,11 +30,17 @@ func scan(app *cli.App, args []string) *line {
 	l := &line{command: &cli.Command{Flags: app.Flags, Subcommands: app.Commands, Action: app.Action}, path: []string{app.Name}}
 	for len(args) > 0 && args[0] != "--" && !l.command.SkipFlagParsing {
 		if sub := l.command.Command(args[0]); sub != nil && len(l.arguments()) == 0 {
-			l = &line{command: sub, path: append(l.path, sub.Name), head: append(l.args(), args[0])}
+			l = &line{command: sub, path: append(l.path, sub.Name), head: append(l.args(), args[0]), early: l.items}
 			args = args[1:]
 			continue
 		}
 		next, ok := readItem(l.command.Flags, args)
+		if !ok && l.command.Action == nil { // a group has no flags, so this one is meant for the subcommand
+			if moved := afterSubcommand(l.command, args); moved != nil && len(l.items) == 0 {
+				args = moved
+				continue
+			}
+		}
 		if !ok {
 			break
 		}
@@ -41,6 +48,29 @@ func scan(app *cli.App, args []string) *line {
 	}
 	l.tail = args
 	return l
+}
+
+// afterSubcommand turns "--kubeconfig F status" into "status --kubeconfig F". It returns nil if args have another form.
+func afterSubcommand(group *cli.Command, args []string) []string {
+	n := 0
+	for n < len(args) && isFlag(args[n]) && slices.Contains([]string{"kubeconfig", "region"}, flagName(args[n])) {
+		if !strings.Contains(args[n], "=") {
+			n++
+		}
+		n++
+	}
+	end := n
+	for c := group; c != nil && end < len(args); end++ {
+		// A group's next word is moved even if it is a typo, which then gets its suggestion.
+		if c.Command(args[end]) == nil && (c.Action != nil || isFlag(args[end])) {
+			break
+		}
+		c = c.Command(args[end])
+	}
+	if n == 0 || end == n {
+		return nil
+	}
+	return slices.Concat(args[n:end], args[:n], args[end:])
 }
 
 // readItem reads the first item of args. It fails for a flag that is unknown or lacks its value.

@@ -45,3 +45,12 @@ func (l *line) warnOfStrayArguments(w io.Writer) {
 
 // isHelp reports whether word names the subcommand that the library adds to every command.
 func isHelp(word string) bool { return word == "help" || word == "h" }
+
+// warnOfEarlyFlags covers `hub --data-dir DIR backup`, where the subcommand's own flag hides that of its parent.
+func (l *line) warnOfEarlyFlags(w io.Writer) {
+	for _, i := range l.early {
+		if name := i.flag.Names()[0]; findFlag(l.command.Flags, name) != nil {
+			fmt.Fprintf(w, "Warning: --%s has no effect before %q; put it after `%s`\n", name, l.command.Name, l.name())
+		}
+	}
+}

@@ -187,3 +187,21 @@ func TestCompletionOffersFlagsAndRunsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestFlagsBeforeTheSubcommand(t *testing.T) {
+	eachCommandWith(t, "region", func(name string, _ *cli.Command) {
+		if rest, ok := strings.CutPrefix(name, "atoll fleet "); ok {
+			if p := probeLine(t, "atoll fleet --kubeconfig status --region=west "+rest); !p.has("kubeconfig", "status") || !p.has("region", "west") {
+				t.Errorf("%s: %+v", name, p)
+			}
+		}
+	})
+	for _, line := range []string{"--kubeconfig", "--kubeconfig f", "--kubeconfig f stauts", "--kubeconfig f site", "--kubeconfig f init"} {
+		if p := probeLine(t, "atoll fleet "+line); !p.refused() {
+			t.Errorf("%s: %+v", line, p)
+		}
+	}
+	if p := probeLine(t, "atoll hub -d dir backup"); !strings.Contains(p.errs, "--data-dir has no effect") {
+		t.Errorf("a hidden flag: %+v", p)
+	}
+}

@@ -25,9 +25,22 @@ Results go to standard output, everything else to standard error. Flags may come
 | 2 | Invalid flags, arguments or configuration. |
 | 3 | A check ran and found problems. |
 
+` + conventions + `
 | Command | Purpose |
 |---|---|
 `
+
+const conventions = "A flag means the same in every command that has it:\n\n" +
+	"| Flag | Meaning |\n" +
+	"|---|---|\n" +
+	"| `-l`, `--selector`, `--sites` | A label selector for sites. If it is repeated, a site must match all selectors. |\n" +
+	"| `-o`, `--output` | The format. `-ojson` works too, `wide` is the table, and `name` prints one name per line. |\n" +
+	"| `-m`, `--reason` | The reason. Fleet commands also read `ATOLL_REASON`. `fleet ssh` has no `-m`. |\n" +
+	"| `-w`, `--wait`, `--watch` | Follow the operation to its end. `fleet enroll` waits by default, and its `--wait` is `--timeout`. |\n" +
+	"| `--timeout` | Stop waiting, with exit code 1. |\n" +
+	"| `--dry-run` | Show what would happen, and change nothing. |\n" +
+	"| `--kubeconfig`, `--region` | The hub to use. Both may also come directly after `atoll fleet`. |\n\n" +
+	"An argument that a command does not use gets a warning. [Completion](#atoll-completion) offers commands, flags and site names.\n"
 
 // walkCommands visits each visible command, parents first, with its full name.
 func walkCommands(parent string, commands []*cli.Command, visit func(name string, c *cli.Command)) {
@@ -79,7 +92,7 @@ func writeCommand(b *strings.Builder, name string, c *cli.Command) {
 		for _, f := range flags {
 			names, help, _ := strings.Cut(f.String(), "\t")
 			names, _, repeats := strings.Cut(names, " [ ") // the library lists a repeatable flag twice
-			if repeats {
+			if repeats && !strings.Contains(help, "repeat") {
 				help += " (may be repeated)"
 			}
 			fmt.Fprintf(b, "| `%s` | %s |\n", names, tableCell(strings.Replace(help, " (default: false)", "", 1)))
