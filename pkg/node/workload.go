@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"os"
+	"syscall"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
@@ -18,6 +20,7 @@ import (
 // addWorkload adds what every node needs to run pods. api is ready when the API answers, site when it also knows the rights of our parts.
 func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle) error {
 	n.addDiskKeys(g)
+	g.Add(oom.Guard{Proc: os.DirFS("/proc"), Kill: func(pid int) error { return syscall.Kill(pid, syscall.SIGKILL) }, Log: n.log})
 	n.addNetwork(g, api, site, unpacked)
 	if !n.cfg.Disabled(config.LocalStorage) {
 		volumes := storage.New(storage.Config{Client: n.asAgent, NodeName: n.cfg.NodeName, Folder: n.cfg.StoragePath()}, n.log)

@@ -28,7 +28,7 @@ func MemoryToReserve(configFile string, server bool, totalBytes int64) (int64, e
 	if server {
 		return min(768<<20, totalBytes/2), nil
 	}
-	return min(256<<20, totalBytes/2), nil
+	return min(384<<20, totalBytes/2), nil
 }
 
 // reserveByDefault reserves the quantity of memory unless the user's arguments reserve their own. Upstream would add

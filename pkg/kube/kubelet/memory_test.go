@@ -18,14 +18,14 @@ func TestReservedMemory(t *testing.T) {
 	}{
 		{name: "new server", server: true, totalMiB: 2048, kube: "768Mi"},
 		{name: "small server", server: true, totalMiB: 960, kube: "480Mi"},
-		{name: "new agent", totalMiB: 960, kube: "256Mi"},
+		{name: "new agent", totalMiB: 960, kube: "384Mi"},
 		{name: "upgraded", previous: "kind: KubeletConfiguration", totalMiB: 2048},
 		{name: "damaged file", previous: "\x00{", totalMiB: 2048},
 		{name: "opted in", previous: "kind: KubeletConfiguration", totalMiB: 2048, args: "kube-reserved=memory=1Gi", kube: "1Gi"},
 		{name: "opted out", totalMiB: 2048, args: "kube-reserved=memory=0", kube: "0"},
 		{name: "system-reserved replaces the default", totalMiB: 2048, args: "system-reserved=memory=1Gi", system: "1Gi"},
-		{name: "reserved CPU keeps the default", totalMiB: 2048, args: "kube-reserved=cpu=1", kube: "256Mi"},
-		{name: "empty argument", totalMiB: 2048, args: "kube-reserved=", kube: "256Mi"},
+		{name: "reserved CPU keeps the default", totalMiB: 2048, args: "kube-reserved=cpu=1", kube: "384Mi"},
+		{name: "empty argument", totalMiB: 2048, args: "kube-reserved=", kube: "384Mi"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			must := func(err error) {

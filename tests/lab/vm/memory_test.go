@@ -53,7 +53,7 @@ func TestLeakingPod(t *testing.T) {
 	s.await(t, runOnAgent+"web --port 8080 --expose", "created")
 	s.await(t, "atoll kubectl create ingress web --class atoll --rule '/*=web:8080'", "created")
 
-	t.Run("new node", func(t *testing.T) { s.survivesLeak(t, 256) })
+	t.Run("new node", func(t *testing.T) { s.survivesLeak(t, 384) })
 	t.Run("upgraded node", func(t *testing.T) {
 		// An earlier release leaves the same unit, no reservation and an unprotected proxy.
 		expect(t, s.agent, "sed -i '/^kubeReserved:/,+1d' /var/lib/atoll/agent/etc/kubelet.yaml && "+
@@ -81,7 +81,7 @@ func (s leakSite) survivesLeak(t *testing.T, reservedMiB int) {
 	probes.Go(func() { s.probe(leaking, t, "timeout 30 atoll kubectl get --raw /api/v1/nodes/n2/proxy/healthz") })
 	s.await(t, "n=0; while timeout 30 wget -q -O /dev/null 'http://"+address+":8080/alloc?mb=16&for=100ms'; do n=$((n+16)); done; "+
 		"echo leaked $n MiB", "leaked [1-9]")
-	s.await(t, "atoll kubectl get pod leak -o jsonpath='{.status.reason} {..terminated.reason}'", "OOMKilled|Evicted")
+	s.await(t, "atoll kubectl get pod leak -o jsonpath='{.status.reason} {..terminated.exitCode}'", "137|Evicted")
 	s.await(t, "atoll kubectl delete pod leak", "deleted")
 	stop()
 	if after := expect(t, s.agent, "echo "+bystanders, ""); after != before {
