@@ -3,6 +3,7 @@ package device
 import (
 	"cmp"
 	"fmt"
+	"math/big"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -20,7 +21,9 @@ func (ps *problems) checkOptions(p Property, at func(...string) []string) {
 	}
 	number(cmp.Or(p.Offset, "0"), "offset")
 	for i, n := range p.ErrorValues {
-		number(n, "errorValues", strconv.Itoa(i))
+		if number(n, "errorValues", strconv.Itoa(i)); n.Rat() != nil && p.ErrorCode(n) == nil {
+			ps.add("the register cannot hold "+string(n), "write the number that the device sends, before scaling", at("errorValues", strconv.Itoa(i))...)
+		}
 	}
 	for i, state := range p.States {
 		number(state.Value, "states", strconv.Itoa(i), "value")
@@ -34,6 +37,9 @@ func (ps *problems) checkOptions(p Property, at func(...string) []string) {
 		ps.add("a bit cannot be written without overwriting its neighbours", "write the whole value through another property", at("bit")...)
 	case p.Bit != nil && p.Modbus != nil && *p.Bit+cmp.Or(p.BitCount, 1) > p.Modbus.integerBits():
 		ps.add("the value has no such bit", "count from 0, in a register of an integer type", at("bit")...)
+	case p.Bit != nil && p.BitCount <= 1 && p.Limit != nil && p.Offset == "" && !Outside(p.Scale(), "1", "1") &&
+		!Outside(big.NewRat(0, 1), p.Limit.Below, p.Limit.Above) && !Outside(big.NewRat(1, 1), p.Limit.Below, p.Limit.Above):
+		ps.add("a bit is 0 or 1, and can never pass this limit", "write above: 0 or below: 1", at("limit")...)
 	case len(p.States) > 0 && p.Modbus != nil && p.Modbus.Type != "string":
 		ps.add("states are for devices that send text", "remove states", at("states")...)
 	case p.SNMP != nil && p.SNMP.WriteType != "" && !p.Writable, p.MQTT != nil && p.MQTT.CommandPayload != "" && !p.Writable:
@@ -45,6 +51,25 @@ func (ps *problems) checkOptions(p Property, at func(...string) []string) {
 	case p.MQTT != nil && !p.WriteOnly && !strings.Contains(cmp.Or(p.MQTT.CommandPayload, ValuePlaceholder), ValuePlaceholder):
 		ps.add("the payload lacks "+ValuePlaceholder, "put it where the value belongs", at("mqtt", "commandPayload")...)
 	}
+}
+
+// ErrorCode returns the reading that an error value stands for, or nil if the register cannot hold it. Manuals give bit
+// patterns, so 0x8000 and -32768 are the same code in a register of 16 bits, whether or not it is signed.
+func (p Property) ErrorCode(n Number) *big.Rat {
+	code := n.Rat()
+	if code == nil || p.Modbus == nil || p.Modbus.integerBits() == 0 {
+		return code
+	}
+	bits := p.Modbus.integerBits()
+	if !code.IsInt() || code.Num().BitLen() > int(bits) {
+		return nil
+	}
+	span := new(big.Int).Lsh(big.NewInt(1), bits)
+	pattern := new(big.Int).Mod(code.Num(), span)
+	if _, signed, _ := p.Modbus.Layout(); signed && pattern.Bit(int(bits)-1) == 1 {
+		pattern.Sub(pattern, span)
+	}
+	return new(big.Rat).SetInt(pattern)
 }
 
 func (r Register) integerBits() uint {

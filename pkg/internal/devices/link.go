@@ -105,7 +105,7 @@ func (l *link) next(now time.Time) (first *twin, wait time.Duration) {
 func (l *link) cycle(ctx context.Context, t *twin) {
 	p, order := t.beginCycle()
 	defer l.driver.endCycle(p)
-	for _, property := range order {
+	for i, property := range order {
 		if t.rests(property.Name, probeEvery*time.Duration(l.members()), time.Now()) {
 			continue
 		}
@@ -115,8 +115,14 @@ func (l *link) cycle(ctx context.Context, t *twin) {
 			l.afterMiss(t, t.missed(property.Name, err, time.Now()))
 			break
 		}
-		t.observe(p, property, s)
+		if t.observe(p, property, s); i == 0 && len(order) > 1 {
+			l.writeDue(ctx, t, p) // a command need not wait for the other reads of a slow device
+		}
 	}
+	l.writeDue(ctx, t, p)
+}
+
+func (l *link) writeDue(ctx context.Context, t *twin, p *plan) {
 	for _, c := range t.due(p, time.Now()) {
 		if !l.write(ctx, t, p, c) {
 			break

@@ -40,9 +40,16 @@ func (t *twin) beginCycle() (*plan, []device.Property) {
 		}
 		return 0
 	}
+	withoutCommand := func(p device.Property) int {
+		if w := t.writes[p.Name]; w != nil && w.State == Pending && !w.Standing {
+			return 0
+		}
+		return 1
+	}
 	slices.SortStableFunc(order, func(a, b device.Property) int {
 		x, y := t.readings[a.Name], t.readings[b.Name]
-		return cmp.Or(x.misses-y.misses, x.missedIn-y.missedIn, y.answeredIn-x.answeredIn, withoutLimit(a)-withoutLimit(b))
+		return cmp.Or(x.misses-y.misses, x.missedIn-y.missedIn, withoutCommand(a)-withoutCommand(b),
+			y.answeredIn-x.answeredIn, withoutLimit(a)-withoutLimit(b))
 	})
 	return t.plan, order
 }

@@ -35,6 +35,15 @@ func TestACommandReachesADeviceAtMostOnce(t *testing.T) {
 		"the Device changes":     interrupted(func(r *rig) { r.edit(func(o *object) { o.spec.IntervalSeconds = 6 }) }),
 		"the model is recreated": interrupted(func(r *rig) { r.service.reconcile(r.t.Context(), r.devices, nil) }),
 
+		"a command goes before the reads of its cycle": {
+			only: "tcp", props: append(numbered(20, ""), props[len(props)-1]), want: []string{"sent 1"},
+			steps: func(r *rig) {
+				r.react = onAll(reaction{delay: 2 * time.Second})
+				r.command()
+				r.pass(10 * time.Second)
+				r.want("sent 1")
+			},
+		},
 		"never confirmed": {
 			props: props, react: onWrite(reaction{mute: true, revertAfter: atOnce}), want: []string{"sent 1", "p50 unknown", "OK"},
 			steps: func(r *rig) { r.command(); r.pass(commandLife) },
@@ -94,6 +103,7 @@ func TestAValueIsItsOwnOrBad(t *testing.T) {
 		"reversed octets":       value("snmp", "\x00\x01", "", "encoding: littleEndian", "p1=256"),
 		"octets as hex":         value("snmp", "\x00\xab", "", "encoding: hex", "p1=00:ab"),
 		"an offset":             value("", 44, "offset: -40", "scale: 0.5", "p1=-18"),
+		"an error pattern":      value(anyModbus, 0x8000, "errorValues: [0x8000]", "type: int16", "p1 bad"),
 		"an error value":        value("", 32767, "errorValues: [32767]", "scale: 0.1", "p1 bad"),
 	}
 	own := []string{"!p1=2", "!p1=3", "!p2=1", "!p2=3", "!p3=1", "!p3=2"}

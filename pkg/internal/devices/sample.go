@@ -52,7 +52,7 @@ func sampleOfText(p device.Property, sent string, at time.Time) sample {
 // sampleOfNumber takes a number as the device sends it.
 func sampleOfNumber(p device.Property, raw *big.Rat, at time.Time) sample {
 	for _, code := range p.ErrorValues {
-		if code.Rat().Cmp(raw) == 0 {
+		if reading := p.ErrorCode(code); reading != nil && reading.Cmp(raw) == 0 {
 			return sample{at: at, err: fmt.Errorf("the device reports the error value %s", code)}
 		}
 	}

@@ -146,7 +146,7 @@ func (d *snmpDriver) read(ctx context.Context, p *plan, property device.Property
 	case err != nil:
 		d.close() // a v3 agent that has restarted must be discovered again
 		if errors.Is(err, gosnmp.ErrMaxRetriesExceeded) {
-			err = errors.New("request timed out")
+			err = errors.New("request timed out; if the device is only slow, raise timeoutSeconds")
 		}
 		return sample{}, fmt.Errorf("%w; check the address and the credentials", withoutLocalPort(err))
 	case answer.Error == gosnmp.AuthorizationError:

@@ -123,7 +123,8 @@ func (f Facts) serverReasons() []reason {
 			down, r.Names = votersDown, votersDown
 			r.Text = "no quorum: " + prose.List(down) + prose.Pick(len(down), " is", " are") + " down, and " + onlyVote(voters)
 		}
-		r.Remedy = "check the power and the cables of " + prose.List(down) + "; if they are lost for good, recover the quorum with " +
+		r.Remedy = "check the power and the cables of " + prose.List(down) + "; if they run, check the switch and the cable of " +
+			prose.List(working) + "; if they are lost for good, recover the quorum with " +
 			"`atoll fleet site recover`, or with `atoll member recover` on the survivor"
 	case len(working) >= f.ExpectedServers:
 		return nil

@@ -29,7 +29,7 @@ const (
 )
 
 var (
-	errTimeout = errors.New("request timed out")
+	errTimeout = errors.New("request timed out; if the device is only slow, raise timeoutSeconds")
 	errNoise   = errors.New("the line is never quiet; check the wiring, and that the line has no second client")
 )
 

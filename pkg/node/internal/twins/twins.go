@@ -189,7 +189,7 @@ func (s *Service) problems(d *devices.Service) (all []error) {
 	if len(names) == 0 {
 		return nil
 	} else if len(names) > 1 {
-		first += " (also affected: " + prose.List(names[1:]) + ")"
+		first += " (other devices with problems: " + prose.List(names[1:]) + ")"
 	}
 	return []error{remedy.Wrap(errors.New(first), "have the device checked; `sudo atoll device list` on a server shows the readings")}
 }
