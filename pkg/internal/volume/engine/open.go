@@ -130,7 +130,7 @@ func (e *Engine) probeAll(ctx context.Context, r record.Record) map[string]recor
 			e.update(func() { e.copies[a.node] = &CopyState{Node: a.node, Health: Syncing} })
 		}
 		if _, in := sources(r, found); in.reason == "" && grace == nil {
-			grace = time.After(e.cfg.Timeout / 8)
+			grace = time.After(min(e.cfg.Timeout/8, 150*time.Millisecond))
 		}
 	}
 	return found

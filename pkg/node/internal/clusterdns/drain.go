@@ -22,7 +22,7 @@ import (
 const (
 	// DrainTimeout bounds the delay that Drain adds to a stop.
 	DrainTimeout = 6 * time.Second
-	// propagation covers a watch event and kube-proxy's minimum sync period of one second, on every node.
+	// propagation covers a watch event and kube-proxy's minimum sync period of up to one second, on every node.
 	propagation = 1250 * time.Millisecond
 	// drainWriteTimeout is short, because a node without quorum must stop too.
 	drainWriteTimeout = 2 * time.Second

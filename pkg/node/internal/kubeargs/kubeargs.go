@@ -183,6 +183,8 @@ func Proxy(cfg config.Config, p layout.Paths, addr netip.Addr) process.Args {
 		"healthz-bind-address": ProxyHealthz,
 		"metrics-bind-address": "127.0.0.1:10249",
 		"oom-score-adj":        "0",
+		// Also applies to nftables. A failover changes endpoints several times, and the last change should not wait 1 s.
+		"iptables-min-sync-period": "200ms",
 		// The kernel sizes the table by memory. The sysctl is read-only outside the initial network namespace, where
 		// kube-proxy would fail on it.
 		"conntrack-max-per-core": "0",
