@@ -18,8 +18,9 @@ func TestRequireBindsPinsAndUndos(t *testing.T) {
 	const name = "bound-00000"
 	simulate(t, "bound", 1)
 	c := fleetClone(t, "binder")
+	config := strings.ReplaceAll(waveConfig("one"), "waved", "bound") // the shared hub may have that object in another app
 	push := func(app string) string {
-		c.commit(app, map[string]string{"bound/app.yaml": app + "\n", "bound/config.yaml": waveConfig("one")})
+		c.commit(app, map[string]string{"bound/app.yaml": app + "\n", "bound/config.yaml": config})
 		return c.release()
 	}
 	pin := func(release string) {
