@@ -28,6 +28,7 @@ type Source struct {
 // +kubebuilder:validation:XValidation:rule="self.type != 'Archive' || (has(self.checksum) && size(self.checksum) > 0)",message="an archive needs a checksum"
 // +kubebuilder:validation:XValidation:rule="self.type == 'Hosted' || (has(self.url) && size(self.url) > 0)",message="a source that is pulled needs a url"
 // +kubebuilder:validation:XValidation:rule="self.type != 'Hosted' || !has(self.url) || size(self.url) == 0",message="a hosted source has no url: it is pushed to"
+// +kubebuilder:validation:XValidation:rule="self.type != 'Archive' || !has(self.verify)",message="an archive has no commit signature: remove verify"
 type SourceSpec struct {
 	// Type is Hosted (pushed to the hub), Git (pulled) or Archive (fetched, with a checksum).
 	// +kubebuilder:validation:Enum=Hosted;Git;Archive
@@ -58,6 +59,16 @@ type SourceSpec struct {
 	WebhookSecretRef string `json:"webhookSecretRef,omitempty"`
 	// Suspend stops fetching and refuses pushes.
 	Suspend bool `json:"suspend,omitempty"`
+	// Verify requires each new head of the branch to be signed, and to descend from the previous head.
+	Verify *SourceVerify `json:"verify,omitempty"`
+}
+
+// SourceVerify lists the keys that may sign a source's commits.
+type SourceVerify struct {
+	// SecretRef names a Secret of namespace atoll-fleet. Each entry is a file of SSH or armored OpenPGP public keys.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	SecretRef string `json:"secretRef"`
 }
 
 // SourceStatus tells what the source gave last.
@@ -72,6 +83,8 @@ type SourceStatus struct {
 	FetchedAt *metav1.Time `json:"fetchedAt,omitempty"`
 	// Message says why the source failed, or is not released.
 	Message string `json:"message,omitempty"`
+	// SignedBy names the key that signed the branch's head, if the source requires signatures.
+	SignedBy string `json:"signedBy,omitempty"`
 }
 
 // SourceList is a list of sources.
@@ -229,6 +242,9 @@ type ReleaseSpec struct {
 	// PushedBy is the user whose push was accepted.
 	// +kubebuilder:validation:MaxLength=512
 	PushedBy string `json:"pushedBy,omitempty"`
+	// SignedBy names the key that signed the commit, if the source required signatures.
+	// +kubebuilder:validation:MaxLength=512
+	SignedBy string `json:"signedBy,omitempty"`
 	// CommittedAt is the time in the commit.
 	CommittedAt *metav1.Time `json:"committedAt,omitempty"`
 	// Apps are all apps of the release.

@@ -39,7 +39,7 @@ type ReceiverSpec struct {
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
 	// Alerts limits the alerts to these types; all types when empty.
 	// +kubebuilder:validation:MaxItems=32
-	// +kubebuilder:validation:items:Enum=CannotTrade;TradeAtRisk;NodeDown;SiteLost;AppFailing;AppWarning;RolloutHalted;RolloutAwaitingApproval;RunHalted;HostUpdateHalted;DiskFilling;DiskFailing;DataUnencrypted;VolumeDegraded;BackupOverdue;UplinkMetered;DeviceAlarm;DeviceFailing;CertificateOverdue;CertificateExpiring;ReceiverFailing;RegionLost;RegionFailing
+	// +kubebuilder:validation:items:Enum=CannotTrade;TradeAtRisk;NodeDown;SiteLost;AppFailing;AppWarning;RolloutHalted;RolloutAwaitingApproval;RunHalted;HostUpdateHalted;DiskFilling;DiskFailing;DataUnencrypted;VolumeDegraded;BackupOverdue;UplinkMetered;DeviceAlarm;DeviceFailing;CertificateOverdue;CertificateExpiring;ReceiverFailing;RegionLost;RegionFailing;SourceFailing
 	Alerts []string `json:"alerts,omitempty"`
 }
 

@@ -94,6 +94,7 @@ spec:
                   - ReceiverFailing
                   - RegionLost
                   - RegionFailing
+                  - SourceFailing
                   type: string
                 maxItems: 32
                 type: array

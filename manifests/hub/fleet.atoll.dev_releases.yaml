@@ -135,6 +135,11 @@ spec:
               shortCommit:
                 description: ShortCommit is its beginning, for people.
                 type: string
+              signedBy:
+                description: SignedBy names the key that signed the commit, if the
+                  source required signatures.
+                maxLength: 512
+                type: string
               source:
                 description: Source is where the commit came from.
                 type: string

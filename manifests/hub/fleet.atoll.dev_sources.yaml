@@ -108,6 +108,19 @@ spec:
                 description: URL of a repository (https, ssh) or of an archive.
                 maxLength: 2048
                 type: string
+              verify:
+                description: Verify requires each new head of the branch to be signed,
+                  and to descend from the previous head.
+                properties:
+                  secretRef:
+                    description: SecretRef names a Secret of namespace atoll-fleet.
+                      Each entry is a file of SSH or armored OpenPGP public keys.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - secretRef
+                type: object
               webhookSecretRef:
                 description: WebhookSecretRef names a Secret of namespace atoll-fleet
                   with `token`, for signed webhooks.
@@ -123,6 +136,8 @@ spec:
               rule: self.type == 'Hosted' || (has(self.url) && size(self.url) > 0)
             - message: 'a hosted source has no url: it is pushed to'
               rule: self.type != 'Hosted' || !has(self.url) || size(self.url) == 0
+            - message: 'an archive has no commit signature: remove verify'
+              rule: self.type != 'Archive' || !has(self.verify)
           status:
             description: Status is what it gave last.
             properties:
@@ -139,6 +154,10 @@ spec:
                 type: string
               release:
                 description: Release was made of that commit.
+                type: string
+              signedBy:
+                description: SignedBy names the key that signed the branch's head,
+                  if the source requires signatures.
                 type: string
               state:
                 description: State is Ready, Failed, or NotReleased for sources that

@@ -29,6 +29,7 @@ const (
 	ReceiverFailing         = "ReceiverFailing"
 	RegionLost              = "RegionLost"
 	RegionFailing           = "RegionFailing"
+	SourceFailing           = "SourceFailing"
 	Test                    = "Test" // only sent on request
 )
 

@@ -19,7 +19,7 @@ func Types() []string {
 	return []string{
 		CannotTrade, TradeAtRisk, NodeDown, SiteLost, AppFailing, AppWarning, RolloutHalted, RolloutAwaitingApproval, RunHalted,
 		HostUpdateHalted, DiskFilling, DiskFailing, DataUnencrypted, VolumeDegraded, BackupOverdue, UplinkMetered, DeviceAlarm,
-		DeviceFailing, CertificateOverdue, CertificateExpiring, ReceiverFailing, RegionLost, RegionFailing,
+		DeviceFailing, CertificateOverdue, CertificateExpiring, ReceiverFailing, RegionLost, RegionFailing, SourceFailing,
 	}
 }
 
