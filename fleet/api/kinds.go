@@ -250,12 +250,18 @@ type ReleaseSpec struct {
 	// Apps are all apps of the release.
 	// +kubebuilder:validation:MaxItems=2000
 	Apps []ReleaseApp `json:"apps,omitempty"`
+	// Commits are set in a fleet with teams. Commit is then the one that the hub composed of these, and ShortCommit,
+	// Author, Title and Message describe the one that was pushed.
+	// +kubebuilder:validation:MaxItems=256
+	Commits []SourceCommit `json:"commits,omitempty"`
 }
 
 // ReleaseApp is an app in a release.
 type ReleaseApp struct {
 	// Name of the app.
 	Name string `json:"name"`
+	// Team owns the app. The platform's apps have none.
+	Team string `json:"team,omitempty"`
 	// Variants are its distinct renderings.
 	// +kubebuilder:validation:MaxItems=1000
 	Variants []Variant `json:"variants,omitempty"`

@@ -37,6 +37,9 @@ type ReceiverSpec struct {
 	// Selector limits the alerts to those about sites with these labels. Alerts about rollouts and the hub go only to
 	// receivers without a selector.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
+	// Team limits the alerts to those about one team's apps, rollouts and source.
+	// +kubebuilder:validation:MaxLength=40
+	Team string `json:"team,omitempty"`
 	// Alerts limits the alerts to these types; all types when empty.
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:Enum=CannotTrade;TradeAtRisk;NodeDown;SiteLost;AppFailing;AppWarning;RolloutHalted;RolloutAwaitingApproval;RunHalted;HostUpdateHalted;DiskFilling;DiskFailing;DataUnencrypted;VolumeDegraded;BackupOverdue;UplinkMetered;DeviceAlarm;DeviceFailing;CertificateOverdue;CertificateExpiring;ReceiverFailing;RegionLost;RegionFailing;SourceFailing

@@ -30,6 +30,8 @@ var kinds = []Kind{
 	{GroupVersion.WithResource("windows"), &Window{}, &WindowList{}, AccessViewers, auditName},
 	{GroupVersion.WithResource("hostupdates"), &HostUpdate{}, &HostUpdateList{}, AccessRoles, auditSpec},
 	{GroupVersion.WithResource("grants"), &Grant{}, &GrantList{}, AccessAdminRole, auditSpec},
+	{GroupVersion.WithResource("teams"), &Team{}, &TeamList{}, AccessViewers, auditName},
+	{GroupVersion.WithResource("teamgrants"), &TeamGrant{}, &TeamGrantList{}, AccessAdminRole, auditSpec},
 	// A receiver gets alerts about any site, and its URL may be a credential.
 	{GroupVersion.WithResource("receivers"), &Receiver{}, &ReceiverList{}, AccessFleetAdmins, auditName},
 	{InventoryVersion.WithResource("sites"), &Site{}, &SiteList{}, AccessCustom, auditSpec},

@@ -152,6 +152,11 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-map-type: atomic
+              team:
+                description: Team limits the alerts to those about one team's apps,
+                  rollouts and source.
+                maxLength: 40
+                type: string
               webhook:
                 description: Webhook posts one signed JSON message when an alert fires,
                   changes or is resolved.

@@ -73,6 +73,9 @@ spec:
                     name:
                       description: Name of the app.
                       type: string
+                    team:
+                      description: Team owns the app. The platform's apps have none.
+                      type: string
                     variants:
                       description: Variants are its distinct renderings.
                       items:
@@ -112,6 +115,25 @@ spec:
                   the archive.
                 pattern: ^[0-9a-f]{40}([0-9a-f]{24})?$
                 type: string
+              commits:
+                description: |-
+                  Commits are set in a fleet with teams. Commit is then the one that the hub composed of these, and ShortCommit,
+                  Author, Title and Message describe the one that was pushed.
+                items:
+                  description: SourceCommit is one repository's commit in a release.
+                  properties:
+                    commit:
+                      description: Commit is the hash in that repository.
+                      type: string
+                    source:
+                      description: Source is fleet, or the name of a team.
+                      type: string
+                  required:
+                  - commit
+                  - source
+                  type: object
+                maxItems: 256
+                type: array
               committedAt:
                 description: CommittedAt is the time in the commit.
                 format: date-time

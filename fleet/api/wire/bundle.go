@@ -37,6 +37,8 @@ type Bundle struct {
 	KeepPods bool `json:"keepPods,omitempty"`
 	// Images are those that the hub serves for this app, and those that app.yaml lists, sorted by reference.
 	Images []Image `json:"images,omitempty"`
+	// Team, if set, owns the app. The site does everything for the app with that team's rights.
+	Team string `json:"team,omitempty"`
 }
 
 // Progress is how a site judges a release of an app.
@@ -123,6 +125,9 @@ func DecodeBundle(data []byte) (*Bundle, error) {
 func (b *Bundle) check() error {
 	if b.Kind != "Bundle" || !ValidName(b.App) {
 		return fmt.Errorf("kind %q, app %q is no bundle", clip(b.Kind), clip(b.App))
+	}
+	if b.Team != "" && !ValidName(b.Team) {
+		return fmt.Errorf("%q is not the name of a team", clip(b.Team))
 	}
 	if len(b.Objects) > MaxBundleObjects {
 		return fmt.Errorf("%d objects are more than %d", len(b.Objects), MaxBundleObjects)

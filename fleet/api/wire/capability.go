@@ -33,6 +33,8 @@ const (
 	CapabilityRuns = 11
 	// CapabilityVerdict adds the rollback of a release that stops the trade, guards for snapshots, and former virtual IPs.
 	CapabilityVerdict = 12
+	// CapabilityTeams adds Bundle.Team. A site without it would apply a team's objects with all rights.
+	CapabilityTeams = CapabilityVerdict
 
 	// Capability is the level of this binary.
 	Capability = CapabilityVerdict
