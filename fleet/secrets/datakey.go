@@ -74,11 +74,14 @@ func (k *Keyring) unwrap(w wrappedKey) ([]byte, error) {
 		}
 	}
 	switch needed := max(w.threshold, 2); {
+	case len(shares) == 0 && k.team != "":
+		return nil, remedy.Wrap(fmt.Errorf("%w's key for team %s", ErrNotForHub, k.team),
+			"encrypt the plain file with `%s FILE`, or with sops to the key that `%s` prints", k.command("encrypt"), k.command("recipient"))
 	case len(shares) == 0:
 		return nil, ErrNotForHub
 	case len(shares) < needed:
 		return nil, remedy.Wrap(fmt.Errorf("%w: it takes %d key groups to decrypt, and the hub's key is in %d", ErrNotForHub, needed, len(shares)),
-			"add the key that `atoll fleet secret recipient` prints to %d key groups in .sops.yaml, then run `sops updatekeys FILE`", needed)
+			"add the key that `%s` prints to %d key groups in .sops.yaml, then run `sops updatekeys FILE`", k.command("recipient"), needed)
 	}
 	return combineShares(shares), nil
 }

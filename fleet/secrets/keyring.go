@@ -16,7 +16,10 @@ import (
 )
 
 // Keyring are the hub's keys for secrets in Git: the first one is what people encrypt to, all open what was encrypted to them before.
-type Keyring struct{ identities []*age.X25519Identity }
+type Keyring struct {
+	identities []*age.X25519Identity
+	team       string // set by ForTeam
+}
 
 // NewKey makes the text of a key file.
 func NewKey() ([]byte, error) {
@@ -66,7 +69,7 @@ func LoadKeyring(path string) (*Keyring, error) {
 
 // With returns a ring that also opens what older does.
 func (k *Keyring) With(older *Keyring) *Keyring {
-	return &Keyring{slices.Concat(k.identities, older.identities)}
+	return &Keyring{slices.Concat(k.identities, older.identities), k.team}
 }
 
 // Recipient is what people encrypt to: age1...
