@@ -5,6 +5,8 @@
 // and, as far as sites go, nothing else, whatever RBAC allows; who has none is judged by RBAC alone. Members of system:masters are never
 // bound, so that nobody locks the fleet.
 //
+// TeamGrants give a role for one team's repository, apps and rollouts. A user who has only those gets nothing else, whatever RBAC allows.
+//
 // Until the grants are read for the first time nobody but system:masters may do anything: a hub that starts is not a hub without grants.
 package access
 
@@ -68,6 +70,7 @@ type Rules struct {
 	loaded  bool
 	users   map[string][]binding
 	groups  map[string][]binding
+	members members
 	changed chan struct{}
 }
 
@@ -131,7 +134,8 @@ func (r *Rules) Of(who user.Info) Scope {
 		return Everything()
 	}
 	bindings, loaded := r.bindings(who)
-	if len(bindings) == 0 && loaded {
+	teams, named := r.memberships(who)
+	if len(bindings) == 0 && !named && loaded {
 		for role := Admin; role > None; role-- {
 			if r.rbac != nil && r.rbac(who, role) {
 				return Scope{everywhere: role}
@@ -139,7 +143,7 @@ func (r *Rules) Of(who user.Info) Scope {
 		}
 		return Scope{}
 	}
-	s := Scope{bounded: true}
+	s := Scope{bounded: true, teams: teams, teamOnly: named && len(bindings) == 0}
 	for _, b := range bindings {
 		if b.selector.Empty() {
 			s.everywhere = max(s.everywhere, b.role)
@@ -160,6 +164,12 @@ func (r *Rules) bindings(who user.Info) (found []binding, loaded bool) {
 	return found, r.loaded
 }
 
+func (r *Rules) memberships(who user.Info) (found []membership, named bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.members.of(who)
+}
+
 // Allows tells whether a user may do something (View, Operate, Administer) at a site with such labels.
 func (r *Rules) Allows(who user.Info, verb string, site labels.Set) bool {
 	return r.Of(who).Allows(verb, site)
@@ -173,6 +183,8 @@ type Scope struct {
 	everywhere Role // at every site
 	bindings   []binding
 	bounded    bool
+	teams      []membership
+	teamOnly   bool
 }
 
 // Everything is the scope of whoever may do all.
@@ -224,6 +236,9 @@ func (s Scope) String() string {
 		parts = append(parts, b.role.String()+" at "+b.selector.String())
 	}
 	slices.Sort(parts[1:])
+	for _, m := range s.teams {
+		parts = append(parts, m.String())
+	}
 	if s.bounded {
 		parts = append(parts, "bounded")
 	}

@@ -21,11 +21,15 @@ var readVerbs = []string{"get", "list", "watch"}
 
 // Authorize implements authorizer.Authorizer.
 func (a Authorizer) Authorize(_ context.Context, q authorizer.Attributes) (authorizer.Decision, string, error) {
-	if !q.IsResourceRequest() {
-		return authorizer.DecisionNoOpinion, "", nil
-	}
 	scope, bound := a.bound(q.GetUser())
-	if !bound {
+	switch {
+	case !bound:
+		return authorizer.DecisionNoOpinion, "", nil
+	case q.IsResourceRequest() && forTeam(scope, q):
+		return allow(true)
+	case scope.TeamOnly() && !harmless(q):
+		return authorizer.DecisionDeny, teamBounds, nil
+	case !q.IsResourceRequest():
 		return authorizer.DecisionNoOpinion, "", nil
 	}
 	read := slices.Contains(readVerbs, q.GetVerb())
@@ -59,7 +63,8 @@ func (a Authorizer) bound(who user.Info) (Scope, bool) {
 	if who == nil || slices.Contains(who.GetGroups(), user.SystemPrivilegedGroup) {
 		return Scope{}, false
 	}
-	if found, loaded := a.Rules.bindings(who); len(found) == 0 && loaded {
+	found, loaded := a.Rules.bindings(who)
+	if _, named := a.Rules.memberships(who); len(found) == 0 && !named && loaded {
 		return Scope{}, false
 	}
 	return a.Rules.Of(who), true
