@@ -35,6 +35,29 @@ spec:
                   type: array
                   maxItems: 100
                   items: {type: string, maxLength: 64}
+                networks:
+                  description: Further LANs of the nodes, such as a payment network. From each, only the Services with the annotation atoll.dev/network answer.
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    required: [name, subnet]
+                    properties:
+                      name: {description: The value of the Services' annotation., type: string, maxLength: 63}
+                      subnet: {description: "An IPv4 subnet, like 10.20.0.0/24. A node uses the interface that has an address in it.", type: string, maxLength: 64}
+                      virtualIPs:
+                        description: Unused addresses in the subnet, which the leading server holds. A Service gets the first, or its loadBalancerIP.
+                        type: array
+                        maxItems: 4
+                        items: {type: string, maxLength: 64}
+                      namespaces:
+                        description: The namespaces that may publish Services on this network, and whose pods may connect to it.
+                        type: array
+                        maxItems: 64
+                        items: {type: string, maxLength: 63}
+                routeBetweenNetworks:
+                  description: Whether nodes forward IPv4 packets between interfaces that are not in networks. Without a value, only nodes that first ran a version before 0.4 do.
+                  type: boolean
                 failover:
                   description: How soon the pods of a silent server move, quick (6 s) or patient (18 s). Without a value, sites founded below capability level 12 are patient, and others quick.
                   type: string

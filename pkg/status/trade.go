@@ -47,6 +47,7 @@ const (
 	VirtualIPOutsideSubnet TradeCause = "VirtualIPOutsideSubnet"
 	VirtualIPRefused       TradeCause = "VirtualIPRefused"
 	VirtualIPRetained      TradeCause = "VirtualIPRetained"
+	NetworkUnavailable     TradeCause = "NetworkUnavailable"
 )
 
 // Trade is the verdict on the whole site, as one server sees it.

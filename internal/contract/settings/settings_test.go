@@ -112,6 +112,7 @@ func TestFormat1(t *testing.T) {
 func FuzzResolve(f *testing.F) {
 	f.Add(`{"registries":{"configs":{"a":{"auth":{"secretRef":{"name":"s"}}}}},"proxy":{"url":"http://a:1"}}`, `{"auths":{"a":{"auth":"dTpw"}}}`)
 	f.Add(`{"trade":{"checks":[{"name":"a","path":"//b?c","host":"d","port":1,"headers":{"e":"f"},"headersFrom":{"name":"s"}}]}}`, "g")
+	f.Add(`{"networks":[{"name":"a","subnet":"10.20.0.0/24","virtualIPs":["10.20.0.9"],"namespaces":["b"]}]}`, "")
 	f.Fuzz(func(t *testing.T, text, secret string) {
 		var spec settings.Spec
 		if json.Unmarshal([]byte(text), &spec) != nil {

@@ -29,6 +29,8 @@ const (
 type Spec struct {
 	VirtualIP              string     `json:"virtualIP,omitempty"` // wins over the servers' vip
 	ReleasedVirtualIPs     []string   `json:"releasedVirtualIPs,omitempty"`
+	Networks               Networks   `json:"networks,omitempty"`
+	RouteBetweenNetworks   *bool      `json:"routeBetweenNetworks,omitempty"` // nil leaves each node's default in force
 	Failover               Failover   `json:"failover,omitempty"`
 	Registries             Registries `json:"registries,omitzero"`
 	CertificateAuthorities []string   `json:"certificateAuthorities,omitempty"` // PEM

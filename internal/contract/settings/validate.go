@@ -48,6 +48,7 @@ func (s Spec) Validate() []Problem {
 	for i, text := range s.ReleasedVirtualIPs {
 		validateVirtualIP(text, &ps, "releasedVirtualIPs", i)
 	}
+	s.validateNetworks(&ps)
 	s.Failover.validate(&ps)
 	s.Registries.validate(&ps)
 	for i, text := range s.CertificateAuthorities {
@@ -156,6 +157,8 @@ type Cluster struct {
 	Domain string
 	DNS    netip.Addr
 	LAN    netip.Prefix // the servers' subnet
+	// Pods and Services are the cluster's address ranges.
+	Pods, Services netip.Prefix
 	// ExternalDatastore rules out replicated volumes and their backups.
 	ExternalDatastore bool
 }

@@ -56,6 +56,7 @@ func decide(published settings.Document, in input, cluster settings.Cluster) (se
 		for _, p := range in.virtualIPProblems(published, cluster) {
 			problems, next.RefusedVirtualIP = append(problems, p), settings.Refusal{Text: p.Text, Remedy: p.Remedy}
 		}
+		problems = append(problems, in.object.Spec.CheckNetworks(cluster, in.nodes)...)
 		if size := encodedSize(next.Accepted); size > maxAcceptedBytes {
 			problems = append(problems, settings.Problem{
 				Text:   fmt.Sprintf("the settings and their Secrets take %d KiB, more than %d", size>>10, maxAcceptedBytes>>10),

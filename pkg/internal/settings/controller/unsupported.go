@@ -2,6 +2,7 @@ package controller
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -17,6 +18,11 @@ func unsupported(spec settings.Spec, cluster settings.Cluster) error {
 	if spec.Failover != "" && spec.Backups == nil && cluster.ExternalDatastore {
 		return remedy.Wrap(errors.New("spec.failover has no effect: only the built-in datastore can fence a server"),
 			"remove spec.failover from this site's SiteSettings")
+	}
+	hasAddresses := slices.ContainsFunc(spec.Networks, func(n settings.Network) bool { return len(n.VirtualIPs) > 0 })
+	if hasAddresses && spec.Backups == nil && cluster.ExternalDatastore {
+		return remedy.Wrap(errors.New("spec.networks has virtualIPs without effect: only the leader of the built-in datastore holds them"),
+			"remove those virtualIPs from this site's SiteSettings")
 	}
 	if spec.Backups == nil || !cluster.ExternalDatastore {
 		return nil
