@@ -35,6 +35,8 @@ func missingComponent(o *object) string {
 		return "the ingress class " + annotation.Class
 	case o.id().Group == "multicluster.x-k8s.io":
 		return "services between sites"
+	case wantsNetwork(o):
+		return "a further network"
 	}
 	return ""
 }

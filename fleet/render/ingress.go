@@ -92,7 +92,7 @@ func (w *work) warnOfAnnotations(s *place, ingress *object) {
 func (w *work) warnOfWebPorts(ingress *object, objects []placed) {
 	for _, o := range objects {
 		var spec corev1.ServiceSpec
-		if !o.is("", "Service") || !convert(withValues(o.data, w.valuesAt(o.at))["spec"], &spec) ||
+		if !o.is("", "Service") || wantsNetwork(o.object) || !convert(withValues(o.data, w.valuesAt(o.at))["spec"], &spec) ||
 			spec.Type != corev1.ServiceTypeLoadBalancer || spec.LoadBalancerClass != nil && *spec.LoadBalancerClass != builtinLoadBalancer {
 			continue
 		}

@@ -11,11 +11,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
 
 // builtinLoadBalancer is the loadBalancerClass of the sites' own controller, which also serves Services without a class.
-const builtinLoadBalancer = "atoll.dev/node"
+const builtinLoadBalancer = settings.BuiltinLoadBalancer
 
 // portCheck finds Services of one site that want the same port of the nodes.
 type portCheck struct {
@@ -23,25 +24,28 @@ type portCheck struct {
 	services map[*variant]*variantServices
 	checked  map[string]bool // by lineup and the values that ports depend on
 	reported map[[2]portClaim]bool
+	unplaced map[*object]bool // Services that are reported as published nowhere, and whether that refuses the commit
 }
 
 type variantServices struct {
 	objects   []*object
+	settings  *object                // the SiteSettings, if the variant has them
 	variables []string               // on which the ports depend
 	claims    map[string][]portClaim // by the values of those variables
 }
 
-// portClaim is one port that a Service opens on every node.
+// portClaim is one port that a Service opens on every node, or at a virtual IP of a further network.
 type portClaim struct {
 	service  *object
 	index    int    // in spec.ports
 	key      string // port or nodePort
 	protocol corev1.Protocol
 	number   int32
+	address  string // empty for the nodes' addresses
 }
 
 func newPortCheck(w *work) *portCheck {
-	return &portCheck{w, map[*variant]*variantServices{}, map[string]bool{}, map[[2]portClaim]bool{}}
+	return &portCheck{w, map[*variant]*variantServices{}, map[string]bool{}, map[[2]portClaim]bool{}, map[*object]bool{}}
 }
 
 func (p *portCheck) servicesOf(v *variant) *variantServices {
@@ -53,6 +57,9 @@ func (p *portCheck) servicesOf(v *variant) *variantServices {
 		if o.is("", "Service") {
 			s.objects, s.variables = append(s.objects, o), append(s.variables, portVariables(o)...)
 		}
+		if o.is(settings.Group, settings.Kind) {
+			s.settings, s.variables = o, append(s.variables, variablesAt(o, "spec", "networks")...)
+		}
 	}
 	p.services[v] = s
 	return s
@@ -61,15 +68,32 @@ func (p *portCheck) servicesOf(v *variant) *variantServices {
 var variableReference = regexp.MustCompile(`\$\{(\w+)\}`)
 
 func portVariables(service *object) (names []string) {
-	if wire.Untouched(service.data) {
-		return nil
+	if wantsNetwork(service) {
+		return slices.Concat(variablesAt(service, "spec"), variablesAt(service, "metadata", "namespace"),
+			variablesAt(service, "metadata", "annotations", settings.NetworkAnnotation))
 	}
 	for _, key := range []string{"type", "loadBalancerClass", "ports"} {
-		for _, m := range variableReference.FindAllStringSubmatch(fmt.Sprint(dryrun.At(service.data, []string{"spec", key})), -1) {
-			names = append(names, m[1])
-		}
+		names = append(names, variablesAt(service, "spec", key)...)
 	}
 	return names
+}
+
+func variablesAt(o *object, path ...string) (names []string) {
+	if wire.Untouched(o.data) {
+		return nil
+	}
+	for _, m := range variableReference.FindAllStringSubmatch(fmt.Sprint(dryrun.At(o.data, path)), -1) {
+		names = append(names, m[1])
+	}
+	return names
+}
+
+// lacks reports whether the site has no value for one of the variables, so that a check would judge a sample.
+func (a *onSite) lacks(variables []string) bool {
+	return slices.ContainsFunc(variables, func(name string) bool {
+		_, given := a.values[name]
+		return !given && a.v.app.Variables[name].Required
+	})
 }
 
 func (p *portCheck) check(s *place) {
@@ -88,8 +112,14 @@ func (p *portCheck) check(s *place) {
 	}
 	p.checked[all] = true
 	taken := map[int32][]portClaim{}
+	addresses := p.placeOnNetworks(s)
 	for i, a := range s.apps {
 		for _, c := range p.claims(a, keys[i]) {
+			if c.key == "port" && wantsNetwork(c.service) {
+				if c.address = addresses[c.service]; c.address == "" {
+					continue
+				}
+			}
 			if n := slices.IndexFunc(taken[c.number], c.collides); n >= 0 {
 				p.report(s, c, taken[c.number][n])
 			}
@@ -100,7 +130,8 @@ func (p *portCheck) check(s *place) {
 
 // collides compares two claims to one number. Kubernetes allocates node ports regardless of their protocol.
 func (c portClaim) collides(other portClaim) bool {
-	return c.service != other.service && (c.protocol == other.protocol || c.key == "nodePort" && other.key == "nodePort")
+	return c.service != other.service && c.address == other.address &&
+		(c.protocol == other.protocol || c.key == "nodePort" && other.key == "nodePort")
 }
 
 func (p *portCheck) claims(a *onSite, key string) []portClaim {
@@ -111,12 +142,8 @@ func (p *portCheck) claims(a *onSite, key string) []portClaim {
 	values := p.w.valuesAt(a)
 	var all []portClaim
 	for _, o := range s.objects {
-		guessed := slices.ContainsFunc(portVariables(o), func(name string) bool {
-			_, given := a.values[name]
-			return !given && a.v.app.Variables[name].Required
-		})
 		var spec corev1.ServiceSpec
-		if guessed || !convert(withValues(o.data, values)["spec"], &spec) {
+		if a.lacks(portVariables(o)) || !convert(withValues(o.data, values)["spec"], &spec) {
 			continue
 		}
 		class := spec.LoadBalancerClass
@@ -124,10 +151,10 @@ func (p *portCheck) claims(a *onSite, key string) []portClaim {
 		for i, port := range spec.Ports {
 			protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
 			if builtin {
-				all = append(all, portClaim{o, i, "port", protocol, port.Port})
+				all = append(all, portClaim{o, i, "port", protocol, port.Port, ""})
 			}
 			if port.NodePort != 0 {
-				all = append(all, portClaim{o, i, "nodePort", protocol, port.NodePort})
+				all = append(all, portClaim{o, i, "nodePort", protocol, port.NodePort, ""})
 			}
 		}
 	}
@@ -139,15 +166,20 @@ func (p *portCheck) claims(a *onSite, key string) []portClaim {
 // the commit cannot correct that value.
 func (p *portCheck) report(s *place, c, other portClaim) {
 	pair := [2]portClaim{c, other}
+	pair[0].address, pair[1].address = "", "" // each site may have its own, and one finding is enough
 	if p.reported[pair] {
 		return
 	}
 	text := fmt.Sprintf("%d/%s is also the %s of %s (%s)", c.number, c.protocol, other.key, other.service.id(), other.service.file)
+	try := "give one of the Services another port: all LoadBalancer and NodePort Services of a site share the nodes' addresses"
+	if c.address != "" {
+		text += " at " + c.address
+		try = "give one of the Services another port, or another virtual IP of the network as its loadBalancerIP"
+	}
 	if s.name != "" {
 		text += ", and site " + s.name + " has both"
 	}
-	f := namedFinding(c.service, []string{"spec", "ports", strconv.Itoa(c.index), c.key}, text,
-		"give one of the Services another port: all LoadBalancer and NodePort Services of a site share the nodes' addresses")
+	f := namedFinding(c.service, []string{"spec", "ports", strconv.Itoa(c.index), c.key}, text, try)
 	if !s.declared && len(portVariables(c.service))+len(portVariables(other.service)) > 0 {
 		p.w.warnOf(f)
 		return

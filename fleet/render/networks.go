@@ -1,0 +1,108 @@
+package render
+
+import (
+	"cmp"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// wantsNetwork is settings.WantsNetwork for any object.
+func wantsNetwork(o *object) bool {
+	annotations, _ := o.metadata()["annotations"].(map[string]any)
+	_, annotated := annotations[settings.NetworkAnnotation]
+	return annotated && o.is("", "Service")
+}
+
+// usesNetworks reports whether an older site would refuse an object, or publish it on the main LAN.
+func usesNetworks(o *object) bool {
+	return wantsNetwork(o) || o.is(settings.Group, settings.Kind) &&
+		(dryrun.At(o.data, []string{"spec", "networks"}) != nil || dryrun.At(o.data, []string{"spec", "routeBetweenNetworks"}) != nil)
+}
+
+// siteNetworks is what the repository says about the further networks of one site.
+type siteNetworks struct {
+	all      settings.Networks
+	declared bool // by SiteSettings in the repository; otherwise the site may have its own
+	unknown  bool // a value is missing or invalid, which other checks report
+	variable bool
+}
+
+func (p *portCheck) networksOf(s *place) *siteNetworks {
+	for _, a := range s.apps {
+		if o := p.servicesOf(a.v).settings; o != nil {
+			variables := variablesAt(o, "spec", "networks")
+			n := &siteNetworks{declared: true, variable: len(variables) > 0}
+			filled := dryrun.At(withValues(o.data, p.w.valuesAt(a)), []string{"spec", "networks"})
+			n.unknown = a.lacks(variables) || !convert(filled, &n.all) || len(settings.Spec{Networks: n.all}.Validate()) > 0
+			return n
+		}
+	}
+	return &siteNetworks{}
+}
+
+// placeOnNetworks returns a name for the address of each Service that a site publishes on a further network, and
+// reports those that the site would publish nowhere.
+func (p *portCheck) placeOnNetworks(s *place) map[*object]string {
+	var networks *siteNetworks // most fleets never need them
+	addresses := map[*object]string{}
+	for _, a := range s.apps {
+		for _, o := range p.servicesOf(a.v).objects {
+			if s.adopted || !wantsNetwork(o) || a.lacks(portVariables(o)) {
+				continue
+			}
+			var svc corev1.Service
+			if !convert(withValues(o.data, p.w.valuesAt(a)), &svc) {
+				continue
+			}
+			if networks == nil {
+				networks = p.networksOf(s)
+			}
+			err := settings.CheckNetworkService(&svc)
+			// A chart may put one annotation on all its Services, and a ClusterIP is published nowhere anyway.
+			refuse := cmp.Or(svc.Spec.Type, corev1.ServiceTypeClusterIP) != corev1.ServiceTypeClusterIP &&
+				(s.declared || !networks.variable && len(portVariables(o)) == 0)
+			if err == nil {
+				_, addr, placeErr := networks.all.Place(&svc)
+				switch {
+				case !networks.declared || networks.unknown:
+					addresses[o] = cmp.Or(svc.Spec.LoadBalancerIP, "network "+svc.Annotations[settings.NetworkAnnotation])
+					if !networks.declared {
+						p.w.warnOf(namedFinding(o, networkPath(), "is published only if the site has that network, and no app of the site "+
+							"has SiteSettings", "add SiteSettings with spec.networks"))
+					}
+				case placeErr == nil:
+					addresses[o] = addr.String()
+				default:
+					err = placeErr
+				}
+			}
+			if err != nil {
+				p.reportUnplaced(s, o, err, refuse)
+			}
+		}
+	}
+	return addresses
+}
+
+func networkPath() []string { return []string{"metadata", "annotations", settings.NetworkAnnotation} }
+
+// reportUnplaced reports a Service once, although each site may have a text of its own.
+func (p *portCheck) reportUnplaced(s *place, o *object, why error, refuse bool) {
+	if refused, reported := p.unplaced[o]; refused || reported && !refuse {
+		return
+	}
+	p.unplaced[o] = refuse
+	text := "would be published nowhere"
+	if s.name != "" {
+		text += " at site " + s.name
+	}
+	if f := namedFinding(o, networkPath(), text+": "+why.Error(), remedy.Of(why)); refuse {
+		p.w.add(f)
+	} else {
+		p.w.warnOf(f)
+	}
+}
