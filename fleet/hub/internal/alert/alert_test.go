@@ -109,6 +109,12 @@ func TestEachProblem(t *testing.T) {
 		{"failing receiver", func(w *world, _ *api.SiteStatus) {
 			w.hub.Receivers = []*api.Receiver{{ObjectMeta: metav1.ObjectMeta{Name: "chat"}, Status: api.ReceiverStatus{State: api.ReceiverFailing}}}
 		}, 5 * time.Minute, alertapi.ReceiverFailing, "warning alerts do not reach receiver chat"},
+		{"failing source", func(w *world, _ *api.SiteStatus) {
+			w.hub.Sources = []*api.Source{{ObjectMeta: metav1.ObjectMeta{Name: "fleet"}, Status: api.SourceStatus{State: "Failed", Message: "unsigned"}}}
+		}, 5 * time.Minute, alertapi.SourceFailing, "warning source fleet is failing: unsigned"},
+		{"suspended source", func(w *world, _ *api.SiteStatus) {
+			w.hub.Sources = []*api.Source{{Spec: api.SourceSpec{Suspend: true}, Status: api.SourceStatus{State: "Failed"}}}
+		}, 0, "", ""},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			w := newWorld(t, 1)

@@ -26,6 +26,7 @@ type Hub struct {
 	Expiring             []certexpiry.Certificate // the owner's
 	Rollouts             []*api.Rollout
 	Receivers            []*api.Receiver
+	Sources              []*api.Source
 	Backup               hubapi.HubBackup
 }
 
@@ -72,5 +73,5 @@ func AppendHub(found []Finding, hub Hub, now time.Time) []Finding {
 	for _, c := range hub.Expiring {
 		found = append(found, expiring(c, now))
 	}
-	return appendHubBackup(found, hub.Backup)
+	return appendHubBackup(appendSources(found, hub.Sources), hub.Backup)
 }

@@ -82,6 +82,8 @@ func summary(a *alertapi.Alert, scope Scope) string {
 		return fmt.Sprintf("%d rollouts await approval", a.Count)
 	case alertapi.ReceiverFailing:
 		return fmt.Sprintf("alerts do not reach %d receivers", a.Count)
+	case alertapi.SourceFailing:
+		return fmt.Sprintf("%d sources are failing", a.Count)
 	}
 	return prose.Count(a.Count, "problem") + where
 }
@@ -163,6 +165,8 @@ func remedy(a *alertapi.Alert) string {
 		return "Replace each certificate before its date. For a site's certificate, `sudo atoll status` on a server says how."
 	case alertapi.ReceiverFailing:
 		return "`atoll fleet receiver test " + subject + "` gives the cause. Its messages are queued meanwhile."
+	case alertapi.SourceFailing:
+		return "`kubectl get source " + subject + "` gives the cause and the remedy. Sites keep the last release meanwhile."
 	case alertapi.RegionLost:
 		return "Check the region's hub, whose URL `atoll fleet hub list` shows. If only its link to this hub is down, it still serves its sites."
 	case alertapi.RegionFailing:

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -66,7 +67,8 @@ type Config struct {
 type Service struct {
 	cfg       Config
 	receivers *receiverCache
-	affected  alert.Affected // as Config.Changed knows it; only the goroutine of Lead uses it
+	sources   atomic.Pointer[[]*api.Source] // nil until they have been read
+	affected  alert.Affected                // as Config.Changed knows it; only the goroutine of Lead uses it
 
 	// finding is apart from mu, because the finder may wait for the database, and readers must not.
 	finding sync.Mutex

@@ -42,10 +42,10 @@ type troubledApps struct {
 	warned  []wire.AppStatus
 }
 
-func (f *finder) find(ctx context.Context, receivers []*api.Receiver, now time.Time) ([]alert.Finding, error) {
+func (f *finder) find(ctx context.Context, receivers []*api.Receiver, sources *[]*api.Source, now time.Time) ([]alert.Finding, error) {
 	rollouts, ok := f.cfg.Rollouts()
 	halts, loaded := f.cfg.Halts()
-	if !ok || !loaded {
+	if !ok || !loaded || sources == nil {
 		return nil, errStarting
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -84,7 +84,7 @@ func (f *finder) find(ctx context.Context, receivers []*api.Receiver, now time.T
 	}
 	f.troubled, f.lastFound = troubled, len(found)
 
-	hub := alert.Hub{CertificateExpires: f.hubExpires, Rollouts: rollouts, Receivers: receivers, Backup: f.cfg.HubBackup()}
+	hub := alert.Hub{CertificateExpires: f.hubExpires, Rollouts: rollouts, Receivers: receivers, Sources: *sources, Backup: f.cfg.HubBackup()}
 	hub.Expiring = f.front.expiring(f.cfg, f.hubExpires, now)
 	var disk syscall.Statfs_t
 	if syscall.Statfs(f.cfg.DataDir, &disk) == nil {
@@ -98,7 +98,7 @@ func (s *Service) Findings(ctx context.Context) ([]alert.Finding, error) {
 	receivers, _, _ := s.receivers.get()
 	s.finding.Lock()
 	defer s.finding.Unlock()
-	return s.finder.find(ctx, receivers, time.Now())
+	return s.finder.find(ctx, receivers, s.sources.Load(), time.Now())
 }
 
 // readApps reads a site's apps. causes remembers the texts of this pass, because dashboard.Cause is slow.

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/controller"
 	"github.com/atollhq/atoll/internal/loop"
@@ -44,14 +46,21 @@ func (c *receiverCache) set(all []*api.Receiver) {
 	c.changed = make(chan struct{})
 }
 
-// Run follows the Receivers and pings sites until ctx ends. Every replica runs it.
+// Run follows the Receivers and Sources, and pings sites until ctx ends. Every replica runs it.
 func (s *Service) Run(ctx context.Context, ready func()) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	follow, ctx := errgroup.WithContext(ctx)
 	wg.Go(func() { s.ping(ctx) })
-	return controller.Follow[*api.Receiver, *api.ReceiverList](ctx, s.cfg.Objects.Config(), s.cfg.Log, ready, s.receivers.set)
+	follow.Go(func() error {
+		return controller.Follow[*api.Source, *api.SourceList](ctx, s.cfg.Objects.Config(), s.cfg.Log, func() {}, func(all []*api.Source) { s.sources.Store(&all) })
+	})
+	follow.Go(func() error {
+		return controller.Follow[*api.Receiver, *api.ReceiverList](ctx, s.cfg.Objects.Config(), s.cfg.Log, ready, s.receivers.set)
+	})
+	return follow.Wait()
 }
 
 // ping makes a short spec.network.mayBeAwayFor come true, at the price of traffic: a site that loses its power closes
