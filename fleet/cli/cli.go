@@ -31,7 +31,7 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 			[]*cli.Command{fleetAdopt(s), fleetLeave(s), fleetHub(s)},
 			[]*cli.Command{fleetInit(s), fleetEnroll(s), fleetMedia(s)},
 			repositoryCommands(s),
-			[]*cli.Command{fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), fleetGitCredential(s), backup},
+			[]*cli.Command{fleetSource(s), fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), fleetGitCredential(s), backup},
 		),
 	}
 	completeSites(fleet)

@@ -28,6 +28,7 @@ func plainNotFound(err error) error {
 	object := refusal.ErrStatus.Details
 	kind, known := map[string]struct{ noun, list string }{
 		"sites":       {"site", "site list"},
+		"sources":     {"source", "source list"},
 		"releases":    {"release", "release list"},
 		"rollouts":    {"rollout", "rollout list"},
 		"hostupdates": {"host update", "host updates"},

@@ -218,6 +218,9 @@ func releaseShow(s Streams) *cli.Command {
 func printRelease(w io.Writer, r *api.Release) error {
 	fmt.Fprintf(w, "%s: commit %s of %s by %s, pushed by %s at %s\n%s\n", r.Name, r.Spec.ShortCommit, r.Spec.Source, r.Spec.Author, r.Spec.PushedBy,
 		r.CreationTimestamp.UTC().Format(time.RFC3339), r.Spec.Title)
+	if r.Spec.SignedBy != "" {
+		fmt.Fprintln(w, "Signed by", r.Spec.SignedBy)
+	}
 	fmt.Fprintf(w, "%d of %s active, %d with failures, %d offline\n\n", r.Status.Active, prose.Count(r.Status.Sites, "assigned site"), r.Status.Failed, r.Status.Away)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "APP\tBUNDLE\tBYTES\tSITES")

@@ -27,6 +27,7 @@ import (
 
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/object"
+	"github.com/go-git/go-git/v5/plumbing/storer"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -90,6 +91,8 @@ type Push struct {
 
 	pulled  bool          // from a remote, whose history is not ours to judge
 	shallow plumbing.Hash // a commit that was pulled without its parents; zero if there is none
+
+	objects storer.EncodedObjectStorer // of the repository and the push; set for PreReceive
 }
 
 // Has tells whether an option was given.

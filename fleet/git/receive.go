@@ -238,6 +238,7 @@ func (s *Server) apply(ctx context.Context, push Push, q *quarantine, out io.Wri
 		return overLimit
 	}
 	if hook := s.cfg.Hooks.PreReceive; hook != nil {
+		push.objects = objects
 		tree := func(hash string) (fs.FS, error) { return openTree(objects, plumbing.NewHash(hash), s.cfg.Limits) }
 		if err := hook(ctx, push, tree, out); err != nil {
 			return err

@@ -58,6 +58,10 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 // later step that fails.
 func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit string) error {
 	short := prose.ShortCommit(commit)
+	signer, err := p.cfg.Repositories.Signer(ctx, src, commit)
+	if err != nil {
+		return err
+	}
 	user, err := p.pusher(ctx, src.Name, commit)
 	if err != nil {
 		return err
@@ -86,6 +90,7 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	if err != nil {
 		return err
 	}
+	rel.Spec.SignedBy = signer
 	if err := residency.Record(ctx, p.cfg.Sites, fleet); err != nil {
 		return err
 	}

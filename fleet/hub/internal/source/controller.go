@@ -52,6 +52,7 @@ func (s *Sources) reconcile(ctx context.Context, before, source *api.Source) err
 	if before != nil && before.Spec.Type == typeGit && source.Spec.Type != typeGit && source.Name == objects.DefaultSource {
 		s.writeStatus(source.Name, pullStatus{State: "Ready"}) // no later pull will clear the last one's failure
 	}
+	s.reportSigner(ctx, source)
 	if !same && source.Name == objects.DefaultSource {
 		s.releaser.Wake() // the head may have changed: an archive's head is its checksum
 	}
@@ -105,6 +106,9 @@ func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 	}
 	secret, err := s.secret(ctx, source.Spec.SecretRef)
 	if err != nil {
+		return "", false, err
+	}
+	if _, err := s.signingKeys(ctx, source); err != nil { // reported now, rather than at the next commit
 		return "", false, err
 	}
 	var output strings.Builder

@@ -58,6 +58,9 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 	if err := s.refuseInRegion(ctx, source, push); err != nil {
 		return err
 	}
+	if err := s.verifyPush(ctx, source, push, out); err != nil {
+		return err
+	}
 	plan := push.Has("plan")
 	if plan && !slices.ContainsFunc(push.Updates, func(u git.Update) bool { return canBePlanned(source, u) }) {
 		return remedy.Wrap(errors.New("there is nothing to plan, and nothing was changed"), "push a branch to the source %s", objects.DefaultSource)
@@ -101,6 +104,7 @@ func (s *Sources) postReceive(ctx context.Context, push git.Push, out io.Writer)
 		s.releaser.Wake()
 		return err
 	}
+	s.reportSigner(ctx, source)
 	for _, u := range push.Updates {
 		s.cfg.Audit("push", push.User, "source", push.Repo, "ref", u.Ref, "from", u.Old, "to", u.New)
 		if !isReleased(source, u.Ref) {

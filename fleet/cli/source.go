@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/internal/signers"
+	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+func fleetSource(s Streams) *cli.Command {
+	return &cli.Command{
+		Name:  "source",
+		Usage: "list the Git sources, and require signed commits",
+		Subcommands: []*cli.Command{{
+			Name:        "list",
+			Usage:       "list sources, their state, and the signer of each head",
+			Description: "Example:\n\n   atoll fleet source list",
+			Flags:       hubFlags(outputFlag(listFormats)),
+			Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
+				sources, err := h.Sources(c.Context)
+				if err != nil {
+					return err
+				}
+				return printList(c, s, "NAME\tTYPE\tSTATE\tSIGNED BY\tMESSAGE", sources, sourceRow)
+			}),
+		}, {
+			Name:      "verify",
+			Usage:     "accept only commits that one of the given keys has signed",
+			ArgsUsage: "NAME",
+			Description: "The keys replace those listed before. The present head stays; each new head must be signed, and must descend\n" +
+				"from the previous one.\n\nExamples:\n\n" +
+				"   atoll fleet source verify fleet --keys allowed_signers --keys release.asc\n   atoll fleet source verify fleet --off",
+			Flags: hubFlags(
+				&cli.StringSliceFlag{Name: "keys", TakesFile: true, Usage: "`FILE` of public keys: allowed_signers, authorized_keys, .pub or armored OpenPGP"},
+				&cli.BoolFlag{Name: "off", Usage: "accept unsigned commits again"},
+			),
+			Action: func(c *cli.Context) error { return verifySource(c, s) },
+		}},
+	}
+}
+
+func sourceRow(source api.Source) []any {
+	signer := "not required"
+	if source.Spec.Verify != nil {
+		signer = cmp.Or(source.Status.SignedBy, "no listed key")
+	}
+	return []any{source.Name, source.Spec.Type, cmp.Or(source.Status.State, "-"), signer, wire.OneLine(source.Status.Message)}
+}
+
+func verifySource(c *cli.Context, s Streams) error {
+	name, err := oneArgument(c, "source")
+	if err != nil {
+		return err
+	}
+	paths := c.StringSlice("keys")
+	if c.Bool("off") == (len(paths) > 0) {
+		return argument.Wrong(remedy.Wrap(errors.New("give either --keys or --off"), "atoll fleet source verify %s --keys FILE", name))
+	}
+	var keys []byte
+	result := "Source " + name + " accepts unsigned commits."
+	if len(paths) > 0 {
+		var list *signers.List
+		if keys, list, err = readSigningKeys(paths); err != nil {
+			return err
+		}
+		result = fmt.Sprintf("Source %s keeps its present head, and accepts a new one only if it is signed by:\n  %s", name, strings.Join(list.Names(), "\n  "))
+	}
+	h, err := connectHub(c)
+	if err != nil {
+		return err
+	}
+	if err := h.SetSigningKeys(c.Context, name, keys); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(s.Out, result)
+	return err
+}
+
+// readSigningKeys joins key files. It parses them first, so that a private key never leaves this machine.
+func readSigningKeys(paths []string) ([]byte, *signers.List, error) {
+	var joined []byte
+	files := map[string][]byte{}
+	for _, path := range paths {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, nil, fmt.Errorf("read the keys: %w", err)
+		}
+		data, err := io.ReadAll(io.LimitReader(f, signers.MaxBytes+1))
+		if err = errors.Join(err, f.Close()); err != nil {
+			return nil, nil, fmt.Errorf("read the keys: %w", err)
+		}
+		if _, repeated := files[path]; !repeated {
+			files[path] = data
+			joined = append(append(joined, bytes.TrimPrefix(data, []byte("\ufeff"))...), '\n')
+		}
+	}
+	list, err := signers.Parse(files)
+	return joined, list, err
+}
