@@ -21,7 +21,16 @@ func recipientOf(c *cli.Context) (hubapi.Recipient, error) {
 	if err != nil {
 		return hubapi.Recipient{}, err
 	}
-	return h.SecretsRecipient(c.Context)
+	team := c.String("team")
+	r, err := h.SecretsRecipient(c.Context, team)
+	if err == nil && team != "" && r.Team != team { // an older hub answers with the platform's key
+		return hubapi.Recipient{}, remedy.Wrap(fmt.Errorf("the hub has no key for team %s", team), "upgrade the hub to 0.4 or later")
+	}
+	return r, err
+}
+
+func secretTeamFlag() cli.Flag {
+	return &cli.StringFlag{Name: "team", Usage: "use the key of this team (default: your only team, unless you may push to the fleet's repository)"}
 }
 
 func fleetSecret(s Streams) *cli.Command {
@@ -33,7 +42,7 @@ func fleetSecret(s Streams) *cli.Command {
 				Name:        "recipient",
 				Usage:       "print the public age keys of the hub and its regions, for use with sops",
 				Description: "Example:\n\n   sops encrypt --in-place --age $(atoll fleet secret recipient) --encrypted-regex '^(data|stringData)$' apps/pos/db.yaml",
-				Flags:       hubFlags(outputFlag(allFormats)),
+				Flags:       hubFlags(secretTeamFlag(), outputFlag(allFormats)),
 				Action: func(c *cli.Context) error {
 					r, err := recipientOf(c)
 					if err != nil {
@@ -52,6 +61,7 @@ func fleetSecret(s Streams) *cli.Command {
 				Description: "The file is replaced. With -, standard input is encrypted to standard output.\n" +
 					"Anyone who holds a recipient's private key can edit the result with sops.\n\nExamples:\n\n   atoll fleet secret encrypt apps/pos/db.yaml\n   kubectl create secret generic db --from-literal password=... --dry-run=client -o yaml | atoll fleet secret encrypt - > apps/pos/db.yaml",
 				Flags: hubFlags(
+					secretTeamFlag(),
 					&cli.StringSliceFlag{Name: "recipient", Usage: "additional public age key (age1...) that can decrypt the file; repeatable"},
 					&cli.StringFlag{Name: "encrypted-regex", Usage: "regular expression for the keys whose values are encrypted", Value: secrets.EncryptedKeys},
 				),
@@ -111,6 +121,10 @@ func encryptFile(c *cli.Context, s Streams, file string) error {
 	}
 	if err := writeFile(path, out, mode); err != nil {
 		return err
+	}
+	if r.Team != "" {
+		fmt.Fprintf(s.Err, "%s is encrypted for team %s\n", file, r.Team)
+		return nil
 	}
 	fmt.Fprintf(s.Err, "%s is encrypted\n", file)
 	return nil

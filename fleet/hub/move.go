@@ -33,7 +33,7 @@ func (p *parts) deliverable(ctx context.Context, b *wire.Bundle) error {
 		if !secrets.IsEncrypted(document) {
 			continue
 		}
-		if _, err := p.secretKeys.Open(document); err != nil {
+		if _, err := p.secretKeys.ForTeam(b.Team).Open(document); err != nil {
 			return fmt.Errorf("the hub cannot decrypt a secret: %w", err)
 		}
 	}

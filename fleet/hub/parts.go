@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/admit"
 	"github.com/atollhq/atoll/fleet/hub/internal/alerting"
@@ -41,6 +42,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/trail"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/hub/internal/why"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/render"
@@ -280,6 +282,9 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 		Backups: p.siteBackups.ServeSite, Recovery: func(w http.ResponseWriter, r *http.Request, site string) { p.recovery.ServeSite(w, r, site) },
 		SigningKeys: p.signingKeys, SecretKeys: p.secretKeys, RegionKeys: p.parent.Recipients, SiteCADir: h.paths.siteCA, Roots: roots,
 		KeyChange: change, DiskKeys: diskKeys, Gate: p.gate, StillValid: p.users.StillValid, Audit: p.audit.Record, Log: h.log,
+		Team: func(ctx context.Context, name string) (*api.Team, error) {
+			return kinds.Get[api.Team](ctx, p.objects, name)
+		},
 		Events: gateway.Events{
 			Reported: func(site string) {
 				p.counts.Touch()

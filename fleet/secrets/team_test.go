@@ -40,10 +40,11 @@ func TestATeamsKeysFollowARekey(t *testing.T) {
 	}
 }
 
-// Teams' repositories hold ciphertext for the derived key, so the derivation must never change.
-func TestTheDerivationOfATeamsKeyIsFixed(t *testing.T) {
+// The file is from sops 3.13. Teams' repositories hold such files, so the derivation must never change.
+func TestOpenWhatSopsEncryptedForATeam(t *testing.T) {
 	hub := checktest.Must(secrets.ParseKeyring(checktest.Must(os.ReadFile("testdata/key.txt"))))
-	if got := hub.ForTeam("loyalty").Recipient(); got != "age1v3nn7e8cpvwp3n443v9nxalawkpzj88zc79scfslvlsfmhck73lsze0j48" {
-		t.Errorf("the recipient is %s", got)
+	object := objects(t, checktest.Must(os.ReadFile("testdata/by-sops-for-loyalty.yaml")))[0]
+	if values, err := hub.ForTeam("loyalty").Open(object); err != nil || len(values) != 1 || values[0].Value != "hunter2" {
+		t.Errorf("opened %v: %v", values, err)
 	}
 }

@@ -67,6 +67,8 @@ type Identity struct {
 // Recipient is the response of GET /v1/secrets/recipient: the age recipient to which secrets are encrypted.
 type Recipient struct {
 	Recipient string `json:"recipient"`
+	// Team is the team that the keys belong to. It is empty for the platform's keys.
+	Team string `json:"team,omitempty"`
 	// Regions has the keys of the hub's regions, by name. That of a region which has never connected is empty.
 	Regions map[string]string `json:"regions,omitempty"`
 }

@@ -53,9 +53,14 @@ func (c *Client) AppSites(ctx context.Context, app string, states []string) ([]h
 	return items[hubapi.AppStatus](ctx, c, "/v1/apps/"+url.PathEscape(app)+"/sites?"+url.Values{"state": states}.Encode())
 }
 
-// SecretsRecipient returns the public key to which Secrets in Git are encrypted.
-func (c *Client) SecretsRecipient(ctx context.Context) (hubapi.Recipient, error) {
-	return call[hubapi.Recipient](ctx, c, http.MethodGet, "/v1/secrets/recipient", nil)
+// SecretsRecipient returns the public key to which Secrets in Git are encrypted. Without a team, the hub chooses by the
+// user's grants.
+func (c *Client) SecretsRecipient(ctx context.Context, team string) (hubapi.Recipient, error) {
+	path := "/v1/secrets/recipient"
+	if team != "" {
+		path += "?team=" + url.QueryEscape(team)
+	}
+	return call[hubapi.Recipient](ctx, c, http.MethodGet, path, nil)
 }
 
 // CreateEnrolToken creates a token with which sites enrol.

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"k8s.io/utils/lru"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
@@ -61,6 +62,7 @@ type Config struct {
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring
 	RegionKeys    func(context.Context) (map[string]string, error) // for secrets; may be nil
+	Team          func(ctx context.Context, name string) (*api.Team, error)
 	SiteCADir     string
 	Roots         []byte // the CAs that sites trust for the hub, in PEM
 	KeyChange     enrol.KeyChange

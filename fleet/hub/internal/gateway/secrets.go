@@ -75,11 +75,12 @@ func (v *vault) open(digest wire.Digest) (bundleSecrets, error) {
 		return bundleSecrets{}, err
 	}
 	var found bundleSecrets
+	keys := v.keys.ForTeam(b.Team)
 	for i, o := range secrets.Documents(b) {
 		if !secrets.IsEncrypted(o) {
 			continue
 		}
-		values, err := v.keys.Open(o)
+		values, err := keys.Open(o)
 		if err != nil {
 			return bundleSecrets{}, fmt.Errorf("object %d: %w", i+1, err)
 		}

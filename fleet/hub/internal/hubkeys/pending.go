@@ -95,13 +95,12 @@ func (f Fleet) pendingSecrets(ctx context.Context, newRing *secrets.Keyring) (al
 	bundles := history.BundlesOf(release)
 	for _, app := range slices.Sorted(maps.Keys(bundles)) {
 		for _, digest := range bundles[app] {
-			opens, err := f.opens(newRing, wire.Digest(digest))
+			opens, team, err := f.opens(newRing, wire.Digest(digest))
 			if err != nil {
 				return nil, fmt.Errorf("check the secrets of app %s in release %s: %w", app, release.Name, err)
 			}
 			if !opens {
-				all = append(all, hubapi.Pending{Kind: "app", Name: app, Why: "has a secret in " + release.Name + " that the new key cannot decrypt",
-					Remedy: "encrypt its secrets again with `atoll fleet secret encrypt` or `sops updatekeys`, and push"})
+				all = append(all, pendingApp(app, team, release.Name))
 				break
 			}
 		}
@@ -109,24 +108,35 @@ func (f Fleet) pendingSecrets(ctx context.Context, newRing *secrets.Keyring) (al
 	return all, nil
 }
 
-func (f Fleet) opens(ring *secrets.Keyring, digest wire.Digest) (bool, error) {
+func pendingApp(app, team, release string) hubapi.Pending {
+	key, flag := "the new key", ""
+	if team != "" {
+		key, flag = "the new key of team "+team, " --team "+team
+	}
+	return hubapi.Pending{Kind: "app", Name: app, Why: "has a secret in " + release + " that " + key + " cannot decrypt",
+		Remedy: "encrypt its secrets again with `atoll fleet secret encrypt" + flag + "` or `sops updatekeys`, and push"}
+}
+
+// opens reports whether the hub's ring opens a bundle's secrets. If not, team is the bundle's.
+func (f Fleet) opens(ring *secrets.Keyring, digest wire.Digest) (opens bool, team string, err error) {
 	data, err := f.Bundle(digest)
 	if err != nil {
-		return false, err
+		return false, "", err
 	}
 	bundle, err := secrets.InBundle(data)
 	if err != nil || bundle == nil {
-		return true, err
+		return true, "", err
 	}
+	ring = ring.ForTeam(bundle.Team)
 	for _, document := range secrets.Documents(bundle) {
 		if !secrets.IsEncrypted(document) {
 			continue
 		}
 		if _, closed := ring.Open(document); closed != nil {
-			return false, nil //nolint:nilerr // that is the answer
+			return false, bundle.Team, nil //nolint:nilerr // that is the answer
 		}
 	}
-	return true, nil
+	return true, "", nil
 }
 
 func each[T any](ctx context.Context, store *sites.Store, kind sites.Kind, visit func(T)) error {
