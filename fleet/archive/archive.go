@@ -26,6 +26,7 @@ import (
 
 	getter "github.com/hashicorp/go-getter/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -131,6 +132,9 @@ func (f *Fetcher) fetchOnce(ctx context.Context, address, checksum string, maxBy
 		return os.DirFS(final), nil
 	}
 	if err := f.fetch(ctx, source, final, maxBytes); err != nil {
+		if name := team.From(ctx); name != "" && remedy.Of(err) == "" {
+			err = remedy.Wrap(err, "check the address; a private host needs a host Secret at the hub whose key teams names %s", name)
+		}
 		return nil, fmt.Errorf("fetch %s: %w", address, err)
 	}
 	return os.DirFS(final), nil
@@ -144,7 +148,7 @@ func (f *Fetcher) FetchAtTimes(ctx context.Context, address, checksum string) (f
 
 // FetchWithin is FetchAtTimes with maxBytes in place of Limits.Download, unless maxBytes is zero.
 func (f *Fetcher) FetchWithin(ctx context.Context, address, checksum string, maxBytes int64) (fs.FS, error) {
-	key := fmt.Sprintf("%s %s %d", address, checksum, maxBytes)
+	key := fmt.Sprintf("%s %s %d %s", address, checksum, maxBytes, team.From(ctx)) // teams have different credentials
 	f.failedMu.Lock()
 	last := f.failed[key]
 	f.failedMu.Unlock()

@@ -25,7 +25,7 @@ func (f *Fetcher) Anonymous(dir string) *Fetcher {
 			}
 			all, err := f.cfg.Hosts(ctx)
 			for _, h := range all {
-				hosts = append(hosts, Host{Name: h.Name, CA: h.CA, PlainHTTP: h.PlainHTTP})
+				hosts = append(hosts, Host{Name: h.Name, CA: h.CA, PlainHTTP: h.PlainHTTP, Teams: h.Teams})
 			}
 			return hosts, err
 		},

@@ -66,6 +66,8 @@ type Config struct {
 	RegistryLogin auth.CredentialFunc
 	// SSHAgent lets SSH use the user's agent and known_hosts file for a host that has no key in Hosts.
 	SSHAgent bool
+	// Personal means that Hosts are the user's own, so they serve any team's files.
+	Personal bool
 	// Offline forbids all requests.
 	Offline bool
 }
@@ -125,12 +127,13 @@ func (f *Fetcher) get(ctx context.Context, it item) ([]byte, error) {
 	if data, ok := f.local(it); ok {
 		return data, nil
 	}
-	if err := f.backoff.pending(it.name); err != nil {
+	attempt := f.teamOf(ctx) + "/" + it.name // one team's wrong address or missing login says nothing about another's
+	if err := f.backoff.pending(attempt); err != nil {
 		return nil, err
 	}
 	data, err := f.fetch(ctx, it)
 	if ctx.Err() == nil { // a caller that gave up says nothing about the origin
-		f.backoff.record(it.name, err)
+		f.backoff.record(attempt, err)
 	}
 	return data, err
 }
@@ -168,7 +171,7 @@ func (f *Fetcher) fetch(ctx context.Context, it item) ([]byte, error) {
 	}
 	data, err := it.download(ctx)
 	if err != nil {
-		return nil, err
+		return nil, f.withTeamHint(ctx, err)
 	}
 	if !it.verify(data) {
 		return nil, remedy.Wrap(errors.New("the content does not match the digest in fleet.lock"),

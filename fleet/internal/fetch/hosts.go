@@ -29,6 +29,8 @@ type Host struct {
 	Images             bool   // the hub caches this registry's images for its sites
 	// Identity is a private SSH key in PEM form, and KnownHosts lists the host's public keys.
 	Identity, KnownHosts []byte
+	// Teams may use these settings besides the platform. AllTeams stands for every team.
+	Teams []string
 }
 
 // String keeps the credentials out of anything that prints a Host.
@@ -89,7 +91,7 @@ func (f *Fetcher) lookUp(ctx context.Context, name string) (host Host, configure
 			return Host{}, false, err
 		}
 		for _, h := range all {
-			if CanonicalHost(h.Name) == CanonicalHost(name) {
+			if CanonicalHost(h.Name) == CanonicalHost(name) && h.serves(f.teamOf(ctx)) {
 				return h, true, nil
 			}
 		}
@@ -161,7 +163,7 @@ func (t *policyTransport) prepare(r *http.Request) (*http.Transport, Host, error
 		roots.AppendCertsFromPEM(host.CA)
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
-	if (t.publicOnly || t.fetcher.isAnonymous()) && !configured {
+	if (t.publicOnly || t.fetcher.isAnonymous() || t.fetcher.teamOf(r.Context()) != "") && !configured {
 		err = t.fetcher.requirePublic(transport, r)
 	}
 	return transport, host, err

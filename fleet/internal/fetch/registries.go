@@ -47,7 +47,8 @@ func (f *Fetcher) Registries() *Registries {
 	return &Registries{fetcher: f, logins: map[string]cachedLogin{}}
 }
 
-// Client returns the client for a registry, or nil if the registry is not listed for images.
+// Client returns the client for a registry, or nil if the registry is not listed for images. Under a team's
+// context, a registry whose settings do not name the team is not listed, so the team reaches none of its cached tokens.
 func (r *Registries) Client(ctx context.Context, name string) (client *auth.Client, plainHTTP bool, err error) {
 	host, err := r.fetcher.host(ctx, name)
 	if err != nil || !host.Images {
@@ -83,6 +84,10 @@ func (f *Fetcher) requirePublic(transport *http.Transport, r *http.Request) erro
 		"if that is the registry's token service or storage, configure host %s %s", r.URL.Host, f.cfg.HostsHint)
 	if f.isAnonymous() {
 		refused = remedy.Wrap(fmt.Errorf("%s is not a configured host and has no public address", r.URL.Host),
+			"configure host %s %s", r.URL.Host, f.cfg.HostsHint)
+	}
+	if team := f.teamOf(r.Context()); team != "" {
+		refused = remedy.Wrap(fmt.Errorf("%s is not a configured host of team %s and has no public address", r.URL.Host, team),
 			"configure host %s %s", r.URL.Host, f.cfg.HostsHint)
 	}
 	if addr, err := netip.ParseAddr(r.URL.Hostname()); err == nil && !isPublic(addr) {

@@ -31,7 +31,7 @@ const (
 // Workstation returns the configuration for a person's computer or a CI job: a cache in the user's cache directory,
 // and credentials from atoll's hosts file, then from Helm's and Docker's files. The files are read on first use.
 func Workstation() Config {
-	cfg := Config{Dir: os.Getenv(envCacheDir), SSHAgent: true, RegistryLogin: registryLogin}
+	cfg := Config{Dir: os.Getenv(envCacheDir), SSHAgent: true, Personal: true, RegistryLogin: registryLogin}
 	if dir, err := os.UserCacheDir(); err == nil && cfg.Dir == "" {
 		cfg.Dir = filepath.Join(dir, "atoll", "sources")
 	}

@@ -2,11 +2,13 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/fetch"
@@ -78,9 +80,25 @@ func hostOf(data map[string][]byte) (fetch.Host, error) {
 			if host.Images, err = strconv.ParseBool(text); err != nil {
 				return host, fmt.Errorf("%s must be true or false", key)
 			}
+		case "teams":
+			var err error
+			if host.Teams, err = teamsOf(text); err != nil {
+				return host, err
+			}
 		default:
-			return host, fmt.Errorf("%q is not one of the keys host, username, password, credentialHelper, ca.crt, plainHTTP, images, identity and known_hosts", key)
+			return host, fmt.Errorf("%q is not one of the keys host, username, password, credentialHelper, ca.crt, plainHTTP, images, teams, identity and known_hosts", key)
 		}
 	}
 	return host, host.Validate()
+}
+
+// teamsOf accepts names that fleet.yaml does not declare, so that a Secret can come before its team and outlive it.
+func teamsOf(text string) ([]string, error) {
+	names := strings.Fields(strings.ReplaceAll(text, ",", " "))
+	for _, name := range names {
+		if name != fetch.AllTeams && len(validation.IsDNS1123Label(name)) > 0 {
+			return nil, errors.New("teams must be names of teams, separated by commas, or *")
+		}
+	}
+	return names, nil
 }
