@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
@@ -76,7 +78,8 @@ func (h *Hub) wireImages(p *parts) {
 func (h *Hub) registryRoutes(mux *http.ServeMux) {
 	p := h.parts
 	registry.Config{
-		Store: p.images, Authorize: authorizeImages(p.gate), Audit: p.audit.Record, Log: h.log.With("component", "registry"),
+		Store: p.images, Authorize: authorizeImages(p.gate), Teams: imageTeams(p.gate),
+		Audit: p.audit.Record, Log: h.log.With("component", "registry"),
 	}.Routes(mux, p.forward.ToLeader)
 }
 
@@ -90,9 +93,28 @@ func authorizeImages(gate *auth.Gate) func(r *http.Request, verb, repository str
 		if verb == registry.VerbLogin {
 			return who.GetName(), nil
 		}
+		// A TeamGrant covers the name TEAM, which stands for the repositories below it and must not open all blobs.
+		if gate.Scope(who).TeamRole(repository) != access.None {
+			repository = ""
+		}
 		if err = gate.May(r.Context(), who, verb, "images", repository); errors.Is(err, auth.ErrForbidden) {
 			err = fmt.Errorf("%w: %w", registry.ErrForbidden, err)
 		}
 		return who.GetName(), err
+	}
+}
+
+// imageTeams lets a team's viewers pull and list, and its operators push and delete too.
+func imageTeams(gate *auth.Gate) func(r *http.Request, verb string) []string {
+	return func(r *http.Request, verb string) []string {
+		who, err := gate.User(r)
+		if err != nil {
+			return nil
+		}
+		scope, needed := gate.Scope(who), access.Operator
+		if verb == registry.VerbPull || verb == registry.VerbList {
+			needed = access.Viewer
+		}
+		return slices.DeleteFunc(scope.Teams(), func(team string) bool { return scope.TeamRole(team) < needed })
 	}
 }

@@ -10,6 +10,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/atollhq/atoll/fleet/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -80,12 +81,15 @@ func (s *Store) PutManifest(ctx context.Context, name, version, contentType stri
 
 // keepChild checks that something that a manifest names is stored, and protects it from collection.
 func (r Repository) keepChild(ctx context.Context, child ocispec.Descriptor, ofIndex bool) error {
+	// Sites may read all that a released manifest leads to. So a team gets no exception for foreign layers, nor for
+	// entries of an index that were uploaded as plain blobs, whose own layers nobody has checked.
+	ofTeam := team.From(ctx) != ""
 	size, err := r.store.KeepBlob(ctx, child.Digest)
-	if err == nil && ofIndex && IsManifest(child.MediaType) {
+	if err == nil && ofIndex && (IsManifest(child.MediaType) || ofTeam) {
 		_, err = r.resolve(ctx, child.Digest.String())
 	}
 	switch {
-	case errors.Is(err, ErrNotFound) && !ofIndex && isForeign(child):
+	case errors.Is(err, ErrNotFound) && !ofIndex && isForeign(child) && !ofTeam:
 		return nil
 	case errors.Is(err, ErrNotFound):
 		return remedy.Wrap(fmt.Errorf("%w: %s has not been pushed", ErrIncomplete, child.Digest), "push the image again, with all its platforms")

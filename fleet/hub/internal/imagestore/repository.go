@@ -13,6 +13,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/atollhq/atoll/fleet/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -113,7 +114,7 @@ func (r Repository) resolve(ctx context.Context, version string) (Manifest, erro
 
 // manifest returns a manifest from the store, whichever repository it came by, or else from the upstream.
 func (r Repository) manifest(ctx context.Context, d digest.Digest) (Manifest, error) {
-	m, err := r.store.storedManifest(ctx, d)
+	m, err := r.visibleManifest(ctx, d)
 	if errors.Is(err, fs.ErrNotExist) && r.IsUpstream() {
 		return r.fetchManifest(ctx, d)
 	}
@@ -125,10 +126,21 @@ func (r Repository) OpenBlob(ctx context.Context, d digest.Digest) (Blob, error)
 	if err := errors.Join(checkDigest(d), r.store.Check(ctx)); err != nil {
 		return nil, err
 	}
+	// The registry lets no team name an upstream, and other callers take an upstream's digest from a manifest.
+	if !r.IsUpstream() {
+		if err := r.store.checkMark(ctx, owned, d); err != nil {
+			return nil, missing(err, "blob "+d.String())
+		}
+	}
 	for {
 		blob, err := r.store.backend.Open(ctx, blobKey(d))
 		if !errors.Is(err, fs.ErrNotExist) || !r.IsUpstream() {
 			return blob, missing(err, "blob "+d.String())
+		}
+		if team.From(ctx) != "" { // the download runs without the caller's context
+			if _, err := r.upstream(ctx); err != nil {
+				return nil, err
+			}
 		}
 		if blob, err = r.followDownload(ctx, d); !errors.Is(err, errOpenAgain) {
 			return blob, err

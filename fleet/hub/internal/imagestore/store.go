@@ -36,6 +36,8 @@ const (
 //	format.json                               the version of this layout
 //	blobs/DIGEST                              layers, configs and manifests
 //	derived/DIGEST/NAME                       what was computed from a blob
+//	derived/DIGEST/team-TEAM                  empty; the team may read the blob
+//	derived/DIGEST/fetched-TEAM               empty; an upstream has sent this manifest for the team
 //	repositories/NAME/tags/TAG                holds a manifest's digest
 //	repositories/NAME/manifests/DIGEST        empty; the repository has this manifest
 //	repositories/NAME/referrers/DIGEST/DIGEST empty; the second manifest has the first as its subject
@@ -182,7 +184,7 @@ func (s *Store) PutBlob(ctx context.Context, d digest.Digest, r io.Reader) error
 			return err
 		}
 		s.leases.hold(d, false)
-		return nil
+		return s.setMark(ctx, owned, d)
 	})
 }
 
@@ -206,6 +208,9 @@ func errMismatch(d digest.Digest) error {
 func (s *Store) KeepBlob(ctx context.Context, d digest.Digest) (size int64, err error) {
 	if err := errors.Join(checkDigest(d), s.Check(ctx)); err != nil {
 		return 0, err
+	}
+	if err := s.checkMark(ctx, owned, d); err != nil {
+		return 0, missing(err, "blob "+d.String())
 	}
 	// The first Stat keeps digests that do not exist out of the leases. Only the second is safe from a collection.
 	object, err := s.backend.Stat(ctx, blobKey(d))

@@ -4,7 +4,7 @@
 // Content is addressed by digest and shared by all repositories. Methods that take both an image reference and a digest
 // look in the store first, and use the reference only to find the upstream after a miss. So an image that a release
 // names stays readable after its tag is deleted, its upstream is no longer listed, or the hub gets another name.
-// The store does not authorize: its callers do.
+// The store does not authorize: its callers do. It only confines a team's context to that team's content; see team.go.
 package imagestore
 
 import (

@@ -104,6 +104,9 @@ func (u *Upload) Commit(ctx context.Context, d digest.Digest) error {
 		return err
 	}
 	u.store.leases.hold(d, false)
+	if err := u.store.setMark(ctx, owned, d); err != nil {
+		return err
+	}
 	return noSpace(u.store.backend.Put(ctx, blobKey(d), u.spool.file))
 }
 

@@ -21,6 +21,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/errcode"
 
 	"github.com/atollhq/atoll/fleet/internal/credhelper"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -134,9 +135,9 @@ func (s *Store) errTimeout() error {
 	return fmt.Errorf("it sent nothing for %s", s.cfg.UpstreamTimeout)
 }
 
-// shared runs one request for all callers that want the same key at the same time.
+// shared runs one request for all callers of one team that want the same key at the same time.
 func shared[T any](ctx context.Context, s *Store, key string, request func(context.Context) (T, error)) (value T, err error) {
-	done := s.requests.DoChan(key, func() (any, error) {
+	done := s.requests.DoChan(team.From(ctx)+" "+key, func() (any, error) {
 		// The first caller may leave while others still wait.
 		ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.cfg.UpstreamTimeout,
 			fmt.Errorf("it did not answer within %s", s.cfg.UpstreamTimeout))
@@ -185,7 +186,7 @@ func (r Repository) fetchTag(ctx context.Context, tag string) (digest.Digest, er
 
 func (r Repository) fetchManifest(ctx context.Context, d digest.Digest) (Manifest, error) {
 	return shared(ctx, r.store, r.manifestKey(d), func(ctx context.Context) (Manifest, error) {
-		m, err := r.store.storedManifest(ctx, d) // another request may have ended since the caller's miss
+		m, err := r.visibleManifest(ctx, d) // another request may have ended since the caller's miss
 		if err == nil {
 			return m, nil
 		}
@@ -205,6 +206,9 @@ func (r Repository) fetchManifest(ctx context.Context, d digest.Digest) (Manifes
 		})
 		if err == nil {
 			err = r.store.storeManifest(ctx, m)
+		}
+		if err == nil {
+			err = r.store.setMark(ctx, fetched, d)
 		}
 		if err != nil {
 			return Manifest{}, err

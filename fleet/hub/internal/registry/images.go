@@ -32,7 +32,8 @@ func (cfg Config) listImages(w http.ResponseWriter, r *http.Request) error {
 	if name == "" {
 		verb = VerbList
 	}
-	if _, err := cfg.authorize(r, verb, name); err != nil {
+	_, teams, err := cfg.authorize(r, verb, name)
+	if err != nil {
 		return err
 	}
 	tags, err := cfg.Store.ListTags(r.Context(), name)
@@ -41,6 +42,9 @@ func (cfg Config) listImages(w http.ResponseWriter, r *http.Request) error {
 	}
 	var images []imageapi.Image
 	for _, t := range tags {
+		if !reaches(teams, t.Repository) {
+			continue
+		}
 		images = append(images, imageapi.Image{
 			Repository: t.Repository, Tag: t.Name, Digest: t.Digest.String(), Pushed: t.Pushed.UTC(), Released: t.Released,
 		})
@@ -54,11 +58,11 @@ func (cfg Config) deleteImage(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		name, version, _ = strings.Cut(name, ":")
 	}
-	user, err := cfg.authorize(r, VerbDelete, name)
+	user, teams, err := cfg.authorize(r, VerbDelete, name)
 	if err != nil {
 		return err
 	}
-	if err := cfg.Store.Delete(r.Context(), name, version); errors.Is(err, imagestore.ErrInvalid) {
+	if err := cfg.Store.Delete(confined(r.Context(), teams, name), name, version); errors.Is(err, imagestore.ErrInvalid) {
 		return remedy.Instead(err, "name the image as REPOSITORY:TAG or REPOSITORY@DIGEST, without the hub's host")
 	} else if err != nil {
 		return err

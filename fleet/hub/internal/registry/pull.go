@@ -103,7 +103,7 @@ func (q *request) tags() error {
 func (q *request) catalog() error {
 	names, err := q.cfg.Store.Repositories(q.Context())
 	if err == nil {
-		names, err = q.page(names)
+		names, err = q.page(slices.DeleteFunc(names, func(name string) bool { return !reaches(q.teams, name) }))
 	}
 	if err != nil {
 		return err

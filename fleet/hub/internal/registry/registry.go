@@ -2,17 +2,22 @@
 // under /v1/images for `atoll fleet image`.
 //
 // Clients send a hub token as the password of basic authentication. Every request is authorized. Blobs are shared by
-// all repositories, so a mount is only a look-up in the store, and a blob cannot be deleted by a client.
+// all repositories, so a mount is only a look-up in the store, and a blob cannot be deleted by a client. A team's
+// users reach only the repositories below TEAM/, and only the blobs of those.
 package registry
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"regexp"
+	"slices"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Errors of Config.Authorize.
@@ -35,8 +40,10 @@ type Config struct {
 	Store *imagestore.Store
 	// Authorize returns the name of the request's user, also with ErrForbidden.
 	Authorize func(r *http.Request, verb, repository string) (user string, err error)
-	Audit     func(event, user string, facts ...any)
-	Log       *slog.Logger
+	// Teams returns the teams below whose names the request's user may use a verb that Authorize forbids. It may be nil.
+	Teams func(r *http.Request, verb string) []string
+	Audit func(event, user string, facts ...any)
+	Log   *slog.Logger
 }
 
 // request is an authorized request below /v2/.
@@ -45,6 +52,7 @@ type request struct {
 	cfg        Config
 	w          http.ResponseWriter
 	user       string
+	teams      []string // that the user is confined to; nil for a user whom Authorize allows
 	name       string
 	repository imagestore.Repository
 	last       string // the path's last element: a tag, a digest or an upload's ID
@@ -127,9 +135,10 @@ func (cfg Config) Handler() http.Handler {
 
 func (q *request) serve(kind string) (err error) {
 	end, known := endpointOf(q.Method, kind)
-	if q.user, err = q.cfg.authorize(q.Request, end.verb, q.name); err != nil {
+	if q.user, q.teams, err = q.cfg.authorize(q.Request, end.verb, q.name); err != nil {
 		return err
 	}
+	q.Request = q.WithContext(confined(q.Context(), q.teams, q.name))
 	switch {
 	case kind == "":
 		return protocolError{http.StatusNotFound, "UNSUPPORTED", "the registry protocol has no such path"}
@@ -149,10 +158,34 @@ func (q *request) serve(kind string) (err error) {
 	return end.serve(q)
 }
 
-func (cfg Config) authorize(r *http.Request, verb, name string) (user string, err error) {
+// authorize also returns the teams that the user is confined to, or nil.
+func (cfg Config) authorize(r *http.Request, verb, name string) (user string, teams []string, err error) {
 	name = name[:min(len(name), imagestore.MaxNameLength+1)] // not validated yet, and goes into the log
-	if user, err = cfg.Authorize(r, verb, name); errors.Is(err, ErrForbidden) {
-		cfg.Audit("image.refused", user, "verb", verb, "repository", name)
+	if user, err = cfg.Authorize(r, verb, name); !errors.Is(err, ErrForbidden) {
+		return user, nil, err
 	}
-	return user, err
+	if cfg.Teams != nil {
+		teams = cfg.Teams(r, verb)
+	}
+	if len(teams) > 0 {
+		if verb == VerbList || reaches(teams, name) {
+			return user, teams, nil
+		}
+		err = remedy.Instead(err, "use a repository below your team's name, such as %s/app", teams[0])
+	}
+	cfg.Audit("image.refused", user, "verb", verb, "repository", name)
+	return user, nil, err
+}
+
+// reaches reports whether a user whom authorize has confined to teams may use a repository.
+func reaches(teams []string, repository string) bool {
+	return teams == nil || slices.Contains(teams, imagestore.TeamOf(repository))
+}
+
+// confined makes the store hide the content of other teams and of the platform.
+func confined(ctx context.Context, teams []string, repository string) context.Context {
+	if teams == nil {
+		return ctx
+	}
+	return team.With(ctx, imagestore.TeamOf(repository))
 }
