@@ -1,9 +1,22 @@
 package team
 
 import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
+	"sync"
 
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/component-helpers/auth/rbac/validation"
+	psa "k8s.io/pod-security-admission/api"
+	psapolicy "k8s.io/pod-security-admission/policy"
+	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api"
 )
@@ -16,9 +29,167 @@ type Problem struct {
 
 // Check returns what a site would refuse of an object. Its namespace is set if its kind has one. Values that still hold
 // a ${variable} or ciphertext are left to the site.
-func Check(t *api.Team, o *unstructured.Unstructured) []Problem {
-	if !slices.Contains(t.Spec.Namespaces, o.GetNamespace()) {
-		return []Problem{{[]string{"metadata", "namespace"}, "is not a namespace of team " + t.Name, "use one of the team's namespaces"}}
+func Check(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
+	kind := o.GetKind()
+	if !Allows(o.GroupVersionKind().GroupKind()) {
+		return []Problem{{[]string{"kind"}, kind + " " + notForTeams, kindRemedy(kind)}}
 	}
-	return nil
+	if namespace := o.GetNamespace(); !slices.Contains(t.Spec.Namespaces, namespace) && !open(namespace) {
+		return []Problem{{[]string{"metadata", "namespace"}, "is not a namespace of team " + t.Name + has(t.Spec.Namespaces), "use one of those"}}
+	}
+	serviceType, _, _ := unstructured.NestedString(o.Object, "spec", "type")
+	for _, r := range rulesOf(t) {
+		if !r.covers(kind) || r.serviceType != "" && r.serviceType != serviceType {
+			continue
+		}
+		path := strings.Split(r.path, ".")
+		if path[0] == "pod" {
+			path = append(podPath(kind), path[1:]...)
+		}
+		for _, at := range r.violations(o.Object, nil, path) {
+			problems = append(problems, Problem{at, r.text, r.try})
+		}
+	}
+	return slices.Concat(problems, checkRole(o), checkPod(o))
+}
+
+func kindRemedy(kind string) string {
+	switch kind {
+	case "Namespace":
+		return "remove it: the site creates the team's namespaces"
+	case "ClusterRole", "ClusterRoleBinding":
+		return "use a Role and a RoleBinding; many charts have a value such as rbac.namespaced or rbac.create"
+	case "Endpoints", "EndpointSlice":
+		return "give the Service a selector"
+	case "Gateway":
+		return "attach a route to a Gateway of the platform, or use an Ingress"
+	}
+	return askPlatform
+}
+
+func podPath(kind string) []string {
+	switch kind {
+	case "Pod":
+		return nil
+	case "CronJob":
+		return []string{"spec", "jobTemplate", "spec", "template"}
+	}
+	return []string{"spec", "template"}
+}
+
+// open reports whether only the site knows a value.
+func open(value any) bool {
+	text, _ := value.(string)
+	return strings.Contains(text, "${") || strings.HasPrefix(text, "ENC[")
+}
+
+// violations returns the paths of the values that break the rule. node is the value at done, and rest leads on from it.
+func (r rule) violations(node any, done, rest []string) (found [][]string) {
+	below := func(key string) []string { return append(slices.Clone(done), key) }
+	fields, _ := node.(map[string]any)
+	switch {
+	case open(node):
+	case len(rest) > 0 && rest[0] == "*":
+		items, _ := node.([]any)
+		if r.required && len(items) == 0 {
+			return [][]string{done}
+		}
+		for i, item := range items {
+			found = append(found, r.violations(item, below(strconv.Itoa(i)), rest[1:])...)
+		}
+	case len(rest) > 0:
+		return r.violations(fields[rest[0]], below(rest[0]), rest[1:])
+	case r.keys != "":
+		for _, key := range slices.Sorted(maps.Keys(fields)) {
+			selected := matches(r.keys, key) && (r.except == "" || !matches(r.except, key))
+			if selected && (r.allow == "" || !open(fields[key]) && !r.accepts(fields[key])) {
+				found = append(found, below(key))
+			}
+		}
+	case !r.accepts(node):
+		return [][]string{done}
+	}
+	return found
+}
+
+func (r rule) accepts(value any) bool {
+	text := ""
+	if items, isList := value.([]any); value != nil && (!isList || len(items) > 0) {
+		text = fmt.Sprint(value)
+	}
+	if r.deny != "" {
+		return !matches(r.deny, text)
+	}
+	return matches(r.allow, text)
+}
+
+// patterns saves compiling a team's patterns for each of its objects.
+var patterns = lru.New(1024)
+
+func matches(pattern, text string) bool {
+	compiled, ok := patterns.Get(pattern)
+	if !ok {
+		compiled = regexp.MustCompile(whole(pattern)) // whatever comes from fleet.yaml is quoted
+		patterns.Add(pattern, compiled)
+	}
+	return compiled.(*regexp.Regexp).MatchString(text)
+}
+
+// checkRole predicts RBAC's refusal to let anybody grant more than they hold.
+func checkRole(o *unstructured.Unstructured) (problems []Problem) {
+	var role rbacv1.Role
+	if o.GetKind() != "Role" || !convert(o.Object, &role) {
+		return nil
+	}
+	for i, wanted := range role.Rules {
+		covered, missing := validation.Covers(rights(), []rbacv1.PolicyRule{wanted})
+		if !covered && len(missing[0].Resources) > 0 && !open(fmt.Sprint(missing[0])) {
+			text := fmt.Sprintf("grants %s on %s, which the team itself may not do", missing[0].Verbs[0], missing[0].Resources[0])
+			problems = append(problems, Problem{[]string{"rules", strconv.Itoa(i)}, text, askPlatform})
+		}
+	}
+	return problems
+}
+
+func checkPod(o *unstructured.Unstructured) []Problem {
+	if !(rule{kinds: podKinds}).covers(o.GetKind()) {
+		return nil
+	}
+	path := podPath(o.GetKind())
+	template, _, _ := unstructured.NestedFieldNoCopy(o.Object, path...)
+	var pod corev1.PodTemplateSpec
+	if !convert(template, &pod) { // a variable stands for a number or a boolean, or the schema check reports the field
+		return nil
+	}
+	for i, v := range pod.Spec.Volumes {
+		if v.VolumeSource == (corev1.VolumeSource{}) { // the API server's default
+			pod.Spec.Volumes[i].EmptyDir = &corev1.EmptyDirVolumeSource{}
+		}
+	}
+	detail := PodViolation(psa.LevelRestricted, &pod)
+	if detail == "" || open(detail) {
+		return nil
+	}
+	return []Problem{{append(path, "spec"), "breaks Pod Security restricted, which holds for teams: " + detail,
+		"give each container securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, " +
+			"seccompProfile: {type: RuntimeDefault}}, through the chart's values or a patch in app.yaml, and use nothing of the host"}}
+}
+
+var podSecurity = sync.OnceValues(func() (psapolicy.Evaluator, error) { return psapolicy.NewEvaluator(psapolicy.DefaultChecks(), nil) })
+
+// PodViolation says why Pod Security refuses a pod at a level, or returns "".
+func PodViolation(level psa.Level, pod *corev1.PodTemplateSpec) string {
+	evaluator, err := podSecurity()
+	if err != nil {
+		panic(fmt.Sprintf("upstream's own Pod Security checks are invalid: %v", err))
+	}
+	results := evaluator.EvaluatePod(psa.LevelVersion{Level: level, Version: psa.LatestVersion()}, &pod.ObjectMeta, &pod.Spec)
+	result := psapolicy.AggregateCheckResults(results)
+	return result.ForbiddenDetail()
+}
+
+// convert reads part of an object into one of Kubernetes' types, and reports whether it fits.
+func convert(from, into any) bool {
+	data, err := json.Marshal(from)
+	return err == nil && json.Unmarshal(data, into) == nil
 }

@@ -12,3 +12,7 @@ func Group(team, role string) string { return "atoll:team:" + team + ":" + role 
 
 // User returns the Kubernetes user that a site's agent impersonates for a team's apps.
 func User(team string) string { return "atoll:team:" + team }
+
+// AppGroup returns the group that the agent adds for one app. The group has no rights; it tells the admission policy
+// which objects were the app's while the app belonged to the platform.
+func AppGroup(app string) string { return "atoll:app:" + app }

@@ -1,0 +1,83 @@
+package team_test
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/yaml"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/team"
+)
+
+// The agent's tests compare Check with a real API server.
+
+func loyalty() *api.Team {
+	return &api.Team{ObjectMeta: metav1.ObjectMeta{Name: "loyalty"}, Spec: api.TeamSpec{
+		Namespaces: []string{"loyalty"}, Hosts: []string{"*.shop.example"}, Ports: []int32{8443},
+		Quota: map[string]string{"requests.cpu": "1", "limits.memory": "2Gi"},
+	}}
+}
+
+func TestGuardDependsOnBoundsOnly(t *testing.T) {
+	moved := loyalty()
+	moved.Spec.Sites, moved.Spec.Variables = "region=eu", []string{"currency"}
+	first, err := team.Guard(loyalty())
+	second, _ := team.Guard(moved)
+	if err != nil || !bytes.Equal(first, second) || bytes.Contains(first, []byte("${")) {
+		t.Fatalf("%v:\n%s", err, first)
+	}
+	if want := "default:\n      memory: 256Mi\n    defaultRequest:\n      cpu: 31m\n      memory: 64Mi\n"; !bytes.Contains(first, []byte(want)) {
+		t.Errorf("no defaults for containers in\n%s", first)
+	}
+	objects, _ := team.Objects(moved)
+	if got, err := team.Guarded(objects...); err != nil || !reflect.DeepEqual(got, loyalty()) {
+		t.Errorf("the guard is of %+v: %v", got, err)
+	}
+}
+
+func TestCheckNamesKeysAndLeavesVariablesToTheSite(t *testing.T) {
+	const service, ingress = "apiVersion: v1\nkind: Service\n", "apiVersion: networking.k8s.io/v1\nkind: Ingress\n"
+	for text, want := range map[string]string{
+		service + "spec: {type: LoadBalancer, ports: [{port: 8443}, {port: 80}]}": "spec.ports.1.port",
+		service + `spec: {type: LoadBalancer, ports: [{port: "${port}"}]}`:        "",
+		ingress + `spec: {rules: [{host: "${site}.example"}, {host: a.example}]}`: "spec.rules.1.host",
+		ingress + "spec: {}": "spec.rules",
+	} {
+		o := &unstructured.Unstructured{}
+		if err := yaml.Unmarshal([]byte(text), &o.Object); err != nil {
+			t.Fatal(err)
+		}
+		o.SetNamespace("loyalty")
+		var paths []string
+		for _, p := range team.Check(loyalty(), o) {
+			paths = append(paths, strings.Join(p.Path, "."))
+		}
+		if got := strings.Join(paths, " "); got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func FuzzCheck(f *testing.F) {
+	for _, kind := range []string{"batch/v1, kind: CronJob", "rbac.authorization.k8s.io/v1, kind: Role", "v1, kind: Pod"} {
+		f.Add(fmt.Sprintf("{apiVersion: %s, metadata: {namespace: loyalty}, spec: [1], rules: [{verbs: [x], nonResourceURLs: [/]}]}", kind))
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		o := &unstructured.Unstructured{}
+		if yaml.Unmarshal([]byte(text), &o.Object) != nil {
+			return
+		}
+		for _, p := range team.Check(loyalty(), o) {
+			if len(p.Path) == 0 || p.Text == "" || p.Try == "" {
+				t.Errorf("incomplete: %+v", p)
+			}
+		}
+		_, _ = team.Guarded(o.Object) // must not panic
+	})
+}
