@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/internal/contract/operation"
@@ -126,6 +127,7 @@ func (s *Site) observe(ctx context.Context) (state State, err error) {
 		return state, err
 	}
 	state.Nodes, state.Pods, state.Budgets = nodes.Items, pods.Items, budgets.Items
+	state.Budgets = slices.DeleteFunc(state.Budgets, func(b policyv1.PodDisruptionBudget) bool { return isTeams(ctx, api, b.Namespace) })
 	state.Volumes, err = s.Volumes(ctx)
 	return state, err
 }

@@ -78,6 +78,9 @@ func (d Drain) Step(ctx context.Context, before Baseline, force bool) (waiting s
 			err = pods.Delete(ctx, p.Name, *options)
 		} else {
 			err = pods.EvictV1(ctx, &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name}, DeleteOptions: options})
+			if err != nil && isTeams(ctx, d.api, p.Namespace) { // also when two budgets select the pod, which is another error
+				err = pods.Delete(ctx, p.Name, *options)
+			}
 		}
 		switch {
 		case apierrors.IsTooManyRequests(err):
