@@ -42,6 +42,9 @@ func Check(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
 		if !r.covers(kind) || r.serviceType != "" && r.serviceType != serviceType {
 			continue
 		}
+		if r.ownNamespace {
+			r.allow = "|" + regexp.QuoteMeta(o.GetNamespace())
+		}
 		path := strings.Split(r.path, ".")
 		if path[0] == "pod" {
 			path = append(podPath(kind), path[1:]...)

@@ -27,9 +27,8 @@ func PolicyName(team string) string { return "atoll-team-" + team }
 // policy judges only the requests of teams: of their apps, their users and their pods. Controllers create pods and claims
 // from templates that the policy has seen, and the platform's apps and a restore keep their rights.
 func policy(t *api.Team) *admissionv1.ValidatingAdmissionPolicy {
-	ofTeam := fmt.Sprintf(`request.userInfo.username.startsWith(%[1]q) || request.userInfo.?groups.orValue([]).exists(g, `+
-		`g.startsWith(%[1]q) || g == 'system:serviceaccounts:' + request.namespace || g.matches(%[2]q))`,
-		User(""), whole("system:serviceaccounts:("+oneOf(t.Spec.Namespaces)+")"))
+	ofTeam := fmt.Sprintf(`request.userInfo.username.startsWith(%[1]q) || `+
+		`request.userInfo.?groups.orValue([]).exists(g, g.startsWith(%[1]q) || g == 'system:serviceaccounts:' + request.namespace)`, User(""))
 	isProbe := fmt.Sprintf(`request.?name.orValue('') == %q`, ProbeName)
 	app := fmt.Sprintf(`variables.oldLabels[%q]`, labelApp)
 	validations := []admissionv1.Validation{
@@ -147,7 +146,7 @@ func (r rule) walk(at, old string, path []string) string {
 			entry += fmt.Sprintf(` || %s[?k] == %s[?k]`, old, at)
 		}
 		return fmt.Sprintf(`%s.orValue(dyn({})).all(k, %s || %s)`, at, entry, r.valid(at+".value()[k]"))
-	case r.allow+r.deny == "":
+	case r.allow+r.deny == "" && !r.ownNamespace:
 		condition = "!" + at + ".hasValue()"
 	default:
 		condition = r.valid(at + ".orValue(dyn(''))")
@@ -160,6 +159,8 @@ func (r rule) walk(at, old string, path []string) string {
 
 func (r rule) valid(value string) string {
 	switch {
+	case r.ownNamespace:
+		return fmt.Sprintf(`string(%s) in ['', request.namespace]`, value)
 	case r.allow != "":
 		return fmt.Sprintf(`string(%s).matches(%q)`, value, whole(r.allow))
 	case r.deny != "":

@@ -22,7 +22,9 @@ type rule struct {
 	serviceType string
 	// allow matches the valid values, and a missing one is "". Without allow and deny, no value is valid.
 	allow, deny string
-	required    bool // the list in path must have an item
+	// ownNamespace, in place of allow, accepts the object's namespace and no value.
+	ownNamespace bool
+	required     bool // the list in path must have an item
 	// kept lets an update keep a value that the site, a restore or the platform has set.
 	kept      bool
 	text, try string
@@ -47,7 +49,7 @@ const (
 )
 
 func rulesOf(t *api.Team) []rule {
-	return slices.Concat(serviceRules(t), hostRules(t), podRules(), objectRules(t))
+	return slices.Concat(serviceRules(t), hostRules(t), podRules(), objectRules())
 }
 
 func serviceRules(t *api.Team) []rule {
@@ -109,9 +111,10 @@ func podRules() []rule {
 		deny: `|node\.kubernetes\.io/unschedulable`, text: "would bring the pod back to a node that is drained", try: "name the taints to tolerate"})
 }
 
-func objectRules(t *api.Team) []rule {
+func objectRules() []rule {
 	const drain, budget = "would block a node's drain", "set maxUnavailable: 1"
-	const subject = "must be a ServiceAccount in a namespace of the team"
+	// A subject from elsewhere would keep its rights after the team has lost the namespace.
+	const subject = "must be a ServiceAccount in the binding's namespace"
 	const egress, noEgress = "would widen the team's isolation, because policies add up",
 		"keep only the Ingress part; most charts turn the policy off with the value networkPolicy.enabled: false"
 	rules := []rule{
@@ -120,7 +123,7 @@ func objectRules(t *api.Team) []rule {
 		{kinds: "PodDisruptionBudget", path: "spec.minAvailable", deny: "100%", text: drain, try: budget},
 		{kinds: "RoleBinding", path: "roleRef.kind", allow: "Role", text: "must be Role", try: "bind a Role of the app"},
 		{kinds: "RoleBinding", path: "subjects.*.kind", allow: "ServiceAccount", text: subject, try: "remove the subject"},
-		{kinds: "RoleBinding", path: "subjects.*.namespace", allow: "|" + oneOf(t.Spec.Namespaces), text: subject, try: "remove the subject"},
+		{kinds: "RoleBinding", path: "subjects.*.namespace", ownNamespace: true, text: subject, try: "remove the subject"},
 		{kinds: "VolumeSnapshot", path: "spec.source.volumeSnapshotContentName", text: notForTeams, try: "name a claim as the source"},
 	}
 	for _, claim := range [][2]string{{"PersistentVolumeClaim", ""}, {"StatefulSet", "spec.volumeClaimTemplates.*."}} {
