@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 // Label marks the objects outside namespaces that a host has created for a guest. Its value is the guest's name.
@@ -110,7 +111,9 @@ func Moves(o wire.Manifest) bool {
 	switch group := u.GroupVersionKind().Group; {
 	case System(u.GetNamespace()), u.GetKind() == "Namespace" && System(u.GetName()):
 		return false
-	case group == "atoll.dev", group == "admissionregistration.k8s.io", group == "apiregistration.k8s.io":
+	case group == "admissionregistration.k8s.io": // a team's policy concerns only the team's namespaces
+		return strings.HasPrefix(u.GetKind(), "ValidatingAdmissionPolicy") && strings.HasPrefix(u.GetName(), team.PolicyName(""))
+	case group == "atoll.dev", group == "apiregistration.k8s.io":
 		return false
 	case group == "":
 		return u.GetKind() != "PersistentVolume" && u.GetKind() != "Node"

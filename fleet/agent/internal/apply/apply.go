@@ -5,6 +5,7 @@ package apply
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/fluxcd/pkg/ssa"
@@ -20,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 // Objects brings objects into the cluster: definitions and namespaces first, then, when those can be used, the rest. Within each step all are
@@ -30,12 +32,16 @@ func Objects(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Un
 	if objects, err = withoutShared(ctx, c, objects); err != nil {
 		return did, err
 	}
+	if objects, err = withoutTeamNamespaces(ctx, c, objects, &did); err != nil {
+		return did, err
+	}
 	if err := installBuiltinCRDs(ctx, c, objects); err != nil {
 		return did, err
 	}
 	var first, rest []*unstructured.Unstructured
 	for _, o := range objects {
-		if ssautils.IsClusterDefinition(o) || ssautils.IsClassDefinition(o) {
+		// A team's dry run of a RoleBinding fails until the Role exists, because RBAC compares the Role with the team's rights.
+		if ssautils.IsClusterDefinition(o) || ssautils.IsClassDefinition(o) || c.Team != "" && o.GetKind() == "Role" {
 			first = append(first, o)
 		} else {
 			rest = append(rest, o)
@@ -115,6 +121,14 @@ func Namespace(ctx context.Context, c *cluster.Cluster, app string, wanted *wire
 		if c.Guest != nil && guest.System(name) {
 			return nil
 		}
+		if len(labels) > 0 {
+			if teams, err := isTeams(ctx, c, c.Guest.Namespace(name)); err != nil {
+				return fmt.Errorf("label namespace %s: %w", name, err)
+			} else if teams { // the team's pods would get the app's Pod Security level
+				labels = maps.Clone(labels)
+				maps.DeleteFunc(labels, func(key, _ string) bool { return team.NamespaceLabels(name)[key] != "" })
+			}
+		}
 		namespace := corev1apply.Namespace(c.Guest.Namespace(name)).WithLabels(labels)
 		if err := c.Client.Apply(ctx, namespace, client.ForceOwnership, client.FieldOwner(takeover.FieldManager+"/"+app)); err != nil {
 			return fmt.Errorf("create namespace %s: %w", name, err)
@@ -139,7 +153,7 @@ func Namespace(ctx context.Context, c *cluster.Cluster, app string, wanted *wire
 // withoutShared drops a guest's objects outside namespaces that the host has already, such as a PriorityClass. The guest
 // uses the host's, and marks the others as its own.
 func withoutShared(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Unstructured) (mine []*unstructured.Unstructured, err error) {
-	if c.Guest == nil {
+	if c.Guest == nil || c.Team != "" {
 		return objects, nil
 	}
 	c.Place(objects)

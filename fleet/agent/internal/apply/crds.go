@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/internal/mcs"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/internal/contract/gateway/crd"
 	snapshotcrd "github.com/atollhq/atoll/internal/contract/volume/crd"
 )
@@ -18,6 +19,11 @@ import (
 func installBuiltinCRDs(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Unstructured) error {
 	if c.Adopted {
 		return nil
+	}
+	if c.Team != "" { // the CRDs are atoll's own content
+		c, objects = c.Site(), slices.DeleteFunc(slices.Clone(objects), func(o *unstructured.Unstructured) bool {
+			return !team.Allows(o.GroupVersionKind().GroupKind())
+		})
 	}
 	if err := installGatewayCRDs(ctx, c, objects); err != nil {
 		return err

@@ -36,7 +36,7 @@ func keepClass(ctx context.Context, c *cluster.Cluster, wanted, live map[string]
 	for _, name := range []string{want, have} {
 		class := storagev1.StorageClass{}
 		if name != "" && name != volumeapi.ClassName {
-			if err := c.Client.Get(ctx, client.ObjectKey{Name: name}, &class); client.IgnoreNotFound(err) != nil {
+			if err := c.Site().Client.Get(ctx, client.ObjectKey{Name: name}, &class); client.IgnoreNotFound(err) != nil {
 				return false, err
 			}
 		}

@@ -26,7 +26,7 @@ type Cascade struct {
 
 // Cascade reads nothing until it is asked about an object that can have such dependents.
 func (c *Cluster) Cascade(guards wire.Guards) *Cascade {
-	return &Cascade{c: c, guards: guards, read: map[string]bool{}, takes: map[Ref]Ref{}}
+	return &Cascade{c: c.Site(), guards: guards, read: map[string]bool{}, takes: map[Ref]Ref{}}
 }
 
 // Takes returns a guarded object that deleting live would delete too, if there is one.

@@ -34,6 +34,8 @@ type Cluster struct {
 	HTTP     *http.Client
 	Guest    *guest.Map // nil for the site's own apps
 	Adopted  bool       // see wire.Versions.Adopted
+	Team     string     // that the clients impersonate; see As
+	site     *Cluster   // nil unless Team is set
 }
 
 const (
@@ -45,13 +47,18 @@ const (
 func Connect(cfg *rest.Config) (*Cluster, error) {
 	cfg = rest.CopyConfig(cfg)
 	cfg.QPS, cfg.Burst, cfg.UserAgent = 500, 1000, takeover.FieldManager // what bounds it is how many are asked at once
+	return connect(cfg, nil)
+}
+
+func connect(cfg *rest.Config, mapper meta.RESTMapper) (*Cluster, error) {
 	web, err := rest.HTTPClientFor(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the site's API: %w", err)
 	}
-	mapper, err := apiutil.NewDynamicRESTMapper(cfg, web)
-	if err != nil {
-		return nil, fmt.Errorf("connect to the site's API: %w", err)
+	if mapper == nil {
+		if mapper, err = apiutil.NewDynamicRESTMapper(cfg, web); err != nil {
+			return nil, fmt.Errorf("connect to the site's API: %w", err)
+		}
 	}
 	c, err := client.New(cfg, client.Options{HTTPClient: web, Mapper: mapper})
 	if err != nil {

@@ -121,7 +121,7 @@ func (c *Cluster) Autoscalers(ctx context.Context, workload Ref, replicas int64)
 	// KEDA deletes its HorizontalPodAutoscaler while a ScaledObject is paused, and goes on setting the replicas.
 	var keda unstructured.UnstructuredList
 	keda.SetGroupVersionKind(schema.GroupVersionKind{Group: "keda.sh", Version: "v1alpha1", Kind: "ScaledObjectList"})
-	err = c.Client.List(ctx, &keda, client.InNamespace(workload.Namespace))
+	err = c.Site().Client.List(ctx, &keda, client.InNamespace(workload.Namespace))
 	if err != nil && !meta.IsNoMatchError(err) && !apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("list KEDA's ScaledObjects: %w", err)
 	}

@@ -107,7 +107,7 @@ func routeProblem(ctx context.Context, c *cluster.Cluster, r *gatewayRoute) stri
 			continue // for example a Service in a mesh, whose controller need not write status
 		}
 		namespace := cmp.Or(string(ptr.Deref(ref.Namespace, "")), r.Namespace)
-		parent, err := c.Get(ctx, schema.FromAPIVersionAndKind(r.APIVersion, "Gateway"), namespace, string(ref.Name))
+		parent, err := c.Site().Get(ctx, schema.FromAPIVersionAndKind(r.APIVersion, "Gateway"), namespace, string(ref.Name))
 		var problem string
 		switch {
 		case err != nil:

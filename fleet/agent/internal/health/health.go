@@ -19,12 +19,14 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/expression"
 )
@@ -121,7 +123,7 @@ func inTime(v Verdict, late bool) Verdict {
 func OfObject(ctx context.Context, c *cluster.Cluster, r cluster.Ref) (v Verdict, pulls bool) {
 	o, err := c.Get(ctx, r.GVK(), r.Namespace, r.Name)
 	if err != nil {
-		return Verdict{wire.StateProgressing, fmt.Sprintf("%s cannot be read: %v", r, err)}, false
+		return Verdict{wire.StateProgressing, fmt.Sprintf("%s cannot be read: %s", r, message.Shorten(err))}, false
 	}
 	if o == nil {
 		return Verdict{wire.StateProgressing, fmt.Sprintf("%s is not there", r)}, false
@@ -204,6 +206,9 @@ func celHealth(ctx context.Context, c *cluster.Cluster, rule wire.CELRule) Verdi
 	}
 	name := rule.Kind + "/" + rule.Name
 	o, err := c.Get(ctx, gv.WithKind(rule.Kind), rule.Namespace, rule.Name)
+	if apierrors.IsForbidden(err) {
+		return Verdict{wire.StateProgressing, name + ": " + message.Shorten(err)}
+	}
 	if err != nil || o == nil {
 		return Verdict{wire.StateProgressing, fmt.Sprintf("%s is not there", name)}
 	}
@@ -242,7 +247,9 @@ const atAddress = time.Second
 func httpHealth(ctx context.Context, c *cluster.Cluster, rule wire.HTTPRule) Verdict {
 	name := fmt.Sprintf("http to %s/%s", rule.Namespace, rule.Service)
 	var service corev1.Service
-	if err := c.Client.Get(ctx, client.ObjectKey{Namespace: rule.Namespace, Name: rule.Service}, &service); err != nil {
+	if err := c.Client.Get(ctx, client.ObjectKey{Namespace: rule.Namespace, Name: rule.Service}, &service); apierrors.IsForbidden(err) {
+		return Verdict{wire.StateProgressing, name + ": " + message.Shorten(err)}
+	} else if err != nil {
 		return Verdict{wire.StateProgressing, name + ": there is no such Service"}
 	}
 	if net.ParseIP(service.Spec.ClusterIP) == nil {

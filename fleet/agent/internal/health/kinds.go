@@ -108,7 +108,7 @@ func ingressProblem(ctx context.Context, c *cluster.Cluster, ingress *unstructur
 		return "not served: " + why
 	}
 	var classes networkingv1.IngressClassList
-	if err := c.Client.List(ctx, &classes); err != nil {
+	if err := c.Site().Client.List(ctx, &classes); err != nil {
 		return "no address"
 	}
 	var names []string
@@ -152,7 +152,7 @@ func judgeClaim(ctx context.Context, c *cluster.Cluster, r cluster.Ref, claim *u
 	volume, _, _ := unstructured.NestedString(claim.Object, "spec", "volumeName")
 	if name != "" && volume == "" {
 		var class storagev1.StorageClass
-		err := c.Client.Get(ctx, client.ObjectKey{Name: name}, &class)
+		err := c.Site().Client.Get(ctx, client.ObjectKey{Name: name}, &class)
 		if apierrors.IsNotFound(err) {
 			v.Text = fmt.Sprintf("%s: this site has no StorageClass %s; leave storageClassName out to use the default class", r, name)
 			return v

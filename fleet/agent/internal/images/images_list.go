@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/staging"
 )
@@ -64,6 +65,9 @@ func (s *Sets) imagesOf(ctx context.Context, r wantedRelease) (*releaseImages, e
 	if rel == nil { // of a chart, this is the hub's preview
 		rel = fillLeniently(in)
 	}
+	if b.Team != "" {
+		images.incomplete = s.confine(rel, b.Team) || images.incomplete
+	}
 	for _, o := range rel.Objects {
 		images.add(b, o, nil)
 	}
@@ -76,6 +80,22 @@ func (s *Sets) imagesOf(ctx context.Context, r wantedRelease) (*releaseImages, e
 		}
 	}
 	return images, nil
+}
+
+// confine drops the objects that a team may not apply, and reports whether there were any. Those could name another
+// namespace's pull secrets, replace them, or have a binary downloaded.
+func (s *Sets) confine(rel *releases.Release, name string) (dropped bool) {
+	t, guest := releases.TeamOf(s.depot, name), s.worker.Cluster().Guest
+	refused := func(object wire.Manifest) bool {
+		o := unstructured.Unstructured{Object: object}
+		same := func(namespace string) bool { return guest.Namespace(namespace) == guest.Namespace(o.GetNamespace()) }
+		ok := t != nil && team.Allows(o.GroupVersionKind().GroupKind()) && slices.ContainsFunc(t.Spec.Namespaces, same)
+		dropped = dropped || !ok
+		return !ok
+	}
+	rel.Objects = slices.DeleteFunc(rel.Objects, refused)
+	rel.Hooks = slices.DeleteFunc(rel.Hooks, func(h wire.Hook) bool { return refused(h.Object) })
+	return dropped
 }
 
 // chartForImages returns a chart's output at this site without storing anything, or nil if there is none.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 // Join joins the parts of a status that are not empty.
@@ -15,7 +16,7 @@ func Join(parts ...string) string {
 
 // Shorten makes one line of an error of the API, without what only its authors want to read.
 func Shorten(err error) string {
-	text := err.Error()
+	text := team.Explain(err.Error())
 	for _, noise := range []string{" dry-run failed", "admission webhook ", "Internal error occurred: "} {
 		text = strings.ReplaceAll(text, noise, "")
 	}

@@ -13,12 +13,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/internal/exposition"
 )
 
@@ -45,7 +47,11 @@ func scrape(ctx context.Context, c *cluster.Cluster, q query) ([]reading, error)
 		return nil, fmt.Errorf("its pod selector is invalid: %w", err)
 	}
 	var list corev1.PodList
-	if c.Client.List(ctx, &list, client.InNamespace(q.rule.Namespace), client.MatchingLabelsSelector{Selector: selector}) != nil {
+	err = c.Client.List(ctx, &list, client.InNamespace(q.rule.Namespace), client.MatchingLabelsSelector{Selector: selector})
+	if apierrors.IsForbidden(err) {
+		return nil, errors.New(message.Shorten(err))
+	}
+	if err != nil {
 		return nil, errors.New("the site's API does not list the pods")
 	}
 	readings := make([]reading, len(list.Items))

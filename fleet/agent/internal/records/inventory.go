@@ -25,6 +25,17 @@ type Inventory struct {
 	// Removed means that the site no longer has the app, and Objects are what it has kept. An older agent ignores the
 	// field, and only drops the inventory, because its Guards keep everything.
 	Removed bool `json:"removed,omitempty"`
+	// Team is that of the last bundle.
+	Team string `json:"team,omitempty"`
+}
+
+// PassTo notes the team of a new bundle. Names of apps are free once they are unused, so a team does not inherit objects
+// that somebody else's app of that name was meant to keep: the team could prune them.
+func (inv *Inventory) PassTo(team string) {
+	if team != "" && team != inv.Team && inv.Guards.KeepOnRemoval {
+		inv.Objects = nil
+	}
+	inv.Team = team
 }
 
 const keyInventory = "inventory/"

@@ -41,6 +41,12 @@ func RenderChart(ctx context.Context, c *cluster.Cluster, in *Input, l *records.
 	if err != nil {
 		return nil, err
 	}
+	if c, err = c.As(in.Bundle.Team, in.App.Name); err != nil { // also when images are staged: lookup reads as the team
+		return nil, err
+	}
+	if err := checkChartNamespace(ctx, c, chart); err != nil {
+		return nil, err
+	}
 	record, secret, err := storedRecord(ctx, c, chart)
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/apply"
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
@@ -33,6 +34,7 @@ type Input struct {
 type Release struct {
 	Objects []wire.Manifest `json:"objects,omitempty"`
 	Hooks   []wire.Hook     `json:"hooks,omitempty"`
+	Team    string          `json:"team,omitempty"` // as in the bundle; set only for a stored release
 }
 
 // Unstructured returns copies, because applying changes them.
@@ -70,6 +72,13 @@ func (r *Release) Rules(c *cluster.Cluster, all []wire.HealthRule) []wire.Health
 
 // Of fills in variables and secrets. The indexes of hidden count the objects, then the hooks.
 func Of(c *cluster.Cluster, in *Input, objects []wire.Manifest, hooks []wire.Hook, hidden []secrets.Value) (*Release, error) {
+	guard, err := guestGuard(c, objects)
+	if err != nil {
+		return nil, err
+	}
+	if guard != nil {
+		objects = guard
+	}
 	all := wire.Bundle{App: in.Bundle.App, Variables: in.Bundle.Variables, Objects: slices.Clone(objects)}
 	if in.Bundle.Chart != nil { // the hub has pinned all other objects
 		all.Images = in.Bundle.Images
@@ -89,7 +98,9 @@ func Of(c *cluster.Cluster, in *Input, objects []wire.Manifest, hooks []wire.Hoo
 			rel.Objects = append(rel.Objects, o.Object)
 		}
 	}
-	adaptToHost(c, rel)
+	if guard == nil {
+		adaptToHost(c, rel)
+	}
 	return rel, nil
 }
 
@@ -166,6 +177,9 @@ func objectsOf(c *cluster.Cluster, b *wire.Bundle, given map[string]any, hidden 
 			labels = map[string]string{}
 		}
 		labels[takeover.LabelApp] = b.App
+		if c.Team != "" { // the admission policy lets a team change only the objects of apps that have this label
+			labels[api.LabelTeam] = c.Team
+		}
 		o.SetLabels(labels)
 		if err := apply.MarkRun(o); err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,6 +29,13 @@ const (
 	LabelReleaseOf = "fleet.atoll.dev/release-of"
 )
 
+// storedRelease keeps a team's release under a key that older binaries do not read. After a downgrade they would run its
+// deletion hooks with full rights.
+type storedRelease struct {
+	Release
+	OfTeam *Release `json:"ofTeam,omitempty"`
+}
+
 func SecretName(app, key string) string {
 	return "atoll.release." + app + "." + wire.Digest(key).Short()
 }
@@ -38,7 +46,7 @@ func recordName(c *wire.Chart) string { return "atoll.generated." + c.Namespace 
 // readSecret returns a Secret of the store; one that does not exist yet has no resource version.
 func readSecret(ctx context.Context, c *cluster.Cluster, name string, kind corev1.SecretType) (*corev1.Secret, error) {
 	s := &corev1.Secret{}
-	err := c.Client.Get(ctx, client.ObjectKey{Namespace: StoreNamespace(c), Name: name}, s)
+	err := c.Site().Client.Get(ctx, client.ObjectKey{Namespace: StoreNamespace(c), Name: name}, s)
 	switch {
 	case apierrors.IsNotFound(err):
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: StoreNamespace(c), Name: name}, Type: kind}, nil
@@ -57,9 +65,9 @@ func writeSecret(ctx context.Context, c *cluster.Cluster, s *corev1.Secret, data
 	}
 	s.Data = map[string][]byte{storedKey: data}
 	if s.ResourceVersion == "" {
-		err = c.Client.Create(ctx, s)
+		err = c.Site().Client.Create(ctx, s)
 	} else {
-		err = c.Client.Update(ctx, s)
+		err = c.Site().Client.Update(ctx, s)
 	}
 	if err != nil {
 		return fmt.Errorf("write Secret %s/%s: %w", s.Namespace, s.Name, err)
@@ -72,7 +80,11 @@ func storeRelease(ctx context.Context, c *cluster.Cluster, in *Input, rel *Relea
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(rel)
+	stored := storedRelease{Release: *rel}
+	if in.Bundle.Team != "" {
+		stored = storedRelease{OfTeam: &Release{Objects: rel.Objects, Hooks: rel.Hooks, Team: in.Bundle.Team}}
+	}
+	data, err := json.Marshal(stored)
 	if err == nil {
 		data, err = content.Compress(data, nil)
 	}
@@ -92,27 +104,28 @@ func Stored(ctx context.Context, c *cluster.Cluster, app, key string) (*Release,
 	if err != nil || s.ResourceVersion == "" {
 		return nil, err
 	}
-	var rel Release
+	var stored storedRelease
 	data, err := content.Decompress(s.Data[storedKey], nil, wire.MaxBundle)
-	if err != nil || wire.Unmarshal(data, &rel) != nil {
+	if err != nil || wire.Unmarshal(data, &stored) != nil {
 		return nil, fmt.Errorf("the Secret %s/%s is damaged: delete it, and the site renders the release again", s.Namespace, s.Name)
 	}
+	rel := cmp.Or(stored.OfTeam, &stored.Release)
 	for _, o := range rel.Objects {
 		cluster.PlainNumbers(o)
 	}
 	for _, h := range rel.Hooks {
 		cluster.PlainNumbers(h.Object)
 	}
-	return &rel, nil
+	return rel, nil
 }
 
 // Drop deletes the stored releases of an app but those with the given keys.
 func Drop(ctx context.Context, c *cluster.Cluster, app string, keep []string) error {
 	stored := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
-	err := c.Client.List(ctx, &stored, client.InNamespace(StoreNamespace(c)), client.MatchingLabels{LabelReleaseOf: app})
+	err := c.Site().Client.List(ctx, &stored, client.InNamespace(StoreNamespace(c)), client.MatchingLabels{LabelReleaseOf: app})
 	for _, s := range stored.Items {
 		if !slices.ContainsFunc(keep, func(key string) bool { return SecretName(app, key) == s.Name }) {
-			err = errors.Join(err, client.IgnoreNotFound(c.Client.Delete(ctx, &corev1.Secret{ObjectMeta: s.ObjectMeta})))
+			err = errors.Join(err, client.IgnoreNotFound(c.Site().Client.Delete(ctx, &corev1.Secret{ObjectMeta: s.ObjectMeta})))
 		}
 	}
 	if err != nil {

@@ -14,8 +14,10 @@ import (
 	"k8s.io/client-go/discovery"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -189,7 +191,11 @@ func cleaned(o *unstructured.Unstructured) wire.Manifest {
 	case is(o, "Namespace"):
 		delete(o.Object, "spec")
 		if delete(labels, corev1.LabelMetadataName); labels[labelApp] != "" {
-			labels, annotations = nil, nil
+			owner := labels[api.LabelTeam]
+			if labels, annotations = nil, nil; owner != "" { // a team's workloads from outside Git return before its guard
+				labels = team.NamespaceLabels(owner)
+				delete(labels, api.LabelTeam) // a guest's team has another name
+			}
 		}
 	case is(o, "Service") && field(o, "spec", "clusterIP") != corev1.ClusterIPNone:
 		drop("clusterIP", "clusterIPs", "ipFamilies", "healthCheckNodePort")

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -107,5 +108,13 @@ func Remove(ctx context.Context, c client.Client, s Scope, backedUp func(namespa
 	if err := c.DeleteAllOf(ctx, &rbacv1.ClusterRoleBinding{}, client.MatchingLabels{guest.Label: s.Guest.Site}); err != nil {
 		return nil, fmt.Errorf("delete the role bindings of %s: %w", s.Guest.Site, err)
 	}
-	return kept, nil
+	if len(kept) > 0 { // the policies of the guest's teams still have a job
+		return kept, nil
+	}
+	for _, kind := range []client.Object{&admissionv1.ValidatingAdmissionPolicyBinding{}, &admissionv1.ValidatingAdmissionPolicy{}} {
+		if err := c.DeleteAllOf(ctx, kind, client.MatchingLabels{guest.Label: s.Guest.Site}); err != nil {
+			return nil, fmt.Errorf("delete the admission policies of the teams of %s: %w", s.Guest.Site, err)
+		}
+	}
+	return nil, nil
 }

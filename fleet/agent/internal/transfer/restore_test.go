@@ -13,6 +13,16 @@ import (
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
 
+// A team may create a Deployment with privileged pods outside Git: Pod Security refuses only the pods.
+func TestNamespaceOfATeamReturnsRestricted(t *testing.T) {
+	o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Namespace"}}
+	o.SetLabels(map[string]string{labelApp: "team-loyalty", "fleet.atoll.dev/team": "loyalty"})
+	cleaned(o)
+	if got := o.GetLabels(); got["pod-security.kubernetes.io/enforce"] != "restricted" || got[labelApp] != "" {
+		t.Errorf("the labels are %v", got)
+	}
+}
+
 // cluster is a site that hosts oslo.
 const cluster = `
 {apiVersion: v1, kind: Namespace, metadata: {name: shop}}

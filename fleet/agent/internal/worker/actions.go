@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -31,7 +32,7 @@ func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why recor
 		return err
 	}
 	if !l.Exists() && len(b.Hooks) == 0 && b.Chart == nil && (b.Namespace == nil || len(b.Namespace.Labels) == 0) {
-		rel, err := releases.Of(w.c, in, b.Objects, nil, in.Hidden)
+		rel, err := releases.Of(s.c, in, b.Objects, nil, in.Hidden)
 		if err == nil {
 			err = apply.Namespace(ctx, w.c, name, b.Namespace, "")
 		}
@@ -47,7 +48,7 @@ func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why recor
 	if why == records.ToMaintain {
 		return w.applyObjects(ctx, in, rel, s)
 	}
-	r := &hookRun{l, name, rel.Hooks, b.Guards}
+	r := &hookRun{l, name, rel.Hooks, b.Guards, s.c}
 	if err := w.labelNamespace(ctx, r, b.Namespace); err != nil {
 		return err
 	}
@@ -83,28 +84,29 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	}
 	next := l.ActionFor(in.Key, why, inv)
 	if next == "" {
-		return releases.Load(ctx, w.c, in, l)
+		return releases.Load(ctx, s.c, in, l)
 	}
 	if next == records.ActionInstall && !l.Exists() {
-		if next, err = firstAction(ctx, w.c, in); err != nil {
+		if next, err = firstAction(ctx, s.c, in); err != nil {
 			return nil, err
 		}
 	}
-	if err := w.endRunningHook(ctx, l, s); err != nil {
+	if err := w.endRunningHook(ctx, in.App.Name, l, s); err != nil {
 		return nil, err
 	}
 	l.Begin(in.Key, next, time.Now())
 	l.Deadline = in.Bundle.Progress.Deadline
 	var rel *releases.Release
 	if next == records.ActionRollback { // to what ran, not to what the chart would give now
-		rel, err = releases.Load(ctx, w.c, in, l)
+		rel, err = releases.Load(ctx, s.c, in, l)
 	} else {
-		rel, err = releases.Make(ctx, w.c, in, l)
+		rel, err = releases.Make(ctx, s.c, in, l)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if revision == 0 || inv.Removed { // the next leader knows an app by its inventory, and has to clean up after its hooks
+		inv.PassTo(in.Bundle.Team)
 		inv.Guards, inv.Epoch = in.Bundle.Guards, w.epoch
 		if _, err := records.WriteInventory(ctx, w.cfg.KV, inv, revision); err != nil {
 			return nil, err
@@ -124,12 +126,12 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 
 // endRunningHook lets the hook of an overtaken action finish: a migration must not be cut off because somebody pushed again.
 // A hook that is in trouble, or past its deadline, is deleted.
-func (w *Worker) endRunningHook(ctx context.Context, l *records.Lifecycle, s *appState) error {
+func (w *Worker) endRunningHook(ctx context.Context, app string, l *records.Lifecycle, s *appState) error {
 	if l.Running == nil {
 		return nil
 	}
 	live, err := w.c.Get(ctx, l.Running.GVK(), l.Running.Namespace, l.Running.Name)
-	if err != nil || live == nil {
+	if err != nil || !isOf(app, live) {
 		return err
 	}
 	v, _ := hookState(ctx, w.c, live)
@@ -143,11 +145,16 @@ func (w *Worker) endRunningHook(ctx context.Context, l *records.Lifecycle, s *ap
 	return deleteObject(ctx, w.c, live)
 }
 
+// isOf reports whether an object exists and is an app's. A recorded hook may have been refused because its name was taken.
+func isOf(app string, live *unstructured.Unstructured) bool {
+	return live != nil && live.GetLabels()[takeover.LabelApp] == app
+}
+
 func (w *Worker) preHooks(ctx context.Context, r *hookRun, rel *releases.Release, s *appState) error {
 	hooks := wire.HooksAt(r.hooks, r.Event())
 	if r.Action == records.ActionInstall && r.Next == 0 && len(hooks) > 0 { // Helm installs crds/ before the first hook
 		definitions := slices.DeleteFunc(rel.Unstructured(), func(o *unstructured.Unstructured) bool { return !ssautils.IsClusterDefinition(o) })
-		if _, err := apply.Objects(ctx, w.c, definitions, apply.Policy{Guards: r.guards}); err != nil {
+		if _, err := apply.Objects(ctx, r.c, definitions, apply.Policy{Guards: r.guards}); err != nil {
 			return err
 		}
 	}
@@ -213,7 +220,13 @@ func (w *Worker) dropStaleJobs(ctx context.Context, r *hookRun) error {
 	for _, created := range r.Created {
 		if !runsToEnd(created.Object()) || slices.ContainsFunc(current, created.Is) {
 			kept = append(kept, created)
-		} else if err := deleteHook(ctx, w.c, created.Object(), r.guards); err != nil {
+			continue
+		}
+		live, err := w.c.Get(ctx, created.GVK(), created.Namespace, created.Name)
+		if err == nil && isOf(r.app, live) {
+			err = deleteHook(ctx, w.c, live, r.guards)
+		}
+		if err != nil {
 			return err
 		}
 	}

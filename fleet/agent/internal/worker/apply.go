@@ -39,6 +39,9 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 		s.started.Store(false)
 		s.stalled.Store(false)
 	}
+	if err := w.actFor(ctx, b, s); err != nil {
+		return err
+	}
 	err = w.applyRelease(ctx, in, why, s)
 	return releases.Redacted(err, in.Hidden)
 }
@@ -62,10 +65,14 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		now = append(now, cluster.RefOf(o))
 	}
 	old := inv
-	old.Objects = rel.WithoutHooks(w.c, slices.Clone(inv.Objects), now)
+	old.PassTo(b.Team)
+	old.Objects = rel.WithoutHooks(w.c, slices.Clone(old.Objects), now)
 	write := inv.Want != key || inv.Epoch != w.epoch || len(inv.Objects) != len(now)
 	if write {
-		inv = records.Inventory{App: a.Name, Objects: cluster.Union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch}
+		if err := checkReach(ctx, s.c, objects...); err != nil {
+			return err
+		}
+		inv = records.Inventory{App: a.Name, Objects: cluster.Union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
 		if old.Want == key { // nothing else takes its place
 			inv.Bundle, inv.Want = old.Bundle, old.Want
 		}
@@ -77,14 +84,18 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	clear(s.dirty)
 	s.reads = foreignReads(b, objects) // before their configuration is read, so that no change is missed
 	s.mu.Unlock()
-	changedConfig, err := apply.MarkChanges(ctx, w.c, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed)
+	changedConfig, err := apply.MarkChanges(ctx, s.c, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed)
 	if err != nil {
 		return err
 	}
-	if err := apply.StampWorkloads(ctx, w.c, objects, b.KeepPods); err != nil {
+	if err := apply.StampWorkloads(ctx, s.c, objects, b.KeepPods); err != nil {
 		return err
 	}
-	if err := apply.KeepRunningImages(ctx, w.c, objects, b.Images); err != nil {
+	if err := apply.KeepRunningImages(ctx, s.c, objects, b.Images); err != nil {
+		return err
+	}
+	remarks, err := w.prepareGuard(ctx, rel, objects, s)
+	if err != nil {
 		return err
 	}
 	for _, o := range objects {
@@ -92,7 +103,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	}
 	w.watch.Follow(a.Name, now)
 	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, w.withFailedGuards(b.Guards, s), s.trial)
-	did, err := apply.Objects(ctx, w.c, objects, apply.Policy{Guards: guards, Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
+	did, err := apply.Objects(ctx, s.c, objects, apply.Policy{Guards: guards, Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 		if p.held != "" {
 			return nil, err
@@ -122,7 +133,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		return err
 	}
 	if write {
-		inv = records.Inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.keep, later), Guards: b.Guards, Epoch: w.epoch}
+		inv = records.Inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.keep, later), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
 		if p.held != "" {
 			inv.Objects = cluster.Union(old.Objects, now)
 		}
@@ -137,7 +148,10 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		w.log.Info("app applied", "app", a.Name, "objects", len(now), "changed", len(did.Changed), "deleted", len(p.delete))
 		s.at = time.Now()
 	}
-	s.alone, s.remarks, s.guards = did.Alone, did.Remarks, b.Guards
+	s.alone, s.remarks, s.guards = did.Alone, append(remarks, did.Remarks...), b.Guards
+	if s.isGuard && old.Want != key {
+		w.reapplyOthers(a.Name)
+	}
 	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, rel.Rules(w.c, b.Health), in.Hidden
 	return nil
 }
@@ -188,7 +202,11 @@ func (w *Worker) putRight(ctx context.Context, app string, s *appState) error {
 	if err := records.Fence(ctx, w.cfg.KV, app, w.epoch); err != nil {
 		return err
 	}
-	did, err := apply.Objects(ctx, w.c, objects, apply.Policy{Guards: s.guards})
+	var did apply.Result
+	err := apply.AwaitTeam(ctx, s.c)
+	if err == nil {
+		did, err = apply.Objects(ctx, s.c, objects, apply.Policy{Guards: s.guards})
+	}
 	if err != nil {
 		s.mu.Lock()
 		for r := range dirty {

@@ -44,6 +44,7 @@ type hookRun struct {
 	app    string
 	hooks  []wire.Hook // with their variables and secrets in place
 	guards wire.Guards
+	c      *cluster.Cluster // with the rights of the hooks' author
 }
 
 // hookClock measures how long this server has waited for one hook. The time in which its image is pulled does not count.
@@ -77,12 +78,15 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 	for r.Next < len(hooks) {
 		o := w.hookObject(r, hooks[r.Next])
 		if created := cluster.RefOf(o); r.Running == nil || *r.Running != created {
+			if err := checkReach(ctx, r.c, o); err != nil {
+				return fmt.Errorf("%s hook %w", r.Event(), err)
+			}
 			r.Running, r.Created = &created, cluster.Union(r.Created, []cluster.Ref{created})
 			if err := r.Write(ctx, w.cfg.KV, r.app, w.epoch); err != nil {
 				return err
 			}
 		}
-		v, pulls := stepHook(ctx, w.c, o, hooks[r.Next], r)
+		v, pulls := stepHook(ctx, r.c, o, hooks[r.Next], r)
 		limit := health.Deadline(wire.Progress{Deadline: r.Deadline})
 		late := s.hookClock.spent(fmt.Sprint(r.RunID(), r.Next), pulls || s.disturbance != "", time.Now()) > limit
 		text := fmt.Sprintf("%s hook %s", r.Event(), v.Text)
@@ -128,9 +132,9 @@ func (w *Worker) hookFailed(ctx context.Context, r *hookRun, hooks []wire.Hook, 
 		return err
 	}
 	w.log.Warn("hook failed", "app", r.app, "event", earlier.Event(), "hook", cluster.RefOf(failed).String())
-	err := w.deleteSucceeded(ctx, &hookRun{&earlier, r.app, r.hooks, r.guards}, hooks[:earlier.Next])
+	err := w.deleteSucceeded(ctx, &hookRun{&earlier, r.app, r.hooks, r.guards, r.c}, hooks[:earlier.Next])
 	if remove && err == nil {
-		err = deleteHook(ctx, w.c, failed, r.guards)
+		err = deleteHook(ctx, r.c, failed, r.guards)
 	}
 	if err != nil {
 		w.log.Warn("hook objects not deleted", "app", r.app, "err", err)
@@ -147,7 +151,7 @@ func (w *Worker) deleteSucceeded(ctx context.Context, r *hookRun, hooks []wire.H
 		if !h.Deletes(wire.HookSucceeded) {
 			continue
 		}
-		if err := deleteHook(ctx, w.c, w.hookObject(r, h), r.guards); err != nil {
+		if err := deleteHook(ctx, r.c, w.hookObject(r, h), r.guards); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ func (w *Worker) rollHookReaders(ctx context.Context, r *hookRun, s *appState) (
 	var changed []cluster.Ref
 	for _, h := range r.lastingConfigs() {
 		config := cluster.RefOf(w.hookObject(r, h))
-		live, err := w.c.Get(ctx, config.GVK(), config.Namespace, config.Name)
+		live, err := r.c.Get(ctx, config.GVK(), config.Namespace, config.Name)
 		if err != nil {
 			return false, err
 		}
@@ -61,7 +61,7 @@ func (w *Worker) restoreHookConfigs(ctx context.Context, r *hookRun) error {
 			continue
 		}
 		o := w.hookObject(r, h)
-		live, err := w.c.Get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
+		live, err := r.c.Get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
 		if err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func (w *Worker) restoreHookConfigs(ctx context.Context, r *hookRun) error {
 		case live == nil && !slices.ContainsFunc(r.Created, cluster.RefOf(o).Is): // the hook has never run
 		case live != nil && (!apply.DataDiffers(o, live) || slices.ContainsFunc(live.GetManagedFields(), byOthers)):
 		default:
-			if v, _ := stepHook(ctx, w.c, o, h, r); v.State != wire.StateHealthy {
+			if v, _ := stepHook(ctx, r.c, o, h, r); v.State != wire.StateHealthy {
 				return fmt.Errorf("restore the hook %s", v.Text)
 			}
 		}

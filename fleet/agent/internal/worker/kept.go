@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/apply"
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/retention"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
@@ -26,6 +27,10 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 	undone := w.undoing(app)
 	if undone != nil {
 		guards, removed = rollbackGuards(), false
+	}
+	guardOf := guardedTeam(app, old)
+	if guardOf != "" { // a revocation is never held, and never deletes a namespace
+		guards.AllowDelete, guards.MaxDeletePercent = nil, 100
 	}
 	p = plan(mine, now, guards, removed)
 	left := slices.Concat(p.keep, p.delete)
@@ -48,11 +53,15 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 	p.keep = nil
 	var kept, leaving []wire.Manifest
 	var candidates, doomed []cluster.Ref
-	cascade := w.c.Cascade(guards)
+	cascade, strict, owner := w.c.Cascade(guards), w.c.Cascade(wire.Guards{}), w.clientOf(app).Team
 	for i, r := range left {
 		stays := i < guarded || cluster.Marked(cluster.NeverDeleted, live[i]) || cluster.Marked(cluster.LeftAlone, live[i])
+		dependents := cascade
+		if owner != "" && live[i].GetLabels()[api.LabelTeam] != owner { // a team's allowDelete covers only what the team has applied
+			dependents, stays = strict, stays || wire.Guards{}.Keeps(r.Wire(), false) != ""
+		}
 		if exists[i] && !stays {
-			if _, stays, err = cascade.Takes(ctx, live[i]); err != nil {
+			if _, stays, err = dependents.Takes(ctx, live[i]); err != nil {
 				return p, nil, err
 			}
 		}
@@ -84,7 +93,10 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		}
 	}
 	p.held = guards.Holds(len(p.delete), len(mine), removed)
-	return p, later, nil
+	if p.guardOf = guardOf; guardOf != "" {
+		err = w.keepLimits(app, &p)
+	}
+	return p, later, err
 }
 
 // containsAny reports whether deleting a Namespace or a CustomResourceDefinition would delete one of the objects too.

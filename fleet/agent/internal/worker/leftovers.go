@@ -21,7 +21,7 @@ func (w *Worker) storeLeftovers(ctx context.Context, inv records.Inventory, revi
 	if inv.Removed && inv.Guards.KeepOnRemoval && len(kept) == len(inv.Objects) {
 		return nil
 	}
-	inv = records.Inventory{App: inv.App, Objects: kept, Guards: wire.Guards{KeepOnRemoval: true}, Epoch: w.epoch, Removed: true}
+	inv = records.Inventory{App: inv.App, Objects: kept, Guards: wire.Guards{KeepOnRemoval: true}, Epoch: w.epoch, Removed: true, Team: inv.Team}
 	_, err := records.WriteInventory(ctx, w.cfg.KV, inv, revision)
 	return err
 }

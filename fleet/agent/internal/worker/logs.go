@@ -44,7 +44,7 @@ func (w *Worker) keepsLogs() bool { return w.cfg.KeepLogs && w.Guest == nil }
 func (w *Worker) keepLog(ctx context.Context, a wire.App, s *appState) {
 	if key := a.Key(); w.keepsLogs() && (s.logs.key != key || time.Since(s.logs.at) > logPause) {
 		s.logs.key, s.logs.at = key, time.Now()
-		w.storeLog(ctx, a.Name, key, a.Bundle, w.excerpt(ctx, s.objects, health.Restarted))
+		w.storeLog(ctx, a.Name, key, a.Bundle, w.excerpt(ctx, w.clientOf(a.Name), s.objects, health.Restarted))
 	}
 }
 
@@ -55,7 +55,7 @@ func (w *Worker) noteHookLog(ctx context.Context, r *hookRun, hook cluster.Ref, 
 		return
 	}
 	run := fmt.Sprint(r.RunID(), r.Next)
-	if e := w.excerpt(ctx, []cluster.Ref{hook}, least); len(e.Lines) > 0 || s.logs.run != run {
+	if e := w.excerpt(ctx, r.c, []cluster.Ref{hook}, least); len(e.Lines) > 0 || s.logs.run != run {
 		s.logs.run, s.logs.hook = run, e
 	}
 }
@@ -88,12 +88,20 @@ func (w *Worker) KeepTradeLogs(ctx context.Context, changes []records.Probation)
 	for _, c := range changes {
 		changed = append(changed, c.App)
 	}
-	e := w.excerpt(ctx, w.objectsOf(ctx, changed), health.Restarted)
+	e := w.excerpt(ctx, w.c, w.objectsOf(ctx, changed), health.Restarted)
 	if all, err := records.Inventories(ctx, w.cfg.KV); err == nil && e.Container == "" {
-		e = w.excerpt(ctx, w.objectsOf(ctx, all), health.Restarted)
+		e = w.excerpt(ctx, w.c, w.objectsOf(ctx, all), health.Restarted)
 	}
 	for _, c := range changes {
-		w.storeLog(ctx, c.App, c.Key, c.Bundle, e)
+		log := e
+		if b, err := w.depot.Bundle(c.Bundle); err == nil && b.Team != "" { // a team's users must not get another app's log
+			as, err := w.c.As(b.Team, c.App)
+			if err != nil {
+				continue
+			}
+			log = w.excerpt(ctx, as, w.objectsOf(ctx, []string{c.App}), health.Restarted)
+		}
+		w.storeLog(ctx, c.App, c.Key, c.Bundle, log)
 	}
 }
 
@@ -116,17 +124,17 @@ func (w *Worker) storeLog(ctx context.Context, app, key string, bundle wire.Dige
 }
 
 // excerpt reads the log of the container with the clearest fault, if that is at least least.
-func (w *Worker) excerpt(ctx context.Context, refs []cluster.Ref, least health.Fault) failurelog.Excerpt {
+func (w *Worker) excerpt(ctx context.Context, as *cluster.Cluster, refs []cluster.Ref, least health.Fault) failurelog.Excerpt {
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
-	c, now := health.FindCulprit(ctx, w.c, refs), time.Now().UTC().Truncate(time.Second)
+	c, now := health.FindCulprit(ctx, as, refs), time.Now().UTC().Truncate(time.Second)
 	if c.Fault < least {
 		return failurelog.Excerpt{At: now, Missing: "the site found no container that had started and failed"}
 	}
-	log, err := readLog(ctx, w.c, c)
+	log, err := readLog(ctx, as, c)
 	if err != nil { // the kubelet may have restarted the container meanwhile
 		c.Previous = !c.Previous
-		if other, otherErr := readLog(ctx, w.c, c); otherErr == nil {
+		if other, otherErr := readLog(ctx, as, c); otherErr == nil {
 			log, err = other, nil
 		}
 	}

@@ -31,7 +31,11 @@ func (w *Worker) prune(ctx context.Context, app string, p *pruning, s *appState)
 	if err := apply.Delete(ctx, w.c, app, p.delete); err != nil {
 		return fmt.Errorf("delete what left the app: %w", err)
 	}
-	return nil
+	if p.guardOf == "" {
+		return nil
+	}
+	defer w.reapplyOthers(app)
+	return w.releaseNamespaces(ctx, p.guardOf, p.delete)
 }
 
 // remove takes away an app that the site should no longer have.
@@ -48,6 +52,17 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 	}
 	if err == nil { // a record of a newer format must not be deleted either
 		_, err = records.ReadTrial(ctx, w.cfg.KV, name)
+	}
+	if err == nil {
+		s.c, err = w.c.As(inv.Team, name)
+	}
+	if err == nil {
+		var user string
+		if user, err = w.guardUser(ctx, inv); err == nil && user != "" {
+			w.states.Set(wire.AppStatus{Name: name, State: wire.StateWaiting, Text: "removed as soon as the app " + user + " has left the team"})
+			w.queue.AddAfter(name, w.cfg.Pace.Health)
+			return
+		}
 	}
 	if s.undoes = nil; err == nil && !inv.Removed {
 		err = w.noteReturn(ctx, name, "", s)
@@ -145,8 +160,14 @@ func (w *Worker) handOver(ctx context.Context, app string, old, now []cluster.Re
 	return mine, later, nil
 }
 
-// heldByOthers are the objects of all wanted apps but one, those of releases that wait included.
+// heldByOthers are the objects of all wanted apps but one, those of releases that wait included. Another team's apps
+// do not count: by naming an object, a team could keep it from being pruned.
 func (w *Worker) heldByOthers(app string) (map[cluster.Ref]bool, error) {
+	own := w.clientOf(app).Team
+	return w.heldBy(app, func(b *wire.Bundle) bool { return b.Team == "" || w.c.TeamName(b.Team) == own })
+}
+
+func (w *Worker) heldBy(app string, counts func(*wire.Bundle) bool) (map[cluster.Ref]bool, error) {
 	held := map[cluster.Ref]bool{}
 	want := w.depot.Current()
 	if want == nil {
@@ -168,6 +189,9 @@ func (w *Worker) heldByOthers(app string) (map[cluster.Ref]bool, error) {
 		if err != nil {
 			return nil, fmt.Errorf("see what %s holds: %w", a.Name, err)
 		}
+		if !counts(b) {
+			continue
+		}
 		for _, r := range releases.RefsOf(w.c, b, a.Variables) {
 			held[r.Same()] = true
 		}
@@ -179,6 +203,7 @@ func (w *Worker) heldByOthers(app string) (map[cluster.Ref]bool, error) {
 type pruning struct {
 	delete, keep []cluster.Ref
 	held         string // why nothing is deleted
+	guardOf      string // the team, if the app is its guard
 }
 
 // plan decides about pruning. It is pure. removed tells that the app as a whole goes, which somebody has decided on.

@@ -24,9 +24,10 @@ type warningCheck func() ([]string, error)
 
 // warningChecks are in order of urgency, because the end of a long status is cut off.
 func (w *Worker) warningChecks(ctx context.Context, app string, refs []cluster.Ref) []warningCheck {
+	c := w.clientOf(app)
 	return []warningCheck{
-		func() ([]string, error) { return health.ClaimWarnings(ctx, w.c, w.cfg.KV, w.cfg.Volumes, app, refs) },
-		func() ([]string, error) { return health.CronJobWarnings(ctx, w.c, refs) },
+		func() ([]string, error) { return health.ClaimWarnings(ctx, c, w.cfg.KV, w.cfg.Volumes, app, refs) },
+		func() ([]string, error) { return health.CronJobWarnings(ctx, c, refs) },
 	}
 }
 

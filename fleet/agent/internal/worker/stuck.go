@@ -33,7 +33,7 @@ func (w *Worker) replaceStuckPods(ctx context.Context, app string, s *appState) 
 
 func (w *Worker) unstick(ctx context.Context, app string, r cluster.Ref, s *appState) error {
 	var set appsv1.StatefulSet
-	if err := w.c.Client.Get(ctx, client.ObjectKey{Namespace: r.Namespace, Name: r.Name}, &set); err != nil {
+	if err := s.c.Client.Get(ctx, client.ObjectKey{Namespace: r.Namespace, Name: r.Name}, &set); err != nil {
 		return client.IgnoreNotFound(err)
 	}
 	if slices.Contains(s.alone, r.String()) {
@@ -44,7 +44,7 @@ func (w *Worker) unstick(ctx context.Context, app string, r cluster.Ref, s *appS
 		return err
 	}
 	var pods corev1.PodList
-	if err := w.c.Client.List(ctx, &pods, client.InNamespace(r.Namespace), client.MatchingLabelsSelector{Selector: selector}); err != nil {
+	if err := s.c.Client.List(ctx, &pods, client.InNamespace(r.Namespace), client.MatchingLabelsSelector{Selector: selector}); err != nil {
 		return err
 	}
 	for _, pod := range stuckPods(&set, pods.Items, time.Now().Add(-w.cfg.Pace.Steady)) {
@@ -56,7 +56,7 @@ func (w *Worker) unstick(ctx context.Context, app string, r cluster.Ref, s *appS
 		if err := records.Fence(ctx, w.cfg.KV, app, w.epoch); err != nil {
 			return err
 		}
-		if err := w.c.DeleteExactly(ctx, &pod, metav1.DeletePropagationBackground); err != nil {
+		if err := s.c.DeleteExactly(ctx, &pod, metav1.DeletePropagationBackground); err != nil {
 			return err
 		}
 		s.replaced = s.replaced.Union(sets.New(once))

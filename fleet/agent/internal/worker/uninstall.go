@@ -22,9 +22,9 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	if err != nil || !l.Exists() {
 		return nil, err
 	}
-	r := &hookRun{Lifecycle: l, app: inv.App, guards: inv.Guards}
+	r := &hookRun{Lifecycle: l, app: inv.App, guards: inv.Guards, c: w.c}
 	if l.Action != records.ActionDelete {
-		if err := w.endRunningHook(ctx, l, s); err != nil {
+		if err := w.endRunningHook(ctx, inv.App, l, s); err != nil {
 			return nil, err
 		}
 		l.Begin(l.Applied, records.ActionDelete, time.Now())
@@ -39,7 +39,9 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	} else if rel, err := releases.Stored(ctx, w.c, inv.App, l.Key); err != nil {
 		return nil, err
 	} else if rel != nil {
-		r.hooks = rel.Hooks
+		if err := w.uninstallAs(ctx, r, rel); err != nil {
+			return nil, err
+		}
 	}
 	if s.undoes != nil && len(r.hooks) > 0 { // nobody has asked for this removal, and an uninstaller may wipe volumes
 		if data, err := w.holdsData(ctx, cluster.Union(inv.Objects, l.Created)); err != nil {

@@ -108,6 +108,10 @@ type appState struct {
 
 	logs logState
 
+	c         *cluster.Cluster // for the content of the release that is applied; see Worker.actFor
+	isGuard   bool             // of a team
+	podRanges []string         // in a guard's NetworkPolicies
+
 	disturbance string // Operations.Disturbed at this reconcile
 
 	meter          *metrics.Meter // nil until the app is healthy
@@ -443,8 +447,8 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 // judge says how the app is that runs. key is of what is wanted.
 func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verdict {
 	most := health.Deadline(s.progress)
-	f := health.Check(ctx, w.c, s.objects, s.rules, most)
-	scaled := health.ScaledToZero(ctx, w.c, s.objects, s.sources)
+	f := health.Check(ctx, s.c, s.objects, s.rules, most)
+	scaled := health.ScaledToZero(ctx, s.c, s.objects, s.sources)
 	s.scaledDown.Store(len(scaled) > 0)
 	s.stalled.Store(f.Refused || s.trial.Bad == key)
 	f.Objects = append(scaled, f.Objects...) // first: it is why the others fail
@@ -456,7 +460,7 @@ func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verd
 		s.started.Store(true)
 	}
 	s.waitForImages(f.Pulls, time.Now())
-	if s.postponed = health.UpgradePostponed(ctx, w.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
+	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
 	}
 	v := s.excuse(f.Verdict(most, s.late(key)))
@@ -490,7 +494,7 @@ func rolledBack(v health.Verdict, reason string) (wire.State, string) {
 // bring applies what is to run, in full or what has changed of it. waits names an app that has to be healthy first.
 func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App, back bool, s *appState, st wire.AppStatus) (waits string, err error) {
 	key := run.Key()
-	if s.stale.Swap(false) {
+	if s.stale.Swap(false) || w.guardOutdated(ctx, s) {
 		s.verified = time.Time{}
 	}
 	if s.done == key && time.Since(s.verified) <= w.cfg.Pace.Verify {
