@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/plumbing/format/packfile"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 )
@@ -51,22 +50,9 @@ func (s *Server) tidy(repo *repository, now time.Time) error {
 		return err
 	}
 	defer q.remove()
-	path := filepath.Join(q.dir, "incoming")
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_EXCL, 0o600)
+	sum, err := q.pack(repo.cache.objects(), hashes)
 	if err != nil {
 		return fmt.Errorf("repack: %w", err)
-	}
-	defer f.Close()
-	objects := repo.cache.objects()
-	sum, err := packfile.NewEncoder(f, withoutDeltaCycles(objects), false).Encode(hashes, window(objects, hashes))
-	if err != nil {
-		return fmt.Errorf("repack: %w", err)
-	}
-	if err := f.Sync(); err != nil {
-		return fmt.Errorf("repack: %w", err)
-	}
-	if err := q.index(f, path); err != nil {
-		return err
 	}
 	if err := q.release(packs); err != nil {
 		return fmt.Errorf("repack: %w", err)

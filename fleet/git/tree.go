@@ -68,7 +68,11 @@ func (t *treeFS) load(dir *node, hash plumbing.Hash, depth int, budget *int) err
 		switch e.Mode {
 		case filemode.Dir:
 			n.mode = fs.ModeDir | 0o555
-			if err := t.load(n, e.Hash, depth-1, budget); err != nil {
+			left := budget
+			if dir == t.root && e.Name == GraftFolder {
+				left = new(maxGraftEntries)
+			}
+			if err := t.load(n, e.Hash, depth-1, left); err != nil {
 				return err
 			}
 		case filemode.Symlink:
