@@ -72,6 +72,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsVerdictLevel) {
 			v.requires = max(v.requires, wire.CapabilityVerdict)
 		}
+		if v.app.Team != nil || v.app.GuardOf != nil {
+			v.requires = max(v.requires, wire.CapabilityTeams)
+		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warn(f.String())
@@ -123,6 +126,9 @@ func definedElsewhere(app *repo.App, o *object) bool {
 // namespaceOf returns the namespace that a site creates for a variant; nil when the site has it anyway.
 func (w *work) namespaceOf(v *variant) *wire.Namespace {
 	app := v.app
+	if app.Team != nil { // the team's guard app has it
+		return nil
+	}
 	for _, other := range w.fleet.Apps {
 		for _, key := range slices.Sorted(maps.Keys(app.NamespaceLabels)) {
 			if value, set := other.NamespaceLabels[key]; set && other.Namespace == app.Namespace && value != app.NamespaceLabels[key] {

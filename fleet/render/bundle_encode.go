@@ -14,7 +14,7 @@ func (w *work) bundle(v *variant) ([]byte, wire.Digest, error) {
 	}
 	b := wire.Bundle{
 		App: v.app.Name, DependsOn: slices.Sorted(slices.Values(v.app.DependsOn)), Guards: v.app.Guards,
-		Health: v.app.Health, Variables: map[string]wire.Variable{},
+		Health: v.app.Health, Team: v.app.TeamName(), Variables: map[string]wire.Variable{},
 	}
 	strategy := v.app.Strategy
 	b.Progress = wire.Progress{Deadline: strategy.Deadline, Hold: strategy.Hold, IgnoreVerdict: strategy.IgnoreVerdict}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -90,10 +91,14 @@ func (r *Renderer) reuse(v *variant) (findings repo.Findings, reused bool) {
 
 // build runs the app's engine.
 func (r *Renderer) build(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
+	if v.app.GuardOf != nil {
+		return buildGuard(v)
+	}
+	ctx = team.With(ctx, v.app.TeamName())
 	if findings := r.locate(ctx, fleet, v); len(findings) > 0 {
 		return findings
 	}
-	sources := r.pinned(fleet.Files)
+	sources := r.pinned(filesOf(fleet, v.app))
 	switch v.app.Engine {
 	case repo.Kustomize:
 		return r.buildKustomize(ctx, fleet, v, sources)
@@ -108,7 +113,7 @@ func (r *Renderer) build(ctx context.Context, fleet *repo.Fleet, v *variant) rep
 
 // locate points the variant at the app's files, in the repository or in an archive.
 func (r *Renderer) locate(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
-	v.files, v.path = fleet.Files, v.app.Path
+	v.files, v.path = filesOf(fleet, v.app), v.app.Path
 	if a := v.app.Archive; a != nil {
 		at := repo.Finding{File: v.app.File, Line: a.Line, Key: "archive"}
 		if r.Archives == nil {
@@ -138,7 +143,7 @@ func buildRaw(fleet *repo.Fleet, v *variant) repo.Findings {
 		if o.Path == "" { // an overlay may have only patches
 			continue
 		}
-		more, bad := v.readFolder(fleet.Files, o.Path, patchFiles(v.app)...)
+		more, bad := v.readFolder(filesOf(fleet, v.app), o.Path, patchFiles(v.app)...)
 		findings = append(findings, bad...)
 		for _, m := range more {
 			if i := slices.IndexFunc(v.objects, func(old *object) bool { return v.placedID(old) == v.placedID(m) }); i >= 0 {

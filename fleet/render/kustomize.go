@@ -34,7 +34,7 @@ func (r *Renderer) prepareKustomize(ctx context.Context, fleet *repo.Fleet, v *v
 	files, target := v.files, v.path
 	for _, o := range v.applied() {
 		if o.Path != "" { // an overlay may have only patches
-			files, target = fleet.Files, o.Path
+			files, target = filesOf(fleet, v.app), o.Path
 		}
 	}
 	if target == "." {

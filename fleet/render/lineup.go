@@ -43,7 +43,9 @@ func (w *work) checkLineups() {
 		if s.adopted { // the other warnings are about atoll's own defaults and components
 			continue
 		}
-		pods.check(s, objects)
+		if w.fleet.Owner == nil { // checkTeam has the level of a team's namespaces
+			pods.check(s, objects)
+		}
 		w.warnOfIngresses(s, objects)
 		w.warnOfLocalData(s, objects)
 	}

@@ -89,10 +89,23 @@ type Locked struct {
 // Lock pins everything that a repository names by reference, in every overlay, and fetches it. Pins in the
 // repository's current lock are kept unless update is set; pins that nothing uses are dropped.
 func (r *Renderer) Lock(ctx context.Context, files fs.FS, update bool) (*Locked, repo.Findings) {
-	fleet, findings := repo.Load(files)
+	fleet, findings := repo.LoadWithTeams(files, func(string) fs.FS { return nil })
 	if len(findings) > 0 {
 		return nil, findings
 	}
+	return r.lock(ctx, fleet, files, update)
+}
+
+// LockTeam is Lock for a team's repository.
+func (r *Renderer) LockTeam(ctx context.Context, files fs.FS, team string, update bool) (*Locked, repo.Findings) {
+	fleet, findings := repo.LoadTeam(files, team)
+	if len(findings) > 0 {
+		return nil, findings
+	}
+	return r.lock(ctx, fleet, files, update)
+}
+
+func (r *Renderer) lock(ctx context.Context, fleet *repo.Fleet, files fs.FS, update bool) (_ *Locked, findings repo.Findings) {
 	old, err := readLock(files)
 	if err != nil && (!update || errors.Is(err, lockfile.ErrNewer)) {
 		return nil, repo.Findings{{File: LockFile, Text: err.Error(), Try: remedy.Of(err)}}

@@ -61,6 +61,8 @@ type Index struct {
 	Bundle   func(wire.Digest) ([]byte, error)
 	// Running says what a site runs of an app, for the check of updates. Nil: every site runs what Sites has.
 	Running func(site, app string) Running
+
+	unplanned bool // the caller needs only the warnings of the plan
 }
 
 // AppAt is one app on one site.
@@ -148,6 +150,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	}
 	w.addLayoutFindings()
 	w.sites = w.allSites(sites)
+	w.keepOwnersSites()
 	if !r.Accepted {
 		w.checkRequire()
 	}
@@ -185,6 +188,10 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	result, err := w.result()
 	if err != nil {
 		return nil, repo.Findings{{File: ".", Text: err.Error()}}
+	}
+	if previous.unplanned {
+		result.Plan.Warnings = w.warnings
+		return result, nil
 	}
 	if result.Plan = makePlan(ctx, w, result, previous); len(w.findings) > 0 { // updates that no site can carry out
 		return nil, w.findings.Sorted()
@@ -327,6 +334,9 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		v := byKey[key]
+		if !v.inUse && app.Team != nil && w.renderer.Accepted {
+			continue // it defines no kind that others need, and a team's slow chart must not delay their releases
+		}
 		var reused bool
 		if v.findings, reused = w.renderer.reuse(v); !reused {
 			v.helm.apis = w.apis
@@ -379,6 +389,7 @@ func (w *work) checkObjects(v *variant) {
 	if w.renderer.Accepted {
 		return
 	}
+	w.checkTeam(v)
 	if len(v.objects) > wire.MaxBundleObjects {
 		w.add(repo.Finding{File: v.app.File, Text: fmt.Sprintf("has %d objects, more than %d", len(v.objects), wire.MaxBundleObjects), Try: "make several apps of it"})
 	}
@@ -546,6 +557,14 @@ func (w *work) result() (*Result, error) {
 	made := map[bundleKey]Variant{}
 	for _, k := range keys {
 		v := k.v
+		if v.missing != "" && v.app.Team != nil {
+			data, digest, err := placeholder(v.app)
+			if err != nil {
+				return nil, err
+			}
+			r.Bundles[digest], made[k] = data, Variant{App: v.app.Name, Digest: digest, Size: int64(len(data))}
+			continue
+		}
 		if v.missing != "" {
 			r.Missing[v.app.Name] = v.missing
 			continue

@@ -64,6 +64,7 @@ func (w *work) checkSites(ctx context.Context) {
 	}
 	w.pinImages(ctx)
 	for _, s := range w.sites {
+		holdBackUnrendered(s)
 		w.holdBack(s)
 		holdSkippingUpgrade(s)
 	}
@@ -77,7 +78,10 @@ func (w *work) checkSites(ctx context.Context) {
 }
 
 // authors tells whether what is wrong at a site refuses the commit.
-func (w *work) authors(s *place) bool { return s.declared && !w.renderer.Accepted }
+// A team cannot correct a site's declaration.
+func (w *work) authors(s *place) bool {
+	return s.declared && !w.renderer.Accepted && w.fleet.Owner == nil
+}
 
 func combination(s *place) string {
 	var b strings.Builder
@@ -151,6 +155,9 @@ func (s *place) whereToEdit() string {
 // mostNamed is how many sites a warning names.
 const mostNamed = 3
 
+// staysAsItIs follows the app's name in a warning of warnOfUnfit.
+const staysAsItIs = " stays as it is on "
+
 // warnOfUnfit says in the plan which sites do not get which apps, all with the same reason in one line.
 func (w *work) warnOfUnfit() {
 	type reason struct{ app, why string }
@@ -172,7 +179,7 @@ func (w *work) warnOfUnfit() {
 		if more := len(sites[r]) - mostNamed; more > 0 {
 			names += fmt.Sprintf(" and %d more", more)
 		}
-		w.warn(fmt.Sprintf("app %s stays as it is on %s (%s): %s; %s", r.app, plural(len(sites[r]), "site"), names, r.why, first[r].unfit.remedy))
+		w.warn(fmt.Sprintf("app %s"+staysAsItIs+"%s (%s): %s; %s", r.app, plural(len(sites[r]), "site"), names, r.why, first[r].unfit.remedy))
 	}
 }
 
@@ -227,7 +234,7 @@ type clash struct {
 func (w *work) blame(s *place, clashes []clash) {
 	for i, c := range clashes {
 		f := c.finding(s.name)
-		if w.authors(s) && !c.told { // the first of such sites stands for all
+		if (w.authors(s) || w.fleet.Owner != nil) && !c.told { // the first of such sites stands for all
 			w.add(f)
 			clashes[i].told = true
 		}
@@ -242,7 +249,7 @@ func (w *work) blame(s *place, clashes []clash) {
 // clashesOf checks that the apps of a site fit together: nothing is owned twice, and what an app depends on is there.
 func (w *work) clashesOf(s *place) (all []clash) {
 	owner := map[id]*object{}
-	ownerApp := map[id]string{}
+	ownerApp := map[id]*repo.App{}
 	apps := map[string]bool{}
 	namespaces := map[string]bool{"default": true, "kube-system": true, "kube-public": true}
 	for _, a := range s.apps {
@@ -256,25 +263,25 @@ func (w *work) clashesOf(s *place) (all []clash) {
 			if i.Kind == "Namespace" {
 				namespaces[i.Name] = true
 			}
-			if other, otherApp := owner[i], ownerApp[i]; other != nil && otherApp != app.Name {
-				all = append(all, clash{apps: []string{app.Name, otherApp}, why: fmt.Sprintf("%s is in the apps %s and %s", i, otherApp, app.Name), finding: func(site string) repo.Finding {
-					return o.finding([]string{"metadata", "name"}, fmt.Sprintf("%s is also in app %s (%s), and site %s has both", i, otherApp, other.file, site), "keep it in one app, and let the other depend on it")
+			if other, otherApp := owner[i], ownerApp[i]; other != nil && otherApp != app {
+				all = append(all, clash{apps: yielding(app, otherApp), why: fmt.Sprintf("%s is in the apps %s and %s", i, otherApp.Name, app.Name), finding: func(site string) repo.Finding {
+					return o.finding([]string{"metadata", "name"}, fmt.Sprintf("%s is also in app %s (%s), and site %s has both", i, otherApp.Name, other.file, site), "keep it in one app, and let the other depend on it")
 				}})
 			}
-			owner[i], ownerApp[i] = o, app.Name
+			owner[i], ownerApp[i] = o, app
 		}
 	}
 	for _, a := range s.apps {
 		app := a.v.app
 		for _, on := range app.DependsOn {
-			if !apps[on] && !w.leftOut(s, on) {
+			if !apps[on] && !w.leftOut(s, on) && !w.checkedElsewhere(on) {
 				all = append(all, clash{apps: []string{app.Name}, why: fmt.Sprintf("it depends on %s, which the site does not have", on), finding: func(site string) repo.Finding {
 					return repo.Finding{File: app.File, Line: app.DependsLine, Key: "dependsOn", Text: fmt.Sprintf("site %s has app %s, but not %s", site, app.Name, on), Try: "widen the targets of " + on + ", or narrow those of this app"}
 				}})
 			}
 		}
 		for _, o := range a.v.objects {
-			if i := o.id(); i.Namespace != "" && !namespaces[i.Namespace] && !strings.Contains(i.Namespace, "${") {
+			if i := o.id(); i.Namespace != "" && !namespaces[i.Namespace] && app.Team == nil && !strings.Contains(i.Namespace, "${") {
 				w.warn(fmt.Sprintf("%s: %s: no app of site %s makes namespace %s", o.file, i.Kind+" "+i.Name, s.name, i.Namespace))
 				namespaces[i.Namespace] = true // once is enough
 			}

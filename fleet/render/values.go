@@ -61,7 +61,7 @@ func readLayer(fleet *repo.Fleet, app *repo.App, source repo.Values) (valuesLaye
 	var err error
 	switch {
 	case source.File != "":
-		text, err = repo.ReadFile(fleet.Files, source.File)
+		text, err = repo.ReadFile(filesOf(fleet, app), source.File)
 		layer = valuesLayer{file: source.File, lines: strings.Split(string(text), "\n")}
 		// This reading gives lines to syntax errors, and bounds aliases before Helm's parser sees them.
 		if _, bad := repo.ParseYAML(source.File, text); len(bad) > 0 {

@@ -35,7 +35,7 @@ func (w *work) needsOfVariants() func(*variant) *needs {
 			return n
 		}
 		n := &needs{names: slices.Sorted(maps.Keys(v.app.Variables)), builtins: w.builtins(v)}
-		key := fmt.Sprint(n.builtins)
+		key := fmt.Sprint(n.builtins, v.app.TeamName(), "/")
 		if scoped[v.app.Name] {
 			key += v.app.Name
 		}

@@ -51,6 +51,11 @@ type App struct {
 	// Require selects the only sites at which the app may run. Nil: any site.
 	Require     labels.Selector
 	RequireLine int
+	// Team owns the app, and Files is that team's repository. Both are nil for the platform's apps.
+	Team  *Team
+	Files fs.FS
+	// GuardOf is set for the generated app that holds a team's namespaces and bounds.
+	GuardOf *Team
 
 	DependsLine, HealthLine int
 }
@@ -128,7 +133,7 @@ func (t Target) Matches(siteLabels map[string]string, cohorts []string) bool {
 
 // Wants tells whether a site gets the app.
 func (a *App) Wants(siteLabels map[string]string, cohorts []string) bool {
-	if !a.Permits(siteLabels) {
+	if !a.Permits(siteLabels) || a.Team != nil && !a.Team.Sites.Matches(labelSet(siteLabels)) {
 		return false
 	}
 	return len(a.Targets) == 0 || slices.ContainsFunc(a.Targets, func(t Target) bool { return t.Matches(siteLabels, cohorts) })
@@ -154,6 +159,9 @@ func (l *loader) readApp(file string) {
 	a.Name = path.Base(a.Dir)
 	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "chart", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
 		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow", "images", "repin", "require")
+	if l.team != nil {
+		l.readTeamKeys(a, v, fields)
+	}
 	if f, ok := fields["name"]; ok {
 		a.Name = f.name()
 	}
@@ -339,6 +347,8 @@ func (l *loader) readTarget(v value, fields map[string]value) Target {
 		switch {
 		case bySites:
 			g.finding("stands beside sites", "use one of them; list two targets to choose both")
+		case l.team != nil:
+			g.finding("is not for a team's app: groups are the platform's", "choose sites by their labels, as `sites: format=large`")
 		case group == nil:
 			g.finding(fmt.Sprintf("fleet.yaml has no group %q", name), "%s", didYouMean(name, l.fleet.groupNames(), "add it under groups in fleet.yaml"))
 		default:

@@ -60,6 +60,12 @@ type Fleet struct {
 	Selectors []Selector
 	// NestedFleetFiles are named fleet.yaml but are not at the root, as those of Rancher Fleet.
 	NestedFleetFiles []string
+	// Teams are sorted by name. Apps includes their apps, and a generated one for each team.
+	Teams []*Team
+	// Owner is set in what Of returns for a team.
+	Owner *Team
+
+	guards wire.Guards // of apps that say nothing
 }
 
 // Selector is a label selector and where it was written.
@@ -91,7 +97,11 @@ func (g Given) Finding(text, try string) Finding {
 
 // Load reads a repository. With findings the Fleet is good for nothing but to find more: it has what they do not touch, and is nil when they touch all.
 func Load(files fs.FS) (*Fleet, Findings) {
-	walked := &loader{files: files}
+	return LoadWithTeams(files, func(team string) fs.FS { return TeamFiles(files, team) })
+}
+
+func (l *loader) load() (*Fleet, Findings) {
+	walked := l
 	links := walked.walk()
 	if len(links) > 0 && len(walked.findings) == 0 {
 		walked.followLinks(links)
@@ -103,7 +113,7 @@ func Load(files fs.FS) (*Fleet, Findings) {
 	if len(walked.findings) > 0 {
 		return nil, walked.findings.Sorted() // what is not safe to walk is not safe to read
 	}
-	l := walked.readAll(nil)
+	l = walked.readAll(nil)
 	others, warnings := l.otherSpellings(l.layout.namedApp)
 	if len(others) > 0 {
 		if with := walked.readAll(others); len(with.findings) == 0 || len(l.findings) > 0 {
@@ -118,13 +128,18 @@ func Load(files fs.FS) (*Fleet, Findings) {
 
 // readAll reads the files that the walk has found. others are definitions of apps that are not named exactly app.yaml.
 func (l *loader) readAll(others []string) *loader {
-	l = &loader{files: l.files, layout: l.layout, fleet: &Fleet{Files: l.files, NestedFleetFiles: l.layout.nested}}
+	l = &loader{files: l.files, layout: l.layout, platform: l.platform, team: l.team, fleet: &Fleet{Files: l.files, NestedFleetFiles: l.layout.nested}}
 	strays := l.findApps(l.layout.namedApp, others)
 	if len(l.appFiles) > MaxApps {
 		l.add(l.appFiles[MaxApps], 0, "", fmt.Sprintf("more than %d apps", MaxApps), "join small apps that always go together")
 		return l
 	}
-	l.readFleet()
+	if l.team == nil {
+		l.readFleet()
+	} else {
+		l.inherit()
+		l.layout.siteFiles = nil
+	}
 	for _, file := range l.appFiles {
 		l.readApp(file)
 	}
@@ -143,6 +158,10 @@ type loader struct {
 	defaults defaults
 	appFiles []string
 	findings Findings
+
+	// Both are set for a team's repository.
+	platform *Fleet
+	team     *Team
 }
 
 // defaults are what fleet.yaml says for all apps.
@@ -275,7 +294,7 @@ var versionPattern = regexp.MustCompile(`^1\.\d{1,3}$`)
 
 func (l *loader) readFleet() {
 	if l.layout.fleetFile == "" {
-		l.add(FleetFile, 0, "", "there is no fleet.yaml at the root", "write one with the line `fleet: 1`")
+		l.add(FleetFile, 0, "", "there is no fleet.yaml at the root", "write one with the line `fleet: 1`; for a team's repository, use --team")
 		return
 	}
 	v, ok := l.single(l.layout.fleetFile)
@@ -288,7 +307,7 @@ func (l *loader) readFleet() {
 			"move the bundle into a directory of its own, run `atoll fleet init .`, and plan again to see the bundle's app.yaml")
 		return
 	}
-	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy", "windows", "freezes")
+	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy", "windows", "freezes", "teams")
 	if f, ok := fields["fleet"]; !ok || f.integer(1, 1) != 1 {
 		v.finding("does not say which convention it follows", "begin with the line `fleet: 1`")
 	}
@@ -303,6 +322,7 @@ func (l *loader) readFleet() {
 	}
 	if f, ok := fields["guards"]; ok {
 		l.defaults.guards = readGuards(f, wire.Guards{})
+		l.fleet.guards = l.defaults.guards
 	}
 	if f, ok := fields["groups"]; ok {
 		each(f.fields(), func(name string, v value) { l.readGroup(name, v) })
@@ -310,6 +330,7 @@ func (l *loader) readFleet() {
 	if f, ok := fields["strategy"]; ok { // after the groups, which waves name
 		l.fleet.Strategy = l.readStrategy(f, Strategy{})
 	}
+	l.readTeams(fields["teams"])
 	others := l.fleet.Selectors
 	l.readWindows(fields)
 	l.fleet.Selectors = others // windows are checked as Window objects, like those from the API
@@ -419,7 +440,7 @@ func (l *loader) checkTogether() {
 	if !l.knowsVariables() {
 		return
 	}
-	var declared []string
+	declared := f.teamVariables()
 	for _, a := range apps {
 		declared = append(declared, slices.Collect(maps.Keys(a.Variables))...)
 	}
@@ -440,6 +461,9 @@ func (l *loader) checkGiven(given map[string]Given, apps map[string]*App, declar
 		known := declared
 		if dotted {
 			a := apps[app]
+			if a == nil && slices.Contains(l.fleet.teamVariables(), short) {
+				continue // a team's app, which must not be able to refuse the platform's commit by going away
+			}
 			if a == nil {
 				l.findings = append(l.findings, at.Finding(fmt.Sprintf("there is no app %q", app), didYouMean(app, slices.Sorted(maps.Keys(apps)), "name an app of this repository")))
 				continue
@@ -479,7 +503,7 @@ func (l *loader) checkDependencies(apps map[string]*App) {
 		for _, on := range a.DependsOn {
 			if other := apps[on]; other != nil {
 				visit(other, trail)
-			} else if l.knowsApps() {
+			} else if l.knowsApps() && l.team == nil {
 				l.add(a.File, a.DependsLine, "dependsOn", fmt.Sprintf("there is no app %q", on), didYouMean(on, slices.Sorted(maps.Keys(apps)), "name an app of this repository"))
 			}
 		}

@@ -131,12 +131,12 @@ func (f *Fleet) ValuesFor(app *App, siteLabels map[string]string, own map[string
 func (f *Fleet) AddValuesFor(out map[string]Given, app *App, siteLabels map[string]string, own map[string]Given) map[string]Given {
 	take := func(from map[string]Given) {
 		for name := range app.Variables {
-			if g, ok := from[name]; ok {
+			if g, ok := from[name]; ok && app.reads(name) {
 				out[name] = g
 			}
 		}
 		for name := range app.Variables {
-			if g, ok := from[app.Name+"."+name]; ok {
+			if g, ok := from[app.Name+"."+name]; ok && app.reads(name) {
 				out[name] = g
 			}
 		}

@@ -35,6 +35,9 @@ func (l *loader) sound() *Fleet {
 		return slices.ContainsFunc(l.appFiles, func(file string) bool { return broken[file] && (a.Dir == "." || strings.HasPrefix(file, a.Dir+"/")) })
 	})
 	f.Partial = len(f.Apps) < len(l.appFiles)
+	if l.team != nil { // its apps may depend on the platform's
+		return f
+	}
 	for _, a := range f.Apps {
 		a.DependsOn = slices.DeleteFunc(a.DependsOn, func(on string) bool {
 			return !slices.ContainsFunc(f.Apps, func(other *App) bool { return other.Name == on })
