@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -33,6 +34,7 @@ func fleetLock(s Streams) *cli.Command {
 			"Examples:\n\n   atoll fleet lock\n   atoll fleet lock --update .",
 		Flags: []cli.Flag{
 			outputFlag(allFormats),
+			&cli.StringFlag{Name: "team", Usage: "the directory is the repository of this `TEAM`, which has no fleet.yaml"},
 			&cli.BoolFlag{Name: "update", Usage: "resolve all version ranges, branches and tags again"},
 		},
 		Action: func(c *cli.Context) error {
@@ -43,7 +45,7 @@ func fleetLock(s Streams) *cli.Command {
 			if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("%s is not a directory", dir), "name the directory that holds fleet.yaml"))
 			}
-			locked, findings := render.ForWorkstation(false).Lock(c.Context, os.DirFS(dir), c.Bool("update"))
+			locked, findings := lockDirectory(c, dir)
 			if len(findings) > 0 {
 				return printFindings(s, c.String("output"), dir, findings)
 			}
@@ -62,6 +64,14 @@ func fleetLock(s Streams) *cli.Command {
 			return err
 		},
 	}
+}
+
+func lockDirectory(c *cli.Context, dir string) (*render.Locked, repo.Findings) {
+	renderer := render.ForWorkstation(false)
+	if team := c.String("team"); team != "" {
+		return renderer.LockTeam(c.Context, os.DirFS(dir), team, c.Bool("update"))
+	}
+	return renderer.Lock(c.Context, os.DirFS(dir), c.Bool("update"))
 }
 
 func writeLock(file string, locked *render.Locked) (summary string, err error) {

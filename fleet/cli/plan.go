@@ -41,6 +41,7 @@ func fleetPlan(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, to show what changes"},
 			fetchFlag(),
 			&cli.BoolFlag{Name: "hub", Usage: "send the files to the hub that you are logged in to, and print its plan"},
+			&cli.StringFlag{Name: "team", Usage: "with --hub: the directory is the repository of this `TEAM`"},
 			&cli.BoolFlag{Name: "trusted", Usage: "with --hub: also check secrets and private sources, as a push does; needs the right to push"},
 		),
 		Action: func(c *cli.Context) error {
@@ -64,6 +65,8 @@ func checkPlanArguments(c *cli.Context) error {
 		return remedy.Wrap(fmt.Errorf("there is no output format %q", output), "use table, markdown, json or yaml")
 	case c.Bool("hub") && (c.IsSet("against") || c.IsSet("fetch")):
 		return remedy.Wrap(errors.New("--against and --fetch are for a local plan"), "leave them out: the hub compares with what sites run")
+	case c.IsSet("team") && !c.Bool("hub"):
+		return remedy.Wrap(errors.New("only the hub knows what a team may do"), "add --hub")
 	case c.Bool("trusted") && !c.Bool("hub"):
 		return remedy.Wrap(errors.New("--trusted is for the hub's plan"), "add --hub")
 	}

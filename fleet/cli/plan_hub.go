@@ -25,6 +25,9 @@ func planAtHub(c *cli.Context, s Streams, dir string) error {
 		return err
 	}
 	fleet, findings := repo.Load(files) // for its view of symbolic links; the hub reports all other findings
+	if team := c.String("team"); team != "" {
+		fleet, findings = repo.LoadTeam(files, team)
+	}
 	if fleet == nil {
 		return printRefusal(s, output, "the commit", dir, findings)
 	}
@@ -32,7 +35,7 @@ func planAtHub(c *cli.Context, s Streams, dir string) error {
 	if err != nil {
 		return err
 	}
-	plan, err := hub.Plan(c.Context, hubapi.NewPlan{Files: packed, Trusted: c.Bool("trusted")})
+	plan, err := hub.Plan(c.Context, c.String("team"), hubapi.NewPlan{Files: packed, Trusted: c.Bool("trusted")})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/run"
@@ -56,3 +57,6 @@ func (h *Hub) Routes(mux *http.ServeMux) { h.routes(mux) }
 func (h *Hub) CollectFetched(ctx context.Context, now time.Time, newest int) (int, error) {
 	return h.parts.releases.CollectFetched(ctx, now, newest)
 }
+
+// ReadBundle reads from the content store.
+func (h *Hub) ReadBundle(d wire.Digest) ([]byte, error) { return h.parts.blobs.Read(d) }

@@ -241,7 +241,7 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 		Objects: p.objects, Sites: h.sites, Blobs: p.blobs, Repositories: repositories, Catalog: releases,
 		Desired:  desired.NewWriter(h.sites, releases, h.log),
 		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has},
-		Strict:   strict, Accepted: accepted, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
+		Strict:   strict, Accepted: accepted, Keys: p.pushKeys, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
 		Pins: images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,
 	}
 }

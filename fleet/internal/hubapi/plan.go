@@ -17,6 +17,9 @@ type NewPlan struct {
 	Trusted bool `json:"trusted,omitempty"`
 }
 
+// QueryTeam is a parameter of POST /v1/plan: the files are that team's repository.
+const QueryTeam = "team"
+
 // Plan is the answer: findings if a push would be refused, and the plan otherwise.
 type Plan struct {
 	*render.Plan

@@ -4,16 +4,21 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Plan asks what a push of some files would do. The result has either findings or a plan.
-func (c *Client) Plan(ctx context.Context, request hubapi.NewPlan) (hubapi.Plan, error) {
+func (c *Client) Plan(ctx context.Context, team string, request hubapi.NewPlan) (hubapi.Plan, error) {
 	patient, client := *c, *c.http
 	client.Timeout, patient.http = hubapi.PlanTimeout+Timeout, &client
-	plan, err := call[hubapi.Plan](ctx, &patient, http.MethodPost, "/v1/plan", request)
+	path := "/v1/plan"
+	if team != "" {
+		path += "?" + url.Values{hubapi.QueryTeam: {team}}.Encode()
+	}
+	plan, err := call[hubapi.Plan](ctx, &patient, http.MethodPost, path, request)
 	if err == nil && plan.Plan == nil && len(plan.Findings) == 0 {
 		err = errors.New("the hub's answer has neither a plan nor findings")
 	}

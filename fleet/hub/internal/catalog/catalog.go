@@ -131,6 +131,11 @@ func (c *Catalog) Fleet(ctx context.Context, release string) (*repo.Fleet, error
 	return c.fleetAt(ctx, entryOf(rel))
 }
 
+// Tree returns the files of a release's commit.
+func (c *Catalog) Tree(ctx context.Context, rel *api.Release) (fs.FS, error) {
+	return c.treeAt(ctx, entryOf(rel))
+}
+
 func (c *Catalog) fleetAt(ctx context.Context, e Entry) (*repo.Fleet, error) {
 	tree, err := c.treeAt(ctx, e)
 	if err != nil {

@@ -77,10 +77,6 @@ func (c *Catalog) renderFor(ctx context.Context, e Entry, targets []render.Site,
 
 // renderer returns a renderer that reuses a release's cohorts and bundles.
 func (c *Catalog) renderer(ctx context.Context, release string) (*render.Renderer, error) {
-	bundles, err := c.recorded(ctx, release)
-	if err != nil {
-		return nil, err
-	}
 	cohorts, err := c.Cohorts(ctx, release)
 	if err != nil {
 		return nil, err
@@ -90,7 +86,17 @@ func (c *Catalog) renderer(ctx context.Context, release string) (*render.Rendere
 	if c.cfg.Images != nil {
 		renderer.Images = c.cfg.Images(release)
 	}
-	renderer.Made = func(app, key string) ([]byte, error) {
+	renderer.Made, err = c.Made(ctx, release)
+	return &renderer, err
+}
+
+// Made returns a render.Renderer.Made with the bundles of a release.
+func (c *Catalog) Made(ctx context.Context, release string) (func(app, key string) ([]byte, error), error) {
+	bundles, err := c.recorded(ctx, release)
+	if err != nil {
+		return nil, err
+	}
+	return func(app, key string) ([]byte, error) {
 		digest, ok := bundles[app][key]
 		if !ok {
 			return nil, nil
@@ -101,8 +107,7 @@ func (c *Catalog) renderer(ctx context.Context, release string) (*render.Rendere
 			return nil, nil
 		}
 		return data, err
-	}
-	return &renderer, nil
+	}, nil
 }
 
 func (c *Catalog) recorded(ctx context.Context, release string) (recordedBundles, error) {

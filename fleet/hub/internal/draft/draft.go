@@ -49,6 +49,9 @@ type Input struct {
 	State    State
 	Windows  *schedule.Set // as they are with this release
 	Now      time.Time
+	// ByPlatform means that the platform's commit has changed. What that does to a team's apps, such as taking them from
+	// a site, is not for the team to hold or undo.
+	ByPlatform bool
 }
 
 // Plan is the result of Build.
@@ -85,6 +88,9 @@ type Draft struct {
 	Inherits Inheritance
 	From     *history.Rollout // nil if Fresh
 
+	owner         string   // the team whose apps these are
+	teamSteers    bool     // unless From decides that
+	teamApps      []string // of the catch-all: see history.AnnotationTeamApps
 	members       []string
 	wave          map[string]int
 	changed       map[string]bool
@@ -135,6 +141,7 @@ func Build(in Input) (*Plan, error) {
 	catchAll := newDraft(in.Fleet.Strategy, Fresh, nil)
 	b.addCandidates(func(app string) *Draft { return cmp.Or(byApp[app], catchAll) })
 	plan := &Plan{Drafts: withCatchAll(own, catchAll), Warnings: b.warnings, timing: b.timing}
+	plan.noteTeamApps(in.Fleet)
 	for _, d := range plan.Drafts {
 		if err := b.fillWaves(d); err != nil {
 			return nil, err
@@ -152,10 +159,11 @@ func Build(in Input) (*Plan, error) {
 }
 
 // group drafts a rollout for each set of apps that cannot go with the catch-all, because they have a strategy of their
-// own or inherit something. Removing an app is a change like any other.
-func (b *builder) group(removed map[string]repo.Strategy) (drafts []*Draft, byApp map[string]*Draft) {
+// own, inherit something or are a team's. Removing an app is a change like any other.
+func (b *builder) group(removed map[string]*repo.App) (drafts []*Draft, byApp map[string]*Draft) {
 	byApp = map[string]*Draft{}
-	add := func(app string, strategy repo.Strategy, stop *history.Rollout) {
+	add := func(of *repo.App, stop *history.Rollout) {
+		app, strategy, owner := of.Name, of.Strategy, of.TeamName()
 		inherits, from := Stopped, stop
 		if stop == nil {
 			inherits = Fresh
@@ -163,24 +171,27 @@ func (b *builder) group(removed map[string]repo.Strategy) (drafts []*Draft, byAp
 				inherits, from = Continued, r
 			}
 		}
-		if inherits == Fresh && strategy.Same(b.Fleet.Strategy) {
+		if inherits == Fresh && owner == "" && strategy.Same(b.Fleet.Strategy) {
 			return
 		}
-		i := slices.IndexFunc(drafts, func(d *Draft) bool { return d.Inherits == inherits && d.From == from && d.Strategy.Same(strategy) })
+		i := slices.IndexFunc(drafts, func(d *Draft) bool {
+			return d.Inherits == inherits && d.From == from && d.owner == owner && d.Strategy.Same(strategy)
+		})
 		if i < 0 {
 			drafts, i = append(drafts, newDraft(strategy, inherits, from)), len(drafts)
 		}
 		d := drafts[i]
+		d.owner, d.teamSteers = owner, !b.ByPlatform
 		d.Apps, byApp[app] = append(d.Apps, app), d
 		if inherits == Continued { // the sites that already have the app show no difference
 			d.changed[app] = true
 		}
 	}
 	for _, app := range b.Fleet.Apps {
-		add(app.Name, app.Strategy, b.stopped[app.Name])
+		add(app, b.stopped[app.Name])
 	}
 	for _, app := range slices.Sorted(maps.Keys(removed)) {
-		add(app, removed[app], b.stoppedRemovals[app])
+		add(removed[app], b.stoppedRemovals[app])
 	}
 	return drafts, byApp
 }
@@ -228,7 +239,7 @@ func withCatchAll(own []*Draft, catchAll *Draft) []*Draft {
 	// Idle apps may as well go with the catch-all. Inherited ones may not, or they would be approved with it.
 	own = slices.DeleteFunc(own, func(d *Draft) bool { return len(d.candidates) == 0 && d.Inherits == Fresh })
 	i := slices.IndexFunc(own, func(d *Draft) bool {
-		return d.Inherits == Continued && d.From.IsCatchAll() && d.Strategy.Same(catchAll.Strategy)
+		return d.Inherits == Continued && d.From.IsCatchAll() && d.owner == "" && d.Strategy.Same(catchAll.Strategy)
 	})
 	if i >= 0 && len(catchAll.candidates) == 0 { // nothing else is new, so the earlier catch-all continues as one
 		catchAll = own[i]

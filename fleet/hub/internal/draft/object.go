@@ -3,6 +3,7 @@ package draft
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -40,6 +41,12 @@ func (d *Draft) Object(release string) *api.Rollout {
 		} else {
 			out.Spec.Hold = true
 		}
+	}
+	if team := d.Team(); team != "" {
+		out.Labels[api.LabelTeam] = team
+	}
+	if len(d.teamApps) > 0 {
+		metav1.SetMetaDataAnnotation(&out.ObjectMeta, history.AnnotationTeamApps, strings.Join(d.teamApps, ","))
 	}
 	return out
 }

@@ -15,7 +15,7 @@ import (
 
 // removedApps finds the apps that sites have and the new release lacks. Each is removed with the strategy of the last
 // release that had it, or with the fleet's strategy if that release is gone.
-func (b *builder) removedApps() (map[string]repo.Strategy, error) {
+func (b *builder) removedApps() (map[string]*repo.App, error) {
 	unknown := map[string]bool{}
 	for app := range b.open.sameContent { // every site may be assigned the removal without having finished it
 		unknown[app] = true
@@ -28,9 +28,9 @@ func (b *builder) removedApps() (map[string]repo.Strategy, error) {
 	for _, app := range b.Fleet.Apps {
 		delete(unknown, app.Name)
 	}
-	removed := map[string]repo.Strategy{}
+	removed := map[string]*repo.App{}
 	for app := range unknown {
-		removed[app] = b.Fleet.Strategy
+		removed[app] = &repo.App{Name: app, Strategy: b.Fleet.Strategy}
 	}
 	for i, r := range b.Past {
 		if len(unknown) == 0 {
@@ -55,7 +55,7 @@ func (b *builder) removedApps() (map[string]repo.Strategy, error) {
 		}
 		for _, app := range fleet.Apps {
 			if unknown[app.Name] && len(bundles[app.Name]) > 0 {
-				removed[app.Name] = app.Strategy
+				removed[app.Name] = app
 				delete(unknown, app.Name)
 			}
 		}

@@ -46,7 +46,7 @@ func (b *builder) findStopped() error {
 
 // findStoppedRemovals fills in b.stoppedRemovals, because findStopped compares content and a removed app has none. Each
 // release inherits such a stop, so the newest one has it.
-func (b *builder) findStoppedRemovals(removed map[string]repo.Strategy) error {
+func (b *builder) findStoppedRemovals(removed map[string]*repo.App) error {
 	b.stoppedRemovals = map[string]*history.Rollout{}
 	for _, r := range b.Past {
 		if len(removed) == 0 || r.Number != b.Past[0].Number || !r.Policy.Stopped() {
@@ -139,7 +139,7 @@ func (s *stopSearch) brought(r *history.Rollout, only string) (repeated, failed 
 		return nil, nil, err
 	}
 	for _, app := range slices.Sorted(maps.Keys(after)) {
-		if !r.Covers(app) || only != "" && only != app {
+		if !r.Covers(app) || only != "" && only != app || slices.Contains(r.TeamApps, app) {
 			continue
 		}
 		introduced, again := !before.Has(app, after[app]), after.Has(app, s.next[app]) && !before.Has(app, s.next[app])

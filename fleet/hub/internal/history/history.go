@@ -198,6 +198,7 @@ func (h *History) approvedOf(app string, before int64) string {
 }
 
 // undoOverrides finds the apps that were stopped in the release to which r is undone, with their approved release.
+// It also spares the teams' apps.
 func (h *History) undoOverrides(r *Rollout) map[string]string {
 	if !r.Policy.Undo {
 		return nil
@@ -213,6 +214,9 @@ func (h *History) undoOverrides(r *Rollout) map[string]string {
 				overrides[app] = at
 			}
 		}
+	}
+	for _, app := range r.TeamApps {
+		overrides[app] = r.Spec.Release
 	}
 	return overrides
 }

@@ -26,6 +26,8 @@ const (
 	// AnnotationInheritsStop is on a rollout that was created held or undone. Its value is the rollout that it took
 	// the stop from.
 	AnnotationInheritsStop = "fleet.atoll.dev/inherits-stop"
+	// AnnotationTeamApps lists, with commas, the teams' apps that a catch-all covers. They do not change in its release.
+	AnnotationTeamApps = "fleet.atoll.dev/team-apps"
 	// legacyStopSuffix ends the reason of such a rollout if a hub without that annotation created it. It is a stored
 	// format: do not reword it.
 	legacyStopSuffix = "; push a fix, or resume it"
@@ -45,6 +47,9 @@ type Rollout struct {
 	Status    rollout.Status
 	Previous  string // the release that was approved when the rollout began
 	SteeredBy string // empty if no user has changed the spec since the hub last did
+	Team      string // may steer the rollout; empty if only the platform may
+	// TeamApps are those of AnnotationTeamApps. Stopping the catch-all neither stops them nor takes them back.
+	TeamApps []string
 	// InheritsStop means that the rollout is stopped only because an earlier one with the same content was.
 	InheritsStop bool
 	// UndoTarget, UndoNote and PeakHealthy are those of api.RolloutStatus.
@@ -93,6 +98,8 @@ func FromObject(o *api.Rollout, exists func(release string) bool) *Rollout {
 		SteeredBy:  o.Annotations[AnnotationSteeredBy],
 		UndoTarget: o.Status.UndoTarget, UndoNote: o.Status.UndoNote, PeakHealthy: o.Status.PeakHealthy,
 	}
+	r.Team = o.Labels[api.LabelTeam]
+	r.TeamApps = strings.FieldsFunc(o.Annotations[AnnotationTeamApps], func(c rune) bool { return c == ',' })
 	// Any later change of the spec is a decision about this rollout itself, and raises the generation.
 	r.InheritsStop = o.Generation <= 1 && (o.Annotations[AnnotationInheritsStop] != "" || strings.HasSuffix(o.Spec.Reason, legacyStopSuffix))
 	r.Policy = PolicyOf(o.Spec, r.Status.State)

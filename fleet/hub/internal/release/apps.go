@@ -30,7 +30,7 @@ type appStatus struct {
 }
 
 // ensureApps updates the App objects if a crash or an error left them behind the newest release.
-func (p *Publisher) ensureApps(ctx context.Context, src *api.Source) error {
+func (p *Publisher) ensureApps(ctx context.Context) error {
 	if p.appsShown == p.newest {
 		return nil
 	}
@@ -45,16 +45,16 @@ func (p *Publisher) ensureApps(ctx context.Context, src *api.Source) error {
 	if len(fleet.Apps) != len(rel.Spec.Apps) {
 		return fmt.Errorf("release %s has %d apps, its commit %d", rel.Name, len(rel.Spec.Apps), len(fleet.Apps))
 	}
-	return p.writeApps(ctx, src, rel, fleet)
+	return p.writeApps(ctx, rel, fleet)
 }
 
-// writeApps updates the App objects and the source's status to a release.
-func (p *Publisher) writeApps(ctx context.Context, src *api.Source, rel *api.Release, fleet *repo.Fleet) error {
-	var errs []error
+// writeApps updates the App and Team objects and the sources' status to a release.
+func (p *Publisher) writeApps(ctx context.Context, rel *api.Release, fleet *repo.Fleet) error {
+	errs := []error{p.writeTeams(ctx, rel, fleet)}
 	released := map[string]bool{}
 	for i, app := range fleet.Apps {
 		released[app.Name] = true
-		errs = append(errs, p.writeApp(ctx, src, app, appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}))
+		errs = append(errs, p.writeApp(ctx, app, appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}))
 	}
 	apps := p.cfg.Objects.Resource(objects.Apps)
 	existing, err := apps.List(ctx, metav1.ListOptions{})
@@ -63,29 +63,32 @@ func (p *Publisher) writeApps(ctx context.Context, src *api.Source, rel *api.Rel
 	}
 	for i := range existing.Items {
 		o := &existing.Items[i]
-		if from, _, _ := unstructured.NestedString(o.Object, "spec", "source"); from != src.Name || released[o.GetName()] {
+		if from, _, _ := unstructured.NestedString(o.Object, "spec", "source"); from != sourceOf(o.GetLabels()[api.LabelTeam]) || released[o.GetName()] {
 			continue
 		}
 		if err := apps.Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			errs = append(errs, err)
 		}
 	}
-	status := api.SourceStatus{State: "Ready", Commit: rel.Spec.Commit, Release: rel.Name, FetchedAt: new(metav1.Now())}
-	if err := errors.Join(append(errs, p.cfg.Objects.ApplyStatus(ctx, objects.Sources, src.Name, writer, status))...); err != nil {
+	status := api.SourceStatus{State: "Ready", Commit: p.released(objects.DefaultSource), Release: rel.Name, FetchedAt: new(metav1.Now())}
+	if err := errors.Join(append(errs, p.cfg.Objects.ApplyStatus(ctx, objects.Sources, objects.DefaultSource, writer, status))...); err != nil {
 		return err
 	}
 	p.appsShown = rel.Name
 	return nil
 }
 
-func (p *Publisher) writeApp(ctx context.Context, src *api.Source, app *repo.App, status appStatus) error {
+func (p *Publisher) writeApp(ctx context.Context, app *repo.App, status appStatus) error {
 	spec := appSpec(app)
-	spec.Source = src.Name
+	spec.Source = sourceOf(app.TeamName())
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&spec)
 	if err != nil {
 		return err
 	}
 	object := objects.New(api.GroupVersion.String(), "App", app.Name, map[string]any{"spec": fields})
+	if app.Team != nil {
+		object.SetLabels(map[string]string{api.LabelTeam: app.Team.Name})
+	}
 	if err := p.cfg.Objects.Apply(ctx, objects.Apps, object); err != nil {
 		return err
 	}
@@ -94,9 +97,11 @@ func (p *Publisher) writeApp(ctx context.Context, src *api.Source, app *repo.App
 
 // reportFailure says in a source's status why its head is not released. The status still names the newest release.
 func (p *Publisher) reportFailure(ctx context.Context, src *api.Source, cause error) {
-	p.appsShown = "" // so that the status is written again after recovery
+	if src.Name == objects.DefaultSource {
+		p.appsShown = "" // so that the status is written again after recovery
+	}
 	status := api.SourceStatus{
-		State: "Failed", Message: prose.Truncate("not released: "+cause.Error(), 2000), Release: p.newest, Commit: p.newestCommit(),
+		State: "Failed", Message: prose.Truncate("not released: "+cause.Error(), 2000), Release: p.newest, Commit: p.released(src.Name),
 	}
 	if err := p.cfg.Objects.ApplyStatus(ctx, objects.Sources, src.Name, writer, status); err != nil && ctx.Err() == nil {
 		p.cfg.Log.Warn("the state of a source is not written", "source", src.Name, "err", err)

@@ -26,8 +26,8 @@ import (
 
 // checkedCommit keeps the rendering from a push's check until the commit is published.
 type checkedCommit struct {
-	commit   string
-	fleet    *repo.Fleet // without its files, which are the push's
+	change   *change     // without its files, which are the push's
+	fleet    *repo.Fleet // likewise
 	rendered *render.Result
 	cohorts  cohort.Set
 	images   *pins.Draft
@@ -43,8 +43,8 @@ type review struct {
 
 // Check renders a commit as if it were released now, and writes the plan to out or returns everything that is wrong.
 // With keep, it stores the bundles and keeps the rendering for Publish.
-func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error {
-	r, err := p.review(ctx, commit, tree, p.cfg.Strict, p.cfg.Pins)
+func (p *Publisher) Check(ctx context.Context, sourceName, commit string, tree fs.FS, keep bool, out io.Writer) error {
+	r, err := p.review(ctx, sourceName, commit, tree, p.cfg.Strict, p.cfg.Pins)
 	if err == nil {
 		p.coverRegions(ctx, &r, true, regionsWaitPush)
 	}
@@ -59,13 +59,18 @@ func (p *Publisher) Check(ctx context.Context, commit string, tree fs.FS, keep b
 	}
 	p.checkedMu.Lock()
 	defer p.checkedMu.Unlock()
-	r.fleet.Files = nil
+	r.fleet.Files, r.change.tree, r.change.baseTree = nil, nil, nil
 	p.checked = r.checkedCommit
 	return nil
 }
 
 // review runs all checks of a push. It stores nothing but what renderer and lookups fetch.
-func (p *Publisher) review(ctx context.Context, commit string, tree fs.FS, renderer render.Renderer, lookups *pins.Service) (review, error) {
+func (p *Publisher) review(ctx context.Context, sourceName, commit string, tree fs.FS, renderer render.Renderer, lookups *pins.Service) (review, error) {
+	newest := p.Newest()
+	c, err := p.newChange(ctx, sourceName, commit, tree, newest)
+	if err != nil {
+		return review{}, err
+	}
 	var targets []render.Site
 	var previous render.Index
 	var reading errgroup.Group // beside the commit, which takes as long to load if it declares thousands of sites
@@ -73,7 +78,7 @@ func (p *Publisher) review(ctx context.Context, commit string, tree fs.FS, rende
 		targets, previous, err = p.currentSites(ctx)
 		return err
 	})
-	fleet, findings := repo.Load(tree)
+	fleet, findings := c.load()
 	if err := reading.Wait(); err != nil {
 		return review{}, err
 	}
@@ -84,29 +89,33 @@ func (p *Publisher) review(ctx context.Context, commit string, tree fs.FS, rende
 	if err != nil {
 		return review{}, err
 	}
-	ofGuests, err := p.checkGuests(ctx, fleet)
-	if err != nil {
-		return review{}, err
+	var ofGuests repo.Findings
+	if c.team == "" { // as for binaries and windows, only the platform's commit can be the cause
+		if ofGuests, err = p.checkGuests(ctx, fleet); err != nil {
+			return review{}, err
+		}
 	}
 	if len(findings) > 0 { // as in render.Renderer.Check: nobody will see the plan
 		previous = render.Index{}
 	}
-	assigned, newest := previous.Sites, p.Newest()
+	assigned := previous.Sites
 	images := lookups.Draft(newest)
 	renderer.Cohorts, renderer.Images, renderer.NewlyOutside = cohorts.Of, images, p.newlyOutside(ctx, newest)
 	if renderer.Shared, err = p.keepOwnSites(ctx, fleet); err != nil {
 		return review{}, err
 	}
-	rendered, more := renderer.Render(ctx, fleet, targets, previous)
+	rendered, more := p.render(ctx, c, fleet, renderer, targets, previous)
 	if err := slices.Concat(findings, ofGuests, more).Sorted().Err(); err != nil {
 		return review{}, err
 	}
-	if err := p.cfg.CheckBinaries(rendered, assigned); err != nil {
-		return review{}, err
+	if c.team == "" {
+		if err := p.cfg.CheckBinaries(rendered, assigned); err != nil {
+			return review{}, err
+		}
 	}
 	var text strings.Builder
 	// The release has no name yet, so the sites of partial waves will differ from this plan's, but not their number.
-	plan, err := p.checkRollouts(ctx, draft.Input{Seed: commit, Fleet: fleet, Rendered: rendered, Cohorts: cohorts}, &text)
+	plan, err := p.checkRollouts(ctx, c.team, draft.Input{Seed: commit, Fleet: fleet, Rendered: rendered, Cohorts: cohorts}, &text)
 	if err != nil {
 		return review{summary: &rendered.Plan, rollout: text.String()}, err
 	}
@@ -115,11 +124,11 @@ func (p *Publisher) review(ctx context.Context, commit string, tree fs.FS, rende
 	if added > 0 {
 		fmt.Fprintf(&text, "\n%s: not enrolled yet, and not counted in this plan's waves\n", prose.Count(added, "new site"))
 	}
-	return review{checkedCommit{commit, fleet, rendered, cohorts, images, targets}, new(plan.WithoutStopped(rendered.Plan, added)), text.String()}, nil
+	return review{checkedCommit{c, fleet, rendered, cohorts, images, targets}, new(plan.WithoutStopped(rendered.Plan, added)), text.String()}, nil
 }
 
 // checkRollouts drafts the rollouts of a commit, and lists the changes of windows to out.
-func (p *Publisher) checkRollouts(ctx context.Context, in draft.Input, out io.Writer) (*draft.Plan, error) {
+func (p *Publisher) checkRollouts(ctx context.Context, team string, in draft.Input, out io.Writer) (*draft.Plan, error) {
 	newest, err := p.cfg.Catalog.BundlesReader(ctx)(p.Newest())
 	if err != nil {
 		return nil, err
@@ -127,13 +136,19 @@ func (p *Publisher) checkRollouts(ctx context.Context, in draft.Input, out io.Wr
 	if err := draft.CheckMoves(in.Fleet, in.Rendered.Plan, newest); err != nil {
 		return nil, err
 	}
-	if err := p.checkWindows(ctx, in.Fleet, out); err != nil {
-		return nil, err
+	if team == "" {
+		if err := p.checkWindows(ctx, in.Fleet, out); err != nil {
+			return nil, err
+		}
 	}
 	if err := p.noteRegions(ctx, out); err != nil {
 		return nil, err
 	}
-	return p.plan(ctx, in)
+	plan, err := p.plan(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	return plan.Of(team), nil
 }
 
 // countNewSites counts the declared sites that the hub creates only when it accepts the commit.
@@ -162,12 +177,17 @@ func (p *Publisher) currentSites(ctx context.Context) (targets []render.Site, in
 
 // takeChecked returns the result of a commit's check, which is empty if there is none. Sites that were edited since
 // are rendered again by reconcile.
-func (p *Publisher) takeChecked(commit string) checkedCommit {
+func (p *Publisher) takeChecked(sourceName, commit string) checkedCommit {
 	p.checkedMu.Lock()
 	defer p.checkedMu.Unlock()
 	checked := p.checked
+	c := checked.change
+	if c == nil || c.commit != commit || c.team != teamOf(sourceName) {
+		return checkedCommit{} // and another repository's push keeps its result
+	}
 	p.checked = checkedCommit{}
-	if checked.commit != commit || p.capabilityChanged(checked.targets) {
+	overtaken := len(checked.fleet.Teams) > 0 && c.baseName() != p.newest
+	if overtaken || p.capabilityChanged(checked.targets) {
 		return checkedCommit{}
 	}
 	return checked

@@ -57,7 +57,7 @@ func (p *planner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case ctx.Err() != nil: // the renderer reports that as a finding, but the files are not to blame
 		httpjson.WriteProblem(w, http.StatusServiceUnavailable, remedy.Wrap(fmt.Errorf("the plan was not finished: %w", context.Cause(ctx)), "try again"))
 	case errors.Is(err, auth.ErrForbidden):
-		p.cfg.Audit("plan.refused", who.GetName(), "source", objects.DefaultSource)
+		p.cfg.Audit("plan.refused", who.GetName(), "source", sourceOf(r.URL.Query().Get(hubapi.QueryTeam)))
 		httpjson.WriteProblem(w, http.StatusForbidden, err)
 	case err != nil:
 		httpjson.WriteProblem(w, status, err)
@@ -67,7 +67,8 @@ func (p *planner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *planner) answer(ctx context.Context, w http.ResponseWriter, r *http.Request, who user.Info) (plan hubapi.Plan, status int, err error) {
-	mayPush, err := p.authorize(ctx, who)
+	from := sourceOf(r.URL.Query().Get(hubapi.QueryTeam))
+	mayPush, err := p.authorize(ctx, who, from)
 	if err != nil {
 		return plan, http.StatusInternalServerError, err
 	}
@@ -86,23 +87,25 @@ func (p *planner) answer(ctx context.Context, w http.ResponseWriter, r *http.Req
 			"leave out --trusted")
 	}
 	digest := wire.DigestOf(request.Files)
-	if plan, err = p.planFiles(ctx, digest.Hex(), files, request.Trusted); err != nil {
+	if plan, err = p.planFiles(ctx, from, digest.Hex(), files, request.Trusted); err != nil {
 		return plan, http.StatusInternalServerError, err
 	}
-	p.cfg.Audit("plan", who.GetName(), "source", objects.DefaultSource, "files", digest.Short(), "trusted", request.Trusted, "findings", len(plan.Findings))
+	p.cfg.Audit("plan", who.GetName(), "source", from, "files", digest.Short(), "trusted", request.Trusted, "findings", len(plan.Findings))
 	return plan, http.StatusOK, nil
 }
 
 // authorize lets in the users who may push, and those who may only plan. Errors: auth.ErrForbidden.
-func (p *planner) authorize(ctx context.Context, who user.Info) (mayPush bool, err error) {
-	err = p.gate.May(ctx, who, "update", "sources/git", objects.DefaultSource)
+func (p *planner) authorize(ctx context.Context, who user.Info, from string) (mayPush bool, err error) {
+	err = p.gate.May(ctx, who, "update", "sources/git", from)
 	if !errors.Is(err, auth.ErrForbidden) {
 		return err == nil, err
 	}
-	err = p.gate.May(ctx, who, "create", "sources/plan", objects.DefaultSource)
+	err = p.gate.May(ctx, who, "create", "sources/plan", from)
 	switch {
 	case !errors.Is(err, auth.ErrForbidden):
 		return false, err
+	case from != objects.DefaultSource || len(p.gate.Scope(who).Teams()) > 0:
+		return false, remedy.Instead(err, "name your team with --team; its plan needs the role operator")
 	case p.gate.Scope(who).Bounded():
 		return false, remedy.Instead(err, "a plan describes all sites: ask an administrator for a user with the role atoll-fleet-planner and no grant")
 	}
@@ -123,7 +126,7 @@ func readPlanRequest(w http.ResponseWriter, r *http.Request) (request hubapi.New
 
 // planFiles checks files as a push would. For untrusted files the renderer is built from nothing, and not by taking
 // fields out of the strict one, so that a power that pushes gain later does not reach it by default.
-func (p *planner) planFiles(ctx context.Context, seed string, files fs.FS, trusted bool) (hubapi.Plan, error) {
+func (p *planner) planFiles(ctx context.Context, from, seed string, files fs.FS, trusted bool) (hubapi.Plan, error) {
 	renderer, lookups := p.cfg.Strict, p.cfg.Pins
 	if !trusted {
 		fetchers, err := p.anonymous()
@@ -138,7 +141,7 @@ func (p *planner) planFiles(ctx context.Context, seed string, files fs.FS, trust
 		renderer = render.Renderer{Apart: p.cfg.Strict.Apart, Archives: fetchers.Archive, Remote: fetchers.Remotes}
 		lookups = lookups.WithoutUpstreams()
 	}
-	r, err := p.review(ctx, seed, files, renderer, lookups)
+	r, err := p.review(ctx, from, seed, files, renderer, lookups)
 	if findings, ok := errors.AsType[repo.Findings](err); ok {
 		return hubapi.Plan{Findings: findings}, nil
 	}

@@ -32,7 +32,7 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 	if err != nil {
 		return err
 	}
-	if p.newestCommit() == commit { // Run saw the commit first
+	if p.isReleased(sourceName, commit) { // Run saw the commit first
 		fmt.Fprintf(out, "Release %s\n", p.newest)
 		return nil
 	}
@@ -51,6 +51,9 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 		return err
 	}
 	fmt.Fprintf(out, "Release %s\n", p.newest)
+	if sourceName == objects.DefaultSource && len(p.commits) > 0 {
+		p.Wake() // the source of a new team may have a head already
+	}
 	return nil
 }
 
@@ -66,13 +69,13 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	if err != nil {
 		return err
 	}
-	checked := p.takeChecked(commit)
-	fleet := checked.fleet
-	if fleet == nil {
-		if fleet, err = p.loadCommit(ctx, src, commit); err != nil {
+	checked := p.takeChecked(src.Name, commit)
+	if checked.fleet == nil {
+		if checked.change, checked.fleet, err = p.loadCommit(ctx, src, commit); err != nil {
 			return err
 		}
 	}
+	fleet := checked.fleet
 	if err := p.declareSites(ctx, fleet); err != nil {
 		return err
 	}
@@ -82,11 +85,11 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 		if cohorts, err = cohort.Read(ctx, p.cfg.Objects); err != nil {
 			return err
 		}
-		if rendered, err = p.renderCommit(ctx, commit, fleet, cohorts, images); err != nil {
+		if rendered, err = p.renderCommit(ctx, checked.change, fleet, cohorts, images); err != nil {
 			return fmt.Errorf("render commit %s: %w", short, err)
 		}
 	}
-	rel, err := p.releaseObject(src, commit, user, fleet, rendered)
+	rel, err := p.releaseObject(ctx, src, checked.change, user, fleet, rendered)
 	if err != nil {
 		return err
 	}
@@ -100,7 +103,7 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	if err := p.cfg.Catalog.Add(ctx, rel); err != nil {
 		p.cfg.Log.Warn("a release is not in the stored index until the next start", "release", rel.Name, "err", err)
 	}
-	p.newest = rel.Name
+	p.setNewest(rel)
 	p.RecountCohorts()
 	if err := p.cfg.Catalog.RecordBundles(ctx, rel.Name, rendered); err != nil { // the next rendering records them
 		p.cfg.Log.Warn("what a release consists of is not noted", "release", rel.Name, "err", err)
@@ -108,38 +111,47 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 	p.published.Add(1)
 	p.cfg.Audit("release", user, "release", rel.Name, "source", src.Name, "commit", commit, "apps", len(rel.Spec.Apps), "sites", len(rendered.Sites))
 	p.cfg.Log.Info("release made", "release", rel.Name, "commit", short, "apps", len(rel.Spec.Apps), "sites", len(rendered.Sites))
-	if err := p.writeApps(ctx, src, rel, fleet); err != nil {
+	if err := p.writeApps(ctx, rel, fleet); err != nil {
 		p.cfg.Log.Warn("objects of apps are behind", "release", rel.Name, "err", err)
 	}
 	return p.createRollouts(ctx, tx, fleet, rendered)
 }
 
-func (p *Publisher) loadCommit(ctx context.Context, src *api.Source, commit string) (*repo.Fleet, error) {
+func (p *Publisher) loadCommit(ctx context.Context, src *api.Source, commit string) (*change, *repo.Fleet, error) {
 	tree, err := p.cfg.Repositories.Tree(ctx, src, commit)
 	if err != nil {
-		return nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(commit), err)
+		return nil, nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(commit), err)
 	}
-	fleet, findings := repo.Load(tree)
+	c, err := p.newChange(ctx, src.Name, commit, tree, p.newest)
+	if err != nil {
+		return nil, nil, err
+	}
+	fleet, findings := c.load()
 	if err := findings.Err(); err != nil {
-		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
+		return nil, nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
 	_, err = p.keepOwnSites(ctx, fleet)
-	return fleet, err
+	return c, fleet, err
 }
 
 // renderCommit renders a commit for all sites and stores its bundles.
-func (p *Publisher) renderCommit(ctx context.Context, commit string, fleet *repo.Fleet, cohorts cohort.Set, images *pins.Draft) (*render.Result, error) {
+func (p *Publisher) renderCommit(ctx context.Context, c *change, fleet *repo.Fleet, cohorts cohort.Set, images *pins.Draft) (*render.Result, error) {
 	targets, err := p.cfg.Catalog.Targets(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	renderer := p.cfg.Accepted
 	renderer.Cohorts, renderer.Images = cohorts.Of, images
-	if source.IsArchive(commit) { // an archive is not pushed, so nothing has checked it yet
+	// An archive is not pushed, so nothing has checked it yet. A team's head may be from before the team was declared, or
+	// have been checked beside other commits than the newest release has.
+	if source.IsArchive(c.commit) || c.team != "" {
 		renderer.Accepted, renderer.Secrets = false, p.cfg.Strict.Secrets
 		renderer.NewlyOutside = p.newlyOutside(ctx, p.newest)
+		if c.team != "" {
+			renderer.Shared = p.isShared(ctx)
+		}
 	}
-	rendered, findings := renderer.Render(ctx, fleet, targets, render.Index{Bundle: p.cfg.Blobs.Read})
+	rendered, findings := p.render(ctx, c, fleet, renderer, targets, render.Index{Bundle: p.cfg.Blobs.Read})
 	if err := findings.Err(); err != nil {
 		return nil, err
 	}
@@ -176,20 +188,33 @@ func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort
 	}
 }
 
-func (p *Publisher) releaseObject(src *api.Source, commit, user string, fleet *repo.Fleet, rendered *render.Result) (*api.Release, error) {
-	info, err := p.cfg.Repositories.Describe(src, commit)
+// releaseObject also composes the commit, if the fleet has teams.
+func (p *Publisher) releaseObject(ctx context.Context, src *api.Source, c *change, user string, fleet *repo.Fleet, rendered *render.Result) (*api.Release, error) {
+	commit, parts, err := p.compose(ctx, c, fleet, src)
 	if err != nil {
+		return nil, err
+	}
+	pushed := source.Part{Source: src.Name, Hash: commit}
+	if len(parts) > 0 {
+		pushed = c.pushed(parts)
+	} else if pushed.Commit, err = p.cfg.Repositories.Describe(src, commit); err != nil {
 		return nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}
-	title, _, _ := strings.Cut(strings.TrimSpace(info.Message), "\n")
+	title, _, _ := strings.Cut(strings.TrimSpace(pushed.Message), "\n")
 	rel := &api.Release{
 		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Release"},
 		Spec: api.ReleaseSpec{
-			Source: src.Name, Commit: commit, ShortCommit: prose.ShortCommit(commit), Ref: source.BranchRef(src),
-			Author: prose.Truncate(info.Author, 500), Title: prose.Truncate(title, 500),
-			Message: prose.Truncate(info.Message, 16000), PushedBy: prose.Truncate(user, 500),
-			CommittedAt: &metav1.Time{Time: info.When.UTC().Truncate(time.Second)}, Apps: variants(fleet, rendered),
+			Source: objects.DefaultSource, Commit: commit, ShortCommit: prose.ShortCommit(pushed.Hash), Ref: source.BranchRef(src),
+			Author: prose.Truncate(pushed.Author, 500), Title: prose.Truncate(title, 500),
+			Message: prose.Truncate(pushed.Message, 16000), PushedBy: prose.Truncate(user, 500),
+			CommittedAt: &metav1.Time{Time: pushed.When.UTC().Truncate(time.Second)}, Apps: variants(fleet, rendered),
 		},
+	}
+	for _, part := range parts {
+		rel.Spec.Commits = append(rel.Spec.Commits, api.SourceCommit{Source: part.Source, Commit: part.Hash})
+	}
+	if team := teamOf(pushed.Source); team != "" {
+		rel.Labels = map[string]string{api.LabelTeam: team}
 	}
 	return rel, nil
 }
@@ -198,7 +223,7 @@ func (p *Publisher) releaseObject(src *api.Source, commit, user string, fleet *r
 func variants(fleet *repo.Fleet, rendered *render.Result) []api.ReleaseApp {
 	var out []api.ReleaseApp
 	for _, app := range fleet.Apps {
-		one := api.ReleaseApp{Name: app.Name}
+		one := api.ReleaseApp{Name: app.Name, Team: app.TeamName()}
 		for _, v := range rendered.Variants {
 			if v.App == app.Name {
 				one.Variants = append(one.Variants, api.Variant{Digest: string(v.Digest), SizeBytes: v.Size, Sites: v.Sites})

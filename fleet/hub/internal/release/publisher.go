@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
@@ -42,6 +43,10 @@ type Repositories interface {
 	Describe(src *api.Source, commit string) (source.Commit, error)
 	// Signer fails if the source requires a signature that the commit lacks.
 	Signer(ctx context.Context, src *api.Source, commit string) (string, error)
+	// The remaining methods serve teams.
+	Compose(ctx context.Context, base string, parts source.Parts, changed string) (string, error)
+	EnsureRepository(name string) error
+	MarkNotReleased(name string)
 }
 
 // Controller carries out the rollouts.
@@ -67,6 +72,8 @@ type Config struct {
 	Regions      Regions
 	// Strict renders commits that are being pushed, and Accepted those that have passed that check.
 	Strict, Accepted render.Renderer
+	// Keys are those with which Strict opens secrets. The teams' keys derive from them.
+	Keys *secrets.Keyring
 	// CheckBinaries is download.Binaries.Check.
 	CheckBinaries func(rendered *render.Result, assigned map[string]map[string]wire.Digest) error
 	Leads         func() bool
@@ -92,12 +99,16 @@ type Publisher struct {
 
 	// The lock of cfg.Desired guards these.
 	newest    string
-	appsShown string // the release that the App objects describe
+	commits   []api.SourceCommit    // of newest, if it has teams
+	byTeam    string                // the team whose push made newest
+	appsShown string                // the release that the App objects describe
+	noTeams   bool                  // the API is known to have no Team objects
+	failed    map[string]failedHead // by team
 }
 
 // NewPublisher returns a publisher.
 func NewPublisher(cfg Config) *Publisher {
-	return &Publisher{cfg: cfg, wakes: make(chan struct{}, 1), recounts: make(chan struct{}, 1), changed: map[string]bool{}}
+	return &Publisher{cfg: cfg, wakes: make(chan struct{}, 1), recounts: make(chan struct{}, 1), changed: map[string]bool{}, failed: map[string]failedHead{}}
 }
 
 // SitesChanged asks for sites to be rendered again; no name means all.
@@ -174,7 +185,16 @@ func (p *Publisher) load(ctx context.Context) error {
 		return err
 	}
 	tx.Reset()
-	p.newest, p.appsShown = p.cfg.Catalog.Newest(), ""
+	p.newest, p.appsShown, p.commits, p.noTeams = p.cfg.Catalog.Newest(), "", nil, false
+	clear(p.failed)
+	if p.newest == "" {
+		return nil
+	}
+	rel, err := p.cfg.Objects.Release(ctx, p.newest)
+	if err != nil {
+		return err
+	}
+	p.setNewest(rel)
 	return nil
 }
 
@@ -201,8 +221,9 @@ func (p *Publisher) reconcile(ctx context.Context) error {
 		return err
 	}
 	var unreleased error
-	if p.newestCommit() != head {
+	if !p.isReleased(src.Name, head) {
 		if unreleased = p.publish(ctx, tx, src, head); unreleased == nil {
+			p.reconcileTeams(ctx, tx)
 			return nil
 		}
 		p.reportFailure(ctx, src, unreleased)
@@ -213,9 +234,16 @@ func (p *Publisher) reconcile(ctx context.Context) error {
 	}
 	err = errors.Join(p.ensureRollouts(ctx, tx), tx.Reassign(ctx, changed, p.cfg.Controller.History()))
 	if err == nil && unreleased == nil {
-		err = p.ensureApps(ctx, src)
+		err = p.ensureApps(ctx)
+	}
+	if tx.RolledOut() == p.newest {
+		p.reconcileTeams(ctx, tx)
 	}
 	return errors.Join(unreleased, err)
 }
 
 func (p *Publisher) newestCommit() string { return p.cfg.Catalog.Get(p.newest).Commit }
+
+func (p *Publisher) setNewest(rel *api.Release) {
+	p.newest, p.commits, p.byTeam = rel.Name, rel.Spec.Commits, rel.Labels[api.LabelTeam]
+}

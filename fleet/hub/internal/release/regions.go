@@ -87,3 +87,9 @@ func (p *Publisher) createRollout(ctx context.Context, o *api.Rollout, members h
 	}
 	return p.cfg.Rollouts.Create(ctx, o, members)
 }
+
+// isShared reports whether regions release the same commits. If that cannot be told, the stricter answer is no.
+func (p *Publisher) isShared(ctx context.Context) bool {
+	regions, _, _ := p.cfg.Regions.names(ctx)
+	return len(regions) > 0
+}

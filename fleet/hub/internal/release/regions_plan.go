@@ -25,7 +25,7 @@ const maxRegionFindings = 5
 
 // coverRegions extends a review that has passed to the sites of the hub's regions.
 func (p *Publisher) coverRegions(ctx context.Context, r *review, trusted bool, wait time.Duration) {
-	if p.cfg.Regions.Plans == nil {
+	if p.cfg.Regions.Plans == nil || r.change.team != "" { // a region's plan is of the platform's files
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)

@@ -9,12 +9,14 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
 // Commit is the metadata of a commit.
 type Commit struct {
-	Author, Message string
-	When            time.Time
+	Author  string    `json:"author,omitempty"`
+	Message string    `json:"message,omitempty"`
+	When    time.Time `json:"when,omitzero"`
 }
 
 // Head returns the commit to release, or "" if there is none.
@@ -33,6 +35,9 @@ func (s *Sources) Head(source *api.Source) (string, error) {
 func (s *Sources) Tree(ctx context.Context, source *api.Source, commit string) (fs.FS, error) {
 	if IsArchive(commit) {
 		return s.archives.FetchWithin(ctx, source.Spec.URL, "sha256:"+commit, source.Spec.MaxBytes)
+	}
+	if source.Name == objects.DefaultSource {
+		return s.server.Tree(s.repositoryOf(commit), commit)
 	}
 	return s.server.Tree(source.Name, commit)
 }

@@ -49,24 +49,32 @@ func (s *Sources) reconcile(ctx context.Context, before, source *api.Source) err
 	if err := s.apply(ctx, source); err != nil {
 		return err
 	}
-	if before != nil && before.Spec.Type == typeGit && source.Spec.Type != typeGit && source.Name == objects.DefaultSource {
+	feeds, err := s.feedsReleases(ctx, source.Name)
+	if err != nil {
+		return err
+	}
+	if before != nil && before.Spec.Type == typeGit && source.Spec.Type != typeGit && feeds {
 		s.writeStatus(source.Name, pullStatus{State: "Ready"}) // no later pull will clear the last one's failure
 	}
 	s.reportSigner(ctx, source)
-	if !same && source.Name == objects.DefaultSource {
+	if !same && feeds {
 		s.releaser.Wake() // the head may have changed: an archive's head is its checksum
 	}
 	return nil
 }
 
 func (s *Sources) apply(ctx context.Context, source *api.Source) error {
-	if source.Name != objects.DefaultSource && source.Spec.Type != typeGit { // a Git source gets its status from each pull
-		s.writeStatus(source.Name, pullStatus{State: stateNotReleased, Message: notReleased})
+	feeds, err := s.feedsReleases(ctx, source.Name)
+	if err != nil {
+		return err
+	}
+	if !feeds && source.Spec.Type != typeGit { // a Git source gets its status from each pull
+		s.MarkNotReleased(source.Name)
 	}
 	switch {
 	case source.Spec.Type == typeHosted:
 		s.puller.Remove(ctx, source.Name)
-		return s.ensureRepository(source.Name)
+		return s.EnsureRepository(source.Name)
 	case source.Spec.Type == typeArchive:
 		s.puller.Remove(ctx, source.Name)
 		return nil
@@ -122,10 +130,10 @@ func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 	return commit, changed, err
 }
 
-// Users expect a Ready source to be released, so any other than the default one gets a state of its own.
+// Users expect a Ready source to be released, so any other than the default one and the teams' gets a state of its own.
 const (
 	stateNotReleased = "NotReleased"
-	notReleased      = "kept for other uses: sites run what the source " + objects.DefaultSource + " has, and nothing else"
+	notReleased      = "kept for other uses: sites run what the source " + objects.DefaultSource + " and the teams' sources have, and nothing else"
 )
 
 // pullStatus holds the fields of api.SourceStatus that this package owns. Message is always sent, to clear an old one.
@@ -139,13 +147,15 @@ type pullStatus struct {
 // report records the result of a pull in the source's status.
 func (s *Sources) report(name string, result pull.Status) {
 	status := pullStatus{State: "Ready", FetchedAt: result.At.UTC().Format(time.RFC3339)}
-	switch {
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second) // the pull's context may have expired
+	defer cancel()
+	switch feeds, err := s.feedsReleases(ctx, name); {
 	case result.Err != nil:
 		status.State, status.Message = "Failed", prose.Truncate(result.Err.Error(), 2000)
 		if try := remedy.Of(result.Err); try != "" {
 			status.Message += "; try: " + try
 		}
-	case name != objects.DefaultSource: // the default source gets its commit from the release
+	case !feeds && err == nil: // other sources get their commit from the release
 		status.State, status.Message, status.Commit = stateNotReleased, notReleased, result.Commit
 	}
 	s.writeStatus(name, status)

@@ -35,15 +35,27 @@ func FetchedBy(fleet *repo.Fleet) (names []string, err error) {
 			names = append(names, strings.TrimPrefix(app.Archive.Checksum, "sha256:"))
 		}
 	}
-	data, err := repo.ReadFile(fleet.Files, lockfile.Name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return names, nil
+	repositories := []*repo.Fleet{fleet}
+	for _, t := range fleet.Teams {
+		if own := fleet.Of(t.Name); own != nil {
+			repositories = append(repositories, own)
+		}
 	}
-	if err != nil {
-		return nil, err
+	for _, one := range repositories {
+		data, err := repo.ReadFile(one.Files, lockfile.Name)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		lock, err := lockfile.Parse(data)
+		if err != nil && one.Owner == nil { // a team's unreadable lock pins nothing, or its push would have been refused
+			return nil, err
+		}
+		names = append(names, fetch.StoredNames(lock)...)
 	}
-	lock, err := lockfile.Parse(data)
-	return append(names, fetch.StoredNames(lock)...), err
+	return names, nil
 }
 
 func (f Fetched) path(name string) string {

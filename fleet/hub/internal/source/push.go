@@ -55,18 +55,22 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 	if source.Spec.Type != typeHosted && push.User != pullUser(source.Name) {
 		return remedy.Wrap(fmt.Errorf("the source %s is not pushed to: it comes from %s", source.Name, source.Spec.URL), "push there")
 	}
-	if err := s.refuseInRegion(ctx, source, push); err != nil {
+	feeds, err := s.feedsReleases(ctx, source.Name)
+	if err != nil {
+		return err
+	}
+	if err := s.refuseInRegion(ctx, source, push); feeds && err != nil {
 		return err
 	}
 	if err := s.verifyPush(ctx, source, push, out); err != nil {
 		return err
 	}
 	plan := push.Has("plan")
-	if plan && !slices.ContainsFunc(push.Updates, func(u git.Update) bool { return canBePlanned(source, u) }) {
+	if plan && (!feeds || !slices.ContainsFunc(push.Updates, canBePlanned)) {
 		return remedy.Wrap(errors.New("there is nothing to plan, and nothing was changed"), "push a branch to the source %s", objects.DefaultSource)
 	}
 	for _, u := range push.Updates {
-		if checked := isReleased(source, u.Ref) || plan && canBePlanned(source, u); !checked {
+		if checked := isReleased(source, u.Ref) || plan && canBePlanned(u); !feeds || !checked {
 			continue
 		}
 		if isZero(u.New) {
@@ -79,7 +83,7 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 		if !isReleased(source, u.Ref) {
 			fmt.Fprintf(out, "If %s were %s:\n", strings.TrimPrefix(u.Ref, "refs/heads/"), source.Spec.Branch)
 		}
-		if err := s.releaser.Check(ctx, u.New, files, !plan, out); err != nil {
+		if err := s.releaser.Check(ctx, source.Name, u.New, files, !plan, out); err != nil {
 			s.refused.Add(1)
 			s.cfg.Audit("push.refused", push.User, "source", push.Repo, "ref", u.Ref, "commit", u.New)
 			return err
@@ -100,6 +104,10 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 // postReceive releases a commit that has been accepted.
 func (s *Sources) postReceive(ctx context.Context, push git.Push, out io.Writer) error {
 	source, err := s.cfg.Objects.Source(ctx, push.Repo)
+	feeds := false
+	if err == nil {
+		feeds, err = s.feedsReleases(ctx, source.Name)
+	}
 	if err != nil {
 		s.releaser.Wake()
 		return err
@@ -107,7 +115,7 @@ func (s *Sources) postReceive(ctx context.Context, push git.Push, out io.Writer)
 	s.reportSigner(ctx, source)
 	for _, u := range push.Updates {
 		s.cfg.Audit("push", push.User, "source", push.Repo, "ref", u.Ref, "from", u.Old, "to", u.New)
-		if !isReleased(source, u.Ref) {
+		if !feeds || !isReleased(source, u.Ref) {
 			continue
 		}
 		s.accepted.Add(1)
@@ -116,13 +124,15 @@ func (s *Sources) postReceive(ctx context.Context, push git.Push, out io.Writer)
 			return err
 		}
 	}
-	noteUnreleased(source, push.Updates, out)
+	if feeds {
+		noteUnreleased(source, push.Updates, out)
+	}
 	return nil
 }
 
 // noteUnreleased explains a push that only stores a branch, such as master where the source follows main.
 func noteUnreleased(source *api.Source, updates []git.Update, out io.Writer) {
-	i := slices.IndexFunc(updates, func(u git.Update) bool { return canBePlanned(source, u) })
+	i := slices.IndexFunc(updates, canBePlanned)
 	if i < 0 || slices.ContainsFunc(updates, func(u git.Update) bool { return isReleased(source, u.Ref) }) {
 		return
 	}
@@ -133,20 +143,21 @@ func noteUnreleased(source *api.Source, updates []git.Update, out io.Writer) {
 // releasedRef implements git.Config.Released.
 func (s *Sources) releasedRef(ctx context.Context, repository string) (string, error) {
 	source, err := s.cfg.Objects.Source(ctx, repository)
-	if err != nil || !isReleased(source, BranchRef(source)) {
+	if err != nil {
+		return "", err
+	}
+	if feeds, err := s.feedsReleases(ctx, repository); !feeds {
 		return "", err
 	}
 	return BranchRef(source), nil
 }
 
-// isReleased reports whether commits on a ref become releases. Other sources are plain repositories.
-func isReleased(source *api.Source, ref string) bool {
-	return source.Name == objects.DefaultSource && ref == BranchRef(source)
-}
+// isReleased reports whether commits on a ref become releases, given that the source feeds releases.
+func isReleased(source *api.Source, ref string) bool { return ref == BranchRef(source) }
 
 // canBePlanned reports whether an update brings a commit that could be released later.
-func canBePlanned(source *api.Source, u git.Update) bool {
-	return source.Name == objects.DefaultSource && strings.HasPrefix(u.Ref, "refs/heads/") && !isZero(u.New)
+func canBePlanned(u git.Update) bool {
+	return strings.HasPrefix(u.Ref, "refs/heads/") && !isZero(u.New)
 }
 
 func isZero(hash string) bool { return strings.Trim(hash, "0") == "" }

@@ -20,7 +20,7 @@ type (
 	fromParentKey struct{}
 )
 
-// ServeRegion serves the default repository to a region that the caller has authenticated.
+// ServeRegion serves the commits of releases to a region that the caller has authenticated.
 func (s *Sources) ServeRegion(region string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.server.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), regionKey{}, region)))
@@ -28,7 +28,7 @@ func (s *Sources) ServeRegion(region string) http.Handler {
 }
 
 func authorizeRegion(region, repository string, write bool) (string, error) {
-	if write || repository != objects.DefaultSource {
+	if write || repository != objects.DefaultSource && repository != composedRepository {
 		return "", git.ErrForbidden
 	}
 	return "system:region:" + region, nil
@@ -47,8 +47,13 @@ func (s *Sources) PullParent(ctx context.Context, parent http.RoundTripper, comm
 			"at the region, give source %s the type Hosted and the branch main", source.Name)
 	}
 	var output strings.Builder
-	remote := git.Remote{URL: "https://parent/git/" + source.Name, Commit: commit, Client: &http.Client{Transport: parent}, MaxBytes: source.Spec.MaxBytes}
-	if _, _, err = s.server.Pull(context.WithValue(ctx, fromParentKey{}, true), source.Name, remote, &output); err != nil && output.Len() > 0 {
+	for _, name := range []string{composedRepository, source.Name} { // the parent's order does not say which has the commit
+		remote := git.Remote{URL: "https://parent/git/" + name, Commit: commit, Client: &http.Client{Transport: parent}, MaxBytes: source.Spec.MaxBytes}
+		if _, _, err = s.server.Pull(context.WithValue(ctx, fromParentKey{}, true), source.Name, remote, &output); !errors.Is(err, git.ErrUnreachable) {
+			break
+		}
+	}
+	if err != nil && output.Len() > 0 {
 		return fmt.Errorf("%w: %s", err, output.String())
 	}
 	return err

@@ -28,10 +28,10 @@ const (
 	typeArchive = "Archive"
 )
 
-// Releaser turns commits of the default source into releases.
+// Releaser turns commits of the default source and of the teams' into releases.
 type Releaser interface {
 	// Check validates a commit and writes its plan to out. With keep, the commit is about to be accepted.
-	Check(ctx context.Context, commit string, tree fs.FS, keep bool, out io.Writer) error
+	Check(ctx context.Context, source, commit string, tree fs.FS, keep bool, out io.Writer) error
 	// RecordPush stores the user whose push is about to move the branch from head to commit.
 	RecordPush(ctx context.Context, source, head, commit, user string) error
 	// Publish releases a commit that has been accepted.
@@ -91,7 +91,7 @@ func Open(cfg Config) (*Sources, error) {
 		s.archives.SetBehind(cfg.SharedArchives)
 	}
 	s.puller = pull.New(pull.Config{Pull: s.pull, Report: s.report, Log: cfg.Log})
-	return s, s.ensureRepository(objects.DefaultSource)
+	return s, s.EnsureRepository(objects.DefaultSource)
 }
 
 // SetReleaser connects the releaser. It is not in Config because the releaser reads its commits from Sources.
@@ -112,7 +112,8 @@ func (s *Sources) Remotes() *fetch.Fetcher { return s.remotes }
 // Pushes counts the pushes to the released branch that this process has accepted and refused.
 func (s *Sources) Pushes() (accepted, refused int64) { return s.accepted.Load(), s.refused.Load() }
 
-func (s *Sources) ensureRepository(name string) error {
+// EnsureRepository creates an empty repository, unless there is one.
+func (s *Sources) EnsureRepository(name string) error {
 	existing, err := s.server.Repositories()
 	if err != nil || slices.Contains(existing, name) {
 		return err

@@ -1,0 +1,176 @@
+package release
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/desired"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// How long a team's head that could not be released rests. Checking it takes the lock that all releases need.
+const (
+	retryTeamAfterError    = time.Minute
+	retryTeamAfterFindings = 15 * time.Minute
+)
+
+var teamsResource = kinds.Of[*api.Team]().Resource
+
+// failedHead is a team's commit that could not be released on top of one of the platform's.
+type failedHead struct {
+	commit, platform string
+	until            time.Time
+}
+
+// released returns a source's commit in the newest release.
+func (p *Publisher) released(sourceName string) string {
+	for _, c := range p.commits {
+		if c.Source == sourceName {
+			return c.Commit
+		}
+	}
+	if sourceName == objects.DefaultSource {
+		return p.newestCommit()
+	}
+	return ""
+}
+
+// isReleased reports whether the newest release has a source's commit. A region's head is the composed commit itself.
+func (p *Publisher) isReleased(sourceName, commit string) bool {
+	return commit == p.released(sourceName) || sourceName == objects.DefaultSource && commit == p.newestCommit()
+}
+
+// reconcileTeams releases the teams' heads that have no release. A team's failure goes into the status of its source,
+// and holds up nobody else.
+func (p *Publisher) reconcileTeams(ctx context.Context, tx *desired.Tx) {
+	if p.cfg.Regions.Own != "" {
+		return
+	}
+	for _, c := range p.commits {
+		if c.Source == objects.DefaultSource {
+			continue
+		}
+		src, err := p.cfg.Objects.Source(ctx, c.Source)
+		if err != nil {
+			continue // deleted: the team keeps its last commit, and the next release creates the source again
+		}
+		head, err := p.cfg.Repositories.Head(src)
+		attempt, last := failedHead{commit: head, platform: p.released(objects.DefaultSource)}, p.failed[src.Name]
+		if err == nil && (head == "" || p.isReleased(src.Name, head)) ||
+			last.commit == head && last.platform == attempt.platform && time.Now().Before(last.until) {
+			continue
+		}
+		if err == nil {
+			err = p.publish(ctx, tx, src, head)
+		}
+		if err == nil || ctx.Err() != nil {
+			continue
+		}
+		rest := retryTeamAfterError
+		if _, refused := errors.AsType[repo.Findings](err); refused {
+			rest = retryTeamAfterFindings
+		}
+		attempt.until = time.Now().Add(rest)
+		p.failed[src.Name] = attempt
+		p.reportFailure(ctx, src, err)
+		time.AfterFunc(rest, p.Wake)
+	}
+}
+
+// writeTeams updates the Team objects to a release, and gives each team a source.
+func (p *Publisher) writeTeams(ctx context.Context, rel *api.Release, fleet *repo.Fleet) error {
+	if len(fleet.Teams) == 0 && p.noTeams {
+		return nil
+	}
+	list, err := p.cfg.Objects.Resource(teamsResource).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("list the teams: %w", err)
+	}
+	var errs []error
+	stored := map[string]*api.Team{}
+	for i := range list.Items {
+		t, err := kinds.Decode[api.Team](&list.Items[i])
+		if err != nil {
+			return err
+		}
+		if stored[t.Name] = t; fleet.Team(t.Name) == nil {
+			p.cfg.Repositories.MarkNotReleased(t.Name)
+			errs = append(errs, p.cfg.Objects.Resource(teamsResource).Delete(ctx, t.Name, metav1.DeleteOptions{}))
+		}
+	}
+	for _, t := range fleet.Teams {
+		var status api.TeamStatus
+		for _, app := range fleet.Apps {
+			if app.Team == t {
+				status.Apps = append(status.Apps, app.Name)
+			}
+		}
+		if was := stored[t.Name]; was == nil || !objects.SameJSON(was.Spec, t.Spec) || !objects.SameJSON(was.Status, status) {
+			errs = append(errs, p.writeTeam(ctx, t, status, was))
+		}
+		if p.cfg.Regions.Own == "" {
+			errs = append(errs, p.writeTeamSource(ctx, t.Name, rel))
+		}
+	}
+	err = errors.Join(errs...)
+	p.noTeams = len(fleet.Teams) == 0 && err == nil
+	return err
+}
+
+// writeTeam replaces the whole object, so that nothing of a user's edit remains.
+func (p *Publisher) writeTeam(ctx context.Context, t *repo.Team, status api.TeamStatus, was *api.Team) error {
+	o := objects.New(api.GroupVersion.String(), "Team", t.Name, map[string]any{"spec": t.Spec, "status": status})
+	var err error
+	if was == nil {
+		_, err = p.cfg.Objects.Resource(teamsResource).Create(ctx, o, metav1.CreateOptions{FieldManager: objects.FieldManager})
+	} else {
+		o.SetResourceVersion(was.ResourceVersion)
+		_, err = p.cfg.Objects.Resource(teamsResource).Update(ctx, o, metav1.UpdateOptions{FieldManager: objects.FieldManager})
+	}
+	if err != nil {
+		return fmt.Errorf("write team %s: %w", t.Name, err)
+	}
+	return nil
+}
+
+// teamSourceStatus always has a message, to clear that of a source which was not a team's before.
+type teamSourceStatus struct {
+	State   string `json:"state"`
+	Message string `json:"message"`
+	Commit  string `json:"commit,omitempty"`
+	Release string `json:"release,omitempty"`
+}
+
+// writeTeamSource leaves the status alone while the team's commit stays the same, so that it names the release that the
+// team's push made, and a failure stays visible.
+func (p *Publisher) writeTeamSource(ctx context.Context, team string, rel *api.Release) error {
+	src, err := p.cfg.Objects.Source(ctx, team)
+	if apierrors.IsNotFound(err) {
+		src = &api.Source{
+			TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Source"},
+			ObjectMeta: metav1.ObjectMeta{Name: team}, Spec: api.SourceSpec{Type: "Hosted"},
+		}
+		if err = p.cfg.Repositories.EnsureRepository(team); err == nil {
+			err = p.cfg.Objects.Create(ctx, objects.Sources, src)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("create the source of team %s: %w", team, err)
+	}
+	status := teamSourceStatus{State: "Ready", Commit: p.released(team)}
+	if src.Status.Commit == status.Commit && (src.Status.State == "Ready" || src.Status.State == "Failed") {
+		return nil
+	}
+	if status.Commit != "" {
+		status.Release = rel.Name
+	}
+	return p.cfg.Objects.ApplyStatus(ctx, objects.Sources, team, writer, status)
+}
