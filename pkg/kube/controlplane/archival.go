@@ -29,7 +29,6 @@ func (a archivalOptions) GetRESTOptions(resource schema.GroupResource, example r
 	options, err := a.RESTOptionsGetter.GetRESTOptions(resource, example)
 	if err == nil && slices.Contains(a.resources, resource) {
 		options.Decorator = archivalStorage
-		options.EnableGarbageCollection = false // the collector would never remove the finalizer of a foreground deletion
 	}
 	return options, err
 }

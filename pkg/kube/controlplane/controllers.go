@@ -72,9 +72,9 @@ func (s *Server) runControllers(ctx context.Context, config *rest.Config) {
 
 // controllers makes the controllers anew and runs them until ctx ends.
 func controllers(ctx context.Context, config *rest.Config, archival []schema.GroupResource) error {
-	ignored := maps.Clone(ignoredByCollector)
+	uncounted := maps.Clone(ignoredByCollector)
 	for _, resource := range archival {
-		ignored[resource] = struct{}{}
+		uncounted[resource] = struct{}{}
 	}
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
@@ -99,7 +99,8 @@ func controllers(ctx context.Context, config *rest.Config, archival []schema.Gro
 	if err != nil {
 		return fmt.Errorf("service accounts: %w", err)
 	}
-	collector, err := garbagecollector.NewGarbageCollector(ctx, client, objects, mapper, ignored, both, started)
+	collector, err := garbagecollector.NewGarbageCollector(ctx, client, objects, mapper, ignoredByCollector,
+		newCollectorInformers(both, objects, archival), started)
 	if err != nil {
 		return fmt.Errorf("garbage collector: %w", err)
 	}
@@ -110,7 +111,7 @@ func controllers(ctx context.Context, config *rest.Config, archival []schema.Gro
 		ReplenishmentResyncPeriod: func() time.Duration { return resync },
 		InformerFactory:           both,
 		DiscoveryFunc:             kinds,
-		IgnoredResourcesFunc:      func() map[schema.GroupResource]struct{} { return ignored },
+		IgnoredResourcesFunc:      func() map[schema.GroupResource]struct{} { return uncounted },
 		InformersStarted:          started,
 		Registry:                  quota.NewRegistry(nil), // Sync adds a count for every kind that is found
 	})

@@ -68,7 +68,7 @@ type Config struct {
 	// Core are further resources of the core group, by name, such as "nodes".
 	Core map[string]rest.Storage
 	// Archival are custom resources whose number only grows. They cost no memory: they have no watch cache, and the
-	// garbage collector ignores them, so they neither own nor follow other objects.
+	// garbage collector holds only those that have owners or are being deleted.
 	Archival []schema.GroupResource
 	// Identity elects one of several processes for the controllers; empty when there is only one.
 	Identity string

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apiserver/pkg/authentication/authenticator"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/client-go/kubernetes"
@@ -69,7 +70,7 @@ func TestControlPlane(t *testing.T) {
 			"api-audiences": "https://test", "service-account-issuer": "https://test",
 			"service-account-key-file": set.ServiceAccountKey, "service-account-signing-key-file": set.ServiceAccountKey,
 		},
-		Listener: l, Tokens: tokens{},
+		Listener: l, Tokens: tokens{}, Archival: []schema.GroupResource{records.GroupResource()},
 		Front: func(api http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path != "/mine" {
@@ -112,6 +113,7 @@ func TestControlPlane(t *testing.T) {
 		t.Error(err)
 	}
 	checkRoles(ctx, t, client)
+	checkArchival(t, server.Loopback())
 	for _, row := range []struct {
 		token, want string
 		status      int
