@@ -3,6 +3,7 @@ package verdict
 import (
 	"cmp"
 	"context"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
+	"github.com/atollhq/atoll/pkg/runtime/registries"
 )
 
 // certificatesEvery limits the reading of certificates, since the hub's verdict is made every few seconds.
@@ -70,6 +72,27 @@ func expiringFiles(cfg config.Config, now time.Time) (due []expiry.Certificate) 
 	if text, err := os.ReadFile(cfg.DatastoreCertFile); err == nil {
 		source := expiry.Source{Name: "the setting datastore-certfile", Remedy: "replace the file" + restart}
 		due = append(due, source.Chain(expiry.Parse(text), false, now)...)
+	}
+	return append(due, expiringRegistries(cfg.PrivateRegistry, now)...)
+}
+
+// expiringRegistries covers the files that registries.yaml names. containerd reads them at each pull, so a new one
+// needs no restart. Mistakes in registries.yaml are reported where it is applied.
+func expiringRegistries(path string, now time.Time) (due []expiry.Certificate) {
+	file, _ := registries.Load(path)
+	for _, host := range slices.Sorted(maps.Keys(file.Configs)) {
+		tls := file.Configs[host].TLS
+		if tls == nil {
+			continue
+		}
+		if text, err := os.ReadFile(tls.CAFile); err == nil {
+			source := expiry.Source{Name: "ca_file for " + host + " in registries.yaml", Remedy: settings.ReplaceCA + ", on every node"}
+			due = append(due, source.Bundle(expiry.Parse(text), now)...)
+		}
+		if text, err := os.ReadFile(tls.CertFile); err == nil {
+			source := expiry.Source{Name: "cert_file for " + host + " in registries.yaml", Remedy: "replace the file and its key on every node"}
+			due = append(due, source.Chain(expiry.Parse(text), false, now)...)
+		}
 	}
 	return due
 }
