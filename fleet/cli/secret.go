@@ -109,7 +109,10 @@ func encryptFile(c *cli.Context, s Streams, file string) error {
 	}
 	out, err := secrets.Encrypt(text, append(hubKeys(s, r), c.StringSlice("recipient")...), c.String("encrypted-regex"), time.Now())
 	if err != nil {
-		return remedy.Wrap(fmt.Errorf("encrypt %s: %w", file, err), "write a Secret with stringData; for Helm values, pass --encrypted-regex '.*'")
+		if err = fmt.Errorf("encrypt %s: %w", file, err); remedy.Of(err) != "" {
+			return err
+		}
+		return remedy.Wrap(err, "write a Secret with stringData; for Helm values, pass --encrypted-regex '.*'")
 	}
 	if file == "-" {
 		_, err := s.Out.Write(out)

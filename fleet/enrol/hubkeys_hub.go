@@ -95,7 +95,8 @@ func (s *Service) AuthenticateAgent(r *http.Request, leaf *x509.Certificate, hel
 		return name, err
 	}
 	mark := markOf(leaf)
-	if s.cfg.KeyChange.OtherAuthority != nil {
+	// Also after the finish, since a site that was left behind may have enrolled again. The read spares most a write.
+	if known, err := s.cfg.Store.Site(r.Context(), name); err != nil || known.HubKeys != mark {
 		err = s.cfg.Store.ChangeSite(r.Context(), name, func(known *Site) error {
 			if known.HubKeys == mark || known.Key != KeyHashOf(leaf) {
 				return errUnchanged

@@ -26,7 +26,7 @@ type Site struct {
 	Reason   string    `json:"reason,omitempty"`
 	// Rekey has the node keys of the site's servers, and the latest rekey. It may be nil.
 	Rekey *siterekey.Record `json:"rekey,omitempty"`
-	// HubKeys is the KeyChange.Mark with which the site last connected during a change of the hub's keys.
+	// HubKeys is the KeyChange.Mark with which the site last connected.
 	HubKeys string `json:"hubKeys,omitempty"`
 }
 

@@ -20,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atollhq/atoll/internal/yamlfile"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // EncryptedKeys are the fields that Encrypt encrypts: what a Secret hides.
@@ -53,7 +54,8 @@ func Encrypt(manifest []byte, recipients []string, keys string, now time.Time) (
 	for _, d := range docs {
 		dropComments(d) // sops counts them too
 		if child(d, Field) != nil {
-			return nil, errors.New("it is encrypted already: change it with `sops FILE`")
+			return nil, remedy.Wrap(errors.New("it is encrypted already"),
+				"with your own key among its recipients, change it with `sops FILE`; otherwise write it anew in clear text, and encrypt that")
 		}
 		if err := e.walk(d, nil, false); err != nil {
 			return nil, err

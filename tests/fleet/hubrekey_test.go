@@ -87,6 +87,9 @@ func TestHubRekey(t *testing.T) {
 	h.awaitPending("site offline", "token "+unused, "app till")
 	h.atoll("fleet", "site", "list", "--kubeconfig", oldLogin)
 	h.refusesRekey("finish", "site offline", "token "+unused, "app till", "sops updatekeys")
+	if _, errs, _ := h.try("fleet", "secret", "encrypt", filepath.Join(w.dir, "till", "secret.yaml")); !strings.Contains(errs, "anew in clear text") {
+		t.Errorf("encrypting the encrypted file: %s", errs)
+	}
 	commitPIN(w, "till", "1111") // another value would restart the till
 	release = pushNotice(w, "switched")
 	h.atoll("fleet", "token", "delete", unused)

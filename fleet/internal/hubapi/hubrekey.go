@@ -31,7 +31,8 @@ type HubRekey struct {
 	// CAHash is the SHA-256 of the new CA, and Recipient the new age key.
 	CAHash    string `json:"caHash,omitempty"`
 	Recipient string `json:"recipient,omitempty"`
-	// Restart names the hub's processes that have not started since the last step. Pending is empty until they have.
+	// Restart names the hub's processes that have not started since the last step. Pending is empty until they have,
+	// except after the finish, when it lists the sites that were left behind.
 	Restart []string  `json:"restart,omitempty"`
 	Pending []Pending `json:"pending,omitempty"`
 }

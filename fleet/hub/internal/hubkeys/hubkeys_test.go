@@ -2,6 +2,7 @@ package hubkeys
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -17,6 +18,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -205,8 +208,12 @@ func TestTokensWorkUntilTheFinish(t *testing.T) {
 		checktest.NoError(t, s.authenticate())
 	}
 	h.step(hubapi.RekeyFinished)
-	_, err := h.enrol(kept, nil)
+	late, err := h.enrol(kept, nil)
 	checktest.NoError(t, err)
+	checktest.NoError(t, late.authenticate())
+	if left := pendingSite(checktest.Must(h.store.Site(t.Context(), "e")), &api.SiteStatus{}, h.now.Load().plan, time.Now()); left != nil {
+		t.Errorf("a site that has enrolled after the finish counts as left behind: %+v", left)
+	}
 	if _, err := h.enrol(tooLate, nil); !strings.Contains(remedy.Of(err), "new token") {
 		t.Errorf("a token that pins the old CA: %v", err)
 	}
@@ -344,6 +351,47 @@ func TestAnEncryptedSiteGetsTimeForItsShares(t *testing.T) {
 	known, st := enrol.Site{Key: "k", HubKeys: p.Mark(), Renewed: now}, &api.SiteStatus{Nodes: []api.SiteNode{{DiskID: "d"}}}
 	if pendingSite(known, st, p, now) == nil || pendingSite(known, st, p, now.Add(diskShareDelay)) != nil {
 		t.Error("the site must be pending for diskShareDelay")
+	}
+}
+
+func TestAForcedFinishListsTheSitesThatItLeftBehind(t *testing.T) {
+	p, now := &Plan{ID: "x", Phase: hubapi.RekeyFinished}, time.Now()
+	for name, row := range map[string]struct {
+		known enrol.Site
+		want  bool
+	}{
+		"offline since the start": {enrol.Site{Key: "k", HubKeys: "x-started"}, true},
+		"followed":                {enrol.Site{Key: "k", HubKeys: "x-switched"}, false},
+		"revoked":                 {enrol.Site{Key: "k", Revoked: now}, false},
+		"never connected":         {enrol.Site{}, false},
+	} {
+		got := pendingSite(row.known, &api.SiteStatus{}, p, now)
+		if row.want != (got != nil) || row.want && !strings.Contains(got[0].Remedy, "revoke --keep-token") {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestStaleSecretsAreNamed(t *testing.T) {
+	oldRing, newRing := newTestHub(t).now.Load().ring, newTestHub(t).now.Load().ring
+	bundle := wire.Bundle{App: "web"}
+	for name, ring := range map[string]*secrets.Keyring{"till": oldRing, "db": newRing} {
+		manifest := "{apiVersion: v1, kind: Secret, metadata: {name: " + name + "}, stringData: {pin: '1'}}"
+		var object wire.Manifest
+		encrypted := checktest.Must(secrets.Encrypt([]byte(manifest), []string{ring.Recipient()}, "", time.Now()))
+		checktest.NoError(t, yaml.Unmarshal(encrypted, &object))
+		bundle.Objects = append(bundle.Objects, object)
+	}
+	data, _, err := bundle.Encode()
+	checktest.NoError(t, err)
+	release := &api.Release{Spec: api.ReleaseSpec{Apps: []api.ReleaseApp{{Name: "web", Variants: []api.Variant{{Digest: "a"}, {Digest: "b"}}}}}}
+	release.Name = "r-000007"
+	got, err := Fleet{
+		Newest: func(context.Context) (*api.Release, error) { return release, nil },
+		Bundle: func(wire.Digest) ([]byte, error) { return data, nil },
+	}.pendingSecrets(t.Context(), newRing)
+	if err != nil || len(got) != 1 || got[0].Why != "the new key cannot decrypt Secret till in r-000007" || !strings.Contains(got[0].Remedy, "sops rotate") {
+		t.Errorf("%+v, %v", got, err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package hubkeys
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
@@ -16,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 const (
@@ -35,7 +39,8 @@ type Fleet struct {
 	Bundle func(wire.Digest) ([]byte, error)
 }
 
-// pending lists the sites that lack the keys of the plan's phase. The rest can only be put right after the switch.
+// pending lists the sites that lack the keys of the plan's phase. After a forced finish, those are left behind.
+// The rest can only be put right between the switch and the finish.
 func (f Fleet) pending(ctx context.Context, p *Plan, newRing *secrets.Keyring, now time.Time) (all []hubapi.Pending, err error) {
 	err = each(ctx, f.Sites, sites.KindSite, func(known enrol.Site) {
 		if row, exists := f.Sites.Remembered(known.Name); exists {
@@ -73,6 +78,11 @@ func pendingSite(known enrol.Site, st *api.SiteStatus, p *Plan, now time.Time) [
 	}
 	encrypted := slices.ContainsFunc(st.Nodes, func(n api.SiteNode) bool { return n.DiskID != "" })
 	switch {
+	case p.Phase == hubapi.RekeyFinished && known.Key != "" && known.Revoked.IsZero() && known.HubKeys != p.Mark():
+		return because("has not connected with the new keys", "approve it if it waits; if it cannot connect, run "+
+			"`atoll fleet site revoke --keep-token SITE`, and give its nodes the new CA and a new token")
+	case p.Phase == hubapi.RekeyFinished:
+		return nil
 	case known.Rekey.Open():
 		return because("is replacing its own keys", "let that rekey end")
 	case known.Key == "" || !known.Revoked.IsZero():
@@ -94,49 +104,59 @@ func (f Fleet) pendingSecrets(ctx context.Context, newRing *secrets.Keyring) (al
 	}
 	bundles := history.BundlesOf(release)
 	for _, app := range slices.Sorted(maps.Keys(bundles)) {
+		var stale []string
+		var team string
 		for _, digest := range bundles[app] {
-			opens, team, err := f.opens(newRing, wire.Digest(digest))
+			names, bundleTeam, err := f.staleSecrets(newRing, wire.Digest(digest))
 			if err != nil {
 				return nil, fmt.Errorf("check the secrets of app %s in release %s: %w", app, release.Name, err)
 			}
-			if !opens {
-				all = append(all, pendingApp(app, team, release.Name))
-				break
-			}
+			stale, team = append(stale, names...), cmp.Or(team, bundleTeam)
+		}
+		if slices.Sort(stale); len(stale) > 0 {
+			all = append(all, pendingApp(app, team, release.Name, slices.Compact(stale)))
 		}
 	}
 	return all, nil
 }
 
-func pendingApp(app, team, release string) hubapi.Pending {
+// pendingApp asks for `sops rotate` because updatekeys keeps a file's data key, which the old age key still decrypts
+// from the Git history.
+func pendingApp(app, team, release string, stale []string) hubapi.Pending {
 	key, flag := "the new key", ""
 	if team != "" {
 		key, flag = "the new key of team "+team, " --team "+team
 	}
-	return hubapi.Pending{Kind: "app", Name: app, Why: "has a secret in " + release + " that " + key + " cannot decrypt",
-		Remedy: "encrypt its secrets again with `atoll fleet secret encrypt" + flag + "` or `sops updatekeys`, and push"}
+	return hubapi.Pending{Kind: "app", Name: app, Why: key + " cannot decrypt " + prose.Some(stale, 5) + " in " + release,
+		Remedy: "write each secret anew in clear text and run `atoll fleet secret encrypt" + flag + "`, or replace the hub's key in " +
+			".sops.yaml and run `sops updatekeys` and `sops rotate -i`; then push"}
 }
 
-// opens reports whether the hub's ring opens a bundle's secrets. If not, team is the bundle's.
-func (f Fleet) opens(ring *secrets.Keyring, digest wire.Digest) (opens bool, team string, err error) {
+// staleSecrets names the encrypted documents of a bundle that ring cannot decrypt, and the bundle's team.
+func (f Fleet) staleSecrets(ring *secrets.Keyring, digest wire.Digest) (names []string, team string, err error) {
 	data, err := f.Bundle(digest)
 	if err != nil {
-		return false, "", err
+		return nil, "", err
 	}
 	bundle, err := secrets.InBundle(data)
 	if err != nil || bundle == nil {
-		return true, "", err
+		return nil, "", err
 	}
 	ring = ring.ForTeam(bundle.Team)
-	for _, document := range secrets.Documents(bundle) {
+	for i, document := range secrets.Documents(bundle) {
 		if !secrets.IsEncrypted(document) {
 			continue
 		}
-		if _, closed := ring.Open(document); closed != nil {
-			return false, bundle.Team, nil //nolint:nilerr // that is the answer
+		if _, closed := ring.Open(document); closed == nil {
+			continue
 		}
+		name := "its Helm values"
+		if object := (unstructured.Unstructured{Object: document}); i < len(bundle.Objects)+len(bundle.Hooks) {
+			name = object.GetKind() + " " + object.GetName()
+		}
+		names = append(names, name)
 	}
-	return true, "", nil
+	return names, bundle.Team, nil
 }
 
 func each[T any](ctx context.Context, store *sites.Store, kind sites.Kind, visit func(T)) error {

@@ -210,7 +210,7 @@ func (s *Service) status(ctx context.Context, p *Plan) (st hubapi.HubRekey, err 
 		return st, err
 	}
 	st.ID, st.Changed, st.CAHash, st.Recipient = p.ID, p.Changed, pki.Hash(cert), ring.Recipient()
-	if p.Old != nil && len(st.Restart) == 0 {
+	if len(st.Restart) == 0 || p.Phase == hubapi.RekeyFinished { // a forced finish names at once the sites that it leaves behind
 		st.Pending, err = s.Fleet.pending(ctx, p, ring, time.Now())
 	}
 	return st, err
