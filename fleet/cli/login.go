@@ -155,7 +155,7 @@ func verifyLogin(ctx context.Context, hub, token string, ca []byte) (string, err
 	}
 	who, err := h.WhoAmI(ctx)
 	if errors.As(err, &x509.UnknownAuthorityError{}) {
-		return "", remedy.Wrap(err, "pass the hub's CA with --ca-file or --ca-hash")
+		return "", remedy.Instead(err, "pass the hub's CA with --ca-file or --ca-hash")
 	}
 	return who.User, err
 }

@@ -74,7 +74,8 @@ func verifyAny(chain []*x509.Certificate, name string, pools []*x509.CertPool, s
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
 		return remedy.Wrap(fmt.Errorf("%s shows a certificate of %q, which this machine does not know: %w", name, chain[0].Issuer, err),
-			"if a balancer or a proxy ends TLS before the hub, name its authority with --hub-ca-file")
+			"if a balancer or a proxy ends TLS before the hub, name its CA with --hub-ca-file; "+
+				"if the hub has replaced its keys, revoke this site there with --keep-token, and give it a new token")
 	}
 	return err
 }

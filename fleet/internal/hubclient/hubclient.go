@@ -39,6 +39,7 @@ func New(config *rest.Config) (*Client, error) {
 	config = rest.CopyConfig(config)
 	config.QPS, config.Burst = 100, 200 // a list of 100,000 sites takes many pages
 	config.Timeout = Timeout
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return explainCA{next, config.Host} })
 	httpClient, err := rest.HTTPClientFor(config)
 	if err != nil {
 		return nil, err
@@ -96,6 +97,9 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 }
 
 func (c *Client) unreachable(err error) error {
+	if remedy.Of(err) != "" {
+		return fmt.Errorf("contact the hub: %w", err)
+	}
 	return remedy.Wrap(fmt.Errorf("contact the hub: %w", err), "check that %s can be reached from here", c.host)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -45,6 +46,22 @@ func TestErrors(t *testing.T) {
 		})
 		if _, err := client.Status(t.Context()); err == nil || !strings.HasPrefix(err.Error(), row.want) || remedy.Of(err) != row.remedy {
 			t.Errorf("%s: %v (%s)", row.name, err, remedy.Of(err))
+		}
+	}
+}
+
+func TestAnUnknownCAAsksForANewLogin(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	client, err := hubclient.New(&rest.Config{Host: server.URL, TLSClientConfig: rest.TLSClientConfig{CAData: certtest.NewCA().CertPEM}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, routeErr := client.Status(t.Context())
+	_, _, objectErr := client.LastReleases(t.Context(), 0, "")
+	for _, err := range []error{routeErr, objectErr} {
+		if all := remedy.All(err); len(all) != 1 || !strings.Contains(all[0], "atoll fleet login --ca-hash HASH "+server.URL) {
+			t.Errorf("%v (%q)", err, all)
 		}
 	}
 }
