@@ -25,6 +25,7 @@ type facts struct {
 	newest     *api.Release // nil if it could not be read
 	now        time.Time
 	untargeted string // why the site does not get the app in question; empty if it does
+	pinMissing bool   // the site is pinned to a release that never existed or was deleted
 }
 
 // has reports whether the site is assigned an app or still runs it.
@@ -218,6 +219,8 @@ func (a *answer) text() string {
 		return "the site's apps are stopped: " + a.object.Status.Recovery.Summary
 	case s.Suspend:
 		return "the site is suspended: it keeps what it has"
+	case a.pinMissing:
+		return "the site is pinned to " + s.Pin + ", which does not exist, so it keeps what it has: pin another release, or remove the pin"
 	case s.Pin != "":
 		return "the site is pinned to " + s.Pin
 	case s.Phase == api.PhaseRevoked:

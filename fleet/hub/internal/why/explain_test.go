@@ -150,6 +150,8 @@ func TestWhy(t *testing.T) {
 		}, "r-000002 is held by ann: stocktaking"},
 		{"undone, and back", "pos", (*shop).undo, "it runs r-000001, because r-000002 is undone: prices"},
 		{"undone, and not told yet", "pos", func(s *shop) { s.two(); s.undo() }, "r-000002 is undone, and the site is about to be assigned r-000001"},
+		{"pinned to a deleted release", "pos", func(s *shop) { s.site.Pin, s.pinMissing = "r-000000", true },
+			"the site is pinned to r-000000, which does not exist, so it keeps what it has: pin another release, or remove the pin"},
 		{"pinned", "pos", func(s *shop) { s.site.Pin = "r-000001" }, "the site is pinned to r-000001"},
 		{"suspended", "", func(s *shop) { s.site.Suspend = true }, "the site is suspended: it keeps what it has"},
 		{"nothing was released", "", func(s *shop) { s.history.Active = nil }, "there is no release yet"},

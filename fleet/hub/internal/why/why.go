@@ -94,6 +94,7 @@ func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.Ap
 	if f.site == nil {
 		return nil, sites.ErrNotFound // deleted a moment ago
 	}
+	f.pinMissing = f.site.Pin != "" && !s.Catalog.Has(f.site.Pin)
 	if newest := f.history.Newest(); newest != "" {
 		f.newest, _ = s.Objects.Release(ctx, newest) // without it the answer is only less specific
 	}
