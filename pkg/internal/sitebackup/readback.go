@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
@@ -153,7 +154,8 @@ func (s *Service) readBack(ctx context.Context, record *readBackRecord) error {
 	s.reading.Store(new(current.Backup))
 	damaged := func(part string, err error) {
 		if !current.Damaged {
-			current.Damaged, record.Damage = true, fmt.Sprintf("backup %s%s%s: %v", current.Backup, backup.ReadBackDamage, part, err)
+			cause := strings.TrimPrefix(err.Error(), backup.ErrDamaged.Error()+": ")
+			current.Damaged, record.Damage = true, fmt.Sprintf("backup %s%s%s: %s", current.Backup, backup.ReadBackDamage, part, cause)
 		}
 	}
 	b, err := repo.Read(ctx, current.Backup)

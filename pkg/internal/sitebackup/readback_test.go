@@ -47,7 +47,7 @@ func TestAChangedByteIsFoundReportedAndRepaired(t *testing.T) {
 		damaged := s.backups()[0].Name
 		s.verifyEvery("3h")
 		time.Sleep(10 * time.Minute)
-		s.expectProblem("backup " + damaged + " is damaged in shop/ledger")
+		s.expectProblem("backup " + damaged + " is damaged in shop/ledger: pack-")
 		if status, err := s.servers["n2"].Status(s.Context()); err != nil || !strings.Contains(status.Problem.Cause, damaged) {
 			s.Errorf("the hub gets %+v: %v", status.Problem, err)
 		}
