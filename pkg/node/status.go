@@ -69,6 +69,7 @@ func (n *Node) report(ctx context.Context, began time.Time) status.Report {
 		r.Problems = append(r.Problems, status.FromError(status.Failing, fmt.Errorf("waiting for the network: %w", nodeip.ErrNoAddress)))
 	}
 	r.Problems = append(r.Problems, DiskProblems(n.cfg.DataDir)...)
+	r.Problems = append(r.Problems, health.SystemDiskProblems(n.cfg.DataDir)...)
 	for _, p := range n.pkiProblems() {
 		r.Problems = append(r.Problems, status.Problem{Severity: status.Degraded, Text: p.Text, Remedy: p.Remedy})
 	}
