@@ -29,7 +29,7 @@ func (n *Node) RunAgent(ctx context.Context) error {
 	if err := n.machine(); err != nil {
 		return err
 	}
-	token, finder, err := join.FromToken(n.cfg, n.log)
+	token, finder, err := join.FromToken(n.cfg, n.ip.NotMainLAN, n.log)
 	if err != nil {
 		return err
 	}

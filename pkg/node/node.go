@@ -42,6 +42,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
+	"github.com/atollhq/atoll/pkg/node/internal/networks"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/rekeying"
@@ -97,7 +98,8 @@ type Node struct {
 	asKubelet, asAgent, asController kubernetes.Interface
 	informers                        informers.SharedInformerFactory // as agent; started by the component of that name
 
-	endpoints *endpoints.View // set under mu by addNetwork
+	endpoints *endpoints.View  // set under mu by addNetwork
+	networks  *networks.Filter // set by addWorkload
 
 	kubeLog  process.Logging
 	health   health.Registry
@@ -132,7 +134,9 @@ type Node struct {
 func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	paths := layout.New(cfg.DataDir)
 	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: virtualip.Load(cfg, paths.VIP)}
-	n.ip = nodeip.New(nodeip.Config{Fixed: cfg.NodeIP, VIPs: n.vip.All, AddressFile: paths.Address, HomeFile: paths.HomeUplink}, log)
+	n.ip = nodeip.New(nodeip.Config{
+		Fixed: cfg.NodeIP, VIPs: n.vip.All, Networks: n.furtherNetworks, AddressFile: paths.Address, HomeFile: paths.HomeUplink,
+	}, log)
 	n.settings = store.New(paths.SiteSettings, log)
 	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })
 	n.peers = peers.New(peers.Config{

@@ -28,6 +28,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/networks"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/verdict"
@@ -59,6 +60,9 @@ func (n *Node) RunServer(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	if err := networks.Close(ctx, n.furtherNetworks(), n.addr); err != nil { // the filter tries again, and reports it
+		n.log.Warn("the further networks are not closed yet", "err", err)
 	}
 	listener, err := n.listen(ctx)
 	if err != nil {
@@ -375,9 +379,10 @@ func (n *Node) addServices(g *run.Group, site *run.Handle) {
 		// Every server computes the same; one would do, but the second changes nothing and an election costs writes.
 		balancer := servicelb.New(servicelb.Config{
 			Client: n.asController, Factory: n.informers, Reserved: servicelb.Reserved(n.cfg.HTTPSPort), Log: n.log,
-			Shared: n.vip.Get, Former: n.vip.Secondary,
+			Shared: n.vip.Get, Former: n.vip.Secondary, Networks: n.servedNetworks,
 		})
 		n.vip.OnChange(balancer.Look)
+		n.settings.OnChange(balancer.Look)
 		g.Add(balancer, run.Needs(site), run.Restartable())
 	}
 }

@@ -26,7 +26,6 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/membership"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
@@ -92,7 +91,7 @@ func (n *Node) openSite(ctx context.Context) (*siteServer, error) {
 	}
 	box, err := formation.OpenBox(formation.BoxConfig{
 		DataDir: n.cfg.DataDir, Token: token, Alone: alone, Name: n.cfg.NodeName, Port: uint16(n.cfg.HTTPSPort), //nolint:gosec // checked by config
-		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: nodeip.NotLAN,
+		Addresses: n.addresses, Hints: n.cfg.ServerAddresses(), Clock: n.clock, SkipLink: n.ip.NotMainLAN,
 		Shared: n.credentials().Shared, Install: n.credentials().InstallShared, Wipe: n.wipeSite, Alike: alike(n.cfg),
 		Committed: func(ctx context.Context) (forming.Entry, error) { return recovery.LastKept(ctx, n.paths.Datastore) },
 	}, n.log)

@@ -49,7 +49,10 @@ func (n *Node) addSiteSettingsController(g *run.Group, site *siteServer, own *ru
 	}
 	c := &controller.Controller{
 		Client: n.asController, Dynamic: objects, Nodes: n.informers.Core().V1().Nodes().Informer(), Log: n.log,
-		Cluster: settings.Cluster{Domain: n.cfg.ClusterDomain, DNS: n.cfg.DNSAddress(), LAN: n.subnet(), ExternalDatastore: n.externalDatastore()},
+		Cluster: settings.Cluster{
+			Domain: n.cfg.ClusterDomain, DNS: n.cfg.DNSAddress(), LAN: n.subnet(), Pods: n.cfg.ClusterCIDR, Services: n.cfg.ServiceCIDR,
+			ExternalDatastore: n.externalDatastore(),
+		},
 	}
 	site.settingsUnusable = func(error) {} // servers that all write the status would disagree about it
 	const name = "site-settings-controller"

@@ -33,11 +33,14 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	n.trouble(n.vip.Problems)
 	n.advise(n.vip.Notes)
 	g.Add(n.vip.Component(cfg, n.log), run.Needs(store), run.Restartable())
+	n.trouble(func() []error { return n.vip.NetworkProblems(site.leads.Leads) })
+	g.Add(n.vip.NetworksComponent(cfg, n.networks.Own, n.log), run.Needs(store), run.Restartable())
 	nodes := n.informers.Core().V1().Nodes().Lister()
 	leaving := func(ctx context.Context) bool {
 		node, err := nodes.Get(n.cfg.NodeName)
 		return err == nil && node.Spec.Unschedulable || supervisor.ShuttingDown(ctx)
 	}
 	g.Add(n.vip.Departure(cfg, leaving, n.log), run.Needs(store), run.StopWithin(virtualip.DepartureTimeout+time.Second))
+	g.Add(n.networkTakeover(site, cfg), run.Needs(store)) // stops before the departure, which it would undo
 	return nil
 }

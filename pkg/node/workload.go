@@ -22,6 +22,9 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	n.addDiskKeys(g)
 	g.Add(oom.Guard{Proc: os.DirFS("/proc"), Kill: func(pid int) error { return syscall.Kill(pid, syscall.SIGKILL) }, Log: n.log})
 	n.addNetwork(g, api, site, unpacked)
+	if err := n.addNetworkFilter(g, unpacked); err != nil {
+		return err
+	}
 	if !n.cfg.Disabled(config.LocalStorage) {
 		volumes := storage.New(storage.Config{Client: n.asAgent, NodeName: n.cfg.NodeName, Folder: n.cfg.StoragePath()}, n.log)
 		n.trouble(volumes.Problems)

@@ -252,6 +252,9 @@ func (v *View) publish(o observation) {
 			}
 		}
 	}
+	for i, svc := range s.services {
+		s.services[i] = offMainLAN(svc)
+	}
 	feed.Replace(v.sliceFeed, s.slices)
 	feed.Replace(v.serviceFeed, s.services)
 

@@ -196,6 +196,8 @@ func reasonWords(r status.TradeReason) string {
 		return "The shop was given a new address that it cannot use."
 	case status.VirtualIPRetained:
 		return "A change of the shop's address is not finished."
+	case status.NetworkUnavailable:
+		return "The network " + prose.List(r.Names) + " has a fault. Check the machines' network cables."
 	case status.CheckFailed:
 		return "The test request " + prose.List(r.Names) + " fails."
 	case status.CheckUnsteady:

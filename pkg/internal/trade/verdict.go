@@ -32,6 +32,7 @@ type Facts struct {
 	Checks    []Result
 	Hardware  Hardware
 	VirtualIP VirtualIP
+	Networks  Networks
 	// ForwardingFaults holds each ForwardingFault by server.
 	ForwardingFaults map[string]string
 	// Breaches holds, by app of the fleet, its breached metric rules with their figures.
@@ -54,7 +55,7 @@ type reason struct {
 
 // Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
 func Decide(f Facts) status.Trade {
-	reasons := slices.Concat(f.addressFaultReasons(), f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
+	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
 	reasons = slices.Concat(reasons, f.forwardingReasons(), f.retainedReasons())

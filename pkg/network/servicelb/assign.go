@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 )
 
@@ -61,7 +62,7 @@ type Decision struct {
 	Message   string
 }
 
-// Assign decides for every Service that is ours. It depends on its arguments alone and not on their order.
+// Assign decides for every Service of the main LAN that is ours. It depends on its arguments alone and not on their order.
 func Assign(services []*corev1.Service, nodes []*corev1.Node, endpoints []*discoveryv1.EndpointSlice, reserved []Port) map[Key]Decision {
 	nodes = usable(nodes)
 	claims := nodePorts(services)
@@ -128,7 +129,7 @@ func protocol(p corev1.ServicePort) corev1.Protocol { return cmp.Or(p.Protocol, 
 // holds tells whether svc got its ports in an earlier round. It may still have no address, for want of a node or a pod.
 func holds(svc *corev1.Service) bool {
 	c := meta.FindStatusCondition(svc.Status.Conditions, Condition)
-	return c != nil && c.Reason != PortTaken && c.Reason != PortReserved
+	return c != nil && c.Reason != PortTaken && c.Reason != PortReserved && c.Reason != NetworkRefused && !OwnsNetworkPorts(svc)
 }
 
 // inOrder returns our Services in the order in which they choose: those that hold their ports first, so that nobody loses a port
@@ -136,7 +137,7 @@ func holds(svc *corev1.Service) bool {
 func inOrder(services []*corev1.Service) []*corev1.Service {
 	var out []*corev1.Service
 	for _, svc := range services {
-		if Ours(svc) {
+		if Ours(svc) && !settings.WantsNetwork(svc) {
 			out = append(out, svc)
 		}
 	}

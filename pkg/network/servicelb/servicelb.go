@@ -16,6 +16,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -38,6 +39,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -60,7 +62,9 @@ type Config struct {
 	Shared func() netip.Addr
 	// Former returns further such addresses, which are listed after Shared. It may be nil.
 	Former func() []netip.Addr
-	Log    *slog.Logger
+	// Networks returns the site's further LANs. It may be nil. Call Look when they change.
+	Networks func() settings.Networks
+	Log      *slog.Logger
 }
 
 // Controller keeps the status of Services right. It is a run.Component that may run again after a failure.
@@ -169,6 +173,11 @@ func (c *Controller) round(ctx context.Context, recorder record.EventRecorder) e
 	if c.cfg.Shared != nil {
 		Front(decisions, services, c.cfg.Shared())
 	}
+	var networks settings.Networks
+	if c.cfg.Networks != nil {
+		networks = c.cfg.Networks()
+	}
+	maps.Copy(decisions, assignNetworks(services, nodes, networks))
 	services = slices.Clone(services)
 	slices.SortFunc(services, func(a, b *corev1.Service) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
@@ -232,10 +241,12 @@ func (c *Controller) tell(recorder record.EventRecorder, svc *corev1.Service, d 
 	}
 	c.log.Info("service decided", "service", svc.Namespace+"/"+svc.Name, "reason", d.Reason, "addresses", d.Addresses)
 	switch d.Reason {
-	case PortTaken, PortReserved, NoNodes:
+	case PortTaken, PortReserved, NoNodes, NoInterface, NetworkRefused:
 		recorder.Event(svc, corev1.EventTypeWarning, d.Reason, d.Message)
 	case Assigned:
 		recorder.Eventf(svc, corev1.EventTypeNormal, d.Reason, "addresses of nodes: %v", d.Addresses)
+	case OnNetwork:
+		recorder.Event(svc, corev1.EventTypeNormal, d.Reason, d.Message)
 	}
 }
 
@@ -273,7 +284,7 @@ func changed(before, after any) bool {
 	case *corev1.Node:
 		b, ok := after.(*corev1.Node)
 		return !ok || mayServe(a) != mayServe(b) || isReady(a) != isReady(b) || !slices.Equal(a.Status.Addresses, b.Status.Addresses) ||
-			a.Annotations[annotation.NodePorts] != b.Annotations[annotation.NodePorts]
+			a.Annotations[annotation.NodePorts] != b.Annotations[annotation.NodePorts] || !maps.Equal(a.Labels, b.Labels)
 	case *discoveryv1.EndpointSlice:
 		b, ok := after.(*discoveryv1.EndpointSlice)
 		return !ok || !apiequality.Semantic.DeepEqual(a.Endpoints, b.Endpoints)

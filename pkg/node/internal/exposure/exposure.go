@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/controller"
 	"github.com/atollhq/atoll/pkg/internal/ingress/ingresses"
@@ -22,8 +23,15 @@ import (
 )
 
 // BalancerAddress returns addr for the Services that own their ports on this node, by servicelb's stored decision.
-func BalancerAddress(addr netip.Addr) func(*corev1.Service, *corev1.Node) string {
+// A Service of a further network gets its virtual IP instead, which its status lacks if no server had the interface.
+func BalancerAddress(addr netip.Addr, networks func() settings.Networks) func(*corev1.Service, *corev1.Node) string {
 	return func(svc *corev1.Service, node *corev1.Node) string {
+		if settings.WantsNetwork(svc) {
+			if _, virtual, err := networks().Place(svc); err == nil && servicelb.OwnsNetworkPorts(svc) {
+				return virtual.String()
+			}
+			return ""
+		}
 		decision := meta.FindStatusCondition(svc.Status.Conditions, servicelb.Condition)
 		_, excluded := node.Labels[corev1.LabelNodeExcludeBalancers]
 		if excluded || !servicelb.Ours(svc) || decision == nil ||

@@ -11,26 +11,25 @@ import (
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/internal/rekey"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
 // FromToken reads the agent's token. A site token yields a finder, which discovers servers on the LAN. Any other token
 // is returned for use with the configured server. Without a token, both results are zero.
-func FromToken(cfg config.Config, log *slog.Logger) (token pki.Token, finder *formation.Finder, err error) {
+func FromToken(cfg config.Config, skipLink func(name string) bool, log *slog.Logger) (token pki.Token, finder *formation.Finder, err error) {
 	secret, err := cfg.JoinToken()
 	if err != nil {
 		return token, nil, err
 	}
 	if sitetoken.Is(secret.Reveal()) {
-		finder, err = newFinder(cfg, secret.Reveal(), log)
+		finder, err = newFinder(cfg, secret.Reveal(), skipLink, log)
 	} else if !secret.IsEmpty() {
 		token, err = pki.ParseToken(secret.Reveal())
 	}
 	return token, finder, err
 }
 
-func newFinder(cfg config.Config, text string, log *slog.Logger) (*formation.Finder, error) {
+func newFinder(cfg config.Config, text string, skipLink func(name string) bool, log *slog.Logger) (*formation.Finder, error) {
 	token, err := sitetoken.Parse(text)
 	if err != nil {
 		return nil, err
@@ -47,6 +46,6 @@ func newFinder(cfg config.Config, text string, log *slog.Logger) (*formation.Fin
 		return nil, fmt.Errorf("make directory: %w", err)
 	}
 	return formation.NewFinder(formation.FinderConfig{
-		Token: token, Name: cfg.NodeName, Folder: dir, Hints: cfg.ServerAddresses(), SkipLink: nodeip.NotLAN,
+		Token: token, Name: cfg.NodeName, Folder: dir, Hints: cfg.ServerAddresses(), SkipLink: skipLink,
 	}, log)
 }

@@ -72,6 +72,7 @@ type Paths struct {
 	NodeID, NodeName             string
 	Address                      string // the node IP of the last start
 	HomeUplink                   string // the interface on the site's LAN
+	NoTransit                    string // exists on a node that by default does not route between its networks
 	ResolvConf                   string
 	Ingress                      string // the ingress proxy's routes, control sockets and log
 	SiteSettings                 string // the node's copy of the published settings
@@ -128,6 +129,7 @@ func New(data string) Paths {
 		NodeName:          agent("etc", "node-name"),
 		Address:           agent("etc", "address"),
 		HomeUplink:        agent("etc", "interface"),
+		NoTransit:         agent("etc", "no-transit"),
 		ResolvConf:        agent("etc", "resolv.conf"),
 		Ingress:           agent("ingress"),
 		SiteSettings:      agent("etc", "site-settings.json"),

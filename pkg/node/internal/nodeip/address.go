@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +23,7 @@ func (t *Tracker) Candidate() (netip.Addr, error) {
 	if len(t.cfg.Fixed) > 0 {
 		return t.cfg.Fixed[0], nil
 	}
-	out, hasRoute := DefaultRouteAddress(t.cfg.VIPs())
+	out, hasRoute := DefaultRouteAddress(t.unfit)
 	if addr, ok := t.addressAtHome(out); ok {
 		return addr, nil
 	}
@@ -39,7 +38,7 @@ func (t *Tracker) Candidate() (netip.Addr, error) {
 		if NotLAN(link.Attrs().Name) {
 			continue
 		}
-		if addr, ok := firstAddress(link, t.cfg.VIPs()); ok {
+		if addr, ok := firstAddress(link, t.unfit); ok {
 			return addr, nil
 		}
 	}
@@ -93,7 +92,7 @@ func (t *Tracker) checkUplink(addr netip.Addr) error {
 	at := uplinkOf(addr)
 	home, err := t.home()
 	if err != nil {
-		if out, ok := DefaultRouteAddress(t.cfg.VIPs()); ok && out == addr {
+		if out, ok := DefaultRouteAddress(t.unfit); ok && out == addr {
 			return nil
 		}
 		return fmt.Errorf("there is %s on %s, and no router yet", addr, at.name)
@@ -104,8 +103,8 @@ func (t *Tracker) checkUplink(addr netip.Addr) error {
 	return nil
 }
 
-// DefaultRouteAddress returns this machine's IPv4 address on a default route, other than except.
-func DefaultRouteAddress(except []netip.Addr) (netip.Addr, bool) {
+// DefaultRouteAddress returns this machine's IPv4 address on a default route, other than those for which except holds.
+func DefaultRouteAddress(except func(netip.Addr) bool) (netip.Addr, bool) {
 	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
 	if err != nil {
 		return netip.Addr{}, false
@@ -116,7 +115,7 @@ func DefaultRouteAddress(except []netip.Addr) (netip.Addr, bool) {
 				continue
 			}
 		}
-		if src, ok := netip.AddrFromSlice(r.Src.To4()); ok && !slices.Contains(except, src) {
+		if src, ok := netip.AddrFromSlice(r.Src.To4()); ok && (except == nil || !except(src)) {
 			return src, true
 		}
 		if link, err := netlink.LinkByIndex(r.LinkIndex); err == nil {
@@ -128,13 +127,13 @@ func DefaultRouteAddress(except []netip.Addr) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-func firstAddress(link netlink.Link, except []netip.Addr) (netip.Addr, bool) {
+func firstAddress(link netlink.Link, except func(netip.Addr) bool) (netip.Addr, bool) {
 	addrs, err := netlink.AddrList(link, netlink.FAMILY_V4)
 	if err != nil {
 		return netip.Addr{}, false
 	}
 	for _, a := range addrs {
-		if addr, ok := netip.AddrFromSlice(a.IP.To4()); ok && addr.IsGlobalUnicast() && !slices.Contains(except, addr) {
+		if addr, ok := netip.AddrFromSlice(a.IP.To4()); ok && addr.IsGlobalUnicast() && (except == nil || !except(addr)) {
 			return addr, true
 		}
 	}

@@ -61,7 +61,7 @@ func (t *Tracker) addressAtHome(preferred netip.Addr) (netip.Addr, bool) {
 	if err != nil {
 		return netip.Addr{}, false
 	}
-	return firstAddress(link, t.cfg.VIPs())
+	return firstAddress(link, t.unfit)
 }
 
 // uplinkOf returns the interface that has addr, or the zero value.

@@ -10,16 +10,18 @@ import (
 	"log/slog"
 	"net/netip"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
 // Config is what a Tracker needs to know of the node.
 type Config struct {
-	Fixed       []netip.Addr        // --node-ip; the first one is used
-	VIPs        func() []netip.Addr // the site's virtual IPs
-	AddressFile string              // stores the node IP between starts
-	HomeFile    string              // stores the home uplink between starts
+	Fixed       []netip.Addr             // --node-ip; the first one is used
+	VIPs        func() []netip.Addr      // the site's virtual IPs
+	Networks    func() settings.Networks // the site's further LANs; may be nil
+	AddressFile string                   // stores the node IP between starts
+	HomeFile    string                   // stores the home uplink between starts
 }
 
 // Tracker chooses the node IP. Resolve and Commit must have returned before Watch or Problems is called.

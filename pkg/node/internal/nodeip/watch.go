@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -87,7 +86,7 @@ func (t *Tracker) observe(last int) (v observation, err error) {
 	var sibling netip.Addr
 	for _, a := range addrs {
 		addr, ok := netip.AddrFromSlice(a.IP.To4())
-		if !ok || a.Label == fallbackLink || slices.Contains(t.cfg.VIPs(), addr) {
+		if !ok || a.Label == fallbackLink || t.unfit(addr) && addr != t.addr {
 			continue
 		}
 		if links[addr] = a.LinkIndex; a.LinkIndex == last && !sibling.IsValid() {
@@ -96,11 +95,11 @@ func (t *Tracker) observe(last int) (v observation, err error) {
 	}
 	if v.link = links[t.addr]; v.link != 0 {
 		if home, err := netlink.LinkByName(t.awayFrom); t.awayFrom != "" && err == nil {
-			v.next, _ = firstAddress(home, t.cfg.VIPs())
+			v.next, _ = firstAddress(home, t.unfit)
 		}
 		return v, nil
 	}
-	if out, ok := DefaultRouteAddress(t.cfg.VIPs()); ok {
+	if out, ok := DefaultRouteAddress(t.unfit); ok {
 		return observation{next: out, follows: links[out] == last}, nil
 	}
 	return observation{next: sibling}, nil

@@ -42,6 +42,8 @@ type Site struct {
 	Addresses func() trade.VirtualIP
 	Power     func() ups.State
 
+	NetworkConflicts func() []trade.NetworkConflict
+
 	// Store is nil with an external datastore.
 	Store *datastore.Store
 	Peers *http.Client
@@ -109,7 +111,7 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatherWithin)
 	defer cancel()
-	f := trade.Facts{Hardware: m.hardware(), ForwardingFaults: m.forwardingFaults(), VirtualIP: m.Addresses()}
+	f := trade.Facts{Hardware: m.hardware(), ForwardingFaults: m.forwardingFaults(), VirtualIP: m.Addresses(), Networks: m.networks()}
 	var listing sync.WaitGroup
 	listing.Go(func() { m.listWorkloads(ctx, &f) })
 	if read := s.breaches.Load(); read != nil {

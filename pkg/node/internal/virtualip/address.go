@@ -33,6 +33,8 @@ type Address struct {
 	configured string // the node's vip
 	settings   func() settings.Document
 
+	onNetworks sync.Map // *vip.Holder by networkAddress
+
 	mu        sync.Mutex
 	listeners []func()
 	holders   map[string]*vip.Holder        // by choice

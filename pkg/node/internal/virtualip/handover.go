@@ -22,7 +22,7 @@ const DepartureTimeout = 6 * time.Second
 // so that it stops first. leaving tells such a stop from a restart of atoll, during which the addresses stay.
 func (a *Address) Departure(s Server, leaving func(context.Context) bool, log *slog.Logger) run.Component {
 	holding := func() bool {
-		return slices.ContainsFunc(a.running(), func(h *vip.Holder) bool { return h.Status().Holding })
+		return a.holdsOnNetworks() || slices.ContainsFunc(a.running(), func(h *vip.Holder) bool { return h.Status().Holding })
 	}
 	return run.Func("vip-departure", func(ctx context.Context, ready func()) error {
 		ready()

@@ -1,0 +1,73 @@
+package networks
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+const (
+	// takeoverChecks in a row, a second apart, give the leader time to label itself and a cable time to be replugged.
+	takeoverChecks = 5
+	// takeoverPause follows a request, because writes wait during a handover.
+	takeoverPause = 30 * time.Second
+)
+
+// Takeover describes a server to the component of that name.
+type Takeover struct {
+	Leader  func(context.Context) string // the name of the datastore's leader, or ""
+	Ready   func(context.Context) bool   // this server's API and Service rules work
+	Request func()                       // asks for the leadership
+}
+
+// Takeover returns the component that asks for the leadership while this server could hold the virtual IPs of more
+// networks than the leader. The follower asks, because a leader that yields cannot choose its successor. Each such
+// move raises the leader's count, so the leadership comes to rest even if no server has every network.
+func (f *Filter) Takeover(t Takeover) run.Component {
+	return run.Func("networks-takeover", func(ctx context.Context, ready func()) error {
+		ready()
+		checks := 0
+		for range loop.Every(ctx, time.Second) {
+			if checks++; !f.outdoesLeader(ctx, t.Leader) {
+				checks = 0
+			}
+			if checks >= takeoverChecks && t.Ready(ctx) {
+				f.cfg.Log.Warn("the leader lacks a network that this server has; asking for the leadership")
+				t.Request()
+				checks = 0
+				retry.Sleep(ctx, takeoverPause)
+			}
+		}
+		return nil
+	})
+}
+
+func (f *Filter) outdoesLeader(ctx context.Context, leaderName func(context.Context) string) bool {
+	networks := f.cfg.Settings().Accepted.Spec.Networks
+	if len(networks) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	nodes := f.cfg.Core.Nodes().Lister()
+	self, selfErr := nodes.Get(f.cfg.NodeName)
+	leader, err := nodes.Get(leaderName(ctx))
+	// A cordoned server has passed the leadership on in order to reboot or retire.
+	return selfErr == nil && err == nil && !self.Spec.Unschedulable && served(networks, self) > served(networks, leader)
+}
+
+// served counts the networks whose virtual IPs a server could hold.
+func served(networks settings.Networks, server *corev1.Node) (count int) {
+	for _, n := range networks {
+		if len(n.VirtualIPs) > 0 && n.AttachedTo(server) {
+			count++
+		}
+	}
+	return count
+}
