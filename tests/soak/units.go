@@ -42,6 +42,7 @@ var longForms = map[string][]slice{
 	"fleet/TestShopCampaign":         {{minutes: 20, seeds: 20, env: "ATOLL_CAMPAIGN_FOR=11m"}}, // a step can take nine
 	"fleet/TestTelemetryOfARealSite": {{minutes: 15, env: "ATOLL_TELEMETRY_CUT=10m"}},
 	"site/TestIngress":               {{minutes: 4}},
+	"site/TestPaymentNetwork":        {{minutes: 4}},
 	"site/TestSiteSettings":          {{minutes: 4}},
 	"site/TestThreeBoxesFormASite":   {{minutes: 8}},
 	"site/TestVolumePowerCuts":       {{minutes: 18, seeds: 10, env: "ATOLL_WRITER_CUTS=20 ATOLL_SITE_CUTS=5"}},
