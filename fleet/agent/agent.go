@@ -477,6 +477,9 @@ func (a *Agent) Troubles() []error {
 	if s.Channel != nil && s.Channel.Refused != nil && !expired(s.Channel) {
 		out = append(out, s.Channel.Refused)
 	}
+	if s.Channel != nil && s.Channel.Untrusted != nil {
+		out = append(out, s.Channel.Untrusted)
+	}
 	a.mu.Lock()
 	talk := a.talk
 	a.mu.Unlock()

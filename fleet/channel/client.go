@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -87,6 +88,7 @@ type Status struct {
 	Error     string        `json:"error,omitempty"`
 	Remedy    string        `json:"remedy,omitempty"` // for Error
 	Refused   error         `json:"-"`                // when a person must act: why the hub does not take the site, with the remedy
+	Untrusted error         `json:"-"`                // the certificate at the hub's address is from an unknown CA, as after a missed rekey
 	NextTry   time.Time     `json:"nextTry,omitzero"`
 	Keepalive time.Duration `json:"keepalive"`
 	In        int64         `json:"bytesIn"`
@@ -239,6 +241,9 @@ func (c *Client) offline(err error, pause time.Duration) {
 	}
 	if errors.Is(err, ErrRefused) || errors.Is(err, balancer.ErrOldTLS) {
 		c.status.Refused = err
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		c.status.Untrusted = err
 	}
 	c.mu.Unlock()
 	if was.Online || was.Error != reason(err) { // a line that stays cut is said once
