@@ -125,6 +125,12 @@ func TestOldReleases(t *testing.T) {
 	})
 	t.Run("a start removes the rows of a release that a user has deleted", func(t *testing.T) {
 		checktest.NoError(t, releases.Delete(ctx, names[byUser], metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationForeground)}))
+		eventually(t, "the garbage collector ends the deletion", func() string {
+			if _, err := releases.Get(ctx, names[byUser], metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+				return fmt.Sprint("the release is still there: ", err)
+			}
+			return ""
+		})
 		checktest.NoError(t, shared.hub.StartAsAnother(ctx, func(tree fs.FS) fs.FS { return tree }))
 		if found := rows(names[byUser]); found != nil {
 			t.Errorf("%s still has the rows %v", names[byUser], found)
