@@ -57,13 +57,17 @@ func (w *work) pinImages(ctx context.Context) {
 	w.collectImageSets()
 	requests, index := w.imageRequests()
 	pins := make([]pinning.Pin, len(requests))
-	if w.renderer.Images != nil && len(requests) > 0 {
-		var err error
-		if pins, err = w.renderer.Images.Pin(ctx, requests); err != nil {
-			w.findings = append(w.findings, repo.Finding{File: ".", Text: "resolve images: " + err.Error()})
-			w.imageSets = nil
-			return
-		}
+	var err error
+	if recorder, ok := w.renderer.Images.(pinning.Recorder); ok {
+		err = recorder.Cover(ctx, w.pinnedApps())
+	}
+	if err == nil && w.renderer.Images != nil && len(requests) > 0 {
+		pins, err = w.renderer.Images.Pin(ctx, requests)
+	}
+	if err != nil {
+		w.findings = append(w.findings, repo.Finding{File: ".", Text: "resolve images: " + err.Error()})
+		w.imageSets = nil
+		return
 	}
 	for _, set := range w.imageSets {
 		for i, use := range set.uses {
@@ -85,6 +89,19 @@ func (w *work) pinImages(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// pinnedApps lists the rendering's apps. One that is not built counts as reused: its sites keep what they have.
+func (w *work) pinnedApps() (apps []pinning.App) {
+	reused := map[string]bool{}
+	for _, v := range w.variants {
+		reused[v.app.Name] = reused[v.app.Name] || v.made != nil || v.missing != ""
+	}
+	for _, app := range w.fleet.Apps {
+		keeps, rendered := reused[app.Name]
+		apps = append(apps, pinning.App{Name: app.Name, Team: app.TeamName(), Reused: keeps || !rendered && w.renderer.Accepted})
+	}
+	return apps
 }
 
 // collectImageSets groups sites by their references. A variant that no site has gets a set too, so that its tags are
@@ -167,7 +184,7 @@ func (w *work) imageRequests() (requests []pinning.Request, index map[appImage]i
 			if _, seen := index[key]; !seen {
 				index[key] = len(requests)
 				requests = append(requests, pinning.Request{
-					App: app.Name, Reference: key.reference, Repin: app.Repin, Preloaded: true, Idle: true, Unused: true,
+					App: app.Name, Team: app.TeamName(), Reference: key.reference, Repin: app.Repin, Preloaded: true, Idle: true, Unused: true,
 				})
 			}
 			r := &requests[index[key]]

@@ -16,9 +16,23 @@ type Resolver interface {
 	Inspect(ctx context.Context, images []wire.Image) map[wire.Digest][]Platform
 }
 
+// Recorder is a Resolver that records a release, which may take several renderings.
+type Recorder interface {
+	// Cover names the apps of a rendering, before its call of Pin.
+	Cover(ctx context.Context, apps []App) error
+}
+
+// App is an app of a rendering.
+type App struct {
+	Name, Team string
+	// Reused reports that the app keeps bundles that were made before. Pin is not asked for the images pinned in those.
+	Reused bool
+}
+
 // Request is one reference of one app, with variables filled in.
 type Request struct {
 	App, Reference string
+	Team           string // of the app; empty for the platform
 	Repin          string // the app's `repin` value
 	// Preloaded reports that every use has the pull policy Never.
 	Preloaded bool

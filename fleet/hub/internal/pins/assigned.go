@@ -15,9 +15,12 @@ import (
 
 // assignedImages holds the references that sites run or are assigned, by app, each with its digest. The digest is
 // empty if some site has the reference as written.
-type assignedImages map[string]map[string]wire.Digest
+type assignedImages map[ownedApp]map[string]wire.Digest
 
-func (a assignedImages) add(app, reference string, d wire.Digest) {
+// ownedApp includes the team, because an app's name can pass to another owner, who must not inherit its images.
+type ownedApp struct{ team, name string }
+
+func (a assignedImages) add(app ownedApp, reference string, d wire.Digest) {
 	if a[app] == nil {
 		a[app] = map[string]wire.Digest{}
 	}
@@ -65,8 +68,9 @@ func (s *Service) readAssigned(ctx context.Context) (assignedImages, error) {
 }
 
 func (a assignedImages) addBundle(b *wire.Bundle, owns []string) {
+	app := ownedApp{b.Team, b.App}
 	for _, image := range b.Images {
-		a.add(b.App, image.Reference, image.Digest)
+		a.add(app, image.Reference, image.Digest)
 	}
 	objects := slices.Clone(b.Objects)
 	for _, h := range b.Hooks {
@@ -78,7 +82,7 @@ func (a assignedImages) addBundle(b *wire.Bundle, owns []string) {
 			if strings.Contains(use.Reference, "${") {
 				templates = append(templates, use.Reference)
 			} else if b.ImageDigest(use.Reference) == "" {
-				a.add(b.App, use.Reference, "")
+				a.add(app, use.Reference, "")
 			}
 		}
 	}
@@ -96,7 +100,7 @@ func (a assignedImages) addBundle(b *wire.Bundle, owns []string) {
 		}
 		for _, template := range templates {
 			if filled, err := wire.Fill(template, values); err == nil {
-				a.add(b.App, fmt.Sprint(filled), "")
+				a.add(app, fmt.Sprint(filled), "")
 			}
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/signature"
 	"github.com/atollhq/atoll/fleet/internal/pinning"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -42,7 +43,7 @@ type decider struct {
 	*Service
 	previous *record
 	assigned func() (assignedImages, error) // reads every site, so it is called only when needed
-	served   map[string]bool                // by registry
+	served   map[string]bool                // by team and registry
 	policy   *signature.Policy
 	// policyErr refuses new images only: a mistake in the policy must neither stop other changes nor switch it off.
 	policyErr error
@@ -63,7 +64,9 @@ func (s *Service) decide(ctx context.Context, previous *record, requests []pinni
 	decisions := make([]decision, len(requests))
 	var required, advisory []func(context.Context)
 	for i, q := range requests {
-		next, err := d.choose(ctx, q, &decisions[i])
+		// The request names the team, not ctx: one rendering may have the apps of several.
+		next, err := d.choose(team.With(ctx, q.Team), q, &decisions[i])
+		run := func(ctx context.Context) { next.run(team.With(ctx, q.Team)) }
 		switch {
 		case err != nil:
 			return nil, err
@@ -72,9 +75,9 @@ func (s *Service) decide(ctx context.Context, previous *record, requests []pinni
 				decisions[i].note = "not looked up: this plan asks no registry"
 			}
 		case next.required:
-			required = append(required, next.run)
+			required = append(required, run)
 		case next.run != nil:
-			advisory = append(advisory, next.run)
+			advisory = append(advisory, run)
 		}
 	}
 	var both sync.WaitGroup
@@ -98,6 +101,11 @@ func runAll(ctx context.Context, timeout time.Duration, jobs []func(context.Cont
 
 // choose decides what needs no registry, and returns the lookup for the rest.
 func (d *decider) choose(ctx context.Context, q pinning.Request, out *decision) (lookup, error) {
+	if d.isForeign(q.Team, q.Reference) {
+		out.Problem = "team " + q.Team + " may use the hub's images only below " + q.Team + "/"
+		out.Remedy = "push the image to a repository below " + q.Team + "/, and name that one"
+		return lookup{}, nil
+	}
 	old, _ := d.previous.get(q)
 	repin := d.previous.repins(q)
 	if old.Digest != "" && !repin {
@@ -115,7 +123,7 @@ func (d *decider) choose(ctx context.Context, q pinning.Request, out *decision) 
 	if err != nil {
 		return lookup{}, err
 	}
-	running, isRunning := assigned[q.App][q.Reference]
+	running, isRunning := assigned[ownedApp{q.Team, q.App}][q.Reference]
 	inherits := isRunning && !repin
 	switch {
 	case inherits && running != "":
@@ -144,6 +152,16 @@ func (d *decider) choose(ctx context.Context, q pinning.Request, out *decision) 
 	return lookup{}, nil
 }
 
+// isForeign reports whether a reference names one of the hub's repositories that a team may not use. The store refuses
+// those too, but takes a region's parent for an upstream, and is not asked about a reference that stays as written.
+func (s *Service) isForeign(team, image string) bool {
+	if team == "" || !s.Store.Hosts(image) {
+		return false
+	}
+	named, err := reference.ParseNormalizedNamed(image)
+	return err != nil || imagestore.TeamOf(reference.Path(named)) != team
+}
+
 // whyUnpinned returns why sites pull a reference as written, or "" if the hub can serve it.
 func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request, mustPin bool) (string, error) {
 	if q.Preloaded {
@@ -155,6 +173,8 @@ func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request, mustPin bo
 	switch served, err := d.serves(ctx, q.Reference); {
 	case err != nil:
 		return "", err
+	case !served && q.Team != "":
+		return "not served by the hub to team " + q.Team + ": sites pull it from its registry", nil
 	case !served:
 		return "not served by the hub: sites pull it from its registry", nil
 	case q.CannotPin != "" && !mustPin:
@@ -169,10 +189,11 @@ func (d *decider) serves(ctx context.Context, image string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	served, known := d.served[reference.Domain(named)]
+	key := team.From(ctx) + " " + reference.Domain(named)
+	served, known := d.served[key]
 	if !known {
 		if served, err = d.Store.Serves(ctx, image); err == nil {
-			d.served[reference.Domain(named)] = served
+			d.served[key] = served
 		}
 	}
 	return served, err

@@ -11,6 +11,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 // Images returns the images that a release has pinned, in a stable order.
@@ -23,7 +24,7 @@ func (s *Service) Images(ctx context.Context, release string) ([]Image, error) {
 	for _, app := range slices.Sorted(maps.Keys(rec.Apps)) {
 		entries := rec.Apps[app].Images
 		for _, reference := range slices.Sorted(maps.Keys(entries)) {
-			if image := (Image{reference, entries[reference].Digest}); image.Digest != "" && !slices.Contains(images, image) {
+			if image := (Image{reference, entries[reference].Digest, rec.Apps[app].Team}); image.Digest != "" && !slices.Contains(images, image) {
 				images = append(images, image)
 			}
 		}
@@ -35,10 +36,12 @@ func (s *Service) Images(ctx context.Context, release string) ([]Image, error) {
 type Image struct {
 	Reference string
 	Digest    wire.Digest
+	Team      string // whose credentials fetch the image; empty for the platform
 }
 
 // Fetch returns when the store holds all of an image for the platforms that atoll runs on.
 func (s *Service) Fetch(ctx context.Context, image Image) error {
+	ctx = team.With(ctx, image.Team)
 	manifests := []digest.Digest{digest.Digest(image.Digest)}
 	for i := 0; i < len(manifests) && i <= maxPlatforms; i++ {
 		m, err := s.Store.Manifest(ctx, image.Reference, manifests[i])

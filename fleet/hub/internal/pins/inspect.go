@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/internal/pinning"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 const (
@@ -28,7 +29,7 @@ func (s *Service) Inspect(ctx context.Context, images []wire.Image) map[wire.Dig
 	var jobs []func(context.Context)
 	seen := map[wire.Digest]bool{}
 	for _, image := range images {
-		if seen[image.Digest] || !s.mayLookUp(image.Reference) {
+		if seen[image.Digest] || !s.mayLookUp(image.Reference) || s.isForeign(team.From(ctx), image.Reference) {
 			continue
 		}
 		seen[image.Digest] = true

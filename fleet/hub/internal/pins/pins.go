@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -57,6 +58,7 @@ type record struct {
 }
 
 type appRecord struct {
+	Team   string           `json:"team,omitempty"`
 	Repin  string           `json:"repin,omitempty"`
 	Images map[string]entry `json:"images"` // by reference
 }
@@ -74,9 +76,17 @@ func (e entry) pin() pinning.Pin {
 	return pinning.Pin{Digest: e.Digest, Hosted: e.Hosted, Problem: e.Problem, Remedy: e.Remedy}
 }
 
+// app returns nil if the name was another owner's, whose credentials may have found the digests.
+func (r *record) app(name, team string) *appRecord {
+	if r == nil || r.Apps[name] == nil || r.Apps[name].Team != team {
+		return nil
+	}
+	return r.Apps[name]
+}
+
 func (r *record) get(q pinning.Request) (e entry, found bool) {
-	if r != nil && r.Apps[q.App] != nil {
-		e, found = r.Apps[q.App].Images[q.Reference]
+	if app := r.app(q.App, q.Team); app != nil {
+		e, found = app.Images[q.Reference]
 	}
 	return e, found
 }
@@ -85,15 +95,16 @@ func (r *record) set(q pinning.Request, e entry) {
 	if r.Apps == nil {
 		r.Apps = map[string]*appRecord{}
 	}
-	if r.Apps[q.App] == nil {
-		r.Apps[q.App] = &appRecord{Repin: q.Repin, Images: map[string]entry{}}
+	if r.app(q.App, q.Team) == nil {
+		r.Apps[q.App] = &appRecord{Team: q.Team, Repin: q.Repin, Images: map[string]entry{}}
 	}
 	r.Apps[q.App].Images[q.Reference] = e
 }
 
 // repins reports whether a request asks for the tag's present digest.
 func (r *record) repins(q pinning.Request) bool {
-	return q.Repin != "" && (r == nil || r.Apps[q.App] == nil || r.Apps[q.App].Repin != q.Repin)
+	app := r.app(q.App, q.Team)
+	return q.Repin != "" && (app == nil || app.Repin != q.Repin)
 }
 
 // read returns nil for a release without a record.
@@ -120,15 +131,43 @@ func decode(release string, body []byte) (*record, error) {
 	return &r, nil
 }
 
-// Draft resolves the images of a commit that is about to be released.
+// Draft resolves the images of a commit that is about to be released. It may serve several renderings of that commit:
+// the first decision about a reference stands.
 type Draft struct {
 	*Service
 	previous string
 	decided  record
+	reused   map[string]bool // by app, as of the first rendering that had the app
 }
 
 // Draft returns a resolver that inherits from a release, which may be "".
-func (s *Service) Draft(previous string) *Draft { return &Draft{Service: s, previous: previous} }
+func (s *Service) Draft(previous string) *Draft {
+	return &Draft{Service: s, previous: previous, reused: map[string]bool{}}
+}
+
+// Cover implements pinning.Recorder. An app that keeps its bundles keeps its record too, without a lookup, so that a
+// push neither waits for other owners' registries nor changes their digests.
+func (d *Draft) Cover(ctx context.Context, apps []pinning.App) error {
+	readPrevious := sync.OnceValues(func() (*record, error) { return d.read(ctx, d.previous) })
+	for _, app := range apps {
+		if _, seen := d.reused[app.Name]; seen {
+			continue
+		}
+		if d.reused[app.Name] = app.Reused; !app.Reused {
+			continue
+		}
+		previous, err := readPrevious()
+		if err != nil {
+			return err
+		}
+		if old := previous.app(app.Name, app.Team); old != nil {
+			for reference, e := range old.Images {
+				d.decided.set(pinning.Request{App: app.Name, Team: app.Team, Reference: reference, Repin: old.Repin}, e)
+			}
+		}
+	}
+	return nil
+}
 
 // Pin implements pinning.Resolver.
 func (d *Draft) Pin(ctx context.Context, requests []pinning.Request) ([]pinning.Pin, error) {
@@ -136,18 +175,29 @@ func (d *Draft) Pin(ctx context.Context, requests []pinning.Request) ([]pinning.
 	if err != nil {
 		return nil, err
 	}
-	decisions, err := d.decide(ctx, previous, requests)
+	pins := make([]pinning.Pin, len(requests))
+	var open []pinning.Request
+	var answers []*pinning.Pin // to the open requests
+	for i, q := range requests {
+		if e, found := d.decided.get(q); found {
+			pins[i] = e.pin()
+			pins[i].Inherited = true
+		} else {
+			open, answers = append(open, q), append(answers, &pins[i])
+		}
+	}
+	decisions, err := d.decide(ctx, previous, open)
 	if err != nil {
 		return nil, err
 	}
-	pins := make([]pinning.Pin, len(requests))
 	for i, decision := range decisions {
-		if decision.Problem == "" || !requests[i].Unused { // else the commit that gives the variant a site is refused
-			d.decided.set(requests[i], decision.entry)
+		q, pin := open[i], answers[i]
+		if decision.Problem == "" || !q.Unused { // else the commit that gives the variant a site is refused
+			d.decided.set(q, decision.entry)
 		}
-		old, _ := previous.get(requests[i])
-		pins[i] = decision.pin()
-		pins[i].Note, pins[i].Notable, pins[i].Inherited = decision.note, decision.notable, old.Problem != ""
+		old, _ := previous.get(q)
+		*pin = decision.pin()
+		pin.Note, pin.Notable, pin.Inherited = decision.note, decision.notable, old.Problem != "" || d.reused[q.App]
 	}
 	return pins, nil
 }
@@ -227,7 +277,7 @@ func (s *Service) Retry(ctx context.Context, release string) (resolved bool, err
 	for name, app := range rec.Apps {
 		for reference, e := range app.Images {
 			if e.Problem != "" {
-				failed = append(failed, pinning.Request{App: name, Reference: reference, Repin: app.Repin})
+				failed = append(failed, pinning.Request{App: name, Team: app.Team, Reference: reference, Repin: app.Repin})
 			}
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/signature"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -43,6 +44,7 @@ type world struct {
 	hub, origin *imagestore.Store // origin holds the upstream's content
 	upstream    string
 	listed      atomic.Bool
+	sharedWith  string       // the team for which the upstream is listed too
 	status      atomic.Int32 // that the upstream answers with; -1 hangs
 	requests    atomic.Int32
 
@@ -66,8 +68,8 @@ func newWorld(t *testing.T) *world {
 	w.origin = imagestore.New(imagestore.Config{Dir: t.TempDir(), Names: []string{w.upstream}})
 	w.hub = imagestore.New(imagestore.Config{
 		Dir: t.TempDir(), Names: []string{"hub.test"},
-		Upstreams: func(_ context.Context, host string) (*imagestore.Upstream, error) {
-			if host != w.upstream || !w.listed.Load() {
+		Upstreams: func(ctx context.Context, host string) (*imagestore.Upstream, error) {
+			if host != w.upstream || !w.listed.Load() || team.From(ctx) != "" && team.From(ctx) != w.sharedWith {
 				return nil, nil
 			}
 			return &imagestore.Upstream{Client: server.Client(), PlainHTTP: true}, nil

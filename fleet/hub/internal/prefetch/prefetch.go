@@ -55,6 +55,7 @@ type Fetcher struct {
 
 // job fetches one image, for all releases that name it.
 type job struct {
+	team    string
 	cancel  context.CancelFunc
 	problem string // guarded by Fetcher.mu
 	done    bool   // the same
@@ -70,13 +71,13 @@ func (f *Fetcher) Wake() {
 	loop.Wake(f.wakes)
 }
 
-// Lacking returns how many images of a release the hub does not hold yet, and the reason for one of them. The reason
-// is empty while no download has failed or taken long.
-func (f *Fetcher) Lacking(release string) (images int, reason string) {
+// Lacking returns how many of a team's images in a release the hub does not hold yet, and the reason for one of them.
+// The platform is the team "". The reason is empty while no download has failed or taken long.
+func (f *Fetcher) Lacking(release, team string) (images int, reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, j := range f.jobs[release] {
-		if j.done {
+		if j.done || j.team != team {
 			continue
 		}
 		if images++; j.problem != "" && (reason == "" || reason == downloading) {
@@ -114,7 +115,7 @@ func (f *Fetcher) reconcile(ctx context.Context, running map[pins.Image]*job, wg
 		for _, image := range images {
 			if running[image] == nil {
 				ctx, cancel := context.WithCancel(ctx)
-				j := &job{cancel: cancel}
+				j := &job{team: image.Team, cancel: cancel}
 				running[image] = j
 				wg.Go(func() { f.fetch(ctx, j, image) })
 			}

@@ -54,8 +54,11 @@ func TestFetcher(t *testing.T) {
 			newest.Store(&release)
 			f.Wake()
 			time.Sleep(after)
-			if n, got := f.Lacking(release); n != images || got != reason {
+			if n, got := f.Lacking(release, ""); n != images || got != reason {
 				t.Errorf("%s lacks %d images (%s), want %d (%s)", release, n, got, images, reason)
+			}
+			if n, got := f.Lacking(release, "loyalty"); n != 0 || got != "" {
+				t.Errorf("a team hears of %d images of the platform (%s)", n, got)
 			}
 		}
 		want("large small", time.Second, 1, "")

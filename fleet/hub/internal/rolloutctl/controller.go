@@ -144,7 +144,7 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 			if s.State.Final() { // only then are the unaffected sites assigned the release
 				left += s.Unaffected.Waiting + s.Unaffected.Changing
 			}
-			message := c.withLackingImages(s.Message, release)
+			message := c.withLackingImages(s.Message, release, r.Team)
 			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: message, Left: left})
 		}
 	}

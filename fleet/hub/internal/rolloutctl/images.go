@@ -19,9 +19,9 @@ func (c *Controller) newestReleases() (names []string) {
 }
 
 // withLackingImages makes a rollout's message say so if later sites still depend on another registry.
-func (c *Controller) withLackingImages(message, release string) string {
+func (c *Controller) withLackingImages(message, release, team string) string {
 	message, _, _ = strings.Cut(message, lacksImages) // a message that was read back has the previous note
-	if images, reason := c.images.Lacking(release); reason != "" {
+	if images, reason := c.images.Lacking(release, team); reason != "" {
 		return fmt.Sprintf("%s%s%d of this release's images: %s", message, lacksImages, images, reason)
 	}
 	return message

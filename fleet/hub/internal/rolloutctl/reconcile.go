@@ -196,7 +196,7 @@ type writtenStatus struct {
 // writeStatus stores a rollout's status if it has changed. If it postpones the write, it returns until when.
 func (c *Controller) writeStatus(ctx context.Context, r *history.Rollout, urgent bool) (postponedUntil time.Time, err error) {
 	status, last := r.APIStatus(), c.written[r.Name]
-	status.Message = c.withLackingImages(status.Message, r.Spec.Release)
+	status.Message = c.withLackingImages(status.Message, r.Spec.Release, r.Team)
 	if c.cfg.Regions != nil {
 		c.cfg.Regions.AddWaves(r.Name, &status)
 	}
