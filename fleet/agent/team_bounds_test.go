@@ -160,6 +160,8 @@ func TestTeamBounds(t *testing.T) {
 			"spec.jobTemplate.spec.template.spec.nodeName", "scheduler"},
 		{"v1 Pod", "spec: {" + restricted + "}", "", ""},
 		{"v1 Pod", "metadata: {finalizers: [a.example/b]}, spec: {" + restricted + "}", "metadata.finalizers", "drain"},
+		{"v1 Pod", "spec: {" + strings.Replace(restricted, "name: main,", "name: main, resources: {requests: {memory: 300Mi}},", 1) + "}",
+			"spec.containers.0.resources.requests.memory", "limit of 256Mi"},
 		{"v1 Pod", "spec: {hostNetwork: true, " + restricted + "}", "spec", `violates PodSecurity "restricted`},
 	}
 	s.create(agenttest.Namespace(s.name))

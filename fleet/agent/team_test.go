@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/internal/contract/staging"
 )
 
 func (s *shop) as(user string, groups ...string) *rest.Config {
@@ -115,6 +116,11 @@ func TestTeamContent(t *testing.T) {
 		s.reports(release(b), wire.StateProgressing, cause)
 	}
 
+	b = app()
+	b.Health = []wire.HealthRule{{Name: "metrics", Metrics: &wire.MetricRule{Namespace: "default", Pods: "app=till", Port: "80", Path: "/metrics",
+		Max: 0.05, Period: 200 * time.Millisecond, MinEvents: 50, Ratio: &wire.MetricRatio{Bad: "bad_total", Total: "total"}, OnBreach: wire.BreachHalt}}}
+	s.reports(release(b), wire.StateHealthy, cause)
+
 	t.Log("charts")
 	chart := func(lookup string) wire.Bundle {
 		b, _ := s.chart("  password: {{ randAlphaNum 20 }}\n  seen: {{ dig \"data\" \"a\" \"nothing\" (lookup \"v1\" \"ConfigMap\" "+lookup+") }}\n", "token: a")
@@ -139,6 +145,7 @@ func TestTeamMoves(t *testing.T) {
 	elsewhere := s.object("v1 PersistentVolumeClaim", s.name, "metadata: {namespace: default}, spec: {"+claimSpec+"}")
 	platform := bundle("pos", namespace, config, claim, elsewhere)
 	s.applied(s.release(platform))
+	s.patch(claim, "atoll-recovery", "metadata: {annotations: {atoll.dev/from-backup: x}}") // as a restore leaves a claim
 	configUID, claimUID := s.live(config).GetUID(), s.live(claim).GetUID()
 	isOf := func(owner string) {
 		t.Helper()
@@ -247,6 +254,19 @@ func TestTeamGuard(t *testing.T) {
 	s.eventually("the error names the remedy", func() bool {
 		return strings.Contains(fmt.Sprint(apply.AwaitTeam(t.Context(), c)), "grant its ServiceAccount the verb impersonate")
 	})
+}
+
+func TestTeamStaging(t *testing.T) {
+	s, f := openStagingShop(t, 1)
+	secret := func(namespace string) wire.Manifest {
+		return s.object("v1 Secret", s.name, fmt.Sprintf(`metadata: {namespace: %s}, type: kubernetes.io/dockerconfigjson, stringData: {.dockerconfigjson: '{"of":"%[1]s"}'}`, namespace))
+	}
+	pulls := func(namespace string) wire.Manifest {
+		return s.object("apps/v1 Deployment", "web", "metadata: {namespace: "+namespace+"}, "+podsWith("", "", "imagePullSecrets: [{name: NS}],"))
+	}
+	s.create(secret("default"))
+	s.release(s.guard(s.team()), s.teamApp("pos", secret(s.name), pulls(s.name), pulls("default")))
+	s.awaitImages(f, staging.Current, fmt.Sprintf(`till:1[{"of":%q}]`, s.name))
 }
 
 // clients returns the agent's own client, and the one for the team's app pos.

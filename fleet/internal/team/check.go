@@ -53,7 +53,7 @@ func Check(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
 			problems = append(problems, Problem{at, r.text, r.try})
 		}
 	}
-	return slices.Concat(problems, checkRole(o), checkPod(o))
+	return slices.Concat(problems, checkRole(o), checkPod(t, o))
 }
 
 func kindRemedy(kind string) string {
@@ -154,7 +154,7 @@ func checkRole(o *unstructured.Unstructured) (problems []Problem) {
 	return problems
 }
 
-func checkPod(o *unstructured.Unstructured) []Problem {
+func checkPod(t *api.Team, o *unstructured.Unstructured) []Problem {
 	if !(rule{kinds: podKinds}).covers(o.GetKind()) {
 		return nil
 	}
@@ -169,13 +169,31 @@ func checkPod(o *unstructured.Unstructured) []Problem {
 			pod.Spec.Volumes[i].EmptyDir = &corev1.EmptyDirVolumeSource{}
 		}
 	}
+	problems := checkLimits(t, path, pod.Spec.Containers)
 	detail := PodViolation(psa.LevelRestricted, &pod)
 	if detail == "" || open(detail) {
-		return nil
+		return problems
 	}
-	return []Problem{{append(path, "spec"), "breaks Pod Security restricted, which holds for teams: " + detail,
+	return append(problems, Problem{append(path, "spec"), "breaks Pod Security restricted, which holds for teams: " + detail,
 		"give each container securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, " +
-			"seccompProfile: {type: RuntimeDefault}}, through the chart's values or a patch in app.yaml, and use nothing of the host"}}
+			"seccompProfile: {type: RuntimeDefault}}, through the chart's values or a patch in app.yaml, and use nothing of the host"})
+}
+
+// checkLimits finds the requests that exceed the limit which the LimitRange gives to a container without one.
+func checkLimits(t *api.Team, pod []string, containers []corev1.Container) (problems []Problem) {
+	hard, _ := quota(t) // Guard reports a malformed quota
+	defaults := containerDefaults(hard).Default
+	for i, c := range containers {
+		for _, name := range slices.Sorted(maps.Keys(defaults)) {
+			limit, request := defaults[name], c.Resources.Requests[name]
+			if _, limited := c.Resources.Limits[name]; !limited && request.Cmp(limit) > 0 {
+				path := slices.Concat(pod, []string{"spec", "containers", strconv.Itoa(i), "resources", "requests", string(name)})
+				problems = append(problems, Problem{path, "exceeds " + limit.String() + ", the limit of a container that states none under the team's quota",
+					"set resources.limits." + string(name)})
+			}
+		}
+	}
+	return problems
 }
 
 var podSecurity = sync.OnceValues(func() (psapolicy.Evaluator, error) { return psapolicy.NewEvaluator(psapolicy.DefaultChecks(), nil) })

@@ -57,15 +57,10 @@ func Guard(t *api.Team) ([]byte, error) {
 
 // Objects returns the objects of a team's GuardApp.
 func Objects(t *api.Team) ([]wire.Manifest, error) {
-	hard := corev1.ResourceList{}
-	for _, name := range slices.Sorted(maps.Keys(t.Spec.Quota)) {
-		amount, err := resource.ParseQuantity(t.Spec.Quota[name])
-		if err != nil {
-			return nil, fmt.Errorf("quota %s of team %s: %w", name, t.Name, err)
-		}
-		hard[corev1.ResourceName(name)] = amount
+	hard, err := quota(t)
+	if err != nil {
+		return nil, err
 	}
-	hard[localClass+".storageclass.storage.k8s.io/persistentvolumeclaims"] = resource.MustParse("0")
 	typed := []any{policy(t), binding(t)}
 	for _, namespace := range t.Spec.Namespaces {
 		typed = append(typed, confine(t, namespace, hard)...)
@@ -80,6 +75,20 @@ func Objects(t *api.Team) ([]wire.Manifest, error) {
 		objects = append(objects, object)
 	}
 	return objects, nil
+}
+
+// quota never allows a local volume, whose size nothing enforces. A team without a quota has no other limit.
+func quota(t *api.Team) (corev1.ResourceList, error) {
+	hard := corev1.ResourceList{}
+	for _, name := range slices.Sorted(maps.Keys(t.Spec.Quota)) {
+		amount, err := resource.ParseQuantity(t.Spec.Quota[name])
+		if err != nil {
+			return nil, fmt.Errorf("quota %s of team %s: %w", name, t.Name, err)
+		}
+		hard[corev1.ResourceName(name)] = amount
+	}
+	hard[localClass+".storageclass.storage.k8s.io/persistentvolumeclaims"] = resource.MustParse("0")
+	return hard, nil
 }
 
 // NamespaceLabels are those that the guard gives to a team's namespaces.
