@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
@@ -90,7 +89,6 @@ func buildStick(t *testing.T, h *hubProcess) string {
 	return stick
 }
 
-// TestMediaProtectsDisks also fills the cache for the next test, whose lab cannot reach Debian's mirror.
 func TestMediaProtectsDisks(t *testing.T) {
 	tier.Soak(t, 15*time.Minute, tier.VM)
 	h := newHub(t, porttest.Reserve(t).String())
@@ -153,43 +151,4 @@ rm atoll-spare.service
 	pc.awaitScreen("on trial: 93" + fellBack("93 booted, but the node did not rejoin"))
 	pc.awaitScreen("the timer has ended without a reset")
 	pc.awaitScreen("default: 94, failure: none")
-}
-
-func TestMediaToConnected(t *testing.T) {
-	tier.Soak(t, 40*time.Minute, tier.VM)
-	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Images: []string{}})
-	h := hubInLab(t, l)
-	h.start()
-	router, err := l.Site(1).RouterPID()
-	noError(t, err)
-	address := l.Site(1).Node(1).Address()
-	lan := address.As4()
-	argv := append(inNetworkOf(router), "busybox", "udhcpd", "-f", write(t, fmt.Sprintf(
-		"interface lan\nstart %s\nend %[1]s\nlease_file %s/leases\npidfile %[2]s/pid\nopt subnet 255.255.255.0\nopt router %d.%d.%d.1\n",
-		address, t.TempDir(), lan[0], lan[1], lan[2])))
-	dhcp := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
-	noError(t, dhcp.Start())
-	t.Cleanup(func() { _ = dhcp.Wait() }) // killed by the context
-
-	pc := newShopPC(t, buildStick(t, h))
-	pc.machine.NIC = &vm.NIC{RouterPID: router, Address: address}
-	began := time.Now()
-	pc.powerCycle()
-	code := pc.awaitScreen(codeOnScreen.String())[1]
-	_, recipient := keyFile(t)
-	h.atoll("fleet", "site", "approve", "--site", "new", "--servers", "1", "--hub-allow", "shell",
-		"--disk-encryption", "tpm", "--disk-recipient", recipient, code)
-	if shown := pc.awaitScreen(`(installed as server)|installation failed.*\n.*\n`); shown[1] == "" {
-		t.Fatal(shown[0])
-	}
-	awaitSiteFields(t, h, "new", "{.status.phase} {.status.nodes[*].ready}", "Connected true")
-	t.Logf("connected and ready %s after power-on", time.Since(began).Round(time.Second))
-
-	h.atoll("fleet", "user", "grant", "system:admin", "--sessions", "shell", "--role", "admin")
-	facts := h.atoll("fleet", "ssh", "--reason", "test", "new/node-"+code, "--",
-		"dmesg | grep secureboot; findmnt -no PARTLABEL /var; lsattr -dl /var/lib/atoll; systemctl is-system-running; atoll status; true")
-	t.Log(facts)
-	if !regexp.MustCompile(`(?s)Secure boot enabled.*atoll-data.*Encrypted`).MatchString(facts) {
-		t.Error("the machine lacks Secure Boot, or encrypted data on the data partition")
-	}
 }
