@@ -71,6 +71,7 @@ type Rules struct {
 	users   map[string][]binding
 	groups  map[string][]binding
 	members members
+	teams   map[string]membership
 	changed chan struct{}
 }
 
@@ -227,6 +228,20 @@ func (s Scope) Selectors() []labels.Selector {
 		}
 	}
 	return out
+}
+
+// SiteRoles describes the user's roles at sites, such as "viewer at region=south".
+func (s Scope) SiteRoles() []string {
+	var roles []string
+	if s.everywhere > None {
+		roles = append(roles, s.everywhere.String()+" at all sites")
+	}
+	for _, b := range s.bindings {
+		if b.role > None {
+			roles = append(roles, b.role.String()+" at "+b.selector.String())
+		}
+	}
+	return roles
 }
 
 // String is the same for scopes that allow the same.

@@ -20,12 +20,12 @@ type Authorizer struct {
 var readVerbs = []string{"get", "list", "watch"}
 
 // Authorize implements authorizer.Authorizer.
-func (a Authorizer) Authorize(_ context.Context, q authorizer.Attributes) (authorizer.Decision, string, error) {
+func (a Authorizer) Authorize(ctx context.Context, q authorizer.Attributes) (authorizer.Decision, string, error) {
 	scope, bound := a.bound(q.GetUser())
 	switch {
 	case !bound:
 		return authorizer.DecisionNoOpinion, "", nil
-	case q.IsResourceRequest() && forTeam(scope, q):
+	case q.IsResourceRequest() && forTeam(ctx, scope, q):
 		return allow(true)
 	case scope.TeamOnly() && !harmless(q):
 		return authorizer.DecisionDeny, teamBounds, nil

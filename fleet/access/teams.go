@@ -25,13 +25,18 @@ type membership struct {
 // nothing, but still keeps RBAC from deciding for its subjects.
 type members map[api.Subject][]membership
 
-func newMembers(teams []api.Team, grants []api.TeamGrant) members {
+// declaredTeams returns memberships without a role, by team.
+func declaredTeams(teams []api.Team) map[string]membership {
 	declared := map[string]membership{}
 	for i, t := range teams {
 		if sites, err := labels.Parse(t.Spec.Sites); err == nil && !slices.Contains(reserved, t.Name) {
 			declared[t.Name] = membership{team: &teams[i], sites: sites}
 		}
 	}
+	return declared
+}
+
+func newMembers(declared map[string]membership, grants []api.TeamGrant) members {
 	all := members{}
 	for _, g := range grants {
 		var m membership
@@ -72,15 +77,36 @@ func (m membership) String() string {
 
 // SetTeams replaces all teams and their grants. The caller must not change teams afterwards.
 func (r *Rules) SetTeams(teams []api.Team, grants []api.TeamGrant) {
-	all := newMembers(teams, grants)
+	declared := declaredTeams(teams)
+	all := newMembers(declared, grants)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.teams = declared
 	if len(all) == 0 && len(r.members) == 0 {
 		return
 	}
 	r.members = all
 	close(r.changed)
 	r.changed = make(chan struct{})
+}
+
+// HasTeamGrants reports whether any TeamGrant exists.
+func (r *Rules) HasTeamGrants() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.members) > 0
+}
+
+// OfTeam returns the scope of a viewer of one team. That of an undeclared team has no teams.
+func (r *Rules) OfTeam(team string) Scope {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := Scope{bounded: true, teamOnly: true}
+	if m, ok := r.teams[team]; ok {
+		m.role = Viewer
+		s.teams = []membership{m}
+	}
+	return s
 }
 
 // Teams returns the sorted names of the declared teams in which a TeamGrant gives the user a role.
@@ -114,7 +140,25 @@ func (s Scope) TeamsAt(site labels.Set) []*api.Team {
 	return teams
 }
 
-// OwnsApp reports whether an app of the newest release belongs to one of the user's teams.
-func (s Scope) OwnsApp(app string) bool {
-	return slices.ContainsFunc(s.teams, func(m membership) bool { return slices.Contains(m.team.Status.Apps, app) })
+// SeesTeam reports whether the user may read the Apps, Rollouts and Releases of a team. The platform's have the team "".
+// Any ordinary grant shows all of them.
+func (s Scope) SeesTeam(team string) bool { return !s.teamOnly || s.TeamRole(team) > None }
+
+// TeamView reports whether the user is in a team and has no other right to view a site with such labels.
+func (s Scope) TeamView(site labels.Set) bool { return len(s.teams) > 0 && !s.Allows(View, site) }
+
+// SeesSite reports whether the user may know of a site with such labels, if only through a team.
+func (s Scope) SeesSite(site labels.Set) bool {
+	return !s.bounded || s.Allows(View, site) || slices.ContainsFunc(s.teams, func(m membership) bool { return m.sites.Matches(site) })
+}
+
+// SeesApp reports whether the user may know how an app is doing at a site with such labels.
+func (s Scope) SeesApp(site labels.Set, app string) bool {
+	return !s.bounded || s.Allows(View, site) ||
+		slices.ContainsFunc(s.teams, func(m membership) bool { return slices.Contains(m.team.Status.Apps, app) && m.sites.Matches(site) })
+}
+
+// OperatesTeam reports whether the user is an operator of some team.
+func (s Scope) OperatesTeam() bool {
+	return slices.ContainsFunc(s.teams, func(m membership) bool { return m.role >= Operator })
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -11,17 +12,43 @@ import (
 
 const teamBounds = "your grants are for a team's own repository, apps and rollouts; atoll fleet whoami lists your roles"
 
+// OfTeams reports whether a resource of the fleet's group has objects that belong to a team.
+func OfTeams(resource string) bool {
+	return slices.Contains([]string{"teams", "sources", "apps", "rollouts", "releases"}, resource)
+}
+
+type limitKey struct{}
+
+func limitOf(resource string, scope Scope) string {
+	return resource + " " + strings.Join(scope.Teams(), ",")
+}
+
+// WithLimit marks a request whose answer the caller limits to the objects of a scope's teams. The hub's other routes ask
+// the Authorizer about the same resources, and stay closed to teams because they lack the mark.
+func WithLimit(ctx context.Context, resource string, scope Scope) context.Context {
+	return context.WithValue(ctx, limitKey{}, limitOf(resource, scope))
+}
+
 // forTeam reports whether a TeamGrant allows a request.
-func forTeam(scope Scope, q authorizer.Attributes) bool {
-	if q.GetAPIGroup() != api.GroupName {
+func forTeam(ctx context.Context, scope Scope, q authorizer.Attributes) bool {
+	if len(scope.teams) == 0 {
 		return false
 	}
-	role, read := scope.TeamRole(q.GetName()), slices.Contains(readVerbs, q.GetVerb())
-	switch q.GetResource() + "/" + q.GetSubresource() {
-	case "sources/git", "images/":
-		return read && role >= Viewer || role >= Operator && (q.GetVerb() == "update" || q.GetVerb() == "create")
+	resource, sub, verb := q.GetResource(), q.GetSubresource(), q.GetVerb()
+	role, read := scope.TeamRole(q.GetName()), slices.Contains(readVerbs, verb)
+	limited := ctx.Value(limitKey{}) == limitOf(resource, scope)
+	switch {
+	case q.GetAPIGroup() == api.InventoryVersion.Group:
+		return limited && read && sub == "" && (resource == "sites" || resource == "appreports")
+	case q.GetAPIGroup() != api.GroupName:
+		return false
+	case resource == "sources" && sub == "git", resource == "images" && sub == "":
+		return read && role >= Viewer || role >= Operator && (verb == "update" || verb == "create")
+	case read:
+		return OfTeams(resource) && (sub == "" || sub == "status") && (limited || resource == "sources" && role >= Viewer)
 	}
-	return false
+	// Admission knows the rollout's team, and what the change does.
+	return resource == "rollouts" && sub == "" && (verb == "update" || verb == "patch") && scope.OperatesTeam() && (limited || !scope.teamOnly)
 }
 
 // harmless reports whether a request says nothing about the fleet: discovery, health, and questions about the caller.

@@ -40,7 +40,8 @@ func TestTeamScopes(t *testing.T) {
 	if !both.Bounded() || !both.TeamOnly() || both.Anywhere(access.View) || len(both.TeamsAt(labels.Set{"region": "south"})) != 1 {
 		t.Errorf("a user in two teams: %s", both)
 	}
-	if lea := r.Of(person("lea")); !lea.OwnsApp("loyalty-app") || lea.OwnsApp("signs-app") || lea.String() == both.String() {
+	east := labels.Set{"region": "east"}
+	if lea := r.Of(person("lea")); !lea.SeesApp(east, "loyalty-app") || lea.SeesApp(east, "signs-app") || lea.SeesApp(nil, "loyalty-app") || lea.String() == both.String() {
 		t.Errorf("a user in one team: %s", lea)
 	}
 	if vera := r.Of(person("vera")); vera.TeamOnly() || !vera.Allows(access.View, labels.Set{"region": "south"}) {
@@ -63,6 +64,8 @@ func TestAuthorizerForTeams(t *testing.T) {
 		{"lea", "get", fleet, "sources", "git", "fleet", "no"},
 		{"lea", "get", fleet, "images", "", "", "no"},
 		{"lea", "update", fleet, "sources", "", "loyalty", "no"},
+		{"lea", "list", fleet, "rollouts", "", "", "no"}, // without WithLimit
+		{"lea", "patch", fleet, "rollouts", "", "r-1", "no"},
 		{"lea", "create", fleet, "teamgrants", "", "", "no"},
 		{"lea", "list", "", "secrets", "", "", "no"},
 		{"lea", "impersonate", "", "users", "", "boss", "no"},

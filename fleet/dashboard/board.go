@@ -61,6 +61,9 @@ type Rollout struct {
 	Real bool `json:"real"`
 	// Override means that the rollout ignores windows, freezes and sites' holds.
 	Override bool `json:"override,omitempty"`
+	// Team owns the rollout's apps. Refused are the Steps that the viewer of a TeamView may not take.
+	Team    string   `json:"team,omitempty"`
+	Refused []string `json:"-"`
 }
 
 // States of a rollout.
@@ -149,6 +152,15 @@ type Release struct {
 	At       time.Time `json:"at"`
 	// Apps are the digests of each app's variants.
 	Apps map[string][]string `json:"-"`
+	// Team has pushed Commit. Commits are those of all repositories, in a fleet with teams.
+	Team    string   `json:"team,omitempty"`
+	Commits []Commit `json:"commits,omitempty"`
+}
+
+// Commit is one repository's commit in a release.
+type Commit struct {
+	Source string `json:"source"`
+	Commit string `json:"commit"`
 }
 
 // App is an app in numbers.
@@ -160,6 +172,7 @@ type App struct {
 	Ready   int    `json:"ready"`
 	Failed  int    `json:"failed"`
 	Pending int    `json:"pending"`
+	Team    string `json:"team,omitempty"`
 }
 
 // Board is what a browser is sent whole whenever it changes: it is small.
@@ -188,7 +201,7 @@ func (f *Fleet) Board(v *Viewer) Board {
 	b := Board{Seq: f.seq, Now: f.now().UTC(), Part: v.Sees != nil, Alerts: f.alerts.of(v)}
 	b.Totals = f.totals(v)
 	b.Rollouts = slices.Clone(f.rollouts)
-	if len(b.Rollouts) == 0 {
+	if len(b.Rollouts) == 0 && !v.teamOnly() {
 		b.Rollouts = f.implied(v)
 	}
 	slices.SortStableFunc(b.Rollouts, func(x, y Rollout) int {
@@ -198,7 +211,7 @@ func (f *Fleet) Board(v *Viewer) Board {
 	newest := newestOf(f.rollouts)
 	for i := range b.Rollouts {
 		if r := &b.Rollouts[i]; r.Release >= newest { // what is done with an older one no site follows
-			r.Can = r.Steps()
+			r.Can = slices.DeleteFunc(r.Steps(), func(step string) bool { return slices.Contains(r.Refused, step) })
 		}
 	}
 	b.Releases = f.releasesOf(b.Rollouts)

@@ -42,6 +42,8 @@ type Viewer struct {
 	Steers bool
 	// Enrols tells whether the enrolment page makes sense, and Audits whether every audit event is shown.
 	Enrols, Audits bool
+	// Team is set for a viewer who is in a team and may not see all sites in full. Sees then covers the ordinary grants.
+	Team *TeamView
 }
 
 // sees tells whether a viewer may know of a site.
@@ -124,15 +126,15 @@ func (d *Dashboard) routes() {
 	d.mux.HandleFunc("POST /ui/login", d.login)
 	d.mux.HandleFunc("POST /ui/logout", d.logout)
 	d.mux.HandleFunc("GET /ui/api/session", d.session)
-	d.mux.HandleFunc("GET /ui/api/board", d.signedIn(d.board))
-	d.mux.HandleFunc("GET /ui/api/alerts", d.signedIn(d.alerts))
+	d.mux.HandleFunc("GET /ui/api/board", d.forTeams((*Dashboard).board))
+	d.mux.HandleFunc("GET /ui/api/alerts", d.forTeams((*Dashboard).alerts))
 	d.mux.HandleFunc("GET /ui/api/audit", d.signedIn(d.audit))
-	d.mux.HandleFunc("GET /ui/api/sites", d.signedIn(d.sites))
-	d.mux.HandleFunc("GET /ui/api/sites/{name}", d.signedIn(d.site))
-	d.mux.HandleFunc("GET /ui/api/apps/{name}", d.signedIn(d.app))
-	d.mux.HandleFunc("GET /ui/api/releases/{name}/changes", d.signedIn(d.changes))
-	d.mux.HandleFunc("POST /ui/api/rollouts/{name}", d.signedIn(d.steer))
-	d.mux.HandleFunc("GET /ui/events", d.signedIn(d.events))
+	d.mux.HandleFunc("GET /ui/api/sites", d.forTeams((*Dashboard).sites))
+	d.mux.HandleFunc("GET /ui/api/sites/{name}", d.forTeams((*Dashboard).site))
+	d.mux.HandleFunc("GET /ui/api/apps/{name}", d.forTeams((*Dashboard).app))
+	d.mux.HandleFunc("GET /ui/api/releases/{name}/changes", d.forTeams((*Dashboard).changes))
+	d.mux.HandleFunc("POST /ui/api/rollouts/{name}", d.forTeams((*Dashboard).steer))
+	d.mux.HandleFunc("GET /ui/events", d.forTeams((*Dashboard).events))
 }
 
 // policy lets a page do what this package's files do, and nothing else: no script or style in the page, no other host.

@@ -50,6 +50,8 @@ type SiteDetail struct {
 	// Recovery describes the site's part in a restore or failover. Stopped is set while its apps are not to run there.
 	Recovery string `json:"recovery,omitempty"`
 	Stopped  bool   `json:"stopped,omitempty"`
+	// Namespaces are set if the viewer sees the site only through teams: those of the teams.
+	Namespaces []string `json:"namespaces,omitempty"`
 }
 
 // AppImages are the images of an app at a site.

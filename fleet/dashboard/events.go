@@ -72,6 +72,10 @@ func (d *Dashboard) events(w http.ResponseWriter, r viewing) {
 			case errors.Is(failed, ErrNobody) || errors.Is(failed, ErrForbidden):
 				_ = s.event("bye", "", struct{}{})
 				return
+			case failed == nil && (now.viewer.Team != nil || r.viewer.Team != nil):
+				if now.viewer.Scope != r.viewer.Scope || now.viewer.Team == nil || now.viewer.Team.Fleet != d.cfg.Fleet {
+					return // the next stream gets the viewer's new model
+				}
 			case failed == nil:
 				if now.viewer.Scope != r.viewer.Scope {
 					s.epoch = "" // he sees something else now

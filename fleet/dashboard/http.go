@@ -24,8 +24,8 @@ type viewing struct {
 	token  string
 }
 
-// signedIn wraps a handler that needs a session.
-func (d *Dashboard) signedIn(next func(w http.ResponseWriter, r viewing)) http.HandlerFunc {
+// withSession wraps a handler that needs a session.
+func (d *Dashboard) withSession(next func(w http.ResponseWriter, r viewing)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := d.whoIs(r)
 		if err != nil {
@@ -180,10 +180,17 @@ type Me struct {
 	CSRF    string `json:"csrf"`
 	Version string `json:"version,omitempty"`
 	Enrols  bool   `json:"enrols,omitempty"`
+	// Teams and TeamOnly are Names and Only of the viewer's TeamView.
+	Teams    string `json:"teams,omitempty"`
+	TeamOnly bool   `json:"teamOnly,omitempty"`
 }
 
 func (d *Dashboard) me(v *Viewer, csrf string) Me {
-	return Me{v.Name, v.Role, v.Sees != nil, v.Steers, csrf, d.cfg.Version, v.Enrols}
+	me := Me{Name: v.Name, Role: v.Role, Part: v.Sees != nil, Steers: v.Steers, CSRF: csrf, Version: d.cfg.Version, Enrols: v.Enrols}
+	if v.Team != nil {
+		me.Teams, me.TeamOnly = v.Team.Names, v.Team.Only
+	}
+	return me
 }
 
 // session tells who is signed in. Nobody is an answer too, not an error: it is the first question of every browser.
@@ -273,7 +280,9 @@ func (d *Dashboard) site(w http.ResponseWriter, r viewing) {
 		s.Health = row.health.String()
 	}
 	d.cfg.Fleet.mu.Unlock()
-	if s.Trade = CanTrade(s, now); s.Trade.Answer == "yes" && s.Verdict.Answer == "" { // healthy apps prove no sale
+	if len(s.Namespaces) > 0 {
+		s.Trade = Trade{answerUnknown, "Only the platform team sees whether a site can trade."}
+	} else if s.Trade = CanTrade(s, now); s.Trade.Answer == "yes" && s.Verdict.Answer == "" { // healthy apps prove no sale
 		s.Trade = Trade{"unknown", "The site sends no verdict. " + s.Trade.Because}
 	}
 	answer(w, r.Request, s)

@@ -11,6 +11,7 @@ import (
 // newAlerts builds the alerts. They share the dashboard's cache of rollouts and host updates, which is built after them.
 func (h *Hub) newAlerts(p *parts) *alerting.Service {
 	return alerting.New(alerting.Config{
+		Rules: p.gate.Rules(),
 		Sites: h.sites, Objects: p.objects, Ping: p.gateway.Channel().Check, HubBackup: p.selfBackup.Status, Regions: p.regionFindings,
 		FrontURL: h.cfg.URL, URLRoots: expiry.Parse(h.cfg.URLRoots),
 		Changed:  p.history.Alert,

@@ -1,11 +1,16 @@
 package hub
 
-import "github.com/atollhq/atoll/fleet/hub/internal/ui"
+import (
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/hub/internal/alerting"
+	"github.com/atollhq/atoll/fleet/hub/internal/ui"
+)
 
 // newDashboard builds the dashboard's backend. It needs the alerts.
 func (h *Hub) newDashboard(p *parts) (*ui.Backend, error) {
 	return ui.New(ui.Config{
 		Sites: h.sites, Objects: p.objects, Gate: p.gate, Tree: p.sources.Tree, Explain: p.why.Explainer, Images: p.siteImages,
 		Alerts: p.alerts, Trail: p.trail, Logins: p.logins, Regions: p.parent, Log: h.log.With("component", "dashboard"),
+		TeamAlerts: func(scope access.Scope) ui.TeamAlerts { return alerting.Reader{Service: p.alerts, Scope: scope} },
 	})
 }

@@ -35,6 +35,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
+	"github.com/atollhq/atoll/fleet/hub/internal/teamapi"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -405,6 +406,7 @@ func (h *Hub) front(api http.Handler) http.Handler {
 	api = nodeapi.Front(siteapi.WholeTables(api, h.sites.CountRemembered))
 	mux := http.NewServeMux()
 	h.routes(mux)
+	api = teamapi.Front{Gate: h.parts.gate, Objects: h.parts.objects, Next: api}
 	api = auth.AuditWrites(api, h.parts.gate, h.parts.audit.Record)
 	api = h.parts.admission.Wrap(api, h.parts.forward.ToLeader)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {

@@ -50,7 +50,7 @@ var scopeRules = map[scopeRule][]string{
 		// These need failed sites and images; see TestRolloutFailures.
 		"GET /v1/rollouts/{name}/failures > GET /v1/rollouts/{release}/failures", "GET /v1/rollouts/failures",
 		"GET /v1/site-images > GET /v1/site-images?image=till",
-		fleetAPI + "apps", fleetAPI + "releases", fleetAPI + "rollouts", fleetAPI + "cohorts", fleetAPI + "windows",
+		fleetAPI + "apps", fleetAPI + "releases", fleetAPI + "rollouts", fleetAPI + "cohorts", fleetAPI + "windows", fleetAPI + "teams",
 		fleetAPI + "apps/{name}/status > " + fleetAPI + "apps/till/status",
 		fleetAPI + "releases/{name}/status > " + fleetAPI + "releases/{release}/status",
 		fleetAPI + "rollouts/{name}/status > " + fleetAPI + "rollouts/{release}/status",
@@ -105,7 +105,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v1/regions", "POST /v1/regions", "PATCH /v1/regions/{region}", "DELETE /v1/regions/{region}",
 		"/v1/regions/{region}/{path...} > GET /v1/regions/east/v1/status",
 	},
-	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants"},
+	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants", fleetAPI + "teamgrants"},
 	opensAll: {
 		"/git/ > GET /git/fleet/info/refs?service=git-upload-pack", "/git/ > POST /git/fleet/git-upload-pack",
 		"GET /ui/api/releases/{name}/changes > GET /ui/api/releases/{release}/changes",

@@ -21,7 +21,8 @@ func (h *Hub) newSSO(p *parts) *sso.Service {
 		Settings: *h.cfg.SSO, HubURL: h.URL(), Store: h.sites, Audit: p.audit.Record, Log: h.log.With("component", "sso"),
 		HasAccess: func(who sso.Identity) bool {
 			info := &user.DefaultInfo{Name: who.User, Groups: slices.Concat(who.Groups, []string{user.AllAuthenticated})}
-			return p.gate.Scope(info).Anywhere(access.View)
+			scope := p.gate.Scope(info)
+			return scope.Anywhere(access.View) || len(scope.Teams()) > 0
 		},
 	})
 }

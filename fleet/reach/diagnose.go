@@ -17,6 +17,8 @@ func serveDiagnosis(w http.ResponseWriter, r *http.Request, cfg SiteConfig, who 
 	switch {
 	case r.Method != http.MethodPost: // the hub does not audit every GET
 		refuse(w, diagnose.HubPath, http.StatusMethodNotAllowed, metav1.StatusReasonMethodNotAllowed, "a diagnosis is requested with POST")
+	case who.role == access.None:
+		refuse(w, diagnose.HubPath, http.StatusForbidden, metav1.StatusReasonForbidden, "a diagnosis describes the whole site: ask the platform team")
 	case cfg.Most < access.Operator:
 		refuse(w, diagnose.HubPath, http.StatusForbidden, metav1.StatusReasonForbidden,
 			fmt.Sprintf("a diagnosis needs the role operator, and this site's hub-reach is %s", cfg.Most))

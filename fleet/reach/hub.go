@@ -33,6 +33,9 @@ type HubConfig struct {
 	Labels func(site string) (labels.Set, bool)
 	// Away says in a sentence how a site was when it was heard of last; it is for people.
 	Away func(site string) string
+	// RefuseTeams says why a user who has only teams at a site cannot reach the site now, or returns "". If it is nil,
+	// teams give no access.
+	RefuseTeams func(site string) string
 	// Sites sends requests over the channels: http://SITE/path.
 	Sites http.RoundTripper
 	// Record writes into the audit log.
@@ -123,10 +126,17 @@ func (h *Hub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, rest, http.StatusUnauthorized, metav1.StatusReasonUnauthorized, "the hub does not know you: log in with `atoll fleet login`")
 		return
 	}
-	role := h.role(who, site)
-	if role == access.None {
+	scope := h.cfg.Rules.Of(who)
+	role, teams, refusal := h.role(who, site), h.teams(scope, site), ""
+	switch {
+	case role == access.None && teams == "":
+		refusal = "no grant and no role gives it"
+	case role == access.None:
+		refusal = h.refuseTeam(scope, r, site, rest)
+	}
+	if refusal != "" {
 		h.cfg.Record("reach.refused", who.GetName(), "site", site, "verb", r.Method, "path", rest)
-		refuse(w, rest, http.StatusForbidden, metav1.StatusReasonForbidden, who.GetName()+" may not reach site "+site+": no grant and no role gives it")
+		refuse(w, rest, http.StatusForbidden, metav1.StatusReasonForbidden, who.GetName()+" may not reach site "+site+": "+refusal)
 		return
 	}
 	if r.Header.Get("Impersonate-User") != "" || r.Header.Get("Impersonate-Group") != "" || r.Header.Get("Impersonate-Uid") != "" {
@@ -135,7 +145,7 @@ func (h *Hub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, rest, http.StatusForbidden, metav1.StatusReasonForbidden, "nobody acts as somebody else through the hub: leave out --as")
 		return
 	}
-	h.serve(w, r, &session{id: newID(), user: who.GetName(), site: site, rest: rest, role: role, began: time.Now()}, who, rest)
+	h.serve(w, r, &session{id: newID(), user: who.GetName(), site: site, rest: rest, role: role, teams: teams, began: time.Now()}, who, rest)
 }
 
 // role is what somebody may do at a site. A site that does not exist is nobody's.
@@ -155,7 +165,7 @@ func (h *Hub) serve(w http.ResponseWriter, r *http.Request, s *session, who user
 	s.still = func() bool {
 		check, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		return h.cfg.Still(check, proof) && h.role(who, s.site) >= s.role
+		return h.cfg.Still(check, proof) && h.role(who, s.site) >= s.role && (s.teams == "" || h.teams(h.cfg.Rules.Of(who), s.site) == s.teams)
 	}
 	if err := h.sessions.enter(s); err != nil {
 		code, reason := http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests
@@ -167,6 +177,9 @@ func (h *Hub) serve(w http.ResponseWriter, r *http.Request, s *session, who user
 	}
 	defer h.sessions.leave(s)
 	facts := []any{"site", s.site, "role", s.role.String(), "session", s.id, "verb", r.Method, "path", rest}
+	if s.teams != "" {
+		facts = append(facts, "teams", s.teams)
+	}
 	tells := h.tells(r, s, rest)
 	if isUpgrade(r) || strings.HasSuffix(rest, "/log") {
 		h.cfg.Record("reach.open", s.user, append(facts, "query", r.URL.RawQuery)...)
@@ -207,6 +220,9 @@ func (h *Hub) rewrite(p *httputil.ProxyRequest) {
 	p.Out.Header.Set(wire.HeaderReachUser, url.QueryEscape(s.user))
 	p.Out.Header.Set(wire.HeaderReachRole, s.role.String())
 	p.Out.Header.Set(wire.HeaderReachSession, s.id)
+	if s.teams != "" {
+		p.Out.Header.Set(headerTeams, s.teams)
+	}
 }
 
 // tame takes from an answer what would work on the hub's own pages in a browser: the site is another authority.
@@ -251,6 +267,8 @@ func (h *Hub) failed(w http.ResponseWriter, r *http.Request, err error) {
 	case errors.Is(cause, errDrained):
 		refuse(w, rest, http.StatusServiceUnavailable, metav1.StatusReasonServiceUnavailable, errDrained.Error())
 	case r.Context().Err() != nil: // the caller is gone
+	case errors.Is(err, channel.ErrOffline) && s.role == access.None: // Away describes the site's nodes and uplink
+		refuse(w, rest, http.StatusBadGateway, metav1.StatusReasonServiceUnavailable, "site "+s.site+" is offline")
 	case errors.Is(err, channel.ErrOffline):
 		// Not 503, after which clients try again and again.
 		refuse(w, rest, http.StatusBadGateway, metav1.StatusReasonServiceUnavailable, "site "+s.site+" cannot be reached: "+h.cfg.Away(s.site))

@@ -6,6 +6,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 // Impersonation returns who a user of the hub is at a site. The caller limits role to the site's hub-reach.
@@ -17,7 +18,7 @@ func Impersonation(user string, role access.Role, session string) rest.Impersona
 
 // nameAtSite prefixes names of the system, which mean something on the site that they do not mean on the hub.
 func nameAtSite(user string) string {
-	if strings.HasPrefix(user, "system:") {
+	if strings.HasPrefix(user, "system:") || strings.HasPrefix(user, team.User("")) {
 		return "hub:" + user
 	}
 	return user

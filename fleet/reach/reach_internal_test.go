@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -72,7 +73,8 @@ func TestCaller(t *testing.T) {
 		{"the site is closed", "ann", "admin", access.None, "", access.None},
 	} {
 		r := &http.Request{Header: http.Header{wire.HeaderReachUser: {row.user}, wire.HeaderReachRole: {row.role}}}
-		name, role, err := caller(r, row.most)
+		who, err := caller(r, row.most)
+		name, role := who.name, who.role
 		if name != row.wantName || role != row.wantRole || (err == nil) != (row.wantName != "") {
 			t.Errorf("%s: %q %s %v", row.name, name, role, err)
 		}
@@ -130,5 +132,31 @@ func TestLimits(t *testing.T) {
 	now := time.Now()
 	if !r.first("a", "x", now) || r.first("a", "x", now.Add(time.Minute)) || !r.first("b", "x", now) || !r.first("a", "x", now.Add(11*time.Minute)) {
 		t.Error("reads are told too often or not at all")
+	}
+}
+
+func TestTeamsAtASite(t *testing.T) {
+	for _, row := range []struct {
+		role, teams string
+		most        access.Role
+		want        string
+	}{
+		{"none", "loyalty=operator,signs=viewer", access.Admin, "atoll:team:loyalty:operator atoll:team:signs:viewer"},
+		{"none", "loyalty=operator", access.Viewer, "atoll:team:loyalty:viewer"},
+		{"viewer", "loyalty=admin", access.Admin, "atoll:reach atoll:reach:viewer atoll:team:loyalty:operator"},
+		{"none", "loyalty=operator", access.None, "refused"},
+		{"none", "loyalty,=viewer,a:b=viewer", access.Admin, "refused"},
+	} {
+		r := &http.Request{Header: http.Header{wire.HeaderReachUser: {"atoll:team:signs"}, wire.HeaderReachRole: {row.role}, headerTeams: {row.teams}}}
+		got, header := "refused", http.Header{}
+		if who, err := caller(r, row.most); err == nil {
+			actAs(header, who, "", "")
+			if got = strings.Join(header["Impersonate-Group"], " "); who.name != "hub:atoll:team:signs" {
+				t.Errorf("a user of the hub becomes %s", who.name)
+			}
+		}
+		if got != row.want {
+			t.Errorf("%v: %s", row, got)
+		}
 	}
 }

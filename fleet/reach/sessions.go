@@ -29,6 +29,7 @@ type session struct {
 	user, site string
 	rest       string // of the path
 	role       access.Role
+	teams      string      // the value of headerTeams
 	still      func() bool // tells whether its right still stands
 	cancel     context.CancelCauseFunc
 	began      time.Time

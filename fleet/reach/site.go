@@ -73,7 +73,7 @@ func NewSite(cfg SiteConfig) (http.Handler, error) {
 		},
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, role, err := caller(r, cfg.Most)
+		who, err := caller(r, cfg.Most)
 		if err != nil {
 			refuse(w, strings.TrimPrefix(r.URL.Path, wire.PathReach), http.StatusForbidden, metav1.StatusReasonForbidden, err.Error())
 			return
@@ -83,38 +83,40 @@ func NewSite(cfg SiteConfig) (http.Handler, error) {
 		_ = c.SetReadDeadline(time.Time{})
 		_ = c.SetWriteDeadline(time.Time{})
 		if cfg.Diagnose != nil && r.URL.Path == wire.PathReach+diagnose.HubPath {
-			serveDiagnosis(w, r, cfg, person{who, role})
+			serveDiagnosis(w, r, cfg, who)
 			return
 		}
 		if cfg.FailureLog != nil && r.URL.Path == wire.PathReach+failurelog.HubPath {
-			failureLogs{cfg, api, transport}.serve(w, r, person{who, role})
+			failureLogs{cfg, api, transport}.serve(w, r, who)
 			return
 		}
-		proxy.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), personKey{}, person{who, role})))
+		proxy.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), personKey{}, who)))
 	}), nil
 }
 
 type personKey struct{}
 
 type person struct {
-	name string
-	role access.Role
+	name  string
+	role  access.Role
+	teams []string // Kubernetes groups
 }
 
 // caller reads on whose behalf a request comes.
-func caller(r *http.Request, most access.Role) (name string, role access.Role, err error) {
+func caller(r *http.Request, most access.Role) (person, error) {
 	if most == access.None {
-		return "", access.None, errors.New("this site does not let the hub in: hub-reach is off")
+		return person{}, errors.New("this site does not let the hub in: hub-reach is off")
 	}
-	name, err = url.QueryUnescape(r.Header.Get(wire.HeaderReachUser))
+	name, err := url.QueryUnescape(r.Header.Get(wire.HeaderReachUser))
 	if err != nil || name == "" || len(name) > 512 || strings.ContainsFunc(name, func(c rune) bool { return c < ' ' || c == 0x7f }) {
-		return "", access.None, errors.New("the hub does not say on whose behalf it asks")
+		return person{}, errors.New("the hub does not say on whose behalf it asks")
 	}
 	role, ok := access.ParseRole(r.Header.Get(wire.HeaderReachRole))
-	if !ok {
-		return "", access.None, errors.New("the hub does not say which role its user has")
+	teams := teamGroups(r.Header.Get(headerTeams), most)
+	if !ok && len(teams) == 0 {
+		return person{}, errors.New("the hub does not say which role its user has")
 	}
-	return nameAtSite(name), min(role, most), nil
+	return person{nameAtSite(name), min(role, most), teams}, nil
 }
 
 // toAPI makes the request for the site's API server.
@@ -136,7 +138,10 @@ func actAs(header http.Header, who person, session, token string) {
 		header.Set("Authorization", "Bearer "+token)
 	}
 	header["Impersonate-User"] = []string{who.name}
-	header["Impersonate-Group"] = groupsOf(who.role)
+	header["Impersonate-Group"] = who.teams
+	if who.role > access.None { // the common group may read nodes and volumes
+		header["Impersonate-Group"] = append(groupsOf(who.role), who.teams...)
+	}
 	header[extraSession] = []string{session}
 }
 

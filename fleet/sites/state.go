@@ -77,3 +77,18 @@ func (st State) Desired(ctx context.Context) (*wire.Desired, error) {
 	terms.addTo(d)
 	return d, nil
 }
+
+// OldestRelease returns the oldest of the releases at which the site is assigned some apps, or "" if there is none.
+func (st State) OldestRelease(apps []string) (oldest string, err error) {
+	row := &st.record.details.desired
+	seat := Seat{Release: row.release}
+	if err := decodeOptional(row.apart, &seat.Apart); err != nil {
+		return "", fmt.Errorf("what site %s is to run: its row is damaged: %w", st.Site.Name, err)
+	}
+	for _, app := range apps {
+		if release := seat.ReleaseOf(app); release != "" && (oldest == "" || release < oldest) {
+			oldest = release
+		}
+	}
+	return oldest, nil
+}

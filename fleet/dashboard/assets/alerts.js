@@ -13,7 +13,7 @@ import { poll } from "./poll.js";
  * @typedef {{id: string, type: string, severity: string, summary: string, remedy: string, since?: string, path: string,
  *   sites: number, count: number, problems: Problem[], acknowledged?: {by: string, at: string, reason: string}}} Alert
  * @typedef {{alerts: Alert[], receivers: number}} List
- * @typedef {{me: {steers?: boolean}, fleet: {index: Map<string, number>}, board: {alerts?: unknown} | null}} App
+ * @typedef {{me: {steers?: boolean, part?: boolean, teamOnly?: boolean}, fleet: {index: Map<string, number>}, board: {alerts?: unknown} | null}} App
  */
 
 // The event stream carries only the count of alerts.
@@ -60,7 +60,7 @@ export function alerts(root, app) {
   function draw() {
     const filtered = Boolean(search.value.trim() || severity.value || state.value);
     morph(results, list.failure ? errorBox(list.failure) : null,
-      list.value ? body({ ...list.value, alerts: list.value.alerts.filter(matches).sort(acknowledgedLast) }, filtered, Boolean(app.me.steers)) : !list.failure && loading());
+      list.value ? body({ ...list.value, alerts: list.value.alerts.filter(matches).sort(acknowledgedLast) }, filtered, app.me) : !list.failure && loading());
     if (list.value) drawn();
   }
 
@@ -97,15 +97,18 @@ export function alerts(root, app) {
 /** @param {Alert} a @param {Alert} b */
 const acknowledgedLast = (a, b) => Number(Boolean(a.acknowledged)) - Number(Boolean(b.acknowledged));
 
-/** @param {List} list @param {boolean} filtered @param {boolean} mayAcknowledge */
-function body(list, filtered, mayAcknowledge) {
+/** @param {List} list @param {boolean} filtered @param {App["me"]} me */
+function body(list, filtered, me) {
+  // An alert without sites is about a rollout or the hub, and takes an operator of all sites.
+  const mayAcknowledge = (/** @type {Alert} */ a) => Boolean(me.steers && !me.teamOnly && (a.sites || !me.part));
+  const owner = me.teamOnly ? "Your team" : "The hub";
   const critical = list.alerts.filter((a) => a.severity === "critical").length;
   const firing = list.alerts.length ? `${filtered ? "Matching: " : ""}${count(critical)} critical, ${plural(list.alerts.length - critical, "warning")}. ` : "";
-  const notified = list.receivers ? `The hub has ${plural(list.receivers, "receiver")}.` : "The hub has no receiver, so nobody is notified.";
+  const notified = list.receivers ? `${owner} has ${plural(list.receivers, "receiver")}.` : `${owner} has no receiver, so nobody is notified.`;
   const none = filtered ? empty("No firing alert matches", "Change or clear the filter.", null)
-    : empty("No alert is firing", "Dead nodes, offline sites, failing apps, device alarms and halted rollouts appear here.", null);
+    : empty("No alert is firing", me.teamOnly ? "Your team's failing apps, halted rollouts and refused commits appear here." : "Dead nodes, offline sites, failing apps, device alarms and halted rollouts appear here.", null);
   return [h("p", { class: "quiet", role: "status" }, firing + notified),
-    list.alerts.length ? h("div", { class: "alerts" }, list.alerts.map((a) => card(a, mayAcknowledge))) : none];
+    list.alerts.length ? h("div", { class: "alerts" }, list.alerts.map((a) => card(a, mayAcknowledge(a)))) : none];
 }
 
 /** @param {Alert} a @param {boolean} mayAcknowledge */

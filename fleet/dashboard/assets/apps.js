@@ -5,6 +5,7 @@ import { h, morph } from "./dom.js";
 import { imageTags } from "./failures.js";
 import { count, plural, short } from "./format.js";
 import { appLink, appStatus, drawn, empty, errorBox, loading, rolloutLink, share, siteLink, bar } from "./parts.js";
+import { byTeam } from "./teams.js";
 
 const step = 200;
 
@@ -13,10 +14,11 @@ export function apps(root, app) {
   function draw() {
     const board = app.board;
     if (!board) { morph(root, loading()); return; }
-    morph(root, h("h1", { class: "title" }, "Apps"), board.apps.length
-      ? h("section", { class: "panel scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["App", "Engine", "Newest release", "Healthy", "Failing"].map((t) => h("th", { scope: "col", class: t === "Failing" ? "num" : null }, t)))), h("tbody", null, board.apps.map((a) => h("tr", { data: { key: a.name } },
-        h("td", null, appLink(a.name)), h("td", { class: "quiet" }, a.engine ?? ""), h("td", null, a.release ? rolloutLink(a.release) : ""), h("td", { class: "bar-cell wide" }, share(asCounts(a))), h("td", { class: `num${a.failed ? " tone-bad" : " quiet"}` }, count(a.failed)))))))
-      : empty("No apps yet", "A directory with app.yaml in the fleet's repository is an app."));
+    const teams = byTeam(board.apps);
+    morph(root, h("h1", { class: "title" }, "Apps"), teams.filter, board.apps.length
+      ? h("section", { class: "panel scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["App", ...teams.heading, "Engine", "Newest release", "Healthy", "Failing"].map((t) => h("th", { scope: "col", class: t === "Failing" ? "num" : null }, t)))), h("tbody", null, teams.items.map((a) => h("tr", { data: { key: a.name } },
+        h("td", null, appLink(a.name)), teams.cell(a), h("td", { class: "quiet" }, a.engine ?? ""), h("td", null, a.release ? rolloutLink(a.release) : ""), h("td", { class: "bar-cell wide" }, share(asCounts(a))), h("td", { class: `num${a.failed ? " tone-bad" : " quiet"}` }, count(a.failed)))))))
+      : empty("No apps yet", `A directory with app.yaml in ${app.me?.teamOnly ? "your team's" : "the fleet's"} repository is an app.`));
   }
   draw();
   return { update: (what) => what !== "sites" && draw() };
@@ -52,7 +54,7 @@ export function oneApp(root, app, { name }) {
     const none = d.version.filter((v) => v < 0).length;
     morph(root,
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/apps" }, "Apps"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, name)),
-      h("div", { class: "page-head" }, h("div", null, h("h1", { class: "title" }, name), h("p", { class: "head-line quiet" }, [d.engine, d.path, plural(d.total, "site")].filter(Boolean).join(" · ")))),
+      h("div", { class: "page-head" }, h("div", null, h("h1", { class: "title" }, name), h("p", { class: "head-line quiet" }, [d.team && `team ${d.team}`, d.engine, d.path, plural(d.total, "site")].filter(Boolean).join(" · ")))),
       h("div", { class: "board" }, h("div", { class: "stack" },
         h("section", { class: "panel", "aria-label": "Versions" }, h("header", null, h("h2", null, "Versions")), d.versions.length
           ? h("ul", { class: "versions" }, d.versions.map((v, i) => h("li", { data: { key: v.bundle } }, h("button", { type: "button", class: "version", data: { version: String(i) }, "aria-pressed": String(version === i) },

@@ -56,7 +56,8 @@ function route(fresh) {
   for (const a of document.querySelectorAll(".pages a")) { if (found && a.dataset.page === found[2]) a.setAttribute("aria-current", "page"); else a.removeAttribute("aria-current"); }
   main.replaceChildren();
   if (!found) { main.replaceChildren(h("p", null, "There is no such page.")); return; }
-  const [pattern, show] = found;
+  const [pattern, show, section] = found;
+  if (app.me.teamOnly && !["fleet", "rollouts", "apps", "alerts", ""].includes(section)) { main.replaceChildren(h("p", null, "This page is for the platform team.")); return; }
   page = show(main, app, { name: decodeURIComponent(pattern.exec(path)[1] ?? "") });
   if (fresh) { scrollTo(0, 0); main.focus({ preventScroll: true }); }
 }
@@ -67,7 +68,7 @@ function frame() {
   shell.replaceChildren(
     h("header", { class: "bar" }, h("a", { class: "brand", href: "/ui/", "aria-label": "atoll, to the fleet" }, ring(), "atoll"),
       navigation(app.me),
-      h("div", { class: "bar-end" }, lineState, h("span", { class: "who small quiet" }, `${app.me.name} · ${app.me.role}`),
+      h("div", { class: "bar-end" }, lineState, h("span", { class: "who small quiet" }, [app.me.name, app.me.role, app.me.teams].filter(Boolean).join(" · ")),
         h("button", { class: "icon-button wide-only", type: "button", "aria-label": "For the wall", title: "Wall view (w)", on: { click: wall } }, icon("wall")),
         h("button", { class: "icon-button wide-only", type: "button", "aria-label": "Keys", title: "Keys (?)", on: { click: keys } }, icon("keys")), h("button", { class: "icon-button", type: "button", "aria-label": "Light or dark", title: "Light or dark (t)", on: { click: theme } }, icon("theme")),
         h("button", { class: "icon-button", type: "button", "aria-label": "Sign out", title: "Sign out", data: { act: "sign-out" }, on: { click: signOut } }, icon("out")))), wallAlerts(), main);

@@ -4,7 +4,7 @@ import { h, icon } from "./dom.js";
 import { count, plural } from "./format.js";
 
 /**
- * @typedef {{enrols?: boolean, part?: boolean}} Me
+ * @typedef {{enrols?: boolean, part?: boolean, teamOnly?: boolean}} Me
  * @typedef {{firing: number, acknowledged: number, severity?: string}} Summary
  */
 
@@ -20,7 +20,7 @@ export function navigation(me) {
   const dots = h("svg", { viewBox: "0 0 24 24", fill: "currentColor", "aria-hidden": "true" }, [5, 12, 19].map((cx) => h("circle", { cx, cy: 12, r: 1.8 })));
   return h("nav", { class: "pages", "aria-label": "Pages" },
     first.map(([id, text, picture]) => link(id, icon(picture), text, id === "alerts" ? h("span", { class: "alert-count", hidden: true }) : null)),
-    h("div", { class: "more" }, h("button", { type: "button", class: "more-button", "aria-expanded": "false", "aria-controls": "more-pages" }, dots, "More"),
+    me.teamOnly ? null : h("div", { class: "more" }, h("button", { type: "button", class: "more-button", "aria-expanded": "false", "aria-controls": "more-pages" }, dots, "More"),
       h("div", { id: "more-pages" }, others.filter(([id]) => (id !== "enrolment" || me.enrols) && (id !== "regions" || !me.part)).map(([id, text]) => link(id, text)))));
 }
 

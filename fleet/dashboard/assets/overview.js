@@ -142,7 +142,7 @@ export function overview(root, app) {
     root.querySelector(".overview").toggleAttribute("data-bare", fleet.loaded && !fleet.names.length);
     if (!fleet.loaded) { table.hidden = true; return; }
     if (!fleet.names.length) {
-      morph(table, empty("No sites yet", "Add one, and run the printed command on each of its nodes. The site then appears here.", "atoll fleet site add store-0421 --label region=south"));
+      morph(table, app.me?.teamOnly ? empty("No sites yet", "The platform team chooses your team's sites.") : empty("No sites yet", "Add one, and run the printed command on each of its nodes. The site then appears here.", "atoll fleet site add store-0421 --label region=south"));
       return;
     }
     if (blocked) { morph(table); return; }
@@ -194,7 +194,7 @@ export function overview(root, app) {
     news.hidden = !board.news.length;
     const failing = board.totals.byHealth[healths.indexOf("failing")];
     document.title = `${failing ? `${count(failing)} failing` : "Fleet"} · atoll`;
-    part.textContent = board.part ? "You see only the sites that you have access to. Rollouts count all sites." : "";
+    part.textContent = board.part ? app.me?.teamOnly ? "You see your team's sites, and only your team's apps there." : "You see only the sites that you have access to. Rollouts count all sites." : "";
     part.hidden = !board.part;
     const current = board.rollouts.filter((r) => !over(r));
     const list = current.length ? current.slice(0, 4) : board.rollouts.slice(0, 2);

@@ -27,7 +27,12 @@ export function inside(root, site) {
     clearTimeout(timer);
     if (connected && !document.hidden) {
       const ask = (path) => inTurn(stop.signal, (signal) => call(`${base}${path}`, { signal })).catch((err) => err);
-      const [p, e] = await Promise.all([ask("/api/v1/pods?limit=500"), ask("/api/v1/events?limit=500")]);
+      // A team may list only its own namespaces.
+      const list = async (kind) => {
+        const parts = await Promise.all((site.namespaces?.map((ns) => `/namespaces/${encodeURIComponent(ns)}`) ?? [""]).map((within) => ask(`/api/v1${within}/${kind}?limit=500`)));
+        return parts.find((part) => part instanceof Error) ?? { items: parts.flatMap((part) => part.items) };
+      };
+      const [p, e] = await Promise.all([list("pods"), list("events")]);
       if (stop.signal.aborted) return;
       drawPods(p);
       drawEvents(e);

@@ -6,22 +6,24 @@ import { ago, count, human, percent, plural, span, when } from "./format.js";
 import { ask, words } from "./dialog.js";
 import { rolloutFailures } from "./failures.js";
 import { appLink, bar, drawn, empty, errorBox, legend, loading, over, rolloutLink, rolloutStatus, share } from "./parts.js";
+import { byTeam } from "./teams.js";
 
 export function rollouts(root, app) {
   document.title = "Rollouts · atoll";
   function draw() {
     const board = app.board;
     if (!board) { morph(root, loading()); return; }
-    morph(root, h("h1", { class: "title" }, "Rollouts"),
+    const teams = byTeam(board.rollouts);
+    morph(root, h("h1", { class: "title" }, "Rollouts"), teams.filter,
       board.rollouts.length
-        ? h("section", { class: "panel scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Rollout", "Commit", "State", "Wave", "Sites", "Began"].map((t) => h("th", { scope: "col" }, t)))),
-          h("tbody", null, board.rollouts.map((r) => {
+        ? h("section", { class: "panel scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Rollout", ...teams.heading, "Commit", "State", "Wave", "Sites", "Began"].map((t) => h("th", { scope: "col" }, t)))),
+          h("tbody", null, teams.items.map((r) => {
             const commit = board.releases.find((x) => x.name === r.release);
-            return h("tr", { data: { key: r.name } }, h("td", { class: "nowrap" }, rolloutLink(r.name)), h("td", { class: "wide" }, commit?.title ?? ""), h("td", null, rolloutStatus(r)),
+            return h("tr", { data: { key: r.name } }, h("td", { class: "nowrap" }, rolloutLink(r.name)), teams.cell(r), h("td", { class: "wide" }, commit?.title ?? ""), h("td", null, rolloutStatus(r)),
               h("td", { class: "nowrap" }, r.waves.length > 1 ? `${Math.min(r.wave + 1, r.waves.length)} of ${r.waves.length}` : ""),
               h("td", { class: "bar-cell" }, share(r.totals)), h("td", { class: "nowrap" }, ago(began(r, commit))));
           }))))
-        : empty("Nothing has been released yet", "A push to the fleet's repository is a release. The terminal shows the plan first.", "git push hub main"));
+        : empty("Nothing has been released yet", `A push to ${app.me?.teamOnly ? "your team's" : "the fleet's"} repository is a release. The terminal shows the plan first.`, "git push hub main"));
   }
   draw();
   return { update: (what) => what !== "sites" && draw() };
@@ -52,12 +54,13 @@ export function rollout(root, app, { name }) {
     const commit = board.releases.find((x) => x.name === r.release);
     fetchChanges(commit?.name);
     if (r.real) failures.follow(r);
-    const allowed = app.me?.steers;
+    const beyond = board.part && !r.team && r.totals.sites > board.totals.sites; // the hub would refuse every step
+    const allowed = app.me?.steers && !beyond;
     morph(root,
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/rollouts" }, "Rollouts"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, r.name)),
       h("div", { class: "page-head" },
         h("div", null, h("h1", { class: "title" }, commit?.title || r.release), h("p", { class: "head-line" }, rolloutStatus(r), h("span", { class: "mono quiet" }, r.name), began(r, commit) ? h("span", { class: "quiet" }, `began ${ago(began(r, commit))}`) : null)),
-        r.steps?.length ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: !allowed, title: allowed ? null : "Read-only access" }, icon(words[step].icon), words[step].button))) : null),
+        r.steps?.length ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: !allowed, title: allowed ? null : app.me?.steers ? "The rollout reaches sites outside your grants" : "Read-only access" }, icon(words[step].icon), words[step].button))) : null),
       r.message ? h("p", { class: "message" }, human(r.message)) : null,
       r.override ? h("p", { class: "message" }, "This rollout overrides windows, freezes and sites' holds.") : null,
       r.reason && !r.message?.includes(r.reason) && !haltedByHub(r) ? h("p", { class: "quiet message" }, `Reason: ${r.reason}`, r.by ? ` (${r.by})` : null) : null,
@@ -114,7 +117,8 @@ function commitPanel(commit, r) {
   const row = (name, value) => (value ? [h("dt", null, name), h("dd", null, value)] : []);
   return h("section", { class: "panel", "aria-label": "Commit" }, h("header", null, h("h2", null, "Commit")), h("div", { class: "inside" },
     h("p", { class: "commit-title" }, commit.title), rest(commit) ? h("p", { class: "commit-text" }, rest(commit)) : null,
-    h("dl", { class: "facts" }, row("Release", h("span", { class: "mono" }, commit.name)), row("Commit", h("span", { class: "mono" }, commit.commit.slice(0, 12))), row("Author", commit.author), row("Pushed by", commit.pushedBy), row("When", when(commit.at)),
+    h("dl", { class: "facts" }, row("Release", h("span", { class: "mono" }, commit.name)), row("Commit", commit.commit && h("span", { class: "mono" }, commit.commit.slice(0, 12))), row("Author", commit.author), row("Pushed by", commit.pushedBy), row("When", when(commit.at)),
+      row("Team", r.team), row("Repositories", commit.commits?.map((c) => h("div", null, `${c.source} `, h("span", { class: "mono" }, c.commit.slice(0, 12))))),
       row("Apps", r.apps?.length ? r.apps.map((a, i) => [i ? ", " : "", appLink(a)]) : "all"))));
 }
 

@@ -51,11 +51,11 @@ export function site(root, app, { name }) {
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/" }, "Fleet"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, s.name)),
       h("div", { class: "page-head" }, h("div", null, h("h1", { class: "title" }, s.name), h("p", { class: "head-line" }, status(s.health, healthWords[s.health]), word(s), Object.entries(s.labels ?? {}).map(([k, v]) => h("a", { class: "chip", href: `/ui/?q=${encodeURIComponent(`${k}=${/\s/.test(v) ? `"${v}"` : v}`)}` }, `${k}=${v}`))))),
       h("div", { class: "board" },
-        h("div", { class: "stack" }, trade(s), apps(s), devices(s.devices, s.phase === "Connected"), volumes(s.storage, s.phase === "Connected"), h("div", { data: { keep: "", key: "history" } }), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
-        h("div", { class: "side" }, boxes(s), facts(s))));
+        h("div", { class: "stack" }, s.namespaces ? null : trade(s), apps(s), devices(s.devices, s.phase === "Connected"), volumes(s.storage, s.phase === "Connected"), h("div", { data: { keep: "", key: "history" } }), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
+        h("div", { class: "side" }, s.namespaces ? null : boxes(s), facts(s))));
     if (s.reach && !reach) reach = inside(content.querySelector("[data-key=inside]"), s);
     reach?.update(s);
-    if (past) past.update(); else past = timeline(content.querySelector("[data-key=history]"), name);
+    if (past) past.update(); else if (!s.namespaces) past = timeline(content.querySelector("[data-key=history]"), name);
   }
 
   load();
@@ -94,7 +94,7 @@ function apps(s) {
           const images = s.images?.find((i) => i.app === a.name) ?? {};
           return h("tr", { data: { key: a.name } }, h("td", null, appLink(a.name)), h("td", null, appStatus(a.stage || a.state), h("span", { class: "phone-images" }, imageTags(images.running))), h("td", { class: "mono" }, imageTags(images.running), h("span", { class: "quiet" }, short(a.actual) || "–")), want === a.actual && String(images.running) === String(images.assigned) ? h("td", { class: "quiet" }, "the same") : h("td", { class: "mono" }, imageTags(images.assigned), h("span", { class: "quiet" }, short(want) || "–")), h("td", { class: "nowrap" }, a.since ? ago(a.since) : ""), why ? h("td", { class: "why" }, human(a.why || a.text)) : null);
         }))))
-      : empty("No apps here", "No app targets this site, or the site has not reported yet."));
+      : empty("No apps here", (s.namespaces && s.message) || "No app targets this site, or the site has not reported yet."));
 }
 
 function boxes(s) {
@@ -112,7 +112,7 @@ function facts(s) {
   const variables = Object.entries(s.variables ?? {});
   return h("section", { class: "panel", "aria-label": "Facts" }, h("header", null, h("h2", null, "Facts")), h("div", { class: "inside" }, h("dl", { class: "facts" },
     row("Last seen", s.phase === "Connected" ? "" : when(s.lastSeen ?? s.since)), row("Local time", s.timeZone ? `${when(Date.now(), s.timeZone)} (${s.timeZone})` : ""), row("Kubernetes", s.kubernetes), row("atoll", s.adopted ? `${s.agent} (agent only: an adopted cluster)` : s.agent), row("Connected through", s.node),
-    row("Enrolled", when(s.enrolledAt)), row("Audit trail", h("a", { href: `/ui/audit?site=${encodeURIComponent(s.name)}` }, "Who put this here")), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: the site keeps its release" : ""),
+    row("Enrolled", when(s.enrolledAt)), row("Namespaces", s.namespaces?.join(", ")), row("Audit trail", !s.namespaces && h("a", { href: `/ui/audit?site=${encodeURIComponent(s.name)}` }, "Who put this here")), row("Pinned to", s.pin ? rolloutLink(s.pin) : ""), row("Suspended", s.suspend ? "yes: the site keeps its release" : ""),
     row("Recovery", s.recovery), row("On hold", s.hold ? human(s.hold) : ""), row("Schedule", s.windows?.map((/** @type {string} */ text) => h("div", null, text))),
     row("Assigned", (s.generation ?? 0) < (s.desiredGeneration ?? 0) ? "a change that the site has not accepted yet" : ""), variables.map(([k, v]) => row(k, h("code", null, String(v)))))));
 }

@@ -62,6 +62,15 @@ type MadeUserToken struct {
 type Identity struct {
 	Groups []string `json:"groups"`
 	User   string   `json:"user"`
+	// Roles and Teams say what the user may do. Hubs before 0.4 omit them.
+	Roles []string   `json:"roles,omitempty"`
+	Teams []TeamRole `json:"teams,omitempty"`
+}
+
+// TeamRole is a user's role in a team.
+type TeamRole struct {
+	Team string `json:"team"`
+	Role string `json:"role"`
 }
 
 // Recipient is the response of GET /v1/secrets/recipient: the age recipient to which secrets are encrypted.

@@ -35,13 +35,13 @@ func (g guard) changed() <-chan struct{} {
 
 // sees tells whether a scope includes a site with such labels.
 func sees(scope access.Scope, set map[string]string) bool {
-	return !scope.Bounded() || scope.Allows(access.View, labels.Set(set))
+	return scope.SeesSite(set)
 }
 
 // mayWrite judges a change: old is nil for a new site, updated for one that goes. Labels decide whose a site is, so they are an admin's.
 func (g guard) mayWrite(ctx context.Context, old, updated *api.Site) error {
 	scope := g.scope(ctx)
-	if old != nil && sites.RegionOf(old) != "" && sees(scope, old.Labels) {
+	if old != nil && sites.RegionOf(old) != "" && sees(scope, old.Labels) && !scope.TeamView(old.Labels) {
 		err := sites.RefuseMirror(old)
 		return apierrors.NewForbidden(api.SiteResource, old.Name, errors.New(err.Error()+": "+remedy.Of(err)))
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -108,7 +109,7 @@ func (r *reports) of(ctx context.Context, site *api.Site) (*api.AppReport, error
 	if region := sites.RegionOf(site); region != "" {
 		report.Apps = []api.AppState{{Name: "<all>", State: "unknown", Message: "region " + region + " has the report: get this site's by name"}}
 	}
-	for _, a := range apps {
+	for _, a := range teamview.Apps(r.sites.guard.scope(ctx), site, apps) {
 		report.Apps = append(report.Apps, api.AppState{
 			Name: a.Name, State: string(a.State), Since: &metav1.Time{Time: a.Since}, Message: a.Text, Bundle: string(a.Bundle), Wanted: string(a.Wanted), Objects: a.Objects,
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -20,7 +21,9 @@ import (
 	"k8s.io/apiserver/pkg/registry/rest"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -59,13 +62,35 @@ func (s *storage) Get(ctx context.Context, name string, _ *metav1.GetOptions) (r
 // get returns a site that the user of the request may see.
 func (s *storage) get(ctx context.Context, name string) (*api.Site, error) {
 	site, err := s.store.Get(ctx, name)
-	if err == nil && !sees(s.guard.scope(ctx), site.Labels) {
-		err = sites.ErrNotFound
+	if err == nil {
+		site, err = s.view(ctx, s.guard.scope(ctx), site)
 	}
 	if err != nil {
 		return nil, asAPI(err, name)
 	}
 	return site, nil
+}
+
+// view returns as much of a site as a scope shows. Errors: sites.ErrNotFound.
+func (s *storage) view(ctx context.Context, scope access.Scope, site *api.Site) (*api.Site, error) {
+	if !sees(scope, site.Labels) {
+		return nil, sites.ErrNotFound
+	}
+	return teamview.Site(ctx, s.store, scope, site)
+}
+
+// appendViews selects by the fields of each view, so that a selector reveals no hidden field.
+func (s *storage) appendViews(ctx context.Context, scope access.Scope, o *metainternal.ListOptions, list *api.SiteList, page []api.Site) error {
+	for i := range page {
+		switch site, err := s.view(ctx, scope, &page[i]); {
+		case errors.Is(err, sites.ErrNotFound):
+		case err != nil:
+			return asAPI(err, page[i].Name)
+		case selects(o, site):
+			list.Items = append(list.Items, *site)
+		}
+	}
+	return nil
 }
 
 // position is what a continue token says: the name after which the next page begins, and the version of the list as a whole.
@@ -109,10 +134,8 @@ func (s *storage) List(ctx context.Context, o *metainternal.ListOptions) (runtim
 		if err != nil {
 			return nil, asAPI(err, name)
 		}
-		for i := range page.Sites {
-			if selects(o, &page.Sites[i]) && sees(scope, page.Sites[i].Labels) {
-				list.Items = append(list.Items, page.Sites[i])
-			}
+		if err := s.appendViews(ctx, scope, o, list, page.Sites); err != nil {
+			return nil, err
 		}
 		list.ResourceVersion = strconv.FormatInt(page.Version, 10)
 		return list, nil
@@ -126,10 +149,8 @@ func (s *storage) List(ctx context.Context, o *metainternal.ListOptions) (runtim
 			at.Version = page.Version
 		}
 		list.Items = slices.Grow(list.Items, len(page.Sites))
-		for i := range page.Sites {
-			if fieldsSelect(o.FieldSelector, &page.Sites[i]) && sees(scope, page.Sites[i].Labels) {
-				list.Items = append(list.Items, page.Sites[i])
-			}
+		if err := s.appendViews(ctx, scope, o, list, page.Sites); err != nil {
+			return nil, err
 		}
 		at.After = page.Next
 		// A field selector, or a grant, may leave a page empty, which a client would take for the end of its patience.
@@ -138,6 +159,9 @@ func (s *storage) List(ctx context.Context, o *metainternal.ListOptions) (runtim
 		}
 	}
 	if at.After != "" {
+		if len(scope.Teams()) > 0 { // the page's last site may be hidden, and a token can be decoded
+			at.After = list.Items[len(list.Items)-1].Name
+		}
 		list.Continue = at.token()
 	}
 	list.ResourceVersion = strconv.FormatInt(at.Version, 10)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -49,7 +50,7 @@ func (s *storage) watchAs(ctx context.Context, o *metainternal.ListOptions, show
 			after = s.store.Seen()
 		}
 	}
-	w := &watcher{options: o, show: show, guard: s.guard, scope: s.guard.scope(ctx), out: make(chan watch.Event, 100), stopped: make(chan struct{})}
+	w := &watcher{options: o, show: show, store: s.store, guard: s.guard, scope: s.guard.scope(ctx), out: make(chan watch.Event, 100), stopped: make(chan struct{})}
 	var initial *api.SiteList
 	if fromStart {
 		list, err := s.List(ctx, &metainternal.ListOptions{LabelSelector: o.LabelSelector, FieldSelector: o.FieldSelector})
@@ -74,6 +75,7 @@ func (s *storage) watchAs(ctx context.Context, o *metainternal.ListOptions, show
 type watcher struct {
 	options *metainternal.ListOptions
 	show    shown
+	store   *sites.Store
 	guard   guard
 	scope   access.Scope // of the user, when the watch began
 	changes *sites.Watcher
@@ -129,6 +131,11 @@ func (w *watcher) run(ctx context.Context, initial *api.SiteList) {
 				continue
 			}
 			w.after = e.Version
+			var err error
+			if e.Site, err = teamview.Site(ctx, w.store, w.scope, e.Site); err != nil {
+				w.send(ctx, watch.Error, &apierrors.NewInternalError(err).ErrStatus)
+				return
+			}
 			if kind := w.kind(e); kind != "" && !w.send(ctx, kind, e.Site) {
 				return
 			}

@@ -50,19 +50,22 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	if a.GetResource().Group != api.GroupName || a.GetSubresource() != "" {
 		return nil
 	}
-	switch a.GetOperation() {
-	case admission.Create:
-		return nil
-	case admission.Delete:
+	if a.GetOperation() == admission.Delete {
 		return p.mayDelete(ctx, a)
 	}
 	updated, ok := a.GetObject().(*unstructured.Unstructured)
 	old, was := a.GetOldObject().(*unstructured.Unstructured)
-	if !ok || !was || a.GetResource().GroupResource() != objects.Rollouts.GroupResource() || a.GetSubresource() != "" {
+	switch resource := a.GetResource().GroupResource(); {
+	case ok && resource == objects.Receivers.GroupResource():
+		return fenceReceiver(updated)
+	case !ok || resource != objects.Rollouts.GroupResource():
 		return nil
+	case a.GetOperation() == admission.Create || !was:
+		return p.inheritPlatformStop(ctx, updated)
 	}
 	by := old.GetAnnotations()[history.AnnotationSteeredBy]
-	if !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"]) {
+	steered := !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"])
+	if steered {
 		if by = a.GetUserInfo().GetName(); by == user.APIServerUser {
 			by = ""
 		}
@@ -79,14 +82,29 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 		annotations[history.AnnotationSteeredBy] = by
 	}
 	updated.SetAnnotations(annotations)
-	scope := p.Gate.Scope(a.GetUserInfo())
-	if !scope.Bounded() || scope.Everywhere(access.Operate) {
-		return nil
-	}
-	if err := p.maySteer(ctx, scope, old, updated); err != nil {
+	stoppedBy := old.GetAnnotations()[annotationPlatformStop]
+	asTeam, err := p.authorizeSteering(ctx, p.Gate.Scope(a.GetUserInfo()), old, updated)
+	if err != nil {
 		return apierrors.NewForbidden(objects.Rollouts.GroupResource(), a.GetName(), err)
 	}
+	if steered && by != "" && !asTeam {
+		stoppedBy = by
+	}
+	markPlatformStop(updated, stoppedBy)
 	return nil
+}
+
+// authorizeSteering returns an error unless a scope allows a change of a rollout. asTeam is set if only a TeamGrant does.
+func (p *Plugin) authorizeSteering(ctx context.Context, scope access.Scope, old, updated *unstructured.Unstructured) (asTeam bool, err error) {
+	if !scope.Bounded() || scope.Everywhere(access.Operate) {
+		return false, nil
+	}
+	if scope.Anywhere(access.Operate) {
+		if err = p.maySteer(ctx, scope, old, updated); err == nil || scope.TeamRole(old.GetLabels()[api.LabelTeam]) < access.Operator {
+			return false, err
+		}
+	}
+	return true, p.mayTeamSteer(ctx, scope, old, updated)
 }
 
 // Validate implements admission.ValidationInterface. A user's object of any kind must decode into its Go type, which
@@ -126,7 +144,10 @@ func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admissi
 		return p.mayOverride(a)
 	case *api.HostUpdate:
 		return validateHostUpdate(a, o)
+	case *api.TeamGrant:
+		p.warnOfUndeclared(ctx, o.Spec.Team)
 	case *api.Receiver:
+		p.warnOfUndeclared(ctx, o.Spec.Team)
 		return p.validateReceiver(ctx, a, o)
 	}
 	return nil

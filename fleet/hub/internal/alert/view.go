@@ -18,13 +18,15 @@ type Filter struct {
 	Rollouts bool
 	Types    []string // all when empty
 	Site     string   // if set, only the problems of this site
+	// Also takes further problems, whatever Sites and Rollouts say. labels are those of the problem's site. It may be nil.
+	Also func(key Key, labels map[string]string) bool
 }
 
 func (f Filter) takes(m *Member) bool {
 	switch {
 	case f.Site != "" && f.Site != m.Site:
 		return false
-	case f.Sites == nil:
+	case f.Sites == nil, f.Also != nil && (m.Site == "" || !m.seen.IsZero()) && f.Also(m.Key, m.labels):
 		return true
 	case m.Site == "" && m.Type != alertapi.RegionLost && m.Type != alertapi.RegionFailing: // those have the region's label
 		return f.Rollouts && (m.Type == alertapi.RolloutHalted || m.Type == alertapi.RolloutAwaitingApproval)

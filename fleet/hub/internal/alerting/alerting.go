@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
@@ -39,6 +40,7 @@ const (
 type Config struct {
 	Sites   *sites.Store
 	Objects *objects.Client
+	Rules   *access.Rules // knows the teams
 	// Rollouts returns the cached rollouts; ok is false until they have been read.
 	Rollouts func() (all []*api.Rollout, ok bool)
 	// Ping ends a site's session on this replica unless the site answers in time.
@@ -202,8 +204,9 @@ func (s *Service) dispatch(ctx context.Context, wg *sync.WaitGroup, receivers []
 			one = startSender(ctx, wg, s.cfg, r)
 		}
 		senders[r.UID] = one
+		filter := s.receiverFilter(r)
 		s.mu.Lock()
-		views := s.state.Views(filterOf(r), alert.MessageProblems)
+		views := s.state.Views(filter, alert.MessageProblems)
 		s.mu.Unlock()
 		one.offer(work{r, views})
 	}

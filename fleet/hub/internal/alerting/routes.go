@@ -26,14 +26,15 @@ import (
 
 // Routes registers the routes of `atoll fleet alerts` and `atoll fleet receiver test`.
 func (s *Service) Routes(mux *http.ServeMux, gate *auth.Gate, audit auth.Recorder, toLeader func(http.Handler) http.Handler) {
-	mux.Handle("GET /v1/alerts", toLeader(gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		query := alertapi.QueryOf(r.URL.Query())
-		filter, err := readerFilter(gate.Scope(who), query)
+	mux.Handle("GET /v1/alerts", toLeader(gate.RequireOrTeam("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		query, scope := alertapi.QueryOf(r.URL.Query()), gate.Scope(who)
+		filter, err := readerFilter(scope, query)
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
-		list, err := s.list(r.Context(), filter)
+		selector, _ := query.Check() // readerFilter has passed it
+		list, err := s.listFor(r.Context(), s.withTeams(filter, scope, selector), scope)
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusServiceUnavailable, err)
 			return

@@ -80,7 +80,11 @@ func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name stri
 			role = "atoll-fleet-admin"
 		}
 		refusal := fmt.Errorf("%w: %s may not %s %s %s", ErrForbidden, who.GetName(), verb, resource, name)
-		if scope := g.Scope(who); scope.Bounded() && !scope.Everywhere(access.View) {
+		scope := g.Scope(who)
+		if scope.TeamOnly() {
+			return remedy.Wrap(refusal, "ask the platform team: your grants cover only your teams' own apps, which `atoll fleet whoami` lists")
+		}
+		if scope.Bounded() && !scope.Everywhere(access.View) {
 			return remedy.Wrap(refusal, "ask an administrator: your grants cover only some sites, and binding a role such as %s "+
 				"would show you every site, in the repository and the registry", role)
 		}
@@ -90,13 +94,26 @@ func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name stri
 	return nil
 }
 
-// Require wraps a handler that needs one RBAC permission.
+// Require wraps a handler that needs one RBAC permission. It refuses a user who has only TeamGrants.
 func (g *Gate) Require(verb, resource string, next Handler) http.HandlerFunc {
+	return g.require(verb, resource, false, next)
+}
+
+// RequireOrTeam is Require, and also admits every user who is in a team. The handler must keep to the user's Scope.
+func (g *Gate) RequireOrTeam(verb, resource string, next Handler) http.HandlerFunc {
+	return g.require(verb, resource, true, next)
+}
+
+func (g *Gate) require(verb, resource string, teams bool, next Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		who, err := g.User(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="atoll hub"`)
 			httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
+			return
+		}
+		if teams && g.rules.HasTeamGrants() && len(g.Scope(who).Teams()) > 0 {
+			next(w, r, who)
 			return
 		}
 		if err := g.May(r.Context(), who, verb, resource, ""); err != nil {
@@ -137,6 +154,30 @@ func (g *Gate) MaySite(who user.Info, verb, site string) error {
 	}
 	return remedy.Wrap(fmt.Errorf("%w: the grants of %s do not reach site %s", ErrForbidden, who.GetName(), site),
 		"let an administrator make a grant: atoll fleet user grant %s --role viewer --sites SELECTOR", who.GetName())
+}
+
+// MaySeeSite is MaySite for access.View, and also admits a user whose team may run apps at the site.
+func (g *Gate) MaySeeSite(who user.Info, site string) error {
+	scope := g.rules.Of(who)
+	if s, ok := g.site(site); ok && scope.SeesSite(s.Labels) {
+		return nil
+	}
+	if scope.TeamOnly() {
+		return remedy.Wrap(fmt.Errorf("%w: the teams of %s have no site %s", ErrForbidden, who.GetName(), site), "see atoll fleet site list")
+	}
+	return g.MaySite(who, access.View, site)
+}
+
+// VisibleApps returns a filter for the apps whose state at a site a user may view.
+func (g *Gate) VisibleApps(who user.Info) func(site, app string) bool {
+	scope := g.rules.Of(who)
+	return func(site, app string) bool {
+		if !scope.Bounded() {
+			return true
+		}
+		s, ok := g.site(site)
+		return ok && scope.SeesApp(s.Labels, app)
+	}
 }
 
 // RequireSite is Require for a route with {site} in its path; the user's grants must also allow siteVerb there.

@@ -178,7 +178,12 @@ func (u *Tokens) Routes(mux *http.ServeMux, gate *Gate, audit Recorder, deleted 
 			httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
 			return
 		}
-		httpjson.Write(w, http.StatusOK, hubapi.Identity{User: who.GetName(), Groups: who.GetGroups()})
+		scope := gate.Scope(who)
+		identity := hubapi.Identity{User: who.GetName(), Groups: who.GetGroups(), Roles: scope.SiteRoles()}
+		for _, team := range scope.Teams() {
+			identity.Teams = append(identity.Teams, hubapi.TeamRole{Team: team, Role: scope.TeamRole(team).String()})
+		}
+		httpjson.Write(w, http.StatusOK, identity)
 	})
 }
 

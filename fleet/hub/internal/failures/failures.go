@@ -24,6 +24,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -45,15 +46,20 @@ type Service struct {
 
 // Routes registers the routes. reach serves the sites' Kubernetes APIs.
 func (s *Service) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler, reach http.Handler) {
-	mux.Handle("GET /v1/rollouts/{name}/failures", toLeader(s.Gate.Require("get", "sites/apps", s.ofRollout(s.serveFailures))))
-	mux.Handle("GET /v1/rollouts/{name}/images", toLeader(s.Gate.Require("get", "sites/apps", s.ofRollout(s.serveImages))))
+	mux.Handle("GET /v1/rollouts/{name}/failures", toLeader(s.Gate.RequireOrTeam("get", "sites/apps", s.ofRollout(s.serveFailures))))
+	mux.Handle("GET /v1/rollouts/{name}/images", toLeader(s.Gate.RequireOrTeam("get", "sites/apps", s.ofRollout(s.serveImages))))
 	mux.Handle("GET "+pathOfCommit, toLeader(s.Gate.Require("get", "sites/apps", s.serveCommit)))
-	mux.Handle("GET /v1/rollouts/failure-log", s.Gate.Require("get", "sites/apps", s.logHandler(reach)))
+	mux.Handle("GET /v1/rollouts/failure-log", s.Gate.RequireOrTeam("get", "sites/apps", s.logHandler(reach)))
 }
 
 func (s *Service) ofRollout(next func(http.ResponseWriter, *http.Request, user.Info, *history.Rollout)) auth.Handler {
 	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		name, all := r.PathValue("name"), s.History().Rollouts
+		unknown := remedy.Wrap(fmt.Errorf("the hub has made no rollout %q", name), "see atoll fleet rollout list")
+		if s.Gate.Scope(who).TeamOnly() && !s.isOwn(r.Context(), who, name) {
+			httpjson.WriteProblem(w, http.StatusNotFound, unknown)
+			return
+		}
 		if i := slices.IndexFunc(all, func(known *history.Rollout) bool { return known.Name == name }); i >= 0 {
 			next(w, r, who, all[i])
 			return
@@ -67,12 +73,42 @@ func (s *Service) ofRollout(next func(http.ResponseWriter, *http.Request, user.I
 		case err != nil:
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		case stored == nil:
-			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("the hub has made no rollout %q", name), "see atoll fleet rollout list"))
+			httpjson.WriteProblem(w, http.StatusNotFound, unknown)
 		default:
 			next(w, r, who, stored)
 		}
 	}
 }
+
+// isOwn reports whether a rollout belongs to one of a user's teams. One that cannot be read does not.
+func (s *Service) isOwn(ctx context.Context, who user.Info, rollout string) bool {
+	scope := s.Gate.Scope(who)
+	if len(scope.Teams()) == 0 {
+		return false
+	}
+	o, err := kinds.Get[api.Rollout](ctx, s.Store.Objects, rollout)
+	return err == nil && scope.TeamRole(o.Labels[api.LabelTeam]) > access.None
+}
+
+// visibleFailures keeps the failures at the user's sites. In a team's own rollout it also keeps those at the team's
+// sites, without the message of a failure that no app of the rollout explains.
+func (s *Service) visibleFailures(ctx context.Context, who user.Info, of *history.Rollout, all []history.Failure) (kept []history.Failure) {
+	scope, visible, own := s.Gate.Scope(who), s.Gate.VisibleSites(who), s.isOwn(ctx, who, of.Name)
+	for _, f := range all {
+		if !visible(f.Site) {
+			if site, ok := s.Sites.Remembered(f.Site); !own || !ok || !scope.SeesSite(site.Labels) {
+				continue
+			}
+			if !slices.Contains(of.Spec.Apps, f.App) {
+				f = history.Failure{Site: f.Site, Outcome: f.Outcome, At: f.At, Undo: f.Undo, Message: outsideTeam}
+			}
+		}
+		kept = append(kept, f)
+	}
+	return kept
+}
+
+const outsideTeam = "the site has failed, and none of the rollout's apps reports why; the platform team can see the cause"
 
 func (s *Service) seesAll(who user.Info) bool {
 	scope := s.Gate.Scope(who)
@@ -86,8 +122,8 @@ func (s *Service) serveFailures(w http.ResponseWriter, r *http.Request, who user
 		return
 	}
 	out := hubapi.RolloutFailures{Warnings: s.addRegions(r.Context(), &stored, of)}
-	recorded, visible := len(stored.Items), s.Gate.VisibleSites(who)
-	stored.Items = slices.DeleteFunc(stored.Items, func(f history.Failure) bool { return !visible(f.Site) })
+	recorded := len(stored.Items)
+	stored.Items = s.visibleFailures(r.Context(), who, of, stored.Items)
 	out.Groups = group(stored.Items, func(name string) bool {
 		site, ok := s.Sites.Remembered(name)
 		return ok && site.Status.Phase == api.PhaseConnected
@@ -141,11 +177,11 @@ func (s *Service) serveCommit(w http.ResponseWriter, r *http.Request, who user.I
 }
 
 // serveImages compares a rollout's images with those of the release that was approved before. A user who is limited to
-// some sites gets none, because the variants of other sites are among them.
+// some sites gets none, because the variants of other sites are among them. A team gets those of its own rollouts.
 func (s *Service) serveImages(w http.ResponseWriter, r *http.Request, who user.Info, of *history.Rollout) {
 	var changes []hubapi.AppImageChange
 	var err error
-	if s.seesAll(who) {
+	if s.seesAll(who) || s.isOwn(r.Context(), who, of.Name) {
 		changes, err = s.imageChanges(r.Context(), of)
 	}
 	httpjson.WriteList(w, changes, err)

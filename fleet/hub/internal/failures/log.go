@@ -15,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
@@ -42,7 +41,7 @@ func (s *Service) logHandler(sites http.Handler) auth.Handler {
 				remedy.Wrap(errors.New("site, app, bundle or at is missing or invalid"), "take them from /v1/rollouts/NAME/failures"))
 			return
 		}
-		if err := s.Gate.MaySite(who, access.View, name); err != nil {
+		if err := s.Gate.MaySeeSite(who, name); err != nil {
 			httpjson.WriteProblem(w, http.StatusForbidden, err)
 			return
 		}

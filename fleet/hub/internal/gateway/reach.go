@@ -12,7 +12,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func (g *Gateway) newReach() *reach.Hub {
@@ -25,6 +27,19 @@ func (g *Gateway) newReach() *reach.Hub {
 				return nil, false
 			}
 			return labels.Set(s.Labels), true
+		},
+		RefuseTeams: func(site string) string {
+			s, ok := g.cfg.Sites.Remembered(site)
+			if !ok {
+				return "it is not known"
+			}
+			if err := teamview.InRegion(s); err != nil {
+				return err.Error() + "; " + remedy.Of(err)
+			}
+			if s.Status.Phase == api.PhaseConnected && s.Status.Capability < wire.CapabilityTeams {
+				return "its version of atoll cannot limit a user to a team's namespaces; ask the platform team to upgrade the site"
+			}
+			return ""
 		},
 		Away: func(site string) string {
 			s, ok := g.cfg.Sites.Remembered(site)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/access"
@@ -20,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -38,23 +38,29 @@ type Server struct {
 	Regions  Regions
 	Images   *siteimages.Index
 	Parent   func() *regionapi.Parent
+	Cached   Cache
+}
+
+// Cache has the hub's objects in memory. Callers must not change them.
+type Cache interface {
+	Apps() []*api.App
+	Rollouts() (all []*api.Rollout, ok bool)
 }
 
 // Routes registers the routes. toLeader wraps those that only the leader can answer.
 func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
-	mux.HandleFunc("GET /v1/sites/{site}/apps", s.Gate.RequireSite("get", "sites/apps", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info) {
-		apps, err := s.siteApps(r.Context(), r.PathValue("site"))
-		httpjson.WriteList(w, apps, err)
-	}))
-	mux.Handle("GET /v1/apps/{app}/sites", toLeader(s.Gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.HandleFunc("GET /v1/sites/{site}/apps", s.Gate.RequireOrTeam("get", "sites/apps", s.serveSiteApps))
+	mux.Handle("GET /v1/apps/{app}/sites", toLeader(s.Gate.RequireOrTeam("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		var states []wire.State
 		for _, state := range r.URL.Query()["state"] {
 			states = append(states, wire.State(state))
 		}
 		where, err := s.Sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
 		where = append(where, s.Regions.AppEverywhere(r.Context(), r.PathValue("app"), states...)...)
-		visible := s.Gate.VisibleSites(who)
-		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool { return !visible(a.Site) && wire.ValidName(a.Site) })
+		visible, teamOnly := s.Gate.VisibleApps(who), s.Gate.Scope(who).TeamOnly()
+		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool {
+			return !visible(a.Site, r.PathValue("app")) && (wire.ValidName(a.Site) || teamOnly)
+		})
 		images, imagesErr := s.Images.OfApp(r.Context(), r.PathValue("app"))
 		list := make([]hubapi.AppStatus, len(where))
 		for i, a := range where {
@@ -63,7 +69,7 @@ func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Han
 		httpjson.WriteList(w, list, cmp.Or(err, imagesErr))
 	})))
 	mux.HandleFunc("GET /v1/release-page", s.Gate.Require("list", "releases", s.serveReleasePage))
-	mux.Handle("GET /v1/status", toLeader(s.Gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	mux.Handle("GET /v1/status", toLeader(s.Gate.RequireOrTeam("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		status, err := s.statusFor(r.Context(), s.Gate.Scope(who))
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
@@ -71,6 +77,22 @@ func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Han
 		}
 		httpjson.Write(w, http.StatusOK, status)
 	})))
+}
+
+func (s *Server) serveSiteApps(w http.ResponseWriter, r *http.Request, who user.Info) {
+	name, visible := r.PathValue("site"), s.Gate.VisibleApps(who)
+	if err := s.Gate.MaySeeSite(who, name); err != nil {
+		httpjson.WriteProblem(w, http.StatusForbidden, err)
+		return
+	}
+	if site, ok := s.Sites.Remembered(name); ok && s.Gate.Scope(who).TeamView(site.Labels) {
+		if err := teamview.InRegion(site); err != nil {
+			httpjson.WriteProblem(w, http.StatusConflict, err)
+			return
+		}
+	}
+	apps, err := s.siteApps(r.Context(), name)
+	httpjson.WriteList(w, slices.DeleteFunc(apps, func(a hubapi.AppStatus) bool { return !visible(name, a.Name) }), err)
 }
 
 func (s *Server) siteApps(ctx context.Context, site string) (list []hubapi.AppStatus, err error) {
@@ -92,18 +114,41 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 	}
 	st := &hubapi.Status{Sites: map[api.Phase]int{}, Apps: map[string]api.AppCounts{}, Hub: s.HubID, Newest: s.Newest()}
 	st.Rollouts = s.Rollouts(st.Newest)
-	visible := func(site *api.Site) bool { return scope.Allows(access.View, labels.Set(site.Labels)) }
+	s.limitToTeams(st, scope)
 	all, _ := s.Sites.AllRemembered()
-	all = slices.DeleteFunc(all, func(site *api.Site) bool { return !visible(site) })
-	for _, site := range all {
+	all = slices.DeleteFunc(all, func(site *api.Site) bool { return !scope.SeesSite(site.Labels) })
+	for i, site := range all {
 		st.Sites[site.Status.Phase]++
+		var err error
+		if all[i], err = teamview.Site(ctx, s.Sites, scope, site); err != nil {
+			return nil, err
+		}
 	}
 	st.Total, st.Sessions = len(all), st.Sites[api.PhaseConnected]
+	st.Troubles = problems(all)
 	all = slices.DeleteFunc(all, revoked)
-	st.Releases, st.Troubles, st.Targeted = sites.ProgressOf(all), s.problems(visible), targeted(all, st.Newest)
+	st.Releases, st.Targeted = sites.ProgressOf(all), targeted(all, st.Newest)
 	countWaits(st, all)
 	st.Trade = sites.CountVerdicts(all, time.Now())
 	return st, nil
+}
+
+// limitToTeams adds the counts of the apps of a user's teams, and removes the rollouts that the user may not see.
+func (s *Server) limitToTeams(st *hubapi.Status, scope access.Scope) {
+	if len(scope.Teams()) == 0 {
+		return
+	}
+	for _, app := range s.Cached.Apps() {
+		if scope.TeamRole(app.Labels[api.LabelTeam]) > access.None {
+			st.Apps[app.Name] = app.Status.Sites
+		}
+	}
+	teams := map[string]string{}
+	rollouts, _ := s.Cached.Rollouts() // the hub is not ready before they have been read
+	for _, r := range rollouts {
+		teams[r.Name] = r.Labels[api.LabelTeam]
+	}
+	st.Rollouts = slices.DeleteFunc(slices.Clone(st.Rollouts), func(r hubapi.Rollout) bool { return !scope.SeesTeam(teams[r.Name]) })
 }
 
 func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
@@ -124,13 +169,13 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 		return nil, err
 	}
 	all, _ := s.Sites.AllRemembered()
+	st.Troubles = problems(all)
 	all = slices.DeleteFunc(all, revoked)
 	st.Apps, st.Kept, st.Targeted = byApp(apps), kept, targeted(all, st.Newest)
 	countWaits(st, all)
 	st.Trade = sites.CountVerdicts(all, time.Now())
 	s.Regions.AddApps(st.Apps)
 	st.Regions, st.Parent = s.Regions.List(), s.Parent()
-	st.Troubles = s.problems(func(*api.Site) bool { return true })
 	st.Backup = new(s.Backup())
 	return st, nil
 }
@@ -138,17 +183,16 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 // revoked sites have left the fleet. Their last reports stay, and would count as failures or waits for ever.
 func revoked(site *api.Site) bool { return site.Status.Phase == api.PhaseRevoked }
 
-// problems lists the first visible sites that cannot trade, are at risk, or on which an app, a volume or its backup
+// problems lists the first sites that cannot trade, are at risk, or on which an app, a volume or its backup
 // has a problem, and those that the hub refuses or lags behind.
-func (s *Server) problems(visible func(*api.Site) bool) (out []hubapi.Trouble) {
-	all, _ := s.Sites.AllRemembered()
+func problems(all []*api.Site) (out []hubapi.Trouble) {
 	now := time.Now()
-	all = slices.DeleteFunc(all, func(site *api.Site) bool {
+	all = slices.DeleteFunc(slices.Clone(all), func(site *api.Site) bool {
 		st := &site.Status
 		if st.Refused(now) != nil || st.Ahead() {
-			return !visible(site)
+			return false
 		}
-		return !st.Verdict(now).Troubled() && (st.Apps.Failed+st.Apps.Warned == 0 && st.StorageProblem() == "" || st.Message == "") || !visible(site) || revoked(site)
+		return !st.Verdict(now).Troubled() && (st.Apps.Failed+st.Apps.Warned == 0 && st.StorageProblem() == "" || st.Message == "") || revoked(site)
 	})
 	rank := func(site *api.Site) int {
 		if t := site.Status.Verdict(now); t != nil && t.State == wire.CannotTrade {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -48,7 +49,7 @@ func (b *Backend) Check(ctx context.Context, token string) (*dashboard.Viewer, e
 		return nil, err
 	}
 	scope := b.cfg.Gate.Scope(who)
-	if !scope.Anywhere(access.View) {
+	if !scope.Anywhere(access.View) && len(scope.Teams()) == 0 {
 		return nil, remedy.Wrap(fmt.Errorf("%w: no grant and no role lets %s see any site", dashboard.ErrForbidden, who.GetName()),
 			"let an administrator make a grant: atoll fleet user grant %s --role viewer --sites SELECTOR", who.GetName())
 	}
@@ -62,6 +63,14 @@ func (b *Backend) Check(ctx context.Context, token string) (*dashboard.Viewer, e
 		if verb := map[access.Role]string{access.Operator: access.Operate, access.Admin: access.Administer}[role]; scope.Anywhere(verb) {
 			v.Role, v.Steers = role.String(), true
 		}
+	}
+	if len(scope.Teams()) > 0 && !scope.Everywhere(access.View) {
+		if v.Team, err = b.teamView(ctx, scope); err != nil {
+			return nil, err
+		}
+	}
+	if scope.OperatesTeam() && !v.Steers {
+		v.Role, v.Steers = access.Operator.String(), true
 	}
 	return v, nil
 }
@@ -129,16 +138,23 @@ func (b *Backend) Changes(ctx context.Context, token, name string) (*dashboard.C
 	if rel == nil {
 		return nil, dashboard.ErrNotFound
 	}
-	if !b.cfg.Gate.Scope(who).Everywhere(access.View) { // a user who may view all sites may see what they get
-		if err := b.cfg.Gate.May(ctx, who, "get", "sources/git", rel.Spec.Source); err != nil {
-			return nil, dashboardError(err)
+	scope, sourceName := b.cfg.Gate.Scope(who), rel.Spec.Source
+	if len(rel.Spec.Commits) > 0 { // a composed commit has everybody's files, whichever team has pushed
+		sourceName = objects.DefaultSource
+	}
+	var teams []string                  // if set, the user gets only these teams' files
+	if !scope.Everywhere(access.View) { // a user who may view all sites may see what they get
+		if err := b.cfg.Gate.May(ctx, who, "get", "sources/git", sourceName); err != nil {
+			if teams = scope.Teams(); len(teams) == 0 {
+				return nil, dashboardError(err)
+			}
 		}
 	}
-	source, err := b.cfg.Objects.Source(ctx, rel.Spec.Source)
+	source, err := b.cfg.Objects.Source(ctx, sourceName)
 	if err != nil {
 		return nil, dashboardError(err)
 	}
-	out := &dashboard.Changes{Release: releaseView(rel)}
+	out := &dashboard.Changes{Release: teamRelease(scope, releaseView(rel))}
 	after, err := b.cfg.Tree(ctx, source, rel.Spec.Commit)
 	if err != nil {
 		return nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(rel.Spec.Commit), err)
@@ -150,6 +166,11 @@ func (b *Backend) Changes(ctx context.Context, token, name string) (*dashboard.C
 		}
 		out.Before = before.Name
 	}
-	out.Files, out.More, err = dashboard.Compare(old, after)
+	if teams != nil {
+		out.Files, out.More, err = teamChanges(teams, old, after)
+	} else {
+		out.Files, out.More, err = dashboard.Compare(old, after)
+	}
+	out.Files = slices.DeleteFunc(append([]dashboard.Change{}, out.Files...), func(c dashboard.Change) bool { return c.Path == composedList })
 	return out, err
 }

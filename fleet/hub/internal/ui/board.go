@@ -165,6 +165,9 @@ func (b *Backend) Rollouts() (all []*api.Rollout, ok bool) {
 	return slices.Collect(maps.Values(cached[*api.Rollout](b.board))), ok
 }
 
+// Apps returns the cached apps, which callers must not change.
+func (b *Backend) Apps() []*api.App { return slices.Collect(maps.Values(cached[*api.App](b.board))) }
+
 // HostUpdates returns the cached host updates, which callers must not change. They are read together with the rollouts.
 func (b *Backend) HostUpdates() []*api.HostUpdate {
 	return slices.Collect(maps.Values(cached[*api.HostUpdate](b.board)))
@@ -178,7 +181,13 @@ func (b *board) app(name string) *api.App { return cached[*api.App](b)[name] }
 func releaseView(r *api.Release) dashboard.Release {
 	out := dashboard.Release{
 		Name: r.Name, Number: r.Spec.Number, Commit: r.Spec.Commit, Title: r.Spec.Title, Message: r.Spec.Message, Author: r.Spec.Author, PushedBy: r.Spec.PushedBy,
-		At: r.CreationTimestamp.UTC(), Apps: map[string][]string{},
+		At: r.CreationTimestamp.UTC(), Apps: map[string][]string{}, Team: r.Labels[api.LabelTeam],
+	}
+	for _, c := range r.Spec.Commits {
+		out.Commits = append(out.Commits, dashboard.Commit(c))
+		if c.Source == cmp.Or(out.Team, objects.DefaultSource) { // no user's repository has the composed commit
+			out.Commit = c.Commit
+		}
 	}
 	for _, a := range r.Spec.Apps {
 		for _, v := range a.Variants {
@@ -190,14 +199,17 @@ func releaseView(r *api.Release) dashboard.Release {
 
 func appView(a *api.App) dashboard.App {
 	n := a.Status.Sites
-	return dashboard.App{Name: a.Name, Engine: a.Spec.Engine, Release: a.Status.Release, Total: n.Total, Ready: n.Ready, Failed: n.Failed, Pending: n.Pending}
+	return dashboard.App{
+		Name: a.Name, Engine: a.Spec.Engine, Release: a.Status.Release, Total: n.Total, Ready: n.Ready, Failed: n.Failed, Pending: n.Pending,
+		Team: a.Labels[api.LabelTeam],
+	}
 }
 
 func rolloutView(r *api.Rollout) dashboard.Rollout {
 	st := &r.Status
 	out := dashboard.Rollout{
 		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
-		Totals: countsView(st.Totals),
+		Totals: countsView(st.Totals), Team: r.Labels[api.LabelTeam],
 		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Override: r.Spec.Override,
 		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: r.Labels[history.LabelRelease] != "",
 	}

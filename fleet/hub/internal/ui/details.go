@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -23,11 +26,20 @@ type Images interface {
 
 // Site implements dashboard.Backend.
 func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail, error) {
+	return b.site(ctx, name, access.Everything())
+}
+
+// site returns the page of a site that a scope includes.
+func (b *Backend) site(ctx context.Context, name string, scope access.Scope) (*dashboard.SiteDetail, error) {
 	o, err := b.cfg.Sites.Get(ctx, name)
+	if err == nil {
+		o, err = teamview.Site(ctx, b.cfg.Sites, scope, o)
+	}
 	if err != nil {
 		return nil, dashboardError(err)
 	}
-	if sites.RegionOf(o) != "" {
+	forTeam := scope.TeamView(o.Labels)
+	if sites.RegionOf(o) != "" && !forTeam {
 		return b.regionSite(ctx, o), nil
 	}
 	reported, err := b.cfg.Sites.Apps(ctx, name)
@@ -49,6 +61,15 @@ func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail,
 		Storage: storageView(st.Storage), Recovery: recoveryView(st.Recovery), Stopped: st.Recovery.AppsStopped(), Verdict: verdictView(o, time.Now()),
 		Devices: devicesView(st.Devices),
 	}
+	if forTeam {
+		d.Apps = slices.DeleteFunc(d.Apps, func(a dashboard.SiteApp) bool { return !scope.SeesApp(o.Labels, a.Name) })
+		for _, team := range scope.TeamsAt(o.Labels) {
+			d.Namespaces = append(d.Namespaces, team.Spec.Namespaces...)
+		}
+		if d.Reach = sites.RegionOf(o) == ""; !d.Reach {
+			return d, nil
+		}
+	}
 	for i := range st.Nodes {
 		d.Nodes = append(d.Nodes, nodeView(&st.Nodes[i]))
 	}
@@ -59,19 +80,21 @@ func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail,
 	for _, a := range d.Apps {
 		d.Images = append(d.Images, dashboard.AppImages{App: a.Name, Running: running[a.Name], Assigned: assigned[a.Name]})
 	}
-	return d, b.explain(ctx, d, o, reported)
+	return d, b.explain(ctx, d, o, reported, forTeam)
 }
 
 // explain adds the answers of `atoll fleet why` for the site and its unsettled apps.
-func (b *Backend) explain(ctx context.Context, d *dashboard.SiteDetail, o *api.Site, reported []wire.AppStatus) error {
-	why, err := b.cfg.Explain(ctx, o, reported)
+func (b *Backend) explain(ctx context.Context, d *dashboard.SiteDetail, o *api.Site, reported []wire.AppStatus, forTeam bool) error {
+	why, err := b.cfg.Explain(ctx, o, reported, forTeam)
 	if errors.Is(err, sites.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	d.Why = strings.ReplaceAll(why(""), "\n", "; ") // the page shows one paragraph
+	if !forTeam { // the answer for the whole site names every team's apps
+		d.Why = strings.ReplaceAll(why(""), "\n", "; ") // the page shows one paragraph
+	}
 	for i := range d.Apps {
 		if a := &d.Apps[i]; a.State != string(wire.StateHealthy) || a.Desired != a.Actual {
 			a.Why = why(a.Name)

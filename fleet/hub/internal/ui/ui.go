@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
@@ -27,8 +28,8 @@ import (
 )
 
 // Explainer returns a function that says why a site, or one of its apps, is not on the newest release.
-// Errors: sites.ErrNotFound.
-type Explainer func(ctx context.Context, site *api.Site, reported []wire.AppStatus) (func(app string) string, error)
+// With forTeam, the answer for an app tells nothing of other apps. Errors: sites.ErrNotFound.
+type Explainer func(ctx context.Context, site *api.Site, reported []wire.AppStatus, forTeam bool) (func(app string) string, error)
 
 // Config is what a Backend needs.
 type Config struct {
@@ -43,6 +44,8 @@ type Config struct {
 	Logins  *sso.Service // nil without single sign-on
 	Regions Regions
 	Log     *slog.Logger
+
+	TeamAlerts func(access.Scope) TeamAlerts
 }
 
 // Backend implements dashboard.Backend.
@@ -52,12 +55,14 @@ type Backend struct {
 	sessions *dashboard.Sessions
 	handler  *dashboard.Dashboard
 	board    *board
+	teams    teamFleets
+	started  time.Time
 }
 
 // New returns the backend and its dashboard.
 func New(cfg Config) (*Backend, error) {
 	b := &Backend{cfg: cfg, fleet: dashboard.NewFleet(nil), sessions: dashboard.NewSessions(sessionStore{cfg.Sites}, nil)}
-	b.board = newBoard(b.fleet)
+	b.board, b.teams.byScope, b.started = newBoard(b.fleet), map[string]*teamFleet{}, time.Now()
 	pages := dashboard.Config{
 		Fleet: b.fleet, Backend: b, Sessions: b.sessions, Alerts: cfg.Alerts, Trail: cfg.Trail, Version: version.Version, Log: cfg.Log,
 	}

@@ -11,7 +11,6 @@ import (
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
@@ -19,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/config"
@@ -37,15 +37,26 @@ type Service struct {
 
 // Handler serves GET /v1/fleet/why.
 func (s *Service) Handler(gate *auth.Gate) http.Handler {
-	return gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+	return gate.RequireOrTeam("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		site, app := r.URL.Query().Get("site"), r.URL.Query().Get("app")
-		if err := gate.MaySite(who, access.View, site); err != nil {
+		if err := gate.MaySeeSite(who, site); err != nil {
 			httpjson.WriteProblem(w, http.StatusForbidden, err)
 			return
+		}
+		scope := gate.Scope(who)
+		if o, ok := s.Sites.Remembered(site); ok && scope.TeamView(o.Labels) {
+			if err := teamview.InRegion(o); err != nil {
+				httpjson.WriteProblem(w, http.StatusConflict, err)
+				return
+			}
 		}
 		f, err := s.read(r.Context(), site)
 		if errors.Is(err, sites.ErrNotFound) {
 			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
+			return
+		}
+		if err == nil && scope.TeamView(f.object.Labels) {
+			s.serveTeam(r.Context(), w, scope, f, app)
 			return
 		}
 		if err == nil && app != "" && !f.has(app) {
@@ -65,10 +76,13 @@ func (s *Service) Handler(gate *auth.Gate) http.Handler {
 }
 
 // Explainer is a ui.Explainer.
-func (s *Service) Explainer(ctx context.Context, site *api.Site, reported []wire.AppStatus) (func(app string) string, error) {
+func (s *Service) Explainer(ctx context.Context, site *api.Site, reported []wire.AppStatus, forTeam bool) (func(app string) string, error) {
 	f, err := s.gather(ctx, site, reported)
 	if err != nil {
 		return nil, err
+	}
+	if forTeam {
+		f.hidePlatform()
 	}
 	return func(app string) string { return f.explain(app).Why }, nil
 }

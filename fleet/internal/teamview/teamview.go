@@ -1,0 +1,152 @@
+// Package teamview reduces sites and releases to what a team's users may see.
+//
+// Each function builds a new object from a list of fields, so a field that is added to a kind later stays hidden.
+package teamview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// Site returns a site unchanged if the user's grants cover all of the site. Otherwise the result has the labels, the
+// connection state, the variables that are listed for the user's teams, and a status that counts only those teams' apps.
+func Site(ctx context.Context, store *sites.Store, scope access.Scope, site *api.Site) (*api.Site, error) {
+	if !scope.TeamView(site.Labels) {
+		return site, nil
+	}
+	st := &site.Status
+	out := &api.Site{
+		TypeMeta: site.TypeMeta,
+		ObjectMeta: metav1.ObjectMeta{
+			Name: site.Name, UID: site.UID, ResourceVersion: site.ResourceVersion, CreationTimestamp: site.CreationTimestamp, Labels: site.Labels,
+		},
+		Spec: api.SiteSpec{TimeZone: site.Spec.TimeZone, Pin: site.Spec.Pin, Suspend: site.Spec.Suspend, Variables: map[string]api.Value{}},
+		Status: api.SiteStatus{
+			Phase: st.Phase, Since: st.Since, LastSeen: st.LastSeen, Generation: st.Generation, DesiredGeneration: st.DesiredGeneration,
+		},
+	}
+	var own []string
+	for _, team := range scope.TeamsAt(site.Labels) {
+		own = append(own, team.Status.Apps...)
+		for _, name := range team.Spec.Variables {
+			if value, ok := site.Spec.Variables[name]; ok {
+				out.Spec.Variables[name] = value
+			}
+		}
+	}
+	if err := InRegion(site); err != nil {
+		out.Status.Hub, out.Status.Message = st.Hub, err.Error()
+		return out, nil
+	}
+	state, err := store.State(ctx, site.Name)
+	if errors.Is(err, sites.ErrNotFound) { // the last event of a watch
+		return out, nil
+	}
+	if err == nil {
+		out.Status.Desired, err = state.OldestRelease(own)
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch settled := summarize(&out.Status, Apps(scope, site, state.Apps())); {
+	case settled && st.Generation == st.DesiredGeneration:
+		out.Status.Current = out.Status.Desired
+	case st.Current < out.Status.Desired:
+		out.Status.Current = st.Current
+	}
+	if st.Recovery.AppsStopped() {
+		out.Status.Recovery, out.Status.Message = &api.SiteRecovery{Stopped: true, Summary: recovering}, recovering
+	}
+	return out, nil
+}
+
+const recovering = "the platform team is restoring the site, or has moved its apps to another"
+
+// InRegion returns an error for a site whose apps only a region's hub knows. A parent relays no request of a team's
+// user, because the region would give that user a role for all apps.
+func InRegion(site *api.Site) error {
+	if region := sites.RegionOf(site); region != "" {
+		return remedy.Wrap(errors.New("the hub of region "+region+" has this site's apps"),
+			"log in at that hub, where an administrator can grant you your team too")
+	}
+	return nil
+}
+
+// Apps removes from a site's reports those that the user may not see.
+func Apps(scope access.Scope, site *api.Site, apps []wire.AppStatus) []wire.AppStatus {
+	return slices.DeleteFunc(apps, func(a wire.AppStatus) bool { return !scope.SeesApp(site.Labels, a.Name) })
+}
+
+// summarize fills in the counts and the message, and reports whether every app runs its wanted bundle.
+func summarize(st *api.SiteStatus, apps []wire.AppStatus) (settled bool) {
+	settled = true
+	worst, warning := -1, ""
+	for _, a := range apps {
+		if a.Kept() {
+			continue
+		}
+		works := a.State == wire.StateHealthy || a.State == wire.StateHeld && a.Bundle == a.Wanted
+		switch st.Apps.Total++; {
+		case works:
+			st.Apps.Ready++
+		case a.State == wire.StateRolledBack:
+			st.Apps.Failed++
+			st.Apps.RolledBack++
+		case a.State == wire.StateDegraded || a.State == wire.StateFailed:
+			st.Apps.Failed++
+		default:
+			st.Apps.Pending++
+		}
+		settled = settled && a.Bundle == a.Wanted && (works || a.State == wire.StateDegraded)
+		if text := a.Warning(); text != "" {
+			st.Apps.Warned++
+			warning = cmp.Or(warning, a.Name+": warning: "+text)
+			a = a.WithoutWarning()
+		}
+		if rank := slices.Index(wire.States(), a.State); a.Text != "" && a.State != wire.StateHealthy && rank > worst {
+			worst, st.Message = rank, a.Name+": "+a.Text
+		}
+	}
+	st.Message = cmp.Or(st.Message, warning)
+	return settled
+}
+
+// Release returns a release with only the apps and commits of the user's teams. The description of the push stays only
+// if one of those teams made it.
+func Release(scope access.Scope, r *api.Release) *api.Release {
+	out := &api.Release{
+		TypeMeta:   r.TypeMeta,
+		ObjectMeta: metav1.ObjectMeta{Name: r.Name, UID: r.UID, ResourceVersion: r.ResourceVersion, CreationTimestamp: r.CreationTimestamp},
+		Spec:       api.ReleaseSpec{Number: r.Spec.Number},
+		Status:     r.Status,
+	}
+	if team := r.Labels[api.LabelTeam]; scope.TeamRole(team) > access.None {
+		s := &r.Spec
+		out.Labels = map[string]string{api.LabelTeam: team}
+		out.Spec = api.ReleaseSpec{
+			Number: s.Number, Source: s.Source, Commit: s.Commit, ShortCommit: s.ShortCommit, Ref: s.Ref, Author: s.Author, Title: s.Title,
+			Message: s.Message, PushedBy: s.PushedBy, SignedBy: s.SignedBy, CommittedAt: s.CommittedAt,
+		}
+	}
+	for _, app := range r.Spec.Apps {
+		if scope.TeamRole(app.Team) > access.None {
+			out.Spec.Apps = append(out.Spec.Apps, app)
+		}
+	}
+	for _, commit := range r.Spec.Commits {
+		if scope.TeamRole(commit.Source) > access.None {
+			out.Spec.Commits = append(out.Spec.Commits, commit)
+		}
+	}
+	return out
+}
