@@ -22,11 +22,15 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 		&cli.StringFlag{Name: "role", Usage: "role to grant: viewer, operator or admin"},
 		cmdline.Selector("the sites of the grant (all if omitted)"),
 		sessionsFlag(),
+		&cli.StringFlag{Name: "team", Usage: "grant viewer or operator for this team's repository, apps and namespaces, instead of for sites"},
 	)
 }
 
 // grantOf builds a grant from the flags, or returns nil when no role is given.
 func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
+	if c.IsSet("team") {
+		return nil, nil // see teamGrantOf
+	}
 	role, sites := c.String("role"), strings.TrimSpace(c.String("sites"))
 	if c.IsSet("sites") && sites == "" { // as by a variable of a script that is not set
 		return nil, argument.Wrong(remedy.Wrap(errors.New("--sites is empty"), "name labels, such as region=south, or leave it out for all sites"))
@@ -59,34 +63,53 @@ func grantName(kind, name, role string) string {
 	return strings.Trim(text[:min(len(text), 200)], "-.") + "-" + role
 }
 
+// subjectOf returns the group of --of-group, or else the user that the argument names.
+func subjectOf(c *cli.Context, s Streams) (api.Subject, error) {
+	group := c.String("of-group")
+	if group == "" {
+		name, err := oneArgument(c, "user")
+		return api.Subject{Kind: "User", Name: name}, err
+	}
+	if c.Args().Present() {
+		fmt.Fprintln(s.Err, "Warning: unused argument: with --of-group, the command applies to the group and to no user")
+	}
+	return api.Subject{Kind: "Group", Name: group}, nil
+}
+
 func userGrant(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "grant",
-		Usage:     "grant a user or group a role at some sites",
+		Usage:     "grant a user or group a role at some sites, or in a team",
 		ArgsUsage: "NAME",
-		Description: "A user who has any grant can act only at the sites that grants select, whatever RBAC allows.\nGrants are API objects: kubectl get grants.\n\n" +
-			"Examples:\n\n   atoll fleet user grant ann --role viewer --sites region=south\n   atoll fleet user grant --of-group support --role operator --sites 'region in (south,east)'",
+		Description: "A user who has any grant can act only at the sites that grants select, whatever RBAC allows.\n" +
+			"A user who has only grants with --team gets those teams' own apps and nothing else.\nGrants are API objects: kubectl get grants,teamgrants.\n\n" +
+			"Examples:\n\n   atoll fleet user grant ann --role viewer --sites region=south\n   atoll fleet user grant --of-group support --role operator --sites 'region in (south,east)'\n" +
+			"   atoll fleet user grant --of-group acme --team loyalty --role operator",
 		Flags: hubFlags(grantFlags(&cli.StringFlag{Name: "of-group", Usage: "grant the role to this group instead of a user"})...),
 		Action: func(c *cli.Context) error {
-			kind, name := "Group", c.String("of-group")
-			if name == "" {
-				kind = "User"
-				var err error
-				if name, err = oneArgument(c, "user"); err != nil {
-					return err
-				}
-			} else if c.Args().Present() {
-				fmt.Fprintln(s.Err, "Warning: unused argument: with --of-group, the role is granted to the group and to no user")
-			}
-			g, err := grantOf(c, kind, name)
+			subject, err := subjectOf(c, s)
 			if err != nil {
 				return err
 			}
-			if g == nil {
+			g, err := grantOf(c, subject.Kind, subject.Name)
+			if err != nil {
+				return err
+			}
+			ofTeam, err := teamGrantOf(c, subject.Kind, subject.Name)
+			if err != nil {
+				return err
+			}
+			if g == nil && ofTeam == nil {
 				return argument.Wrong(remedy.Wrap(errors.New("no role is named"), "atoll fleet user grant NAME --role viewer --sites region=south"))
 			}
 			h, err := connectHub(c)
 			if err != nil {
+				return err
+			}
+			if ofTeam != nil {
+				if err = applyTeamGrant(c.Context, h, ofTeam); err == nil {
+					fmt.Fprintf(s.Err, "grant %s made; RBAC roles no longer apply to this %s, only grants do\n", ofTeam.Name, strings.ToLower(subject.Kind))
+				}
 				return err
 			}
 			if err := h.ApplyGrant(c.Context, g); err != nil {

@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -103,6 +104,9 @@ func hostUpdates(s Streams) *cli.Command {
 			return err
 		}
 		all, err := h.HostUpdates(c.Context)
+		if apierrors.IsForbidden(err) { // the objects name sites of all grants
+			all, err = h.OwnHostUpdates(c.Context)
+		}
 		if err != nil {
 			return err
 		}

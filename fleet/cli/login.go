@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -72,7 +73,7 @@ func fleetLogin(s Streams) *cli.Command {
 					return err
 				}
 			}
-			user, err := verifyLogin(c.Context, hub, token, ca) // first, so that a mistake does not replace a login that works
+			h, who, err := verifyLogin(c.Context, hub, token, ca) // first, so that a mistake does not replace a login that works
 			if err != nil {
 				return err
 			}
@@ -86,7 +87,8 @@ func fleetLogin(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(s.Err, "logged in to %s as %s; kubectl works with KUBECONFIG=%s\n", hub, user, path)
+			fmt.Fprintf(s.Err, "logged in to %s as %s; kubectl works with KUBECONFIG=%s\n", hub, who.User, path)
+			printTeams(c.Context, s.Err, h, who.Teams)
 			return nil
 		},
 	}
@@ -147,15 +149,15 @@ func tokenFileOf(kubeconfig string) string {
 	return filepath.Join(filepath.Dir(kubeconfig), "hub.token")
 }
 
-// verifyLogin asks the hub for the name of a token's user.
-func verifyLogin(ctx context.Context, hub, token string, ca []byte) (string, error) {
+// verifyLogin asks the hub for a token's user, and returns a client with that token.
+func verifyLogin(ctx context.Context, hub, token string, ca []byte) (*hubclient.Client, hubapi.Identity, error) {
 	h, err := hubclient.New(&rest.Config{Host: hub, BearerToken: token, TLSClientConfig: rest.TLSClientConfig{CAData: ca}})
 	if err != nil {
-		return "", err
+		return nil, hubapi.Identity{}, err
 	}
 	who, err := h.WhoAmI(ctx)
 	if errors.As(err, &x509.UnknownAuthorityError{}) {
-		return "", remedy.Instead(err, "pass the hub's CA with --ca-file or --ca-hash")
+		err = remedy.Instead(err, "pass the hub's CA with --ca-file or --ca-hash")
 	}
-	return who.User, err
+	return h, who, err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
@@ -48,7 +49,8 @@ func releaseList(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			err = printList(c, s, "RELEASE\tCOMMIT\tAUTHOR\tMESSAGE\tSITES\tACTIVE\tFAILED\tCREATED", list, func(r api.Release) []any {
+			meta := func(r api.Release) metav1.ObjectMeta { return r.ObjectMeta }
+			err = printByTeam(c, s, h, "RELEASE\tCOMMIT\tAUTHOR\tMESSAGE\tSITES\tACTIVE\tFAILED\tCREATED", list, meta, func(r api.Release) []any {
 				return []any{r.Name, r.Spec.ShortCommit, r.Spec.Author, r.Spec.Title,
 					r.Status.Sites, r.Status.Active, r.Status.Failed, r.CreationTimestamp.UTC().Format(time.RFC3339)}
 			})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
@@ -71,14 +72,15 @@ func rolloutList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list rollouts, newest last",
 		Description: "Example:\n\n   atoll fleet rollout list",
-		Flags:       hubFlags(outputFlag(listFormats)),
+		Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats)),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			list, err := h.Rollouts(c.Context, "")
 			if err != nil {
 				return err
 			}
 			slices.SortFunc(list, func(a, b api.Rollout) int { return cmp.Compare(a.Name, b.Name) })
-			return printList(c, s, "ROLLOUT\tSTATE\tWAVE\tSITES\tHEALTHY\tFAILED\tMESSAGE", list, func(r api.Rollout) []any {
+			meta := func(r api.Rollout) metav1.ObjectMeta { return r.ObjectMeta }
+			return printByTeam(c, s, h, "ROLLOUT\tSTATE\tWAVE\tSITES\tHEALTHY\tFAILED\tMESSAGE", list, meta, func(r api.Rollout) []any {
 				return []any{r.Name, r.Status.State, fmt.Sprintf("%d/%d", r.Status.Wave+1, max(len(r.Status.Waves), 1)),
 					r.Status.Totals.Sites, r.Status.Totals.Healthy, r.Status.Failures, r.Status.Message}
 			})
@@ -109,6 +111,9 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	apps := "all apps without a rollout of their own"
 	if len(r.Spec.Apps) > 0 {
 		apps = strings.Join(r.Spec.Apps, ", ")
+	}
+	if team := r.Labels[api.LabelTeam]; team != "" {
+		apps += " of team " + team
 	}
 	state := st.State + ": " + afterState(st.Message)
 	if where, halted := strings.CutPrefix(st.Message, "halted "); halted {

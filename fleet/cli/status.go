@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -150,13 +152,14 @@ func fleetApp(s Streams) *cli.Command {
 				Name:        "list",
 				Usage:       "list apps",
 				Description: "Example:\n\n   atoll fleet app list",
-				Flags:       hubFlags(outputFlag(listFormats)),
+				Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats)),
 				Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 					list, err := h.Apps(c.Context)
 					if err != nil {
 						return err
 					}
-					return printList(c, s, "APP\tENGINE\tRELEASE\tVARIANTS\tSITES\tREADY\tFAILED", list, func(a api.App) []any {
+					meta := func(a api.App) metav1.ObjectMeta { return a.ObjectMeta }
+					return printByTeam(c, s, h, "APP\tENGINE\tRELEASE\tVARIANTS\tSITES\tREADY\tFAILED", list, meta, func(a api.App) []any {
 						return []any{a.Name, a.Spec.Engine, a.Status.Release, len(a.Status.Variants), a.Status.Sites.Total, a.Status.Sites.Ready, a.Status.Sites.Failed}
 					})
 				}),
@@ -216,10 +219,14 @@ func releaseShow(s Streams) *cli.Command {
 }
 
 func printRelease(w io.Writer, r *api.Release) error {
-	fmt.Fprintf(w, "%s: commit %s of %s by %s, pushed by %s at %s\n%s\n", r.Name, r.Spec.ShortCommit, r.Spec.Source, r.Spec.Author, r.Spec.PushedBy,
+	source := cmp.Or(r.Labels[api.LabelTeam], r.Spec.Source)
+	fmt.Fprintf(w, "%s: commit %s of %s by %s, pushed by %s at %s\n%s\n", r.Name, r.Spec.ShortCommit, source, r.Spec.Author, r.Spec.PushedBy,
 		r.CreationTimestamp.UTC().Format(time.RFC3339), r.Spec.Title)
 	if r.Spec.SignedBy != "" {
 		fmt.Fprintln(w, "Signed by", r.Spec.SignedBy)
+	}
+	for _, c := range r.Spec.Commits {
+		fmt.Fprintf(w, "%s at %s\n", c.Source, prose.ShortCommit(c.Commit))
 	}
 	fmt.Fprintf(w, "%d of %s active, %d with failures, %d offline\n\n", r.Status.Active, prose.Count(r.Status.Sites, "assigned site"), r.Status.Failed, r.Status.Away)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

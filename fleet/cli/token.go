@@ -149,9 +149,18 @@ func fleetUser(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
+					ofTeam, err := teamGrantOf(c, "User", name)
+					if err != nil {
+						return err
+					}
 					h, err := connectHub(c)
 					if err != nil {
 						return err
+					}
+					if ofTeam != nil {
+						if err := applyTeamGrant(c.Context, h, ofTeam); err != nil {
+							return err
+						}
 					}
 					if grant != nil { // first: nobody is to be there without the bounds
 						if err := h.ApplyGrant(c.Context, grant); err != nil {
@@ -186,7 +195,7 @@ func fleetUser(s Streams) *cli.Command {
 					})
 				}),
 			},
-			userGrant(s),
+			userGrant(s), userGrants(s), userRevoke(s),
 			deleteThing(s, "user", "delete a user token; it stops working within ten seconds", (*hubclient.Client).DeleteUserToken),
 		},
 	}

@@ -304,6 +304,7 @@ func TestHub(t *testing.T) {
 		t.Errorf("the API's audit log does not name her: %v", err)
 	}
 	p.checkEnrolment(h)
+	p.checkTeam(h, dir, token)
 	// The token goes, and with it the session that is open.
 	list := h.atoll("fleet", "user", "list")
 	id := ""

@@ -35,6 +35,17 @@ func (c *Client) HostUpdates(ctx context.Context) ([]api.HostUpdate, error) {
 	return kinds.List[api.HostUpdate](ctx, c.objects, metav1.ListOptions{})
 }
 
+// OwnHostUpdates lists the host updates at the user's sites, with only their names, states, reasons and messages.
+func (c *Client) OwnHostUpdates(ctx context.Context) ([]api.HostUpdate, error) {
+	views, err := items[struct{ Name, State, Reason, Message string }](ctx, c, "/v1/host-updates")
+	updates := make([]api.HostUpdate, len(views))
+	for i, v := range views {
+		u := &updates[i]
+		u.Name, u.Spec.Reason, u.Status.Rollout.State, u.Status.Rollout.Message = v.Name, v.Reason, v.State, v.Message
+	}
+	return updates, err
+}
+
 // HostUpdate reads one host update.
 func (c *Client) HostUpdate(ctx context.Context, name string) (*api.HostUpdate, error) {
 	return kinds.Get[api.HostUpdate](ctx, c.objects, name)

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// grantRow is a Grant or a TeamGrant.
+type grantRow struct {
+	Name     string        `json:"name"`
+	Subjects []api.Subject `json:"subjects"`
+	Role     string        `json:"role"`
+	Team     string        `json:"team,omitempty"`
+	Sites    string        `json:"sites,omitempty"` // a selector, or all; empty for a team
+	Sessions []string      `json:"sessions,omitempty"`
+
+	version string
+}
+
+func grantRows(ctx context.Context, h *hubclient.Client) ([]grantRow, error) {
+	grants, teamGrants, err := h.Grants(ctx)
+	rows := []grantRow{}
+	for _, g := range grants {
+		row := grantRow{Name: g.Name, Subjects: g.Spec.Subjects, Role: g.Spec.Role, Sites: "all", Sessions: g.Spec.Sessions, version: g.ResourceVersion}
+		if s := g.Spec.Selector; s != nil && len(s.MatchLabels)+len(s.MatchExpressions) > 0 {
+			row.Sites = metav1.FormatLabelSelector(s)
+		}
+		rows = append(rows, row)
+	}
+	for _, g := range teamGrants {
+		rows = append(rows, grantRow{Name: g.Name, Subjects: g.Spec.Subjects, Role: g.Spec.Role, Team: g.Spec.Team, version: g.ResourceVersion})
+	}
+	return rows, err
+}
+
+func userGrants(s Streams) *cli.Command {
+	return &cli.Command{
+		Name:        "grants",
+		Usage:       "list the grants for sites and for teams",
+		Description: "Example:\n\n   atoll fleet user grants --team loyalty",
+		Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats)),
+		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
+			rows, err := grantRows(c.Context, h)
+			if err != nil {
+				return err
+			}
+			rows = slices.DeleteFunc(rows, func(g grantRow) bool { return c.IsSet("team") && g.Team != c.String("team") })
+			return printList(c, s, "GRANT\tSUBJECTS\tROLE\tTEAM\tSITES\tSESSIONS", rows, func(g grantRow) []any {
+				var subjects []string
+				for _, one := range g.Subjects {
+					subjects = append(subjects, strings.ToLower(one.Kind)+":"+one.Name)
+				}
+				return []any{g.Name, strings.Join(subjects, ","), g.Role, cmp.Or(g.Team, "-"), cmp.Or(g.Sites, "-"), strings.Join(g.Sessions, ",")}
+			})
+		}),
+	}
+}
+
+func userRevoke(s Streams) *cli.Command {
+	return &cli.Command{
+		Name:      "revoke",
+		Usage:     "remove a user or group from one team, or from all grants",
+		ArgsUsage: "NAME",
+		Description: "Open watches and sessions end within seconds. Tokens stay valid, and RBAC alone decides for a user who has no grant left.\n\n" +
+			"Examples:\n\n   atoll fleet user revoke --of-group acme --team loyalty\n   atoll fleet user revoke ann",
+		Flags: hubFlags(
+			&cli.StringFlag{Name: "of-group", Usage: "revoke the grants of this group instead of a user"},
+			&cli.StringFlag{Name: "team", Usage: "revoke only the grants for this team"},
+		),
+		Action: func(c *cli.Context) error {
+			subject, err := subjectOf(c, s)
+			if err != nil {
+				return err
+			}
+			h, err := connectHub(c)
+			if err != nil {
+				return err
+			}
+			rows, err := grantRows(c.Context, h)
+			if err != nil {
+				return err
+			}
+			rows = slices.DeleteFunc(rows, func(g grantRow) bool {
+				return !slices.Contains(g.Subjects, subject) || c.IsSet("team") && (g.Team == "" || g.Team != c.String("team"))
+			})
+			if len(rows) == 0 {
+				return remedy.Wrap(fmt.Errorf("%s %q has no such grant", strings.ToLower(subject.Kind), subject.Name),
+					"see `atoll fleet user grants`; a user may also have a group's grant")
+			}
+			for _, g := range rows {
+				others := slices.DeleteFunc(g.Subjects, func(one api.Subject) bool { return one == subject })
+				if err := h.SetSubjects(c.Context, g.Team != "", g.Name, g.version, others); err != nil {
+					return fmt.Errorf("revoke grant %s: %w", g.Name, err)
+				}
+				fmt.Fprintf(s.Err, "grant %s revoked\n", g.Name)
+			}
+			return nil
+		},
+	}
+}
