@@ -168,6 +168,8 @@ func hubKeys(s Streams, r hubapi.Recipient) []string {
 	for _, name := range slices.Sorted(maps.Keys(r.Regions)) {
 		if key := r.Regions[name]; key != "" {
 			keys = append(keys, key)
+		} else if r.Team != "" {
+			fmt.Fprintf(s.Err, "Warning: region %s has no release with team %s yet, so its key is missing, and it cannot open what is encrypted now.\n", name, r.Team)
 		} else {
 			fmt.Fprintf(s.Err, "Warning: region %s has never connected, so its key is missing, and it cannot open what is encrypted now.\n", name)
 		}

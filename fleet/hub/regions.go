@@ -71,7 +71,7 @@ func (h *Hub) wireRegions(p *parts, releases *release.Config) error {
 	}
 	p.region, err = region.New(region.Config{
 		Settings: *settings, HubID: id, Hub: regionapi.Hub{URL: h.URL(), Version: version.Version, Recipient: p.secretKeys.Recipient()},
-		Sites: h.sites, Objects: p.objects, Catalog: releases.Catalog, Rollouts: rollouts, Pull: p.sources.PullParent,
+		Keys: p.secretKeys, Sites: h.sites, Objects: p.objects, Catalog: releases.Catalog, Rollouts: rollouts, Pull: p.sources.PullParent,
 		History:  func() *history.History { return p.rollouts.History() },
 		Findings: func(ctx context.Context) ([]alert.Finding, error) { return p.alerts.Findings(ctx) },
 		SitePage: func(ctx context.Context, name string) (*dashboard.SiteDetail, error) {

@@ -49,6 +49,13 @@ func TestRegionsPlan(t *testing.T) {
 	t.Log(out)
 	expectMatch(t, out, "2 of 2 sites get", "no plan for 3 more sites", "region west is not in this plan")
 	awaitRegionSites(parent, "east", w.released(out), 2)
+
+	// A region derives a team's key from its own, once it has a release with the team.
+	w.commit("a team", map[string]string{"fleet.yaml": files["fleet.yaml"] + "\nteams: {cards: {namespaces: [cards]}}\n"})
+	w.push()
+	recipient := []string{"fleet", "secret", "recipient", "--team", "cards"}
+	parent.awaitOutput(`^age1\w+,age1\w+\s*$`, recipient...)
+	parent.expectOutput(false, ","+parent.atoll(append(recipient, "--region", "east")...)+`(?s).*west has no release with team cards`, recipient...)
 }
 
 // Three real hubs with simulated sites: who owns what, what is refused, and what a region does after missing an undo.

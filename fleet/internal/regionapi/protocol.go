@@ -132,6 +132,8 @@ type State struct {
 	Refusal string `json:"refusal,omitempty"`
 
 	Apps map[string]api.AppCounts `json:"apps,omitempty"`
+	// TeamRecipients are the region's public keys for the secrets of the teams in its newest release.
+	TeamRecipients map[string]string `json:"teamRecipients,omitempty"`
 }
 
 // Rollout is one of a region's rollouts.

@@ -61,7 +61,7 @@ type Config struct {
 	Replica       ReplicaFunc
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring
-	RegionKeys    func(context.Context) (map[string]string, error) // for secrets; may be nil
+	RegionKeys    func(ctx context.Context, team string) (map[string]string, error) // for secrets; may be nil
 	Team          func(ctx context.Context, name string) (*api.Team, error)
 	SiteCADir     string
 	Roots         []byte // the CAs that sites trust for the hub, in PEM

@@ -57,12 +57,7 @@ func (g *Gateway) serveRecipient(w http.ResponseWriter, r *http.Request, team st
 	}
 	out := hubapi.Recipient{Recipient: g.cfg.SecretKeys.ForTeam(team).Recipient(), Team: team}
 	if err == nil && g.cfg.RegionKeys != nil {
-		out.Regions, err = g.cfg.RegionKeys(r.Context())
-	}
-	if team != "" { // these are the regions' keys for the platform, which must not open a team's file
-		for name := range out.Regions {
-			out.Regions[name] = ""
-		}
+		out.Regions, err = g.cfg.RegionKeys(r.Context(), team)
 	}
 	if err != nil {
 		httpjson.WriteProblem(w, http.StatusInternalServerError, err)

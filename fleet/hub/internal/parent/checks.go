@@ -79,12 +79,15 @@ func (p *Parent) Names(ctx context.Context) (names []string, order string, err e
 	return names, strings.Join(waves, ", then "), err
 }
 
-// Recipients returns the regions' public keys for secrets, by name. That of a region that has never connected is empty.
-func (p *Parent) Recipients(ctx context.Context) (map[string]string, error) {
+// Recipients returns the regions' public keys for the secrets of a team, or of the platform for "", by name. That of a
+// region that has never connected, or has no release with the team yet, is empty.
+func (p *Parent) Recipients(ctx context.Context, team string) (map[string]string, error) {
 	records, err := p.records(ctx)
 	all := map[string]string{}
 	for _, r := range records {
-		all[r.Name] = r.Hub.Recipient
+		if all[r.Name] = r.Hub.Recipient; team != "" {
+			all[r.Name] = r.TeamRecipients[team]
+		}
 	}
 	return all, err
 }

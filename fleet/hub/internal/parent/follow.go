@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"time"
 
@@ -142,8 +143,12 @@ func (f *follower) take(ctx context.Context, report *regionapi.Report) error {
 			}
 		}
 	}
-	if last.State.Hub != before.Hub {
-		if err := f.edit(ctx, r, func(rec *record) error { rec.Hub = last.State.Hub; return nil }); err != nil {
+	if last.State.Hub != before.Hub || !maps.Equal(last.State.TeamRecipients, before.TeamRecipients) {
+		err := f.edit(ctx, r, func(rec *record) error {
+			rec.Hub, rec.TeamRecipients = last.State.Hub, last.State.TeamRecipients
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 	}

@@ -87,8 +87,10 @@ func (p *Parent) imagesOf(ctx context.Context, rel regionapi.Release) (map[strin
 		return nil, err
 	}
 	digests, seen := map[string]wire.Digest{}, map[string]bool{}
-	for _, image := range images {
-		if digests[image.Reference] = image.Digest; seen[image.Reference] {
+	for _, image := range images { // several teams may have the same digest
+		if !seen[image.Reference] {
+			digests[image.Reference] = image.Digest
+		} else if digests[image.Reference] != image.Digest {
 			delete(digests, image.Reference)
 		}
 		seen[image.Reference] = true

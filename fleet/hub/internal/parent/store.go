@@ -34,6 +34,8 @@ type record struct {
 	HubID string `json:"hubID,omitempty"`
 	// Hub is zero until the region has reported.
 	Hub regionapi.Hub `json:"hub,omitzero"`
+	// TeamRecipients is as in regionapi.State. It is stored, because every replica serves the keys.
+	TeamRecipients map[string]string `json:"teamRecipients,omitempty"`
 	// Turns are by the parent's rollout. A turn is stored before the region hears of it.
 	Turns map[string]turn `json:"turns,omitempty"`
 	// Removed is set until the region's mirrors have been deleted.

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/regionapi"
 	"github.com/atollhq/atoll/fleet/internal/regionlink"
+	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -65,6 +66,7 @@ type Config struct {
 	Settings
 	HubID   string
 	Hub     regionapi.Hub
+	Keys    *secrets.Keyring
 	Sites   *sites.Store
 	Objects *objects.Client
 	Catalog *catalog.Catalog

@@ -30,6 +30,7 @@ var errStarting = errors.New("the region's hub is starting")
 type slowFacts struct {
 	at       time.Time
 	apps     map[string]api.AppCounts
+	teamKeys map[string]string
 	findings []byte
 }
 
@@ -98,7 +99,7 @@ func (r *Region) State(ctx context.Context) (*regionapi.State, error) {
 			r.cfg.Log.Debug("the parent gets earlier alerts and counts of apps", "err", err)
 		}
 	}
-	state := &regionapi.State{Hub: r.cfg.Hub, Release: release, Apps: r.slow.apps}
+	state := &regionapi.State{Hub: r.cfg.Hub, Release: release, Apps: r.slow.apps, TeamRecipients: r.slow.teamKeys}
 	for _, one := range rollouts {
 		state.Rollouts = append(state.Rollouts, one.Rollout)
 	}
@@ -116,6 +117,14 @@ func (r *Region) gather(ctx context.Context) error {
 	r.slow.apps = make(map[string]api.AppCounts, len(apps))
 	for i := range apps {
 		r.slow.apps[apps[i].Name] = apps[i].Status.Sites
+	}
+	teams, err := kinds.List[api.Team](ctx, r.cfg.Objects, metav1.ListOptions{ResourceVersion: "0"})
+	if err != nil {
+		return err
+	}
+	r.slow.teamKeys = make(map[string]string, len(teams))
+	for i := range teams {
+		r.slow.teamKeys[teams[i].Name] = r.cfg.Keys.ForTeam(teams[i].Name).Recipient()
 	}
 	found, err := r.cfg.Findings(ctx)
 	if err != nil {
