@@ -97,6 +97,9 @@ func rolloutShow(s Streams) *cli.Command {
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, err := h.Rollout(c.Context, name)
+			if err == nil && r.Status.State == api.RolloutSuperseded {
+				r, err = followRollout(c.Context, h, name)
+			}
 			if err != nil {
 				return err
 			}
@@ -176,7 +179,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
 		Flags: hubFlags(append(more, cmdline.FleetReason("reason, saved in the rollout and the audit log; required"))...),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
-			r, all, err := rolloutNow(c.Context, h, name)
+			r, all, err := rolloutToSteer(c.Context, s.Err, h, name, verb)
 			if err != nil {
 				return err
 			}
@@ -187,10 +190,10 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			if spec.Reason, err = reasonFrom(s, c.String("reason"), term.IsTerminal(s.In)); err != nil {
 				return err
 			}
-			if err := h.Steer(c.Context, name, spec); err != nil {
+			if err := h.Steer(c.Context, r.Name, spec); err != nil {
 				return fmt.Errorf("%s rollout %s: %w", verb, name, err)
 			}
-			fmt.Fprintf(s.Out, "%s: %s\n", name, withOtherRollouts(said, verb, r, all))
+			fmt.Fprintf(s.Out, "%s: %s\n", r.Name, withOtherRollouts(said, verb, r, all))
 			return nil
 		}),
 	}

@@ -27,7 +27,8 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 		if !c.Bool("wait") {
 			return show(c)
 		}
-		err := cmdline.WithinTimeout(c, func(ctx context.Context) error { return awaitRollout(ctx, s.Err, name, h.Rollout) })
+		follow := func(ctx context.Context, name string) (*api.Rollout, error) { return followRollout(ctx, h, name) }
+		err := cmdline.WithinTimeout(c, func(ctx context.Context) error { return awaitRollout(ctx, s.Err, name, follow) })
 		if err != nil && !errors.Is(err, term.ErrProblems) {
 			return err
 		}

@@ -317,6 +317,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
 	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
 	mux.Handle("GET /v1/releases/{release}/rendered", p.forward.ToLeader(p.releases.RenderedHandler(p.gate)))
+	mux.Handle("POST /v1/rollouts/{name}/reopen", p.forward.ToLeader(p.releases.ReopenHandler(p.gate)))
 	mux.Handle("POST /v1/plan", p.forward.ToLeader(p.releases.PlanHandler(p.gate, p.sources.Anonymous)))
 	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
 	p.logins.Routes(mux)

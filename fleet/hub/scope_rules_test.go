@@ -97,7 +97,7 @@ var scopeRules = map[scopeRule][]string{
 		"POST /v1/user-tokens", "DELETE /v1/user-tokens/{id}", "POST /v1/receivers/{name}/test", "GET /v1/replica/{channel}/{path...}",
 		"/git/ > GET /git/fleet/info/refs?service=git-receive-pack", "/v2/ > POST /v2/till/blobs/uploads/", "DELETE /v1/images/{image...}",
 		"POST /ui/api/rollouts/{name} > POST /ui/api/rollouts/{release}", fleetAPI + "receivers", fleetAPI + "receivers/{name}/status",
-		"GET /metrics", "POST /v1/plan", "POST /v1/host-updates/{name}",
+		"GET /metrics", "POST /v1/plan", "POST /v1/rollouts/{name}/reopen > POST /v1/rollouts/{release}/reopen", "POST /v1/host-updates/{name}",
 		"GET /v1/sites/{site}/move", "PUT /v1/sites/{site}/move/arrival", "DELETE /v1/sites/{site}/move/arrival",
 		"PUT /v1/sites/{site}/move/departure", "DELETE /v1/sites/{site}/move/departure", "POST /v1/sites/{site}/move/finish",
 		"/v1/sites/{site}/move/backups/{object...} > GET /v1/sites/{site}/move/backups/",

@@ -1,8 +1,11 @@
 package hub_test
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/internal/checktest"
 )
@@ -212,12 +216,14 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 		"till/config.yaml": teamConfig("till-3"), "fleet.yaml": strings.Replace(f.fleetFile(""), "count: 1", "count: 1, approval: true", 1),
 	})
 	awaitRollout(t, f.platform.release(), api.RolloutAwaitingApproval)
+	pointsRelease := ""
 	for _, push := range []struct {
 		c         *clone
 		app, team string
 	}{{f.a, "points", "a"}, {f.b, "signs", "b"}} {
 		push.c.commit("meanwhile", f.app(push.app, push.team, push.app+"-3"))
 		name = push.c.release()
+		pointsRelease = cmp.Or(pointsRelease, name)
 		awaitRollout(t, name+"-"+push.app, api.RolloutAwaitingApproval)
 		steer(t, name+"-"+push.app, map[string]any{"promote": 1})
 		awaitRollout(t, name+"-"+push.app, api.RolloutDone)
@@ -232,6 +238,33 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 	f.await("points", "points-3", 3)
 	f.await("signs", "signs-3", 3)
 	f.await("till", "till-2", 3)
+
+	// Two releases later, a team still undoes its own last change, and the next push does not bring that back.
+	var reopened hubapi.Reopened
+	path := "/v1/rollouts/" + pointsRelease + "-points/reopen"
+	if code, body := call(t, shared.nobody, f.b.token(), http.MethodPost, path, nil); code != http.StatusForbidden {
+		t.Errorf("another team reopens: %d %s", code, body)
+	}
+	code, body := call(t, shared.nobody, f.a.token(), http.MethodPost, path, nil)
+	if err := json.Unmarshal([]byte(body), &reopened); code != http.StatusOK || err != nil {
+		t.Fatalf("reopen: %d %s", code, body)
+	}
+	status := awaitRollout(t, reopened.Rollout, api.RolloutDone).Status
+	steer(t, reopened.Rollout, map[string]any{"undo": status.DefaultUndo(), "reason": "test"})
+	f.await("points", "points-2", 3)
+	f.b.commit("once more", f.app("signs", "b", "signs-4"))
+	name = f.b.release()
+	awaitRollout(t, name+"-points", api.RolloutUndone)
+	f.await("signs", "signs-4", 1)
+	f.await("points", "points-2", 3)
+	if code, body := call(t, shared.nobody, f.a.token(), http.MethodPost, path, nil); code != http.StatusConflict {
+		t.Errorf("a rollout is reopened past a later one: %d %s", code, body)
+	}
+}
+
+func (c *clone) token() string {
+	token, _ := checktest.Must(url.Parse(strings.TrimSpace(c.git("remote", "get-url", "hub")))).User.Password()
+	return token
 }
 
 func TestThePlatformMovesAndRevokes(t *testing.T) {
@@ -260,7 +293,7 @@ func TestThePlatformMovesAndRevokes(t *testing.T) {
 
 	// A commit that was stored while the team was not declared has passed no check.
 	f.platform.commit("no team", map[string]string{"fleet.yaml": strings.Split(f.fleetFile(""), "  moves-b")[0]})
-	f.platform.release()
+	awaitRollout(t, f.platform.release(), api.RolloutDone)
 	f.b.git("remote", "set-url", "hub", userURL(t, "moves-editor", "atoll-fleet-editor", "moves-b"))
 	f.b.commit("unchecked", map[string]string{"signs/more.yaml": waveConfig("outside")})
 	eventually(t, "the unchecked push", func() string {
@@ -269,8 +302,12 @@ func TestThePlatformMovesAndRevokes(t *testing.T) {
 		}
 		return ""
 	})
-	f.platform.commit("the team again", map[string]string{"fleet.yaml": f.fleetFile("")})
-	f.platform.release()
+	f.platform.commit("the team again", map[string]string{"fleet.yaml": strings.Replace(f.fleetFile(""), "count: 1", "count: 1, approval: true", 1)})
+	name := f.platform.release()
+	awaitRollout(t, name, api.RolloutAwaitingApproval)
+	f.b.refused(map[string]string{"signs/more.yaml": ""}, "have not reached all sites yet")
+	steer(t, name, map[string]any{"promote": 1})
+	awaitRollout(t, name, api.RolloutDone)
 	eventually(t, "the source's failure", func() string {
 		status := checktest.Must(kinds.Get[api.Source](t.Context(), shared.objects, "moves-b")).Status
 		if status.State != "Failed" || !strings.Contains(status.Message, "signs/more.yaml:3") {
@@ -280,8 +317,8 @@ func TestThePlatformMovesAndRevokes(t *testing.T) {
 	})
 	f.a.commit("not held up", f.app("points", "a", "points-2"))
 	f.a.release()
-	f.await("points", "points-2", 3)
+	f.await("points", "points-2", 1)
 	f.b.commit("corrected", map[string]string{"signs/more.yaml": ""})
 	f.b.release()
-	f.await("signs", "signs-1", 3)
+	f.await("signs", "signs-1", 1)
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/runapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -33,4 +34,10 @@ func (c *Client) FindAlerts(ctx context.Context, q alertapi.Query) (alertapi.Lis
 func (c *Client) AcknowledgeAlert(ctx context.Context, id string, q alertapi.Query, reason string) (alertapi.Alert, error) {
 	path := "/v1/alerts/" + url.PathEscape(id) + "/acknowledge?" + q.Values().Encode()
 	return call[alertapi.Alert](ctx, c, http.MethodPost, path, alertapi.Acknowledge{Reason: reason})
+}
+
+// Reopen returns the name under which a team's finished rollout can be undone.
+func (c *Client) Reopen(ctx context.Context, rollout string) (string, error) {
+	answer, err := call[hubapi.Reopened](ctx, c, http.MethodPost, "/v1/rollouts/"+url.PathEscape(rollout)+"/reopen", nil)
+	return answer.Rollout, err
 }

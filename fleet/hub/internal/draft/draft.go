@@ -49,9 +49,11 @@ type Input struct {
 	State    State
 	Windows  *schedule.Set // as they are with this release
 	Now      time.Time
-	// ByPlatform means that the platform's commit has changed. What that does to a team's apps, such as taking them from
-	// a site, is not for the team to hold or undo.
-	ByPlatform bool
+	// Pusher is the team whose commit has changed, or "" for the platform. What the platform's commit does to a team's
+	// apps, such as taking them from a site, is not for the team to hold or undo.
+	Pusher string
+	// Regions is set at a parent, whose own sites do not show what the team's commit changes.
+	Regions bool
 }
 
 // Plan is the result of Build.
@@ -90,6 +92,7 @@ type Draft struct {
 
 	owner         string   // the team whose apps these are
 	teamSteers    bool     // unless From decides that
+	forRegions    bool     // the draft is needed even if it has no site
 	teamApps      []string // of the catch-all: see history.AnnotationTeamApps
 	members       []string
 	wave          map[string]int
@@ -181,9 +184,9 @@ func (b *builder) group(removed map[string]*repo.App) (drafts []*Draft, byApp ma
 			drafts, i = append(drafts, newDraft(strategy, inherits, from)), len(drafts)
 		}
 		d := drafts[i]
-		d.owner, d.teamSteers = owner, !b.ByPlatform
+		d.owner, d.teamSteers, d.forRegions = owner, b.Pusher != "", b.Regions && owner != "" && owner == b.Pusher
 		d.Apps, byApp[app] = append(d.Apps, app), d
-		if inherits == Continued { // the sites that already have the app show no difference
+		if inherits == Continued || d.forRegions { // the sites that already have the app, or are a region's, show no difference
 			d.changed[app] = true
 		}
 	}
@@ -237,7 +240,7 @@ func (b *builder) addCandidates(draftOf func(app string) *Draft) {
 // withCatchAll drops the drafts that have no purpose and appends the catch-all.
 func withCatchAll(own []*Draft, catchAll *Draft) []*Draft {
 	// Idle apps may as well go with the catch-all. Inherited ones may not, or they would be approved with it.
-	own = slices.DeleteFunc(own, func(d *Draft) bool { return len(d.candidates) == 0 && d.Inherits == Fresh })
+	own = slices.DeleteFunc(own, func(d *Draft) bool { return len(d.candidates) == 0 && d.Inherits == Fresh && !d.forRegions })
 	i := slices.IndexFunc(own, func(d *Draft) bool {
 		return d.Inherits == Continued && d.From.IsCatchAll() && d.owner == "" && d.Strategy.Same(catchAll.Strategy)
 	})

@@ -6,6 +6,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -28,6 +29,8 @@ const (
 	AnnotationInheritsStop = "fleet.atoll.dev/inherits-stop"
 	// AnnotationTeamApps lists, with commas, the teams' apps that a catch-all covers. They do not change in its release.
 	AnnotationTeamApps = "fleet.atoll.dev/team-apps"
+	// AnnotationPrevious is on a reopened rollout. It has the Previous of the rollout that brought the content.
+	AnnotationPrevious = "fleet.atoll.dev/previous"
 	// legacyStopSuffix ends the reason of such a rollout if a hub without that annotation created it. It is a stored
 	// format: do not reword it.
 	legacyStopSuffix = "; push a fix, or resume it"
@@ -98,13 +101,18 @@ func FromObject(o *api.Rollout, exists func(release string) bool) *Rollout {
 		SteeredBy:  o.Annotations[AnnotationSteeredBy],
 		UndoTarget: o.Status.UndoTarget, UndoNote: o.Status.UndoNote, PeakHealthy: o.Status.PeakHealthy,
 	}
-	r.Team = o.Labels[api.LabelTeam]
-	r.TeamApps = strings.FieldsFunc(o.Annotations[AnnotationTeamApps], func(c rune) bool { return c == ',' })
+	r.Team, r.Previous = o.Labels[api.LabelTeam], cmp.Or(r.Previous, o.Annotations[AnnotationPrevious])
+	r.TeamApps = TeamAppsOf(o)
 	// Any later change of the spec is a decision about this rollout itself, and raises the generation.
 	r.InheritsStop = o.Generation <= 1 && (o.Annotations[AnnotationInheritsStop] != "" || strings.HasSuffix(o.Spec.Reason, legacyStopSuffix))
 	r.Policy = PolicyOf(o.Spec, r.Status.State)
 	r.Policy.Undo = r.Policy.Undo && exists(o.Spec.Undo)
 	return r
+}
+
+// TeamAppsOf reads AnnotationTeamApps.
+func TeamAppsOf(o *api.Rollout) []string {
+	return strings.FieldsFunc(o.Annotations[AnnotationTeamApps], func(c rune) bool { return c == ',' })
 }
 
 // PolicyOf converts a rollout's spec to the planner's policy.

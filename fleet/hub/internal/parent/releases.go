@@ -63,7 +63,7 @@ func (r *release) scope(o *api.Rollout) regionapi.Scope {
 	if len(o.Spec.Apps) > 0 {
 		return regionapi.Scope{Apps: o.Spec.Apps}
 	}
-	var named []string
+	named := history.TeamAppsOf(o)
 	for _, other := range r.rollouts {
 		named = append(named, other.Spec.Apps...)
 	}

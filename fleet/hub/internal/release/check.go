@@ -51,6 +51,9 @@ func (p *Publisher) Check(ctx context.Context, sourceName, commit string, tree f
 	if r.summary != nil {
 		fmt.Fprint(out, r.summary.String(), r.rollout)
 	}
+	if err == nil && keep && r.change.team != "" {
+		err = p.checkGuardApproved(ctx, r.change.team)
+	}
 	if err != nil || !keep {
 		return err
 	}

@@ -75,6 +75,11 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 			return err
 		}
 	}
+	if team := checked.change.team; team != "" {
+		if err := p.checkGuardApproved(ctx, team); err != nil {
+			return err
+		}
+	}
 	fleet := checked.fleet
 	if err := p.declareSites(ctx, fleet); err != nil {
 		return err

@@ -30,7 +30,9 @@ func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *r
 	if err != nil {
 		return err
 	}
-	plan, err := p.plan(ctx, draft.Input{Seed: p.newest, Fleet: fleet, Rendered: rendered, Cohorts: cohorts, ByPlatform: p.byTeam == ""})
+	plan, err := p.plan(ctx, draft.Input{
+		Seed: p.newest, Fleet: fleet, Rendered: rendered, Cohorts: cohorts, Pusher: p.byTeam, Regions: p.byTeam != "" && p.isShared(ctx),
+	})
 	if err != nil {
 		return fmt.Errorf("plan the rollout of %s: %w", p.newest, err)
 	}

@@ -1,9 +1,11 @@
 package release
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -13,12 +15,15 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // How long a team's head that could not be released rests. Checking it takes the lock that all releases need.
 const (
-	retryTeamAfterError    = time.Minute
+	retryTeamAfterError    = 15 * time.Second
 	retryTeamAfterFindings = 15 * time.Minute
 )
 
@@ -151,26 +156,41 @@ type teamSourceStatus struct {
 
 // writeTeamSource leaves the status alone while the team's commit stays the same, so that it names the release that the
 // team's push made, and a failure stays visible.
-func (p *Publisher) writeTeamSource(ctx context.Context, team string, rel *api.Release) error {
-	src, err := p.cfg.Objects.Source(ctx, team)
+func (p *Publisher) writeTeamSource(ctx context.Context, name string, rel *api.Release) error {
+	src, err := p.cfg.Objects.Source(ctx, name)
 	if apierrors.IsNotFound(err) {
 		src = &api.Source{
 			TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Source"},
-			ObjectMeta: metav1.ObjectMeta{Name: team}, Spec: api.SourceSpec{Type: "Hosted"},
+			ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: api.SourceSpec{Type: "Hosted"},
 		}
-		if err = p.cfg.Repositories.EnsureRepository(team); err == nil {
+		if err = p.cfg.Repositories.EnsureRepository(name); err == nil {
 			err = p.cfg.Objects.Create(ctx, objects.Sources, src)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("create the source of team %s: %w", team, err)
+		return fmt.Errorf("create the source of team %s: %w", name, err)
 	}
-	status := teamSourceStatus{State: "Ready", Commit: p.released(team)}
+	status := teamSourceStatus{State: "Ready", Commit: p.released(name)}
 	if src.Status.Commit == status.Commit && (src.Status.State == "Ready" || src.Status.State == "Failed") {
 		return nil
 	}
 	if status.Commit != "" {
 		status.Release = rel.Name
 	}
-	return p.cfg.Objects.ApplyStatus(ctx, objects.Sources, team, writer, status)
+	return p.cfg.Objects.ApplyStatus(ctx, objects.Sources, name, writer, status)
+}
+
+// checkGuardApproved refuses the commit of a team whose guard app is still in its first waves. The team's apps would
+// reach sites that lack the guard, and fail there.
+func (p *Publisher) checkGuardApproved(ctx context.Context, name string) error {
+	guard := team.GuardApp(name)
+	rel, err := p.cfg.Objects.Release(ctx, cmp.Or(p.cfg.Controller.History().Approved().ReleaseOf(guard), "none"))
+	if err != nil && !errors.Is(err, sites.ErrNotFound) {
+		return err
+	}
+	if err == nil && slices.ContainsFunc(rel.Spec.Apps, func(a api.ReleaseApp) bool { return a.Name == guard }) {
+		return nil
+	}
+	return remedy.Wrap(fmt.Errorf("the namespaces of team %s have not reached all sites yet", name),
+		"push again once the platform's rollout of %s is done", guard)
 }
