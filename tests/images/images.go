@@ -140,8 +140,11 @@ const (
 )
 
 // Pack writes an OCI archive of an image with one layer, which holds the program, an empty /tmp and the user database.
-func Pack(w io.Writer, image Image, program string) error {
-	layer, err := packLayer(program)
+func Pack(w io.Writer, image Image, program string) error { return PackWith(w, image, program) }
+
+// PackWith is Pack with further programs beside the first.
+func PackWith(w io.Writer, image Image, program string, more ...string) error {
+	layer, err := packLayer(append([]string{program}, more...))
 	if err != nil {
 		return err
 	}
@@ -189,20 +192,22 @@ func pack(w io.Writer, image Image, entrypoint string, layer []byte) error {
 	return writeTar(w, files)
 }
 
-func packLayer(program string) ([]byte, error) {
-	data, err := os.ReadFile(program)
-	if err != nil {
-		return nil, err
+func packLayer(programs []string) ([]byte, error) {
+	files := []file{{name: "bin/", mode: 0o755}}
+	for _, program := range programs {
+		data, err := os.ReadFile(program)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, file{name: "bin/" + filepath.Base(program), mode: 0o755, data: data})
 	}
 	var layer bytes.Buffer
-	err = writeTar(&layer, []file{
-		{name: "bin/", mode: 0o755},
-		{name: "bin/" + filepath.Base(program), mode: 0o755, data: data},
+	err := writeTar(&layer, append(files, []file{
 		{name: "etc/", mode: 0o755},
 		{name: "etc/passwd", data: []byte("root:x:0:0:root:/:/\nuser:x:1000:1000:user:/:/\n")},
 		{name: "etc/group", data: []byte("root:x:0:\nuser:x:1000:\n")},
 		{name: "tmp/", mode: 0o1777},
-	})
+	}...))
 	return layer.Bytes(), err
 }
 

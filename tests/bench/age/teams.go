@@ -1,0 +1,156 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/sim"
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/tests/bench/gauge"
+)
+
+// fleetUnderTest is a hub with simulated sites. With teams, the first apps each have a team and a repository.
+type fleetUnderTest struct {
+	*hub
+	teams, releases int
+	sites           *sim.Sim
+	cpu, answers    []float64 // seconds, for each push
+}
+
+// compareTeams pushes the same changes to a hub with teams and to one that has all apps in one repository.
+func compareTeams(ctx context.Context, s settings, dir string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var simulations sync.WaitGroup
+	defer simulations.Wait()
+	defer cancel()
+	fleets := []*fleetUnderTest{
+		{hub: &hub{binary: s.atoll, dir: filepath.Join(dir, "plain")}}, {hub: &hub{binary: s.atoll, dir: filepath.Join(dir, "teams")}, teams: s.teams},
+	}
+	var hubs []*hub
+	for _, f := range fleets {
+		defer f.stop()
+		if err := f.open(ctx, s, &simulations); err != nil {
+			return err
+		}
+		hubs = append(hubs, f.hub)
+	}
+	saved := saveProfiles(ctx, s.profiles, hubs)
+	for i := range s.pushes {
+		for _, f := range fleets {
+			before, began := f.cpuSeconds(), time.Now()
+			rollout, err := f.pushApp(ctx, i%s.teams, fmt.Sprint("pushed-", i))
+			answered := time.Since(began)
+			if err = errors.Join(err, f.awaitRollout(ctx, rollout)); err != nil {
+				return err
+			}
+			f.cpu, f.answers = append(f.cpu, f.cpuSeconds()-before), append(f.answers, answered.Seconds())
+		}
+	}
+	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+	fmt.Printf("%d sites, %d apps, medians of %d pushes\n\n| | No teams | %d teams | Ratio |\n|---|---|---|---|\n", s.sites, s.apps, s.pushes, s.teams)
+	row := func(name string, a, b float64) { fmt.Printf("| %s | %.2f | %.2f | %.2f |\n", name, a, b, b/a) }
+	row("Hub's CPU until all sites have the release, s", median(fleets[0].cpu), median(fleets[1].cpu))
+	row("`git push` returns, s", median(fleets[0].answers), median(fleets[1].answers))
+	row("Peak memory, MiB", fleets[0].statusMiB("VmHWM"), fleets[1].statusMiB("VmHWM"))
+	return saved()
+}
+
+func (f *fleetUnderTest) cli(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, f.binary, append([]string{"fleet"}, args...)...)
+	cmd.Env = append(os.Environ(), "ATOLL_FLEET_KUBECONFIG="+filepath.Join(f.dataDir(), "admin.kubeconfig"))
+	var problems bytes.Buffer
+	cmd.Stderr = &problems
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("atoll fleet %s: %w\n%s", args[0], err, problems.String())
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// open releases all apps, and then enrols the sites.
+func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync.WaitGroup) error {
+	if err := errors.Join(os.MkdirAll(f.dir, 0o700), f.start(ctx)); err != nil {
+		return err
+	}
+	token, err := f.cli(ctx, "user", "create", "bench", "--group", "system:masters")
+	file := "fleet: 1\nteams:\n"
+	for app := range f.teams {
+		file += fmt.Sprintf("  %s: {namespaces: [%[1]s], quota: {requests.cpu: \"1\", limits.memory: 1Gi}}\n", appName(app))
+	}
+	errs := []error{err, os.WriteFile(f.tokenFile(), []byte(token), 0o600), f.write("fleet.yaml", file)}
+	for app := f.teams; app < s.apps; app++ {
+		errs = append(errs, writeApp(f.hub, app, "v1"))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	rollout, err := f.pushApp(ctx, s.apps-1, "v1")
+	if err == nil {
+		_, err = f.cli(ctx, "rollout", "show", "--wait", rollout)
+	}
+	for app := 0; app < f.teams && err == nil; app++ {
+		rollout, err = f.pushApp(ctx, app, "v1")
+	}
+	roots, readErr := os.ReadFile(filepath.Join(f.dataDir(), "server", "tls", "server-ca.crt"))
+	if err = errors.Join(err, readErr); err != nil {
+		return err
+	}
+	f.sites, err = sim.New(sim.Config{
+		Hub: "https://" + f.address, Roots: roots, Sites: s.sites, Name: "shop", PerSecond: 100, Healthy: 200 * time.Millisecond, Log: slog.New(slog.DiscardHandler),
+		Tokens: func(ctx context.Context, uses int) (string, error) {
+			return f.cli(ctx, "token", "create", "--servers", "0", "--uses", fmt.Sprint(uses))
+		},
+	})
+	if err != nil {
+		return err
+	}
+	simulations.Go(func() {
+		if err := f.sites.Run(ctx); err != nil && ctx.Err() == nil {
+			fmt.Fprintln(os.Stderr, "simulate sites:", err)
+		}
+	})
+	for figures := f.sites.Figures(); figures.Online < int64(s.sites); figures = f.sites.Figures() {
+		if figures.Failed > 0 || !retry.Sleep(ctx, time.Second) {
+			return errors.Join(fmt.Errorf("the sites do not connect: %+v", figures), ctx.Err())
+		}
+	}
+	return f.awaitRollout(ctx, rollout)
+}
+
+// writeApp adds to the usual app what the Pod Security level of a team's namespace demands.
+func writeApp(to *hub, app int, version string) error {
+	const restricted = "        securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}\n"
+	objects := strings.Replace(gauge.App(appName(app), version, 2), "        ports:", restricted+"        ports:", 1)
+	return errors.Join(to.write("apps/"+appName(app)+"/app.yaml", "namespace: "+appName(app)+"\n"), to.write(appFile(app), objects))
+}
+
+// pushApp releases a new image of one app from the repository that has the app.
+func (f *fleetUnderTest) pushApp(ctx context.Context, app int, version string) (rollout string, err error) {
+	work, remote := f.hub, f.remote()
+	if app < f.teams {
+		work, remote = &hub{dir: filepath.Join(f.dir, appName(app))}, strings.TrimSuffix(remote, "fleet")+appName(app)
+	}
+	err = errors.Join(writeApp(work, app, version), os.WriteFile(work.tokenFile(), []byte(f.token()), 0o600), work.git(ctx, "init", "-q", "-b", "main"),
+		work.git(ctx, "add", "-A"), work.git(ctx, "commit", "-q", "-m", version), work.git(ctx, "push", "-q", remote, "main"))
+	f.releases++
+	if rollout = fmt.Sprintf("r-%06d", f.releases); app < f.teams && f.sites != nil { // without sites, the catch-all has the app
+		rollout += "-" + appName(app)
+	}
+	return rollout, err
+}
+
+// awaitRollout returns when all sites are healthy with a rollout, and the hub has finished with their reports.
+func (f *fleetUnderTest) awaitRollout(ctx context.Context, name string) error {
+	_, err := f.cli(ctx, "rollout", "show", "--wait", "--timeout", "10m", name)
+	return errors.Join(err, f.awaitQuiet(ctx))
+}
