@@ -76,7 +76,7 @@ func (j *join) finish(cause error) {
 				s.Abort(cause)
 				continue
 			}
-			if tcp, ok := conn.(*net.TCPConn); ok && cause != nil {
+			if tcp, ok := conn.(interface{ SetLinger(int) error }); ok && cause != nil {
 				_ = tcp.SetLinger(0) // a reset
 			}
 			_ = conn.Close()

@@ -21,6 +21,7 @@ import (
 	mcsv1 "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -127,7 +128,7 @@ func ReadImport(imp *mcsv1.ServiceImport) ([]Source, error) {
 func SiteService(name, site string) string { return name + "-from-" + DNSLabel(site) }
 
 // PlainService is the Service behind NAME.NAMESPACE.svc.clusterset.local. pkg/network/dns has the same rule.
-func PlainService(name string) string { return name + "-clusterset" }
+func PlainService(name string) string { return serviceimport.Service(name) }
 
 // DNSLabel is a site's name as one label.
 func DNSLabel(site string) string { return strings.ReplaceAll(site, ".", "-") }

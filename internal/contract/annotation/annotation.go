@@ -42,6 +42,7 @@ type Options struct {
 	CORS            CORS
 	Affinity        Affinity
 	AccessLog       bool
+	Overflow        Overflow
 
 	// Canary marks an Ingress that repeats another one's paths in order to take a share of the requests.
 	Canary bool
@@ -115,6 +116,7 @@ func Parse(annotations map[string]string) (Options, []Finding) {
 		}
 		options.Canary = options.Canary || key == nginx+"canary" && isTrue(first)
 	}
+	findings = append(findings, options.settleOverflow(groups)...)
 	return options, append(findings, incompleteAuth(annotations, groups)...)
 }
 

@@ -10,7 +10,7 @@ import (
 // balancers, cert-manager, external-dns and the like are somebody else's business.
 func forController(key string) bool {
 	prefix, _, _ := strings.Cut(key, "/")
-	return key == allowHTTP || slices.Contains([]string{
+	return key == allowHTTP || IsOverflow(key) || slices.Contains([]string{
 		"nginx.ingress.kubernetes.io", "traefik.ingress.kubernetes.io", "ingress.kubernetes.io", "nginx.org", "nginx.com",
 		"haproxy.org", "haproxy.com", "haproxy-ingress.github.io", "konghq.com", "projectcontour.io", "k8s.apisix.apache.org",
 	}, prefix)

@@ -14,11 +14,11 @@ import (
 	mcsv1 "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
 	"github.com/atollhq/atoll/fleet/internal/mcs"
+	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// labelImport marks a derived Service or EndpointSlice with the name of its ServiceImport.
-const labelImport = "atoll.dev/service-import"
+const labelImport = serviceimport.Label
 
 // derive makes a Service and its EndpointSlice lead to the listeners for one site.
 func (m *importer) derive(ctx context.Context, p *plan, source mcs.Source) error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -90,7 +91,7 @@ func (m *importer) serve(ctx context.Context, l *listener, client *net.TCPConn) 
 	m.note(l, "")
 	self := flow.Caller{Site: m.cfg.Site()}
 	m.ledger.Opened(self, l.target, "")
-	from, to := flow.Carry(ctx, remote, client)
+	from, to := flow.Carry(ctx, remote, serviceimport.Confirming(client))
 	m.ledger.Closed(self, l.target, to, from)
 }
 

@@ -58,6 +58,7 @@ func (d *daemon) session(ctx context.Context, conn *net.UnixConn) error {
 		if update.Table != nil {
 			result.Problems = d.apply(update.Table, sockets)
 		}
+		result.Overflows = d.proxy.Overflows()
 		if err := control.Send(conn, result, nil); err != nil {
 			return err
 		}

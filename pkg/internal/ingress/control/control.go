@@ -42,7 +42,8 @@ type Update struct {
 
 // Result is sent once the table of an Update is live.
 type Result struct {
-	Problems []route.Problem `json:"problems,omitempty"`
+	Problems  []route.Problem       `json:"problems,omitempty"`
+	Overflows []route.OverflowCount `json:"overflows,omitempty"`
 }
 
 // Sockets are the file descriptors of listening sockets, by route.Listener.Bind. They are plain descriptors because

@@ -205,6 +205,23 @@ func (c *Controller) Problems() []error {
 	return problems
 }
 
+// Notes returns the Ingresses that are served but cannot overflow.
+func (c *Controller) Notes() (notes []error) {
+	p := c.latest.Load()
+	if p == nil {
+		return nil
+	}
+	noted := map[string]bool{}
+	for rule := range p.table.Rules() {
+		if o := rule.Overflow; o != nil && o.Missing != "" && !noted[o.Ingress] {
+			noted[o.Ingress] = true
+			notes = append(notes, remedy.Wrap(fmt.Errorf("the Ingress %s cannot overflow: %s", o.Ingress, o.Missing),
+				"correct the ServiceImport or %s", annotation.OverflowService))
+		}
+	}
+	return notes
+}
+
 // watch subscribes to the shared informers until stop is called.
 func (c *Controller) watch() (synced []cache.InformerSynced, stop func(), err error) {
 	var undo []func()

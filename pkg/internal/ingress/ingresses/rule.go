@@ -88,6 +88,9 @@ func (t *translator) rule(r *report, match route.PathMatch, backend networkingv1
 			return unavailable(r, match)
 		}
 		rule.Backends = []route.Backend{b}
+		if !strings.HasPrefix(strings.TrimPrefix(match.Value, "(?i)"), acmePath) {
+			rule.Overflow = t.overflow(r, *backend.Service, b.Protocol)
+		}
 	}
 	if err := rule.Validate(); err != nil {
 		r.fail("path %q cannot be served: %v", match.Value, err)
@@ -102,10 +105,7 @@ func (t *translator) backend(r *report, ref networkingv1.IngressBackend) (route.
 		return route.Backend{}, false
 	}
 	name := types.NamespacedName{Namespace: r.ingress.Namespace, Name: ref.Service.Name}
-	port := intstr.FromInt32(ref.Service.Port.Number)
-	if ref.Service.Port.Name != "" {
-		port = intstr.FromString(ref.Service.Port.Name)
-	}
+	port := portOf(*ref.Service)
 	b, err := t.resolver.Backend(name, port)
 	if err != nil {
 		r.unresolved(err, "correct the Ingress's backend or the Service")
@@ -128,6 +128,13 @@ func (t *translator) backend(r *report, ref networkingv1.IngressBackend) (route.
 		}
 	}
 	return b, true
+}
+
+func portOf(ref networkingv1.IngressServiceBackend) intstr.IntOrString {
+	if ref.Port.Name != "" {
+		return intstr.FromString(ref.Port.Name)
+	}
+	return intstr.FromInt32(ref.Port.Number)
 }
 
 // looksLikeHTTPS is Traefik's guess, on which manifests for K3s rely.

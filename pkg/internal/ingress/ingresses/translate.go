@@ -23,9 +23,8 @@ const (
 	httpsPort    = 443
 
 	// caPath is where clients download the site CA, under any host name.
-	caPath = "/.well-known/atoll/ca.crt"
-	// acmePath must stay reachable, over HTTP and without authentication, in order to get a certificate.
-	acmePath = "/.well-known/acme-challenge"
+	caPath   = "/.well-known/atoll/ca.crt"
+	acmePath = annotation.ACMEPath
 )
 
 // result is the translation of all Ingresses.
@@ -150,6 +149,7 @@ func (t *translator) add(r *report) {
 	}
 	t.addTLS(r)
 	t.addAuth(r)
+	r.checkOverflow()
 	for _, rule := range r.ingress.Spec.Rules {
 		for _, host := range r.withAliases(rule.Host) {
 			if t.paths[host] == nil {
@@ -216,7 +216,7 @@ func sharePort(a, b annotation.Options) bool {
 
 // sameRule lets an Ingress be renamed: the new and the old one exist together for a moment, and both are served.
 func sameRule(a, b route.Rule) bool {
-	a.Name, b.Name = "", ""
+	a.Name, b.Name, a.Overflow, b.Overflow = "", "", nil, nil
 	return reflect.DeepEqual(a, b)
 }
 

@@ -37,10 +37,14 @@ func (x *exchange) forward() {
 		ctx, stop = context.WithTimeoutCause(ctx, d, errBackendTimeout)
 		defer stop()
 	}
-	ctx = context.WithValue(ctx, dialOptionsKey{}, dialOptions{x.rule.Timeouts.Connect, time.Now()})
+	ctx = context.WithValue(ctx, dialOptionsKey{}, dialOptions{timeout: x.rule.Timeouts.Connect, began: time.Now()})
 	// An h2c upgrade would open a tunnel whose requests no rule sees. Ignoring it is allowed, and Java's client asks for it.
 	if strings.Contains(strings.ToLower(x.request.Header.Get("Upgrade")), "h2c") {
 		x.request.Header.Del("Upgrade")
+	}
+	// A WebSocket would count as a request in flight for hours, and end with the uplink.
+	if o := x.rule.overflow; o != nil && x.request.Header["Upgrade"] == nil {
+		defer x.admit(ctx, o).Add(-1)
 	}
 	reverse := httputil.ReverseProxy{
 		Rewrite: x.rewriteRequest, Transport: x, ModifyResponse: x.rewriteResponse, ErrorHandler: x.forwardFailed,
@@ -122,6 +126,9 @@ func isForwardingHeader(name string) bool {
 func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	transport, scheme := x.proxy.upstream.transport(x.backend.Protocol, out.Header["Upgrade"] != nil)
 	out.URL.Scheme, out.URL.Host = scheme, x.endpoint.address
+	if x.imported != nil {
+		return x.sendToImport(out)
+	}
 	var tried []*endpoint
 	for {
 		x.awaitBackend(x.body == nil)

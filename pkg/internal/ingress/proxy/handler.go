@@ -31,7 +31,8 @@ type exchange struct {
 	// Set for a request that is forwarded.
 	backend  *backend
 	endpoint *endpoint
-	pinnedTo *endpoint // by the request's affinity cookie
+	pinnedTo *endpoint        // by the request's affinity cookie
+	imported *http.ClientConn // to another site, for a request that overflows
 	outPath  string
 	watchdog watchdog
 }

@@ -61,6 +61,7 @@ type Proxy struct {
 	mu           sync.Mutex
 	listeners    map[netip.AddrPort]*listener
 	certificates certificateCache
+	overflows    map[string]*overflowState // by Ingress
 	closed       chan struct{}
 }
 
@@ -94,7 +95,7 @@ func (p *Proxy) Apply(table route.Table) []route.Problem {
 func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Listener, error)) []route.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c := newCompiler(p.upstream, p.certificates)
+	c := newCompiler(p)
 	routers := make([]*router, len(table.Listeners))
 	wanted := map[netip.AddrPort]bool{}
 	for i, spec := range table.Listeners {
@@ -105,7 +106,7 @@ func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Li
 		}
 		wanted[spec.Bind()], routers[i] = true, c.router(spec)
 	}
-	p.certificates = c.certificates
+	p.certificates, p.overflows = c.certificates, c.overflows
 	p.upstream.setEndpoints(c.endpoints)
 
 	for address, l := range p.listeners {

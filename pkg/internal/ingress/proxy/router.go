@@ -28,6 +28,7 @@ type rule struct {
 	matcher
 	balancer    *balancer
 	authService *authService
+	overflow    *overflow
 }
 
 func (r *router) scheme() string {
@@ -83,10 +84,15 @@ type compiler struct {
 	certificates certificateCache
 	endpoints    map[netip.AddrPort]*endpoint
 	problems     []route.Problem
+
+	previousOverflows, overflows map[string]*overflowState
 }
 
-func newCompiler(u *upstream, previous certificateCache) *compiler {
-	return &compiler{upstream: u, previous: previous, certificates: certificateCache{}, endpoints: map[netip.AddrPort]*endpoint{}}
+func newCompiler(p *Proxy) *compiler {
+	return &compiler{
+		upstream: p.upstream, previous: p.certificates, certificates: certificateCache{}, endpoints: map[netip.AddrPort]*endpoint{},
+		previousOverflows: p.overflows, overflows: map[string]*overflowState{},
+	}
 }
 
 func (c *compiler) router(spec route.Listener) *router {
@@ -119,7 +125,9 @@ func (c *compiler) router(spec route.Listener) *router {
 				// The requests must not fall through to a later rule, which may be less restrictive.
 				ruleSpec = route.Rule{Name: ruleSpec.Name, Match: ruleSpec.Match, Status: http.StatusInternalServerError}
 			}
-			v.rules = append(v.rules, &rule{ruleSpec, newMatcher(ruleSpec.Match), newBalancer(ruleSpec.Backends, c.endpoint), c.authService(ruleSpec.Auth)})
+			v.rules = append(v.rules, &rule{
+				ruleSpec, newMatcher(ruleSpec.Match), newBalancer(ruleSpec.Backends, c.endpoint), c.authService(ruleSpec.Auth), c.overflow(ruleSpec.Overflow),
+			})
 		}
 	}
 	return r

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
@@ -47,6 +48,7 @@ type upstream struct {
 type dialOptions struct {
 	timeout time.Duration // the rule's own
 	began   time.Time     // of the request
+	confirm bool          // the address is an import's, and the connection must reach the other site
 }
 
 type dialOptionsKey struct{}
@@ -73,7 +75,7 @@ func newUpstream(logger *slog.Logger) *upstream {
 	return u
 }
 
-func (u *upstream) transport(protocol route.Protocol, upgrade bool) (t http.RoundTripper, scheme string) {
+func (u *upstream) transport(protocol route.Protocol, upgrade bool) (t *http.Transport, scheme string) {
 	switch {
 	case protocol == route.HTTPS:
 		return u.https, "https"
@@ -140,6 +142,11 @@ func (u *upstream) dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := dialer.DialTCP(ctx, "tcp", netip.AddrPort{}, remote)
 	if ctx.Err() == nil {
 		u.observed(remote, err)
+	}
+	if err == nil && options.confirm {
+		if err = serviceimport.Confirm(conn, defaultConnectTimeout); err != nil {
+			_ = conn.Close()
+		}
 	}
 	if err != nil {
 		return nil, connectError{err}

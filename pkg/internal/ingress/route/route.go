@@ -125,6 +125,26 @@ type Rule struct {
 	Affinity        *Affinity    `json:"affinity,omitempty"`
 	// Backends share the requests by weight. Without a backend of positive weight, the answer is 500.
 	Backends []Backend `json:"backends,omitempty"`
+	Overflow *Overflow `json:"overflow,omitempty"`
+}
+
+// Overflow sends the requests beyond a number in flight to another site, if that site can be reached.
+type Overflow struct {
+	// Ingress is NAMESPACE/NAME. All rules with the same value share one count, across listeners and tables.
+	Ingress string `json:"ingress"`
+	Above   int    `json:"above"`
+	// Backend is derived from a ServiceImport. Its first endpoint is used; without one, all requests stay at the site.
+	Backend Backend `json:"backend"`
+	// Missing says why Backend has no endpoint.
+	Missing string `json:"missing,omitempty"`
+}
+
+// OverflowCount says where the requests beyond an Overflow's threshold went since the proxy started.
+type OverflowCount struct {
+	Ingress     string `json:"ingress"`
+	Sent        uint64 `json:"sent"`        // to the other site
+	Unavailable uint64 `json:"unavailable"` // stayed, because the import is missing or cannot connect
+	Full        uint64 `json:"full"`        // stayed, because the import has its most requests in flight
 }
 
 // Match is a set of conditions that must all hold. The zero value matches every request.

@@ -48,6 +48,9 @@ func (r Rule) Validate() error {
 		errs = append(errs, require(isToken(a.Cookie), "%q is not a cookie name", a.Cookie),
 			require(isURLText(a.Path) && !strings.Contains(a.Path, ";"), "%q is not a cookie path", a.Path))
 	}
+	if o := r.Overflow; o != nil {
+		errs = append(errs, o.Backend.validate(), require(o.Above > 0, "the overflow threshold %d is not positive", o.Above))
+	}
 	for _, b := range r.Backends {
 		errs = append(errs, b.validate())
 	}

@@ -57,7 +57,7 @@ func forFirstRelease(table route.Table) route.Table {
 		}
 	}
 	for rule := range table.Rules() {
-		rule.AccessLog = false
+		rule.AccessLog, rule.Overflow = false, nil
 		if rule.Auth != nil {
 			*rule = route.Rule{Name: rule.Name, Match: rule.Match, Status: http.StatusServiceUnavailable}
 		}

@@ -28,7 +28,8 @@ type process struct {
 	conn       *net.UnixConn
 	timeout    time.Duration
 	results    chan control.Result
-	lost       chan struct{} // closed when the connection has ended
+	lost       chan struct{}         // closed when the connection has ended
+	overflows  []route.OverflowCount // of the last result
 }
 
 // start runs a new proxy, which has no routes and no sockets yet.
@@ -131,6 +132,7 @@ func (p *process) send(ctx context.Context, update control.Update, sockets contr
 	if err := control.Send(p.conn, update, sockets); err == nil {
 		select {
 		case result := <-p.results:
+			p.overflows = result.Overflows
 			return result.Problems, nil
 		case <-p.lost:
 		}

@@ -61,8 +61,9 @@ type Supervisor struct {
 
 // state is the outcome of a reconciliation.
 type state struct {
-	serving  []uint16
-	problems []route.Problem
+	serving   []uint16
+	problems  []route.Problem
+	overflows []route.OverflowCount
 }
 
 // New returns a supervisor that has not touched the disk yet.
@@ -101,6 +102,13 @@ func (s *Supervisor) Problems() []route.Problem {
 	return slices.Clone(s.state.problems)
 }
 
+// Overflows returns the proxy's counts, which are at most checkInterval old.
+func (s *Supervisor) Overflows() []route.OverflowCount {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.state.overflows)
+}
+
 // Changed returns a channel, for one receiver, that signals a change of Serving or Problems.
 func (s *Supervisor) Changed() <-chan struct{} { return s.changed }
 
@@ -128,6 +136,9 @@ func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 		s.mu.Unlock()
 		if table != nil {
 			next := r.reconcile(ctx, table)
+			if r.current != nil {
+				next.overflows = r.current.overflows
+			}
 			if ctx.Err() == nil {
 				s.publish(next)
 			}
