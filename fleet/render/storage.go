@@ -165,5 +165,17 @@ func parameterProblems(class *object) (problems []storageProblem) {
 			problems = append(problems, storageProblem{at: []string{"parameters", name}, text: err.Error(), try: remedy.Of(err)})
 		}
 	}
+	var all map[string]string
+	mode := textAt(class.data, "volumeBindingMode")
+	if len(problems) > 0 || hasHoles(parameters) || hasHoles(mode) || !convert(parameters, &all) {
+		return problems
+	}
+	parsed, err := volumeapi.ParseParameters(all)
+	if err == nil {
+		err = parsed.CheckBindingMode(mode)
+	}
+	if err != nil {
+		problems = append(problems, storageProblem{at: []string{"parameters", "copies"}, text: err.Error(), try: remedy.Of(err)})
+	}
 	return problems
 }

@@ -66,7 +66,8 @@ func nodeReady(n corev1.Node) bool {
 	})
 }
 
-// volumes objects where fewer than two current copies would remain, because writes need two.
+// volumes objects where fewer than two current copies would remain, because writes need two. A volume that is
+// tied to a server stops with that server, as a local-path volume does.
 func (s State) volumes(node string) (objections []string) {
 	for _, v := range s.Volumes {
 		here, elsewhere := false, 0
@@ -77,7 +78,7 @@ func (s State) volumes(node string) (objections []string) {
 				elsewhere++
 			}
 		}
-		if here && elsewhere < 2 && v.Claim != "" {
+		if here && elsewhere < 2 && v.Claim != "" && v.TiedTo == "" {
 			objections = append(objections, fmt.Sprintf("volume %s/%s would have %d of the 2 current copies that it needs", v.Namespace, v.Claim, elsewhere))
 		}
 	}
@@ -152,7 +153,7 @@ func Problem(nodes []corev1.Node, trade status.Trade, volumes []volumeapi.Volume
 	}
 	for _, v := range volumes {
 		for _, c := range v.Copies {
-			if c.State != volumeapi.Current && v.Claim != "" {
+			if c.State != volumeapi.Current && v.Claim != "" && v.TiedTo == "" {
 				return fmt.Errorf("the copy of volume %s/%s on %s is not current", v.Namespace, v.Claim, c.Node)
 			}
 		}

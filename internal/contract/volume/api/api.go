@@ -80,6 +80,8 @@ type Volume struct {
 
 	Owner   string `json:"owner"`   // the node that serves the volume
 	Mounted bool   `json:"mounted"` // on the owner
+	// TiedTo names the server that has the only copy of a volume whose class has copies: "1". No other can mount it.
+	TiedTo string `json:"tiedTo,omitempty"`
 
 	// Lost means that no server of the site has a current copy: their nodes were removed, or have a blank disk. The
 	// volume is never mounted until such a copy returns or Site.Reset is called.
@@ -114,6 +116,8 @@ type Spec struct {
 	Source    *Source // nil gives an empty file system
 	// AllowOneCopy lets writes go on with the owner's copy alone, as the class parameter minimumCopies: "1" does.
 	AllowOneCopy bool
+	// Tied keeps a single copy on one server, as the class parameter copies: "1" does.
+	Tied bool `json:",omitempty"`
 }
 
 // Source is where a volume's first content comes from. It is stored in the datastore, so it holds no secret.

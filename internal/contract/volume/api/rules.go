@@ -79,17 +79,34 @@ func RoundSize(requestBytes int64) (int64, error) {
 	return max(MinSizeBytes, (requestBytes+mib-1)/mib*mib), nil
 }
 
+// Parameters are those of a StorageClass. Spec describes the fields.
+type Parameters struct{ AllowOneCopy, Tied bool }
+
 // ParseParameters reads the parameters of a StorageClass. Errors: ErrInvalid.
-func ParseParameters(parameters map[string]string) (allowOneCopy bool, err error) {
+func ParseParameters(parameters map[string]string) (p Parameters, err error) {
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
 		switch value := parameters[name]; {
+		case name == "copies" && (value == "1" || value == "3"):
+			p.Tied = value == "1"
 		case name == "minimumCopies" && (value == "1" || value == "2"):
-			allowOneCopy = value == "1"
+			p.AllowOneCopy = value == "1"
 		case name == "csi.storage.k8s.io/fstype" && value == "ext4":
 		default:
-			return false, remedy.Wrap(Errorf(ErrInvalid, "the class has the unsupported parameter %.100s: %.100q", name, value),
-				`create the class with no other parameters than minimumCopies ("1" or "2") and csi.storage.k8s.io/fstype (ext4)`)
+			return Parameters{}, remedy.Wrap(Errorf(ErrInvalid, "the class has the unsupported parameter %.100s: %.100q", name, value),
+				`create the class with no other parameters than copies ("1" or "3"), minimumCopies ("1" or "2") and csi.storage.k8s.io/fstype (ext4)`)
 		}
 	}
-	return allowOneCopy, nil
+	if p.Tied && parameters["minimumCopies"] == "2" {
+		return Parameters{}, remedy.Wrap(Errorf(ErrInvalid, `a class with copies: "1" cannot have minimumCopies: "2"`), "remove minimumCopies")
+	}
+	return p, nil
+}
+
+// CheckBindingMode refuses a class that would tie a volume to a server before any pod has chosen one. Errors: ErrInvalid.
+func (p Parameters) CheckBindingMode(mode string) error {
+	if p.Tied && mode != "WaitForFirstConsumer" {
+		return remedy.Wrap(Errorf(ErrInvalid, `a class with copies: "1" must wait for the first pod, which chooses the server`),
+			"create the class with volumeBindingMode: WaitForFirstConsumer")
+	}
+	return nil
 }

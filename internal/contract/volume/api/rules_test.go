@@ -36,10 +36,11 @@ func TestParseParameters(t *testing.T) {
 		one, ok     bool
 	}{
 		{"minimumCopies", "1", true, true}, {"minimumCopies", "2", false, true}, {"csi.storage.k8s.io/fstype", "ext4", false, true},
+		{"copies", "1", false, true}, {"copies", "3", false, true}, {"copies", "2", false, false},
 		{"minimumCopies", "3", false, false}, {"minimumcopies", "1", false, false}, {"csi.storage.k8s.io/fstype", "xfs", false, false},
 	} {
-		if one, err := api.ParseParameters(map[string]string{row.name: row.value}); one != row.one || (err == nil) != row.ok {
-			t.Errorf("%s: %s gives %v, %v", row.name, row.value, one, err)
+		if p, err := api.ParseParameters(map[string]string{row.name: row.value}); p.AllowOneCopy != row.one || (err == nil) != row.ok {
+			t.Errorf("%s: %s gives %v, %v", row.name, row.value, p, err)
 		}
 	}
 }

@@ -34,6 +34,8 @@ const (
 	tombstonePrefix = prefix + "deleted/"
 
 	format versioned.Format = 1
+	// tiedFormat is for entries with TiedTo alone. Releases before 0.4 would drop that field and make further copies.
+	tiedFormat versioned.Format = 2
 )
 
 // Entry is one volume.
@@ -53,6 +55,8 @@ type Entry struct {
 	Provisional bool `json:"provisional,omitempty"`
 	// Repair asks for a full file system check, with every fix accepted, before the next mount.
 	Repair bool `json:"repair,omitempty"`
+	// TiedTo names the server with the only copy of a volume whose class has copies: "1".
+	TiedTo string `json:"tiedTo,omitempty"`
 }
 
 // Filling reports whether the volume waits for its first content.
@@ -173,7 +177,7 @@ func (c *Catalog) publish(values map[string][]byte, revision int64) {
 }
 
 func decode(key string, value []byte, into any) error {
-	if err := format.Check("key "+key+" of the datastore", value); err != nil {
+	if err := tiedFormat.Check("key "+key+" of the datastore", value); err != nil {
 		return err
 	}
 	if err := json.Unmarshal(value, into); err != nil {

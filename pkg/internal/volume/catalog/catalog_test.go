@@ -129,7 +129,7 @@ func TestATombstoneLastsUntilEveryNodeHasSeenIt(t *testing.T) {
 func TestUnreadableEntriesAreReportedAndKept(t *testing.T) {
 	s := newSite(t)
 	escape := `{"id":"escape","record":{"id":"escape./../x","size":4096,"owner":"n1","nodes":["n1"]}}`
-	for id, value := range map[string]string{"newer": `{"format":2}`, "torn": `{"id":`, "empty": "", "escape": escape} {
+	for id, value := range map[string]string{"newer": `{"format":3}`, "torn": `{"id":`, "empty": "", "escape": escape} {
 		_, err := s.client.Put(t.Context(), "/atoll/volumes/entries/"+id, value)
 		must(t, err)
 		err = s.a.Delete(t.Context(), id, nil, func(catalog.Entry) error { return nil })

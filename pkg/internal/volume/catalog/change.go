@@ -61,8 +61,15 @@ func (c *Catalog) edit(ctx context.Context, key string, change func(value []byte
 	}
 }
 
+func marshal(value any) ([]byte, error) {
+	if e, ok := value.(Entry); ok && e.TiedTo != "" {
+		return tiedFormat.Marshal(e)
+	}
+	return format.Marshal(value)
+}
+
 func put(key string, value any) ([]clientv3.Op, error) {
-	data, err := format.Marshal(value)
+	data, err := marshal(value)
 	return []clientv3.Op{clientv3.OpPut(key, string(data))}, err
 }
 
@@ -103,7 +110,7 @@ func (c *Catalog) Update(ctx context.Context, id string, change func(*Entry) err
 		if stored, err = decodeEntry(key, value); err != nil {
 			return nil, err
 		}
-		before, err := format.Marshal(stored)
+		before, err := marshal(stored)
 		if err != nil {
 			return nil, err
 		}

@@ -92,6 +92,8 @@ func (r *Reconciler) Reconcile(ctx context.Context) {
 			p.try(ctx, claim, "ProvisioningFailed", func(ctx context.Context) error { return p.provision(ctx, claim) })
 		} else if claim.Annotations[MigrateTo] != "" && p.replicated(claim) == nil {
 			p.try(ctx, claim, "MigrationFailed", func(context.Context) error { return p.checkMigration(claim) })
+		} else if volume, moved := p.moved(ctx, claim); moved {
+			p.try(ctx, claim, "VolumeMoveFailed", func(ctx context.Context) error { return p.follow(ctx, claim, volume) })
 		} else {
 			p.try(ctx, claim, "VolumeResizeFailed", func(ctx context.Context) error { return p.resize(ctx, claim) })
 		}

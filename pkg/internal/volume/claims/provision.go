@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/prose"
@@ -89,9 +90,14 @@ func SpecOf(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) 
 	if name := claim.Spec.VolumeAttributesClassName; name != nil && *name != "" {
 		return spec, remedy.Wrap(errors.New("a replicated volume has no attributes that a VolumeAttributesClass could set"), "remove volumeAttributesClassName")
 	}
-	if spec.AllowOneCopy, err = api.ParseParameters(class.Parameters); err != nil {
+	parameters, err := api.ParseParameters(class.Parameters)
+	if err == nil {
+		err = parameters.CheckBindingMode(string(ptr.Deref(class.VolumeBindingMode, "")))
+	}
+	if err != nil {
 		return spec, err
 	}
+	spec.AllowOneCopy, spec.Tied = parameters.AllowOneCopy, parameters.Tied
 	spec.SizeBytes, err = api.RoundSize(requestOf(claim))
 	return spec, err
 }
@@ -171,9 +177,7 @@ func VolumeObject(volume api.Volume, claim *corev1.PersistentVolumeClaim, class 
 			PersistentVolumeSource: corev1.PersistentVolumeSource{
 				CSI: &corev1.CSIPersistentVolumeSource{Driver: api.DriverName, VolumeHandle: volume.ID, FSType: "ext4"},
 			},
-			NodeAffinity: &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
-				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: api.ServerLabel, Operator: corev1.NodeSelectorOpIn, Values: []string{"true"}}},
-			}}}},
+			NodeAffinity: affinityOf(volume),
 		},
 	}
 	if class.ReclaimPolicy != nil {

@@ -124,6 +124,8 @@ func (c *Controller) take(ctx context.Context, id string) (catalog.Entry, error)
 			return remedy.Wrap(api.Errorf(api.ErrInvalid, "%s is a snapshot and cannot be mounted", id), "create a claim with the snapshot as its data source")
 		case e.Filling():
 			return errFilling(id)
+		case e.TiedTo != "" && e.TiedTo != c.cfg.Node:
+			return remedy.Wrap(api.Errorf(api.ErrInvalid, "volume %s has its only copy on %s", id, e.TiedTo), "let the pod run on %s", e.TiedTo)
 		}
 		// A fenced owner's pods never run again, even if the node is back and has not unmounted the volume yet.
 		owner, err := c.objects.Nodes.Get(e.Record.Owner)

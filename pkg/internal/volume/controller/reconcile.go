@@ -111,6 +111,9 @@ func (l *siteLoop) release(ctx context.Context, e catalog.Entry, site report.Sit
 
 // place moves a volume one step towards three copies on the site's servers.
 func (l *siteLoop) place(ctx context.Context, e catalog.Entry, view catalog.View, site report.Site) error {
+	if e.TiedTo != "" {
+		return nil
+	}
 	r, own := e.Record, site.Nodes[l.cfg.Node].Volumes[e.Record.ID]
 	if own.Copy != nil && own.Copy.Open {
 		if next := placement.Survive(r, site.Servers, l.cfg.Node, own.Copy.Marks); !next.Equal(r) {
@@ -132,6 +135,9 @@ func (l *siteLoop) place(ctx context.Context, e catalog.Entry, view catalog.View
 
 func (l *siteLoop) replaceOwner(ctx context.Context, e catalog.Entry, site report.Site) error {
 	owner := placement.Owner(e.Record, e.Mounted, site.Servers)
+	if e.TiedTo != "" && !e.Filling() { // whichever server fills a volume owns it meanwhile
+		owner = e.TiedTo
+	}
 	if owner == e.Record.Owner || e.Mounted && !l.lasted("ownerless "+e.Record.ID, podHeadStart) || !l.cfg.Leads() {
 		return nil
 	}

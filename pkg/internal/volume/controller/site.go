@@ -121,7 +121,9 @@ func (c *Controller) admit(ctx context.Context, spec api.Spec, owner string) (e 
 			return e, remedy.Wrap(api.Errorf(api.ErrSize, "the volume is to have %s, and its source has %s", prose.Bytes(spec.SizeBytes), prose.Bytes(from.Record.Size)),
 				"request at least %d bytes", from.Record.Size)
 		}
-		spec.SizeBytes, owner = max(spec.SizeBytes, from.Record.Size), from.Record.Owner
+		if spec.SizeBytes = max(spec.SizeBytes, from.Record.Size); !spec.Tied {
+			owner = from.Record.Owner
+		}
 	}
 	c.refresh(ctx)
 	// The old copies of a volume that is being reset will not grow any more.
@@ -129,9 +131,16 @@ func (c *Controller) admit(ctx context.Context, spec api.Spec, owner string) (e 
 	view.Entries = slices.DeleteFunc(slices.Clone(view.Entries), func(e catalog.Entry) bool { return e.ID == spec.ID })
 	site := c.observe(view)
 	e = catalog.Entry{ID: spec.ID, Created: time.Now().UTC(), Snapshot: spec.Snapshot, Source: spec.Source, Record: record.Record{Size: spec.SizeBytes}}
-	nodes, err := placement.Initial(site.Servers, owner, site.Nodes.NeedBytes(e, view))
+	choose := placement.Initial
+	if spec.Tied {
+		choose = placement.Sole
+	}
+	nodes, err := choose(site.Servers, owner, site.Nodes.NeedBytes(e, view))
 	if err != nil {
 		return e, err
+	}
+	if spec.Tied {
+		e.TiedTo = nodes[0]
 	}
 	e.Record, err = record.New(spec.ID+"."+rand.Text()[:8], spec.SizeBytes, nodes[0], nodes, spec.AllowOneCopy)
 	return e, err
@@ -211,7 +220,10 @@ func (c *Controller) Reset(ctx context.Context, id string, source *api.Source) e
 	if err != nil {
 		return err
 	}
-	fresh, err := c.admit(ctx, api.Spec{ID: id, SizeBytes: old.Record.Size, Snapshot: old.Snapshot, Source: source, AllowOneCopy: old.Record.AllowAlone}, c.cfg.Node)
+	// A tied volume gets another server only if its own has left the site. Package claims then moves the node affinity.
+	fresh, err := c.admit(ctx, api.Spec{
+		ID: id, SizeBytes: old.Record.Size, Snapshot: old.Snapshot, Source: source, AllowOneCopy: old.Record.AllowAlone, Tied: old.TiedTo != "",
+	}, cmp.Or(old.TiedTo, c.cfg.Node))
 	if err != nil {
 		return err
 	}
@@ -255,7 +267,9 @@ func (c *Controller) Recover(ctx context.Context, id string) (node string, err e
 			return err
 		}
 		e.Record, _ = placed.Recover(node, found[node]) // BestCopy has excluded the copies that Recover refuses
-		e.Mounted = false
+		if e.Mounted = false; e.TiedTo != "" {          // the server has been renamed
+			e.TiedTo = node
+		}
 		return nil
 	})
 	if err == nil {

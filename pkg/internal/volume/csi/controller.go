@@ -94,8 +94,12 @@ func specOf(r *spec.CreateVolumeRequest) (s api.Spec, err error) {
 		return s, api.Errorf(api.ErrInvalid, "a replicated volume has no mutable parameters")
 	}
 	s.ID = idOf(r.GetName())
-	if s.AllowOneCopy, err = api.ParseParameters(r.GetParameters()); err != nil {
+	parameters, err := api.ParseParameters(r.GetParameters())
+	if err != nil {
 		return s, err
+	}
+	if s.AllowOneCopy = parameters.AllowOneCopy; parameters.Tied { // the driver's topology cannot name one server
+		return s, api.Errorf(api.ErrInvalid, `only atoll's own provisioner makes volumes with copies: "1"`)
 	}
 	if s.SizeBytes, err = sizeOf(r.GetCapacityRange()); err != nil {
 		return s, err

@@ -115,6 +115,20 @@ func Initial(servers Servers, preferred string, needBytes int64) (nodes []string
 	return nodes, nil
 }
 
+// Sole chooses the server of a volume with a single copy. A preferred member is the only choice, because the pod may fit
+// nowhere else. Errors: api.ErrNoSpace.
+func Sole(servers Servers, preferred string, needBytes int64) (nodes []string, err error) {
+	ranked := servers.ranked(preferred)
+	if len(ranked) == 0 || servers.Has(preferred) && ranked[0].Name != preferred {
+		return nil, remedy.Wrap(fmt.Errorf("server %s is to hold the only copy, and does not answer", preferred),
+			"switch %[1]s on, or finish its upgrade; if it is lost for good, run `atoll member remove --abandon-volumes --yes %[1]s`", preferred)
+	}
+	if ranked[0].RoomBytes < needBytes {
+		return nil, noSpace(ranked[0], needBytes)
+	}
+	return []string{ranked[0].Name}, nil
+}
+
 // CheckGrowth refuses growth that a server with a copy has no room for. Errors: api.ErrNoSpace.
 func CheckGrowth(r record.Record, servers Servers, sizeBytes int64) error {
 	for _, s := range servers {

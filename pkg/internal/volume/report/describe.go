@@ -33,11 +33,12 @@ func (s Site) Describe(e catalog.Entry, namespace, claim string) api.Volume {
 	v := api.Volume{
 		ID: e.ID, Namespace: namespace, Claim: claim, Snapshot: e.Snapshot, Source: e.Source, Created: e.Created, Filled: e.Filled,
 		SizeBytes: r.Size, UsedBytes: cmp.Or(owner.Usage.UsedBytes, owner.FileSystemBytes, s.Nodes.UsedBytes(r)), Owner: r.Owner, Mounted: e.Mounted,
+		TiedTo: e.TiedTo,
 	}
 	for _, node := range r.Nodes {
 		v.Copies = append(v.Copies, s.copyOf(r, owner.Engine, node))
 	}
-	d := description{Site: s, record: r, owner: owner, copies: v.Copies, name: NameOf(v)}
+	d := description{Site: s, record: r, owner: owner, copies: v.Copies, name: NameOf(v), tiedTo: e.TiedTo}
 	v.Lost = d.lost()
 	v.UsedPercent, v.Full, v.Shortage = d.space()
 	if v.State, v.Problem = d.assess(); e.Filling() {
@@ -96,6 +97,7 @@ type description struct {
 	owner  Volume
 	copies []api.Copy
 	name   string
+	tiedTo string
 }
 
 func problem(cause, remedy string, args ...any) *api.Problem {
@@ -115,7 +117,7 @@ func (d description) lost() bool {
 			return false
 		}
 	}
-	return d.withoutSource() && d.record.Stamp > 0
+	return d.withoutSource() && d.record.Stamp > 0 || d.tiedTo != "" && len(d.Servers) > 0 && !d.Servers.Has(d.tiedTo)
 }
 
 func (d description) assess() (api.State, *api.Problem) {
@@ -129,6 +131,12 @@ func (d description) assess() (api.State, *api.Problem) {
 		return api.Healthy, nil
 	case !d.Quorum:
 		return api.Unavailable, problem("writes are stopped, because a majority of the servers is out of reach", recoverQuorum)
+	case d.tiedTo != "" && !d.Servers.Has(d.tiedTo):
+		p := d.noSource(nil, false)
+		return api.Unavailable, problem(fmt.Sprintf("its only copy was on %s, which has left the site", d.tiedTo), "%s", p.Remedy)
+	case d.tiedTo != "" && !d.Servers.Up(d.tiedTo):
+		return api.Unavailable, problem(fmt.Sprintf("its only copy is on %s, which is down", d.tiedTo),
+			"switch %s on; if it is lost for good, replace or remove it, and restore a backup", d.tiedTo)
 	case d.withoutSource():
 		return api.Unavailable, d.noSource(state.Missing, state.Reason == engine.Unverified)
 	case d.owner.Failure != nil:
@@ -147,6 +155,9 @@ func (d description) assess() (api.State, *api.Problem) {
 		return api.Unavailable, problem(fmt.Sprintf("writes wait until %s can record a change of the copies in the datastore", r.Owner), checkNode, r.Owner)
 	case state.Reason == engine.DiskFull:
 		return api.Unavailable, problem("writes are stopped, because the disks under its copies are full", "free disk space on %s", strings.Join(r.Nodes, ", "))
+	}
+	if d.tiedTo != "" {
+		return api.Unavailable, d.copyProblem(d.copies[0])
 	}
 	p := cmp.Or(d.shortfall(), problem("a second copy is missing", checkNode, r.Owner))
 	return api.Unavailable, problem("writes are stopped until a second copy is current: "+p.Cause, "%s", p.Remedy)
@@ -196,6 +207,9 @@ func (d description) shortfall() *api.Problem {
 		}
 	}
 	wanted := min(placement.Copies, len(d.Servers))
+	if d.tiedTo != "" {
+		wanted = 1
+	}
 	if current >= wanted {
 		return nil
 	}

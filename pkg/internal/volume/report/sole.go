@@ -12,7 +12,11 @@ func SoleCopies(volumes []api.Volume, node string) (names []string) {
 		placed := slices.ContainsFunc(v.Copies, func(c api.Copy) bool { return c.Node == node })
 		elsewhere := slices.ContainsFunc(v.Copies, func(c api.Copy) bool { return c.Node != node && c.State == api.Current })
 		if placed && !elsewhere && !v.Lost && v.State != api.Filling {
-			names = append(names, NameOf(v))
+			name := NameOf(v)
+			if v.TiedTo != "" { // the callers advise waiting for a second copy
+				name += " (which never gets a second: back it up, and restore it afterwards)"
+			}
+			names = append(names, name)
 		}
 	}
 	return names
