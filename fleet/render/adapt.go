@@ -28,6 +28,7 @@ func (w *work) build(ctx context.Context, v *variant) {
 
 // finishBuilds reports what the builds found, and prepares the variants for the checks.
 func (w *work) finishBuilds() {
+	usesCopies := w.usesCopies()
 	for _, v := range w.variants {
 		if len(v.findings) > 0 && w.renderer.Accepted {
 			v.missing, w.incomplete = v.findings[0].Text, true
@@ -63,7 +64,7 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, setsUplink) {
 			v.requires = max(v.requires, wire.CapabilityUplink)
 		}
-		if slices.ContainsFunc(v.objects, usesDeviceOptions) {
+		if slices.ContainsFunc(v.objects, usesDeviceOptions) || slices.ContainsFunc(v.objects, overflows) || slices.ContainsFunc(v.all(), usesCopies) {
 			v.requires = max(v.requires, wire.CapabilityVerdict)
 		}
 		if slices.ContainsFunc(v.objects, needsDevicesLevel) {

@@ -17,7 +17,7 @@ import (
 // needsTrafficLevel reports whether only a site of level wire.CapabilityTraffic acts on an object. An Ingress or Gateway of
 // another class does not count: an older site may serve it with a controller of its own.
 func needsTrafficLevel(o *object) bool {
-	return o.is("networking.k8s.io", "Ingress") && ingressClass(o) == annotation.Class ||
+	return o.is("networking.k8s.io", "Ingress") && ingressClass(o) == annotation.Class || overflows(o) ||
 		o.is("gateway.networking.k8s.io", "Gateway") && textAt(o.data, "spec", "gatewayClassName") == annotation.Class ||
 		o.is("atoll.dev", "SiteSettings")
 }
@@ -49,6 +49,9 @@ func (w *work) warnOfIngresses(s *place, objects []placed) {
 		class := ingressClass(o.object)
 		switch controller, known := controllers[class]; {
 		case known && controller != annotation.Controller, class == "" && foreign:
+			if overflows(o.object) {
+				w.warnOf(namedFinding(o.object, overflowAt(), "does not overflow, because another controller serves it", "set ingressClassName: "+annotation.Class))
+			}
 		case !known && (hasHoles(class) || hasHoles(fmt.Sprint(classes))):
 		case !known && !annotation.Adoptable(class):
 			w.warnOf(namedFinding(o.object, []string{"spec", "ingressClassName"}, fmt.Sprintf("no app of the site brings the IngressClass %q", class),
@@ -58,6 +61,7 @@ func (w *work) warnOfIngresses(s *place, objects []placed) {
 				"upgrade those sites first, or set ingressClassName: "+annotation.Class+" so that the app waits for their upgrade"))
 		default:
 			w.warnOfAnnotations(s, o.object)
+			w.checkOverflow(o, objects)
 			w.warnOfWebPorts(o.object, objects)
 		}
 	}
@@ -84,7 +88,11 @@ func (w *work) warnOfAnnotations(s *place, ingress *object) {
 		if f.BadValue && varies[f.Key] && slices.Contains(annotation.Supported(), f.Key) {
 			continue // the value differs from site to site
 		}
-		w.warnOf(namedFinding(ingress, []string{"metadata", "annotations", f.Key}, f.Message(), f.Remedy))
+		if finding := namedFinding(ingress, []string{"metadata", "annotations", f.Key}, f.Message(), f.Remedy); annotation.IsOverflow(f.Key) && !f.Honoured {
+			w.addOnce(finding) // unlike the annotations of other controllers, these come from no third party's chart
+		} else {
+			w.warnOf(finding)
+		}
 	}
 }
 

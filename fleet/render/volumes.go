@@ -42,20 +42,41 @@ func needsVolumesLevel(o *object) bool {
 	case o.is(settings.Group, settings.Kind):
 		return dryrun.At(o.data, []string{"spec", "backups"}) != nil
 	}
-	return namesReplicated(o.data)
+	return namesClass(o.data, volumeapi.ClassName)
 }
 
-// namesReplicated searches all depths, because operators' kinds and ephemeral volumes name a class too.
-func namesReplicated(node any) bool {
+// setsCopies reports whether an object is a class with a parameter that sites before 0.4 refuse.
+func setsCopies(o *object) bool {
+	return o.is("storage.k8s.io", "StorageClass") && textAt(o.data, "provisioner") == volumeapi.DriverName &&
+		dryrun.At(o.data, []string{"parameters", "copies"}) != nil
+}
+
+// usesCopies returns a test for such classes and for the objects that name one, whichever app brings the class.
+func (w *work) usesCopies() func(*object) bool {
+	var classes []string
+	for _, v := range w.variants {
+		for _, o := range v.objects {
+			if setsCopies(o) && !slices.Contains(classes, o.id().Name) {
+				classes = append(classes, o.id().Name)
+			}
+		}
+	}
+	return func(o *object) bool {
+		return setsCopies(o) || slices.ContainsFunc(classes, func(class string) bool { return namesClass(o.data, class) })
+	}
+}
+
+// namesClass searches all depths, because operators' kinds and ephemeral volumes name a class too.
+func namesClass(node any, class string) bool {
 	switch x := node.(type) {
 	case map[string]any:
 		for key, child := range x {
-			if (key == "storageClassName" || key == "storageClass" || key == "atoll.dev/migrate-to") && child == volumeapi.ClassName || namesReplicated(child) {
+			if (key == "storageClassName" || key == "storageClass" || key == "atoll.dev/migrate-to") && child == class || namesClass(child, class) {
 				return true
 			}
 		}
 	case []any:
-		return slices.ContainsFunc(x, namesReplicated)
+		return slices.ContainsFunc(x, func(child any) bool { return namesClass(child, class) })
 	}
 	return false
 }
