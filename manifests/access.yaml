@@ -136,7 +136,7 @@ rules:
   - {apiGroups: [atoll.dev], resources: [clusterversions/status], verbs: [patch]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, watch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}
-  - {apiGroups: [""], resources: [events], verbs: [create, patch, update]}
+  - {apiGroups: [""], resources: [events], verbs: [create, patch, update, list, watch]} # warnings travel with the logs
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

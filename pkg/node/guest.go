@@ -107,7 +107,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 	forwarder := nodemqtt.Add(g, nodemqtt.Config{
 		DataDir: n.cfg.DataDir, Settings: n.settings.Current, Leading: site.store.Leading, Peers: n.peers, Client: n.asKubelet, Health: &n.health, Log: n.log,
 	})
-	offerTelemetryHub := func(hub ship.Hub) { n.shipTelemetry(hub); forwarder.UseHub(hub) }
+	offerTelemetryHub := func(hub ship.Hub) { n.shipTelemetry(hub, site.store.Leading); forwarder.UseHub(hub) }
 	for _, guest := range n.guests {
 		parts, troubles, err := guest(Host{
 			DataDir: n.cfg.DataDir, NodeName: n.cfg.NodeName, SiteName: site.token.Site(), SiteToken: site.token.Original().Full(), DatastoreSocket: n.paths.DatastoreSocket,

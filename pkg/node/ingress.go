@@ -26,6 +26,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	// The proxy does not wait for the API: after a reboot it serves its stored routes.
 	proxy := supervisor.New(supervisor.Config{Dir: n.paths.Ingress, Binary: filepath.Join(n.bundle.Paths().Bin, supervisor.BinaryName)}, n.log)
 	g.Add(proxy, run.Needs(unpacked), run.Restartable())
+	n.overflows.Use(proxy.Overflows)
 	if server != nil {
 		server.shedConnections = proxy.Shed
 	}
@@ -57,6 +58,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	cfg.Sources = []source.Source{ingresses.New(ingresses.Config{Reader: cfg.Reader, Writer: cfg.Writer}), gateways}
 	c := controller.New(cfg, n.log)
 	n.trouble(c.Problems)
+	n.advise(c.Notes)
 	g.Add(c, run.Needs(site), run.Restartable())
 	return nil
 }

@@ -44,6 +44,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/node/internal/networks"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
+	"github.com/atollhq/atoll/pkg/node/internal/nodetelemetry"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/rekeying"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
@@ -90,7 +91,8 @@ type Node struct {
 	backups  atomic.Pointer[sitebackup.Service] // of a server, once it belongs to a site
 	subnet   func() netip.Prefix                // of addr, once that is known
 
-	shipTelemetry func(ship.Hub) // set by addTelemetry
+	shipTelemetry func(hub ship.Hub, leading func() (uint64, bool)) // set by addTelemetry
+	overflows     nodetelemetry.Overflows
 
 	disk   *unlock.Disk // nil without encryption
 	bundle *bundle.Bundle

@@ -8,6 +8,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/telemetry"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/collect"
+	"github.com/atollhq/atoll/pkg/internal/telemetry/events"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/node/internal/nodetelemetry"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -16,22 +17,31 @@ import (
 )
 
 // addTelemetry adds the node's collector, which waits for nothing, so that a node without quorum is measured too. It
-// sets n.shipTelemetry, which adds the shipper of a server with a hub.
+// sets n.shipTelemetry, which adds the shipper and the reader of warning events of a server with a hub.
 func (n *Node) addTelemetry(g *run.Group) {
+	host := collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now()}
 	collector := collect.New(collect.Config{
 		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods",
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,
-		Host: n.devices.WithMetrics(collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now()}.Metrics),
+		Host: n.overflows.WithMetrics(n.devices.WithMetrics(host.Metrics)),
 	})
 	// Notes, because a receiver that is down must not make every site of a fleet look degraded.
 	n.advise(collector.Problems, ifAny(n.telemetryWithoutHub))
 	g.Add(collector, run.Restartable())
 	spools := nodetelemetry.Spools{Local: collector, Peers: n.peers}
 	spools.Register()
-	n.shipTelemetry = func(hub ship.Hub) {
+	shipsLogs := nodetelemetry.AnyPodShipsLogs(n.informers.Core().V1().Pods())
+	n.shipTelemetry = func(hub ship.Hub, leading func() (uint64, bool)) {
 		shipper := ship.New(ship.Config{Hub: hub, Settings: n.telemetrySettings, Now: time.Now, Nodes: spools.Alive, Source: spools.Source})
 		n.advise(shipper.Problems)
 		g.Add(shipper, run.Restartable())
+		warnings := events.New(events.Config{Client: n.asController, Store: collector.StoreLogs, Wanted: func() bool {
+			_, on := n.telemetrySettings()
+			_, leads := leading()
+			return on && leads && shipsLogs()
+		}})
+		n.advise(warnings.Problems)
+		g.Add(warnings, run.Restartable())
 	}
 }
 

@@ -139,6 +139,9 @@ func (c *Collector) store(stream telemetry.Stream, plain []byte, items int, chec
 	defer c.mu.Unlock()
 	s, err := c.open(stream)
 	if err == nil {
+		if checkpoint == nil { // the position in the pods' logs must outlive a record that is not theirs
+			record.Checkpoint = s.Checkpoint()
+		}
 		before := s.Dropped().Full
 		if err = s.Append(record, limit); s.Dropped().Full > before {
 			c.report("full "+stream.String(), spoolFull(stream, s.Dropped().Full))
@@ -171,6 +174,11 @@ func (c *Collector) ReadLogs() {
 	if gaps > 0 {
 		c.report("gap", logGap())
 	}
+}
+
+// StoreLogs adds lines that come from no pod to the spool of logs.
+func (c *Collector) StoreLogs(logs []telemetry.Log) error {
+	return c.store(telemetry.PodLogs, telemetry.EncodeLogs(logs), telemetry.CountLines(logs), nil)
 }
 
 func (c *Collector) openLogs() error {

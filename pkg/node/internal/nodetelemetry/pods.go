@@ -3,6 +3,7 @@ package nodetelemetry
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -25,6 +26,16 @@ func Pods(pods coreinformers.PodInformer, nodeName string) func() ([]collect.Pod
 			}
 		}
 		return own, true
+	}
+}
+
+// AnyPodShipsLogs returns a function that reports whether a pod of the site has opted in to log shipping. Without such a
+// pod the hub may have no receiver for logs. Call AnyPodShipsLogs before the shared informers start.
+func AnyPodShipsLogs(pods coreinformers.PodInformer) func() bool {
+	lister := pods.Lister()
+	return func() bool {
+		all, _ := lister.List(labels.Everything()) // listers do not fail
+		return slices.ContainsFunc(all, func(pod *corev1.Pod) bool { return pod.Annotations[collect.AnnotationLogs] == "true" })
 	}
 }
 
