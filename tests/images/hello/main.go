@@ -13,6 +13,7 @@
 //	/write?path=P&data=D   writes a file and syncs it
 //	/sales?add=ITEM        records a sale in /data, or at $LEDGER; without an item lists them
 //	/burn?cpu=N&for=D      keeps N processors busy
+//	/work?for=D            the greeting, after waiting for one of $WORKERS workers (default 4) and holding it
 //	/alloc?mb=N&for=D      holds N MiB of memory, touched
 //	/sick, /well           what /healthz says
 //	/log?line=L            one more line of output
@@ -102,6 +103,7 @@ func (s *server) handler() http.Handler {
 	mux.HandleFunc("/write", write)
 	mux.HandleFunc("/sales", sales)
 	mux.HandleFunc("/burn", burn)
+	mux.HandleFunc("/work", workers(number(os.Getenv("WORKERS"), 4)))
 	mux.HandleFunc("/alloc", alloc)
 	mux.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { s.sick.Store(true) })
 	mux.HandleFunc("/well", func(http.ResponseWriter, *http.Request) { s.sick.Store(false) })

@@ -8,6 +8,7 @@
 //	tool cat FILE                       prints a file
 //	tool ls FOLDER                      prints names
 //	tool write FILE TEXT                writes a file and syncs it
+//	tool fill FILE MIB                  writes that many MiB and syncs them
 //	tool env [NAME]                     prints the environment
 //	tool id                             prints user, groups and capabilities
 //	tool fail [CODE]                    ends with an exit code
@@ -46,7 +47,7 @@ func main() {
 func run(name string, args []string) (string, error) {
 	commands := map[string]func([]string) (string, error){
 		"sleep": sleep, "get": get, "dns": dns, "tcp": tcp, "udp": udp, "cat": cat, "ls": ls, "write": write, "env": env, "id": id,
-		"fail": fail, "loop": loop,
+		"fail": fail, "loop": loop, "fill": fill,
 	}
 	command, ok := commands[name]
 	if !ok {
@@ -167,6 +168,14 @@ func write(args []string) (string, error) {
 	}
 	_, err = io.WriteString(f, arg(args, 1, ""))
 	return "", errors.Join(err, f.Sync(), f.Close())
+}
+
+func fill(args []string) (string, error) {
+	mib, err := strconv.Atoi(arg(args, 1, ""))
+	if err != nil {
+		return "", err
+	}
+	return write([]string{arg(args, 0, ""), strings.Repeat("x", mib<<20)})
 }
 
 func env(args []string) (string, error) {
