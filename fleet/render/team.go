@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // Change is a new commit of one owner in a fleet with teams.
@@ -24,6 +25,9 @@ type Change struct {
 	Had []string
 	// Rest renders the other owners' apps. Its Made must return their bundles of the newest release.
 	Rest Renderer
+	// TrialImages resolves the images of a team's apps that wait for a handover. Its decisions must not be recorded,
+	// because they would replace those for the platform's apps of the same names.
+	TrialImages Images
 }
 
 // RenderChange is Render for a fleet with teams. It checks and plans only the apps of the commit's owner, so that no
@@ -39,6 +43,9 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 	owned := func(app string) bool {
 		owner, exists := owners[app]
 		return exists && owner == c.Team || !exists && (c.Team == "" || slices.Contains(c.Had, app))
+	}
+	if findings := r.checkHandover(ctx, fleet, c, sites, previous); len(findings) > 0 {
+		return nil, findings
 	}
 	own, findings := r.Render(team.With(ctx, c.Team), fleet.Of(c.Team), sites, previous.only(owned))
 	if len(findings) > 0 {
@@ -65,8 +72,42 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 			own.Plan.Warnings = append(own.Plan.Warnings, text)
 		}
 	}
+	for _, app := range c.Had {
+		if c.Team == "" && owners[app] != "" {
+			own.Plan.Warnings = append(own.Plan.Warnings, describeHandover(app, owners[app], previous, all))
+		}
+	}
 	all.Plan = own.Plan
 	return all, nil
+}
+
+// checkHandover checks a team's copies of the platform's apps, as updates of what the sites run. No later check would:
+// the push that releases the copies is the platform's, which checks only the platform's apps.
+func (r *Renderer) checkHandover(ctx context.Context, fleet *repo.Fleet, c Change, sites []Site, previous Index) repo.Findings {
+	after := fleet.AfterHandover(c.Team)
+	if after == nil {
+		return nil
+	}
+	trial := *r
+	trial.Images = c.TrialImages
+	_, findings := trial.Render(team.With(ctx, c.Team), after, sites, previous.only(func(app string) bool {
+		return slices.ContainsFunc(after.Apps, func(a *repo.App) bool { return a.Name == app })
+	}))
+	return findings
+}
+
+// describeHandover makes up for the platform's plan, which lists no team's app.
+func describeHandover(app, to string, previous Index, now *Result) string {
+	text, losing := "app "+app+" passes to team "+to+", whose copy replaces the platform's", 0
+	for site, apps := range previous.Sites {
+		if _, had := apps[app]; had && !slices.ContainsFunc(now.Sites[site], func(a AppAt) bool { return a.App == app }) {
+			losing++
+		}
+	}
+	if losing > 0 {
+		text += "; the app is removed from " + prose.Count(losing, "site") + " that the team's copy does not target"
+	}
+	return text
 }
 
 // only returns the index with some of the apps.

@@ -29,7 +29,8 @@ type Team struct {
 	Sites    labels.Selector
 	Line     int
 
-	own *Fleet // the team's repository; nil until the team has pushed
+	own     *Fleet // the team's repository; nil until the team has pushed
+	waiting []*App // apps of own that are not released while the platform has a copy
 }
 
 // Team returns a team by name, or nil.
@@ -158,16 +159,35 @@ func (r teamReader) readHost(t *Team, item value) {
 	r.hosts[host], t.Spec.Hosts = t.Name, append(t.Spec.Hosts, host)
 }
 
+// quotaNames are the names that a ResourceQuota takes, besides those with a slash and those of huge pages.
+var quotaNames = []string{
+	"requests.cpu", "requests.memory", "requests.storage", "requests.ephemeral-storage",
+	"limits.cpu", "limits.memory", "limits.ephemeral-storage", "cpu", "memory", "ephemeral-storage",
+	"pods", "services", "services.loadbalancers", "services.nodeports", "persistentvolumeclaims",
+	"configmaps", "secrets", "replicationcontrollers", "resourcequotas",
+}
+
+// readQuota leaves out the wrong entries, so that the check of the generated ResourceQuota does not report them again.
 func readQuota(v value) (quota map[string]string) {
 	each(v.fields(), func(name string, f value) {
 		text := f.labelValue() // pods: 10 needs no quotes
-		if amount, err := resource.ParseQuantity(text); err != nil || amount.Sign() < 0 {
+		amount, err := resource.ParseQuantity(text)
+		inBytes := strings.HasSuffix(name, "memory") || strings.HasSuffix(name, "storage")
+		switch {
+		case !slices.Contains(quotaNames, name) && !strings.Contains(name, "/") && !strings.Contains(name, "hugepages-"):
+			f.finding("a ResourceQuota has no such resource", "%s",
+				didYouMean(name, quotaNames, "use a name such as requests.cpu, limits.memory, requests.storage or pods"))
+		case err != nil || amount.Sign() < 0:
 			f.finding(fmt.Sprintf("%q is not an amount", text), "write it as in a ResourceQuota: 2, 500m or 2Gi")
+		case inBytes && amount.Sign() > 0 && amount.CmpInt64(1e6) < 0:
+			f.finding(fmt.Sprintf("%q is less than a megabyte: a plain number counts bytes, and m thousandths of a byte", text),
+				"write a unit, as in 512Mi or 2Gi")
+		default:
+			if quota == nil {
+				quota = map[string]string{}
+			}
+			quota[name] = text
 		}
-		if quota == nil {
-			quota = map[string]string{}
-		}
-		quota[name] = text
 	})
 	return quota
 }

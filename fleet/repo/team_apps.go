@@ -68,6 +68,19 @@ func (f *Fleet) Of(owner string) *Fleet {
 	return &part
 }
 
+// AfterHandover is Of as it will be once the platform has removed its copies of a team's apps. It is nil if no app of
+// the team waits for that.
+func (f *Fleet) AfterHandover(owner string) *Fleet {
+	t := f.Team(owner)
+	if t == nil || len(t.waiting) == 0 {
+		return nil
+	}
+	part := f.Of(owner)
+	part.Apps = append(part.Apps, t.waiting...)
+	slices.SortFunc(part.Apps, func(a, b *App) int { return strings.Compare(a.Name, b.Name) })
+	return part
+}
+
 // inherit takes from the platform what a team's repository does not say.
 func (l *loader) inherit() {
 	l.defaults.guards, l.fleet.Strategy = l.platform.guards, l.platform.Strategy
@@ -152,9 +165,11 @@ func (f *Fleet) joinTeams() {
 		for _, a := range t.own.Apps {
 			if f.admit(a, byName[a.Name]) {
 				byName[a.Name] = a
-				a.checkBounds(platform)
-				a.DependsOn = slices.Compact(slices.Sorted(slices.Values(append(a.DependsOn, team.GuardApp(t.Name)))))
+			} else if !slices.Contains(t.waiting, a) {
+				continue
 			}
+			a.checkBounds(platform)
+			a.DependsOn = slices.Compact(slices.Sorted(slices.Values(append(a.DependsOn, team.GuardApp(t.Name)))))
 		}
 	}
 	f.Apps = slices.SortedFunc(maps.Values(byName), func(a, b *App) int { return strings.Compare(a.Name, b.Name) })
@@ -186,6 +201,7 @@ func (f *Fleet) admit(a, other *App) bool {
 	case other == nil:
 		return true
 	case other.Team == nil && other.Namespace == a.Namespace:
+		t.waiting = append(t.waiting, a)
 		t.own.Warnings = append(t.own.Warnings, Finding{File: a.File, Text: "is not released yet, because the platform has an app " + a.Name,
 			Try: "ask the platform to remove its copy; yours then takes over its objects"})
 	default:

@@ -169,7 +169,7 @@ func checkPod(t *api.Team, o *unstructured.Unstructured) []Problem {
 			pod.Spec.Volumes[i].EmptyDir = &corev1.EmptyDirVolumeSource{}
 		}
 	}
-	problems := checkLimits(t, path, pod.Spec.Containers)
+	problems := append(checkLimits(t, path, pod.Spec.Containers), checkQuota(t, path, pod.Spec.Containers)...)
 	detail := PodViolation(psa.LevelRestricted, &pod)
 	if detail == "" || open(detail) {
 		return problems
@@ -190,6 +190,27 @@ func checkLimits(t *api.Team, pod []string, containers []corev1.Container) (prob
 				path := slices.Concat(pod, []string{"spec", "containers", strconv.Itoa(i), "resources", "requests", string(name)})
 				problems = append(problems, Problem{path, "exceeds " + limit.String() + ", the limit of a container that states none under the team's quota",
 					"set resources.limits." + string(name)})
+			}
+		}
+	}
+	return problems
+}
+
+// checkQuota finds the containers that alone exceed the quota. A site would accept the workload, and never start a pod.
+func checkQuota(t *api.Team, pod []string, containers []corev1.Container) (problems []Problem) {
+	hard, _ := quota(t) // Guard reports a malformed quota
+	for i, c := range containers {
+		for _, key := range slices.Sorted(maps.Keys(hard)) {
+			resource, isLimit := strings.CutPrefix(string(key), "limits.")
+			name := corev1.ResourceName(strings.TrimPrefix(resource, "requests."))
+			field, amount := "limits", c.Resources.Limits[name] // a limit is also the default of the request
+			if request, ok := c.Resources.Requests[name]; ok && !isLimit {
+				field, amount = "requests", request
+			}
+			if most := hard[key]; amount.Cmp(most) > 0 {
+				path := slices.Concat(pod, []string{"spec", "containers", strconv.Itoa(i), "resources", field, string(name)})
+				problems = append(problems, Problem{path, fmt.Sprintf("exceeds the quota of team %s (%s: %s)", t.Name, key, &most),
+					"ask for less, or ask the platform team for a larger quota"})
 			}
 		}
 	}

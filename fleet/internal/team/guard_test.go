@@ -43,11 +43,19 @@ func TestGuardDependsOnBoundsOnly(t *testing.T) {
 
 func TestCheckNamesKeysAndLeavesVariablesToTheSite(t *testing.T) {
 	const service, ingress = "apiVersion: v1\nkind: Service\n", "apiVersion: networking.k8s.io/v1\nkind: Ingress\n"
+	pod := func(resources string) string {
+		return "apiVersion: v1\nkind: Pod\nspec: {containers: [{name: a, resources: " + resources + ", securityContext: {runAsNonRoot: true, " +
+			"allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}}]}"
+	}
 	for text, want := range map[string]string{
+		pod("{limits: {memory: 4Gi}}"):                                            "spec.containers.0.resources.limits.memory",
+		pod("{requests: {cpu: 2}}"):                                               "spec.containers.0.resources.requests.cpu",
+		pod("{limits: {cpu: 2}}"):                                                 "spec.containers.0.resources.limits.cpu",
+		pod("{requests: {cpu: 1}, limits: {cpu: 2, memory: 2Gi}}"):                "",
 		service + "spec: {type: LoadBalancer, ports: [{port: 8443}, {port: 80}]}": "spec.ports.1.port",
 		service + `spec: {type: LoadBalancer, ports: [{port: "${port}"}]}`:        "",
 		ingress + `spec: {rules: [{host: "${site}.example"}, {host: a.example}]}`: "spec.rules.1.host",
-		ingress + "spec: {}": "spec.rules",
+		ingress + "spec: {}":                                                      "spec.rules",
 	} {
 		o := &unstructured.Unstructured{}
 		if err := yaml.Unmarshal([]byte(text), &o.Object); err != nil {

@@ -39,7 +39,7 @@ func (w *world) pushAs(owner string) error {
 	fleet, findings := repo.Load(w.files)
 	checktest.NoError(w.t, findings.Err())
 	draft, made := w.service.Draft(w.release()), w.made[w.release()]
-	change := render.Change{Team: owner, Rest: render.Renderer{
+	change := render.Change{Team: owner, TrialImages: w.service.Draft(w.release()), Rest: render.Renderer{
 		Accepted: true, Images: draft, Made: func(app, key string) ([]byte, error) { return w.bundles[made[app+key]], nil },
 	}}
 	result, findings := (&render.Renderer{Images: draft}).RenderChange(w.t.Context(), fleet, change, w.sites, render.Index{})
@@ -89,6 +89,20 @@ func TestATeamsPushTakesOnlyItsOwnImages(t *testing.T) {
 	if sent := w.requests.Load() - before; sent > 0 || strings.Contains(w.text("north", "menu"), "sha256:") {
 		t.Errorf("a team without the upstream caused %d requests, and got %s", sent, w.text("north", "menu"))
 	}
+	w.reproducible()
+}
+
+func TestACopyThatWaitsForAHandoverChangesNoDigest(t *testing.T) {
+	w := newTeamWorld(t)
+	private := w.image(w.hub, "till", "1", "amd64", "private")
+	w.image(w.hub, "loyalty/till", "1", "amd64", "own")
+	w.app("till", "namespace: loyalty", "hub.test/till:1")
+	checktest.NoError(t, w.pushAs(""))
+	w.teamApp("loyalty", "till", "", "hub.test/till:1")
+	contains(t, fmt.Sprint(w.pushAs("loyalty")), "only below loyalty/")
+	w.teamApp("loyalty", "till", "", "hub.test/loyalty/till:1")
+	checktest.NoError(t, w.pushAs("loyalty"))
+	contains(t, w.text("north", "till"), "@"+private.Digest.String())
 	w.reproducible()
 }
 

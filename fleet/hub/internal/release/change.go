@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -125,6 +126,9 @@ func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, ow
 	as := render.Change{Team: c.team, Rest: render.Renderer{
 		Accepted: true, Apart: own.Apart, Archives: own.Archives, Remote: own.Remote, Cohorts: own.Cohorts, Images: own.Images,
 	}}
+	if images, ok := own.Images.(*pins.Draft); ok {
+		as.TrialImages = images.Draft(c.baseName())
+	}
 	unchanged := map[string]bool{} // apps
 	if c.base != nil {
 		for _, had := range c.base.Spec.Apps {
