@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -113,9 +114,14 @@ func describeHandover(app, to string, previous Index, now *Result) string {
 // only returns the index with some of the apps.
 func (i Index) only(keep func(app string) bool) Index {
 	sites := make(map[string]map[string]wire.Digest, len(i.Sites))
+	filtered := map[uintptr]map[string]wire.Digest{} // sites with equal apps share one map
 	for site, apps := range i.Sites {
-		sites[site] = maps.Clone(apps)
-		maps.DeleteFunc(sites[site], func(app string, _ wire.Digest) bool { return !keep(app) })
+		id := reflect.ValueOf(apps).Pointer()
+		if filtered[id] == nil {
+			filtered[id] = maps.Clone(apps)
+			maps.DeleteFunc(filtered[id], func(app string, _ wire.Digest) bool { return !keep(app) })
+		}
+		sites[site] = filtered[id]
 	}
 	i.Sites = sites
 	return i

@@ -64,8 +64,11 @@ func (r *Rollout) Assesses(app string) bool {
 // busy reports whether a site is still applying an older release's version of one of the rollout's apps.
 func (r *Rollout) busy(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool {
+		if !r.Assesses(a.App) { // nearly all apps, so this comes before the search
+			return false
+		}
 		i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App })
-		if !r.Assesses(a.App) || s.Unfit[a.App] != "" || keptBack(s, a.App) || i >= 0 && s.States[i].Wait != "" && s.States[i].Wait != wire.WaitStaging {
+		if s.Unfit[a.App] != "" || keptBack(s, a.App) || i >= 0 && s.States[i].Wait != "" && s.States[i].Wait != wire.WaitStaging {
 			return false
 		}
 		if i < 0 {

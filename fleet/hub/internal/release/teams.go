@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -111,6 +110,10 @@ func (p *Publisher) writeTeams(ctx context.Context, rel *api.Release, fleet *rep
 			errs = append(errs, p.cfg.Objects.Resource(teamsResource).Delete(ctx, t.Name, metav1.DeleteOptions{}))
 		}
 	}
+	sources, err := kinds.List[api.Source](ctx, p.cfg.Objects, metav1.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("list the sources: %w", err)
+	}
 	for _, t := range fleet.Teams {
 		var status api.TeamStatus
 		for _, app := range fleet.Apps {
@@ -122,7 +125,7 @@ func (p *Publisher) writeTeams(ctx context.Context, rel *api.Release, fleet *rep
 			errs = append(errs, p.writeTeam(ctx, t, status, was))
 		}
 		if p.cfg.Regions.Own == "" {
-			errs = append(errs, p.writeTeamSource(ctx, t.Name, rel))
+			errs = append(errs, p.writeTeamSource(ctx, t.Name, sources, rel))
 		}
 	}
 	err = errors.Join(errs...)
@@ -156,18 +159,14 @@ type teamSourceStatus struct {
 
 // writeTeamSource leaves the status alone while the team's commit stays the same, so that it names the release that the
 // team's push made, and a failure stays visible.
-func (p *Publisher) writeTeamSource(ctx context.Context, name string, rel *api.Release) error {
-	src, err := p.cfg.Objects.Source(ctx, name)
-	if apierrors.IsNotFound(err) {
-		src = &api.Source{
-			TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Source"},
-			ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: api.SourceSpec{Type: "Hosted"},
-		}
-		if err = p.cfg.Repositories.EnsureRepository(name); err == nil {
-			err = p.cfg.Objects.Create(ctx, objects.Sources, src)
-		}
+func (p *Publisher) writeTeamSource(ctx context.Context, name string, sources []api.Source, rel *api.Release) error {
+	src := &api.Source{
+		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Source"},
+		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: api.SourceSpec{Type: "Hosted"},
 	}
-	if err != nil {
+	if i := slices.IndexFunc(sources, func(s api.Source) bool { return s.Name == name }); i >= 0 {
+		src = &sources[i]
+	} else if err := errors.Join(p.cfg.Repositories.EnsureRepository(name), p.cfg.Objects.Create(ctx, objects.Sources, src)); err != nil {
 		return fmt.Errorf("create the source of team %s: %w", name, err)
 	}
 	status := teamSourceStatus{State: "Ready", Commit: p.released(name)}
