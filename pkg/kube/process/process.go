@@ -123,11 +123,13 @@ func (h *handler) level(l slog.Level) slog.Level {
 }
 
 func (h *handler) Enabled(ctx context.Context, l slog.Level) bool {
-	return h.inner.Enabled(ctx, h.level(l))
+	return l >= slog.LevelError || h.inner.Enabled(ctx, h.level(l)) // only Handle sees whether the message is a last one
 }
 
 func (h *handler) Handle(ctx context.Context, r slog.Record) error {
-	r.Level = h.level(r.Level)
+	if !lastWords(r) {
+		r.Level = h.level(r.Level)
+	}
 	if !h.inner.Enabled(ctx, r.Level) {
 		return nil
 	}
