@@ -207,7 +207,7 @@ func TestShopTeams(t *testing.T) {
 	s.awaitRollout(points("third", selectsNothing), "halted", hasState(api.RolloutHalted))
 	s.awaitShown(shopName, `points +rolledBack .*could not trade after this release`)
 	s.awaitPage("loyalty", "first")
-	s.awaitTrading(shopName)
+	s.awaitShown(shopName, "Verdict: can trade")
 	if outages := s.sales.outages(opened); len(outages) > 0 {
 		t.Errorf("the till had no sales for %v", outages)
 	}
