@@ -29,7 +29,7 @@ type stickNode struct {
 
 // TestMediaToConnected has several steps in one machine, because an emulated installation takes so long.
 func TestMediaToConnected(t *testing.T) {
-	tier.Soak(t, 60*time.Minute, tier.VM)
+	tier.Soak(t, 40*time.Minute, tier.VM)
 	fillMediaCache(t)
 	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 1, Images: []string{}})
 	n := &stickNode{hub: hubInLab(t, l)}
