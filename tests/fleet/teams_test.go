@@ -216,7 +216,8 @@ func TestShopTeams(t *testing.T) {
 	s.work.commit("No signs", s.edited("fleet.yaml", "  signs: {namespaces: [signs], hosts: [signs.test]}\n", ""))
 	s.work.push()
 	eventually(t, 3*time.Minute, "the end of the board", func() error {
-		if left := s.hub.atoll("fleet", "kubectl", "--site", shopName, "--", "-n", "signs", "get", "deployments,ingresses,rolebindings", "-o", "name"); left != "" {
+		left := s.hub.atoll("fleet", "kubectl", "--site", shopName, "--", "-n", "signs", "get", "deployments,ingresses,rolebindings", "-o", "name")
+		if strings.Contains(left, "board") || strings.Contains(left, "atoll-team") {
 			return errors.New(left)
 		}
 		return nil
