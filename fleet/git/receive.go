@@ -421,6 +421,9 @@ func (q *quarantine) remove() { _ = os.RemoveAll(q.dir) } // at the next start a
 // release moves the pack into the folder of accepted ones. The index comes first: go-git looks for packs and fails when one has no index,
 // git looks for indexes and passes over those without a pack.
 func (q *quarantine) release(to string) error {
+	if err := os.MkdirAll(to, 0o700); err != nil { // a backup of an empty repository has no such directory
+		return err
+	}
 	from := filepath.Join(q.dir, "objects", "pack")
 	for _, ext := range []string{".idx", ".pack"} {
 		names, err := filepath.Glob(filepath.Join(from, "pack-*"+ext))
