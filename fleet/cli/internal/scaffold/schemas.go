@@ -24,7 +24,19 @@ func fleetSchema() schema {
 		"strategy": strategy(),
 		"windows":  mapOf("When sites may activate a release, in each site's own time zone.", windowRule("A window.", "from", "to")),
 		"freezes":  mapOf("When sites may not activate a release, even inside a window.", windowRule("A freeze.")),
+		"teams":    mapOf("Teams that push their own apps to /git/TEAM, with limited rights.", team()),
 	}, "fleet")
+}
+
+func team() schema {
+	return object("What a team may do.", properties{
+		"namespaces": list("Namespaces that belong to this team alone.", name("")),
+		"sites":      selector(),
+		"quota":      mapOf("The ResourceQuota of each namespace, such as limits.memory: 2Gi.", typed("", "string", "number")),
+		"hosts":      list("Names that the team's Ingresses and routes may serve. *.example.com allows all names below.", text("")),
+		"ports":      list("Ports that the team's Services may publish.", integer("", 1, 65535)),
+		"variables":  list("Variables of sites and groups that the team's apps may read.", text("")),
+	}, "namespaces")
 }
 
 func windowRule(description string, required ...string) schema {
