@@ -13,7 +13,7 @@ import (
 // downloadBudgetBytes is what a shop behind a slow line can be asked to fetch.
 const downloadBudgetBytes = 64 << 20
 
-// TestDownload looks at what `make dist` made, and at what scripts/test packs faster and a little larger for this test. That for this machine is unpacked as the
+// TestDownload looks at what `make dist` made, and at what scripts/test packs for this test. That for this machine is unpacked as the
 // installer does it, and run.
 func TestDownload(t *testing.T) {
 	var paths []string
