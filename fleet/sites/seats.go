@@ -164,8 +164,11 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 			continue
 		}
 		state := AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused}
-		state.StoppedTrade, state.TradeRollback = blame.InStatus(a.Text)
-		if state.Metrics = a.Metrics(); state.Metrics == wire.MetricsPending {
+		if a.Text != "" { // a healthy app has none, and this runs for every app of every site, several times in a release
+			state.StoppedTrade, state.TradeRollback = blame.InStatus(a.Text)
+			state.Metrics = a.Metrics()
+		}
+		if state.Metrics == wire.MetricsPending {
 			state.Measuring = time.Unix(reported.since, 0).UTC()
 		}
 		if seat.Trade != nil {

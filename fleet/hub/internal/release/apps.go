@@ -9,11 +9,11 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -51,22 +51,23 @@ func (p *Publisher) ensureApps(ctx context.Context) error {
 // writeApps updates the App and Team objects and the sources' status to a release.
 func (p *Publisher) writeApps(ctx context.Context, rel *api.Release, fleet *repo.Fleet) error {
 	errs := []error{p.writeTeams(ctx, rel, fleet)}
-	released := map[string]bool{}
-	for i, app := range fleet.Apps {
-		released[app.Name] = true
-		errs = append(errs, p.writeApp(ctx, app, appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}))
-	}
-	apps := p.cfg.Objects.Resource(objects.Apps)
-	existing, err := apps.List(ctx, metav1.ListOptions{})
+	existing, err := kinds.List[api.App](ctx, p.cfg.Objects, metav1.ListOptions{})
 	if err != nil {
 		return errors.Join(append(errs, err)...)
 	}
-	for i := range existing.Items {
-		o := &existing.Items[i]
-		if from, _, _ := unstructured.NestedString(o.Object, "spec", "source"); from != sourceOf(o.GetLabels()[api.LabelTeam]) || released[o.GetName()] {
+	stored := map[string]*api.App{}
+	for i := range existing {
+		stored[existing[i].Name] = &existing[i]
+	}
+	for i, app := range fleet.Apps {
+		errs = append(errs, p.writeApp(ctx, app, stored[app.Name], appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}))
+		delete(stored, app.Name)
+	}
+	for name, o := range stored {
+		if o.Spec.Source != sourceOf(o.Labels[api.LabelTeam]) {
 			continue
 		}
-		if err := apps.Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := p.cfg.Objects.Resource(objects.Apps).Delete(ctx, name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			errs = append(errs, err)
 		}
 	}
@@ -78,19 +79,22 @@ func (p *Publisher) writeApps(ctx context.Context, rel *api.Release, fleet *repo
 	return nil
 }
 
-func (p *Publisher) writeApp(ctx context.Context, app *repo.App, status appStatus) error {
+// writeApp leaves the spec alone if was, which may be nil, has it already.
+func (p *Publisher) writeApp(ctx context.Context, app *repo.App, was *api.App, status appStatus) error {
 	spec := appSpec(app)
 	spec.Source = sourceOf(app.TeamName())
-	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&spec)
-	if err != nil {
-		return err
-	}
-	object := objects.New(api.GroupVersion.String(), "App", app.Name, map[string]any{"spec": fields})
-	if app.Team != nil {
-		object.SetLabels(map[string]string{api.LabelTeam: app.Team.Name})
-	}
-	if err := p.cfg.Objects.Apply(ctx, objects.Apps, object); err != nil {
-		return err
+	if was == nil || was.Labels[api.LabelTeam] != app.TeamName() || !objects.SameJSON(was.Spec, spec) {
+		fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&spec)
+		if err != nil {
+			return err
+		}
+		object := objects.New(api.GroupVersion.String(), "App", app.Name, map[string]any{"spec": fields})
+		if app.Team != nil {
+			object.SetLabels(map[string]string{api.LabelTeam: app.Team.Name})
+		}
+		if err := p.cfg.Objects.Apply(ctx, objects.Apps, object); err != nil {
+			return err
+		}
 	}
 	return p.cfg.Objects.ApplyStatus(ctx, objects.Apps, app.Name, writer, status)
 }
