@@ -109,9 +109,9 @@ func (w *composer) tree(c Composition) (plumbing.Hash, error) {
 		}
 		grafts = append(grafts, object.TreeEntry{Name: name, Mode: filemode.Regular, Hash: hash})
 	}
-	folder, err := w.directory(grafts)
+	grafted, err := w.directory(grafts)
 	if err != nil {
-		return folder, err
+		return grafted, err
 	}
 	objects, root, err := w.find(c.Root)
 	if err != nil {
@@ -123,7 +123,7 @@ func (w *composer) tree(c Composition) (plumbing.Hash, error) {
 			return plumbing.ZeroHash, err
 		}
 	}
-	return w.directory(append(entries, object.TreeEntry{Name: GraftFolder, Mode: filemode.Dir, Hash: folder}))
+	return w.directory(append(entries, object.TreeEntry{Name: GraftFolder, Mode: filemode.Dir, Hash: grafted}))
 }
 
 func (w *composer) find(at Subtree) (storer.EncodedObjectStorer, *object.Tree, error) {

@@ -177,7 +177,7 @@ func TestTeamsReleaseFromTheirOwnRepositories(t *testing.T) {
 		t.Errorf("a team reads the composed commits:\n%s", out)
 	}
 
-	// The platform removes what a team depends on. The team is told, and cannot refuse that.
+	// The platform removes what a team depends on. The push warns of that, and succeeds.
 	f.platform.commit("no till", map[string]string{"till/app.yaml": "", "till/config.yaml": "", "fleet.yaml": strings.Replace(f.fleetFile(""), ", cardKey: not-for-teams", "", 1)})
 	if out := f.platform.git("push", "hub", "main"); !strings.Contains(out, "app points stays as it is on 3 sites") {
 		t.Errorf("the platform's push:\n%s", out)

@@ -1,6 +1,6 @@
 // Package teamapi opens the hub's Kubernetes API to users who have only TeamGrants.
 //
-// RBAC cannot limit a list by label, and kubectl sends no selector unless it is told to. So this handler stands before
+// RBAC cannot limit a list by label, and kubectl sends no selector by default. So this handler stands before
 // the API server: it selects the team's objects, filters the answer, and marks the request as limited. Package access
 // refuses such a user's request without that mark, so a path that this handler does not understand stays closed.
 package teamapi
