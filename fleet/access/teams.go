@@ -126,6 +126,9 @@ func (s Scope) TeamRole(team string) Role {
 	return None
 }
 
+// InTeam reports whether a TeamGrant gives the user any role in a team.
+func (s Scope) InTeam(team string) bool { return s.TeamRole(team) > None }
+
 // TeamOnly reports whether the user has TeamGrants and no ordinary Grant. RBAC gives such a user nothing.
 func (s Scope) TeamOnly() bool { return s.teamOnly }
 
@@ -140,9 +143,17 @@ func (s Scope) TeamsAt(site labels.Set) []*api.Team {
 	return teams
 }
 
+// AppsAt returns the apps of TeamsAt.
+func (s Scope) AppsAt(site labels.Set) (apps []string) {
+	for _, team := range s.TeamsAt(site) {
+		apps = append(apps, team.Status.Apps...)
+	}
+	return apps
+}
+
 // SeesTeam reports whether the user may read the Apps, Rollouts and Releases of a team. The platform's have the team "".
 // Any ordinary grant shows all of them.
-func (s Scope) SeesTeam(team string) bool { return !s.teamOnly || s.TeamRole(team) > None }
+func (s Scope) SeesTeam(team string) bool { return !s.teamOnly || s.InTeam(team) }
 
 // TeamView reports whether the user is in a team and has no other right to view a site with such labels.
 func (s Scope) TeamView(site labels.Set) bool { return len(s.teams) > 0 && !s.Allows(View, site) }

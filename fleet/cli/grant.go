@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -26,11 +27,30 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 	)
 }
 
+// granterOf checks the flags, and returns the function that stores their grant. The function is nil without a role.
+func granterOf(c *cli.Context, s Streams, to api.Subject) (func(*hubclient.Client) (made string, err error), error) {
+	if c.IsSet("team") {
+		g, err := teamGrantOf(c, to.Kind, to.Name)
+		return func(h *hubclient.Client) (string, error) {
+			if err := checkTeam(c.Context, h, g.Spec.Team); err != nil { // most likely a typing error
+				return "", err
+			}
+			made := fmt.Sprintf("grant %s made; RBAC roles no longer apply to this %s, only grants do", g.Name, strings.ToLower(to.Kind))
+			return made, hubclient.ApplyGrant(c.Context, h, g.Name, g)
+		}, err
+	}
+	g, err := grantOf(c, to.Kind, to.Name)
+	if g == nil {
+		return nil, err
+	}
+	return func(h *hubclient.Client) (string, error) {
+		newSelectorCheck(c.Context, h, s.Err).warn("grant "+g.Name, g.Spec.Selector)
+		return "grant " + g.Name + " made", hubclient.ApplyGrant(c.Context, h, g.Name, g)
+	}, err
+}
+
 // grantOf builds a grant from the flags, or returns nil when no role is given.
 func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
-	if c.IsSet("team") {
-		return nil, nil // see teamGrantOf
-	}
 	role, sites := c.String("role"), strings.TrimSpace(c.String("sites"))
 	if c.IsSet("sites") && sites == "" { // as by a variable of a script that is not set
 		return nil, argument.Wrong(remedy.Wrap(errors.New("--sites is empty"), "name labels, such as region=south, or leave it out for all sites"))
@@ -91,33 +111,22 @@ func userGrant(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			g, err := grantOf(c, subject.Kind, subject.Name)
+			grant, err := granterOf(c, s, subject)
 			if err != nil {
 				return err
 			}
-			ofTeam, err := teamGrantOf(c, subject.Kind, subject.Name)
-			if err != nil {
-				return err
-			}
-			if g == nil && ofTeam == nil {
+			if grant == nil {
 				return argument.Wrong(remedy.Wrap(errors.New("no role is named"), "atoll fleet user grant NAME --role viewer --sites region=south"))
 			}
 			h, err := connectHub(c)
 			if err != nil {
 				return err
 			}
-			if ofTeam != nil {
-				if err = applyTeamGrant(c.Context, h, ofTeam); err == nil {
-					fmt.Fprintf(s.Err, "grant %s made; RBAC roles no longer apply to this %s, only grants do\n", ofTeam.Name, strings.ToLower(subject.Kind))
-				}
-				return err
+			made, err := grant(h)
+			if err == nil {
+				fmt.Fprintln(s.Err, made)
 			}
-			if err := h.ApplyGrant(c.Context, g); err != nil {
-				return err
-			}
-			fmt.Fprintf(s.Err, "grant %s made\n", g.Name)
-			newSelectorCheck(c.Context, h, s.Err).warn("grant "+g.Name, g.Spec.Selector)
-			return nil
+			return err
 		},
 	}
 }

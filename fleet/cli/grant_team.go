@@ -18,13 +18,11 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// teamGrantOf builds a team grant from the flags, or returns nil without --team.
+// teamGrantOf builds a team grant from the flags.
 func teamGrantOf(c *cli.Context, kind, name string) (*api.TeamGrant, error) {
 	team, role := strings.TrimSpace(c.String("team")), c.String("role")
 	wrong := func(problem, try string) error { return argument.Wrong(remedy.Wrap(errors.New(problem), "%s", try)) }
 	switch {
-	case !c.IsSet("team"):
-		return nil, nil
 	case team == "": // an unset variable in a script must not make a grant for the whole fleet
 		return nil, wrong("--team is empty", "name a team of fleet.yaml")
 	case c.IsSet("sites"):
@@ -41,14 +39,6 @@ func teamGrantOf(c *cli.Context, kind, name string) (*api.TeamGrant, error) {
 		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("%s-%x", grantName(kind, name, team), sum[:3])},
 		Spec:       api.TeamGrantSpec{Subjects: []api.Subject{{Kind: kind, Name: name}}, Team: team, Role: role},
 	}, nil
-}
-
-// applyTeamGrant refuses a team that fleet.yaml does not declare, which is most likely a typing error.
-func applyTeamGrant(ctx context.Context, h *hubclient.Client, g *api.TeamGrant) error {
-	if err := checkTeam(ctx, h, g.Spec.Team); err != nil {
-		return err
-	}
-	return h.ApplyTeamGrant(ctx, g)
 }
 
 func checkTeam(ctx context.Context, h *hubclient.Client, team string) error {

@@ -145,11 +145,7 @@ func fleetUser(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					grant, err := grantOf(c, "User", name)
-					if err != nil {
-						return err
-					}
-					ofTeam, err := teamGrantOf(c, "User", name)
+					grant, err := granterOf(c, s, api.Subject{Kind: "User", Name: name})
 					if err != nil {
 						return err
 					}
@@ -157,16 +153,10 @@ func fleetUser(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					if ofTeam != nil {
-						if err := applyTeamGrant(c.Context, h, ofTeam); err != nil {
-							return err
-						}
-					}
 					if grant != nil { // first: nobody is to be there without the bounds
-						if err := h.ApplyGrant(c.Context, grant); err != nil {
+						if _, err := grant(h); err != nil {
 							return err
 						}
-						newSelectorCheck(c.Context, h, s.Err).warn("grant "+grant.Name, grant.Spec.Selector)
 					}
 					request := hubapi.NewUserToken{User: name, Groups: c.StringSlice("group"), Note: c.String("note"), For: c.Duration("expires")}
 					made, err := h.CreateUserToken(c.Context, request)

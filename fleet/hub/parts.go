@@ -326,7 +326,7 @@ func (h *Hub) routes(mux *http.ServeMux) {
 	summary := &status.Server{
 		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status, Parent: p.region.Status, Images: p.siteImages,
 		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
-		Cached: p.dashboard,
+		Apps: p.dashboard.Apps,
 	}
 	summary.Routes(mux, p.forward.ToLeader)
 	mux.Handle("GET /v1/fleet/why", p.forward.ToLeader(p.why.Handler(p.gate)))

@@ -164,7 +164,12 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 			{"?watch=true&timeoutSeconds=1&pretty=true", ""}, {"?watch=true&timeoutSeconds=1", table},
 		} {
 			code, body := lea.get(fleetPath+resource+form.query, "Accept", form.accept)
-			if checkNothingForeign(t, resource+form.query, body); code != http.StatusOK || !strings.Contains(body, "loyalty") {
+			checkNothingForeign(t, resource+form.query, body)
+			if strings.Contains(form.query, "watch") && resource != "apps" && resource != "rollouts" {
+				if code != http.StatusForbidden {
+					t.Errorf("%s%s: %d %.300s", resource, form.query, code, body)
+				}
+			} else if code != http.StatusOK || !strings.Contains(body, "loyalty") && !strings.Contains(body, "points") {
 				t.Errorf("%s%s: %d %.300s", resource, form.query, code, body)
 			}
 		}
@@ -174,6 +179,12 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 		_, unknown := lea.get(fleetPath + resource + "/imaginary")
 		if code, body := lea.get(fleetPath + other); code != http.StatusNotFound || body != strings.ReplaceAll(unknown, "imaginary", name) {
 			t.Errorf("%s: %d %s", other, code, body)
+		}
+	}
+	for _, token := range []string{"wrong", teamMember(t, "reads-sam", "viewer", "", "hushsigns").token.Token} {
+		code, body, _ := lea.ask(http.MethodGet, fleetPath+"releases", nil, "Authorization", "Bearer "+token, "Impersonate-User", "reads-lea")
+		if code != http.StatusUnauthorized && code != http.StatusForbidden {
+			t.Errorf("a request in another user's name: %d %.300s", code, body)
 		}
 	}
 	const sitesPath = "/apis/inventory.atoll.dev/v1alpha1/sites"
@@ -203,12 +214,12 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 	lea.await("/sites/"+ownSite+"/k8s/api", "upgrade the site")
 
 	// A watch brings the team's changes, and ends with the grant.
-	watch := bufio.NewReader(ask(t, lea.token.Token, http.MethodGet, fleetPath+"releases?watch=true", nil).Body)
+	watch := bufio.NewReader(ask(t, lea.token.Token, http.MethodGet, fleetPath+"rollouts?watch=true", nil).Body)
 	f.platform.commit("hush again", map[string]string{"till/a.yaml": keptMap("till", "again")})
 	f.platform.release()
 	f.own.commit("more points", map[string]string{"points/a.yaml": teamMap("points", "3")})
-	f.own.release()
-	for line, err := "", error(nil); !strings.Contains(line, "more points"); {
+	next := f.own.release()
+	for line, err := "", error(nil); !strings.Contains(line, next+"-points"); {
 		line, err = watch.ReadString('\n')
 		checktest.NoError(t, err)
 		checkNothingForeign(t, "a watch", line)
@@ -245,7 +256,7 @@ func TestATeamSteersItsOwnRollouts(t *testing.T) {
 	lea.await("/ui/api/board", `"steps":["hold","undo"]`)
 
 	patch(vic, name, `{"spec":{"hold":true}}`, "forbidden")
-	patch(lea, release, `{"spec":{"hold":true}}`, "your grants are for a team's own")
+	patch(lea, release, `{"spec":{"hold":true}}`, "not found")
 	patch(lea, f.first+"-points", `{"spec":{"hold":true}}`, "has taken over")
 	patch(lea, name, `{"spec":{"promote":1}}`, "has an approval or a bake time")
 	patch(lea, name, `{"spec":{"promote":2}}`, "only the current wave")

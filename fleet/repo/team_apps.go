@@ -19,8 +19,11 @@ import (
 // TeamsFolder holds a directory for each team in the commits that the hub composes.
 const TeamsFolder = ".teams"
 
-// TeamFiles returns the repository of a team in a composed commit, or nil if the commit has none.
+// TeamFiles returns the repository of a team in a composed commit, or nil if the commit is nil or has none.
 func TeamFiles(composed fs.FS, name string) fs.FS {
+	if composed == nil {
+		return nil
+	}
 	dir := TeamsFolder + "/" + name
 	if info, err := fs.Stat(composed, dir); err != nil || !info.IsDir() {
 		return nil

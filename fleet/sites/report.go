@@ -128,9 +128,19 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 	release, generation := d.desired.release, d.desired.generation
 	st.Desired, st.DesiredGeneration = release, generation
 	before := st.Apps
+	settled := SummarizeApps(st, apps) && has(apps, want) // a first report may be of some of them alone
+	noteWaits(st, before, apps, t.now)
+	if release != "" && st.Generation == generation && settled {
+		st.Current = release
+	}
+	return nil
+}
+
+// SummarizeApps sets a status's counts and message, and reports whether every app runs its wanted bundle.
+func SummarizeApps(st *api.SiteStatus, apps []wire.AppStatus) (settled bool) {
 	st.Apps = api.AppCounts{Total: len(apps)}
 	st.Message = ""
-	settled := has(apps, want) // a first report may be of some of them alone
+	settled = true
 	worst, warning := -1, ""
 	for _, a := range apps {
 		if a.Kept() { // no part of any release, and no problem of the site
@@ -165,11 +175,7 @@ func (t *tx) summarize(ctx context.Context, d *draft, apps []wire.AppStatus, acc
 		}
 	}
 	st.Message = cmp.Or(st.Message, st.StorageProblem(), st.BackupLink(), warning)
-	noteWaits(st, before, apps, t.now)
-	if release != "" && st.Generation == generation && settled {
-		st.Current = release
-	}
-	return nil
+	return settled
 }
 
 // has tells whether a site has all the bundles of a vector.

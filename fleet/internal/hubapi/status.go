@@ -53,6 +53,7 @@ type Rollout struct {
 	State   string `json:"state"`
 	Message string `json:"message"`
 	Left    int    `json:"left"` // reachable sites that have not settled
+	Team    string `json:"team,omitempty"`
 }
 
 // Trouble is the worst problem at a site.

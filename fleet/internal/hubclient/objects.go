@@ -92,15 +92,15 @@ func (c *Client) Steer(ctx context.Context, name string, change hubapi.Steering)
 func (c *Client) Cohorts(ctx context.Context) (cohort.Set, error) { return cohort.Read(ctx, c.objects) }
 
 // ApplyGrant creates a grant, or replaces the one with the same name.
-func (c *Client) ApplyGrant(ctx context.Context, grant *api.Grant) error {
+func ApplyGrant[T api.Grant | api.TeamGrant](ctx context.Context, c *Client, name string, grant *T) error {
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(grant)
 	if err != nil {
 		return err
 	}
 	unstructured.RemoveNestedField(fields, "metadata", "creationTimestamp")
 	options := metav1.ApplyOptions{FieldManager: "atoll-fleet", Force: true}
-	if _, err := kinds.Client[api.Grant](c.objects).Apply(ctx, grant.Name, &unstructured.Unstructured{Object: fields}, options); err != nil {
-		return fmt.Errorf("create grant %s: %w", grant.Name, err)
+	if _, err := kinds.Client[T](c.objects).Apply(ctx, name, &unstructured.Unstructured{Object: fields}, options); err != nil {
+		return fmt.Errorf("create grant %s: %w", name, err)
 	}
 	return nil
 }

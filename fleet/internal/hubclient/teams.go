@@ -4,12 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -32,19 +29,6 @@ func (c *Client) TeamRepository(ctx context.Context, team string) (url string, h
 		return source.Spec.URL, false
 	}
 	return c.host + "/git/" + team, true
-}
-
-// ApplyTeamGrant creates a team grant, or replaces the one with the same name.
-func (c *Client) ApplyTeamGrant(ctx context.Context, grant *api.TeamGrant) error {
-	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(grant)
-	if err != nil {
-		return err
-	}
-	options := metav1.ApplyOptions{FieldManager: "atoll-fleet", Force: true}
-	if _, err := kinds.Client[api.TeamGrant](c.objects).Apply(ctx, grant.Name, &unstructured.Unstructured{Object: fields}, options); err != nil {
-		return fmt.Errorf("create team grant %s: %w", grant.Name, err)
-	}
-	return nil
 }
 
 // Grants lists the grants of both kinds. A hub before 0.4 has no team grants.

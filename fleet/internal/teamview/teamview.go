@@ -4,7 +4,6 @@
 package teamview
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -26,18 +25,13 @@ func Site(ctx context.Context, store *sites.Store, scope access.Scope, site *api
 	}
 	st := &site.Status
 	out := &api.Site{
-		TypeMeta: site.TypeMeta,
-		ObjectMeta: metav1.ObjectMeta{
-			Name: site.Name, UID: site.UID, ResourceVersion: site.ResourceVersion, CreationTimestamp: site.CreationTimestamp, Labels: site.Labels,
-		},
+		TypeMeta: site.TypeMeta, ObjectMeta: identity(site.ObjectMeta),
 		Spec: api.SiteSpec{TimeZone: site.Spec.TimeZone, Pin: site.Spec.Pin, Suspend: site.Spec.Suspend, Variables: map[string]api.Value{}},
 		Status: api.SiteStatus{
 			Phase: st.Phase, Since: st.Since, LastSeen: st.LastSeen, Generation: st.Generation, DesiredGeneration: st.DesiredGeneration,
 		},
 	}
-	var own []string
 	for _, team := range scope.TeamsAt(site.Labels) {
-		own = append(own, team.Status.Apps...)
 		for _, name := range team.Spec.Variables {
 			if value, ok := site.Spec.Variables[name]; ok {
 				out.Spec.Variables[name] = value
@@ -53,12 +47,12 @@ func Site(ctx context.Context, store *sites.Store, scope access.Scope, site *api
 		return out, nil
 	}
 	if err == nil {
-		out.Status.Desired, err = state.OldestRelease(own)
+		out.Status.Desired, err = state.OldestRelease(scope.AppsAt(site.Labels))
 	}
 	if err != nil {
 		return nil, err
 	}
-	switch settled := summarize(&out.Status, Apps(scope, site, state.Apps())); {
+	switch settled := sites.SummarizeApps(&out.Status, Apps(scope, site, state.Apps())); {
 	case settled && st.Generation == st.DesiredGeneration:
 		out.Status.Current = out.Status.Desired
 	case st.Current < out.Status.Desired:
@@ -87,66 +81,20 @@ func Apps(scope access.Scope, site *api.Site, apps []wire.AppStatus) []wire.AppS
 	return slices.DeleteFunc(apps, func(a wire.AppStatus) bool { return !scope.SeesApp(site.Labels, a.Name) })
 }
 
-// summarize fills in the counts and the message, and reports whether every app runs its wanted bundle.
-func summarize(st *api.SiteStatus, apps []wire.AppStatus) (settled bool) {
-	settled = true
-	worst, warning := -1, ""
-	for _, a := range apps {
-		if a.Kept() {
-			continue
-		}
-		works := a.State == wire.StateHealthy || a.State == wire.StateHeld && a.Bundle == a.Wanted
-		switch st.Apps.Total++; {
-		case works:
-			st.Apps.Ready++
-		case a.State == wire.StateRolledBack:
-			st.Apps.Failed++
-			st.Apps.RolledBack++
-		case a.State == wire.StateDegraded || a.State == wire.StateFailed:
-			st.Apps.Failed++
-		default:
-			st.Apps.Pending++
-		}
-		settled = settled && a.Bundle == a.Wanted && (works || a.State == wire.StateDegraded)
-		if text := a.Warning(); text != "" {
-			st.Apps.Warned++
-			warning = cmp.Or(warning, a.Name+": warning: "+text)
-			a = a.WithoutWarning()
-		}
-		if rank := slices.Index(wire.States(), a.State); a.Text != "" && a.State != wire.StateHealthy && rank > worst {
-			worst, st.Message = rank, a.Name+": "+a.Text
-		}
-	}
-	st.Message = cmp.Or(st.Message, warning)
-	return settled
-}
-
-// Release returns a release with only the apps and commits of the user's teams. The description of the push stays only
-// if one of those teams made it.
+// Release returns a release that one of the user's teams has pushed, with only the apps and commits of those teams.
 func Release(scope access.Scope, r *api.Release) *api.Release {
-	out := &api.Release{
-		TypeMeta:   r.TypeMeta,
-		ObjectMeta: metav1.ObjectMeta{Name: r.Name, UID: r.UID, ResourceVersion: r.ResourceVersion, CreationTimestamp: r.CreationTimestamp},
-		Spec:       api.ReleaseSpec{Number: r.Spec.Number},
-		Status:     r.Status,
-	}
-	if team := r.Labels[api.LabelTeam]; scope.TeamRole(team) > access.None {
-		s := &r.Spec
-		out.Labels = map[string]string{api.LabelTeam: team}
-		out.Spec = api.ReleaseSpec{
+	s := &r.Spec
+	return &api.Release{
+		TypeMeta: r.TypeMeta, ObjectMeta: identity(r.ObjectMeta), Status: r.Status,
+		Spec: api.ReleaseSpec{
 			Number: s.Number, Source: s.Source, Commit: s.Commit, ShortCommit: s.ShortCommit, Ref: s.Ref, Author: s.Author, Title: s.Title,
 			Message: s.Message, PushedBy: s.PushedBy, SignedBy: s.SignedBy, CommittedAt: s.CommittedAt,
-		}
+			Apps:    slices.DeleteFunc(slices.Clone(s.Apps), func(a api.ReleaseApp) bool { return !scope.InTeam(a.Team) }),
+			Commits: slices.DeleteFunc(slices.Clone(s.Commits), func(c api.SourceCommit) bool { return !scope.InTeam(c.Source) }),
+		},
 	}
-	for _, app := range r.Spec.Apps {
-		if scope.TeamRole(app.Team) > access.None {
-			out.Spec.Apps = append(out.Spec.Apps, app)
-		}
-	}
-	for _, commit := range r.Spec.Commits {
-		if scope.TeamRole(commit.Source) > access.None {
-			out.Spec.Commits = append(out.Spec.Commits, commit)
-		}
-	}
-	return out
+}
+
+func identity(m metav1.ObjectMeta) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Name: m.Name, UID: m.UID, ResourceVersion: m.ResourceVersion, CreationTimestamp: m.CreationTimestamp, Labels: m.Labels}
 }

@@ -25,7 +25,7 @@ var errNotStored = remedy.Wrap(errors.New("the alert is acknowledged, but the hu
 func (s *Service) serveAcknowledge(gate *auth.Gate, audit auth.Recorder) auth.Handler {
 	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		scope, id := gate.Scope(who), r.PathValue("id")
-		sees, err := readerFilter(scope, alertapi.QueryOf(r.URL.Query()))
+		sees, err := s.readerFilter(scope, alertapi.QueryOf(r.URL.Query()))
 		ack := alertapi.Acknowledgement{By: who.GetName(), At: time.Now().UTC().Truncate(time.Second)}
 		if err == nil {
 			var body alertapi.Acknowledge

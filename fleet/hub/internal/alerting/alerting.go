@@ -10,12 +10,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/access"
@@ -226,28 +225,14 @@ func (s *Service) dispatch(ctx context.Context, wg *sync.WaitGroup, receivers []
 	}
 }
 
-func filterOf(r *api.Receiver) alert.Filter {
-	filter := alert.Filter{Types: r.Spec.Alerts}
-	if r.Spec.Selector == nil {
-		return filter
-	}
-	selector, err := metav1.LabelSelectorAsSelector(r.Spec.Selector)
-	if err != nil { // admission refuses it, and the sender reports one that a restore has brought
-		selector = labels.Nothing()
-	}
-	if !selector.Empty() {
-		filter.Sites = func(set map[string]string) bool { return selector.Matches(labels.Set(set)) }
-	}
-	return filter
-}
-
 // List returns the alerts that fire at the sites that sees takes, and those about rollouts. With nil it returns all.
 func (s *Service) List(ctx context.Context, sees func(labels map[string]string) bool) (alertapi.List, error) {
-	return s.list(ctx, alert.Filter{Sites: sees, Rollouts: true})
+	return s.list(ctx, alert.Filter{Sites: sees, Rollouts: true}, access.Everything())
 }
 
-func (s *Service) list(ctx context.Context, filter alert.Filter) (alertapi.List, error) {
+func (s *Service) list(ctx context.Context, filter alert.Filter, scope access.Scope) (alertapi.List, error) {
 	receivers, _, _ := s.receivers.get()
+	receivers = slices.DeleteFunc(slices.Clone(receivers), func(r *api.Receiver) bool { return !scope.SeesTeam(r.Spec.Team) })
 	alerts, evaluated := s.firing(filter, listProblems)
 	if !evaluated {
 		found, err := s.Findings(ctx)

@@ -9,12 +9,9 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/alert"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/notify"
@@ -28,13 +25,12 @@ import (
 func (s *Service) Routes(mux *http.ServeMux, gate *auth.Gate, audit auth.Recorder, toLeader func(http.Handler) http.Handler) {
 	mux.Handle("GET /v1/alerts", toLeader(gate.RequireOrTeam("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		query, scope := alertapi.QueryOf(r.URL.Query()), gate.Scope(who)
-		filter, err := readerFilter(scope, query)
+		filter, err := s.readerFilter(scope, query)
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusBadRequest, err)
 			return
 		}
-		selector, _ := query.Check() // readerFilter has passed it
-		list, err := s.listFor(r.Context(), s.withTeams(filter, scope, selector), scope)
+		list, err := s.list(r.Context(), filter, scope)
 		if err != nil {
 			httpjson.WriteProblem(w, http.StatusServiceUnavailable, err)
 			return
@@ -62,21 +58,6 @@ func (s *Service) Routes(mux *http.ServeMux, gate *auth.Gate, audit auth.Recorde
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})))
-}
-
-// readerFilter takes the problems that a user may see and that a query selects.
-func readerFilter(scope access.Scope, query alertapi.Query) (alert.Filter, error) {
-	selector, err := query.Check()
-	if err != nil {
-		return alert.Filter{}, err
-	}
-	filter := alert.Filter{Site: query.Site, Rollouts: selector.Empty()}
-	if limited := scope.Bounded() && !scope.Everywhere(access.View); limited || !selector.Empty() {
-		filter.Sites = func(set map[string]string) bool {
-			return (!limited || scope.Allows(access.View, set)) && selector.Matches(labels.Set(set))
-		}
-	}
-	return filter, nil
 }
 
 // test sends a test alert past the queue, and hands the outcome to the Receiver's sender for the status.

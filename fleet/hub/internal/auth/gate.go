@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -156,11 +157,11 @@ func (g *Gate) MaySite(who user.Info, verb, site string) error {
 		"let an administrator make a grant: atoll fleet user grant %s --role viewer --sites SELECTOR", who.GetName())
 }
 
-// MaySeeSite is MaySite for access.View, and also admits a user whose team may run apps at the site.
+// MaySeeSite is MaySite for access.View, and also admits a user whose team may run apps at a site of this hub.
 func (g *Gate) MaySeeSite(who user.Info, site string) error {
 	scope := g.rules.Of(who)
-	if s, ok := g.site(site); ok && scope.SeesSite(s.Labels) {
-		return nil
+	if s, ok := g.site(site); ok && scope.TeamView(s.Labels) && scope.SeesSite(s.Labels) {
+		return teamview.InRegion(s)
 	}
 	if scope.TeamOnly() {
 		return remedy.Wrap(fmt.Errorf("%w: the teams of %s have no site %s", ErrForbidden, who.GetName(), site), "see atoll fleet site list")

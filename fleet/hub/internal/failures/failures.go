@@ -24,7 +24,6 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -55,12 +54,8 @@ func (s *Service) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Ha
 func (s *Service) ofRollout(next func(http.ResponseWriter, *http.Request, user.Info, *history.Rollout)) auth.Handler {
 	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
 		name, all := r.PathValue("name"), s.History().Rollouts
-		unknown := remedy.Wrap(fmt.Errorf("the hub has made no rollout %q", name), "see atoll fleet rollout list")
-		if s.Gate.Scope(who).TeamOnly() && !s.isOwn(r.Context(), who, name) {
-			httpjson.WriteProblem(w, http.StatusNotFound, unknown)
-			return
-		}
-		if i := slices.IndexFunc(all, func(known *history.Rollout) bool { return known.Name == name }); i >= 0 {
+		scope := s.Gate.Scope(who)
+		if i := slices.IndexFunc(all, func(known *history.Rollout) bool { return known.Name == name }); i >= 0 && scope.SeesTeam(all[i].Team) {
 			next(w, r, who, all[i])
 			return
 		}
@@ -72,31 +67,21 @@ func (s *Service) ofRollout(next func(http.ResponseWriter, *http.Request, user.I
 		switch {
 		case err != nil:
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		case stored == nil:
-			httpjson.WriteProblem(w, http.StatusNotFound, unknown)
+		case stored == nil || !scope.SeesTeam(stored.Team):
+			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("the hub has made no rollout %q", name), "see atoll fleet rollout list"))
 		default:
 			next(w, r, who, stored)
 		}
 	}
 }
 
-// isOwn reports whether a rollout belongs to one of a user's teams. One that cannot be read does not.
-func (s *Service) isOwn(ctx context.Context, who user.Info, rollout string) bool {
-	scope := s.Gate.Scope(who)
-	if len(scope.Teams()) == 0 {
-		return false
-	}
-	o, err := kinds.Get[api.Rollout](ctx, s.Store.Objects, rollout)
-	return err == nil && scope.TeamRole(o.Labels[api.LabelTeam]) > access.None
-}
-
 // visibleFailures keeps the failures at the user's sites. In a team's own rollout it also keeps those at the team's
 // sites, without the message of a failure that no app of the rollout explains.
-func (s *Service) visibleFailures(ctx context.Context, who user.Info, of *history.Rollout, all []history.Failure) (kept []history.Failure) {
-	scope, visible, own := s.Gate.Scope(who), s.Gate.VisibleSites(who), s.isOwn(ctx, who, of.Name)
+func (s *Service) visibleFailures(who user.Info, of *history.Rollout, all []history.Failure) (kept []history.Failure) {
+	scope, visible := s.Gate.Scope(who), s.Gate.VisibleSites(who)
 	for _, f := range all {
 		if !visible(f.Site) {
-			if site, ok := s.Sites.Remembered(f.Site); !own || !ok || !scope.SeesSite(site.Labels) {
+			if site, ok := s.Sites.Remembered(f.Site); !scope.InTeam(of.Team) || !ok || !scope.SeesSite(site.Labels) {
 				continue
 			}
 			if !slices.Contains(of.Spec.Apps, f.App) {
@@ -123,7 +108,7 @@ func (s *Service) serveFailures(w http.ResponseWriter, r *http.Request, who user
 	}
 	out := hubapi.RolloutFailures{Warnings: s.addRegions(r.Context(), &stored, of)}
 	recorded := len(stored.Items)
-	stored.Items = s.visibleFailures(r.Context(), who, of, stored.Items)
+	stored.Items = s.visibleFailures(who, of, stored.Items)
 	out.Groups = group(stored.Items, func(name string) bool {
 		site, ok := s.Sites.Remembered(name)
 		return ok && site.Status.Phase == api.PhaseConnected
@@ -181,7 +166,7 @@ func (s *Service) serveCommit(w http.ResponseWriter, r *http.Request, who user.I
 func (s *Service) serveImages(w http.ResponseWriter, r *http.Request, who user.Info, of *history.Rollout) {
 	var changes []hubapi.AppImageChange
 	var err error
-	if s.seesAll(who) || s.isOwn(r.Context(), who, of.Name) {
+	if s.seesAll(who) || s.Gate.Scope(who).InTeam(of.Team) {
 		changes, err = s.imageChanges(r.Context(), of)
 	}
 	httpjson.WriteList(w, changes, err)

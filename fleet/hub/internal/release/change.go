@@ -80,10 +80,8 @@ func (c *change) load() (*repo.Fleet, repo.Findings) {
 			return c.tree
 		case c.parts != nil:
 			return repo.TeamFiles(c.tree, team)
-		case c.baseTree != nil:
-			return repo.TeamFiles(c.baseTree, team)
 		}
-		return nil
+		return repo.TeamFiles(c.baseTree, team)
 	})
 	if fleet == nil || fleet.Of(c.team) == nil {
 		return nil, findings

@@ -145,7 +145,7 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 				left += s.Unaffected.Waiting + s.Unaffected.Changing
 			}
 			message := c.withLackingImages(s.Message, release, r.Team)
-			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: message, Left: left})
+			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: message, Left: left, Team: r.Team})
 		}
 	}
 	return out

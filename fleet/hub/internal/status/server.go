@@ -38,13 +38,7 @@ type Server struct {
 	Regions  Regions
 	Images   *siteimages.Index
 	Parent   func() *regionapi.Parent
-	Cached   Cache
-}
-
-// Cache has the hub's objects in memory. Callers must not change them.
-type Cache interface {
-	Apps() []*api.App
-	Rollouts() (all []*api.Rollout, ok bool)
+	Apps     func() []*api.App // cached; callers must not change them
 }
 
 // Routes registers the routes. toLeader wraps those that only the leader can answer.
@@ -85,12 +79,6 @@ func (s *Server) serveSiteApps(w http.ResponseWriter, r *http.Request, who user.
 		httpjson.WriteProblem(w, http.StatusForbidden, err)
 		return
 	}
-	if site, ok := s.Sites.Remembered(name); ok && s.Gate.Scope(who).TeamView(site.Labels) {
-		if err := teamview.InRegion(site); err != nil {
-			httpjson.WriteProblem(w, http.StatusConflict, err)
-			return
-		}
-	}
 	apps, err := s.siteApps(r.Context(), name)
 	httpjson.WriteList(w, slices.DeleteFunc(apps, func(a hubapi.AppStatus) bool { return !visible(name, a.Name) }), err)
 }
@@ -107,14 +95,18 @@ func (s *Server) siteApps(ctx context.Context, site string) (list []hubapi.AppSt
 	return list, err
 }
 
-// statusFor returns the status of the sites in a scope. Apps are counted only for the whole fleet.
+// statusFor returns the status of the sites in a scope. Apps are counted only for the whole fleet, or for a team.
 func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Status, error) {
 	if !scope.Bounded() || scope.Everywhere(access.View) {
 		return s.fleetStatus(ctx)
 	}
 	st := &hubapi.Status{Sites: map[api.Phase]int{}, Apps: map[string]api.AppCounts{}, Hub: s.HubID, Newest: s.Newest()}
-	st.Rollouts = s.Rollouts(st.Newest)
-	s.limitToTeams(st, scope)
+	st.Rollouts = slices.DeleteFunc(s.Rollouts(st.Newest), func(r hubapi.Rollout) bool { return !scope.SeesTeam(r.Team) })
+	for _, app := range s.Apps() {
+		if scope.InTeam(app.Labels[api.LabelTeam]) {
+			st.Apps[app.Name] = app.Status.Sites
+		}
+	}
 	all, _ := s.Sites.AllRemembered()
 	all = slices.DeleteFunc(all, func(site *api.Site) bool { return !scope.SeesSite(site.Labels) })
 	for i, site := range all {
@@ -131,24 +123,6 @@ func (s *Server) statusFor(ctx context.Context, scope access.Scope) (*hubapi.Sta
 	countWaits(st, all)
 	st.Trade = sites.CountVerdicts(all, time.Now())
 	return st, nil
-}
-
-// limitToTeams adds the counts of the apps of a user's teams, and removes the rollouts that the user may not see.
-func (s *Server) limitToTeams(st *hubapi.Status, scope access.Scope) {
-	if len(scope.Teams()) == 0 {
-		return
-	}
-	for _, app := range s.Cached.Apps() {
-		if scope.TeamRole(app.Labels[api.LabelTeam]) > access.None {
-			st.Apps[app.Name] = app.Status.Sites
-		}
-	}
-	teams := map[string]string{}
-	rollouts, _ := s.Cached.Rollouts() // the hub is not ready before they have been read
-	for _, r := range rollouts {
-		teams[r.Name] = r.Labels[api.LabelTeam]
-	}
-	st.Rollouts = slices.DeleteFunc(slices.Clone(st.Rollouts), func(r hubapi.Rollout) bool { return !scope.SeesTeam(teams[r.Name]) })
 }
 
 func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {

@@ -1,13 +1,13 @@
 // Package teamapi opens the hub's Kubernetes API to users who have only TeamGrants.
 //
 // RBAC cannot limit a list by label, and kubectl sends no selector by default. So this handler stands before
-// the API server: it selects the team's objects, filters the answer, and marks the request as limited. Package access
+// the API server, and passes a request on with a mark once the request is limited to the team's objects. Package access
 // refuses such a user's request without that mark, so a path that this handler does not understand stays closed.
 package teamapi
 
 import (
 	"context"
-	"errors"
+	"crypto/subtle"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,9 +15,10 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apiserver/pkg/authentication/user"
+	"k8s.io/apiserver/pkg/endpoints/handlers/responsewriters"
 	"k8s.io/apiserver/pkg/endpoints/request"
 
 	"github.com/atollhq/atoll/fleet/access"
@@ -49,33 +50,38 @@ func (f Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	scope := f.Gate.Scope(who)
 	limited := r.Clone(access.WithLimit(r.Context(), info.Resource, scope))
-	read := slices.Contains([]string{"get", "list", "watch"}, info.Verb)
+	labelled := info.Resource == "apps" || info.Resource == "rollouts"
 	switch {
 	case info.APIGroup == api.InventoryVersion.Group: // the storage of sites applies the user's scope
 		f.Next.ServeHTTP(w, limited)
 	case info.APIGroup != api.GroupName || !access.OfTeams(info.Resource) || len(scope.Teams()) == 0:
 		f.Next.ServeHTTP(w, r)
-	case read && r.Header.Get("Upgrade") == "": // the filter cannot read a WebSocket
-		f.read(w, limited, info, who, scope)
-	case !read && info.Resource == objects.Rollouts.Resource && f.owns(r.Context(), scope, info.Name):
-		f.Next.ServeHTTP(w, limited)
+	case labelled && (info.Verb == "list" || info.Verb == "watch"):
+		f.serveSelected(w, limited, who, scope)
+	case info.Verb == "list":
+		list, err := f.list(r, info, scope)
+		write(w, list, err)
+	case info.Verb == "get" || info.Resource == "rollouts" && (info.Verb == "patch" || info.Verb == "update"):
+		f.serveOne(w, limited, info, scope)
 	default:
 		f.Next.ServeHTTP(w, r)
 	}
 }
 
-// teamUser returns the user of a request to the fleet's groups if that user has only TeamGrants. An impersonated user
-// counts, because the dashboard steers that way; the API server authenticates the caller and allows the impersonation.
+// teamUser returns the user of a request to the fleet's groups if that user has only TeamGrants. A user whom the hub
+// or an administrator impersonates counts, because the dashboard steers that way.
 func (f Front) teamUser(r *http.Request) user.Info {
 	if !strings.Contains(r.URL.Path, ".atoll.dev/") || !f.Gate.Rules().HasTeamGrants() {
 		return nil
 	}
-	var who user.Info
-	var err error
+	who, err := f.Gate.User(r)
 	if name := r.Header.Get("Impersonate-User"); name != "" {
+		hub := subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+f.Objects.Config().BearerToken)) == 1
+		if !hub && (err != nil || !slices.Contains(who.GetGroups(), user.SystemPrivilegedGroup)) {
+			return nil
+		}
+		err = nil
 		who = &user.DefaultInfo{Name: name, Groups: slices.Concat(r.Header.Values("Impersonate-Group"), []string{user.AllAuthenticated})}
-	} else {
-		who, err = f.Gate.User(r)
 	}
 	if err != nil || !f.Gate.Scope(who).TeamOnly() {
 		return nil
@@ -83,26 +89,40 @@ func (f Front) teamUser(r *http.Request) user.Info {
 	return who
 }
 
-// owns keeps changes of other teams' rollouts from reaching admission, before which a JSON patch can test any field.
-func (f Front) owns(ctx context.Context, scope access.Scope, rollout string) bool {
-	o, err := f.Objects.Resource(objects.Rollouts).Get(ctx, rollout, metav1.GetOptions{})
-	return err == nil && scope.SeesTeam(o.GetLabels()[api.LabelTeam])
+// namedAsTeam reports whether a resource's objects have their team's name. The others have api.LabelTeam.
+func namedAsTeam(resource string) bool { return resource == "teams" || resource == "sources" }
+
+func owns(scope access.Scope, resource string, o metav1.Object) bool {
+	if namedAsTeam(resource) {
+		return scope.InTeam(o.GetName())
+	}
+	return scope.InTeam(o.GetLabels()[api.LabelTeam])
 }
 
-func (f Front) read(w http.ResponseWriter, r *http.Request, info *request.RequestInfo, who user.Info, scope access.Scope) {
+func selectOwn(selector string, scope access.Scope) string {
+	return strings.TrimPrefix(selector+","+api.LabelTeam+" in ("+strings.Join(scope.Teams(), ",")+")", ",")
+}
+
+// serveOne answers for another owner's object as for a missing one. That also keeps a change of such an object from
+// reaching admission, before which a JSON patch can test any field.
+func (f Front) serveOne(w http.ResponseWriter, r *http.Request, info *request.RequestInfo, scope access.Scope) {
+	resource := api.GroupVersion.WithResource(info.Resource)
+	switch o, err := f.Objects.Resource(resource).Get(r.Context(), info.Name, metav1.GetOptions{}); {
+	case apierrors.IsNotFound(err), err == nil && !owns(scope, info.Resource, o):
+		write(w, nil, apierrors.NewNotFound(resource.GroupResource(), info.Name))
+	case err != nil:
+		write(w, nil, err)
+	case resource == objects.Releases:
+		write(w, o, reduce(scope, o))
+	default:
+		f.Next.ServeHTTP(w, r)
+	}
+}
+
+func (f Front) serveSelected(w http.ResponseWriter, r *http.Request, who user.Info, scope access.Scope) {
 	query := r.URL.Query()
-	if namedAsTeam(info.Resource) {
-		query.Del("limit") // a continue token would name another team's object
-	} else if info.Verb != "get" {
-		own := api.LabelTeam + " in (" + strings.Join(scope.Teams(), ",") + ")"
-		query.Set("labelSelector", strings.TrimPrefix(query.Get("labelSelector")+","+own, ","))
-	}
-	if query.Get("includeObject") == string(metav1.IncludeNone) { // the filter needs each row's metadata
-		query.Del("includeObject")
-	}
+	query.Set("labelSelector", selectOwn(query.Get("labelSelector"), scope))
 	r.URL.RawQuery = query.Encode()
-	r.Header.Del("Accept-Encoding")
-	r.Header.Set("Accept", onlyJSON(r.Header.Get("Accept")))
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -122,30 +142,14 @@ func (f Front) read(w http.ResponseWriter, r *http.Request, info *request.Reques
 			}
 		}
 	})
-	out := &response{to: w, filter: filter{scope, info.Resource}, watch: info.Verb == "watch", status: http.StatusOK}
-	f.Next.ServeHTTP(out, r.WithContext(ctx))
-	switch err := out.finish(); {
-	case errors.Is(err, errHidden):
-		writeStatus(w, notFound(info))
-	case err != nil:
-		writeStatus(w, apierrors.NewInternalError(err))
+	f.Next.ServeHTTP(w, r.WithContext(ctx))
+}
+
+func write(w http.ResponseWriter, o runtime.Object, err error) {
+	if err != nil {
+		status := responsewriters.ErrorToAPIStatus(err)
+		httpjson.Write(w, int(status.Code), status)
+		return
 	}
-}
-
-// onlyJSON keeps the JSON forms of an Accept header, such as that of a table.
-func onlyJSON(accept string) string {
-	forms := slices.DeleteFunc(strings.Split(accept, ","), func(form string) bool {
-		return !strings.HasPrefix(strings.TrimSpace(form), "application/json")
-	})
-	return strings.Join(append(forms, "application/json"), ",")
-}
-
-func notFound(info *request.RequestInfo) *apierrors.StatusError {
-	return apierrors.NewNotFound(schema.GroupResource{Group: info.APIGroup, Resource: info.Resource}, info.Name)
-}
-
-func writeStatus(w http.ResponseWriter, err *apierrors.StatusError) {
-	status := err.ErrStatus
-	status.Kind, status.APIVersion = "Status", "v1"
-	httpjson.Write(w, int(status.Code), status)
+	httpjson.Write(w, http.StatusOK, o)
 }

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"context"
-	"errors"
 	"io/fs"
 	"maps"
 	"slices"
@@ -16,12 +15,12 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/admit"
 	"github.com/atollhq/atoll/fleet/internal/alertapi"
 	"github.com/atollhq/atoll/fleet/internal/teamview"
+	"github.com/atollhq/atoll/fleet/repo"
 )
 
 const (
-	// teamsDir holds each team's files in a composed commit, and composedList the hub's own list of the commits.
-	teamsDir     = ".teams"
-	composedList = teamsDir + "/commits.json"
+	// composedList is the hub's own list of the commits in a composed one.
+	composedList = repo.TeamsFolder + "/commits.json"
 	// teamFleetIdle is how long a model outlives the last request of its users.
 	teamFleetIdle = 5 * time.Minute
 )
@@ -175,12 +174,7 @@ func (t teamBackend) App(ctx context.Context, name string) (*dashboard.AppDetail
 // teamChanges compares the directories of a user's teams in two composed commits. before may be nil.
 func teamChanges(teams []string, before, after fs.FS) (files []dashboard.Change, more int, err error) {
 	for _, team := range teams {
-		old, oldErr := subtree(before, teamsDir+"/"+team)
-		now, nowErr := subtree(after, teamsDir+"/"+team)
-		if err := errors.Join(oldErr, nowErr); err != nil {
-			return nil, 0, err
-		}
-		changes, omitted, err := dashboard.Compare(old, now)
+		changes, omitted, err := dashboard.Compare(repo.TeamFiles(before, team), repo.TeamFiles(after, team))
 		if err != nil {
 			return nil, 0, err
 		}
@@ -193,15 +187,4 @@ func teamChanges(teams []string, before, after fs.FS) (files []dashboard.Change,
 		more += omitted
 	}
 	return files, more, nil
-}
-
-// subtree returns nil if the tree is nil or lacks the directory.
-func subtree(tree fs.FS, dir string) (fs.FS, error) {
-	if tree == nil {
-		return nil, nil
-	}
-	if _, err := fs.Stat(tree, dir); errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return fs.Sub(tree, dir)
 }

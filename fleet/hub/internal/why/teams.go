@@ -1,14 +1,12 @@
 package why
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/access"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -24,43 +22,25 @@ func (f *facts) hidePlatform() {
 	}
 }
 
-// serveTeam answers app by app, because the answer for a whole site names every team's apps and rollouts.
-func (s *Service) serveTeam(ctx context.Context, w http.ResponseWriter, scope access.Scope, f *facts, app string) {
-	site := f.object
-	var apps []string
-	for _, team := range scope.TeamsAt(site.Labels) {
-		apps = append(apps, team.Status.Apps...)
-	}
-	if app != "" && !slices.Contains(apps, app) {
-		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("%w as %q", errNoApp, app), "see atoll fleet app list"))
-		return
-	}
+// answerTeam answers app by app, because the answer for a whole site names every team's apps and rollouts.
+func (s *Service) answerTeam(ctx context.Context, scope access.Scope, f *facts, app string) (out hubapi.Why, err error) {
 	f.hidePlatform()
-	var err error
-	if f.object, err = teamview.Site(ctx, s.Sites, scope, site); err != nil {
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		return
+	if f.object, err = teamview.Site(ctx, s.Sites, scope, f.object); err != nil {
+		return out, err
 	}
-	out := hubapi.Why{Site: site.Name, Desired: f.object.Status.Desired, Current: f.object.Status.Current, Newest: f.history.Newest()}
 	var lines []string
-	for _, one := range apps {
-		if app != "" && one != app {
-			continue
+	for _, own := range scope.AppsAt(f.object.Labels) {
+		if out, err = s.answer(ctx, f, own); err != nil { // the error may suggest another team's app
+			out.Why = "the hub has not made the rollout of this app yet"
 		}
-		if f.untargeted = ""; !f.has(one) {
-			if f.untargeted, err = s.whyUntargeted(ctx, f, one); err != nil { // the error may suggest another team's app
-				f.untargeted = "the hub has not made the rollout of this app yet"
-			}
+		if own == app {
+			return out, nil
 		}
-		answer := f.explain(one)
-		if answer.Why += f.metrics(one, answer.Why); app != "" {
-			httpjson.Write(w, http.StatusOK, answer)
-			return
-		}
-		lines = append(lines, one+": "+strings.TrimPrefix(answer.Why, one+": "))
+		lines = append(lines, own+": "+strings.TrimPrefix(out.Why, own+": "))
 	}
-	if out.Why = strings.Join(lines, "\n"); out.Why == "" {
-		out.Why = "your team has no apps yet"
+	if app != "" {
+		return out, remedy.Wrap(fmt.Errorf("%w as %q", errNoApp, app), "see atoll fleet app list")
 	}
-	httpjson.Write(w, http.StatusOK, out)
+	st, why := &f.object.Status, cmp.Or(strings.Join(lines, "\n"), "your team has no apps yet")
+	return hubapi.Why{Site: f.object.Name, Desired: st.Desired, Current: st.Current, Newest: f.history.Newest(), Why: why}, nil
 }

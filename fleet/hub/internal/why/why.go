@@ -18,7 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
-	"github.com/atollhq/atoll/fleet/internal/teamview"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/config"
@@ -43,24 +43,16 @@ func (s *Service) Handler(gate *auth.Gate) http.Handler {
 			httpjson.WriteProblem(w, http.StatusForbidden, err)
 			return
 		}
-		scope := gate.Scope(who)
-		if o, ok := s.Sites.Remembered(site); ok && scope.TeamView(o.Labels) {
-			if err := teamview.InRegion(o); err != nil {
-				httpjson.WriteProblem(w, http.StatusConflict, err)
-				return
-			}
-		}
 		f, err := s.read(r.Context(), site)
 		if errors.Is(err, sites.ErrNotFound) {
 			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
 			return
 		}
-		if err == nil && scope.TeamView(f.object.Labels) {
-			s.serveTeam(r.Context(), w, scope, f, app)
-			return
-		}
-		if err == nil && app != "" && !f.has(app) {
-			f.untargeted, err = s.whyUntargeted(r.Context(), f, app)
+		var answer hubapi.Why
+		if scope := gate.Scope(who); err == nil && scope.TeamView(f.object.Labels) {
+			answer, err = s.answerTeam(r.Context(), scope, f, app)
+		} else if err == nil {
+			answer, err = s.answer(r.Context(), f, app)
 		}
 		switch {
 		case errors.Is(err, errNoApp):
@@ -68,11 +60,19 @@ func (s *Service) Handler(gate *auth.Gate) http.Handler {
 		case err != nil:
 			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		default:
-			answer := f.explain(app)
-			answer.Why += f.metrics(app, answer.Why)
 			httpjson.Write(w, http.StatusOK, answer)
 		}
 	})
+}
+
+// answer explains one app, or the whole site for "". Errors: errNoApp.
+func (s *Service) answer(ctx context.Context, f *facts, app string) (out hubapi.Why, err error) {
+	if f.untargeted = ""; app != "" && !f.has(app) {
+		f.untargeted, err = s.whyUntargeted(ctx, f, app)
+	}
+	out = f.explain(app)
+	out.Why += f.metrics(app, out.Why)
+	return out, err
 }
 
 // Explainer is a ui.Explainer.
