@@ -70,29 +70,19 @@ func (a *Address) hold(ctx context.Context, s Server, choice string, log *slog.L
 
 // newHolder returns what holds the address while the server leads and can serve traffic.
 func (a *Address) newHolder(s Server, choice string, log *slog.Logger) (*vip.Holder, error) {
-	lan := vip.OnLANOf(func() netip.Addr { return s.NodeIP })
-	began := time.Now()
-	serves := func() bool { return health.ServesTraffic(s.Components(), time.Since(began)) }
-	cfg := vip.Config{
-		Leadership: s.Leadership, LAN: lan,
-		Healthy:  func() bool { return s.API.Healthy() && serves() },
-		Degraded: &vip.Degraded{Routes: serves, Successor: s.API.AnyReady},
-		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil }},
-		Handover: &vip.Handover{Begin: s.ShedConnections, DeferConnections: deferConnections},
-		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
-			if serves() && s.API.Check(ctx) == nil {
-				s.Datastore.RequestLeadership()
-			}
-		}},
-		Yield: func(ctx context.Context) {
-			if slices.Index(a.choices(), choice) != 0 {
-				return // one handover moves all addresses
-			}
-			log.Warn("this server cannot serve the virtual IP; handing over the leadership")
-			if err := s.Datastore.TransferLeader(ctx); err != nil {
-				log.Warn("no other server leads", "err", err)
-			}
-		},
+	cfg := s.holderConfig(func() netip.Addr { return s.NodeIP })
+	serves := cfg.Healthy
+	cfg.Healthy = func() bool { return s.API.Healthy() && serves() }
+	cfg.Degraded = &vip.Degraded{Routes: serves, Successor: s.API.AnyReady}
+	cfg.Handover.Begin = s.ShedConnections
+	cfg.Yield = func(ctx context.Context) {
+		if slices.Index(a.choices(), choice) != 0 {
+			return // one handover moves all addresses
+		}
+		log.Warn("this server cannot serve the virtual IP; handing over the leadership")
+		if err := s.Datastore.TransferLeader(ctx); err != nil {
+			log.Warn("no other server leads", "err", err)
+		}
 	}
 	if choice == config.AutoVIP {
 		cfg.Memory, cfg.Changed = s.Memory, func(addr netip.Addr) { a.remember(addr, log) }
@@ -100,4 +90,21 @@ func (a *Address) newHolder(s Server, choice string, log *slog.Logger) (*vip.Hol
 		return nil, err
 	}
 	return vip.New(cfg, log)
+}
+
+// holderConfig has the rules for every virtual IP. own returns the server's address in the virtual IP's network, or
+// the zero address while the server has no working interface there.
+func (s Server) holderConfig(own func() netip.Addr) vip.Config {
+	lan, began := vip.OnLANOf(own), time.Now()
+	serves := func() bool { return own().IsValid() && health.ServesTraffic(s.Components(), time.Since(began)) }
+	return vip.Config{
+		Leadership: s.Leadership, LAN: lan, Healthy: serves,
+		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil && own().IsValid() }},
+		Handover: &vip.Handover{Begin: func() {}, DeferConnections: deferConnections},
+		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
+			if serves() && s.API.Check(ctx) == nil {
+				s.Datastore.RequestLeadership()
+			}
+		}},
+	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/network/vip"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -34,12 +33,7 @@ func (a *Address) NetworksComponent(s Server, own func(network string) netip.Add
 		g, ctx := errgroup.WithContext(ctx)
 		stops := map[networkAddress]func(){}
 		for range loop.NowAndEvery(ctx, followEvery) {
-			var wanted []networkAddress
-			for _, n := range a.settings().Accepted.Spec.Networks {
-				for _, addr := range n.Addresses() {
-					wanted = append(wanted, networkAddress{n.Name, addr})
-				}
-			}
+			wanted := a.networkAddresses()
 			for at, stop := range stops {
 				if slices.Contains(wanted, at) {
 					continue
@@ -65,20 +59,9 @@ func (a *Address) NetworksComponent(s Server, own func(network string) netip.Add
 
 // holdOnNetwork never yields the leadership, because only a follower knows whether it would do better.
 func (a *Address) holdOnNetwork(ctx context.Context, s Server, at networkAddress, own func() netip.Addr, log *slog.Logger) error {
-	lan := vip.OnLANOf(own) // not the node IP, whose interface would stand in for a missing one
-	began := time.Now()
-	attached := func() bool { return own().IsValid() }
-	serves := func() bool { return attached() && health.ServesTraffic(s.Components(), time.Since(began)) }
-	holder, err := vip.New(vip.Config{
-		Address: at.addr, Leadership: s.Leadership, LAN: lan, Healthy: serves,
-		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil && attached() }},
-		Handover: &vip.Handover{Begin: func() {}, DeferConnections: deferConnections},
-		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
-			if serves() && s.API.Check(ctx) == nil {
-				s.Datastore.RequestLeadership()
-			}
-		}},
-	}, log.With("network", at.network))
+	cfg := s.holderConfig(own)
+	cfg.Address = at.addr
+	holder, err := vip.New(cfg, log.With("network", at.network))
 	if err != nil {
 		return err
 	}
@@ -87,13 +70,20 @@ func (a *Address) holdOnNetwork(ctx context.Context, s Server, at networkAddress
 	return holder.Run(ctx, func() {})
 }
 
-// networkStatuses calls visit for each virtual IP of a further network, in the order of the settings.
-func (a *Address) networkStatuses(visit func(network string, s vip.Status)) {
+// networkAddresses returns the virtual IPs of further networks, in the order of the settings.
+func (a *Address) networkAddresses() (all []networkAddress) {
 	for _, n := range a.settings().Accepted.Spec.Networks {
 		for _, addr := range n.Addresses() {
-			if holder, ok := a.onNetworks.Load(networkAddress{n.Name, addr}); ok {
-				visit(n.Name, holder.(*vip.Holder).Status())
-			}
+			all = append(all, networkAddress{n.Name, addr})
+		}
+	}
+	return all
+}
+
+func (a *Address) networkStatuses(visit func(network string, s vip.Status)) {
+	for _, at := range a.networkAddresses() {
+		if holder, ok := a.onNetworks.Load(at); ok {
+			visit(at.network, holder.(*vip.Holder).Status())
 		}
 	}
 }
