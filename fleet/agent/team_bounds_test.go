@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/contract/gateway/crd"
 )
 
 // team has the test's name, and the namespace of that name.
@@ -166,6 +167,9 @@ func TestTeamBounds(t *testing.T) {
 	}
 	s.create(agenttest.Namespace(s.name))
 	s.serviceAccount()
+	if _, err := crd.Install(t.Context(), s.api.config); err != nil { // else the Gateway's row races with a route's
+		t.Fatal(err)
+	}
 	bundles := []wire.Bundle{s.guard(s.team())}
 	for i, row := range rows {
 		name := fmt.Sprint("row", i)

@@ -218,6 +218,28 @@ func TestTeamRevoked(t *testing.T) {
 		s.manifest("{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: atoll-team-NS}}"))
 }
 
+func TestTeamLosesAHostAndAPort(t *testing.T) {
+	s := openShop(t, 1)
+	ingress := func(name, host string) wire.Manifest {
+		return s.object("networking.k8s.io/v1 Ingress", name, "spec: {rules: [{host: "+host+"}]}")
+	}
+	lost := []wire.Manifest{ingress("lost", "a.loyalty.example"), s.object("v1 Service", "lost", "spec: {type: LoadBalancer, ports: [{port: 8443}]}")}
+	kept := []wire.Manifest{ingress("kept", "loyalty.example"), s.object("v1 Service", "kept", "spec: {ports: [{port: 8443}]}")}
+	app, platforms := s.teamApp("web", append(lost, kept...)...), ingress("platform", "till.example")
+	s.applied(s.release(s.guard(s.team()), app))
+	s.create(platforms)
+
+	less := s.team()
+	less.Spec.Hosts, less.Spec.Ports = []string{"loyalty.example"}, nil
+	s.release(s.guard(less), app)
+	s.exists(false, lost...)
+	s.await("web", wire.StateFailed)
+	s.exists(true, append(kept, platforms)...)
+
+	s.applied(s.release(s.guard(s.team()), app))
+	s.exists(true, lost...)
+}
+
 func TestTeamGuard(t *testing.T) {
 	s := openShop(t, 1)
 	s.create(agenttest.Namespace(s.name))

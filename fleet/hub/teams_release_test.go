@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -196,13 +197,24 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 	awaitRollout(t, f.a.release()+"-points", api.RolloutDone)
 
 	f.a.commit("bad", f.app("points", "a", "broken-on-purpose"))
-	awaitRollout(t, f.a.release()+"-points", api.RolloutHalted)
+	halted := awaitRollout(t, f.a.release()+"-points", api.RolloutHalted).Name
+	cannotResume := func(name string) {
+		t.Helper()
+		_, err := as(t, f.a.token()).Resource(rolloutsResource).Patch(t.Context(), name, types.MergePatchType,
+			[]byte(`{"spec":{"hold":false}}`), metav1.PatchOptions{})
+		if !strings.Contains(fmt.Sprint(err), "only the platform team resumes a halted rollout") {
+			t.Fatalf("the team resumes %s: %v", name, err)
+		}
+	}
+	cannotResume(halted)
+
 	f.b.commit("good", f.app("signs", "b", "signs-1"))
 	name := f.b.release()
 	awaitRollout(t, name+"-signs", api.RolloutDone)
 	if r := getRollout(t, name+"-points"); !r.Spec.Hold || r.Labels[api.LabelTeam] != "apart-a" {
 		t.Errorf("the halted content is not held for its team: %v %+v", r.Labels, r.Spec)
 	}
+	cannotResume(name + "-points")
 	f.platform.commit("good", map[string]string{"till/config.yaml": teamConfig("till-2")})
 	awaitRollout(t, f.platform.release(), api.RolloutDone)
 	f.await("till", "till-2", 3)
@@ -285,6 +297,12 @@ func TestThePlatformMovesAndRevokes(t *testing.T) {
 
 	f.b.commit("signs", f.app("signs", "b", "signs-1"))
 	awaitRollout(t, f.b.release()+"-signs", api.RolloutDone)
+	f.platform.commit("two ports", map[string]string{"fleet.yaml": f.fleetFile(", ports: [8443, 8444], hosts: [a.signs.test, old.test]")})
+	awaitRollout(t, f.platform.release(), api.RolloutDone)
+	f.platform.commit("one port", map[string]string{"fleet.yaml": f.fleetFile(`, ports: [8444], hosts: ["*.signs.test"]`)})
+	if out := f.platform.git("push", "hub", "main"); !strings.Contains(out, "team moves-b loses old.test and port 8443") {
+		t.Errorf("the plan of a revocation:\n%s", out)
+	}
 	f.platform.commit("no sites", map[string]string{"fleet.yaml": f.fleetFile(", sites: region=nowhere")})
 	if r := awaitRollout(t, f.platform.release()+"-signs", api.RolloutDone); r.Labels[api.LabelTeam] != "" {
 		t.Error("the team could hold its own removal")

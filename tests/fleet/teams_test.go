@@ -161,7 +161,8 @@ func TestShopTeams(t *testing.T) {
 	s.awaitPage("signs", "half-price")
 
 	t.Log("Each team sees and reaches only its own.")
-	for _, args := range [][]string{{"app", "list"}, {"rollout", "list"}, {"site", "show", shopName}, {"kubectl", "--site", shopName, "--", "-n", "loyalty", "get", "pods"}} {
+	for _, args := range [][]string{{"app", "list"}, {"rollout", "list"}, {"release", "show", strings.TrimSuffix(first, "-points")},
+		{"why", shopName}, {"site", "show", shopName}, {"kubectl", "--site", shopName, "--", "-n", "loyalty", "get", "pods"}} {
 		if out := loyalty.atoll(append([]string{"fleet"}, args...)...); !strings.Contains(out, "points") || strings.Contains(out, "board") || strings.Contains(out, "till") {
 			t.Errorf("%v:\n%s", args, out)
 		}
@@ -187,7 +188,10 @@ func TestShopTeams(t *testing.T) {
 
 	t.Log("Signs pushes a crash. The shop rolls that back, and the releases of loyalty and the platform go through.")
 	signs.work.commit("A crash", board("podcli, nonsense"))
-	s.awaitRollout(signs.work.push()+"-board", "halted", hasState(api.RolloutHalted))
+	crash := signs.work.push() + "-board"
+	s.awaitRollout(crash, "halted", hasState(api.RolloutHalted))
+	_, refusal, _ := signs.try("", "fleet", "rollout", "resume", "--reason", "works for us", crash)
+	wantText(t, refusal, "only the platform team resumes a halted rollout")
 	second := points("second", "")
 	s.awaitRollout(second, "done", hasState(api.RolloutDone))
 	s.awaitPage("loyalty", "second")
@@ -212,8 +216,20 @@ func TestShopTeams(t *testing.T) {
 		t.Errorf("the till had no sales for %v", outages)
 	}
 
+	t.Log("The platform takes the host from signs, and the LAN no longer gets that team's page.")
+	s.work.commit("No host", s.edited("fleet.yaml", ", hosts: [signs.test]", ""))
+	s.work.push()
+	eventually(t, 3*time.Minute, "the end of the page", func() error {
+		if page, _ := s.rawGet(s.vip, officeCase{host: "signs", path: "/"}); strings.Contains(page, "half-price") {
+			return errors.New(page)
+		}
+		return nil
+	})
+	s.awaitShown(shopName, `board .*host of team signs`)
+	s.awaitPage("loyalty", "first")
+
 	t.Log("The platform removes signs, and the shop follows.")
-	s.work.commit("No signs", s.edited("fleet.yaml", "  signs: {namespaces: [signs], hosts: [signs.test]}\n", ""))
+	s.work.commit("No signs", s.edited("fleet.yaml", "  signs: {namespaces: [signs]}\n", ""))
 	s.work.push()
 	eventually(t, 3*time.Minute, "the end of the board", func() error {
 		left := s.hub.atoll("fleet", "kubectl", "--site", shopName, "--", "-n", "signs", "get", "deployments,ingresses,rolebindings", "-o", "name")

@@ -29,7 +29,7 @@ type Problem struct {
 
 // Check returns what a site would refuse of an object. Its namespace is set if its kind has one. Values that still hold
 // a ${variable} or ciphertext are left to the site.
-func Check(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
+func Check(t *api.Team, o *unstructured.Unstructured) []Problem {
 	kind := o.GetKind()
 	if !Allows(o.GroupVersionKind().GroupKind()) {
 		return []Problem{{[]string{"kind"}, kind + " " + notForTeams, kindRemedy(kind)}}
@@ -37,8 +37,18 @@ func Check(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
 	if namespace := o.GetNamespace(); !slices.Contains(t.Spec.Namespaces, namespace) && !open(namespace) {
 		return []Problem{{[]string{"metadata", "namespace"}, "is not a namespace of team " + t.Name + has(t.Spec.Namespaces), "use one of those"}}
 	}
+	return slices.Concat(checkRules(rulesOf(t), o), checkRole(o), checkPod(t, o))
+}
+
+// MayPublish reports whether an Ingress, a route or a Service keeps to the team's hosts and ports.
+func MayPublish(t *api.Team, o *unstructured.Unstructured) bool {
+	return len(checkRules(append(serviceRules(t), hostRules(t)...), o)) == 0
+}
+
+func checkRules(rules []rule, o *unstructured.Unstructured) (problems []Problem) {
+	kind := o.GetKind()
 	serviceType, _, _ := unstructured.NestedString(o.Object, "spec", "type")
-	for _, r := range rulesOf(t) {
+	for _, r := range rules {
 		if !r.covers(kind) || r.serviceType != "" && r.serviceType != serviceType {
 			continue
 		}
@@ -53,7 +63,7 @@ func Check(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
 			problems = append(problems, Problem{at, r.text, r.try})
 		}
 	}
-	return slices.Concat(problems, checkRole(o), checkPod(t, o))
+	return problems
 }
 
 func kindRemedy(kind string) string {

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,8 +14,10 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	psa "k8s.io/pod-security-admission/api"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -42,7 +45,30 @@ func Confine(ctx context.Context, c *cluster.Cluster, t *api.Team, objects []*un
 	if err := AwaitBriefly(ctx, c, limits, quotaPending); err != nil {
 		return "", err
 	}
-	return remark, awaitPolicy(ctx, c, t)
+	if err := awaitPolicy(ctx, c, t); err != nil {
+		return "", err
+	}
+	return remark, unpublishRevoked(ctx, c, t)
+}
+
+// unpublishRevoked deletes what a team's apps publish on a host or a port that the team has lost. Admission judges only
+// writes, so the team would keep the traffic, even against the next owner.
+func unpublishRevoked(ctx context.Context, c *cluster.Cluster, t *api.Team) error {
+	const gateway = "gateway.networking.k8s.io"
+	for kind, group := range map[string]string{"Service": "", "Ingress": "networking.k8s.io", "HTTPRoute": gateway, "GRPCRoute": gateway} {
+		var list unstructured.UnstructuredList
+		list.SetGroupVersionKind(schema.GroupVersionKind{Group: group, Version: "v1", Kind: kind + "List"})
+		err := c.Client.List(ctx, &list, client.MatchingLabels{api.LabelTeam: t.Name})
+		for _, o := range list.Items {
+			if slices.Contains(t.Spec.Namespaces, o.GetNamespace()) && !team.MayPublish(t, &o) {
+				err = errors.Join(err, client.IgnoreNotFound(c.Client.Delete(ctx, &o)))
+			}
+		}
+		if client.IgnoreNotFound(err) != nil && !meta.IsNoMatchError(err) {
+			return fmt.Errorf("remove each %s of team %s on a revoked host or port: %w", kind, t.Name, err)
+		}
+	}
+	return nil
 }
 
 // inheritedPods checks the pods that are older than the namespace's Pod Security label, which Kubernetes leaves running.

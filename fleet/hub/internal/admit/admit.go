@@ -82,7 +82,7 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 		annotations[history.AnnotationSteeredBy] = by
 	}
 	updated.SetAnnotations(annotations)
-	stoppedBy := old.GetAnnotations()[annotationPlatformStop]
+	stoppedBy := platformStop(old)
 	asTeam, err := p.authorizeSteering(ctx, p.Gate.Scope(a.GetUserInfo()), old, updated)
 	if err != nil {
 		return apierrors.NewForbidden(objects.Rollouts.GroupResource(), a.GetName(), err)

@@ -20,11 +20,22 @@ import (
 )
 
 const (
-	// annotationPlatformStop names the user outside the team who has held or undone a team's rollout.
+	// annotationPlatformStop names the user outside the team who has held or undone a team's rollout, or byHalt.
 	annotationPlatformStop = "fleet.atoll.dev/platform-stop"
+	byHalt                 = "system:halt"
 	// annotationParentStop is set by package region while the parent hub has stopped a rollout.
 	annotationParentStop = "fleet.atoll.dev/parent-stop"
 )
+
+// platformStop returns the value for annotationPlatformStop. A halt needs the annotation to outlast the state Halted,
+// which an undo or anybody's push ends.
+func platformStop(o *unstructured.Unstructured) string {
+	by := o.GetAnnotations()[annotationPlatformStop]
+	if state, _, _ := unstructured.NestedString(o.Object, "status", "state"); by == "" && state == api.RolloutHalted {
+		return byHalt
+	}
+	return by
+}
 
 // markPlatformStop sets annotationPlatformStop to by, or removes it if by is empty or the rollout is not stopped.
 func markPlatformStop(o *unstructured.Unstructured, by string) {
@@ -41,7 +52,7 @@ func markPlatformStop(o *unstructured.Unstructured, by string) {
 	o.SetAnnotations(annotations)
 }
 
-// inheritPlatformStop keeps a team from lifting the platform's hold by a push that repeats the held content.
+// inheritPlatformStop keeps a team from lifting a halt or the platform's hold by a push that repeats the held content.
 func (p *Plugin) inheritPlatformStop(ctx context.Context, o *unstructured.Unstructured) error {
 	from := o.GetAnnotations()[history.AnnotationInheritsStop]
 	if from == "" || o.GetLabels()[api.LabelTeam] == "" {
@@ -49,7 +60,7 @@ func (p *Plugin) inheritPlatformStop(ctx context.Context, o *unstructured.Unstru
 	}
 	earlier, err := p.Rollouts.Objects.Resource(objects.Rollouts).Get(ctx, from, metav1.GetOptions{})
 	if err == nil {
-		markPlatformStop(o, earlier.GetAnnotations()[annotationPlatformStop])
+		markPlatformStop(o, platformStop(earlier))
 	} else if !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read rollout %s: %w", from, err)
 	}
@@ -59,14 +70,16 @@ func (p *Plugin) inheritPlatformStop(ctx context.Context, o *unstructured.Unstru
 // MayTeamSteer returns an error unless a team's operator may give a rollout, with its status, the spec next. Admission
 // also checks the target of an undo.
 func MayTeamSteer(scope access.Scope, r *api.Rollout, next api.RolloutSpec) error {
-	team := r.Labels[api.LabelTeam]
+	team, stop := r.Labels[api.LabelTeam], r.Annotations[annotationPlatformStop]
 	switch {
 	case scope.TeamRole(team) < access.Operator || len(r.Spec.Apps) == 0:
 		return errors.New("steering it takes the role operator in its team")
-	case r.Annotations[annotationPlatformStop] != "":
-		return fmt.Errorf("%s of the platform team has stopped it: ask the platform team to resume it, or push a fix", r.Annotations[annotationPlatformStop])
+	case stop != "" && stop != byHalt:
+		return fmt.Errorf("%s of the platform team has stopped it: ask the platform team to resume it, or push a fix", stop)
 	case r.Annotations[annotationParentStop] != "":
 		return errors.New("the parent hub has stopped it: ask the platform team")
+	case (stop == byHalt || r.Status.State == api.RolloutHalted) && !next.Hold && next.Undo == "":
+		return errors.New("only the platform team resumes a halted rollout: push a fix, or undo it")
 	case next.Override != r.Spec.Override:
 		return errors.New("only the platform team overrides windows and freezes")
 	case next.Promote == r.Spec.Promote:

@@ -150,6 +150,12 @@ func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, ow
 	result, findings := own.RenderChange(ctx, fleet, as, targets, previous)
 	if result != nil && c.team != "" {
 		clear(result.Missing) // variants of the platform's apps, for which only their own sites go on waiting
+	} else if result != nil && c.baseTree != nil {
+		before, err := p.cfg.Catalog.Fleet(ctx, c.baseName())
+		if err != nil {
+			return nil, repo.Findings{{File: ".", Text: err.Error(), Try: "push again"}}
+		}
+		result.Plan.Warnings = append(result.Plan.Warnings, revocations(before, fleet)...)
 	}
 	return result, findings
 }

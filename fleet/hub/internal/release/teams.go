@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -192,4 +193,25 @@ func (p *Publisher) checkGuardApproved(ctx context.Context, name string) error {
 	}
 	return remedy.Wrap(fmt.Errorf("the namespaces of team %s have not reached all sites yet", name),
 		"push again once the platform's rollout of %s is done", guard)
+}
+
+// revocations names the hosts and ports that teams lose, because the platform's plan lists no team's objects.
+func revocations(before, after *repo.Fleet) (warnings []string) {
+	for _, was := range before.Teams {
+		t := after.Team(was.Name)
+		if t == nil {
+			continue
+		}
+		lost := slices.DeleteFunc(slices.Clone(was.Spec.Hosts), func(host string) bool { return team.HasHost(&t.Team, host) })
+		for _, port := range was.Spec.Ports {
+			if !slices.Contains(t.Spec.Ports, port) {
+				lost = append(lost, fmt.Sprint("port ", port))
+			}
+		}
+		if len(lost) > 0 {
+			warnings = append(warnings, fmt.Sprintf("team %s loses %s: sites delete the team's Ingresses, routes and Services there",
+				t.Name, prose.List(lost)))
+		}
+	}
+	return warnings
 }

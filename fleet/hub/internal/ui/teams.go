@@ -114,12 +114,14 @@ func (b *Backend) teamBoard(scope access.Scope) (rollouts []dashboard.Rollout, r
 		if !scope.SeesTeam(r.Labels[api.LabelTeam]) {
 			continue
 		}
-		view, promoted := rolloutView(r), r.Spec
-		promoted.Promote = r.Status.Wave + 1
+		view, promoted, resumed := rolloutView(r), r.Spec, r.Spec
+		promoted.Promote, resumed.Hold, resumed.Undo = r.Status.Wave+1, false, ""
 		switch {
 		case scope.Anywhere(access.Operate): // the ordinary grant may allow more
 		case r.Spec.Release < newest || admit.MayTeamSteer(scope, r, r.Spec) != nil:
 			view.Refused = view.Steps()
+		case admit.MayTeamSteer(scope, r, resumed) != nil:
+			view.Refused = []string{dashboard.StepResume}
 		case admit.MayTeamSteer(scope, r, promoted) != nil:
 			view.Refused = []string{dashboard.StepPromote}
 		}
