@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const format versioned.Format = 1
@@ -51,7 +52,8 @@ func (d Disk) read() (r record, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return record{Minor: unrecorded}, nil
 	case err != nil:
-		return r, fmt.Errorf("read the node's Kubernetes version: %w", err)
+		return r, remedy.Wrap(fmt.Errorf("read the node's Kubernetes version: %w", err),
+			"check that --data-dir names a directory, and that its disk can be read")
 	}
 	if err := format.Check(d.File, data); err != nil {
 		return r, err
