@@ -38,7 +38,7 @@ func (n *Node) addTelemetry(g *run.Group) {
 		warnings := events.New(events.Config{Client: n.asController, Store: collector.StoreLogs, Wanted: func() bool {
 			_, on := n.telemetrySettings()
 			_, leads := leading()
-			return on && leads && shipsLogs()
+			return on && shipsLogs() && leads // a follower remembers the pods too
 		}})
 		n.advise(warnings.Problems)
 		g.Add(warnings, run.Restartable())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -30,12 +31,17 @@ func Pods(pods coreinformers.PodInformer, nodeName string) func() ([]collect.Pod
 }
 
 // AnyPodShipsLogs returns a function that reports whether a pod of the site has opted in to log shipping. Without such a
-// pod the hub may have no receiver for logs. Call AnyPodShipsLogs before the shared informers start.
+// pod the hub may have no receiver for logs. A pod counts for an hour after its end, because events explain why its
+// successor is missing. Call AnyPodShipsLogs before the shared informers start, and the function from one goroutine.
 func AnyPodShipsLogs(pods coreinformers.PodInformer) func() bool {
 	lister := pods.Lister()
+	var seen time.Time
 	return func() bool {
 		all, _ := lister.List(labels.Everything()) // listers do not fail
-		return slices.ContainsFunc(all, func(pod *corev1.Pod) bool { return pod.Annotations[collect.AnnotationLogs] == "true" })
+		if slices.ContainsFunc(all, func(pod *corev1.Pod) bool { return pod.Annotations[collect.AnnotationLogs] == "true" }) {
+			seen = time.Now()
+		}
+		return time.Since(seen) < time.Hour
 	}
 }
 

@@ -2,9 +2,14 @@ package nodetelemetry
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/pkg/internal/telemetry/collect"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/informers"
 )
 
 func TestPodOf(t *testing.T) {
@@ -20,4 +25,20 @@ func TestPodOf(t *testing.T) {
 	if p := podOf(pod); p.UID != "kubelet" || p.Running || p.Ended {
 		t.Errorf("terminating static pod: %+v", p)
 	}
+}
+
+func TestEventsOutlastTheLastPodThatShipsLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pods := informers.NewSharedInformerFactory(nil, 0).Core().V1().Pods()
+		ships, pod := AnyPodShipsLogs(pods), &corev1.Pod{}
+		pod.Annotations = map[string]string{collect.AnnotationLogs: "true"}
+		before := ships()
+		checktest.NoError(t, pods.Informer().GetStore().Add(pod))
+		during := ships()
+		checktest.NoError(t, pods.Informer().GetStore().Delete(pod))
+		after := ships()
+		if time.Sleep(time.Hour); before || !during || !after || ships() {
+			t.Errorf("before the pod %v, during %v, after %v, an hour later %v", before, during, after, ships())
+		}
+	})
 }
