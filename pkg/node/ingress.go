@@ -27,6 +27,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	proxy := supervisor.New(supervisor.Config{Dir: n.paths.Ingress, Binary: filepath.Join(n.bundle.Paths().Bin, supervisor.BinaryName)}, n.log)
 	g.Add(proxy, run.Needs(unpacked), run.Restartable())
 	n.overflows.Use(proxy.Overflows)
+	n.advise(proxy.Notes)
 	if server != nil {
 		server.shedConnections = proxy.Shed
 	}

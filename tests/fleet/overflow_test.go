@@ -190,6 +190,7 @@ func TestOverflowToAnotherSite(t *testing.T) {
 		noError(t, s.lab.Site(i+1).CutWAN())
 		local("just after the cut at "+name, s.load("peak", 12, 1))
 		local("later in the cut at "+name, s.load("peak", 12, 8))
+		awaitOnNode(t, s.shop, "default/peak did not reach the other site", "sh", "-c", "atoll status; true")
 		noError(t, s.lab.Site(i+1).HealWAN())
 		s.await("overflow after the cut", func(r peakResult) bool { return r.failed == nil && r.atCloud > 0 })
 	}
@@ -224,6 +225,14 @@ func TestOverflowToAnotherSite(t *testing.T) {
 		}
 		return nil
 	})
+
+	s.hold = 200 * time.Millisecond
+	noError(t, s.lab.Site(2).HealWAN())
+	s.work.commit("no local pod", map[string]string{
+		"shop/web.yaml": strings.Replace(readText(t, s.work.dir+"/shop/web.yaml"), "selector: {app: web}", "selector: {app: none}", 1),
+	})
+	s.work.push()
+	s.await("the cloud serves every request", func(r peakResult) bool { return r.failed == nil && r.atShop == 0 })
 }
 
 // The same peak with and without overflow, and at the moment of a cut.

@@ -15,6 +15,9 @@ import (
 // Label marks a derived Service or EndpointSlice with the name of its ServiceImport.
 const Label = "atoll.dev/service-import"
 
+// TradeCheckAgent is the User-Agent of trade checks, for which an import never stands in for missing pods.
+const TradeCheckAgent = "atoll-trade-check"
+
 // Service names the Service that is derived from an import of exactly one site.
 func Service(name string) string { return name + "-clusterset" }
 

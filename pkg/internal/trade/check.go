@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"io"
 	"net"
 	"net/http"
@@ -62,7 +63,7 @@ func (c Check) request(ctx context.Context, target, address string, roots *x509.
 	if err != nil {
 		return err
 	}
-	request.Header.Set("User-Agent", "atoll-trade-check")
+	request.Header.Set("User-Agent", serviceimport.TradeCheckAgent)
 	for name, values := range c.Header {
 		request.Header[name] = values
 	}

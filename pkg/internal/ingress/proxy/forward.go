@@ -42,9 +42,12 @@ func (x *exchange) forward() {
 	if strings.Contains(strings.ToLower(x.request.Header.Get("Upgrade")), "h2c") {
 		x.request.Header.Del("Upgrade")
 	}
-	// A WebSocket would count as a request in flight for hours, and end with the uplink.
-	if o := x.rule.overflow; o != nil && x.request.Header["Upgrade"] == nil {
+	if o := x.rule.overflow; o != nil && x.mayOverflow() {
 		defer x.admit(ctx, o).Add(-1)
+	}
+	if x.endpoint == nil {
+		x.fail(http.StatusServiceUnavailable)
+		return
 	}
 	reverse := httputil.ReverseProxy{
 		Rewrite: x.rewriteRequest, Transport: x, ModifyResponse: x.rewriteResponse, ErrorHandler: x.forwardFailed,
@@ -63,7 +66,7 @@ func (x *exchange) countRequest() bool {
 	return false
 }
 
-// choose sets the path, the backend and the first endpoint, or returns the status to answer with.
+// choose sets the path, the backend and the first endpoint if there is one, or returns the status to answer with.
 func (x *exchange) choose() (status int) {
 	var ok bool
 	if x.outPath, ok = x.rule.rewrite(x.path, x.rule.RewritePath); !ok {
@@ -76,9 +79,7 @@ func (x *exchange) choose() (status int) {
 	if x.backend = x.rule.balancer.pick(); x.backend == nil || x.backend.Invalid {
 		return http.StatusInternalServerError
 	}
-	if x.endpoint = x.backend.next(nil); x.endpoint == nil {
-		return http.StatusServiceUnavailable
-	}
+	x.endpoint = x.backend.next(nil)
 	return 0
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
@@ -22,6 +23,7 @@ type overflowState struct {
 	sent, unavailable, full atomic.Uint64
 	// endpoints are apart from upstream's, for which a TCP connect is proof of health. Only Apply uses the map.
 	endpoints map[netip.AddrPort]*endpoint
+	current   *endpoint // of the newest table; guarded by Proxy.mu
 }
 
 // overflow is the compiled form of a route.Overflow.
@@ -44,7 +46,7 @@ func (c *compiler) overflow(spec *route.Overflow) *overflow {
 		c.overflows[spec.Ingress] = state
 	}
 	o := &overflow{overflowState: state, above: int64(spec.Above), backend: &backend{Backend: spec.Backend}}
-	if len(spec.Backend.Endpoints) == 0 {
+	if state.current = nil; len(spec.Backend.Endpoints) == 0 {
 		return o
 	}
 	address, u := spec.Backend.Endpoints[0], c.upstream
@@ -58,6 +60,7 @@ func (c *compiler) overflow(spec *route.Overflow) *overflow {
 		}
 		o.endpoint, state.endpoints[address] = e, e
 	}
+	state.current = o.endpoint
 	return o
 }
 
@@ -81,10 +84,16 @@ func take(count *atomic.Int64, limit int64) bool {
 	return false
 }
 
+// mayOverflow leaves out WebSockets, which would count as in flight for hours, and end with the uplink. A trade check
+// must fail without a local pod, or the other site would hide a release that has broken this one.
+func (x *exchange) mayOverflow() bool {
+	return x.request.Header["Upgrade"] == nil && (x.endpoint != nil || x.request.UserAgent() != serviceimport.TradeCheckAgent)
+}
+
 // admit decides which site serves the request, and returns the count from which to subtract it at its end.
 func (x *exchange) admit(ctx context.Context, o *overflow) *atomic.Int64 {
 	switch {
-	case take(&o.local, o.above):
+	case x.endpoint != nil && take(&o.local, o.above): // overloaded pods often fail their probes
 		return &o.local
 	case o.endpoint == nil || !o.endpoint.available():
 		o.unavailable.Add(1)
@@ -129,7 +138,10 @@ func (p *Proxy) Overflows() (counts []route.OverflowCount) {
 	defer p.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(p.overflows)) {
 		s := p.overflows[name]
-		counts = append(counts, route.OverflowCount{Ingress: name, Sent: s.sent.Load(), Unavailable: s.unavailable.Load(), Full: s.full.Load()})
+		counts = append(counts, route.OverflowCount{
+			Ingress: name, Sent: s.sent.Load(), Unavailable: s.unavailable.Load(), Full: s.full.Load(),
+			Paused: s.current != nil && s.current.down.Load(),
+		})
 	}
 	return counts
 }

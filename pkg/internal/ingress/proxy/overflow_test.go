@@ -107,7 +107,7 @@ func TestOverflow(t *testing.T) {
 		equal(t, "a GET that fails at the other site", p.get("/crash").StatusCode, http.StatusBadGateway)
 		equal(t, "requests at shop and cloud", fmt.Sprint(p.atShop.Load(), p.atCloud.Load()), "1 2")
 		equal(t, "an upgrade", p.get("/", "Connection: upgrade", "Upgrade: websocket").String(), "200 shop")
-		equal(t, "counts", fmt.Sprint(p.Overflows()), "[{shop/web 2 0 0}]")
+		equal(t, "counts", fmt.Sprint(p.Overflows()), "[{shop/web 2 0 0 false}]")
 		p.release()
 		p.await("200 shop sale")
 	}
@@ -120,7 +120,7 @@ func TestOverflowStaysAtTheSiteWhileTheImportIsSilentOrMissing(t *testing.T) {
 	for range 3 {
 		equal(t, "during the cut", p.post(), "200 shop sale")
 	}
-	equal(t, "counts", fmt.Sprint(p.Overflows(), p.atCloud.Load()), "[{shop/web 1 3 0}] 1")
+	equal(t, "counts", fmt.Sprint(p.Overflows(), p.atCloud.Load()), "[{shop/web 1 3 0 true}] 1")
 	p.cut.Store(false)
 	p.await("200 cloud sale")
 	p.rule.Overflow.Backend = route.Backend{}
@@ -134,4 +134,15 @@ func TestOverflowNeedsAConfirmation(t *testing.T) {
 	p.rule.Overflow.Backend = to(echo(t, "cloud"))[0]
 	p.serve(p.rule)
 	equal(t, "answer", p.post(), "200 shop sale")
+}
+
+func TestOverflowWithoutAReadyPod(t *testing.T) {
+	p := newPeak(t, route.HTTP1)
+	p.release()
+	p.rule.Backends[0].Endpoints = nil
+	p.serve(p.rule)
+	equal(t, "a sale", p.post(), "200 cloud sale")
+	equal(t, "a trade check", p.get("/", "User-Agent: "+serviceimport.TradeCheckAgent).StatusCode, http.StatusServiceUnavailable)
+	p.cut.Store(true)
+	equal(t, "during a cut", p.get("/").StatusCode, http.StatusServiceUnavailable)
 }

@@ -142,9 +142,10 @@ type Overflow struct {
 // OverflowCount says where the requests beyond an Overflow's threshold went since the proxy started.
 type OverflowCount struct {
 	Ingress     string `json:"ingress"`
-	Sent        uint64 `json:"sent"`        // to the other site
-	Unavailable uint64 `json:"unavailable"` // stayed, because the import is missing or cannot connect
-	Full        uint64 `json:"full"`        // stayed, because the import has its most requests in flight
+	Sent        uint64 `json:"sent"`             // to the other site
+	Unavailable uint64 `json:"unavailable"`      // stayed, because the import is missing or cannot connect
+	Full        uint64 `json:"full"`             // stayed, because the import has its most requests in flight
+	Paused      bool   `json:"paused,omitempty"` // the last attempt to connect has failed
 }
 
 // Match is a set of conditions that must all hold. The zero value matches every request.

@@ -21,6 +21,7 @@ package supervisor
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -29,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/ingress/control"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // BinaryName is the name of the proxy's binary in the bin directory of the runtime bundle.
@@ -107,6 +109,17 @@ func (s *Supervisor) Overflows() []route.OverflowCount {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.state.overflows)
+}
+
+// Notes names the Ingresses whose import exists but does not connect.
+func (s *Supervisor) Notes() (notes []error) {
+	for _, o := range s.Overflows() {
+		if o.Paused {
+			notes = append(notes, remedy.Wrap(fmt.Errorf("the Ingress %s did not reach the other site at its last peak", o.Ingress),
+				"see the condition Reachable in `atoll kubectl describe serviceimports -A`, and check the app at that site"))
+		}
+	}
+	return notes
 }
 
 // Changed returns a channel, for one receiver, that signals a change of Serving or Problems.
