@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -118,6 +119,10 @@ func FromSiteToken(text string) string {
 // ParseToken takes the text of a token apart. pin is empty when it does not name the hub's authorities.
 func ParseToken(text string) (id, secret, pin string, err error) {
 	text = strings.TrimSpace(text)
+	if config.IsSiteToken(text) {
+		return "", "", "", remedy.Wrap(fmt.Errorf("%w: it is a site token", ErrToken),
+			"pass it as --token, or make a hub token with `atoll fleet token create`")
+	}
 	rest, ok := strings.CutPrefix(text, tokenPrefix)
 	parts := strings.Split(rest, ".")
 	if !ok || len(text) > maxToken || len(parts) < 2 || len(parts) > 3 || len(parts[0]) != 8 || len(parts[1]) != 32 {
