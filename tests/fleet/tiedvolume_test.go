@@ -204,6 +204,16 @@ func TestTiedVolumesAndWarningEvents(t *testing.T) {
 	if node := s.restore(); node != home.Hostname() {
 		t.Errorf("the pod has moved to %s", node)
 	}
+	if out, err := onNode(t, s.admin, "atoll", "backup", "restore", "--to", "copy", "--class", "local-path", "default/ledger"); err == nil {
+		t.Errorf("a restore into another driver's class: %s", out)
+	}
+	for class, flag := range map[string]string{"local": "", "replicated": "replicated"} {
+		s.atoll("backup", "restore", "--to", "copy", "--class="+flag, "default/ledger")
+		if got := s.atoll("kubectl", "get", "pvc", "copy", "-o", "jsonpath={.spec.storageClassName}"); got != class {
+			t.Errorf("the copy has the class %s, not %s", got, class)
+		}
+		s.atoll("kubectl", "delete", "pvc", "copy")
+	}
 
 	t.Log("each warning arrives once, across a cut and a change of leader")
 	s.apply(fmt.Sprintf(tiedEvent, "normal", "Normal"))

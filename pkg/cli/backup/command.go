@@ -139,17 +139,22 @@ func (e Env) restore() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "backup", Usage: "name of the backup", DefaultText: "the newest that has the claim"},
 			&cli.StringFlag{Name: "to", Usage: "create a claim of this name in the same namespace"},
+			&cli.StringFlag{Name: "class", Usage: "StorageClass of the new claim", DefaultText: "the original's, or replicated if that claim is gone"},
 			&cli.BoolFlag{Name: "replace", Usage: "replace the content of the claim, which no pod may be using"},
 			&cli.BoolFlag{Name: "yes", Usage: "confirm --replace"},
 		},
 		Action: func(c *cli.Context) error {
-			r := command.Request{Operation: command.Restore, Backup: c.String("backup"), To: c.String("to")}
+			r := command.Request{Operation: command.Restore, Backup: c.String("backup"), To: c.String("to"), Class: c.String("class")}
 			r.Namespace, r.Claim, _ = strings.Cut(c.Args().First(), "/")
 			switch {
 			case c.NArg() != 1 || r.Namespace == "" || r.Claim == "":
 				return wrong("name one claim, after the flags", "write it as NAMESPACE/CLAIM; `atoll backup list` shows the claims")
 			case (r.To != "") == c.Bool("replace"):
 				return wrong("say where the data goes", "add either --to NEW-CLAIM or --replace")
+			case c.Bool("replace") && r.Class != "":
+				return wrong("--replace keeps the claim's class", "leave out --class, or use --to")
+			case r.To == r.Claim && r.Class == "":
+				fmt.Fprintln(e.Err, "A deleted claim returns in the class replicated. If its manifest names another, delete the new claim and add --class.")
 			case c.Bool("replace") && !c.Bool("yes"):
 				return wrong("everything written to "+c.Args().First()+" since the backup would be lost", "add --yes to do it")
 			case c.Bool("replace"):

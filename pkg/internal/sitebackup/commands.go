@@ -148,7 +148,9 @@ func (s *Service) restoreClaim(ctx context.Context, repo *openRepository, r comm
 		return nil, err
 	}
 	if r.To != "" {
-		err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, content.SizeBytes, annotations(key, ref, content.SizeBytes))
+		if r.Class, err = s.cfg.Claims.ClassFor(ctx, r.Namespace, r.Claim, r.Class); err == nil {
+			err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, r.Class, content.SizeBytes, annotations(key, ref, content.SizeBytes))
+		}
 	} else if err = s.replaceContent(ctx, repo, ref, content); err == nil {
 		// After a recovery, this is a person's choice for the claim.
 		_, err = s.updateRecovery(ctx, func(r *survivor.Recovery) error { markRestored(r, ref.namespace+"/"+ref.claim); return nil })

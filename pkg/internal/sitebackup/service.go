@@ -43,7 +43,9 @@ type View interface {
 type Claims interface {
 	// Bound lists the claims that have a volume, as NAMESPACE/CLAIM.
 	Bound(ctx context.Context) (replicated, others []string, err error)
-	Create(ctx context.Context, namespace, name string, sizeBytes int64, annotations map[string]string) error
+	// ClassFor checks the StorageClass for a copy of a claim, or chooses one if wanted is empty.
+	ClassFor(ctx context.Context, namespace, claim, wanted string) (string, error)
+	Create(ctx context.Context, namespace, name, class string, sizeBytes int64, annotations map[string]string) error
 }
 
 // Servers reaches the site's other servers.

@@ -257,7 +257,7 @@ func (s *site) Bound(context.Context) (replicated, others []string, err error) {
 	return replicated, []string{"shop/cache"}, nil
 }
 
-func (s *site) Create(ctx context.Context, _, name string, _ int64, annotations map[string]string) error {
+func (s *site) Create(ctx context.Context, _, name, _ string, _ int64, annotations map[string]string) error {
 	source, _, err := s.servers["n2"].Resolve(ctx, api.Claim{Annotations: annotations})
 	if err != nil {
 		return err
@@ -281,4 +281,8 @@ func (s *site) Delete(_ context.Context, key string) error {
 	defer s.lock()()
 	delete(s.kv, key)
 	return nil
+}
+
+func (*site) ClassFor(context.Context, string, string, string) (string, error) {
+	return api.ClassName, nil
 }

@@ -164,7 +164,7 @@ func (s *Service) restoreNewer(ctx context.Context, newer survivor.Backup, verif
 		}
 		if i := slices.IndexFunc(volumes, func(v api.Volume) bool { return claimOf(v) == newer.Claim }); i < 0 {
 			// The claim was made after the survivor had lost touch.
-			err = s.cfg.Claims.Create(ctx, namespace, claim, content.SizeBytes, annotations(repo.ticket.Key, ref, content.SizeBytes))
+			err = s.cfg.Claims.Create(ctx, namespace, claim, api.ClassName, content.SizeBytes, annotations(repo.ticket.Key, ref, content.SizeBytes))
 		} else if err = fits(content, volumes[i]); err == nil {
 			err = s.cfg.Volumes.Reset(ctx, volumes[i].ID, ref.source())
 		}

@@ -39,6 +39,7 @@ type Request struct {
 	Namespace string `json:"namespace,omitempty"`
 	Claim     string `json:"claim,omitempty"`
 	To        string `json:"to,omitempty"`
+	Class     string `json:"class,omitempty"` // of To
 
 	// Choose.
 	Use survivor.Choice `json:"use,omitempty"`

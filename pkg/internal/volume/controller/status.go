@@ -96,7 +96,7 @@ func (c *Controller) Notes() (out []error) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(state.Volumes)) {
 		if own := state.Volumes[id].Copy; own != nil && orphaned(view, id) {
-			out = append(out, remedy.Wrap(fmt.Errorf("the copy %s (%s) belongs to no volume, as after a reset or a restore of the datastore", c.copyDir(id), prose.Bytes(own.UsedBytes)),
+			out = append(out, remedy.Wrap(fmt.Errorf("the copy %s (%s) belongs to no volume, as after a reset or a restore", c.copyDir(id), prose.Bytes(own.UsedBytes)),
 				"if nobody needs its data, run `atoll volume delete %s`", id))
 		}
 	}

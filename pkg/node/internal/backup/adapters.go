@@ -11,10 +11,12 @@ import (
 	"filippo.io/age"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -53,8 +55,8 @@ func (kv KV) Delete(ctx context.Context, key string) error {
 
 // Claims implements sitebackup.Claims.
 type Claims struct {
-	Lister  kubernetes.Interface // may list PersistentVolumes
-	Creator kubernetes.Interface // may create claims
+	Lister  kubernetes.Interface // may list PersistentVolumes and StorageClasses
+	Creator kubernetes.Interface // may read and create claims
 }
 
 // Bound implements sitebackup.Claims.
@@ -76,12 +78,35 @@ func (c Claims) Bound(ctx context.Context) (replicated, others []string, err err
 	return replicated, others, nil
 }
 
+// ClassFor implements sitebackup.Claims. Another driver's class is never chosen, because its volume would be empty.
+func (c Claims) ClassFor(ctx context.Context, namespace, claim, wanted string) (string, error) {
+	classes, err := c.Lister.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return "", fmt.Errorf("list the storage classes: %w", err)
+	}
+	fits := func(name string) bool {
+		return slices.ContainsFunc(classes.Items, func(sc storagev1.StorageClass) bool { return sc.Name == name && sc.Provisioner == api.DriverName })
+	}
+	if fits(wanted) {
+		return wanted, nil
+	} else if wanted != "" {
+		return "", remedy.Wrap(fmt.Errorf("there is no class %q with the provisioner %s", wanted, api.DriverName), "atoll kubectl get storageclasses")
+	}
+	switch original, err := c.Creator.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, claim, metav1.GetOptions{}); {
+	case err == nil && fits(ptr.Deref(original.Spec.StorageClassName, "")):
+		return *original.Spec.StorageClassName, nil
+	case err != nil && !apierrors.IsNotFound(err):
+		return "", fmt.Errorf("read claim %s/%s: %w", namespace, claim, err)
+	}
+	return api.ClassName, nil
+}
+
 // Create implements sitebackup.Claims.
-func (c Claims) Create(ctx context.Context, namespace, name string, sizeBytes int64, annotations map[string]string) error {
+func (c Claims) Create(ctx context.Context, namespace, name, class string, sizeBytes int64, annotations map[string]string) error {
 	_, err := c.Creator.CoreV1().PersistentVolumeClaims(namespace).Create(ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations},
 		Spec: corev1.PersistentVolumeClaimSpec{
-			StorageClassName: new(api.ClassName), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			StorageClassName: &class, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources: corev1.VolumeResourceRequirements{
 				Requests: corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(sizeBytes, resource.BinarySI)},
 			},
