@@ -253,7 +253,7 @@ func killDuringUpload(u *registryUser) {
 
 // Replicas refuse images until they share a bucket. With one, a push through either survives the leader.
 func TestRegistryOnReplicas(t *testing.T) {
-	tier.Soak(t, 2*time.Minute, tier.S3)
+	tier.Soak(t, 2*time.Minute, tier.S3, tier.Registries)
 	if _, err := exec.LookPath("weed"); err != nil {
 		t.Skip("needs SeaweedFS; run `scripts/soak registry`")
 	}
