@@ -213,7 +213,7 @@ func TestRestoreOneClaim(t *testing.T) {
 		s.expectContent(ledger.ID, old)
 
 		forged := map[string]string{sitebackup.Annotation: strings.Repeat("0", 32) + "/1048576/" + name + "/shop/ledger/"}
-		if err := s.Create(s.Context(), "other", "stolen", 0, forged); err == nil {
+		if err := s.Create(s.Context(), "other", "stolen", "replicated", 0, forged); err == nil {
 			s.Error("a claim with a forged annotation gets a source")
 		}
 	})
@@ -287,12 +287,12 @@ func TestAnotherSiteRestoresWithTheTicket(t *testing.T) {
 		if err != nil || string(contents.Attachment) != "objects" || len(contents.Volumes) != 1 {
 			b.Fatalf("%+v, %v", contents, err)
 		}
-		must(b.T, b.Create(b.Context(), "guest", "ledger", 0, contents.Volumes[0].Annotations))
+		must(b.T, b.Create(b.Context(), "guest", "ledger", "replicated", 0, contents.Volumes[0].Annotations))
 		time.Sleep(5 * time.Second)
 		b.expectContent("pv-ledger", ledger.data)
 
 		must(b.T, b.servers["n2"].Close(b.Context(), "a"))
-		must(b.T, b.Create(b.Context(), "guest", "late", 0, contents.Volumes[0].Annotations))
+		must(b.T, b.Create(b.Context(), "guest", "late", "replicated", 0, contents.Volumes[0].Annotations))
 		time.Sleep(5 * time.Second)
 		b.expectProblem("no longer has the key")
 
