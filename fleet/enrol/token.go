@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -108,6 +107,9 @@ func NewToken(spec TokenSpec, now time.Time) (Token, string, error) {
 	}, text, nil
 }
 
+// siteTokenPrefix repeats what config.IsSiteToken looks for, because that package would pull in the CLI's dependencies.
+const siteTokenPrefix = "atoll1."
+
 // FromSiteToken makes the token that the hub is shown of the one with which the boxes of a site find each other, which itself never leaves them.
 func FromSiteToken(text string) string {
 	text = strings.TrimSpace(text)
@@ -119,7 +121,7 @@ func FromSiteToken(text string) string {
 // ParseToken takes the text of a token apart. pin is empty when it does not name the hub's authorities.
 func ParseToken(text string) (id, secret, pin string, err error) {
 	text = strings.TrimSpace(text)
-	if config.IsSiteToken(text) {
+	if strings.HasPrefix(text, siteTokenPrefix) {
 		return "", "", "", remedy.Wrap(fmt.Errorf("%w: it is a site token", ErrToken),
 			"pass it as --token, or make a hub token with `atoll fleet token create`")
 	}
