@@ -136,6 +136,8 @@ func (l *Lease) reacquire(ctx context.Context) bool {
 	for {
 		s, err := l.begin(ctx)
 		if err == nil {
+			// begin has terminated the pools' connections, and pgx checks only those that were idle for a second.
+			retry.Sleep(ctx, l.interval())
 			l.session.Store(s)
 			return true
 		}
@@ -148,16 +150,13 @@ func (l *Lease) reacquire(ctx context.Context) bool {
 
 // renew keeps a session alive, and campaigns on it once Lead has asked. It returns why the session has ended.
 func (l *Lease) renew(s *session) error {
-	tick := time.NewTicker(l.interval())
-	defer tick.Stop()
 	var elected chan<- struct{}
 	for {
-		select {
-		case <-s.ctx.Done():
-			return context.Cause(s.ctx)
-		case elected = <-s.campaigns:
-		case <-tick.C:
+		campaign, err := s.idle(l.interval())
+		if err != nil {
+			return err
 		}
+		elected = cmp.Or(campaign, elected)
 		won := false
 		if elected != nil {
 			if err := s.ask(fmt.Sprintf(`SELECT pg_try_advisory_lock(%d)`, l.cfg.LeadLock), &won); err != nil {

@@ -224,3 +224,15 @@ func TestPgBouncer(t *testing.T) {
 	leader.Close()
 	eventually(t, "a write without a lease is refused", func() bool { return lease.IsFenced(tryWrite(t.Context(), leader.URL())) })
 }
+
+func TestAClosedSessionIsNoticedBeforeTheNextRenewal(t *testing.T) {
+	t.Parallel()
+	cfg := config(newServer(t).URL("postgres"))
+	cfg.Duration = 10 * time.Hour
+	held, err := lease.Acquire(t.Context(), cfg)
+	checktest.NoError(t, err)
+	defer held.Close()
+	run(t, connect(t, cfg.URL), `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+		WHERE application_name LIKE 'atoll-lease:%'`)
+	eventually(t, "the replica notices", func() bool { return errors.Is(held.Check(), lease.ErrLost) })
+}

@@ -92,6 +92,25 @@ func (s *session) ask(query string, result any) error {
 	return err
 }
 
+// idle waits for d, or until a campaign is requested. It reads from the connection meanwhile, so that a restart of the
+// database ends the session at once, before the replica accepts a push that it could not finish.
+func (s *session) idle(d time.Duration) (campaign chan<- struct{}, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, d)
+	defer cancel()
+	read := make(chan error, 1)
+	go func() { read <- s.conn.PgConn().WaitForNotification(ctx) }()
+	select {
+	case campaign = <-s.campaigns:
+		cancel()
+		err = <-read
+	case err = <-read:
+	}
+	if s.conn.IsClosed() {
+		return nil, err
+	}
+	return campaign, context.Cause(s.ctx)
+}
+
 // terminate ends the other connections that meet a condition and returns their number. With wait, it returns when
 // they are gone.
 func (s *session) terminate(condition string, wait bool) (found int, err error) {
