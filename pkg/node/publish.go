@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -38,6 +39,8 @@ func (n *Node) readiness(g *run.Group, began time.Time, box string) run.Componen
 		annotations := map[string]string{rolling.VersionAnnotation: version.Version, upgrader.FlagsAnnotation: kubeargs.Summary(n.cfg)}
 		if n.disk == nil {
 			diskpeers.Disown(ctx, n.asKubelet, n.cfg.NodeName, annotations)
+		} else { // together with the server's label, or the hub would see a server with a plain disk for a moment
+			maps.Copy(annotations, diskpeers.Annotations(n.disk))
 		}
 		if n.cfg.Role == config.Server {
 			annotations[members.BoxAnnotation] = box

@@ -41,8 +41,7 @@ func Follow(disk *unlock.Disk, name string, nodes informers.NodeInformer, client
 				return err
 			}
 			disk.Reconcile(ctx, members(all))
-			mode, id := disk.State()
-			publish(ctx, client, self, map[string]string{diskkey.ModeAnnotation: mode, diskkey.IDAnnotation: string(id)}, disk.Log)
+			publish(ctx, client, self, Annotations(disk), disk.Log)
 		}
 		return nil
 	})
@@ -61,6 +60,12 @@ func members(nodes []*corev1.Node) (list []unlock.Member) {
 		}
 	}
 	return list
+}
+
+// Annotations returns what a Node says about its encrypted disk.
+func Annotations(disk *unlock.Disk) map[string]string {
+	mode, id := disk.State()
+	return map[string]string{diskkey.ModeAnnotation: mode, diskkey.IDAnnotation: string(id)}
 }
 
 func publish(ctx context.Context, client kubernetes.Interface, self *corev1.Node, want map[string]string, log *slog.Logger) {
