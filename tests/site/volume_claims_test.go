@@ -81,7 +81,8 @@ func TestReplicatedClaims(t *testing.T) {
 		o.await(t, 2*minute, "atoll volume migrate default/data-old-0 --yes", "has a replicated volume", "is kept")
 		o.awaitShell(t, minute, "old", look, want)
 		o.awaitVolume(t, minute, "data-old-0", api.Healthy, "n1 current")
-		o.await(t, minute, "atoll kubectl get pvc data-old-0 -o yaml", "storageClassName: replicated", "atoll.dev/migrated-from: local-path")
+		// The claim may name either class: the StatefulSet races to create it again from its template.
+		o.await(t, minute, "atoll kubectl get pvc data-old-0 -o yaml", "volumeName: migrated-", "atoll.dev/migrated-from: local-path")
 		if out := on(t, o.at, "sh", "-c", "cat /var/lib/atoll/storage/*data-old-0/sale"); out != "4711\n" {
 			t.Errorf("the old directory has %q", out)
 		}
