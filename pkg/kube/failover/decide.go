@@ -88,6 +88,8 @@ type Decision struct {
 	Gone    []string // nodes out of service by us. Known on every server
 	Away    []string // nodes that are silent for long and in service: their StatefulSet pods run nowhere else. Known on every server
 	Held    string   // why nothing is done about nodes that look dead; empty when nothing is held back
+	// Unrouted are silent nodes that keep their pods because too many are silent. Those pods still leave their Services.
+	Unrouted []string
 }
 
 // missedContact is when a server of the group that is well would have been heard again, several times.
@@ -139,6 +141,11 @@ func (s Settings) Decide(site Site, nodes []Node) (d Decision) {
 		return d
 	case len(gone) > most:
 		d.Held = held(silent, fmt.Sprintf("that would be %d of %d nodes, and more than %d are never given up at once", len(gone), inService, most))
+		for _, n := range nodes {
+			if n.Ready != "Unknown" && slices.Contains(silent, n.Name) {
+				d.Unrouted = append(d.Unrouted, n.Name)
+			}
+		}
 		silent = nil
 	}
 	for _, n := range nodes {

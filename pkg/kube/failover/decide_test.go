@@ -105,3 +105,19 @@ func TestWhoIsAwayIsTold(t *testing.T) {
 		}
 	}
 }
+
+func TestTooManySilentNodesKeepTheirPodsButGetNoTraffic(t *testing.T) {
+	nodes := []failover.Node{
+		{Name: "a", Ready: "True", ContactKnown: true},
+		{Name: "b", Ready: "True", ContactKnown: true},
+		{Name: "c", Ready: "True", Lease: 30 * s, LAN: 25 * s, Contact: 28 * s, ContactKnown: true},
+		{Name: "marked", Ready: "Unknown", Lease: 30 * s, LAN: 25 * s},
+		{Name: "not-yet-silent", Ready: "True", Lease: 12 * s, LAN: s},
+	}
+	for quorum, want := range map[bool]string{true: "c", false: ""} {
+		d := failover.DefaultSettings().Decide(failover.Site{Leading: true, Quorum: quorum}, nodes)
+		if len(d.Actions) > 0 || strings.Join(d.Unrouted, " ") != want {
+			t.Errorf("with quorum %t: %+v", quorum, d)
+		}
+	}
+}

@@ -221,6 +221,11 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 			errs = append(errs, fmt.Errorf("%s node %s: %w", a.Kind, a.Node, err))
 		}
 	}
+	for _, node := range nodes {
+		if slices.Contains(d.Unrouted, node.Name) {
+			errs = append(errs, c.unroute(ctx, node))
+		}
+	}
 	return c.cfg.Settings.nextDecision(seen), errors.Join(errs...)
 }
 
@@ -322,6 +327,16 @@ func (c *Controller) markUnknown(ctx context.Context, node *corev1.Node, why str
 		return err
 	}
 	return c.forPods(ctx, node, func(p *corev1.Pod) error { return c.markPodNotReady(ctx, p) })
+}
+
+// unroute takes a node's pods out of their Services, and evicts none. The kubelet undoes that when it is back.
+func (c *Controller) unroute(ctx context.Context, node *corev1.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	if err := c.forPods(ctx, node, func(p *corev1.Pod) error { return c.markPodNotReady(ctx, p) }); err != nil {
+		return fmt.Errorf("stop traffic to node %s: %w", node.Name, err)
+	}
+	return nil
 }
 
 // markPodNotReady takes a pod out of its Services.

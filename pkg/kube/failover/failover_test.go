@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -236,13 +237,24 @@ func TestLossAndJitterEvictNothing(t *testing.T) {
 	})
 }
 
+func TestPodsOfTooManyDeadNodesOnlyLeaveTheirServices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := start(t)
+		time.Sleep(30 * s)
+		x.set(func() { x.dead["b"], x.dead["c"] = true, true })
+		time.Sleep(10 * time.Minute)
+		if w := x.writes(); !slices.Equal(w, []string{"patch pods/status", "patch pods/status"}) {
+			t.Errorf("written: %v", w)
+		}
+	})
+}
+
 func TestWhatIsNotDeadIsLeftAlone(t *testing.T) {
 	for _, row := range []struct {
 		name    string
 		happens func(*site)
 	}{
 		{"only the process has ended", func(x *site) { x.hung["c"] = true }},
-		{"two of three are off", func(x *site) { x.dead["b"], x.dead["c"] = true, true }},
 		{"another server leads", func(x *site) { x.leading, x.dead["c"] = false, true }},
 	} {
 		t.Run(row.name, func(t *testing.T) {
