@@ -86,6 +86,9 @@ func (s *Service) diagnoseSite(ctx context.Context, r diagnose.Request) (diagnos
 	archive, err := collect.Site(ctx, others, func(ctx context.Context) (diagnose.Archive, error) { return s.diagnoseRunning(ctx, r) },
 		func(ctx context.Context, name string) (diagnose.Archive, error) {
 			to, request := routes.Client(name), diagnose.Request{MaxBytes: r.MaxBytes, NoPodLogs: r.NoPodLogs, NoCluster: true}
+			if !to.OverLAN { // on a broken pod network, a dial fails in seconds and an old connection hangs
+				to.HTTP.CloseIdleConnections()
+			}
 			return diagnose.Fetch(ctx, to.HTTP, to.URL(peerDiagnosisPath), request, r.MaxBytes)
 		})
 	if listErr != nil {
