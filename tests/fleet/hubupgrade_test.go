@@ -41,7 +41,7 @@ func upgradeHub(t *testing.T, flags ...string) {
 	w := newWorktree(h, "ann")
 	simulate(h, "canary", 1, "ring=canary")
 	shops := simulate(h, "shop", sites-1, "ring=shops")
-	first := pushShopApps(w, nil)
+	first := pushShopApps(w)
 	awaitActive(h, first, sites)
 	oldPrices := shops.Running("prices")
 	rollout := pushNewPrices(w)

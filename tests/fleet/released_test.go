@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -32,7 +31,7 @@ func configMap(name, text string) string {
 }
 
 // pushShopApps pushes the first release: a till with a volume and a secret, a pod on each node, and two ConfigMaps.
-func pushShopApps(w *worktree, more map[string]string) (release string) {
+func pushShopApps(w *worktree) (release string) {
 	w.h.t.Helper()
 	till := servedApp{name: "till", kind: "Deployment", service: "till", port: tillPort, nodePort: 30102,
 		env:   "{name: PIN, valueFrom: {secretKeyRef: {name: till, key: pin}}}",
@@ -45,7 +44,6 @@ func pushShopApps(w *worktree, more map[string]string) (release string) {
 		"notice/app.yaml": "", "notice/notice.yaml": configMap("notice", "one"),
 		"prices/app.yaml": "", "prices/prices.yaml": configMap("prices", "one"),
 	}
-	maps.Copy(files, more)
 	w.commit("the shop's apps", files)
 	secret := filepath.Join(w.dir, "till", "secret.yaml")
 	manifest := "apiVersion: v1\nkind: Secret\nmetadata: {name: till}\nstringData: {pin: " + tillPIN + "}\n"
@@ -78,12 +76,12 @@ type releasedShop struct {
 
 // openReleasedShop starts the hub and the nodes, servers first in the list. It returns when the till has stored a
 // receipt and new prices wait for approval.
-func openReleasedShop(t *testing.T, h *hubProcess, nodes []*lab.Node, servers int, more map[string]string) *releasedShop {
+func openReleasedShop(t *testing.T, h *hubProcess, nodes []*lab.Node, servers int, version map[string]string) *releasedShop {
 	t.Helper()
 	h.start()
 	s := &releasedShop{t: t, hub: h, repo: newWorktree(h, "ann"), nodes: nodes}
 	simulate(h, "canary", 1, "ring=canary")
-	release := pushShopApps(s.repo, more)
+	release := pushShopApps(s.repo)
 	s.enrolToken = h.atoll("fleet", "token", "create", "--site", shopName, "--servers", "0", "--label", "ring=shops")
 	s.siteToken = h.atoll("token", "generate", "--site", shopName, "--servers", strconv.Itoa(servers))
 	for i, n := range nodes {
@@ -106,6 +104,10 @@ func openReleasedShop(t *testing.T, h *hubProcess, nodes []*lab.Node, servers in
 	}
 	if _, err := fetchFromLAN(ctx, s.url(nodes[0], "/write?path=/data/receipt&data="+receipt)); err != nil {
 		t.Fatal(err)
+	}
+	if version != nil { // only now: with a ClusterVersion, older releases take a server that still starts for an agent
+		s.repo.commit("the running version", version)
+		h.awaitRollout(s.repo.push()+"-atoll", api.RolloutDone)
 	}
 	pushNewPrices(s.repo)
 	return s

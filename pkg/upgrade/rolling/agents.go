@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,7 +43,8 @@ func (u *Upgrade) agents(ctx context.Context, did *Result) error {
 	}
 	for i := range list.Items {
 		n := &list.Items[i]
-		if n.Labels[serverLabel] != "" {
+		// A new server gets its label only when it is ready, and would never answer as an agent.
+		if n.Labels[serverLabel] != "" || slices.ContainsFunc(u.servers, func(s server) bool { return s.name == n.Name }) {
 			continue
 		}
 		switch err := u.agent(ctx, n); {
