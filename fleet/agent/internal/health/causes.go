@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -14,10 +15,13 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/podstart"
 )
 
-// unreadyCause says why a pod is not ready although none of its containers has crashed; empty if that is not known.
+// unreadyCause says why a pod is not ready although none of its containers is down; empty if that is not known.
 func unreadyCause(ctx context.Context, c *cluster.Cluster, p *corev1.Pod) string {
 	if ready, _ := Readiness(p); ready || p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
 		return ""
+	}
+	if crash := betweenCrashes(p, time.Now()); crash != "" {
+		return crash
 	}
 	if probe := failingProbe(p); probe != "" {
 		if result := probeResult.FindString(c.LastEvent(ctx, p, "Unhealthy")); result != "" {
@@ -34,6 +38,26 @@ func unreadyCause(ctx context.Context, c *cluster.Cluster, p *corev1.Pod) string
 		return "its pods cannot start: " + message
 	}
 	return ""
+}
+
+// betweenCrashes names a container that crashed at its start and has just been restarted. Its probes fail too, but are
+// not the cause.
+func betweenCrashes(p *corev1.Pod, now time.Time) string {
+	const moment = 10 * time.Second
+	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
+		running, last := c.State.Running, c.LastTerminationState.Terminated
+		if c.Ready || running == nil || last == nil || last.ExitCode == 0 {
+			continue
+		}
+		if now.Sub(running.StartedAt.Time) < moment && last.FinishedAt.Sub(last.StartedAt.Time).Abs() < moment {
+			return describeCrash(c.Name, last)
+		}
+	}
+	return ""
+}
+
+func describeCrash(container string, end *corev1.ContainerStateTerminated) string {
+	return fmt.Sprintf("container %s ends again and again: %s, exit code %d", container, cmp.Or(end.Reason, "Error"), end.ExitCode)
 }
 
 // SetupFailure says why a pod does not get its volumes, its devices or its network; empty if that is not known.

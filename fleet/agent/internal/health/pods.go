@@ -129,7 +129,7 @@ func TroubleOf(p *corev1.Pod) string {
 		}
 		// What the program has said stays here: it may hold secrets.
 		if ended != nil && (ended.ExitCode != 0 || c.State.Waiting != nil) {
-			return fmt.Sprintf("container %s ends again and again: %s, exit code %d", c.Name, cmp.Or(ended.Reason, "Error"), ended.ExitCode)
+			return describeCrash(c.Name, ended)
 		}
 	}
 	for _, c := range p.Status.Conditions {

@@ -2,8 +2,10 @@ package health
 
 import (
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
@@ -62,6 +64,27 @@ func TestPodsThatWaitForTheirImage(t *testing.T) {
 		}
 		if got := PullOf(&pod); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)
+		}
+	}
+}
+
+func TestACrashLoopIsNamedWhileItsContainerRuns(t *testing.T) {
+	restart := metav1.Now()
+	for _, row := range []struct {
+		ran, runs time.Duration
+		want      string
+	}{
+		{time.Second, time.Second, "container till ends again and again: Error, exit code 1"},
+		{time.Second, time.Minute, ""},
+		{time.Hour, time.Second, ""},
+	} {
+		last := corev1.ContainerStateTerminated{ExitCode: 1, StartedAt: metav1.NewTime(restart.Add(-row.ran)), FinishedAt: restart}
+		pod := corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
+			Name: "till", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: restart}},
+			LastTerminationState: corev1.ContainerState{Terminated: &last},
+		}}}}
+		if got := betweenCrashes(&pod, restart.Add(row.runs)); got != row.want {
+			t.Errorf("%+v: %q", row, got)
 		}
 	}
 }
