@@ -309,7 +309,7 @@ func TestSingleSignOnRevocation(t *testing.T) {
 	token := ann.token()
 	follower.simulate("north", 2, "region=north")
 	follower.simulate("south", 1, "region=south")
-	p.visit("/ui/", says(".sentence", "All 3 sites"))
+	p.visit("/ui/", says(".sentence", "3 of 3 sites"))
 
 	t.Log("replicas that recheck at the same time never spend a refresh token twice")
 	var wg sync.WaitGroup
