@@ -77,6 +77,7 @@ func (n *Node) addEndpoints(g *run.Group, network *cni.Network) {
 	leases := n.asKubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	view := endpoints.New(endpoints.Config{
 		NodeName: n.cfg.NodeName, Factory: n.informers, Sandboxes: cni.InUse, BalancerAddress: exposure.BalancerAddress(n.addr, n.furtherNetworks),
+		Address: n.addr,
 		Lease: func(ctx context.Context) (*coordinationv1.Lease, error) {
 			return leases.Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 		},

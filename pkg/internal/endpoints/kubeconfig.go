@@ -14,7 +14,8 @@ import (
 )
 
 // WriteKubeconfig writes a copy of the kubeconfig from to the file to. A client in this process that uses the copy
-// lists and watches all Services and EndpointSlices in the view. Its other requests go to the API as before.
+// lists and watches all Services and EndpointSlices in the view, and of the Nodes only this one. Its other requests go
+// to the API as before.
 //
 // kube-proxy and CoreDNS accept a kubeconfig and nothing else, and an auth provider is the only hook by which that
 // can wrap a client's transport. A loopback server would need a port, TLS and authentication of its own.
@@ -49,7 +50,8 @@ func (provider) Login() error { return nil }
 
 func (p provider) WrapTransport(next http.RoundTripper) http.RoundTripper {
 	return feed.Transport{Next: next, Feeds: map[string]*feed.Feed{
-		"/api/v1/services":                         p.view.serviceFeed,
+		"/api/v1/nodes":    p.view.nodeFeed,
+		"/api/v1/services": p.view.serviceFeed,
 		"/apis/discovery.k8s.io/v1/endpointslices": p.view.sliceFeed,
 	}}
 }

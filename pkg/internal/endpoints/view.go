@@ -42,6 +42,7 @@ const maxCatchUp = 5 * time.Minute
 // Config is what a View needs from the node.
 type Config struct {
 	NodeName string
+	Address  netip.Addr                      // on the LAN; the Node may still have a former one
 	Factory  informers.SharedInformerFactory // for Services, EndpointSlices, pods and nodes; the caller starts it
 
 	Lease     func(context.Context) (*coordinationv1.Lease, error) // reads this node's Lease
@@ -65,6 +66,7 @@ type View struct {
 	nodes    corelisters.NodeLister
 
 	serviceFeed, sliceFeed *feed.Feed
+	nodeFeed               *feed.Feed
 	informer               cache.SharedIndexInformer // of sliceFeed
 	local                  localReports
 
@@ -86,6 +88,7 @@ func New(cfg Config, log *slog.Logger) *View {
 		cfg: cfg, log: log.With("component", "endpoints"), port: Port,
 		services: core.Services().Lister(), pods: core.Pods().Lister(), nodes: core.Nodes().Lister(),
 		slices:    cfg.Factory.Discovery().V1().EndpointSlices().Lister(),
+		nodeFeed:  newNodeFeed(),
 		sliceFeed: feed.New(discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"), nil),
 		serviceFeed: feed.New(corev1.SchemeGroupVersion.WithKind("Service"), func(o feed.Object) fields.Set {
 			return fields.Set{"spec.clusterIP": o.(*corev1.Service).Spec.ClusterIP}
@@ -136,6 +139,9 @@ func (v *View) Run(ctx context.Context, ready func()) error {
 			return fmt.Errorf("watch the stored state: %w", err)
 		}
 		synced = append(synced, informer.HasSynced)
+	}
+	if _, err := core.Nodes().Informer().AddEventHandler(v.ownNodeHandler()); err != nil {
+		return fmt.Errorf("watch this node: %w", err)
 	}
 	wg.Go(func() { v.informer.RunWithContext(ctx) })
 	wg.Go(func() { v.serveReports(ctx) })

@@ -177,8 +177,7 @@ func Proxy(cfg config.Config, p layout.Paths, addr netip.Addr) process.Args {
 		"hostname-override": cfg.NodeName,
 		"proxy-mode":        "nftables",
 		"cluster-cidr":      cfg.ClusterCIDR.String(), // with NodeCIDR, kube-proxy exits when the range changes
-		// The address on which NodePorts answer; nothing binds to it. The Node object may still hold a previous address,
-		// which kube-proxy would read once and keep.
+		// The address on which NodePorts answer; nothing binds to it.
 		"bind-address":         addr.String(),
 		"healthz-bind-address": ProxyHealthz,
 		"metrics-bind-address": "127.0.0.1:10249",
