@@ -350,7 +350,7 @@ func killedAtRandom(t *testing.T, b *box) {
 	tier.LongStep(t)
 	random := seeded(t)
 	before := b.containers(t, 2)
-	for i := range 100 {
+	for i := range 20 {
 		after := time.Duration(random.Int64N(int64(6 * time.Second)))
 		if i%2 == 1 { // the daemons look at what runs in the first half second
 			after /= 12
@@ -372,7 +372,7 @@ func killedAtRandom(t *testing.T, b *box) {
 
 func powerCutsDuringStart(t *testing.T, b *box) {
 	random := seeded(t)
-	for i := range rounds(2, 100) {
+	for i := range rounds(2, 20) {
 		must(t, b.n1.Kill(within(t, 60*time.Second, "cutting the power")))
 		must(t, b.n1.Start(within(t, 30*time.Second, "starting")))
 		after := time.Duration(random.Int64N(int64(8 * time.Second)))
@@ -501,7 +501,7 @@ func firstStartWrongClock(t *testing.T, b *box) {
 func firstStartKilled(t *testing.T, b *box) {
 	random := seeded(t)
 	must(t, b.n1.Blank(within(t, 60*time.Second, "a new disk")))
-	for i := range rounds(4, 100) {
+	for i := range rounds(4, 20) {
 		must(t, b.n1.Start(within(t, 30*time.Second, "starting")))
 		// Later in each round, up to more than a first start takes.
 		after := time.Duration(random.Int64N(int64(min(i+1, 6)) * int64(1500*time.Millisecond)))

@@ -34,7 +34,7 @@ type slice struct {
 
 // longForms has the tests whose long form takes much longer than they declare, or more than one unit may take.
 var longForms = map[string][]slice{
-	"e2e/TestLifecycle":              {{minutes: 10}},
+	"e2e/TestLifecycle":              {{minutes: 15, seeds: 5}},
 	"fleet/TestClusterVersion":       {{minutes: 8}},
 	"fleet/TestReach":                {{minutes: 6}},
 	"fleet/TestRealSite":             {{minutes: 4, env: "ATOLL_FLEET_NODES=3"}},
