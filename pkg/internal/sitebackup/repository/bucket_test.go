@@ -35,6 +35,7 @@ func TestBucket(t *testing.T) {
 			if _, err := f.try(v); !errors.Is(err, errCut) {
 				t.Fatal(err)
 			}
+			interrupted := f.dest.up // varies, because the size of a pack follows the speed of the upload
 			f.dest.cut = false
 			f.newLeader()
 			f.save(v)
@@ -42,7 +43,7 @@ func TestBucket(t *testing.T) {
 			v.fill(f.random, 7, 2)
 			f.save(v)
 			t.Logf("of %d bytes, the resumed backup uploads %d, and a change of 8192 bytes %d", 3000*block, resumed, f.dest.up)
-			if resumed > 3000*block/2 || f.dest.up > 3*block {
+			if interrupted < 100*block || interrupted+resumed > 3030*block || f.dest.up > 3*block {
 				t.Error("that is too much")
 			}
 

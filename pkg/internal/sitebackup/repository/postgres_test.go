@@ -76,7 +76,9 @@ func TestPostgreSQL(t *testing.T) {
 	f.must(err)
 	f.must(f.repo.Restore(t.Context(), newest.Volumes[0].Content, restored))
 	f.must(restored.Close())
-	run("e2fsck -fn restored; mount -o loop restored mnt; " + start)
+	// The lock files name the old server's PID, which exists until init has reaped it.
+	run("e2fsck -fn restored; mount -o loop restored mnt; rm mnt/db/postmaster.pid mnt/.s.PGSQL.*.lock")
+	run(start + " || { cat mnt/log; false; }")
 	if got := run(sales); got != want || !strings.HasPrefix(got, "1110|") {
 		t.Errorf("the restored database has %s, and the original had %s", got, want)
 	}
