@@ -35,7 +35,7 @@ func TestBucket(t *testing.T) {
 			if _, err := f.try(v); !errors.Is(err, errCut) {
 				t.Fatal(err)
 			}
-			interrupted := f.dest.up // varies, because the size of a pack follows the speed of the upload
+			interrupted := f.dest.arrived // varies, because the size of a pack follows the speed of the upload
 			f.dest.cut = false
 			f.newLeader()
 			f.save(v)

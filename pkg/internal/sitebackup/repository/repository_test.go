@@ -95,6 +95,7 @@ type meter struct {
 	up, down, puts int
 	cut            bool
 	changesLeft    int
+	arrived        int // bytes of all puts that were not cut
 }
 
 func (m *meter) change(do func() error) error {
@@ -109,7 +110,10 @@ func (m *meter) change(do func() error) error {
 
 func (m *meter) Put(ctx context.Context, name string, data []byte) error {
 	m.up, m.puts = m.up+len(data), m.puts+1
-	return m.change(func() error { return m.Destination.Put(ctx, name, data) })
+	return m.change(func() error {
+		m.arrived += len(data)
+		return m.Destination.Put(ctx, name, data)
+	})
 }
 
 func (m *meter) Delete(ctx context.Context, name string) error {
