@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -290,7 +291,8 @@ func TestThePlatformMovesAndRevokes(t *testing.T) {
 	}
 	f.await("points", "by-platform", 3)
 	f.platform.commit("hand over", map[string]string{"points/app.yaml": "", "points/config.yaml": ""})
-	if out := f.platform.git("push", "hub", "main"); strings.Contains(out, "removed") {
+	// The shared hub may still be removing an app of an earlier test.
+	if out := f.platform.git("push", "hub", "main"); regexp.MustCompile(`points +removed`).MatchString(out) {
 		t.Errorf("the handover is planned as a removal:\n%s", out)
 	}
 	f.await("points", "by-team", 3)
