@@ -105,21 +105,47 @@ func (l *link) next(now time.Time) (first *twin, wait time.Duration) {
 func (l *link) cycle(ctx context.Context, t *twin) {
 	p, order := t.beginCycle()
 	defer l.driver.endCycle(p)
+	served := p.Generation
 	for i, property := range order {
+		if latest := t.current().Generation; latest != served {
+			l.driver.endCycle(p)
+			if served = latest; !l.shortCycle(ctx, t) {
+				break
+			}
+		}
 		if t.rests(property.Name, probeEvery*time.Duration(l.members()), time.Now()) {
 			continue
 		}
-		var s sample
-		err := l.request(p, func() (err error) { s, err = l.driver.read(ctx, p, property); return err })
-		if err != nil {
-			l.afterMiss(t, t.missed(property.Name, err, time.Now()))
+		if !l.read(ctx, t, p, property) {
 			break
 		}
-		if t.observe(p, property, s); i == 0 && len(order) > 1 {
+		if i == 0 && len(order) > 1 {
 			l.writeDue(ctx, t, p) // a command need not wait for the other reads of a slow device
 		}
 	}
 	l.writeDue(ctx, t, p)
+}
+
+// shortCycle sends a command that has arrived during a cycle, and reports whether that cycle should go on. If the cycle
+// started over instead, frequent commands would keep its last properties from ever being read.
+func (l *link) shortCycle(ctx context.Context, t *twin) bool {
+	p, order := t.beginCycle()
+	defer l.driver.endCycle(p)
+	if len(order) == 0 || !l.read(ctx, t, p, order[0]) {
+		return false
+	}
+	l.writeDue(ctx, t, p)
+	return true
+}
+
+func (l *link) read(ctx context.Context, t *twin, p *plan, property device.Property) (answered bool) {
+	var s sample
+	if err := l.request(p, func() (err error) { s, err = l.driver.read(ctx, p, property); return err }); err != nil {
+		l.afterMiss(t, t.missed(property.Name, err, time.Now()))
+		return false
+	}
+	t.observe(p, property, s)
+	return true
 }
 
 func (l *link) writeDue(ctx context.Context, t *twin, p *plan) {

@@ -44,6 +44,16 @@ func TestACommandReachesADeviceAtMostOnce(t *testing.T) {
 				r.want("sent 1")
 			},
 		},
+		"a command interrupts a long cycle": {
+			only: "tcp", props: append(numbered(20, ""), props...), always: []string{"OK"}, want: []string{"sent 1"},
+			steps: func(r *rig) {
+				r.react = onAll(reaction{delay: 2 * time.Second})
+				r.pass(7 * time.Second)
+				r.command()
+				r.pass(10 * time.Second)
+				r.want("sent 1")
+			},
+		},
 		"never confirmed": {
 			props: props, react: onWrite(reaction{mute: true, revertAfter: atOnce}), want: []string{"sent 1", "p50 unknown", "OK"},
 			steps: func(r *rig) { r.command(); r.pass(commandLife) },
