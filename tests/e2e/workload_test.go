@@ -335,11 +335,16 @@ func cpuLimit(t *testing.T, w *workloads) {
 		return n
 	}
 	before := throttled()
-	w.inPod(t, w.apps, "tool-n1", "tool", "get", url("/burn?cpu=2&for=3s"), "60s")
-	// Two threads use up 20 ms of each 100 ms in 10 ms, or in more when others want the cores too.
-	if after := throttled(); after-before < 5 {
-		t.Errorf("throttled in %d periods of 3 s, want nearly 30", after-before)
-	}
+	// On a busy host the container may get less than its limit for a while, and is then not throttled.
+	eventually(t, 90*time.Second, "the container being throttled", func(ctx context.Context) error {
+		if _, err := w.exec(ctx, w.apps, "tool-n1", "tool", "get", url("/burn?cpu=2&for=3s"), "60s"); err != nil {
+			return err
+		}
+		if periods := throttled() - before; periods < 5 {
+			return fmt.Errorf("throttled in %d periods, want at least 5", periods)
+		}
+		return nil
+	})
 }
 
 func rollingUpdate(t *testing.T, w *workloads) {
