@@ -335,6 +335,9 @@ func (g *group) failPoint(label string, count int) (reached bool) {
 			g.Fatal(err)
 		}
 		deadline := time.After(12 * time.Second)
+		if count == 1 { // only this one must be reached, also on a busy host
+			deadline = time.After(time.Minute)
+		}
 		for turn := 0; ; turn++ {
 			select {
 			case <-target.Exited():
@@ -394,9 +397,10 @@ func (g *group) work(ctx context.Context, label string, target, other *cluster.M
 	ctx, cancel := context.WithTimeout(ctx, 8*time.Second)
 	defer cancel()
 	switch {
-	case label == "state:vacuum" && turn == 0:
+	case label == "state:vacuum" && turn%8 == 0:
 		// More than the space in the file that is not worth giving back.
 		bulk(ctx, client, 50)
+	case label == "state:vacuum" && turn%8 == 1: // the writes may have used up their turn's time
 		_, _ = client.Delete(ctx, "bulk/", clientv3.WithPrefix())
 	case strings.Contains(label, "defragment"):
 		_, _ = client.Defragment(ctx, target.URL())
