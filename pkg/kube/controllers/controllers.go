@@ -53,7 +53,8 @@ func Manager(args process.Args, userArgs []string) func(context.Context) error {
 		if err := awaitAPI(ctx, cfg.Client.Discovery().RESTClient()); err != nil {
 			return err
 		}
-		err = kcmapp.Run(ctx, cfg.Complete())
+		// The constructor of the PodCertificateRequest cleaner calls klog.Fatal if one request to the API fails.
+		err = process.CatchFatal(func() error { return kcmapp.Run(ctx, cfg.Complete()) })
 		return stuck(err)
 	}
 }

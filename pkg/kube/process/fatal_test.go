@@ -23,3 +23,18 @@ func TestTheKubeletsLastWordsAreLoggedDuringTheStart(t *testing.T) {
 		t.Errorf("the log:\n%s", text)
 	}
 }
+
+func TestACaughtFatalIsAnErrorAndItsCauseIsLogged(t *testing.T) {
+	var log strings.Builder
+	if _, err := process.Init(process.Config{}, slog.New(slog.NewTextHandler(&log, nil))); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // klog must not stay locked
+		if err := process.CatchFatal(func() error { klog.Fatal("connection reset"); return nil }); err == nil {
+			t.Error("no error")
+		}
+	}
+	if text := log.String(); strings.Count(text, `level=ERROR msg="connection reset"`) != 2 {
+		t.Errorf("the log:\n%s", text)
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/component-base/configz"
 	"k8s.io/klog/v2"
+	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
 // Config is what the embedded Kubernetes components have in common.
@@ -73,12 +74,14 @@ func Init(cfg Config, log *slog.Logger) (Logging, error) {
 	logging.settled.Store(cfg.Verbosity > 0)
 	exit := klog.OsExit
 	klog.OsExit = func(code int) {
+		unwindIfCaught()
 		if cfg.OnExit != nil {
 			cfg.OnExit(code, debug.Stack())
 		}
 		exit(code)
 	}
 	rest.SetDefaultWarningHandler(rest.NoWarnings{})
+	ctrllog.SetLogger(klog.New(ctrllog.NullLogSink{})) // without a logger, the fleet agent's client library prints a stack trace
 	keepScheme()
 
 	// kine and parts of containerd's client log through logrus.
@@ -123,11 +126,13 @@ func (h *handler) level(l slog.Level) slog.Level {
 }
 
 func (h *handler) Enabled(ctx context.Context, l slog.Level) bool {
-	return l >= slog.LevelError || h.inner.Enabled(ctx, h.level(l)) // only Handle sees whether the message is a last one
+	return l >= slog.LevelInfo || h.inner.Enabled(ctx, h.level(l)) // only Handle sees whether the message is a last one
 }
 
 func (h *handler) Handle(ctx context.Context, r slog.Record) error {
-	if !lastWords(r) {
+	if lastWords(r) {
+		r.Level = slog.LevelError
+	} else {
 		r.Level = h.level(r.Level)
 	}
 	if !h.inner.Enabled(ctx, r.Level) {
