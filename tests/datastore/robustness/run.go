@@ -102,6 +102,7 @@ func Run(ctx context.Context, t *testing.T, opts Options) error {
 		return fmt.Errorf("%w: %d", ErrUnanswered, count)
 	}
 	pinDeletes(reports)
+	dropOvertaken(reports, persisted)
 	if count := open(reports); count > mostOpen {
 		return fmt.Errorf("%w: %d writes without an answer", ErrUndecided, count)
 	}
