@@ -109,6 +109,8 @@ func (s scanningShop) install() {
 	s.work.pushArchive("shop/scanner:1", busyboxArchive(s.t, image))
 	const script = "cd /tmp; D=/dev/atoll/scanner/tty; " +
 		"echo minor `busybox stat -c %T $D` read `busybox head -c 4 $D | busybox wc -c` >index.html; exec busybox httpd -f -p 8080"
+	// The site would blame this release for a scanner that is unplugged within its deadline.
+	s.work.commit("Allow downtime", s.edited("fleet.yaml", "strategy: {", "strategy: {verdict: ignore, "))
 	s.work.commit("A scanner", map[string]string{
 		"apps/settings/settings.yaml": s.settingsFile(shopOptions{}) + "  deviceClasses: [{name: scanner, serialPort: {path: /dev/ttyS9}}]\n",
 		"apps/scanner/app.yaml":       "dependsOn: [settings]\n",
