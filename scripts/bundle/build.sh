@@ -38,6 +38,8 @@ build_runc() {
 		# The library is unpacked beside the build: the host's package database stays as it is.
 		"$ROOT/scripts/bundle/debs.sh" "$WORK/seccomp" libseccomp-dev
 		export PKG_CONFIG_LIBDIR=$WORK/seccomp/root/usr/lib/$TRIPLET/pkgconfig PKG_CONFIG_SYSROOT_DIR=$WORK/seccomp/root
+		# Go caches the paths that pkg-config printed for another checkout. This variable is part of the cache key.
+		local -x CGO_LDFLAGS="-O2 -g '-L$WORK/seccomp/root/usr/lib/$TRIPLET'"
 	fi
 	CGO_ENABLED=1 go build -trimpath -buildvcs=false -tags 'seccomp netgo osusergo urfave_cli_no_docs' \
 		-ldflags "-s -w ${flags[*]}" -o "$STAGE/bin/runc" github.com/opencontainers/runc
