@@ -192,10 +192,18 @@ func (s *scene) trafficAndFaults(ctx context.Context, t *testing.T, load load, o
 	})
 	g.Go(func() error {
 		watch := client.CollectClusterWatchEventsParam{Lg: zap.NewNop(), Endpoints: all.endpoints, MaxRevisionChan: lastRevision, ClientSet: watchers}
-		if err := client.CollectClusterWatchEvents(ctx, watch); err != nil {
-			t.Error(err)
+		// etcd's collector reopens a canceled watch in a loop until memory runs out, so a failed run abandons the collector.
+		collected := make(chan error, 1)
+		go func() { collected <- client.CollectClusterWatchEvents(context.WithoutCancel(ctx), watch) }()
+		select {
+		case err := <-collected:
+			if err != nil {
+				t.Error(err)
+			}
+			watches = watchers.Reports()
+		case <-ctx.Done():
+			t.Error("a member's watch did not reach the last revision")
 		}
-		watches = watchers.Reports()
 		return nil
 	})
 	_ = g.Wait() // reported to t
