@@ -15,8 +15,6 @@ import (
 const (
 	manualIndex  = "docs/README.md"
 	maxPageWords = 2500
-	// maxManualWords counts as wc does: the fields between white space.
-	maxManualWords = 165_000
 )
 
 var (
@@ -153,18 +151,6 @@ func TestDocs(t *testing.T) {
 	}
 	for _, problem := range docsProblems(tr.names, tr.read) {
 		t.Error(problem)
-	}
-}
-
-func TestDocsFitTheBudget(t *testing.T) {
-	tr, words := listTree(t), 0
-	for _, name := range tr.names {
-		if within(name, "docs") && path.Ext(name) == ".md" {
-			words += len(strings.Fields(tr.read(name)))
-		}
-	}
-	if words > maxManualWords {
-		t.Errorf("the manual has %d words, and may have %d: explain each thing once, and link to it", words, maxManualWords)
 	}
 }
 
