@@ -19,20 +19,25 @@ var harmless = map[string][]string{
 	released.SecondCommit: {
 		"fleet/api/wire: Capability: value changed from 7 to", // the level of this binary, which is meant to rise
 	},
-	released.ThirdCommit: {"fleet/api/wire: Capability: value changed from 11 to"},
+	released.ThirdCommit:  {"fleet/api/wire: Capability: value changed from 11 to"},
+	released.FourthCommit: {"fleet/api/wire: Capability: value changed from 12 to"},
 }
 
 // TestSource compares each release's source with today's. Each check must also notice its mutations of today's source.
 func TestSource(t *testing.T) {
-	const first, second, third = released.Commit, released.SecondCommit, released.ThirdCommit
+	const first, second = released.Commit, released.SecondCommit
+	const third, fourth = released.ThirdCommit, released.FourthCommit
 	deps := todaysDependencies(t)
 	now := loadTree(t, root, deps)
 	old := map[string]*tree{
 		first:  loadTree(t, released.Source(t), deps),
 		second: loadTree(t, released.SecondSource(t), deps),
 		third:  loadTree(t, released.ThirdSource(t), deps),
+		fourth: loadTree(t, released.FourthSource(t), deps),
 	}
-	labels := map[*tree][]string{old[first]: firstLabels, old[second]: secondLabels, old[third]: thirdLabels}
+	labels := map[*tree][]string{
+		old[first]: firstLabels, old[second]: secondLabels, old[third]: thirdLabels, old[fourth]: fourthLabels,
+	}
 	type mutation struct{ release, dir, from, to, want string }
 	for _, check := range []struct {
 		name      string
@@ -47,12 +52,14 @@ func TestSource(t *testing.T) {
 			{second, "internal/term", "type Streams struct {", "type Streams struct { _ func();", "pkg/cli.Streams"},
 			{second, "fleet/api/wire", "func OpenOrders(", "func openOrders(", "OpenOrders: removed"},
 			{third, "fleet/api/wire", "MaxFlagBytes = 4096", "MaxFlagBytes = 99", "MaxFlagBytes: value changed"},
+			{fourth, "fleet/api", `"fleet.atoll.dev/team"`, `"fleet.atoll.dev/owner"`, "LabelTeam: value changed"},
 		}},
 		{"JSON fields", brokenJSON, []mutation{
 			{first, "fleet/api/wire", `json:"reconnectOver,omitempty"`, `json:"spread"`, "wire.Welcome: reconnectOver"},
 			{first, "fleet/api/wire", `json:"epoch"`, `json:"epoch,string"`, "wire.Hello: epoch"},
 			{first, "pkg/datastore/group", `json:"memberID,string"`, `json:"id,string"`, "group/recover.go"},
 			{second, "fleet/api/wire", `json:"requires,`, `json:"needs,`, "wire.Bundle: requires"},
+			{fourth, "pkg/internal/volume/catalog", `json:"tiedTo,`, `json:"node,`, "catalog.Entry: tiedTo"},
 		}},
 		{"routes", brokenRoutes, []mutation{
 			{first, "pkg/formation", `"POST /v1/nodes/renew"`, `"PUT /v1/nodes/renew"`, "POST /v1/nodes/renew"},
@@ -63,10 +70,11 @@ func TestSource(t *testing.T) {
 			{first, "fleet/enrol", `"atoll hub identity 1"`, `"atoll site identity 1"`, "atoll hub identity 1"},
 			{second, "fleet/api/wire", `"atoll orders 1`, `"atoll commands 1`, "atoll orders 1"},
 			{third, "fleet/internal/runapi", `"atoll run order 1`, `"atoll job order 1`, "atoll run order 1"},
+			{fourth, "fleet/secrets", `"atoll team secrets v1`, `"atoll team keys v1`, "atoll team secrets v1"},
 		}},
 	} {
 		t.Run(check.name, func(t *testing.T) {
-			for _, release := range []string{first, second, third} {
+			for _, release := range []string{first, second, third, fourth} {
 				for _, problem := range check.broken(old[release], now) {
 					if !slices.ContainsFunc(harmless[release], func(text string) bool { return strings.Contains(problem, text) }) {
 						t.Errorf("since %s: %s", release, problem)
@@ -134,6 +142,9 @@ var thirdLabels = []string{
 	"atoll disk v1 ", "atoll move 1\n", "atoll move answer 1\n", "atoll recording v1 ", "atoll rekey answer 1\n",
 	"atoll rekey check-in 1\n", "atoll run order 1\n", "atoll spare 1\n", "atoll-inventory 1\n", "atollregion1",
 }
+
+// fourthLabels are those that the fourth release added.
+var fourthLabels = []string{"atoll disk unlock v1 code", "atoll disk unlock v1 grant", "atoll team secrets v1 "}
 
 func brokenLabels(old, now *tree, labels []string) []string {
 	same := func(s string) string { return s }

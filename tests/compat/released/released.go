@@ -1,7 +1,8 @@
 // Package released gives tests the source and the binary of each release.
 //
 // scripts/released builds both from Git history, once, below out/. ATOLL_RELEASED_BINARY names a binary of the first
-// release to use instead; ATOLL_SECOND_RELEASE_BINARY and ATOLL_THIRD_RELEASE_BINARY do so for the later releases.
+// release to use instead; ATOLL_SECOND_RELEASE_BINARY, ATOLL_THIRD_RELEASE_BINARY and ATOLL_FOURTH_RELEASE_BINARY do so
+// for the later releases.
 package released
 
 import (
@@ -20,6 +21,8 @@ const (
 	SecondCommit = "882947c5"
 	// ThirdCommit is the third release.
 	ThirdCommit = "806ea0a9"
+	// FourthCommit is the fourth release.
+	FourthCommit = "4ed177bf"
 )
 
 // Source returns the directory of the first release's source. Tests must not change it.
@@ -65,6 +68,22 @@ func ThirdBinary(t testing.TB) string {
 		return path
 	}
 	return filepath.Join(build(t, ThirdCommit), "src", "bin", "atoll")
+}
+
+// FourthSource returns the directory of the fourth release's source. Tests must not change it.
+func FourthSource(t testing.TB) string {
+	t.Helper()
+	return filepath.Join(build(t, "--source", FourthCommit), "src")
+}
+
+// FourthBinary returns the path of the fourth release's binary. Only soak tests may call FourthBinary, because CI has
+// no time for the build.
+func FourthBinary(t testing.TB) string {
+	t.Helper()
+	if path := os.Getenv("ATOLL_FOURTH_RELEASE_BINARY"); path != "" {
+		return path
+	}
+	return filepath.Join(build(t, FourthCommit), "src", "bin", "atoll")
 }
 
 func build(t testing.TB, args ...string) string {

@@ -35,10 +35,11 @@ const (
 	SSHD
 	TPM
 	VM
-	// FirstRelease, SecondRelease and ThirdRelease are binaries built from the Git history.
+	// FirstRelease to FourthRelease are binaries built from the Git history.
 	FirstRelease
 	SecondRelease
 	ThirdRelease
+	FourthRelease
 )
 
 // Smoke declares a test of `make test`.
