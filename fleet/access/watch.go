@@ -9,7 +9,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/controller"
+	"github.com/atollhq/atoll/fleet/internal/hub/controller"
 )
 
 // Follow keeps the rules at what the API says until ctx ends. It is ready when the grants were read once.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/incluster"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/adopt"
+	"github.com/atollhq/atoll/fleet/internal/cli/adopt"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 )
 

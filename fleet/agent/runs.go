@@ -7,7 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/runs"
 	"github.com/atollhq/atoll/fleet/agent/internal/turns"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/runsite"
+	"github.com/atollhq/atoll/fleet/internal/agent/runsite"
 	"github.com/atollhq/atoll/internal/contract/operation"
 )
 

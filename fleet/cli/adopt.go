@@ -22,8 +22,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/adopt"
 	"github.com/atollhq/atoll/fleet/internal/agentpod"
+	"github.com/atollhq/atoll/fleet/internal/cli/adopt"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/prose"

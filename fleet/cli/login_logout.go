@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
+	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
-	"github.com/atollhq/atoll/fleet/internal/ssoapi"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )

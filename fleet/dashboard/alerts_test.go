@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 func TestTheBoardCallsNothingHealthyWhileAnAlertFires(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/internal/auditapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/auditapi"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // Counts are sites of a wave, or of a rollout, by how far they are. Each site is in one of them.

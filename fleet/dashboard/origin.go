@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/internal/auditapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/auditapi"
 )
 
 // origin says who put the version of an app that a site runs there.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/atollhq/atoll/fleet/internal/ssoapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 )
 
 // SSO signs users in at an identity provider. Its errors are shown to the user.

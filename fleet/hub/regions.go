@@ -14,7 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/region"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

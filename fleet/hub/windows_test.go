@@ -20,7 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/internal/checktest"
 )

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/internal/imagefetch"
+	"github.com/atollhq/atoll/fleet/internal/agent/imagefetch"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/retry"
 )

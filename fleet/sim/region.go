@@ -12,8 +12,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
-	"github.com/atollhq/atoll/fleet/internal/regionlink"
+	"github.com/atollhq/atoll/fleet/internal/hub/regionlink"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
 // RegionConfig is what RunRegion needs.

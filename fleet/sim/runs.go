@@ -18,9 +18,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/runapi"
-	"github.com/atollhq/atoll/fleet/internal/runsite"
-	"github.com/atollhq/atoll/fleet/internal/runsite/memory"
+	"github.com/atollhq/atoll/fleet/internal/agent/runsite"
+	"github.com/atollhq/atoll/fleet/internal/agent/runsite/memory"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
 
 // runs is a site's part in one-off runs: the real runner, on a datastore and an API server in memory.

@@ -69,7 +69,7 @@ func TestSource(t *testing.T) {
 		{"derivation labels", func(old, now *tree) []string { return brokenLabels(old, now, labels[old]) }, []mutation{
 			{first, "fleet/enrol", `"atoll hub identity 1"`, `"atoll site identity 1"`, "atoll hub identity 1"},
 			{second, "fleet/api/wire", `"atoll orders 1`, `"atoll commands 1`, "atoll orders 1"},
-			{third, "fleet/internal/runapi", `"atoll run order 1`, `"atoll job order 1`, "atoll run order 1"},
+			{third, "fleet/internal/hubapi/runapi", `"atoll run order 1`, `"atoll job order 1`, "atoll run order 1"},
 			{fourth, "fleet/secrets", `"atoll team secrets v1`, `"atoll team keys v1`, "atoll team secrets v1"},
 		}},
 	} {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // List implements dashboard.Alerts with the dead nodes, failing apps and lost sites of the made-up fleet.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/auditapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/auditapi"
 )
 
 // Search implements dashboard.Trail with the history of the made-up releases, after the enrolment of the first sites.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
 // RegionURL returns the address at which a parent relays requests to a region, or the parent's own if region is "".

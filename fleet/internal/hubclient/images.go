@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/atollhq/atoll/fleet/internal/imageapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/imageapi"
 )
 
 // Images lists the tags of one of the hub's repositories or, for an empty name, of all.

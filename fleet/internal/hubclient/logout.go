@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/atollhq/atoll/fleet/internal/ssoapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 )
 
 // Logout ends a token of single sign-on. It needs no credentials.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/teamview"
+	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 

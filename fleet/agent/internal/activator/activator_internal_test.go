@@ -9,7 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 )
 
 func TestARestoredReleaseStandsInForOneThatCannotBeStaged(t *testing.T) {

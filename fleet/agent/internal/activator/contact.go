@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 )
 
 // Contact is what this server has heard from the hub in its term. A channel may look open long after the uplink was

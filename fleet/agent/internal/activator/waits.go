@@ -8,7 +8,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/pkg/remedy"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 )
 
 // While apps wait, the record names two documents. Assigned is the hub's. Document is the site's own, unsigned copy of

@@ -7,7 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/records/recordstest"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 )
 
 // assignWaiting has a server accept a release of two apps and then a second one, of which both apps wait.

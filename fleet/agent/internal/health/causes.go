@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
-	"github.com/atollhq/atoll/fleet/internal/podstart"
+	"github.com/atollhq/atoll/fleet/internal/agent/podstart"
 )
 
 // unreadyCause says why a pod is not ready although none of its containers is down; empty if that is not known.

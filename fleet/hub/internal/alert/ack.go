@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // The errors of Acknowledge.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	certexpiry "github.com/atollhq/atoll/internal/contract/expiry"
 )
 

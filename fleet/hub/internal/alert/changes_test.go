@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 func TestAnAlertBeginsAndEndsOnceAtEachSite(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // Key identifies a problem over time.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	certexpiry "github.com/atollhq/atoll/internal/contract/expiry"
 	"github.com/atollhq/atoll/internal/prose"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	"github.com/atollhq/atoll/internal/retry"
 )
 

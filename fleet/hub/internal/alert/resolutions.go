@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // repeatResolutionsFor is as long as Prometheus repeats its own.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // flapMemory is how long after its resolution a problem that returns counts as flapping.

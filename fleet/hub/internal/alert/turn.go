@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/pkg/status"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 // Filter is what one reader or receiver gets to know. The zero value is everything.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
 

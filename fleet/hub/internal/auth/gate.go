@@ -18,7 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
-	"github.com/atollhq/atoll/fleet/internal/teamview"
+	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
 )

@@ -30,7 +30,7 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
-	"github.com/atollhq/atoll/fleet/internal/imagefetch"
+	"github.com/atollhq/atoll/fleet/internal/agent/imagefetch"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/internal/checktest"

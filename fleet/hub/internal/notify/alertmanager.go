@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 const (

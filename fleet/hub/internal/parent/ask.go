@@ -3,7 +3,7 @@ package parent
 import (
 	"context"
 
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
 // Ask reads a path of a region's hub as a viewer of all its sites. The caller checks what its own user may see.

@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
-	"github.com/atollhq/atoll/fleet/internal/regionlink"
+	"github.com/atollhq/atoll/fleet/internal/hub/regionlink"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )

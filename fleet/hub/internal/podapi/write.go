@@ -24,7 +24,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/runs"
-	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
 
 // maxBodyBytes leaves room for kubectl's copy of a Pod in an annotation.

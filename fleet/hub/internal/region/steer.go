@@ -15,8 +15,8 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
 )

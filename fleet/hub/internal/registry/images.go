@@ -7,7 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
-	"github.com/atollhq/atoll/fleet/internal/imageapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/imageapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
-	"github.com/atollhq/atoll/fleet/internal/controller"
+	"github.com/atollhq/atoll/fleet/internal/hub/controller"
 	"github.com/atollhq/atoll/internal/loop"
 )
 

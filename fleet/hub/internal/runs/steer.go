@@ -15,8 +15,8 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
-	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
 
 // maySteer is true for the run's user, and for an operator of all its sites.

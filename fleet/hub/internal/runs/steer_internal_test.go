@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/runapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
 
 func TestAHeldRunStartsNoSite(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
-	"github.com/atollhq/atoll/fleet/internal/controller"
+	"github.com/atollhq/atoll/fleet/internal/hub/controller"
 	"github.com/atollhq/atoll/fleet/pull"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"

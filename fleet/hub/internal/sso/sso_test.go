@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/ssoapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/remedy"
 )

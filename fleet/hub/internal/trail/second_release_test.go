@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/trail"
-	"github.com/atollhq/atoll/fleet/internal/auditapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/auditapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/releasedtest"
 )

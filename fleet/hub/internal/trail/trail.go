@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/auditapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/auditapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/auditapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/auditapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"

@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/admit"
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
-	"github.com/atollhq/atoll/fleet/internal/teamview"
+	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/teamview"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/fleet/internal/window"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/activation"
+	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/internal/contract/operation"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
 func FuzzParseRow(f *testing.F) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
 // session remembers what the parent has been sent.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/internal/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 )
 
 func TestCheckRefusesWhatCouldOnlyMatchNothing(t *testing.T) {

@@ -20,9 +20,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/runapi"
-	"github.com/atollhq/atoll/fleet/internal/runsite"
-	"github.com/atollhq/atoll/fleet/internal/runsite/memory"
+	"github.com/atollhq/atoll/fleet/internal/agent/runsite"
+	"github.com/atollhq/atoll/fleet/internal/agent/runsite/memory"
+	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/fault"
 	"github.com/atollhq/atoll/internal/stream"
