@@ -52,7 +52,7 @@ func TestSource(t *testing.T) {
 			{second, "internal/term", "type Streams struct {", "type Streams struct { _ func();", "pkg/cli.Streams"},
 			{second, "fleet/api/wire", "func OpenOrders(", "func openOrders(", "OpenOrders: removed"},
 			{third, "fleet/api/wire", "MaxFlagBytes = 4096", "MaxFlagBytes = 99", "MaxFlagBytes: value changed"},
-			{fourth, "fleet/api", `"fleet.atoll.dev/team"`, `"fleet.atoll.dev/owner"`, "LabelTeam: value changed"},
+			{fourth, "fleet/api", `GroupName + "/team"`, `GroupName + "/owner"`, "LabelTeam: value changed"},
 		}},
 		{"JSON fields", brokenJSON, []mutation{
 			{first, "fleet/api/wire", `json:"reconnectOver,omitempty"`, `json:"spread"`, "wire.Welcome: reconnectOver"},
