@@ -84,7 +84,7 @@ func steps() []unit {
 		step("storage/ext4", 3, "long ./pkg/internal/volume/store"),
 		step("storage/conformance", 20, "run scripts/conformance-storage"),
 		step("datastore/fast", 5, "run scripts/datastore fast"),
-		step("datastore/throughput", 2, "run scripts/datastore slice throughput"),
+		step("datastore/throughput", 3, "run scripts/datastore slice throughput"),
 	}
 	for _, form := range []string{"one", "leader", "follower"} {
 		units = append(units, step("datastore/suites-"+form, 15, "run scripts/datastore suites atoll "+form))

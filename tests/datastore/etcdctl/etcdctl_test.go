@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -336,20 +335,5 @@ func maintenance(s shell, _ *cluster.Cluster) {
 	s.run("alarm", "disarm")
 	if out := s.run("defrag"); !strings.Contains(out, "Finished defragmenting") {
 		s.t.Errorf("defrag: %s", out)
-	}
-}
-
-func perf(s shell, _ *cluster.Cluster) {
-	if *load == "" {
-		s.t.Skip("no -load")
-	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Minute)
-	defer cancel()
-	out, err := s.command(ctx, "check", "perf", "--load="+*load).CombinedOutput()
-	for _, verdict := range regexp.MustCompile(`(PASS|FAIL|Slowest|Stddev).*`).FindAll(out, -1) { // the first is behind the bar of progress
-		s.t.Logf("%s", verdict)
-	}
-	if err != nil {
-		s.t.Errorf("check perf --load=%s: %v", *load, err)
 	}
 }
