@@ -78,11 +78,11 @@ func parseDeclaration(dir, test, call string) (unit, bool) {
 
 func fuzzTargets(tree fs.FS) ([]unit, error) {
 	var units []unit
-	err := eachTestFile(tree, []string{"pkg", "fleet", "internal"}, func(name string, source []byte) error {
+	err := eachTestFile(tree, []string{"pkg", "fleet", "internal", "scripts"}, func(name string, source []byte) error {
 		for _, m := range fuzzTarget.FindAllSubmatch(source, -1) {
 			dir, target := path.Dir(name), string(m[1])
 			u := step("fuzz/"+dir+"/"+target, 2, "fuzz ./"+dir+" "+target)
-			u.repetition = true
+			u.env = []string{"ATOLL_FUZZ_FOR=1m"}
 			units = append(units, u)
 		}
 		return nil

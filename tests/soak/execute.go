@@ -155,6 +155,7 @@ func judge(u unit, output string, ended error) (r result, skips int) {
 	case ended != nil:
 		return failed, skips
 	case tests == 0 && (u.test != "" || skips > 0 || strings.Contains(output, "no tests to run")),
+		strings.Contains(output, "no fuzz tests to fuzz"),
 		subtests == 0 && u.test != "" && (u.only != "" || skips > 0):
 		return skipped, skips
 	}

@@ -16,8 +16,12 @@ func (r row) after(before row) row {
 	switch {
 	case r.result == skipped && before.result != "" && before.result != skipped:
 		return before // a machine that cannot run the test must not erase what another has found
+	case r.result == shortened && before.result == passed && r.commit == before.commit:
+		return before
+	case r.result == shortened && before.hasFailed() && r.shortenedBy != before.shortenedBy:
+		return before // the run may have left out the step that failed
 	case !before.hasFailed() || r.commit != before.commit:
-	case r.result == passed || r.result == flaky || before.result == flaky:
+	case r.result == passed || r.result == shortened || r.result == flaky || before.result == flaky:
 		r.result, r.seed = flaky, before.seed
 	default:
 		r.result = broken
@@ -45,7 +49,7 @@ func (t table) order(units []unit, commit string, since time.Time) []unit {
 
 // estimate prefers the duration of the last pass to the declared one.
 func (t table) estimate(u unit) time.Duration {
-	if r := t[u.name]; r.result == passed || r.result == flaky {
+	if r := t[u.name]; r.result == passed || r.result == flaky && r.shortenedBy == "" {
 		return r.took
 	}
 	return u.takes

@@ -41,8 +41,8 @@ func (s *soak) run(ctx context.Context) error {
 		counts[outcome]++
 	}
 	bad, left := counts[failed]+counts[broken], counts[""]
-	fmt.Fprintf(s.out, "soak: %d passed, %d failed, %d flaky, %d skipped, %d not run\n",
-		counts[passed], bad, counts[flaky], counts[skipped], left)
+	fmt.Fprintf(s.out, "soak: %d passed, %d shortened, %d failed, %d flaky, %d skipped, %d not run\n",
+		counts[passed], counts[shortened], bad, counts[flaky], counts[skipped], left)
 	switch {
 	case ctx.Err() != nil:
 		return errors.New("interrupted; the finished units are recorded\nTry:   the same command, which begins with the others")
@@ -52,7 +52,7 @@ func (s *soak) run(ctx context.Context) error {
 		return errors.New("another soak in this checkout has taken these units\nTry:   scripts/soak status")
 	case left == len(s.chosen):
 		return fmt.Errorf("no free unit fits %s\nTry:   a longer time, such as FOR=40m", s.limit)
-	case counts[passed] == 0:
+	case counts[passed]+counts[shortened] == 0:
 		return errors.New("every unit was skipped\nTry:   the reasons above")
 	}
 	return nil
@@ -83,10 +83,13 @@ func (s *soak) runUnit(ctx context.Context, u unit, before row) (outcome result,
 		} else if err != nil {
 			return "", err
 		}
-		r.commit, r.date = s.commit, time.Now()
-		before = r.after(before)
-		if outcome = before.result; r.result == skipped {
-			outcome = skipped
+		r.commit, r.date, r.shortenedBy = s.commit, time.Now(), u.shortenedBy(os.Getenv)
+		if r.result == passed && r.shortenedBy != "" {
+			r.result = shortened
+		}
+		outcome = r.result
+		if next := r.after(before); next != before {
+			before, outcome = next, next.result
 		}
 		fmt.Fprintf(s.out, "%s %-7s %s (%s)\n", r.date.Format(time.TimeOnly), outcome, u.name, r.took.Round(time.Second))
 		if err := s.record(u.name, before); err != nil {

@@ -168,6 +168,7 @@ func TestASkipIsNoPass(t *testing.T) {
 		{test, "skipped: TestMain needs root\n", nil, skipped},
 		{unit{test: "TestA", only: "renamed"}, pass, nil, skipped},
 		{unit{}, "ok  pkg 1s [no tests to run]\n", nil, skipped},
+		{unit{}, "testing: warning: no fuzz tests to fuzz\nPASS\n", nil, skipped},
 		{unit{}, "ok  pkg 1s\n", nil, passed},
 	} {
 		if got, _ := judge(c.u, c.output, c.ended); got != c.want {

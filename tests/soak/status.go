@@ -48,5 +48,9 @@ func (r row) String() string {
 	if r.result == "" {
 		return "never run"
 	}
-	return fmt.Sprintf("%s on %s at %s", r.result, r.date.Format(time.DateOnly), r.commit)
+	text := fmt.Sprintf("%s on %s at %s", r.result, r.date.Format(time.DateOnly), r.commit)
+	if r.shortenedBy != "" {
+		text += " with " + r.shortenedBy
+	}
+	return text
 }
