@@ -13,6 +13,9 @@ import (
 	"os/signal"
 	"path/filepath"
 	"syscall"
+
+	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 type settings struct {
@@ -141,6 +144,7 @@ func measure(ctx context.Context, s settings, hubs []*hub) error {
 }
 
 func printTable(s settings, young, aged figures) {
+	fmt.Printf("Measured on %s: %s.\n\n", checkout.Name(checkout.Commit()), gauge.Machine())
 	fmt.Printf("| | new | %d releases and tags | ratio |\n|---|---|---|---|\n", s.releases)
 	row := func(name string, digits int, a, b float64) {
 		fmt.Printf("| %s | %.*f | %.*f | %.2f |\n", name, digits, a, digits, b, b/a)

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 // fleetUnderTest is a hub with simulated sites. With teams, the first apps each have a team and a repository.
@@ -57,6 +58,7 @@ func compareTeams(ctx context.Context, s settings, dir string) error {
 		}
 	}
 	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
+	fmt.Printf("Measured on %s: %s.\n\n", checkout.Name(checkout.Commit()), gauge.Machine())
 	fmt.Printf("%d sites, %d apps, medians of %d pushes\n\n| | No teams | %d teams | Ratio |\n|---|---|---|---|\n", s.sites, s.apps, s.pushes, s.teams)
 	row := func(name string, a, b float64) { fmt.Printf("| %s | %.2f | %.2f | %.2f |\n", name, a, b, b/a) }
 	row("Hub's CPU until all sites have the release, s", median(fleets[0].cpu), median(fleets[1].cpu))

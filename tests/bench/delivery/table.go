@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 const (
@@ -16,7 +17,8 @@ const (
 
 func (b *bench) table() string {
 	var t strings.Builder
-	fmt.Fprintf(&t, "%s, %s. Machine load: %s. One image: median of %d (min to max); the rest once.\n\n",
+	fmt.Fprintf(&t, "Measured on %s: %s, %s. Machine load: %s. One image: median of %d (min to max); the rest once.\n\n",
+		checkout.Name(b.conditions.Commit),
 		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), b.conditions, b.options.bumps)
 	t.WriteString("| | atoll | Flux, notified of each push at once |\n|---|---|---|\n")
 	row := func(name, format string, atoll, flux any) {
@@ -32,7 +34,8 @@ func (b *bench) table() string {
 	row("the same, extrapolated, MB a day", "%.1f", a.idleBytes*toMBPerDay, f.idleBytes*toMBPerDay)
 	plain := b.plainMemory.anonymous
 	row(fmt.Sprintf("anonymous memory, beyond the %.0f of a node without delivery, MiB", plain), "%.0f", a.memory.anonymous-plain, f.memory.anonymous-plain)
-	row("processes of its own: Pss (of that anonymous), MiB", "%s", "none", fmt.Sprintf("%.0f (%.0f)", f.memory.fluxPSS, f.memory.fluxAnonymous))
+	row("processes of its own: Pss, MiB", "%s", "none", fmt.Sprintf("%.0f", f.memory.fluxPSS))
+	row("of that anonymous, MiB", "%s", "none", fmt.Sprintf("%.0f", f.memory.fluxAnonymous))
 	return t.String()
 }
 

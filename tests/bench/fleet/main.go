@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -208,8 +209,9 @@ func (b *bench) awaitQuiet(ctx context.Context) error {
 
 // write prints the table, and puts it into the page.
 func (s settings) write(t *table) error {
-	text := fmt.Sprintf("%s, %s<!-- commit %s -->. %d sites, %d apps%s, the hub limited to %d MiB.",
-		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), gauge.Now().Commit, s.sites, s.apps, s.scenario(), s.memoryMiB)
+	text := fmt.Sprintf("Measured on %s: %s, %s. %d sites, %d apps%s, the hub limited to %d MiB.",
+		checkout.Name(checkout.Commit()),
+		time.Now().UTC().Format(time.DateOnly), gauge.Machine(), s.sites, s.apps, s.scenario(), s.memoryMiB)
 	if s.rounds > 1 || s.kills > 1 {
 		text += fmt.Sprintf(" With a range: median (min to max) of %d releases or %d kills.", s.rounds, s.kills)
 	}

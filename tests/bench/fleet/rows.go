@@ -105,9 +105,13 @@ func (b *bench) firstPush(ctx context.Context) error {
 		return err
 	}
 	b.say("push of all apps to 99 % activated, s", b.mark("60"), "%.1f", c.active)
-	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%.1f; %.1f; %.1f", c.push, c.cpu, c.simCPU)
+	b.say("of that `git push`, s", "", "%.1f", c.push)
+	b.say("the hub's CPU time for it, s", "", "%.1f", c.cpu)
+	b.say("the simulator's CPU time, s", "", "%.1f", c.simCPU)
 	b.sayShares(c)
-	b.say("bytes to a site; from it; both ways with TCP and IP", "", "%.0f; %.0f; %.0f", c.down, c.up, c.packets)
+	b.say("bytes to a site", "", "%.0f", c.down)
+	b.say("bytes from a site", "", "%.0f", c.up)
+	b.say("bytes both ways, with TCP and IP", "", "%.0f", c.packets)
 	return nil
 }
 
@@ -127,11 +131,14 @@ func (b *bench) bumps(ctx context.Context) error {
 		down, up, packets = append(down, c.down), append(up, c.up), append(packets, c.packets)
 	}
 	b.say("one image changed: push to 99 % activated, s", b.mark("15"), "%s", active.text(1))
-	b.say("of that `git push`; the hub's CPU; the simulator's, s", "", "%s; %s; %s", push.text(1), cpu.text(1), simCPU.text(1))
+	b.say("of that `git push`, s", "", "%s", push.text(1))
+	b.say("the hub's CPU time for it, s", "", "%s", cpu.text(1))
+	b.say("the simulator's CPU time, s", "", "%s", simCPU.text(1))
 	b.say("the hub's CPU for each site, ms", "", "%s", perSite.text(2))
 	b.sayShares(costs...)
 	b.say("bytes to a site for it, with TLS and the answer to its report", "400", "%s", down.text(0))
-	b.say("from it; both ways with TCP and IP", "", "%s; %s", up.text(0), packets.text(0))
+	b.say("bytes from a site", "", "%s", up.text(0))
+	b.say("bytes both ways, with TCP and IP", "", "%s", packets.text(0))
 	return nil
 }
 
@@ -145,8 +152,10 @@ func (b *bench) sayShares(costs ...cost) {
 		firstCPU, postgresCPU = append(firstCPU, c.firstCPU), append(postgresCPU, c.postgresCPU)
 		logMB, transactions = append(logMB, c.logMB), append(transactions, c.transactions)
 	}
-	b.say("the leader's share of the hub's CPU; PostgreSQL's CPU, s", "", "%s; %s", firstCPU.text(1), postgresCPU.text(1))
-	b.say("PostgreSQL's write-ahead log, MB; its writing transactions", "", "%s; %s", logMB.text(0), transactions.text(0))
+	b.say("the leader's share of the hub's CPU time, s", "", "%s", firstCPU.text(1))
+	b.say("PostgreSQL's CPU time, s", "", "%s", postgresCPU.text(1))
+	b.say("PostgreSQL's write-ahead log, MB", "", "%s", logMB.text(0))
+	b.say("PostgreSQL's writing transactions", "", "%s", transactions.text(0))
 }
 
 func (b *bench) list(ctx context.Context) error {
@@ -203,8 +212,7 @@ func (b *bench) rest(ctx context.Context) error {
 		return err
 	}
 	began, cpu := time.Now(), b.cpuSeconds()
-	var perDay []string
-	for range 3 {
+	for _, nth := range []string{"first", "second", "third"} {
 		if err := wait(ctx, stretch); err != nil {
 			return err
 		}
@@ -212,9 +220,9 @@ func (b *bench) rest(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		perDay = append(perDay, fmt.Sprintf("%.3f", t.packets*24/stretch.Hours()/1e6))
+		what := fmt.Sprintf("an idle site, both ways with TCP and IP, in its %s %.0f minutes", nth, stretch.Minutes())
+		b.say(what+", MB a day", "0.4", "%.3f", t.packets*24/stretch.Hours()/1e6)
 	}
-	b.say(fmt.Sprintf("an idle site, both ways with TCP and IP, in its first, second and third %.0f minutes, MB a day", stretch.Minutes()), "0.4", "%s", strings.Join(perDay, "; "))
 	b.say("the hub's CPU meanwhile, % of one core", "", "%.1f", 100*(b.cpuSeconds()-cpu)/time.Since(began).Seconds())
 	return nil
 }
@@ -242,7 +250,8 @@ func (b *bench) sizes(ctx context.Context) error {
 		if b.postgres != nil {
 			whose = fmt.Sprintf("replica %d:", i+1)
 		}
-		b.say(whose+" memory at the end (Pss); the most ever (resident), MiB", b.mark("750"), "%.0f; %.0f", now, most)
+		b.say(whose+" memory at the end (Pss), MiB", b.mark("750"), "%.0f", now)
+		b.say(whose+" peak memory (resident), MiB", b.mark("750"), "%.0f", most)
 	}
 	return nil
 }

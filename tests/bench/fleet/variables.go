@@ -76,7 +76,9 @@ func (b *bench) rotateSecret(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.say("one secret changed: push to 99 % activated; the hub's CPU, s; bytes to a site", "", "%.1f; %.1f; %.0f", c.active, c.cpu, c.down)
+	b.say("one secret changed: push to 99 % activated, s", "", "%.1f", c.active)
+	b.say("the hub's CPU time for it, s", "", "%.1f", c.cpu)
+	b.say("bytes to a site", "", "%.0f", c.down)
 	return nil
 }
 

@@ -4,11 +4,12 @@ import (
 	"bufio"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 // Conditions say what was measured, and how busy the machine was then.
@@ -46,19 +47,11 @@ func (c Conditions) String() string { return fmt.Sprintf("%.1f", c.Load) }
 
 // Now is what is measured now, and how busy the machine is.
 func Now() Conditions {
-	c := Conditions{Commit: commit()}
+	c := Conditions{Commit: checkout.Commit()}
 	if data, err := os.ReadFile("/proc/loadavg"); err == nil {
 		_, _ = fmt.Sscan(string(data), &c.Load)
 	}
 	return c
-}
-
-func commit() string {
-	out, err := exec.Command("git", "describe", "--always", "--dirty").Output()
-	if err != nil {
-		return "unknown"
-	}
-	return strings.TrimSpace(string(out))
 }
 
 // ReplaceTable writes a table into a page, between two lines, in place of the one that is there.

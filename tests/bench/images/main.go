@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/bench/gauge"
 	"github.com/atollhq/atoll/tests/images"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -87,7 +88,8 @@ func run(ctx context.Context, o options) (err error) {
 		}
 		now := gauge.Now()
 		b.results.Conditions = map[string]string{
-			part: fmt.Sprintf("%s, %s<!-- commit %s -->, load %s.", time.Now().Format(time.DateOnly), gauge.Machine(), now.Commit, now),
+			part: fmt.Sprintf("Measured on %s: %s, %s, load %s.",
+				checkout.Name(now.Commit), time.Now().Format(time.DateOnly), gauge.Machine(), now),
 		}
 		err = errors.Join(err, gauge.Save(saved(part), b.results))
 	}

@@ -52,11 +52,12 @@ type figure struct {
 }
 
 func (t *table) bytesRow(name, image string, f figure) {
-	var cells [2]string
+	var cells, totals [2]string
 	var layerBytes float64
 	for n, measured := range []traffic{t.Atoll, t.Plain} {
 		if d, ok := measured[image]; ok {
-			cells[n], layerBytes = fmt.Sprintf(f.format+" (%.1f MB in all)", f.of(measured, image), d.UplinkBytes/mb), d.LayerBytes
+			cells[n], layerBytes = fmt.Sprintf(f.format, f.of(measured, image)), d.LayerBytes
+			totals[n] = fmt.Sprintf("%.1f MB", d.UplinkBytes/mb)
 		}
 	}
 	if cells[0] != "" && f.goal != "" {
@@ -64,6 +65,7 @@ func (t *table) bytesRow(name, image string, f figure) {
 	}
 	if layerBytes > 0 {
 		t.row(fmt.Sprintf("%s (%.0f MB)", name, layerBytes/mb), cells[0], cells[1], f.goal)
+		t.row("the same, on the uplink in all", totals[0], totals[1], "")
 	}
 }
 
@@ -87,17 +89,10 @@ func (t *table) trafficRows() {
 	t.bytesRow("sent again after a power cut of all nodes", "power-cut:1", figure{again, "%.1f MiB", "at most 4 MiB", 4})
 }
 
-// conditions names each machine once, because all parts usually run on the same one.
 func (r results) conditions() string {
-	loads := map[string][]string{} // by date and machine
-	for _, part := range slices.Sorted(maps.Keys(r.Conditions)) {
-		where, load, _ := strings.Cut(strings.TrimSuffix(r.Conditions[part], "."), ", load ")
-		machine, commit, _ := strings.Cut(where, "<!--")
-		loads[machine] = append(loads[machine], fmt.Sprintf("%s in part `%s`<!--%s", load, part, commit))
-	}
 	var text strings.Builder
-	for _, machine := range slices.Sorted(maps.Keys(loads)) {
-		fmt.Fprintf(&text, "%s.\nLoad average: %s.\n", machine, strings.Join(loads[machine], ", "))
+	for _, part := range slices.Sorted(maps.Keys(r.Conditions)) {
+		fmt.Fprintf(&text, "- Part `%s`. %s\n", part, r.Conditions[part])
 	}
 	return text.String()
 }
@@ -110,18 +105,20 @@ func (r results) String() string {
 	if r.Failover > 0 {
 		t.row("node dead and uplink cut, until the app answers", fmt.Sprintf("%.1f s", r.Failover.Seconds()), "",
 			target("at most 30 s", r.Failover <= 30*time.Second))
-		t.row("hub memory with one site: idle, new image, its delta",
-			fmt.Sprintf("%.0f, %.0f, %.0f MiB", r.HubIdleMiB, r.HubMiB["large:1"], r.HubMiB["large:2"]), "", "")
+		t.row("hub memory with one site: idle", fmt.Sprintf("%.0f MiB", r.HubIdleMiB), "", "")
+		t.row("hub memory with one site: new image", fmt.Sprintf("%.0f MiB", r.HubMiB["large:1"]), "", "")
+		t.row("hub memory with one site: its delta", fmt.Sprintf("%.0f MiB", r.HubMiB["large:2"]), "", "")
 	}
 	for n, round := range r.Rounds {
 		goal := ""
 		if n == 0 {
 			t.row(fmt.Sprintf("hub memory, %d sites connected", r.Sites), fmt.Sprintf("%.0f MiB", r.ConnectedMiB), "", "")
 		} else {
-			goal = target("within 10 % of the row above", round.PeakMiB <= 1.1*r.Rounds[0].PeakMiB)
+			goal = target("within 10 % of the smaller image's", round.PeakMiB <= 1.1*r.Rounds[0].PeakMiB)
 		}
 		t.row(fmt.Sprintf("hub memory, all staging an image of %.3g MB", float64(round.ImageBytes)/mb),
-			fmt.Sprintf("%.0f MiB (in %.0f s)", round.PeakMiB, round.Took.Seconds()), "", goal)
+			fmt.Sprintf("%.0f MiB", round.PeakMiB), "", goal)
+		t.row("the same, until all have it", fmt.Sprintf("%.0f s", round.Took.Seconds()), "", "")
 	}
 	return t.Builder.String()
 }

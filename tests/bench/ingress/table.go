@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 const (
@@ -18,8 +19,9 @@ const (
 func table(subjects []*subject, o options) string {
 	var b strings.Builder
 	now := gauge.Now()
-	fmt.Fprintf(&b, "%s, %s<!-- commit %s -->, load %s. %d connections; median of %d runs of %v and of %d routes (min to max).\n\n",
-		time.Now().Format(time.DateOnly), gauge.Machine(), now.Commit, now, o.connections, o.rounds, o.duration, o.routes)
+	fmt.Fprintf(&b, "Measured on %s: %s, %s, load %s. %d connections; median of %d runs of %v and of %d routes (min to max).\n\n",
+		checkout.Name(now.Commit),
+		time.Now().Format(time.DateOnly), gauge.Machine(), now, o.connections, o.rounds, o.duration, o.routes)
 	b.WriteString("| |")
 	for _, s := range subjects {
 		fmt.Fprintf(&b, " %s |", s.name)

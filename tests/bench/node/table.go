@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 // The table stands between these lines of the page.
@@ -41,7 +42,8 @@ func load(file string) (*results, error) {
 // table is what goes into the page.
 func (r *results) table() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s. Starts: median of %d (min to max).\n\n", r.Date.Format(time.DateOnly), gauge.Machine(), len(r.Starts["atoll"]))
+	fmt.Fprintf(&b, "Measured on %s: %s, %s. Starts: median of %d (min to max).\n\n",
+		checkout.Name(r.commits()...), r.Date.Format(time.DateOnly), gauge.Machine(), len(r.Starts["atoll"]))
 	b.WriteString("| | target | atoll | separate processes on etcd |\n|---|---|---|---|\n")
 	row := func(name, mark string, cell func(subject string) string) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", name, mark, cell("atoll"), cell("peer"))
@@ -82,6 +84,17 @@ func (r *results) table() string {
 		return fmt.Sprintf("%.1f", float64(info.Size())/(1<<20))
 	})
 	return b.String()
+}
+
+// commits are those of atoll's figures, which may come from several runs.
+func (r *results) commits() (all []string) {
+	for _, one := range r.Starts["atoll"] {
+		all = append(all, one.Commit)
+	}
+	if one, measured := r.Idle["atoll"]; measured {
+		all = append(all, one.Commit)
+	}
+	return all
 }
 
 func spread(all []start, get func(start) time.Duration) string {

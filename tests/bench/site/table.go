@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 // The table stands between these lines of the page.
@@ -62,8 +63,10 @@ func load(file string) (*results, error) {
 // table is what goes into the page.
 func (r *results) table() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s. Median (min to max), number of runs; machine load at the last run.\n\n", r.Date.Format(time.DateOnly), gauge.Machine())
-	b.WriteString("| | target | atoll | separate processes on etcd |\n|---|---|---|---|\n")
+	fmt.Fprintf(&b, "Measured on %s: %s, %s. Median (min to max). Load is the machine's, at the last run.\n\n",
+		checkout.Name(r.commits()...), r.Date.Format(time.DateOnly), gauge.Machine())
+	b.WriteString("| | target | atoll | runs | load | separate processes on etcd | runs | load |\n")
+	b.WriteString("|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.name, row.mark, cell(r.Times[row.key]["atoll"]), cell(r.Times[row.key]["peer"]))
 	}
@@ -79,22 +82,38 @@ func (r *results) table() string {
 		figure := func(subject string) string {
 			one, measured := r.Idle[subject]
 			if !measured {
-				return "not measured"
+				return notMeasured
 			}
-			return fmt.Sprintf(row.format+"; %s", row.get(one), one.Conditions)
+			return fmt.Sprintf(row.format+" | 1 | %s", row.get(one), one.Conditions)
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.name, row.mark, figure("atoll"), figure("peer"))
 	}
 	return b.String()
 }
 
+// commits are those of atoll's figures, which may come from several runs.
+func (r *results) commits() (all []string) {
+	for _, row := range r.Times {
+		if s := row["atoll"]; len(s.Times) > 0 {
+			all = append(all, s.Commit)
+		}
+	}
+	if one, measured := r.Idle["atoll"]; measured {
+		all = append(all, one.Commit)
+	}
+	return all
+}
+
+// notMeasured fills a subject's three columns.
+const notMeasured = "not measured | |"
+
 func cell(s Series) string {
 	if len(s.Times) == 0 {
-		return "not measured"
+		return notMeasured
 	}
 	times := slices.Clone(s.Times)
 	slices.Sort(times)
-	return fmt.Sprintf("%.1f (%.1f to %.1f), %d; %s", times[len(times)/2].Seconds(), times[0].Seconds(), times[len(times)-1].Seconds(), len(times), s.Conditions)
+	return fmt.Sprintf("%.1f (%.1f to %.1f) | %d | %s", times[len(times)/2].Seconds(), times[0].Seconds(), times[len(times)-1].Seconds(), len(times), s.Conditions)
 }
 
 // isPause tells whether a process is the sandbox of a pod.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 const (
@@ -20,7 +21,8 @@ func (r results) tables(o options) string {
 	now := gauge.Now()
 	var lines []string
 	row := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
-	row("%s<!-- commit %s -->. Medians of %d runs, with the range in brackets.", gauge.Machine(), now.Commit, o.rounds)
+	row("Measured on %s: %s. Medians of %d runs, with the range in brackets.",
+		checkout.Name(now.Commit), gauge.Machine(), o.rounds)
 	row("\n%s", r.host.table("All nodes on the host's one disk"))
 	if len(r.failovers) > 0 {
 		seconds := slices.Sorted(slices.Values(r.failovers))
@@ -47,13 +49,14 @@ func (r results) tables(o options) string {
 		}
 	}
 
-	row("\n| Memory, MiB | Replicator on the pods' node (peak) | On another node (peak) | Mark | atoll, anonymous |\n|---|---|---|---|---|")
+	row("\n| Memory, MiB | Replicator on the pods' node | Peak | On another node | Peak | Mark | atoll, anonymous |")
+	row("|---|---|---|---|---|---|---|")
 	for _, m := range r.memory {
 		mark := 0
 		if m.volumes > 0 {
 			mark = nodeMarkMiB + m.volumes*volumeMarkMiB
 		}
-		row("| %s | %.1f (%.1f) | %.1f (%.1f) | %d: %s | %.0f |", m.when, m.now[0], m.peak[0], m.now[1], m.peak[1],
+		row("| %s | %.1f | %.1f | %.1f | %.1f | %d: %s | %.0f |", m.when, m.now[0], m.peak[0], m.now[1], m.peak[1],
 			mark, verdict(max(m.peak[0], m.peak[1]) <= float64(mark)), m.atoll)
 	}
 	return strings.Join(lines, "\n")

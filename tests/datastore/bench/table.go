@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/tests/datastore/cluster"
+	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 // better says which way a figure should go.
@@ -86,6 +87,7 @@ func (r *results) table(s settings, took time.Duration) string {
 	if out, err := exec.Command("uname", "-r").Output(); err == nil {
 		version += " " + strings.TrimSpace(string(out))
 	}
+	fmt.Fprintf(&t, "Measured on %s: ", checkout.Name(checkout.Commit()))
 	fmt.Fprintf(&t, "%s, %d cores, %s; all of it took %s. Rounds that alternate between the subjects: %d, each row for %s, with %d keys in lists. Medians; in brackets lowest and\n"+
 		"highest. The last two groups are %d stretches one after the other with all subjects side by side, those at rest %s long with a compaction in each.\n",
 		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), version, took.Round(time.Second), s.rounds, s.row, s.keys, wearParts, s.rest/wearParts)
