@@ -4,12 +4,12 @@ import (
 	"context"
 	"io"
 	"io/fs"
-	"net/http"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/run"
 )
@@ -50,8 +50,8 @@ func (h *Hub) StartAsAnother(ctx context.Context, change func(fs.FS) fs.FS) erro
 // HoldReleases keeps anything from being released or told, as a push does while it is published, until the function is called that it returns.
 func (h *Hub) HoldReleases() (unlock func()) { return h.parts.desired.Lock().Unlock }
 
-// Routes registers the hub's routes outside the Kubernetes API.
-func (h *Hub) Routes(mux *http.ServeMux) { h.routes(mux) }
+// Routes returns the hub's routes outside the Kubernetes API.
+func (h *Hub) Routes() *route.Table { return h.parts.routes }
 
 // CollectFetched is release.Publisher.CollectFetched.
 func (h *Hub) CollectFetched(ctx context.Context, now time.Time, newest int) (int, error) {

@@ -404,12 +404,10 @@ func (h *Hub) port() string {
 // front sends requests that are not the API's where they belong.
 func (h *Hub) front(api http.Handler) http.Handler {
 	api = nodeapi.Front(siteapi.WholeTables(api, h.sites.CountRemembered))
-	mux := http.NewServeMux()
-	h.routes(mux)
 	api = teamapi.Front{Gate: h.parts.gate, Objects: h.parts.objects, Next: api}
 	api = auth.AuditWrites(api, h.parts.gate, h.parts.audit.Record)
 	api = h.parts.admission.Wrap(api, h.parts.forward.ToLeader)
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+	groups := h.routeGroups(func(w http.ResponseWriter, r *http.Request) {
 		err := h.unready(r.Context())
 		if err == nil && h.Ready() { // not while the API server awaits its own start
 			err = h.parts.forward.Ready(r)
@@ -420,19 +418,14 @@ func (h *Hub) front(api http.Handler) http.Handler {
 		}
 		api.ServeHTTP(w, r)
 	})
-	guarded := h.parts.users.Guard(h.parts.parent.Front(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, pattern := mux.Handler(r); pattern != "" {
-			mux.ServeHTTP(w, r)
-			return
-		}
-		api.ServeHTTP(w, r)
-	})))
+	h.parts.routes = h.parts.mount(groups...)
+	guarded := h.parts.users.Guard(h.parts.parent.Front(h.parts.routes.Before(api)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/" && ui.IsBrowser(r) {
 			http.Redirect(w, r, "/ui/", http.StatusFound)
 			return
 		}
-		if ui.TakesSession(r.URL.Path) {
+		if h.parts.routes.TakesSession(r) {
 			r = h.parts.dashboard.WithSessionToken(w, r)
 		}
 		guarded.ServeHTTP(w, r)

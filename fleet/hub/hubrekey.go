@@ -12,8 +12,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/hubkeys"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -32,7 +32,7 @@ func (h *Hub) fleetID(p *parts) (string, error) {
 	return enrol.Pin(ca), nil
 }
 
-func (h *Hub) rekeyRoutes(mux *http.ServeMux) {
+func (h *Hub) rekeyRoutes() []route.Route {
 	p := h.parts
 	service := &hubkeys.Service{
 		DataDir: h.cfg.DataDir, HubID: h.id, Running: p.rekey, APIArgs: h.cfg.APIArgs, URLRoots: h.cfg.URLRoots, Audit: p.audit.Record,
@@ -41,7 +41,7 @@ func (h *Hub) rekeyRoutes(mux *http.ServeMux) {
 	if h.several() {
 		service.Shared, service.Replicas = h.sharedKeys(), p.elector.RekeySteps
 	}
-	service.Routes(mux, p.mayRekey, p.forward.ToLeader)
+	return service.Routes(p.mayRekey)
 }
 
 func (p *parts) newestRelease(ctx context.Context) (*api.Release, error) {
@@ -53,13 +53,10 @@ func (p *parts) newestRelease(ctx context.Context) (*api.Release, error) {
 }
 
 // mayRekey lets through only users who administer all sites.
-func (p *parts) mayRekey(next auth.Handler) http.HandlerFunc {
-	return p.gate.Require("administer", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		if scope := p.gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.Administer) {
-			httpjson.WriteProblem(w, http.StatusForbidden, remedy.Wrap(fmt.Errorf("%w: %s does not administer all sites", auth.ErrForbidden, who.GetName()),
-				"let an administrator of the hub replace its keys"))
-			return
-		}
-		next(w, r, who)
-	})
+func (p *parts) mayRekey(_ *http.Request, who user.Info) error {
+	if scope := p.gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.Administer) {
+		return route.Fail(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%w: %s does not administer all sites", auth.ErrForbidden, who.GetName()),
+			"let an administrator of the hub replace its keys"))
+	}
+	return nil
 }

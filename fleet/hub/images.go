@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -75,12 +76,12 @@ func (h *Hub) wireImages(p *parts) {
 	})
 }
 
-func (h *Hub) registryRoutes(mux *http.ServeMux) {
+func (h *Hub) registryRoutes() []route.Route {
 	p := h.parts
-	registry.Config{
+	return registry.Config{
 		Store: p.images, Authorize: authorizeImages(p.gate), Teams: imageTeams(p.gate),
 		Audit: p.audit.Record, Log: h.log.With("component", "registry"),
-	}.Routes(mux, p.forward.ToLeader)
+	}.Routes()
 }
 
 // authorizeImages asks RBAC about the resource "images", with the repository as the resource's name.

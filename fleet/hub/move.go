@@ -11,8 +11,8 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/move"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -49,14 +49,11 @@ func (p *parts) deliverable(ctx context.Context, b *wire.Bundle) error {
 }
 
 // mayMove lets through only users who administer all sites.
-func (p *parts) mayMove(next auth.Handler) http.HandlerFunc {
-	return p.gate.Require("administer", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		if scope := p.gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.Administer) {
-			p.audit.Record("site.move.refused", who.GetName(), "site", wire.OneLine(r.PathValue("site")))
-			httpjson.WriteProblem(w, http.StatusForbidden, remedy.Wrap(fmt.Errorf("%w: %s does not administer all sites", auth.ErrForbidden, who.GetName()),
-				"let an administrator of both hubs move the site"))
-			return
-		}
-		next(w, r, who)
-	})
+func (p *parts) mayMove(r *http.Request, who user.Info) error {
+	if scope := p.gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.Administer) {
+		p.audit.Record("site.move.refused", who.GetName(), "site", wire.OneLine(r.PathValue("site")))
+		return route.Fail(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%w: %s does not administer all sites", auth.ErrForbidden, who.GetName()),
+			"let an administrator of both hubs move the site"))
+	}
+	return nil
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/runs"
 	"github.com/atollhq/atoll/fleet/hub/internal/selfbackup"
 	"github.com/atollhq/atoll/fleet/hub/internal/services"
@@ -43,8 +44,6 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/hub/internal/why"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
-	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -95,6 +94,8 @@ type parts struct {
 	moves     *move.Service
 	alerts    *alerting.Service
 	dashboard *ui.Backend
+
+	routes *route.Table // set before the first request
 
 	regions
 }
@@ -299,45 +300,6 @@ func (p *parts) close() {
 	p.gateway.Close()
 	p.images.Close()
 	_ = p.audit.Close()
-}
-
-// routes lists all paths that are not the API's.
-func (h *Hub) routes(mux *http.ServeMux) {
-	p := h.parts
-	p.gateway.Routes(mux)
-	p.gateway.DiskShareRoutes(mux)
-	mux.HandleFunc("GET /drainz", h.serveDrain)
-	h.registryRoutes(mux)
-	h.siteBackupRoutes(mux)
-	h.siteMetricsRoutes(mux)
-	h.runRoutes(mux)
-	h.rekeyRoutes(mux)
-	p.recovery.Routes(mux, p.gate, p.forward.ToLeader)
-	p.moves.Routes(mux, p.mayMove, p.forward.ToLeader)
-	mux.Handle("/git/", p.forward.ToLeader(p.sources.Git()))
-	mux.Handle("/v1/webhooks/", p.forward.ToLeader(p.sources.Webhooks()))
-	mux.Handle("GET /v1/releases/{release}/rendered", p.forward.ToLeader(p.releases.RenderedHandler(p.gate)))
-	mux.Handle("POST /v1/rollouts/{name}/reopen", p.forward.ToLeader(p.releases.ReopenHandler(p.gate)))
-	mux.Handle("POST /v1/plan", p.forward.ToLeader(p.releases.PlanHandler(p.gate, p.sources.Anonymous)))
-	p.users.Routes(mux, p.gate, p.audit.Record, p.gateway.Reach().Recheck)
-	p.logins.Routes(mux)
-	p.history.Routes(mux, p.forward.ToLeader)
-	p.parent.Routes(mux)
-	summary := &status.Server{
-		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status, Parent: p.region.Status, Images: p.siteImages,
-		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
-		Apps: p.dashboard.Apps,
-	}
-	summary.Routes(mux, p.forward.ToLeader)
-	mux.Handle("GET /v1/fleet/why", p.forward.ToLeader(p.why.Handler(p.gate)))
-	p.binaries.Routes(mux, download.Hub{URL: h.URL(), CAFile: h.paths.ServerCA.Cert, Roots: h.roots})
-	siteAPIs := p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online)
-	mux.Handle(reach.Prefix, siteAPIs)
-	p.failures.Routes(mux, p.forward.ToLeader, p.parent.Front(siteAPIs))
-	mux.Handle("GET /v1/site-images", p.forward.ToLeader(p.siteImages.Handler(p.gate)))
-	mux.Handle("GET "+flow.Prefix, p.services)
-	p.alerts.Routes(mux, p.gate, p.audit.Record, p.forward.ToLeader)
-	p.dashboard.Routes(mux, p.forward.ToLeader)
 }
 
 // addFleet adds the parts that work in the background. They need the kinds.

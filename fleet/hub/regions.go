@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/region"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/pkg/version"
 )
@@ -56,7 +57,8 @@ func (h *Hub) wireRegions(p *parts, releases *release.Config) error {
 	p.parent = parent.New(parent.Config{
 		HubID: id, URL: h.URL(), Hosts: hosts, Roots: roots, HubKeys: p.rekey.Mark(), OwnParent: h.cfg.Parent.URL,
 		Sites: h.sites, Catalog: releases.Catalog, Rollouts: rollouts, Hold: releases.Rollouts.Hold, Images: releases.Pins.Images,
-		Serve: func(name string) http.Handler { return h.serveRegion(p, name) },
+		Serve:  func(name string) http.Handler { return h.serveRegion(p, name) },
+		Routes: func() *route.Table { return p.routes },
 		Changed: func() {
 			p.rollouts.Wake()
 			p.counts.Touch()
@@ -99,7 +101,7 @@ func (h *Hub) serveRegion(p *parts, name string) http.Handler {
 		return "system:region:" + name, err
 	}
 	images := registry.Config{Store: p.images, Authorize: pullOnly, Audit: p.audit.Record, Log: h.log.With("component", "registry")}
-	images.Routes(mux, p.forward.ToLeader)
+	mux.Handle("/", p.mount(route.Group{Routes: images.Routes()}))
 	return mux
 }
 

@@ -2,7 +2,7 @@ package hub
 
 import (
 	"context"
-	"net/http"
+	"slices"
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/podapi"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
 	"github.com/atollhq/atoll/fleet/hub/internal/release"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/runs"
 	"github.com/atollhq/atoll/fleet/internal/pinning"
 )
@@ -30,12 +31,10 @@ func (h *Hub) newRuns(p *parts) *runs.Service {
 	})
 }
 
-// runRoutes registers the routes of one-off work: runs, Pods and host updates.
-func (h *Hub) runRoutes(mux *http.ServeMux) {
+// runRoutes returns the routes of one-off work: runs, Pods and host updates.
+func (h *Hub) runRoutes() []route.Route {
 	p := h.parts
-	p.runs.Routes(mux, p.gate.User, p.forward.ToLeader)
 	pods := &podapi.Server{Runs: p.runs, User: p.gate.User, Rules: p.gate.Rules(), Audit: p.audit.Record}
-	pods.Routes(mux, p.forward.ToLeader)
 	hosts := &hostupdate.Server{Objects: p.objects, Sites: h.sites, Cached: p.dashboard.HostUpdates, Gate: p.gate, Audit: p.audit.Record}
-	hosts.Routes(mux)
+	return slices.Concat(p.runs.Routes(p.gate.User), pods.Routes(), hosts.Routes())
 }

@@ -1,7 +1,6 @@
 package hub_test
 
 import (
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -28,7 +27,7 @@ const (
 // scopeRules has every route, as "PATTERN" or as "PATTERN > REQUEST". A pattern may have several requests.
 var scopeRules = map[scopeRule][]string{
 	siteless: {
-		"GET /drainz", "GET /install.sh", "GET /ca.crt", "GET /bin/{name}", "GET /bin/atoll-agent.json", "GET /bin/atoll-agent.tar",
+		"GET /readyz", "GET /drainz", "GET /install.sh", "GET /ca.crt", "GET /bin/{name}", "GET /bin/atoll-agent.json", "GET /bin/atoll-agent.tar",
 		"GET /v2/atoll/fleet-agent/manifests/{name}", "GET /v2/atoll/fleet-agent/blobs/{name}", "/v2/",
 		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict", "POST /v1/rekey",
 		"GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
@@ -122,8 +121,8 @@ const (
 	podOfSite   = "/api/v1/namespaces/default/pods/{site}"
 )
 
-// patternsIn collects the patterns in a ServeMux, which has no method that lists them. If net/http changes its private
-// types, this finds none, and the test fails for every rule.
+// patternsIn collects the patterns in the dashboard's ServeMux, which has no method that lists them. If net/http changes
+// its private types, this finds none, and the test fails for every rule below /ui/.
 func patternsIn(v reflect.Value, found map[string]bool) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -146,13 +145,12 @@ func patternsIn(v reflect.Value, found map[string]bool) {
 // kubernetes lists the other resources, which RBAC alone governs.
 func hubRoutes(t *testing.T) (routes map[string]bool, kubernetes []string) {
 	t.Helper()
-	own, logins := http.NewServeMux(), http.NewServeMux()
-	shared.hub.Routes(own)
-	new(sso.Service).Routes(logins)
 	pages, err := dashboard.New(dashboard.Config{SSO: new(sso.Service)})
 	checktest.NoError(t, err)
 	routes = map[string]bool{"GET /metrics": true}
-	patternsIn(reflect.ValueOf([]*http.ServeMux{own, logins}), routes)
+	for _, row := range allRows() {
+		routes[row.Pattern] = true
+	}
 	patternsIn(reflect.ValueOf(pages).Elem().FieldByName("mux"), routes)
 	_, groups, err := shared.kube.Discovery().ServerGroupsAndResources()
 	checktest.NoError(t, err)

@@ -12,8 +12,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
+	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -50,37 +51,48 @@ func (h *Hub) newSiteBackups() *sitebackups.Store {
 }
 
 // siteBackupRoutes let users see and free the space that a site's backups take. The site may have been deleted.
-func (h *Hub) siteBackupRoutes(mux *http.ServeMux) {
-	p := h.parts
-	handle := func(pattern, verb, siteVerb string, serve func(http.ResponseWriter, *http.Request, user.Info, string)) {
-		mux.HandleFunc(pattern, p.gate.RequireSite(verb, "sites", siteVerb, func(w http.ResponseWriter, r *http.Request, who user.Info) {
-			if site := r.PathValue("site"); wire.ValidName(site) {
-				serve(w, r, who, site)
-			} else {
-				httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("%q is not the name of a site", site))
-			}
-		}))
+func (p *parts) siteBackupRoutes() []route.Route {
+	viewer := route.AtSite("get", access.View).And("", checkSiteName)
+	admin := route.AtSite("administer", access.Administer).And("", checkSiteName)
+	return []route.Route{{
+		Pattern: "GET /v1/site-backups/{site}", Name: "listBackupRepositories",
+		Summary: "List a site's backup repositories",
+		Caller:  viewer, Scope: route.PerSite, Region: route.Relay,
+		Handler: route.List(func(r *http.Request, _ user.Info) ([]backup.Summary, error) {
+			return p.siteBackups.Repositories(r.Context(), r.PathValue("site"))
+		}),
+	}, {
+		Pattern: "POST /v1/site-backups/{site}/check", Name: "checkBackup",
+		Summary: "Check a site's newest backup now",
+		Caller:  viewer, Scope: route.PerSite, Region: route.Relay, Handler: route.JSON(p.recovery.ServeCheck),
+	}, {
+		Pattern: "DELETE /v1/site-backups/{site}/{id}", Name: "deleteBackupRepository",
+		Summary: "Delete one backup repository",
+		Caller:  admin, Scope: route.PerSite, Region: route.AtRegion,
+		Handler: route.Action(p.deleteBackupRepository),
+	}}
+}
+
+// checkSiteName guards the store, in which the name becomes part of a path.
+func checkSiteName(r *http.Request, _ user.Info) error {
+	if site := r.PathValue("site"); !wire.ValidName(site) {
+		return route.Fail(http.StatusBadRequest, fmt.Errorf("%q is not the name of a site", site))
 	}
-	handle("GET /v1/site-backups/{site}", "get", access.View, func(w http.ResponseWriter, r *http.Request, _ user.Info, site string) {
-		repositories, err := p.siteBackups.Repositories(r.Context(), site)
-		httpjson.WriteList(w, repositories, err)
-	})
-	handle("POST /v1/site-backups/{site}/check", "get", access.View, func(w http.ResponseWriter, r *http.Request, who user.Info, _ string) {
-		p.recovery.ServeCheck(w, r, who)
-	})
-	handle("DELETE /v1/site-backups/{site}/{id}", "administer", access.Administer, func(w http.ResponseWriter, r *http.Request, who user.Info, site string) {
-		id := r.PathValue("id")
-		existed, err := p.siteBackups.DeleteRepository(r.Context(), site, id)
-		if existed {
-			p.audit.Record("backups deleted", who.GetName(), "site", site, "repository", id)
-		}
-		switch {
-		case err != nil:
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		case !existed:
-			httpjson.WriteProblem(w, http.StatusNotFound, fmt.Errorf("site %s has no repository %q", site, id))
-		default:
-			w.WriteHeader(http.StatusNoContent)
-		}
-	})
+	return nil
+}
+
+func (p *parts) deleteBackupRepository(r *http.Request, who user.Info) error {
+	site, id := r.PathValue("site"), r.PathValue("id")
+	existed, err := p.siteBackups.DeleteRepository(r.Context(), site, id)
+	if existed {
+		p.audit.Record("backups deleted", who.GetName(), "site", site, "repository", id)
+	}
+	switch {
+	case err != nil:
+		return err
+	case !existed:
+		return route.Fail(http.StatusNotFound, fmt.Errorf("site %s has no repository %q", site, id))
+	default:
+		return nil
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/relay"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitemetrics"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -80,21 +81,37 @@ func (c *relayCollector) CollectWithStability(ch chan<- metrics.Metric) {
 }
 
 // siteMetricsRoutes lets Prometheus scrape the health of the sites that its user may see, and find their own endpoints.
-func (h *Hub) siteMetricsRoutes(mux *http.ServeMux) {
-	gate := h.parts.gate
-	handle := func(pattern string, serve func(http.ResponseWriter, *http.Request, []*api.Site)) {
-		mux.HandleFunc(pattern, gate.Require("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-			all, _ := h.sites.AllRemembered()
-			scope := gate.Scope(who)
-			var visible []*api.Site
-			for _, site := range all {
-				if !scope.Bounded() || scope.Allows(access.View, labels.Set(site.Labels)) {
-					visible = append(visible, site)
-				}
+func (h *Hub) siteMetricsRoutes() []route.Route {
+	targets := sitemetrics.Targets{Host: h.url.Host, APIPath: func(site string) string { return reach.URL("", site) }}
+	selector := route.Param{Name: "selector", Summary: "Only the sites that match this label selector"}
+	return []route.Route{{
+		Pattern: "GET /v1/metrics/sites", Name: "getSiteMetrics",
+		Summary: "Show the sites' health as Prometheus metrics",
+		Query:   []route.Param{selector},
+		Caller:  route.RBAC("list", "sites"), Scope: route.Filtered,
+		Handler: route.Text(h.withVisibleSites(sitemetrics.ServeHealth)),
+	}, {
+		Pattern: "GET /v1/metrics/targets", Name: "listMetricsTargets",
+		Summary: "List an endpoint at each site for Prometheus's HTTP service discovery",
+		Query: []route.Param{
+			selector,
+			{Name: "path", Summary: "The endpoint's path in a site's Kubernetes API", Required: true},
+		},
+		Caller: route.RBAC("list", "sites"), Scope: route.Filtered,
+		Handler: route.Writes[[]sitemetrics.TargetGroup](http.StatusOK, h.withVisibleSites(targets.Serve)),
+	}}
+}
+
+func (h *Hub) withVisibleSites(serve func(http.ResponseWriter, *http.Request, []*api.Site)) route.WriterFunc {
+	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		all, _ := h.sites.AllRemembered()
+		scope := h.parts.gate.Scope(who)
+		var visible []*api.Site
+		for _, site := range all {
+			if !scope.Bounded() || scope.Allows(access.View, labels.Set(site.Labels)) {
+				visible = append(visible, site)
 			}
-			serve(w, r, visible)
-		}))
+		}
+		serve(w, r, visible)
 	}
-	handle("GET /v1/metrics/sites", sitemetrics.ServeHealth)
-	handle("GET /v1/metrics/targets", sitemetrics.Targets{Host: h.url.Host, APIPath: func(site string) string { return reach.URL("", site) }}.Serve)
 }

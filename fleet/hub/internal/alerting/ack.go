@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -22,41 +23,38 @@ var errNotStored = remedy.Wrap(errors.New("the alert is acknowledged, but the hu
 	"look for the cause in the hub's log")
 
 // serveAcknowledge takes the site filters of the list, so that a user acknowledges the problems that were shown.
-func (s *Service) serveAcknowledge(gate *auth.Gate, audit auth.Recorder) auth.Handler {
-	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		scope, id := gate.Scope(who), r.PathValue("id")
-		sees, err := s.readerFilter(scope, alertapi.QueryOf(r.URL.Query()))
-		ack := alertapi.Acknowledgement{By: who.GetName(), At: time.Now().UTC().Truncate(time.Second)}
-		if err == nil {
-			var body alertapi.Acknowledge
-			if err = httpjson.Read(r, &body); err == nil {
-				ack.Reason, err = auth.Reason(body.Reason)
-			}
+func (s server) serveAcknowledge(r *http.Request, who user.Info) (*alertapi.Alert, error) {
+	scope, id := s.gate.Scope(who), r.PathValue("id")
+	sees, err := s.readerFilter(scope, alertapi.QueryOf(r.URL.Query()))
+	ack := alertapi.Acknowledgement{By: who.GetName(), At: time.Now().UTC().Truncate(time.Second)}
+	if err == nil {
+		var body alertapi.Acknowledge
+		if err = httpjson.Read(r, &body); err == nil {
+			ack.Reason, err = auth.Reason(body.Reason)
 		}
-		if err != nil {
-			httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			return
-		}
-		var operates alert.Filter
-		if !scope.Everywhere(access.Operate) {
-			operates.Sites = func(set map[string]string) bool { return scope.Allows(access.Operate, set) }
-		}
-		a, err := s.acknowledge(r.Context(), id, sees, operates, ack)
-		if a.ID != "" {
-			audit("alert.acknowledge", ack.By, auditFacts(&a, ack.Reason)...)
-		}
-		switch {
-		case errors.Is(err, alert.ErrNotFiring):
-			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("no alert %.80q is firing", id), "`atoll fleet alerts` lists the alerts with their IDs"))
-		case errors.Is(err, alert.ErrNotAllowed):
-			httpjson.WriteProblem(w, http.StatusForbidden, remedy.Wrap(
-				fmt.Errorf("%w: %s lacks the role operator at some sites of this alert", auth.ErrForbidden, ack.By),
-				"select only your own sites, or ask an administrator; an alert about a rollout or the hub needs that role at all sites"))
-		case err != nil:
-			httpjson.WriteProblem(w, http.StatusServiceUnavailable, err)
-		default:
-			httpjson.Write(w, http.StatusOK, a)
-		}
+	}
+	if err != nil {
+		return nil, route.Fail(http.StatusBadRequest, err)
+	}
+	var operates alert.Filter
+	if !scope.Everywhere(access.Operate) {
+		operates.Sites = func(set map[string]string) bool { return scope.Allows(access.Operate, set) }
+	}
+	a, err := s.acknowledge(r.Context(), id, sees, operates, ack)
+	if a.ID != "" {
+		s.audit("alert.acknowledge", ack.By, auditFacts(&a, ack.Reason)...)
+	}
+	switch {
+	case errors.Is(err, alert.ErrNotFiring):
+		return nil, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("no alert %.80q is firing", id), "`atoll fleet alerts` lists the alerts with their IDs"))
+	case errors.Is(err, alert.ErrNotAllowed):
+		return nil, route.Fail(http.StatusForbidden, remedy.Wrap(
+			fmt.Errorf("%w: %s lacks the role operator at some sites of this alert", auth.ErrForbidden, ack.By),
+			"select only your own sites, or ask an administrator; an alert about a rollout or the hub needs that role at all sites"))
+	case err != nil:
+		return nil, route.Fail(http.StatusServiceUnavailable, err)
+	default:
+		return &a, nil
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -25,9 +25,6 @@ import (
 
 // ErrForbidden means that an authenticated user lacks a permission.
 var ErrForbidden = errors.New("not allowed")
-
-// Handler serves a request of an authorized user.
-type Handler func(w http.ResponseWriter, r *http.Request, who user.Info)
 
 // Gate checks requests against RBAC and grants.
 type Gate struct {
@@ -95,38 +92,32 @@ func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name stri
 	return nil
 }
 
-// Require wraps a handler that needs one RBAC permission. It refuses a user who has only TeamGrants.
-func (g *Gate) Require(verb, resource string, next Handler) http.HandlerFunc {
-	return g.require(verb, resource, false, next)
-}
-
-// RequireOrTeam is Require, and also admits every user who is in a team. The handler must keep to the user's Scope.
-func (g *Gate) RequireOrTeam(verb, resource string, next Handler) http.HandlerFunc {
-	return g.require(verb, resource, true, next)
-}
-
-func (g *Gate) require(verb, resource string, teams bool, next Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		who, err := g.User(r)
-		if err != nil {
-			w.Header().Set("WWW-Authenticate", `Basic realm="atoll hub"`)
-			httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
-			return
-		}
-		if teams && g.rules.HasTeamGrants() && len(g.Scope(who).Teams()) > 0 {
-			next(w, r, who)
-			return
-		}
-		if err := g.May(r.Context(), who, verb, resource, ""); err != nil {
-			status := http.StatusInternalServerError
-			if errors.Is(err, ErrForbidden) {
-				status = http.StatusForbidden
-			}
-			httpjson.WriteProblem(w, status, err)
-			return
-		}
-		next(w, r, who)
+// Authenticate is User with an error for the caller of a route.
+func (g *Gate) Authenticate(r *http.Request) (user.Info, error) {
+	who, err := g.User(r)
+	if err != nil {
+		return nil, route.Challenge(remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
 	}
+	return who, nil
+}
+
+// Admit implements route.Gate.
+func (g *Gate) Admit(r *http.Request, p route.Permission) (user.Info, error) {
+	who, err := g.Authenticate(r)
+	if err != nil {
+		return nil, err
+	}
+	inTeam := p.Teams && g.rules.HasTeamGrants() && len(g.Scope(who).Teams()) > 0
+	if !inTeam {
+		err = g.May(r.Context(), who, p.Verb, p.Resource, "")
+	}
+	if err == nil && p.SiteVerb != "" {
+		err = g.MaySite(who, p.SiteVerb, r.PathValue("site"))
+	}
+	if errors.Is(err, ErrForbidden) {
+		return nil, route.Fail(http.StatusForbidden, err)
+	}
+	return who, err
 }
 
 // rbacVerbs are the verbs on sites that give a role to a user who has no grant.
@@ -179,17 +170,6 @@ func (g *Gate) VisibleApps(who user.Info) func(site, app string) bool {
 		s, ok := g.site(site)
 		return ok && scope.SeesApp(s.Labels, app)
 	}
-}
-
-// RequireSite is Require for a route with {site} in its path; the user's grants must also allow siteVerb there.
-func (g *Gate) RequireSite(verb, resource, siteVerb string, next Handler) http.HandlerFunc {
-	return g.Require(verb, resource, func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		if err := g.MaySite(who, siteVerb, r.PathValue("site")); err != nil {
-			httpjson.WriteProblem(w, http.StatusForbidden, err)
-			return
-		}
-		next(w, r, who)
-	})
 }
 
 // VisibleSites returns a filter for the sites that a user may view.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -33,11 +34,21 @@ type agentServer struct {
 	image *agentImage
 }
 
-func (a *agentServer) routes(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+hubapi.PathAgentImage, a.describe)
-	mux.HandleFunc("GET "+hubapi.PathAgentArchive, a.serveArchive)
-	mux.HandleFunc("GET /v2/"+agentRepository+"/manifests/{name}", a.serveBlob)
-	mux.HandleFunc("GET /v2/"+agentRepository+"/blobs/{name}", a.serveBlob)
+func (a *agentServer) routes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET " + hubapi.PathAgentImage, Summary: "Describe the agent's image for adopted clusters",
+		Caller: route.Anyone(), Handler: route.Raw(a.describe),
+	}, {
+		Pattern: "GET " + hubapi.PathAgentArchive, Summary: "Download the agent's image as an archive",
+		Caller: route.Anyone(), Handler: route.Raw(a.serveArchive),
+	}, {
+		Pattern: "GET /v2/" + agentRepository + "/manifests/{name}",
+		Summary: "Pull a manifest of the agent's image",
+		Caller:  route.Anyone(), Handler: route.Raw(a.serveBlob),
+	}, {
+		Pattern: "GET /v2/" + agentRepository + "/blobs/{name}", Summary: "Pull a blob of the agent's image",
+		Caller: route.Anyone(), Handler: route.Raw(a.serveBlob),
+	}}
 }
 
 // find returns the agent's binaries in --binaries or next to the hub's own binary, and a tag that changes with them.

@@ -19,6 +19,7 @@ import (
 	"oras.land/oras-go/v2/content/oci"
 	"oras.land/oras-go/v2/registry/remote"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/checktest"
 )
@@ -49,7 +50,7 @@ func TestAgentImage(t *testing.T) {
 	dir, mux := t.TempDir(), http.NewServeMux()
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	NewBinaries(dir).Routes(mux, Hub{URL: server.URL})
+	mux.Handle("/", routetest.Mount(NewBinaries(dir).Routes(Hub{URL: server.URL})))
 	describe := func() (image hubapi.AgentImage) {
 		checktest.NoError(t, json.Unmarshal(get(t, server.URL+hubapi.PathAgentImage), &image))
 		return image

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/scripts"
 )
@@ -25,50 +26,63 @@ type Hub struct {
 	Roots  func() ([]byte, error) // every CA that sites trust for the hub, in PEM
 }
 
-// Routes registers /install.sh, /ca.crt, /bin/ and the agent's image below /v2/. They need no credentials.
-func (b *Binaries) Routes(mux *http.ServeMux, hub Hub) {
-	(&agentServer{binaries: b, hubURL: hub.URL}).routes(mux)
-	mux.HandleFunc("GET /install.sh", func(w http.ResponseWriter, r *http.Request) {
-		roots, err := hub.Roots()
-		if err != nil {
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-			return
-		}
-		w.Header().Set("Content-Type", "text/x-shellscript; charset=utf-8")
-		_, _ = io.WriteString(w, installScript(hub.URL, string(roots)))
-	})
-	mux.HandleFunc("GET /ca.crt", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/x-pem-file")
-		http.ServeFile(w, r, hub.CAFile)
-	})
-	mux.HandleFunc("GET /bin/{name}", func(w http.ResponseWriter, r *http.Request) {
-		name := binaryName.FindStringSubmatch(r.PathValue("name"))
-		wantsChecksum := name == nil
-		if wantsChecksum {
-			name = checksumName.FindStringSubmatch(r.PathValue("name"))
-		}
-		if name == nil {
-			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("there is no such program"), "ask for /bin/atoll-linux-amd64 or /bin/atoll-linux-arm64"))
-			return
-		}
-		path, err := b.path(name[1])
-		if err != nil {
-			httpjson.WriteProblem(w, http.StatusNotFound, err)
-			return
-		}
-		hash, err := b.sha256(path)
-		if err != nil {
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-			return
-		}
-		if wantsChecksum {
-			fmt.Fprintf(w, "%s  atoll-linux-%s\n", hash, name[1])
-			return
-		}
-		w.Header().Set("Content-Type", "application/octet-stream")
-		w.Header().Set("ETag", `"`+hash+`"`)
-		http.ServeFile(w, r, path)
-	})
+// Routes returns /install.sh, /ca.crt, /bin/ and the agent's image below /v2/.
+func (b *Binaries) Routes(hub Hub) []route.Route {
+	agent := &agentServer{binaries: b, hubURL: hub.URL}
+	return append([]route.Route{{
+		Pattern: "GET /install.sh", Summary: "Download the installer, set to enrol with this hub",
+		Caller: route.Anyone(), Handler: route.Raw(hub.serveInstaller),
+	}, {
+		Pattern: "GET /ca.crt", Summary: "Download the hub's CA certificate",
+		Caller: route.Anyone(), Handler: route.Raw(hub.serveCA),
+	}, {
+		Pattern: "GET /bin/{name}", Summary: "Download a binary or its checksum",
+		Caller: route.Anyone(), Handler: route.Raw(b.serveBinary),
+	}}, agent.routes()...)
+}
+
+func (hub Hub) serveInstaller(w http.ResponseWriter, r *http.Request) {
+	roots, err := hub.Roots()
+	if err != nil {
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		return
+	}
+	w.Header().Set("Content-Type", "text/x-shellscript; charset=utf-8")
+	_, _ = io.WriteString(w, installScript(hub.URL, string(roots)))
+}
+
+func (hub Hub) serveCA(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/x-pem-file")
+	http.ServeFile(w, r, hub.CAFile)
+}
+
+func (b *Binaries) serveBinary(w http.ResponseWriter, r *http.Request) {
+	name := binaryName.FindStringSubmatch(r.PathValue("name"))
+	wantsChecksum := name == nil
+	if wantsChecksum {
+		name = checksumName.FindStringSubmatch(r.PathValue("name"))
+	}
+	if name == nil {
+		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("there is no such program"), "ask for /bin/atoll-linux-amd64 or /bin/atoll-linux-arm64"))
+		return
+	}
+	path, err := b.path(name[1])
+	if err != nil {
+		httpjson.WriteProblem(w, http.StatusNotFound, err)
+		return
+	}
+	hash, err := b.sha256(path)
+	if err != nil {
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		return
+	}
+	if wantsChecksum {
+		fmt.Fprintf(w, "%s  atoll-linux-%s\n", hash, name[1])
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("ETag", `"`+hash+`"`)
+	http.ServeFile(w, r, path)
 }
 
 // enrolHere makes the installer enrol with this hub. The node pins the hub's CA unless the machine already trusts the

@@ -19,9 +19,9 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/parent"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -43,21 +43,12 @@ type Service struct {
 	Gate    *auth.Gate
 }
 
-// Routes registers the routes. reach serves the sites' Kubernetes APIs.
-func (s *Service) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler, reach http.Handler) {
-	mux.Handle("GET /v1/rollouts/{name}/failures", toLeader(s.Gate.RequireOrTeam("get", "sites/apps", s.ofRollout(s.serveFailures))))
-	mux.Handle("GET /v1/rollouts/{name}/images", toLeader(s.Gate.RequireOrTeam("get", "sites/apps", s.ofRollout(s.serveImages))))
-	mux.Handle("GET "+pathOfCommit, toLeader(s.Gate.Require("get", "sites/apps", s.serveCommit)))
-	mux.Handle("GET /v1/rollouts/failure-log", s.Gate.RequireOrTeam("get", "sites/apps", s.logHandler(reach)))
-}
-
-func (s *Service) ofRollout(next func(http.ResponseWriter, *http.Request, user.Info, *history.Rollout)) auth.Handler {
-	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
+func ofRollout[T any](s *Service, next func(*http.Request, user.Info, *history.Rollout) (T, error)) route.Func[T] {
+	return func(r *http.Request, who user.Info) (none T, _ error) {
 		name, all := r.PathValue("name"), s.History().Rollouts
 		scope := s.Gate.Scope(who)
 		if i := slices.IndexFunc(all, func(known *history.Rollout) bool { return known.Name == name }); i >= 0 && scope.SeesTeam(all[i].Team) {
-			next(w, r, who, all[i])
-			return
+			return next(r, who, all[i])
 		}
 		var stored *history.Rollout // the controller may not have loaded it yet
 		var err error
@@ -66,11 +57,11 @@ func (s *Service) ofRollout(next func(http.ResponseWriter, *http.Request, user.I
 		}
 		switch {
 		case err != nil:
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+			return none, err
 		case stored == nil || !scope.SeesTeam(stored.Team):
-			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("the hub has made no rollout %q", name), "see atoll fleet rollout list"))
+			return none, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("the hub has made no rollout %q", name), "see atoll fleet rollout list"))
 		default:
-			next(w, r, who, stored)
+			return next(r, who, stored)
 		}
 	}
 }
@@ -100,11 +91,10 @@ func (s *Service) seesAll(who user.Info) bool {
 	return !scope.Bounded() || scope.Everywhere(access.View)
 }
 
-func (s *Service) serveFailures(w http.ResponseWriter, r *http.Request, who user.Info, of *history.Rollout) {
+func (s *Service) serveFailures(r *http.Request, who user.Info, of *history.Rollout) (*hubapi.RolloutFailures, error) {
 	stored, err := s.Store.Failures(r.Context(), of.Name)
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		return
+		return nil, err
 	}
 	out := hubapi.RolloutFailures{Warnings: s.addRegions(r.Context(), &stored, of)}
 	recorded := len(stored.Items)
@@ -122,7 +112,7 @@ func (s *Service) serveFailures(w http.ResponseWriter, r *http.Request, who user
 	if recorded == 0 && of.Status.Failures > 0 && len(out.Warnings) == 0 {
 		out.Warnings = []string{"the hub has no record of this rollout's failures; `atoll fleet app show APP` lists the present ones"}
 	}
-	httpjson.Write(w, http.StatusOK, out)
+	return &out, nil
 }
 
 func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of *history.Rollout) (warnings []string) {
@@ -143,7 +133,7 @@ func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of 
 }
 
 // serveCommit sends the failures of all rollouts of a commit, ungrouped.
-func (s *Service) serveCommit(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Service) serveCommit(r *http.Request, who user.Info) (*rolloutstore.Failures, error) {
 	var out rolloutstore.Failures
 	commit, visible := r.URL.Query().Get("commit"), s.Gate.VisibleSites(who)
 	for _, one := range s.History().Rollouts {
@@ -152,24 +142,23 @@ func (s *Service) serveCommit(w http.ResponseWriter, r *http.Request, who user.I
 		}
 		stored, err := s.Store.Failures(r.Context(), one.Name)
 		if err != nil {
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-			return
+			return nil, err
 		}
 		out.Full = out.Full || stored.Full
 		out.Items = append(out.Items, slices.DeleteFunc(stored.Items, func(f history.Failure) bool { return !visible(f.Site) })...)
 	}
-	httpjson.Write(w, http.StatusOK, out)
+	return &out, nil
 }
 
 // serveImages compares a rollout's images with those of the release that was approved before. A user who is limited to
 // some sites gets none, because the variants of other sites are among them. A team gets those of its own rollouts.
-func (s *Service) serveImages(w http.ResponseWriter, r *http.Request, who user.Info, of *history.Rollout) {
+func (s *Service) serveImages(r *http.Request, who user.Info, of *history.Rollout) ([]hubapi.AppImageChange, error) {
 	var changes []hubapi.AppImageChange
 	var err error
 	if s.seesAll(who) || s.Gate.Scope(who).InTeam(of.Team) {
 		changes, err = s.imageChanges(r.Context(), of)
 	}
-	httpjson.WriteList(w, changes, err)
+	return changes, err
 }
 
 func (s *Service) imageChanges(ctx context.Context, of *history.Rollout) (changes []hubapi.AppImageChange, err error) {

@@ -17,8 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/failurelog"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -31,19 +30,17 @@ const (
 
 // logHandler passes the caller's request to the handler of `kubectl logs`, so that the same grants, the same limit of
 // the site and the same audit log apply. A refusal is an excerpt that says why it has no lines.
-func (s *Service) logHandler(sites http.Handler) auth.Handler {
-	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Service) logHandler(sites http.Handler) route.Func[*failurelog.Excerpt] {
+	return func(r *http.Request, who user.Info) (*failurelog.Excerpt, error) {
 		query := r.URL.Query()
 		name, app, bundle := query.Get("site"), query.Get("app"), wire.Digest(query.Get("bundle"))
 		_, err := time.Parse(time.RFC3339, query.Get("at"))
 		if err != nil || !wire.ValidName(name) || !wire.ValidName(app) || bundle != "" && !bundle.Valid() {
-			httpjson.WriteProblem(w, http.StatusBadRequest,
+			return nil, route.Fail(http.StatusBadRequest,
 				remedy.Wrap(errors.New("site, app, bundle or at is missing or invalid"), "take them from /v1/rollouts/NAME/failures"))
-			return
 		}
 		if err := s.Gate.MaySeeSite(who, name); err != nil {
-			httpjson.WriteProblem(w, http.StatusForbidden, err)
-			return
+			return nil, route.Fail(http.StatusForbidden, err)
 		}
 		var e failurelog.Excerpt
 		switch site, exists := s.Sites.Remembered(name); {
@@ -54,7 +51,7 @@ func (s *Service) logHandler(sites http.Handler) auth.Handler {
 		default:
 			e = excerptIn(askSite(sites, r, name))
 		}
-		httpjson.Write(w, http.StatusOK, e.Cleaned())
+		return new(e.Cleaned()), nil
 	}
 }
 

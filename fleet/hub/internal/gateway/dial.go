@@ -29,8 +29,8 @@ const (
 	handshakeTimeout = 25 * time.Second
 )
 
-// route is a channel and the replica that holds it.
-type route struct{ channel, hub string }
+// channelRoute is a channel and the replica that holds it.
+type channelRoute struct{ channel, hub string }
 
 // DialSite opens a stream to a site, through the replica that holds its channel. ctx bounds the opening only.
 // Errors: channel.ErrOffline, *stream.RefusedError.
@@ -39,18 +39,18 @@ func (g *Gateway) DialSite(ctx context.Context, site, path string, header http.H
 }
 
 // routesTo lists this replica first, because the stored status lags. It may hold a dead channel, so the other follows.
-func (g *Gateway) routesTo(site string) (routes []route) {
+func (g *Gateway) routesTo(site string) (routes []channelRoute) {
 	if g.channel.Online(site) {
-		routes = append(routes, route{site, g.cfg.HubID})
+		routes = append(routes, channelRoute{site, g.cfg.HubID})
 	}
 	if s, ok := g.cfg.Sites.Remembered(site); ok && s.Status.Phase == api.PhaseConnected && s.Status.Hub != g.cfg.HubID {
-		routes = append(routes, route{site, s.Status.Hub})
+		routes = append(routes, channelRoute{site, s.Status.Hub})
 	}
 	return routes
 }
 
 // dialFirst tries routes until one answers with a stream, or with a refusal that another route would repeat.
-func (g *Gateway) dialFirst(ctx context.Context, routes []route, path string, header http.Header) (*stream.Conn, error) {
+func (g *Gateway) dialFirst(ctx context.Context, routes []channelRoute, path string, header http.Header) (*stream.Conn, error) {
 	last := channel.ErrOffline
 	for _, to := range routes {
 		conn, err := g.dial(ctx, to, path, header)
@@ -64,7 +64,7 @@ func (g *Gateway) dialFirst(ctx context.Context, routes []route, path string, he
 	return nil, last
 }
 
-func (g *Gateway) dial(ctx context.Context, to route, path string, header http.Header) (*stream.Conn, error) {
+func (g *Gateway) dial(ctx context.Context, to channelRoute, path string, header http.Header) (*stream.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	if to.hub == g.cfg.HubID {

@@ -75,10 +75,3 @@ func (g *Gateway) diskShare(w http.ResponseWriter, r *http.Request) {
 	g.cfg.Audit("site.unlock", "system:site:"+name, "site", name, "node", node, "from", r.RemoteAddr)
 	_, _ = w.Write(answer) // as above
 }
-
-// DiskShareRoutes registers the routes of locked nodes.
-func (g *Gateway) DiskShareRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+diskkey.HubPath+"{site}", g.diskShare)
-	mux.HandleFunc("POST "+diskkey.HubPath+"{site}", g.diskShare)
-	g.petitionRoutes(mux)
-}

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -56,88 +57,90 @@ func (g *Gateway) enrolled(ctx context.Context, name string, named bool, labels 
 	return err
 }
 
-func (g *Gateway) enrolRoutes(mux *http.ServeMux) {
-	for _, path := range []string{"/v1/enrol", "/v1/renew", "/v1/trust"} {
-		mux.Handle(path, g.enrol)
+func (g *Gateway) createToken(r *http.Request, who user.Info) (*hubapi.MadeToken, error) {
+	var request hubapi.NewToken
+	if err := httpjson.Read(r, &request); err != nil {
+		return nil, route.Fail(http.StatusBadRequest, err)
 	}
-	g.spareRoutes(mux)
-	mux.HandleFunc("POST /v1/enrol-tokens", g.cfg.Gate.Require("create", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		var request hubapi.NewToken
-		if err := httpjson.Read(r, &request); err != nil {
-			httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			return
-		}
-		t, text, err := g.enrol.CreateToken(r.Context(), enrol.TokenSpec{
-			Site: request.Site, Labels: request.Labels, Uses: request.Uses, Expires: request.Expires, By: who.GetName(), Note: request.Note, Text: request.Text,
-		})
-		if err != nil {
-			httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			return
-		}
-		g.cfg.Audit("enrol-token.create", who.GetName(), "token", t.ID, "site", t.Site, "uses", t.MaxUses)
-		httpjson.Write(w, http.StatusCreated, hubapi.MadeToken{Token: t, Text: text, URL: g.cfg.HubURL})
-	}))
-	mux.HandleFunc("GET /v1/enrol-tokens", g.cfg.Gate.Require("list", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		tokens, err := enrolStore{g.cfg.Sites}.Tokens(r.Context())
-		if scope := g.cfg.Gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.View) {
-			visible := g.cfg.Gate.VisibleSites(who)
-			tokens = slices.DeleteFunc(tokens, func(t enrol.Token) bool { return !visible(t.Site) })
-		}
-		httpjson.WriteList(w, tokens, err)
-	}))
-	mux.HandleFunc("DELETE /v1/enrol-tokens/{id}", g.cfg.Gate.Require("delete", "enroltokens", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		err := enrolStore{g.cfg.Sites}.DeleteToken(r.Context(), r.PathValue("id"))
-		g.finish(w, err, "enrol-token.delete", who, "token", r.PathValue("id"))
-	}))
-	mux.HandleFunc("GET /v1/waiting", g.cfg.Gate.Require("get", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, _ user.Info) {
-		waiting, err := g.waitingRoom(r.Context())
-		httpjson.WriteList(w, waiting, err)
-	}))
-	mux.HandleFunc("POST /v1/waiting/{code}/approve", g.cfg.Gate.Require("create", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		var a hubapi.Approval
-		if err := httpjson.Read(r, &a); err != nil {
-			httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			return
-		}
-		if g.serveSpareApproval(w, r, who, a) {
-			return
-		}
-		err := g.enrol.Approve(r.Context(), r.PathValue("code"), a.Site, who.GetName(), a.Labels)
-		g.finish(w, err, "site.approve", who, "site", a.Site, "code", r.PathValue("code"))
-	}))
-	mux.HandleFunc("POST /v1/sites/{site}/revoke", g.cfg.Gate.Require("delete", "sites/enrolment", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		var v hubapi.Revocation
-		if err := httpjson.Read(r, &v); err != nil {
-			httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			return
-		}
-		site := r.PathValue("site")
-		ended, err := g.enrol.Revoke(r.Context(), site, v.Reason, v.KeepToken)
-		if err == nil {
-			err = g.cfg.Sites.Modify(r.Context(), site, func(s *api.Site) (bool, error) {
-				now := metav1.Time{Time: time.Now().UTC().Truncate(time.Second)}
-				s.Status.Phase, s.Status.Since, s.Status.Hub, s.Status.Refusal = api.PhaseRevoked, &now, "", nil
-				return true, nil
-			})
-		}
-		if err != nil {
-			g.finish(w, err, "site.revoke", who)
-			return
-		}
-		g.cfg.Audit("site.revoke", who.GetName(), "site", site, "reason", v.Reason)
-		httpjson.Write(w, http.StatusOK, hubapi.Revoked{Ended: ended})
-	}))
+	t, text, err := g.enrol.CreateToken(r.Context(), enrol.TokenSpec{
+		Site: request.Site, Labels: request.Labels, Uses: request.Uses, Expires: request.Expires, By: who.GetName(), Note: request.Note, Text: request.Text,
+	})
+	if err != nil {
+		return nil, route.Fail(http.StatusBadRequest, err)
+	}
+	g.cfg.Audit("enrol-token.create", who.GetName(), "token", t.ID, "site", t.Site, "uses", t.MaxUses)
+	return &hubapi.MadeToken{Token: t, Text: text, URL: g.cfg.HubURL}, nil
 }
 
-// finish answers a request that changes something, and audits it if it succeeded.
-func (g *Gateway) finish(w http.ResponseWriter, err error, event string, who user.Info, facts ...any) {
-	switch {
-	case errors.Is(err, enrol.ErrNotFound), errors.Is(err, sites.ErrNotFound):
-		httpjson.WriteProblem(w, http.StatusNotFound, err)
-	case err != nil:
-		httpjson.WriteProblem(w, http.StatusBadRequest, err)
-	default:
-		g.cfg.Audit(event, who.GetName(), facts...)
-		w.WriteHeader(http.StatusNoContent)
+func (g *Gateway) listTokens(r *http.Request, who user.Info) ([]enrol.Token, error) {
+	tokens, err := enrolStore{g.cfg.Sites}.Tokens(r.Context())
+	if scope := g.cfg.Gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.View) {
+		visible := g.cfg.Gate.VisibleSites(who)
+		tokens = slices.DeleteFunc(tokens, func(t enrol.Token) bool { return !visible(t.Site) })
 	}
+	return tokens, err
+}
+
+func (g *Gateway) deleteToken(r *http.Request, who user.Info) error {
+	err := enrolStore{g.cfg.Sites}.DeleteToken(r.Context(), r.PathValue("id"))
+	return g.finish(err, "enrol-token.delete", who, "token", r.PathValue("id"))
+}
+
+func (g *Gateway) listWaiting(r *http.Request, _ user.Info) ([]enrol.Waiting, error) {
+	return g.waitingRoom(r.Context())
+}
+
+func (g *Gateway) revokeSite(r *http.Request, who user.Info) (*hubapi.Revoked, error) {
+	var v hubapi.Revocation
+	if err := httpjson.Read(r, &v); err != nil {
+		return nil, route.Fail(http.StatusBadRequest, err)
+	}
+	site := r.PathValue("site")
+	ended, err := g.enrol.Revoke(r.Context(), site, v.Reason, v.KeepToken)
+	if err == nil {
+		err = g.cfg.Sites.Modify(r.Context(), site, func(s *api.Site) (bool, error) {
+			now := metav1.Time{Time: time.Now().UTC().Truncate(time.Second)}
+			s.Status.Phase, s.Status.Since, s.Status.Hub, s.Status.Refusal = api.PhaseRevoked, &now, "", nil
+			return true, nil
+		})
+	}
+	if err != nil {
+		return nil, enrolmentError(err)
+	}
+	g.cfg.Audit("site.revoke", who.GetName(), "site", site, "reason", v.Reason)
+	return &hubapi.Revoked{Ended: ended}, nil
+}
+
+func (g *Gateway) approveWaiting(w http.ResponseWriter, r *http.Request, who user.Info) {
+	var a hubapi.Approval
+	if err := httpjson.Read(r, &a); err != nil {
+		httpjson.WriteProblem(w, http.StatusBadRequest, err)
+		return
+	}
+	if g.serveSpareApproval(w, r, who, a) {
+		return
+	}
+	err := g.enrol.Approve(r.Context(), r.PathValue("code"), a.Site, who.GetName(), a.Labels)
+	err = g.finish(err, "site.approve", who, "site", a.Site, "code", r.PathValue("code"))
+	if err != nil {
+		route.WriteError(w, err)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// finish audits a change if it succeeded, and otherwise gives its error a status.
+func (g *Gateway) finish(err error, event string, who user.Info, facts ...any) error {
+	if err != nil {
+		return enrolmentError(err)
+	}
+	g.cfg.Audit(event, who.GetName(), facts...)
+	return nil
+}
+
+func enrolmentError(err error) error {
+	if errors.Is(err, enrol.ErrNotFound) || errors.Is(err, sites.ErrNotFound) {
+		return route.Fail(http.StatusNotFound, err)
+	}
+	return route.Fail(http.StatusBadRequest, err)
 }

@@ -18,7 +18,6 @@ import (
 	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
@@ -122,20 +121,6 @@ func New(cfg Config) (*Gateway, error) {
 	g.rescues = newRescues(cfg, g.enrol, nonces)
 	g.sessions = g.newSessions()
 	return g, nil
-}
-
-// Routes registers the routes of sites and of enrolment. The caller mounts Reach.
-func (g *Gateway) Routes(mux *http.ServeMux) {
-	mux.Handle(wire.PathChannel, g.channel)
-	mux.HandleFunc("GET "+wire.PathAddress, channel.ServeAddress)
-	mux.HandleFunc("POST "+wire.PathVouch, g.vouch)
-	mux.HandleFunc("POST "+wire.PathVerdict, g.serverVerdict)
-	mux.Handle(wire.PathRescue, g.rescues.listener)
-	mux.HandleFunc("GET "+pathReplica+"{channel}/{path...}", g.relayForReplica)
-	g.sessions.Routes(mux)
-	g.enrolRoutes(mux)
-	g.rekeyRoutes(mux)
-	mux.HandleFunc("GET /v1/secrets/recipient", g.recipient)
 }
 
 // Channel holds the sessions of the sites that are connected to this replica.

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/time/rate"
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/diskkey"
 	"github.com/atollhq/atoll/internal/versioned"
@@ -123,13 +123,6 @@ func (g *Gateway) changePetitions(ctx context.Context, site string, change func(
 	})
 }
 
-func (g *Gateway) petitionRoutes(mux *http.ServeMux) {
-	writes := rate.NewLimiter(petitionWritesPerSecond, petitionWritesPerSecond)
-	mux.HandleFunc("POST "+diskkey.PetitionPath+"{site}", func(w http.ResponseWriter, r *http.Request) { g.servePlea(w, r, writes) })
-	mux.HandleFunc("GET /v1/sites/{site}/unlock", g.cfg.Gate.RequireSite("get", "sites", access.View, g.listPetitions))
-	mux.HandleFunc("POST /v1/sites/{site}/unlock", g.cfg.Gate.RequireSite("get", "sites", access.View, g.approvePetition))
-}
-
 func (g *Gateway) servePlea(w http.ResponseWriter, r *http.Request, writes *rate.Limiter) {
 	var plea diskkey.Plea
 	err := wire.Decode(r.Body, diskkey.MaxPleaBytes, &plea)
@@ -187,35 +180,32 @@ func (g *Gateway) hearPlea(ctx context.Context, site string, plea diskkey.Plea, 
 	return nil, err
 }
 
-func (g *Gateway) listPetitions(w http.ResponseWriter, r *http.Request, _ user.Info) {
+func (g *Gateway) listPetitions(r *http.Request, _ user.Info) ([]diskkey.Waiting, error) {
 	site := r.PathValue("site")
 	if _, ok := g.cfg.Sites.Remembered(site); !ok {
-		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %.80q", site), "see `atoll fleet site list`"))
-		return
+		return nil, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %.80q", site), "see `atoll fleet site list`"))
 	}
 	row, err := g.petitionsOf(r.Context(), site)
 	var list []diskkey.Waiting
 	for _, p := range row.All {
 		list = append(list, p.Waiting)
 	}
-	httpjson.WriteList(w, list, err)
+	return list, err
 }
 
-func (g *Gateway) approvePetition(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (g *Gateway) approvePetition(r *http.Request, who user.Info) error {
 	site := r.PathValue("site")
-	refuse := func(status int, err error) {
+	refuse := func(status int, err error) error {
 		g.cfg.Audit("site.unlock.refused", who.GetName(), "site", wire.OneLine(site), "why", err.Error())
-		httpjson.WriteProblem(w, status, err)
+		return route.Fail(status, err)
 	}
 	if !g.isSiteAdmin(who, site) {
-		refuse(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%s is not an admin of the site", who.GetName()),
+		return refuse(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%s is not an admin of the site", who.GetName()),
 			"let an administrator run: atoll fleet user grant %s --role admin --sites SELECTOR", who.GetName()))
-		return
 	}
 	var a diskkey.Approval
 	if err := httpjson.Read(r, &a); err != nil || len(a.Grant) == 0 || len(a.Grant) > diskkey.MaxMessageBytes {
-		refuse(http.StatusBadRequest, fmt.Errorf("the request needs a code, and a grant of 1 to %d bytes", diskkey.MaxMessageBytes))
-		return
+		return refuse(http.StatusBadRequest, fmt.Errorf("the request needs a code, and a grant of 1 to %d bytes", diskkey.MaxMessageBytes))
 	}
 	var approved petition
 	err := g.changePetitions(r.Context(), site, func(row *petitions) error {
@@ -229,11 +219,11 @@ func (g *Gateway) approvePetition(w http.ResponseWriter, r *http.Request, who us
 	})
 	switch {
 	case errors.Is(err, errNoSuchPetition):
-		refuse(http.StatusConflict, remedy.Wrap(err, "have the code read again; it changes when the machine restarts"))
+		return refuse(http.StatusConflict, remedy.Wrap(err, "have the code read again; it changes when the machine restarts"))
 	case err != nil:
-		refuse(http.StatusInternalServerError, err)
+		return refuse(http.StatusInternalServerError, err)
 	default:
 		g.cfg.Audit("site.unlock.approve", who.GetName(), "site", site, "node", approved.Node, "code", approved.Code(site), "from", approved.From)
-		w.WriteHeader(http.StatusNoContent)
+		return nil
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/internal/siterekey"
@@ -25,30 +26,24 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-func (g *Gateway) rekeyRoutes(mux *http.ServeMux) {
-	mux.Handle("POST "+siterekey.Path, g.enrol)
-	mux.HandleFunc("GET /v1/sites/{site}/rekey", g.cfg.Gate.RequireSite("get", "sites", access.View, func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		known, err := g.Enrolled(r.Context(), r.PathValue("site"))
-		if err != nil {
-			g.finish(w, err, "site.rekey", who)
-			return
-		}
-		httpjson.Write(w, http.StatusOK, hubapi.Rekey{Status: known.Rekey.Clone().Status()})
-	}))
-	mux.HandleFunc("POST /v1/sites/{site}/rekey", g.cfg.Gate.Require("update", "sites", g.serveRekey))
+func (g *Gateway) serveRekeyStatus(r *http.Request, _ user.Info) (*hubapi.Rekey, error) {
+	known, err := g.Enrolled(r.Context(), r.PathValue("site"))
+	if err != nil {
+		return nil, enrolmentError(err)
+	}
+	return &hubapi.Rekey{Status: known.Rekey.Clone().Status()}, nil
 }
 
 // serveRekey needs the role admin at the site, because a rekey removes nodes and restarts all pods.
-func (g *Gateway) serveRekey(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (g *Gateway) serveRekey(r *http.Request, who user.Info) (*hubapi.Rekey, error) {
 	site := r.PathValue("site")
-	refuse := func(status int, err error) {
+	refuse := func(status int, err error) error {
 		g.cfg.Audit("site.rekey.refused", who.GetName(), "site", site, "why", err.Error())
-		httpjson.WriteProblem(w, status, err)
+		return route.Fail(status, err)
 	}
 	if scope := g.cfg.Gate.Scope(who); !scope.Everywhere(access.Administer) && (!scope.Bounded() || g.cfg.Gate.MaySite(who, access.Administer, site) != nil) {
-		refuse(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%s is not an admin of a site named %s", who.GetName(), site),
+		return nil, refuse(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%s is not an admin of a site named %s", who.GetName(), site),
 			"check the name, or let an administrator run: atoll fleet user grant %s --role admin --sites SELECTOR", who.GetName()))
-		return
 	}
 	order := siterekey.Order{ID: "hub-" + strings.ToLower(rand.Text()[:12]), By: who.GetName()}
 	err := httpjson.Read(r, &order.Request)
@@ -56,19 +51,18 @@ func (g *Gateway) serveRekey(w http.ResponseWriter, r *http.Request, who user.In
 		err = order.Check()
 	}
 	if err != nil {
-		refuse(http.StatusBadRequest, err)
-		return
+		return nil, refuse(http.StatusBadRequest, err)
 	}
 	// An interrupted command must not leave the key revoked and the phase unchanged.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 30*time.Second)
 	defer cancel()
 	switch answer, err := g.orderRekey(ctx, site, order); {
 	case errors.Is(err, sites.ErrNotFound), errors.Is(err, enrol.ErrNotFound):
-		refuse(http.StatusNotFound, remedy.Wrap(fmt.Errorf("no site named %s has enrolled", site), "see `atoll fleet site list`"))
+		return nil, refuse(http.StatusNotFound, remedy.Wrap(fmt.Errorf("no site named %s has enrolled", site), "see `atoll fleet site list`"))
 	case err != nil:
-		refuse(http.StatusConflict, err)
+		return nil, refuse(http.StatusConflict, err)
 	default:
-		httpjson.Write(w, http.StatusOK, answer)
+		return &answer, nil
 	}
 }
 

@@ -44,7 +44,9 @@ type rescueRow struct {
 	Hub  string `json:"hub"`
 }
 
-func (r rescueRow) route() route { return route{r.Site + rescueSeparator + r.Node, r.Hub} }
+func (r rescueRow) route() channelRoute {
+	return channelRoute{r.Site + rescueSeparator + r.Node, r.Hub}
+}
 func (r rescueRow) name() string { return r.route().channel + "/" + r.Hub }
 
 // rescues are the rescue channels of this replica.
@@ -204,8 +206,8 @@ func (r *rescues) hint(site string) string {
 
 // sessionRoutes orders a site's channels for a session on node. A server with a rescue channel may be cut off from the
 // others, so that channel comes first for sessions on this server and last for any other.
-func sessionRoutes(site, node string, ordinary []route, rows []rescueRow) []route {
-	var own, others []route
+func sessionRoutes(site, node string, ordinary []channelRoute, rows []rescueRow) []channelRoute {
+	var own, others []channelRoute
 	for _, row := range rows {
 		if row.Site == site && row.Node == node {
 			own = append(own, row.route())

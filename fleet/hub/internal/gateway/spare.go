@@ -24,13 +24,12 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-func (g *Gateway) spareRoutes(mux *http.ServeMux) {
-	mux.Handle("POST "+spare.Path, g.enrol.SpareHandler(func(w enrol.Waiting) {
-		g.cfg.Audit("spare.install", "system:spare:"+w.ID, "site", w.Site, "node", w.Node, "code", w.ID, "from", w.From)
-	}))
-	mux.HandleFunc("GET "+spare.Path, g.cfg.Gate.Require("get", "sites/enrolment", func(w http.ResponseWriter, _ *http.Request, _ user.Info) {
-		httpjson.Write(w, http.StatusOK, spare.Seed{Hub: g.cfg.HubURL, Roots: g.cfg.Roots})
-	}))
+func (g *Gateway) auditSpareInstall(w enrol.Waiting) {
+	g.cfg.Audit("spare.install", "system:spare:"+w.ID, "site", w.Site, "node", w.Node, "code", w.ID, "from", w.From)
+}
+
+func (g *Gateway) serveSpareSeed(*http.Request, user.Info) (spare.Seed, error) {
+	return spare.Seed{Hub: g.cfg.HubURL, Roots: g.cfg.Roots}, nil
 }
 
 // waitingRoom lists sites and spares, without the spares' grants.

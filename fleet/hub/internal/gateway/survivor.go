@@ -14,7 +14,7 @@ import (
 // dialRecovery uses a rescue channel only while the site has no channel of its own. That channel proves a quorum, which
 // a server that is cut off on the LAN cannot see: recovering such a server would split the site.
 func (g *Gateway) dialRecovery(ctx context.Context, site string, r session.Request, rows []rescueRow) (*stream.Conn, error) {
-	var rescue []route
+	var rescue []channelRoute
 	r.Recovery.Alive, rescue = recoveryRoutes(site, r.Node, rows)
 	path := wire.PathSessions + string(r.Kind)
 	conn, err := g.dialFirst(ctx, g.routesTo(site), path, r.Header())
@@ -25,7 +25,7 @@ func (g *Gateway) dialRecovery(ctx context.Context, site string, r session.Reque
 }
 
 // recoveryRoutes returns the site's servers that have a rescue channel, and the routes to node, or to all of them for "".
-func recoveryRoutes(site, node string, rows []rescueRow) (alive []string, routes []route) {
+func recoveryRoutes(site, node string, rows []rescueRow) (alive []string, routes []channelRoute) {
 	for _, row := range rows {
 		if row.Site != site {
 			continue

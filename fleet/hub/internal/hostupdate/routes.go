@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
@@ -43,11 +44,23 @@ type steering struct {
 	Wave int `json:"wave"`
 }
 
-// Routes registers the routes below /v1/host-updates.
-func (s *Server) Routes(mux *http.ServeMux) {
-	mux.Handle("GET /v1/host-updates", s.Gate.Require("list", "sites", s.serveList))
-	mux.Handle("GET /v1/host-updates/{name}", s.Gate.Require("list", "sites", s.serveGet))
-	mux.Handle("POST /v1/host-updates/{name}", s.Gate.Require("patch", "hostupdates", s.serveSteer))
+// Routes returns the routes below /v1/host-updates.
+func (s *Server) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/host-updates", Name: "listHostUpdates", Summary: "List host updates",
+		Caller: route.RBAC("list", "sites"), Scope: route.Filtered, Session: true,
+		Handler: route.List(s.serveList),
+	}, {
+		Pattern: "GET /v1/host-updates/{name}", Name: "getHostUpdate",
+		Summary: "Show a host update with its sites",
+		Caller:  route.RBAC("list", "sites"), Scope: route.Filtered, Session: true,
+		Handler: route.JSON(s.serveGet),
+	}, {
+		Pattern: "POST /v1/host-updates/{name}", Name: "steerHostUpdate",
+		Summary: "Hold, resume, promote or cancel a host update",
+		Caller:  route.RBAC("patch", "hostupdates"), Scope: route.Refused, Session: true,
+		Request: steering{}, Handler: route.Action(s.serveSteer),
+	}}
 }
 
 // visibleTo returns nil for a user who sees all sites.
@@ -59,7 +72,7 @@ func (s *Server) visibleTo(who user.Info) func(*api.Site) bool {
 	return func(site *api.Site) bool { return scope.Allows(access.View, site.Labels) }
 }
 
-func (s *Server) serveList(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Server) serveList(r *http.Request, who user.Info) ([]View, error) {
 	updates, sees := s.Cached(), s.visibleTo(who)
 	var views []View
 	var err error
@@ -74,20 +87,20 @@ func (s *Server) serveList(w http.ResponseWriter, r *http.Request, who user.Info
 		views[i].Sites = nil
 	}
 	slices.SortFunc(views, func(a, b View) int { return a.Created.Compare(b.Created) })
-	httpjson.WriteList(w, views, err)
+	return views, err
 }
 
-func (s *Server) serveGet(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Server) serveGet(r *http.Request, who user.Info) (*View, error) {
 	name := r.PathValue("name")
 	views, err := s.details(r.Context(), slices.DeleteFunc(s.Cached(), func(u *api.HostUpdate) bool { return u.Name != name }), s.visibleTo(who))
 	switch {
 	case err != nil:
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		return nil, err
 	case len(views) == 0:
-		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no host update %.80q", name), "`atoll fleet host updates` lists them"))
+		return nil, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no host update %.80q", name), "`atoll fleet host updates` lists them"))
 	default:
 		views[0].MaySteer = s.Gate.May(r.Context(), who, "patch", "hostupdates", "") == nil
-		httpjson.Write(w, http.StatusOK, views[0])
+		return &views[0], nil
 	}
 }
 
@@ -121,7 +134,7 @@ func (s *Server) details(ctx context.Context, updates []*api.HostUpdate, sees fu
 	return views, nil
 }
 
-func (s *Server) serveSteer(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Server) serveSteer(r *http.Request, who user.Info) error {
 	var q steering
 	err := httpjson.Read(r, &q)
 	if err == nil {
@@ -135,11 +148,10 @@ func (s *Server) serveSteer(w http.ResponseWriter, r *http.Request, who user.Inf
 		if refusal, ok := errors.AsType[*apierrors.StatusError](err); ok {
 			status = int(refusal.Status().Code)
 		}
-		httpjson.WriteProblem(w, status, err)
-		return
+		return route.Fail(status, err)
 	}
 	s.Audit("hostupdate."+q.Action, who.GetName(), "name", r.PathValue("name"), "reason", q.Reason)
-	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // steer calls the API as the user, as `atoll fleet host` does, so the API authorizes the change.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -48,41 +49,46 @@ type Service struct {
 	stepping sync.Mutex
 }
 
-// Routes registers the status and the steps. admin admits only users who administer all sites.
-func (s *Service) Routes(mux *http.ServeMux, admin func(auth.Handler) http.HandlerFunc, toLeader func(http.Handler) http.Handler) {
-	mux.Handle("GET "+hubapi.HubRekeyPath, toLeader(admin(func(w http.ResponseWriter, r *http.Request, _ user.Info) { s.serveStatus(w, r) })))
-	mux.Handle("POST "+hubapi.HubRekeyPath, toLeader(admin(s.serveStep)))
+// Routes returns the status and the steps. everywhere admits only users who administer all sites.
+func (s *Service) Routes(everywhere route.Check) []route.Route {
+	admin := route.RBAC("administer", "sites").And("the role admin at all sites", everywhere)
+	return []route.Route{{
+		Pattern: "GET " + hubapi.HubRekeyPath, Name: "getHubRekey",
+		Summary: "Show the progress of the hub's rekey",
+		Caller:  admin, Scope: route.Refused, Leader: true, Handler: route.JSON(s.serveStatus),
+	}, {
+		Pattern: "POST " + hubapi.HubRekeyPath, Name: "stepHubRekey", Summary: "Take a step of the hub's rekey",
+		Caller: admin, Scope: route.Refused, Leader: true,
+		Request: hubapi.HubRekeyStep{}, Handler: route.JSON(s.serveStep),
+	}}
 }
 
-func (s *Service) serveStatus(w http.ResponseWriter, r *http.Request) {
+func (s *Service) serveStatus(r *http.Request, _ user.Info) (*hubapi.HubRekey, error) {
 	var status hubapi.HubRekey
 	p, err := s.saved(r.Context())
 	if err == nil {
 		status, err = s.status(r.Context(), p)
 	}
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		return
+		return nil, err
 	}
-	httpjson.Write(w, http.StatusOK, status)
+	return &status, nil
 }
 
-func (s *Service) serveStep(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Service) serveStep(r *http.Request, who user.Info) (*hubapi.HubRekey, error) {
 	var step hubapi.HubRekeyStep
 	err := httpjson.Read(r, &step)
 	if err == nil && !slices.Contains([]hubapi.RekeyPhase{hubapi.RekeyStarted, hubapi.RekeySwitched, hubapi.RekeyFinished}, step.Phase) {
 		err = remedy.Wrap(fmt.Errorf("%.20q is not a phase of a rekey", step.Phase), "ask for started, switched or finished")
 	}
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusBadRequest, err)
-		return
+		return nil, route.Fail(http.StatusBadRequest, err)
 	}
 	if err := s.take(r.Context(), step, who.GetName()); err != nil {
 		s.Audit("hub.rekey.refused", who.GetName(), "phase", string(step.Phase), "why", err.Error())
-		httpjson.WriteProblem(w, http.StatusConflict, err)
-		return
+		return nil, route.Fail(http.StatusConflict, err)
 	}
-	s.serveStatus(w, r)
+	return s.serveStatus(r, who)
 }
 
 // take saves the plan of a step. Repeating the latest step changes nothing.

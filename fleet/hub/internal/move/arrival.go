@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/sitemove"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -138,7 +139,7 @@ func (s *Service) compare(ctx context.Context, site *api.Site, q hubapi.NewArriv
 	}
 	changes := sitemove.Compare(q.Site.Apps, offered)
 	if err := sitemove.Refusal(changes, q.Allow); err != nil {
-		return nil, refusal{http.StatusConflict, err}
+		return nil, route.Fail(http.StatusConflict, err)
 	}
 	return changes, nil
 }
@@ -146,7 +147,7 @@ func (s *Service) compare(ctx context.Context, site *api.Site, q hubapi.NewArriv
 // expect reserves the name and stores what travels with the site. The record goes first, so every step can be repeated.
 func (s *Service) expect(ctx context.Context, k known, by string, q hubapi.NewArrival) ([]sitemove.Change, error) {
 	if err := checkArrival(k.name, q); err != nil {
-		return nil, refusal{http.StatusBadRequest, err}
+		return nil, route.Fail(http.StatusBadRequest, err)
 	}
 	if err := s.vacant(ctx, k, q); err != nil {
 		return nil, err
@@ -217,7 +218,7 @@ func (s *Service) cancelArrival(ctx context.Context, k known, by string) error {
 func (s *Service) arrive(ctx context.Context, k known, cert *x509.Certificate, r sitemove.Request) (none wire.Enrolled, err error) {
 	a := k.arrival
 	if a == nil || a.Epoch < r.Epoch || a.Epoch > r.Epoch && k.expected() || k.identity.Key != enrol.KeyHashOf(cert) || !k.identity.Revoked.IsZero() {
-		return none, refusal{http.StatusForbidden, errors.New("the hub does not expect this site with this key")}
+		return none, route.Fail(http.StatusForbidden, errors.New("the hub does not expect this site with this key"))
 	}
 	if k.expected() {
 		if err := s.prepare(ctx, k, r); err != nil {
@@ -243,7 +244,7 @@ func (s *Service) prepare(ctx context.Context, k known, r sitemove.Request) erro
 		return err
 	}
 	if err := sitemove.Refusal(sitemove.Compare(r.Assigned.Apps, offered), k.arrival.Allow); err != nil && !r.Taken {
-		return refusal{http.StatusConflict, err}
+		return route.Fail(http.StatusConflict, err)
 	}
 	if err := s.cfg.Sites.Supersede(ctx, k.name, r.Assigned.Generation, r.Assigned.IssuedAt); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/sitefacts"
 	"github.com/atollhq/atoll/fleet/internal/sitemove"
@@ -64,7 +65,7 @@ func hasLeft(k known) error {
 // order stores or renews a departure.
 func (s *Service) order(ctx context.Context, k known, by string, q hubapi.NewDeparture) error {
 	if err := q.Check(); err != nil {
-		return refusal{http.StatusBadRequest, err}
+		return route.Fail(http.StatusBadRequest, err)
 	}
 	switch old := k.departure; {
 	case q.Hub == s.cfg.URL:
@@ -162,7 +163,7 @@ func (s *Service) lockOut(ctx context.Context, name, hub string) error {
 // finish deletes a site that has arrived elsewhere. The departure goes last, so that an interrupted call is repeated.
 func (s *Service) finish(ctx context.Context, k known, by string, order sitemove.Order) error {
 	if err := order.Check(); err != nil {
-		return refusal{http.StatusBadRequest, err}
+		return route.Fail(http.StatusBadRequest, err)
 	}
 	d := k.departure
 	switch taken := d != nil && d.Taken; {

@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
 	"github.com/atollhq/atoll/fleet/hub/internal/move"
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
 	"github.com/atollhq/atoll/fleet/internal/cli/mover"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
@@ -96,17 +97,14 @@ func newHub(t *testing.T) *hub {
 		HubID: "one", HubURL: h.url, Sites: h.rows, Blobs: h.blobs, SigningKeys: keys, SiteCADir: t.TempDir(), Roots: h.roots,
 		Backups: backups.ServeSite, Gate: auth.NewGate(func() *controlplane.Access { return nil }, h.rows.Remembered), Audit: h.audit, Log: quiet,
 	}))
-	h.gateway.Routes(mux)
 	service, store := h.gateway.Identities()
 	moves := move.New(move.Config{
 		URL: h.url, Roots: h.roots, Sites: h.rows, Enrol: service, Identities: store, SigningKey: keys.Current, Channel: h.gateway.Channel(),
 		Backups: backups, Releases: h, ReadBundle: h.blobs.Read, Deliverable: func(context.Context, *wire.Bundle) error { return nil },
 		Audit: h.audit, Log: quiet,
 	})
-	admin := func(next auth.Handler) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) { next(w, r, &user.DefaultInfo{Name: "ann"}) }
-	}
-	moves.Routes(mux, admin, func(next http.Handler) http.Handler { return next })
+	everybody := func(*http.Request, user.Info) error { return nil }
+	mux.Handle("/", routetest.Mount(h.gateway.SiteRoutes(), moves.Routes(everybody)))
 	server.StartTLS()
 	var running sync.WaitGroup
 	running.Go(func() { _ = moves.Run(t.Context(), func() {}) })

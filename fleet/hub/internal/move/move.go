@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/sitemove"
@@ -118,16 +119,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// refusal is an error that the caller can correct.
-type refusal struct {
-	status int
-	error
-}
-
-func (r refusal) Unwrap() error { return r.error }
-
 func refuse(err error, advice string, args ...any) error {
-	return refusal{http.StatusConflict, remedy.Wrap(err, advice, args...)}
+	return route.Fail(http.StatusConflict, remedy.Wrap(err, advice, args...))
 }
 
 // known is what the hub stores under a site's name. Any of it may be missing.

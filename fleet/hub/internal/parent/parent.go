@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -51,6 +52,7 @@ type Config struct {
 
 	Gate       *auth.Gate
 	StillValid func(context.Context, *http.Request) bool
+	Routes     func() *route.Table // all of the hub's; called only during requests
 	ToLeader   func(http.Handler) http.Handler
 	Audit      auth.Recorder
 	Log        *slog.Logger

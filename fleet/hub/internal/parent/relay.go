@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -21,12 +20,11 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
-	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
-	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -35,44 +33,15 @@ const (
 	recheckEvery = 3 * time.Second
 )
 
-// The reads that show nothing but one site, so that a role at that site is enough to have them relayed.
-var (
-	readByPath = regexp.MustCompile(`^(?:/v1/sites/([^/]+)/(?:apps|rekey)|/v1/site-backups/([^/]+)|/apis/` +
-		regexp.QuoteMeta(api.InventoryVersion.String()) + `/sites/([^/]+))$`)
-	readByQuery = regexp.MustCompile(`^(?:` + pathWhy + `|/v1/releases/[^/]+/rendered)$`)
-	backupCheck = regexp.MustCompile(`^/v1/site-backups/([^/]+)/check$`) // a POST that viewers may make
-)
-
-// siteRead returns the site of such a read, or "".
-func siteRead(method, path string, query url.Values) string {
-	if match := backupCheck.FindStringSubmatch(path); match != nil && method == http.MethodPost {
-		return match[1]
+// siteRead returns the site of a request that shows nothing but that site, or "". A role at that site is enough to
+// have such a request relayed.
+func (p *Parent) siteRead(method, path string, query url.Values) string {
+	// The API server serves Site objects, so they have no row.
+	site, isObject := strings.CutPrefix(path, "/apis/"+api.InventoryVersion.String()+"/sites/")
+	if isObject && method == http.MethodGet && !strings.Contains(site, "/") {
+		return site
 	}
-	switch match := readByPath.FindStringSubmatch(path); {
-	case method != http.MethodGet:
-	case match != nil:
-		return strings.Join(match[1:], "")
-	case readByQuery.MatchString(path) && !query.Has("adopt"):
-		return query.Get("site")
-	}
-	return ""
-}
-
-// siteNamed returns the site that a request outside the Kubernetes API is about, or "".
-func siteNamed(r *http.Request) string {
-	if r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/v1/sites/") && strings.HasSuffix(r.URL.Path, "/move") {
-		return "" // a move asks each hub whether it has the site, and the parent must answer for itself
-	}
-	for _, prefix := range []string{reach.Prefix, "/v1/sites/", "/v1/site-backups/", flow.Prefix} {
-		if rest, ok := strings.CutPrefix(r.URL.Path, prefix); ok {
-			site, _, _ := strings.Cut(rest, "/")
-			return site
-		}
-	}
-	if strings.HasPrefix(r.URL.Path, "/v1/") && readByQuery.MatchString(r.URL.Path) {
-		return r.URL.Query().Get("site")
-	}
-	return ""
+	return p.cfg.Routes().RelayedSite(method, path, query)
 }
 
 // Front takes the requests about a region's site from next, which would find no such site or do nothing. It relays
@@ -80,7 +49,8 @@ func siteNamed(r *http.Request) string {
 func (p *Parent) Front(next http.Handler) http.Handler {
 	relayed := p.cfg.ToLeader(http.HandlerFunc(p.serveMirror))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if site := p.mirrorNamed(siteNamed(r)); site != nil {
+		name, rule := p.cfg.Routes().SiteOf(r)
+		if site := p.mirrorNamed(name); site != nil && rule != route.AtParent {
 			// Any other user gets the answer for a site that does not exist.
 			if who, err := p.cfg.Gate.User(r); err == nil && p.cfg.Gate.Scope(who).Allows(access.View, site.Labels) {
 				relayed.ServeHTTP(w, r)
@@ -103,13 +73,14 @@ func (p *Parent) mirrorNamed(name string) *api.Site {
 }
 
 func (p *Parent) serveMirror(w http.ResponseWriter, r *http.Request) {
-	site, l := p.mirrorNamed(siteNamed(r)), p.currentLink()
+	name, rule := p.cfg.Routes().SiteOf(r)
+	site, l := p.mirrorNamed(name), p.currentLink()
 	switch {
 	case site == nil || l == nil:
 		httpjson.WriteProblem(w, http.StatusServiceUnavailable, errStarting)
-	case strings.HasPrefix(r.URL.Path, reach.Prefix):
+	case rule == route.Reach:
 		l.reach.ServeHTTP(w, r)
-	case siteRead(r.Method, r.URL.Path, r.URL.Query()) == "":
+	case p.siteRead(r.Method, r.URL.Path, r.URL.Query()) == "":
 		httpjson.WriteProblem(w, http.StatusConflict, sites.RefuseMirror(site))
 	case r.URL.Path == pathWhy:
 		p.serveWhy(w, r, site)
@@ -157,14 +128,13 @@ func (r rights) write(header http.Header, user string) http.Header {
 
 // relay sends a request to a region as its caller, with prefix cut from its path.
 func (p *Parent) relay(w http.ResponseWriter, r *http.Request, region, prefix string) {
-	who, err := p.cfg.Gate.User(r)
+	who, err := p.cfg.Gate.Authenticate(r)
 	if err != nil {
-		w.Header().Set("WWW-Authenticate", `Basic realm="atoll hub"`)
-		httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
+		route.WriteError(w, err)
 		return
 	}
 	path := strings.TrimPrefix(r.URL.Path, prefix)
-	site := siteRead(r.Method, path, r.URL.Query())
+	site := p.siteRead(r.Method, path, r.URL.Query())
 	has, l := p.rightsOf(r.Context(), who, region, site), p.currentLink()
 	switch {
 	case has == rights{}:

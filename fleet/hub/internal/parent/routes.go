@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hub/regionlink"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/internal/loop"
@@ -24,34 +25,59 @@ const (
 	maxOrder   = 1000
 )
 
-// Routes registers the regions' channel, the routes of `atoll fleet hub`, and the relay.
-func (p *Parent) Routes(mux *http.ServeMux) {
-	// A region reads the whole repository and adds sites, so these take an administrator of the whole fleet.
-	manage := func(pattern, verb string, serve func(*http.Request, user.Info) (*regionapi.Changed, error)) {
-		mux.Handle(pattern, p.cfg.ToLeader(p.cfg.Gate.Require(verb, "regions", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-			if !p.cfg.Gate.Scope(who).Everywhere(access.Administer) {
-				httpjson.WriteProblem(w, http.StatusForbidden, fmt.Errorf("%w: only an administrator of all sites manages regions", auth.ErrForbidden))
-				return
-			}
-			if changed, err := serve(r, who); err != nil {
-				httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			} else {
-				httpjson.Write(w, http.StatusOK, changed)
-			}
-		})))
+// Routes returns the regions' channel, the routes of `atoll fleet hub`, and the relay.
+func (p *Parent) Routes() []route.Route {
+	viewsAll := p.everywhere(access.View, "the list of regions needs a role at all sites")
+	// A region reads the whole repository and adds sites, so changes take an administrator of the whole fleet.
+	admin := func(verb string) route.Caller {
+		return route.RBAC(verb, "regions").And("the role admin at all sites",
+			p.everywhere(access.Administer, "only an administrator of all sites manages regions"))
 	}
-	manage("POST "+regionapi.Path, "create", p.add)
-	manage("PATCH "+regionapi.Path+"/{region}", "update", p.change)
-	manage("DELETE "+regionapi.Path+"/{region}", "delete", p.remove)
-	mux.Handle("GET "+regionapi.Path, p.cfg.ToLeader(p.cfg.Gate.Require("list", "sites", func(w http.ResponseWriter, _ *http.Request, who user.Info) {
-		if !p.cfg.Gate.Scope(who).Everywhere(access.View) {
-			httpjson.WriteProblem(w, http.StatusForbidden, fmt.Errorf("%w: the list of regions needs a role at all sites", auth.ErrForbidden))
-			return
+	return []route.Route{{
+		Pattern: "GET " + regionapi.Path, Name: "listRegions", Summary: "List the regional hubs",
+		Caller: route.RBAC("list", "sites").And("a role at all sites", viewsAll), Scope: route.Refused,
+		Leader: true, Session: true,
+		Handler: route.List(func(*http.Request, user.Info) ([]regionapi.Region, error) { return p.List(), nil }),
+	}, {
+		Pattern: "POST " + regionapi.Path, Name: "addRegion", Summary: "Add a region, and create its token",
+		Caller: admin("create"), Scope: route.Refused, Leader: true, Session: true,
+		Request: regionapi.NewRegion{}, Handler: changeHandler(p.add),
+	}, {
+		Pattern: "PATCH " + regionapi.Path + "/{region}", Name: "changeRegion",
+		Summary: "Change a region's order or token",
+		Caller:  admin("update"), Scope: route.Refused, Leader: true,
+		Request: regionapi.Change{}, Handler: changeHandler(p.change),
+	}, {
+		Pattern: "DELETE " + regionapi.Path + "/{region}", Name: "removeRegion", Summary: "Remove a region",
+		Caller: admin("delete"), Scope: route.Refused, Leader: true, Handler: changeHandler(p.remove),
+	}, {
+		Pattern: regionapi.Path + "/{region}/{path...}", Summary: "Send a request to a region's hub",
+		Caller: route.Delegated("a role at all sites, or at the site of a relayed route"), Scope: route.Refused,
+		Leader:  true,
+		Handler: route.Raw(p.serveRelay),
+	}, {
+		Pattern: regionapi.PathChannel, Summary: "Open a region's channel",
+		Caller: route.Peer("a region, by its token"), Leader: true, Handler: route.Raw(p.serveChannel),
+	}}
+}
+
+func (p *Parent) everywhere(verb, refusal string) route.Check {
+	return func(_ *http.Request, who user.Info) error {
+		if !p.cfg.Gate.Scope(who).Everywhere(verb) {
+			return route.Fail(http.StatusForbidden, fmt.Errorf("%w: %s", auth.ErrForbidden, refusal))
 		}
-		httpjson.WriteList(w, p.List(), nil)
-	})))
-	mux.Handle(regionapi.Path+"/{region}/{path...}", p.cfg.ToLeader(http.HandlerFunc(p.serveRelay)))
-	mux.Handle(regionapi.PathChannel, p.cfg.ToLeader(http.HandlerFunc(p.serveChannel)))
+		return nil
+	}
+}
+
+func changeHandler(serve route.Func[*regionapi.Changed]) route.Handler {
+	return route.JSON(func(r *http.Request, who user.Info) (*regionapi.Changed, error) {
+		changed, err := serve(r, who)
+		if err != nil {
+			return nil, route.Fail(http.StatusBadRequest, err)
+		}
+		return changed, nil
+	})
 }
 
 func errNoRegion(name string) error {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/runs"
 )
 
@@ -63,8 +64,8 @@ func (c *call) covers(o *metainternal.ListOptions, p *runs.Pod) bool {
 func (c *call) list() error {
 	// Otherwise kubectl would call a site drained whose apps all run.
 	if strings.HasSuffix(c.r.Header.Get("Kubectl-Command"), " drain") {
-		return &runs.Error{Status: http.StatusForbidden, Err: errors.New(
-			"a site cannot be drained from the hub: its pods are on the sites' own nodes; see atoll fleet kubeconfig --site NAME")}
+		return route.Fail(http.StatusForbidden, errors.New(
+			"a site cannot be drained from the hub: its pods are on the sites' own nodes; see atoll fleet kubeconfig --site NAME"))
 	}
 	o, err := c.listOptions()
 	if err != nil {

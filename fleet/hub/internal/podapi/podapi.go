@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/runs"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -45,21 +46,27 @@ type call struct {
 	namespace, name string
 }
 
-// Routes registers the paths of Pods.
-func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
+// Routes returns the paths of Pods.
+func (s *Server) Routes() []route.Route {
 	const pods = "/api/v1/namespaces/{namespace}/pods"
-	for pattern, serve := range map[string]func(*call) error{
-		"GET /api/v1/pods":            (*call).list,
-		"GET " + pods:                 (*call).list,
-		"POST " + pods:                (*call).create,
-		"GET " + pods + "/{name}":     (*call).get,
-		"PATCH " + pods + "/{name}":   (*call).patch,
-		"DELETE " + pods + "/{name}":  (*call).remove,
-		"GET " + pods + "/{name}/log": (*call).log,
-		pods:                          (*call).unsupported,
-		pods + "/":                    (*call).unsupported,
-	} {
-		mux.Handle(pattern, toLeader(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return []route.Route{
+		s.row("GET /api/v1/pods", "List or watch runs as Pods", route.Filtered, (*call).list),
+		s.row("GET "+pods, "List or watch the Pods of a namespace", route.Filtered, (*call).list),
+		s.row("POST "+pods, "Run a Pod at a site", route.Filtered, (*call).create),
+		s.row("GET "+pods+"/{name}", "Show a Pod", route.PerSite, (*call).get),
+		s.row("PATCH "+pods+"/{name}", "Accept a patch that leaves a Pod unchanged", route.PerSite, (*call).patch),
+		s.row("DELETE "+pods+"/{name}", "Delete a Pod", route.PerSite, (*call).remove),
+		s.row("GET "+pods+"/{name}/log", "Show a Pod's log", route.PerSite, (*call).log),
+		s.row(pods, "Refuse other methods", route.Siteless, (*call).unsupported),
+		s.row(pods+"/", "Refuse other subresources", route.Siteless, (*call).unsupported),
+	}
+}
+
+// row answers errors as Status objects, which kubectl expects.
+func (s *Server) row(pattern, summary string, scope route.Scope, serve func(*call) error) route.Route {
+	return route.Route{
+		Pattern: pattern, Summary: summary, Caller: route.Delegated("as for runs"), Scope: scope, Leader: true,
+		Handler: route.Raw(func(w http.ResponseWriter, r *http.Request) {
 			who, err := s.Runs.Authorize(r, s.User)
 			if err == nil {
 				err = serve(&call{s, w, r, who, s.Rules.Of(who), r.PathValue("namespace"), r.PathValue("name")})
@@ -68,12 +75,12 @@ func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Han
 				status := statusOf(err)
 				httpjson.Write(w, int(status.Code), status)
 			}
-		})))
+		}),
 	}
 }
 
 func statusOf(err error) *metav1.Status {
-	code, message := runs.StatusOf(err), err.Error()
+	code, message := route.StatusOf(err), err.Error()
 	if advice := remedy.Of(err); advice != "" {
 		message += "; " + advice
 	}
@@ -95,9 +102,9 @@ func typeOf(kind string) metav1.TypeMeta { return metav1.TypeMeta{APIVersion: "v
 func (c *call) warn(text string) { c.w.Header().Add("Warning", "299 - "+strconv.QuoteToASCII(text)) }
 
 func (c *call) unsupported() error {
-	return &runs.Error{Status: http.StatusMethodNotAllowed, Err: fmt.Errorf(
+	return route.Fail(http.StatusMethodNotAllowed, fmt.Errorf(
 		"a Pod at the hub can only be created, read, watched and deleted by name, and its log can be read; "+
-			"for %s %.200q use the site's own API: atoll fleet kubeconfig --site NAME", c.r.Method, c.r.URL.Path)}
+			"for %s %.200q use the site's own API: atoll fleet kubeconfig --site NAME", c.r.Method, c.r.URL.Path))
 }
 
 // find answers for a Pod at a site that the user may not see as for one that does not exist.

@@ -23,7 +23,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
-	"github.com/atollhq/atoll/fleet/hub/internal/runs"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
 
@@ -112,7 +112,7 @@ func (c *call) patch() error {
 		}
 	}
 	if err != nil || decode(data, "Pod", wanted) != nil || !unchanged(current, wanted) {
-		return &runs.Error{Status: http.StatusMethodNotAllowed, Err: errors.New("a Pod at the hub cannot be changed: delete it, and create another")}
+		return route.Fail(http.StatusMethodNotAllowed, errors.New("a Pod at the hub cannot be changed: delete it, and create another"))
 	}
 	httpjson.Write(c.w, http.StatusOK, current)
 	return nil

@@ -10,15 +10,15 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // serveDeleteBackups deletes all that the hub has of the backups of a deleted site. The request can be repeated.
-func (s *Service) serveDeleteBackups(gate Gate, w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Service) serveDeleteBackups(gate Gate, r *http.Request, who user.Info) error {
 	name := r.PathValue("site")
 	if !wire.ValidName(name) {
-		s.answer(w, nil, refusal{http.StatusBadRequest, fmt.Errorf("%q is not the name of a site", name)})
-		return
+		return route.Fail(http.StatusBadRequest, fmt.Errorf("%q is not the name of a site", name))
 	}
 	err := s.authorize(gate, who, []string{name})
 	if err == nil {
@@ -28,7 +28,7 @@ func (s *Service) serveDeleteBackups(gate Gate, w http.ResponseWriter, r *http.R
 		s.cfg.Audit("site.backups.delete", who.GetName(), "site", name)
 		err = s.cfg.DeleteBackups(r.Context(), name)
 	}
-	s.answer(w, struct{}{}, err)
+	return err
 }
 
 // forgetTickets comes before the deletion of the data, so that no recovery begins from backups that are half gone.

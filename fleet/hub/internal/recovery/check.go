@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/sitefacts"
@@ -20,20 +21,12 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// refusal is an error that the caller can correct.
-type refusal struct {
-	status int
-	error
-}
-
-func (r refusal) Unwrap() error { return r.error }
-
 func refuse(err error, advice string, args ...any) error {
-	return refusal{http.StatusConflict, remedy.Wrap(err, advice, args...)}
+	return route.Fail(http.StatusConflict, remedy.Wrap(err, advice, args...))
 }
 
 func unknownSite(name string) error {
-	return refusal{http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", name), "list the sites: atoll fleet site list")}
+	return route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", name), "list the sites: atoll fleet site list"))
 }
 
 const (

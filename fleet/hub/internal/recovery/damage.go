@@ -11,7 +11,6 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
@@ -59,18 +58,17 @@ func applyCheck(st *api.SiteStatus, check hubapi.BackupCheck) {
 }
 
 // ServeCheck checks the newest backup of the request's site now. The caller has authorized the user for that site.
-func (s *Service) ServeCheck(w http.ResponseWriter, r *http.Request, _ user.Info) {
+func (s *Service) ServeCheck(r *http.Request, _ user.Info) (*hubapi.BackupCheck, error) {
 	name := r.PathValue("site")
 	check, confirmed, err := s.confirmBackups(r.Context(), name)
 	switch {
 	case errors.Is(err, sites.ErrNotFound):
-		s.answer(w, nil, unknownSite(name))
+		return nil, unknownSite(name)
 	case err != nil:
 		s.cfg.Log.Warn("a site's backup is not checked", "site", name, "err", err)
-		httpjson.WriteProblem(w, http.StatusInternalServerError,
-			remedy.Wrap(errors.New("the hub cannot read its storage for backups"), "read the hub's log"))
+		return nil, remedy.Wrap(errors.New("the hub cannot read its storage for backups"), "read the hub's log")
 	default:
-		httpjson.Write(w, http.StatusOK, withReport(check, confirmed))
+		return new(withReport(check, confirmed)), nil
 	}
 }
 

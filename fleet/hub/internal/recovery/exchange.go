@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 )
 
@@ -35,7 +36,11 @@ func (s *Service) ServeSite(w http.ResponseWriter, r *http.Request, name string)
 		http.NotFound(w, r)
 		return
 	}
-	s.answer(w, envelope, err)
+	if err != nil {
+		route.WriteError(w, s.conceal(err))
+		return
+	}
+	httpjson.Write(w, http.StatusOK, envelope)
 }
 
 // exchange takes a site's ticket and progress, and returns its orders.
@@ -133,7 +138,7 @@ func (s *Service) guestDesired(ctx context.Context, host, guest string) (none wi
 	}
 	// Only the owner's key, or the owner's word that there is no backup, releases a site's secrets to another.
 	if r == nil || r.To != host || host == guest || r.Phase != hubapi.Restoring && !r.arrived() {
-		return none, refusal{http.StatusForbidden, errors.New("this site is not to run the apps of that site")}
+		return none, route.Fail(http.StatusForbidden, errors.New("this site is not to run the apps of that site"))
 	}
 	d, err := s.cfg.Sites.Desired(ctx, guest)
 	if err != nil {

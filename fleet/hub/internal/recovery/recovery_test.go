@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/backup"
@@ -69,10 +70,6 @@ func (*world) Poke(context.Context, string) {}
 
 func (*world) Probe(string) {}
 
-func (*world) Require(_, _ string, next auth.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { next(w, r, &user.DefaultInfo{Name: "ann"}) }
-}
-
 func (w *world) MaySite(_ user.Info, _, site string) error {
 	if site == w.denied {
 		return auth.ErrForbidden
@@ -104,7 +101,7 @@ func newWorld(t *testing.T) *world {
 		Now:           func() time.Time { return time.Now().Add(w.ahead) },
 		Audit:         func(event, who string, _ ...any) { w.audit = append(w.audit, who+" "+event) },
 	})
-	w.service.Routes(w.mux, w, func(h http.Handler) http.Handler { return h })
+	w.mux.Handle("/", routetest.Mount(w.service.Routes(w)))
 	for _, name := range []string{"a", "b", "c"} {
 		site := &api.Site{}
 		site.Name = name

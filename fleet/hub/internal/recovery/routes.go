@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 
@@ -11,13 +10,13 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Gate checks the callers of the routes; *auth.Gate is one.
 type Gate interface {
-	Require(verb, resource string, next auth.Handler) http.HandlerFunc
 	MaySite(who user.Info, verb, site string) error
 }
 
@@ -27,48 +26,63 @@ type caller struct {
 	may        func(sites ...string) error
 }
 
-// Routes registers the routes of `atoll fleet site restore`, `failover` and `failback`. A recovery hands one site's
+// Routes returns the routes of `atoll fleet site restore`, `failover` and `failback`. A recovery hands one site's
 // secrets and data to another and runs apps there with all rights, so the user must administer every site in it.
-func (s *Service) Routes(mux *http.ServeMux, gate Gate, toLeader func(http.Handler) http.Handler) {
-	route := func(pattern string, serve func(r *http.Request, c caller) (*record, error)) {
-		mux.Handle(pattern, toLeader(gate.Require("update", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-			c := caller{site: r.PathValue("site"), name: who.GetName()}
-			c.may = func(sites ...string) error { return s.authorize(gate, who, sites) }
-			err := s.authorizeAll(r.Context(), c)
-			var rec *record
-			if err == nil {
-				rec, err = serve(r, c)
-			}
-			if err != nil {
-				s.answer(w, nil, err)
-				return
-			}
-			s.answer(w, rec.Recovery, nil)
-		})))
-	}
-	route("GET /v1/sites/{site}/recovery", s.serveGet)
-	route("POST /v1/sites/{site}/recovery", s.serveBegin)
-	route("DELETE /v1/sites/{site}/recovery", func(r *http.Request, c caller) (*record, error) {
-		return s.cancel(r.Context(), c.site, c.name, hubapi.RecoveryKind(r.URL.Query().Get("kind")))
-	})
-	route("PUT /v1/sites/{site}/recovery/key", func(r *http.Request, c caller) (*record, error) {
-		var key hubapi.RecoveryKey
-		if err := httpjson.Read(r, &key); err != nil {
-			return nil, refusal{http.StatusBadRequest, err}
+func (s *Service) Routes(gate Gate) []route.Route {
+	admin := route.RBAC("update", "sites").AndInHandler("the role admin at every site of the recovery")
+	return []route.Route{{
+		Pattern: "GET /v1/sites/{site}/recovery", Name: "getRecovery",
+		Summary: "Show a site's newest restore, failover or failback",
+		Caller:  admin, Scope: route.PerSite, Leader: true, Region: route.AtRegion,
+		Handler: s.handler(gate, s.serveGet),
+	}, {
+		Pattern: "POST /v1/sites/{site}/recovery", Name: "beginRecovery",
+		Summary: "Begin a restore, failover or failback",
+		Caller:  admin, Scope: route.PerSite, Leader: true, Region: route.AtRegion,
+		Request: hubapi.NewRecovery{}, Handler: s.handler(gate, s.serveBegin),
+	}, {
+		Pattern: "DELETE /v1/sites/{site}/recovery", Name: "cancelRecovery", Summary: "Cancel a recovery",
+		Query:  []route.Param{{Name: "kind", Summary: "The kind of the recovery to cancel", Required: true}},
+		Caller: admin, Scope: route.PerSite, Leader: true, Region: route.AtRegion,
+		Handler: s.handler(gate, s.serveCancel),
+	}, {
+		Pattern: "PUT /v1/sites/{site}/recovery/key", Name: "giveRecoveryKey",
+		Summary: "Give a recovery the key to the backups",
+		Caller:  admin, Scope: route.PerSite, Leader: true, Region: route.AtRegion,
+		Request: hubapi.RecoveryKey{}, Handler: s.handler(gate, s.serveKey),
+	}, {
+		Pattern: "DELETE /v1/site-backups/{site}", Name: "deleteSiteBackups",
+		Summary: "Delete all backups of a deleted site",
+		Caller:  route.RBAC("administer", "sites").AndInHandler("the role admin at the site"), Scope: route.PerSite,
+		Leader: true, Region: route.AtRegion,
+		Handler: route.JSON(func(r *http.Request, who user.Info) (struct{}, error) {
+			return struct{}{}, s.conceal(s.serveDeleteBackups(gate, r, who))
+		}),
+	}}
+}
+
+func (s *Service) handler(gate Gate, serve func(r *http.Request, c caller) (*record, error)) route.Handler {
+	return route.JSON(func(r *http.Request, who user.Info) (*hubapi.Recovery, error) {
+		c := caller{site: r.PathValue("site"), name: who.GetName()}
+		c.may = func(sites ...string) error { return s.authorize(gate, who, sites) }
+		err := s.authorizeAll(r.Context(), c)
+		var rec *record
+		if err == nil {
+			rec, err = serve(r, c)
 		}
-		return s.giveKey(r.Context(), c.site, c.name, key)
+		if err != nil {
+			return nil, s.conceal(err)
+		}
+		return &rec.Recovery, nil
 	})
-	mux.Handle("DELETE /v1/site-backups/{site}", toLeader(gate.Require("administer", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		s.serveDeleteBackups(gate, w, r, who)
-	})))
 }
 
 func (s *Service) authorize(gate Gate, who user.Info, names []string) error {
 	for _, name := range names {
 		if gate.MaySite(who, access.Administer, name) != nil {
 			s.cfg.Audit("site.recovery.refused", who.GetName(), "site", name)
-			return refusal{http.StatusForbidden, remedy.Wrap(fmt.Errorf("%w: %s has no admin grant for site %s", auth.ErrForbidden, who.GetName(), name),
-				"let an administrator make one: atoll fleet user grant %s --role admin --sites SELECTOR", who.GetName())}
+			return route.Fail(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%w: %s has no admin grant for site %s", auth.ErrForbidden, who.GetName(), name),
+				"let an administrator make one: atoll fleet user grant %s --role admin --sites SELECTOR", who.GetName()))
 		}
 	}
 	return nil
@@ -89,7 +103,7 @@ func (s *Service) authorizeAll(ctx context.Context, c caller) error {
 func (s *Service) serveGet(r *http.Request, c caller) (*record, error) {
 	rec, err := s.store.newest(r.Context(), c.site)
 	if err == nil && rec == nil {
-		err = refusal{http.StatusNotFound, fmt.Errorf("%s has never been restored or failed over", c.site)}
+		err = route.Fail(http.StatusNotFound, fmt.Errorf("%s has never been restored or failed over", c.site))
 	}
 	return rec, err
 }
@@ -101,7 +115,7 @@ func (s *Service) serveBegin(r *http.Request, c caller) (*record, error) {
 		err = checkRequest(c.site, q)
 	}
 	if err != nil {
-		return nil, refusal{http.StatusBadRequest, err}
+		return nil, route.Fail(http.StatusBadRequest, err)
 	}
 	if q.To != "" {
 		if err := c.may(q.To); err != nil {
@@ -111,15 +125,18 @@ func (s *Service) serveBegin(r *http.Request, c caller) (*record, error) {
 	return s.begin(r.Context(), c.site, c.name, q)
 }
 
-func (s *Service) answer(w http.ResponseWriter, body any, err error) {
-	if refused, ok := errors.AsType[refusal](err); ok {
-		httpjson.WriteProblem(w, refused.status, err)
-		return
+func (s *Service) conceal(err error) error {
+	return route.Conceal(err, s.cfg.Log, "a recovery request failed")
+}
+
+func (s *Service) serveCancel(r *http.Request, c caller) (*record, error) {
+	return s.cancel(r.Context(), c.site, c.name, hubapi.RecoveryKind(r.URL.Query().Get("kind")))
+}
+
+func (s *Service) serveKey(r *http.Request, c caller) (*record, error) {
+	var key hubapi.RecoveryKey
+	if err := httpjson.Read(r, &key); err != nil {
+		return nil, route.Fail(http.StatusBadRequest, err)
 	}
-	if err != nil {
-		s.cfg.Log.Warn("a recovery request failed", "err", err)
-		httpjson.WriteProblem(w, http.StatusInternalServerError, errors.New("the hub cannot answer now; its log says why"))
-		return
-	}
-	httpjson.Write(w, http.StatusOK, body)
+	return s.giveKey(r.Context(), c.site, c.name, key)
 }

@@ -5,40 +5,53 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"k8s.io/apiserver/pkg/authentication/user"
+
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/imageapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// Routes registers /v2/ and /v1/images. toLeader must send requests to the replica that collects, whose leases protect
-// a push, and whose disk holds the unfinished uploads.
-func (cfg Config) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
-	mux.Handle("/v2/", linger(toLeader(cfg.Handler())))
-	mux.Handle("GET /v1/images", toLeader(withProblems(cfg.listImages)))
-	mux.Handle("DELETE /v1/images/{image...}", toLeader(withProblems(cfg.deleteImage)))
+// Routes returns /v2/ and /v1/images. They run on the leader, which collects, whose leases protect a push, and whose
+// disk holds the unfinished uploads.
+func (cfg Config) Routes() []route.Route {
+	caller := route.Delegated("a permission on `images`, or a role in the repository's team")
+	return []route.Route{{
+		Pattern: "/v2/", Summary: "Pull and push images with the OCI distribution protocol",
+		Caller: caller, Scope: route.OpensAll, Leader: true,
+		Handler: route.Raw(cfg.Handler().ServeHTTP), Outer: linger,
+	}, {
+		Pattern: "GET /v1/images", Name: "listImages", Summary: "List the tags in the hub's registry",
+		Query:  []route.Param{{Name: "repository", Summary: "Only those of this repository"}},
+		Caller: caller, Scope: route.OpensAll, Leader: true, Handler: route.List(cfg.listImages),
+	}, {
+		Pattern: "DELETE /v1/images/{image...}", Name: "deleteImage",
+		Summary: "Delete an image, named as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`",
+		Caller:  caller, Scope: route.Refused, Leader: true,
+		Handler: route.Action(func(r *http.Request, _ user.Info) error { return withStatus(cfg.deleteImage(r)) }),
+	}}
 }
 
-func withProblems(serve func(http.ResponseWriter, *http.Request) error) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := serve(w, r); err != nil {
-			httpjson.WriteProblem(w, classify("", err).status, err)
-		}
-	})
+func withStatus(err error) error {
+	if err == nil {
+		return nil
+	}
+	return route.Fail(classify("", err).status, err)
 }
 
-func (cfg Config) listImages(w http.ResponseWriter, r *http.Request) error {
+func (cfg Config) listImages(r *http.Request, _ user.Info) ([]imageapi.Image, error) {
 	name, verb := r.URL.Query().Get("repository"), VerbPull
 	if name == "" {
 		verb = VerbList
 	}
 	_, teams, err := cfg.authorize(r, verb, name)
 	if err != nil {
-		return err
+		return nil, withStatus(err)
 	}
 	tags, err := cfg.Store.ListTags(r.Context(), name)
 	if err != nil {
-		return err
+		return nil, withStatus(err)
 	}
 	var images []imageapi.Image
 	for _, t := range tags {
@@ -49,16 +62,15 @@ func (cfg Config) listImages(w http.ResponseWriter, r *http.Request) error {
 			Repository: t.Repository, Tag: t.Name, Digest: t.Digest.String(), Pushed: t.Pushed.UTC(), Released: t.Released,
 		})
 	}
-	httpjson.WriteList(w, images, nil)
-	return nil
+	return images, nil
 }
 
-func (cfg Config) deleteImage(w http.ResponseWriter, r *http.Request) error {
+func (cfg Config) deleteImage(r *http.Request) error {
 	name, version, ok := strings.Cut(r.PathValue("image"), "@")
 	if !ok {
 		name, version, _ = strings.Cut(name, ":")
 	}
-	user, teams, err := cfg.authorize(r, VerbDelete, name)
+	by, teams, err := cfg.authorize(r, VerbDelete, name)
 	if err != nil {
 		return err
 	}
@@ -67,7 +79,6 @@ func (cfg Config) deleteImage(w http.ResponseWriter, r *http.Request) error {
 	} else if err != nil {
 		return err
 	}
-	cfg.Audit("image.delete", user, "repository", name, "version", version)
-	w.WriteHeader(http.StatusNoContent)
+	cfg.Audit("image.delete", by, "repository", name, "version", version)
 	return nil
 }

@@ -66,8 +66,8 @@ type endpoint struct {
 // A name may contain any of the keywords, so the path is split at the last one.
 var pathPattern = regexp.MustCompile(`^/v2/(.+)/(manifests|blobs|blobs/uploads|referrers|tags)/([^/]*)$`)
 
-// route splits a path. kind is empty for a path that the protocol does not have.
-func route(path string) (kind, name, last string) {
+// splitPath splits a path below /v2/. kind is empty for a path that the protocol does not have.
+func splitPath(path string) (kind, name, last string) {
 	switch path {
 	case "/v2/":
 		return "ping", "", ""
@@ -126,7 +126,7 @@ func (cfg Config) Handler() http.Handler {
 		w.Header().Set("Content-Security-Policy", "default-src 'none'; sandbox")
 		q := &request{Request: r, cfg: cfg, w: w}
 		var kind string
-		kind, q.name, q.last = route(r.URL.Path)
+		kind, q.name, q.last = splitPath(r.URL.Path)
 		if err := q.serve(kind); err != nil {
 			q.fail(kind, err)
 		}

@@ -20,6 +20,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
@@ -34,9 +36,8 @@ func newHub(t testing.TB, cfg imagestore.Config) *hub {
 	cfg.Dir = t.TempDir()
 	store := imagestore.New(cfg)
 	t.Cleanup(store.Close)
-	mux := http.NewServeMux()
-	h := &hub{t: t, handler: mux}
-	registry.Config{
+	h := &hub{t: t}
+	h.handler = routetest.Mount(registry.Config{
 		Store: store, Log: slog.New(slog.DiscardHandler),
 		Audit: func(event, _ string, _ ...any) { h.audit = append(h.audit, event) },
 		Authorize: func(r *http.Request, verb, _ string) (string, error) {
@@ -49,7 +50,7 @@ func newHub(t testing.TB, cfg imagestore.Config) *hub {
 			}
 			return user, nil
 		},
-	}.Routes(mux, func(next http.Handler) http.Handler { return next })
+	}.Routes())
 	return h
 }
 
@@ -179,10 +180,10 @@ func TestLayersAreNotHeldInMemory(t *testing.T) {
 func TestARefusalReachesAClientThatIsStillSending(t *testing.T) {
 	leader := httptest.NewServer(newHub(t, imagestore.Config{Replicated: true}).handler)
 	defer leader.Close()
-	follower := http.NewServeMux()
-	registry.Config{}.Routes(follower, func(http.Handler) http.Handler {
+	toLeader := func(http.Handler) http.Handler {
 		return httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: leader.Listener.Addr().String()})
-	})
+	}
+	follower := route.Mount(route.Config{ToLeader: toLeader}, route.Group{Routes: registry.Config{}.Routes()})
 	front := httptest.NewServer(follower)
 	defer front.Close()
 	for range 20 {

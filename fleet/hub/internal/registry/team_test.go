@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
@@ -24,15 +25,14 @@ type teamHub struct {
 }
 
 func newTeamHub(t *testing.T) *teamHub {
-	mux := http.NewServeMux()
-	h := &teamHub{hub{t: t, handler: mux}, imagestore.New(imagestore.Config{
+	h := &teamHub{hub{t: t}, imagestore.New(imagestore.Config{
 		Dir: t.TempDir(), Upstreams: func(_ context.Context, host string) (*imagestore.Upstream, error) {
 			t.Errorf("the upstream %s was asked for", host)
 			return nil, nil
 		},
 	})}
 	t.Cleanup(h.store.Close)
-	registry.Config{
+	h.handler = routetest.Mount(registry.Config{
 		Store: h.store, Log: slog.New(slog.DiscardHandler), Audit: func(string, string, ...any) {},
 		Authorize: func(r *http.Request, _, _ string) (user string, err error) {
 			if user, _, _ = r.BasicAuth(); user != "platform" {
@@ -44,7 +44,7 @@ func newTeamHub(t *testing.T) *teamHub {
 			user, _, _ := r.BasicAuth()
 			return []string{user}
 		},
-	}.Routes(mux, func(next http.Handler) http.Handler { return next })
+	}.Routes())
 	return h
 }
 

@@ -21,7 +21,6 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/workcopy"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
-	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -37,19 +36,7 @@ type planner struct {
 	turn      chan struct{} // one plan at a time bounds memory, however many pull requests are open
 }
 
-// PlanHandler serves POST /v1/plan. Only the leader can answer.
-func (p *Publisher) PlanHandler(gate *auth.Gate, anonymous func() (*source.Anonymous, error)) http.Handler {
-	return &planner{Publisher: p, gate: gate, anonymous: anonymous, turn: make(chan struct{}, 1)}
-}
-
-// ServeHTTP implements http.Handler.
-func (p *planner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	who, err := p.gate.User(r)
-	if err != nil {
-		w.Header().Set("WWW-Authenticate", `Basic realm="atoll hub"`)
-		httpjson.WriteProblem(w, http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
-		return
-	}
+func (p *planner) serve(w http.ResponseWriter, r *http.Request, who user.Info) {
 	ctx, cancel := context.WithTimeout(r.Context(), hubapi.PlanTimeout)
 	defer cancel()
 	plan, status, err := p.answer(ctx, w, r, who)

@@ -17,40 +17,37 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// RenderedHandler serves GET /v1/releases/{release}/rendered. Only the leader can answer.
-func (p *Publisher) RenderedHandler(gate *auth.Gate) http.Handler {
-	return gate.Require("get", "releases", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		site := r.URL.Query().Get("site")
-		adopts := r.URL.Query().Has(hubapi.QueryAdopt)
-		if adopts && !mayViewAll(gate, who) { // the labels in the request could be those of any site
-			httpjson.WriteProblem(w, http.StatusForbidden, fmt.Errorf("%w: adopting a cluster needs a grant for all sites", auth.ErrForbidden))
+func (p server) serveRendered(w http.ResponseWriter, r *http.Request, who user.Info) {
+	site := r.URL.Query().Get("site")
+	adopts := r.URL.Query().Has(hubapi.QueryAdopt)
+	if adopts && !mayViewAll(p.gate, who) { // the labels in the request could be those of any site
+		httpjson.WriteProblem(w, http.StatusForbidden, fmt.Errorf("%w: adopting a cluster needs a grant for all sites", auth.ErrForbidden))
+		return
+	}
+	if site != "" && !adopts { // the response then includes the site's variables
+		if err := p.gate.MaySite(who, access.View, site); err != nil {
+			httpjson.WriteProblem(w, http.StatusForbidden, err)
 			return
 		}
-		if site != "" && !adopts { // the response then includes the site's variables
-			if err := gate.MaySite(who, access.View, site); err != nil {
-				httpjson.WriteProblem(w, http.StatusForbidden, err)
-				return
-			}
-		}
-		if adopts {
-			p.serveAdoption(w, r, site)
-			return
-		}
-		var only map[string]bool
-		if site == "" && !mayViewAll(gate, who) {
-			only = p.sitesWhere(gate.VisibleSites(who))
-		}
-		out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"), only)
-		switch {
-		case errors.Is(err, sites.ErrNotFound):
-			httpjson.WriteProblem(w, http.StatusNotFound, err)
-		case err != nil:
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		default:
-			out.Limited = only != nil
-			httpjson.Write(w, http.StatusOK, out)
-		}
-	})
+	}
+	if adopts {
+		p.serveAdoption(w, r, site)
+		return
+	}
+	var only map[string]bool
+	if site == "" && !mayViewAll(p.gate, who) {
+		only = p.sitesWhere(p.gate.VisibleSites(who))
+	}
+	out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"), only)
+	switch {
+	case errors.Is(err, sites.ErrNotFound):
+		httpjson.WriteProblem(w, http.StatusNotFound, err)
+	case err != nil:
+		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+	default:
+		out.Limited = only != nil
+		httpjson.Write(w, http.StatusOK, out)
+	}
 }
 
 // sitesWhere never returns nil, which would mean all sites.

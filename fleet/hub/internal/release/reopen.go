@@ -13,22 +13,19 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// ReopenHandler serves POST /v1/rollouts/{name}/reopen; see draft.Reopen. Only the leader can answer.
-func (p *Publisher) ReopenHandler(gate *auth.Gate) http.Handler {
-	return gate.RequireOrTeam("patch", "rollouts", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		name, status, err := p.reopen(r.Context(), r.PathValue("name"), gate.Scope(who))
-		if err != nil {
-			httpjson.WriteProblem(w, status, err)
-			return
-		}
-		p.cfg.Audit("rollout.reopened", who.GetName(), "rollout", r.PathValue("name"), "as", name)
-		httpjson.Write(w, status, hubapi.Reopened{Rollout: name})
-	})
+// serveReopen serves draft.Reopen.
+func (p server) serveReopen(r *http.Request, who user.Info) (*hubapi.Reopened, error) {
+	name, status, err := p.reopen(r.Context(), r.PathValue("name"), p.gate.Scope(who))
+	if err != nil {
+		return nil, route.Fail(status, err)
+	}
+	p.cfg.Audit("rollout.reopened", who.GetName(), "rollout", r.PathValue("name"), "as", name)
+	return &hubapi.Reopened{Rollout: name}, nil
 }
 
 func (p *Publisher) reopen(ctx context.Context, name string, scope access.Scope) (reopened string, status int, err error) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/internal/pinning"
 	"github.com/atollhq/atoll/internal/loop"
@@ -145,7 +146,7 @@ func (s *Service) admit(rec *record) (taken map[string]demand, err error) {
 			return nil, refuse(http.StatusConflict, fmt.Errorf("run %s exists already", rec.Name), "see `atoll fleet run show`, or choose another --name")
 		}
 		if rec.Pod != nil && r.shown != nil && r.Pod.Namespace == rec.Pod.Namespace && r.Pod.Name == rec.Pod.Name {
-			return nil, &Error{http.StatusConflict, fmt.Errorf("pods %q already exists", rec.Pod.Name)}
+			return nil, route.Fail(http.StatusConflict, fmt.Errorf("pods %q already exists", rec.Pod.Name))
 		}
 		if !r.Finished.IsZero() {
 			continue

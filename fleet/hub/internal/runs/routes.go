@@ -11,36 +11,53 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
 
 // outputPage is how many sites' output one answer has.
 const outputPage = 50
 
-// Routes registers the routes below /v1/runs.
-func (s *Service) Routes(mux *http.ServeMux, who func(*http.Request) (user.Info, error), toLeader func(http.Handler) http.Handler) {
-	for pattern, serve := range map[string]func(*http.Request, user.Info) (any, error){
-		"POST /v1/runs":               s.serveCreate,
-		"GET /v1/runs":                s.serveList,
-		"GET /v1/runs/{name}":         s.serveGet,
-		"GET /v1/runs/{name}/output":  s.serveOutput,
-		"POST /v1/runs/{name}/cancel": s.steer(runapi.ActionCancel),
-		"POST /v1/runs/{name}/hold":   s.steer(runapi.ActionHold),
-		"POST /v1/runs/{name}/resume": s.steer(runapi.ActionResume),
-	} {
-		mux.Handle(pattern, toLeader(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			var answer any
-			caller, err := s.Authorize(r, who)
-			if err == nil {
-				answer, err = serve(r, caller)
-			}
-			if err != nil {
-				httpjson.WriteProblem(w, StatusOf(err), err)
-				return
-			}
-			httpjson.Write(w, http.StatusOK, answer)
-		})))
-	}
+// Routes returns the routes below /v1/runs.
+func (s *Service) Routes(who func(*http.Request) (user.Info, error)) []route.Route {
+	authorize := func(r *http.Request) (user.Info, error) { return s.Authorize(r, who) }
+	viewer := route.User("a role at some site", authorize)
+	owner := route.User("the run's user, or the role operator at all its sites", authorize)
+	return []route.Route{{
+		Pattern: "GET /v1/runs", Name: "listRuns", Summary: "List one-off runs",
+		Caller: viewer, Scope: route.Filtered, Leader: true, Session: true, Handler: route.List(s.serveList),
+	}, {
+		Pattern: "POST /v1/runs", Name: "createRun", Summary: "Run a job once at some sites",
+		Caller: route.User("the role operator at those sites", authorize), Scope: route.Filtered, Leader: true,
+		Session: true,
+		Request: runapi.Request{}, Handler: route.JSON(s.serveCreate),
+	}, {
+		Pattern: "GET /v1/runs/{name}", Name: "getRun", Summary: "Show a run",
+		Query: []route.Param{
+			{Name: "results", Summary: "Include each site's result; true by default", Type: "boolean"},
+		},
+		Caller: viewer, Scope: route.Filtered, Leader: true, Session: true, Handler: route.JSON(s.serveGet),
+	}, {
+		Pattern: "GET /v1/runs/{name}/output", Name: "listRunOutput",
+		Summary: "List a page of the finished sites' output",
+		Query: []route.Param{
+			{Name: "site", Summary: "Only that of this site"},
+			{Name: "after", Summary: "The last site of the previous page"},
+		},
+		Caller: viewer, Scope: route.PerSite, Leader: true, Session: true, Handler: route.List(s.serveOutput),
+	}, {
+		Pattern: "POST /v1/runs/{name}/hold", Name: "holdRun", Summary: "Hold a run",
+		Caller: owner, Scope: route.PerSite, Leader: true, Session: true,
+		Request: runapi.Steer{}, Handler: route.JSON(s.steer(runapi.ActionHold)),
+	}, {
+		Pattern: "POST /v1/runs/{name}/resume", Name: "resumeRun", Summary: "Resume a run",
+		Caller: owner, Scope: route.PerSite, Leader: true, Session: true,
+		Request: runapi.Steer{}, Handler: route.JSON(s.steer(runapi.ActionResume)),
+	}, {
+		Pattern: "POST /v1/runs/{name}/cancel", Name: "cancelRun", Summary: "Cancel a run",
+		Caller: owner, Scope: route.PerSite, Leader: true, Session: true,
+		Request: runapi.Steer{}, Handler: route.JSON(s.steer(runapi.ActionCancel)),
+	}}
 }
 
 // Authorize admits a request of a user who has a role at some site, once the runs have been read.
@@ -103,10 +120,10 @@ func (s *Service) find(request *http.Request, who user.Info, withResults bool) (
 	return nil, runapi.Run{}, refuse(http.StatusNotFound, errNoRun(name), "`atoll fleet run list` shows the runs")
 }
 
-func (s *Service) serveCreate(request *http.Request, who user.Info) (any, error) {
+func (s *Service) serveCreate(request *http.Request, who user.Info) (*runapi.Run, error) {
 	var q runapi.Request
 	if err := httpjson.Read(request, &q); err != nil {
-		return nil, &Error{http.StatusBadRequest, fmt.Errorf("read the run: %w", err)}
+		return nil, route.Fail(http.StatusBadRequest, fmt.Errorf("read the run: %w", err))
 	}
 	rec, t, err := checkRequest(&q, time.Now())
 	if err != nil {
@@ -120,33 +137,29 @@ func (s *Service) serveCreate(request *http.Request, who user.Info) (any, error)
 	defer s.mu.Unlock()
 	v, _ := s.view(r, r.scope, who.GetName(), true)
 	v.Notes = append(notes, jobNotes(&q.Job)...)
-	return v, nil
+	return &v, nil
 }
 
-// list is the answer of a route that lists.
-type list[T any] struct {
-	Items []T `json:"items"`
-}
-
-func (s *Service) serveList(_ *http.Request, who user.Info) (any, error) {
-	scope, all := s.cfg.Scope(who), list[runapi.Run]{Items: []runapi.Run{}}
+func (s *Service) serveList(_ *http.Request, who user.Info) ([]runapi.Run, error) {
+	var all []runapi.Run
+	scope := s.cfg.Scope(who)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.runs {
 		if v, visible := s.view(r, scope, who.GetName(), false); visible {
-			all.Items = append(all.Items, v)
+			all = append(all, v)
 		}
 	}
 	return all, nil
 }
 
-func (s *Service) serveGet(request *http.Request, who user.Info) (any, error) {
+func (s *Service) serveGet(request *http.Request, who user.Info) (*runapi.Run, error) {
 	_, v, err := s.find(request, who, request.URL.Query().Get("results") != "false")
-	return v, err
+	return &v, err
 }
 
 // serveOutput answers for one site, or for a page of the sites after a name that have a result.
-func (s *Service) serveOutput(request *http.Request, who user.Info) (any, error) {
+func (s *Service) serveOutput(request *http.Request, who user.Info) ([]runapi.SiteOutput, error) {
 	r, v, err := s.find(request, who, true)
 	if err != nil {
 		return nil, err
@@ -160,16 +173,16 @@ func (s *Service) serveOutput(request *http.Request, who user.Info) (any, error)
 	if after == "" {
 		s.cfg.Audit("run.output", who.GetName(), "run", v.Name, "site", site)
 	}
-	page := list[runapi.SiteOutput]{Items: []runapi.SiteOutput{}}
+	var page []runapi.SiteOutput
 	for _, one := range v.Results {
-		if one.Site <= after || one.Attempts == 0 || !one.State.Final() || len(page.Items) == outputPage {
+		if one.Site <= after || one.Attempts == 0 || !one.State.Final() || len(page) == outputPage {
 			continue
 		}
 		output, err := s.Output(request.Context(), r.id, one.Site)
 		if err != nil {
 			return nil, err
 		}
-		page.Items = append(page.Items, output)
+		page = append(page, output)
 	}
 	return page, nil
 }

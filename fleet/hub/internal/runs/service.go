@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/internal/pinning"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -79,25 +80,8 @@ func New(cfg Config) *Service {
 	return &Service{cfg: cfg, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// Error is a refusal with the HTTP status that fits it.
-type Error struct {
-	Status int
-	Err    error
-}
-
-func (e *Error) Error() string { return e.Err.Error() }
-func (e *Error) Unwrap() error { return e.Err }
-
 func refuse(status int, err error, advice string) error {
-	return &Error{status, remedy.Wrap(err, "%s", advice)}
-}
-
-// StatusOf returns the HTTP status for an error of this package.
-func StatusOf(err error) int {
-	if refusal, ok := errors.AsType[*Error](err); ok {
-		return refusal.Status
-	}
-	return http.StatusInternalServerError
+	return route.Fail(status, remedy.Wrap(err, "%s", advice))
 }
 
 func errNotLoaded() error {

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 )
@@ -28,20 +29,20 @@ func (s *Service) maySteer(rec *record, scope access.Scope, name string) bool {
 func readSteering(request *http.Request, action string) (q runapi.Steer, err error) {
 	if request.ContentLength != 0 || action != runapi.ActionCancel {
 		if err := httpjson.Read(request, &q); err != nil {
-			return q, &Error{http.StatusBadRequest, fmt.Errorf("read the request: %w", err)}
+			return q, route.Fail(http.StatusBadRequest, fmt.Errorf("read the request: %w", err))
 		}
 	}
 	if q.Reason != "" || action == runapi.ActionHold {
 		if q.Reason, err = auth.Reason(q.Reason); err != nil {
-			return q, &Error{http.StatusBadRequest, err}
+			return q, route.Fail(http.StatusBadRequest, err)
 		}
 	}
 	return q, nil
 }
 
 // steer returns the handler of an action on an unfinished run.
-func (s *Service) steer(action string) func(*http.Request, user.Info) (any, error) {
-	return func(request *http.Request, who user.Info) (any, error) {
+func (s *Service) steer(action string) route.Func[*runapi.Run] {
+	return func(request *http.Request, who user.Info) (*runapi.Run, error) {
 		r, v, err := s.find(request, who, false)
 		if err != nil {
 			return nil, err
@@ -76,7 +77,7 @@ func (s *Service) steer(action string) func(*http.Request, user.Info) (any, erro
 		// Without waiting for the controller, or the user would see a resumed run as halted.
 		r.halted = r.plan(func(name string) *api.Site { return s.site(r, name) }, time.Now()).halted
 		v, _ = s.view(r, scope, name, false)
-		return v, nil
+		return &v, nil
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/access"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/retry"
@@ -56,9 +56,8 @@ func decode(format versioned.Format, name string, body []byte, into any) error {
 	return nil
 }
 
-func (s *Service) serveRecordings(w http.ResponseWriter, r *http.Request, who user.Info) {
-	found, err := s.list(r.Context(), who, r.URL.Query().Get("site"), cmp.Or(r.URL.Query().Get("before"), afterAll))
-	httpjson.WriteList(w, found, err)
+func (s *Service) serveRecordings(r *http.Request, who user.Info) ([]session.Recording, error) {
+	return s.list(r.Context(), who, r.URL.Query().Get("site"), cmp.Or(r.URL.Query().Get("before"), afterAll))
 }
 
 // list returns the newest recordings that a user may replay, of one site or of all.
@@ -87,17 +86,17 @@ func (s *Service) list(ctx context.Context, who user.Info, site, before string) 
 	}
 }
 
-func (s *Service) serveTranscript(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Service) serveTranscript(r *http.Request, who user.Info) (*session.Transcript, error) {
 	t, err := s.transcript(r.Context(), who, r.PathValue("id"))
 	switch {
 	case errors.Is(err, sites.ErrNotFound):
-		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("%s may replay no recording with this ID", who.GetName()),
+		return nil, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("%s may replay no recording with this ID", who.GetName()),
 			"see `atoll fleet recording list`; other users' recordings need a grant with --sessions replay"))
 	case err != nil:
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+		return nil, err
 	default:
 		s.cfg.Audit("session.replay", who.GetName(), "site", t.Site, "session", t.ID)
-		httpjson.Write(w, http.StatusOK, t)
+		return &t, nil
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/stream"
@@ -68,22 +69,35 @@ func New(cfg Config) *Service {
 	return &Service{cfg: cfg, stopping: make(chan struct{}), byUser: map[string]int{}}
 }
 
-// Routes registers the service's routes.
-func (s *Service) Routes(mux *http.ServeMux) {
-	for pattern, handle := range map[string]func(http.ResponseWriter, *http.Request, user.Info){
-		"GET /v1/sites/{site}/session": s.serveSession,
-		"GET /v1/recordings":           s.serveRecordings,
-		"GET /v1/recordings/{id}":      s.serveTranscript,
-	} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			who, err := s.cfg.User(r)
-			if err != nil {
-				stream.Refuse(w, http.StatusUnauthorized, remedy.Wrap(errors.New("the hub does not know you"), "log in: atoll fleet login"))
-				return
-			}
-			handle(w, r, who)
-		})
+// Routes returns the service's routes.
+func (s *Service) Routes() []route.Route {
+	reader := route.User("any user; other users' recordings need a grant with `replay`", s.authenticate)
+	return []route.Route{{
+		Pattern: "GET /v1/sites/{site}/session", Summary: "Open a shell, a tunnel or another session on a node",
+		Caller: route.User("a grant for that kind of session", s.authenticate), Scope: route.PerSite,
+		Region:  route.AtRegion,
+		Handler: route.Stream(s.serveSession),
+	}, {
+		Pattern: "GET /v1/recordings", Name: "listRecordings",
+		Summary: "List a page of recorded shells, the newest first",
+		Query: []route.Param{
+			{Name: "site", Summary: "Only those of this site"},
+			{Name: "before", Summary: "The last ID of the previous page"},
+		},
+		Caller: reader, Scope: route.Filtered, Handler: route.List(s.serveRecordings),
+	}, {
+		Pattern: "GET /v1/recordings/{id}", Name: "getRecording", Summary: "Show the transcript of a shell",
+		Caller: reader, Scope: route.PerSite, Handler: route.JSON(s.serveTranscript),
+	}}
+}
+
+func (s *Service) authenticate(r *http.Request) (user.Info, error) {
+	who, err := s.cfg.User(r)
+	if err != nil {
+		return nil, route.Fail(http.StatusUnauthorized,
+			remedy.Wrap(errors.New("the hub does not know you"), "log in: atoll fleet login"))
 	}
+	return who, nil
 }
 
 // Stop ends all sessions, and waits until their recordings are stored.

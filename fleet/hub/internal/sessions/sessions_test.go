@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/stream"
@@ -88,9 +89,7 @@ func TestWhatEndsAShell(t *testing.T) {
 				},
 				Rules: rules, Store: store, Keys: newKeys(t), Audit: func(string, string, ...any) {}, Log: slog.New(slog.DiscardHandler),
 			})
-			mux := http.NewServeMux()
-			s.Routes(mux)
-			hub := httptest.NewServer(mux)
+			hub := httptest.NewServer(routetest.Mount(s.Routes()))
 			defer hub.Close()
 			r := session.Request{Kind: session.Shell, Node: "n1", Reason: "test", For: time.Minute, User: "somebody else"}
 			if strings.Contains(want, "expired") {

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/availability"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -25,11 +26,38 @@ import (
 
 const pathVerdicts = "/v1/history/verdicts"
 
-// Routes registers the routes. toLeader wraps those that ask regions, whose connections the leader holds.
-func (s *Service) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
-	mux.Handle("GET /v1/history/sites/{site}", toLeader(s.cfg.Gate.RequireSite("get", "sites", access.View, s.serveTimeline)))
-	mux.Handle("GET /v1/history/availability", toLeader(s.cfg.Gate.Require("list", "sites", s.serveAvailability)))
-	mux.Handle("GET "+pathVerdicts, s.cfg.Gate.Require("list", "sites", s.serveVerdicts))
+// Routes returns the routes. Those that ask regions run on the leader, which holds the regions' connections.
+func (s *Service) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/history/sites/{site}", Name: "getSiteHistory",
+		Summary: "List a page of a site's events, the newest first",
+		Query: []route.Param{
+			{Name: "since", Summary: "A duration before now such as `12h`, a date in UTC, or an RFC 3339 time"},
+			{Name: "kind", Summary: "Only these kinds: " + strings.Join(timeline.Kinds(), ", "), Repeated: true},
+			{Name: "limit", Summary: fmt.Sprintf("From 1 to %d; 100 by default", timeline.MaxPage), Type: "integer"},
+			{Name: "continue", Summary: "The value of `continue` in the previous page"},
+		},
+		Caller: route.AtSite("get", access.View), Scope: route.PerSite, Leader: true, Session: true,
+		Region:  route.AtParent,
+		Handler: route.JSON(s.serveTimeline),
+	}, {
+		Pattern: "GET /v1/history/availability", Name: "getAvailability",
+		Summary: "Add up how long sites could and could not trade",
+		Query: []route.Param{
+			{Name: "since", Summary: "A duration before now, a date in UTC, or an RFC 3339 time; `30d` by default"},
+			{Name: "until", Summary: "In the same forms; now by default"},
+			{Name: "by", Summary: "Group by `site` (the default), `cause` or `label:KEY`"},
+			{Name: "selector", Summary: "Only the sites that match this label selector"},
+			{Name: "site", Summary: "Only these sites", Repeated: true},
+			{Name: "format", Summary: "For the dashboard: `csv` answers with the rows as text in a field", Private: true},
+		},
+		Caller: route.RBAC("list", "sites"), Scope: route.Filtered, Leader: true, Session: true,
+		Handler: route.Writes[availability.Report](http.StatusOK, s.serveAvailability),
+	}, {
+		Pattern: "GET " + pathVerdicts, Summary: "Give a parent hub the input of its availability report",
+		Caller: route.RBAC("list", "sites"), Scope: route.Filtered, Session: true,
+		Handler: route.JSON(s.serveVerdicts),
+	}}
 }
 
 func parseEventQuery(query url.Values, now time.Time) (q sites.EventQuery, err error) {
@@ -48,35 +76,33 @@ func parseEventQuery(query url.Values, now time.Time) (q sites.EventQuery, err e
 	return q, err
 }
 
-func (s *Service) serveTimeline(w http.ResponseWriter, r *http.Request, _ user.Info) {
+func (s *Service) serveTimeline(r *http.Request, _ user.Info) (*timeline.Page, error) {
 	ctx, name := r.Context(), r.PathValue("site")
 	q, err := parseEventQuery(r.URL.Query(), time.Now())
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusBadRequest, err)
-		return
+		return nil, route.Fail(http.StatusBadRequest, err)
 	}
 	page := timeline.Page{}
 	if site, ok := s.cfg.Sites.Remembered(name); ok && sites.RegionOf(site) != "" {
 		if err := s.cfg.AskRegion(ctx, sites.RegionOf(site), r.URL.Path+"?"+r.URL.Query().Encode(), &page); err != nil {
-			httpjson.WriteProblem(w, http.StatusBadGateway, fmt.Errorf("the site's history is at its regional hub: %w", err))
-			return
+			return nil, route.Fail(http.StatusBadGateway, fmt.Errorf("the site's history is at its regional hub: %w", err))
 		}
 	} else {
 		page.Events, page.Continue, err = s.cfg.Sites.Events(ctx, name, q)
 	}
 	switch {
 	case errors.Is(err, sites.ErrNotFound):
-		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %.80q", name), "see `atoll fleet site list`"))
+		return nil, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %.80q", name), "see `atoll fleet site list`"))
 	case errors.Is(err, sites.ErrExpired):
-		httpjson.WriteProblem(w, http.StatusBadRequest, err)
+		return nil, route.Fail(http.StatusBadRequest, err)
 	case err != nil:
-		httpjson.WriteProblem(w, http.StatusInternalServerError, fmt.Errorf("read the history of site %s: %w", name, err))
+		return nil, fmt.Errorf("read the history of site %s: %w", name, err)
 	default:
 		page.Events = append(make([]wire.Event, 0, len(page.Events)), page.Events...)
 		for i, e := range page.Events {
 			page.Events[i].By = s.userOf(ctx, e)
 		}
-		httpjson.Write(w, http.StatusOK, page)
+		return &page, nil
 	}
 }
 
@@ -129,17 +155,15 @@ func (s *Service) serveAvailability(w http.ResponseWriter, r *http.Request, who 
 }
 
 // serveVerdicts gives a parent hub the input for its availability report.
-func (s *Service) serveVerdicts(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Service) serveVerdicts(r *http.Request, who user.Info) (map[string][]wire.Event, error) {
 	from, err := time.Parse(time.RFC3339, r.URL.Query().Get("from"))
 	names, visible := r.URL.Query()["site"], s.cfg.Gate.VisibleSites(who)
 	if err != nil || len(names) > sitesAtOnce {
-		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("the request needs a time in from, and at most %d sites", sitesAtOnce))
-		return
+		return nil, route.Fail(http.StatusBadRequest, fmt.Errorf("the request needs a time in from, and at most %d sites", sitesAtOnce))
 	}
 	verdicts, err := s.cfg.Sites.Verdicts(r.Context(), slices.DeleteFunc(names, func(name string) bool { return !visible(name) }), from)
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		return
+		return nil, err
 	}
-	httpjson.Write(w, http.StatusOK, verdicts)
+	return verdicts, nil
 }

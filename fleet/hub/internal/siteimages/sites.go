@@ -13,32 +13,41 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
-// Handler serves GET /v1/site-images. Only the leader can ask the regions.
-func (x *Index) Handler(gate *auth.Gate) http.Handler {
-	return gate.Require("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+// Routes returns the search by image. Only the leader can ask the regions.
+func (x *Index) Routes(gate *auth.Gate) []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/site-images", Name: "findSitesByImage", Summary: "Find the sites that run an image",
+		Query: []route.Param{
+			{Name: "image", Summary: "`REPOSITORY[:TAG][@DIGEST]`, or a digest", Required: true},
+		},
+		Caller: route.RBAC("get", "sites/apps"), Scope: route.Filtered, Leader: true, Session: true,
+		Handler: route.JSON(x.handler(gate)),
+	}}
+}
+
+func (x *Index) handler(gate *auth.Gate) route.Func[*hubapi.SiteImages] {
+	return func(r *http.Request, who user.Info) (*hubapi.SiteImages, error) {
 		text := r.URL.Query().Get("image")
 		q, err := ParseQuery(text)
 		if err != nil {
-			httpjson.WriteProblem(w, http.StatusBadRequest, err)
-			return
+			return nil, route.Fail(http.StatusBadRequest, err)
 		}
 		visible := gate.VisibleSites(who)
 		found, err := x.find(r.Context(), q, visible)
 		if err != nil {
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-			return
+			return nil, err
 		}
 		scope := gate.Scope(who)
 		x.addRegions(r.Context(), &found, text, visible, !scope.Bounded() || scope.Everywhere(access.View))
 		slices.Sort(found.Sites)
-		httpjson.Write(w, http.StatusOK, found)
-	})
+		return &found, nil
+	}
 }
 
 func (x *Index) find(ctx context.Context, q Query, visible func(site string) bool) (hubapi.SiteImages, error) {

@@ -17,7 +17,8 @@ type Targets struct {
 	APIPath func(site string) string
 }
 
-type targetGroup struct {
+// TargetGroup is one site in the format of Prometheus's HTTP service discovery.
+type TargetGroup struct {
 	Targets []string          `json:"targets"`
 	Labels  map[string]string `json:"labels"`
 }
@@ -34,13 +35,13 @@ func (t Targets) Serve(w http.ResponseWriter, r *http.Request, visible []*api.Si
 	if !ok {
 		return
 	}
-	groups := []targetGroup{}
+	groups := []TargetGroup{}
 	for _, site := range sites {
 		if phase := site.Status.Phase; phase == api.PhaseConnected || phase == api.PhaseAway {
 			labels := labelsOf(site, "__meta_atoll_site_label_")
 			labels["site"], labels["instance"] = site.Name, site.Name
 			labels["__scheme__"], labels["__metrics_path__"] = "https", t.APIPath(site.Name)+path
-			groups = append(groups, targetGroup{[]string{t.Host}, labels})
+			groups = append(groups, TargetGroup{[]string{t.Host}, labels})
 		}
 	}
 	httpjson.Write(w, http.StatusOK, groups)

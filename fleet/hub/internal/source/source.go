@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"net/http"
 	"slices"
 	"sync/atomic"
 
@@ -96,12 +95,6 @@ func Open(cfg Config) (*Sources, error) {
 
 // SetReleaser connects the releaser. It is not in Config because the releaser reads its commits from Sources.
 func (s *Sources) SetReleaser(r Releaser) { s.releaser = r }
-
-// Git serves the repositories under /git/.
-func (s *Sources) Git() http.Handler { return s.server }
-
-// Webhooks serves /v1/webhooks/, which triggers a pull.
-func (s *Sources) Webhooks() http.Handler { return s.puller.Handler() }
 
 // Archives fetches the archives that apps name.
 func (s *Sources) Archives() *archive.Fetcher { return s.archives }

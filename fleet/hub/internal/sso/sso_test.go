@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/route/routetest"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -147,8 +148,7 @@ func TestTerminal(t *testing.T) {
 	w := newWorld(t)
 	browser := checktest.Must(w.signIn(nil))
 	post := func(path string, in, out any) int {
-		mux, response := http.NewServeMux(), httptest.NewRecorder()
-		New(w.cfg).Routes(mux)
+		mux, response := routetest.Mount(New(w.cfg).Routes()), httptest.NewRecorder()
 		mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(checktest.Must(json.Marshal(in)))))
 		_ = json.Unmarshal(response.Body.Bytes(), out)
 		return response.Code

@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -64,20 +66,26 @@ func parseCode(typed string) (string, bool) {
 	return code, len(code) == codeLength && strings.Trim(code, codeLetters) == ""
 }
 
-// Routes registers the terminal's side of a login. A nil Service answers that single sign-on is off.
-func (s *Service) Routes(mux *http.ServeMux) {
-	if s == nil {
-		mux.HandleFunc("POST "+ssoapi.PathCodes, func(w http.ResponseWriter, _ *http.Request) {
-			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("no token is given, and this hub has no single sign-on"),
-				"give --token or --token-file; an administrator creates one with `atoll fleet user create NAME`"))
-		})
-		return
-	}
-	mux.HandleFunc("POST "+ssoapi.PathCodes, s.serveCode)
-	mux.HandleFunc("POST "+ssoapi.PathToken, s.serveToken)
+// Routes returns the terminal's side of a login. A nil Service answers that single sign-on is off.
+func (s *Service) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "POST " + ssoapi.PathCodes, Name: "beginLogin",
+		Summary: "Get a code that a user confirms in a browser with single sign-on",
+		Caller:  route.Anyone(), Handler: route.Writes[ssoapi.Code](http.StatusCreated, s.serveCode),
+	}, {
+		Pattern: "POST " + ssoapi.PathToken, Name: "pollLogin", Summary: "Fetch the token of a confirmed code",
+		Caller:  route.Peer("the holder of the code's secret"),
+		Request: ssoapi.Code{}, Handler: route.Writes[ssoapi.Grant](http.StatusOK, s.serveToken),
+		Disabled: s == nil,
+	}}
 }
 
-func (s *Service) serveCode(w http.ResponseWriter, r *http.Request) {
+func (s *Service) serveCode(w http.ResponseWriter, r *http.Request, _ user.Info) {
+	if s == nil {
+		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(errors.New("no token is given, and this hub has no single sign-on"),
+			"give --token or --token-file; an administrator creates one with `atoll fleet user create NAME`"))
+		return
+	}
 	from, _, _ := net.SplitHostPort(r.RemoteAddr)
 	room, err := s.roomForCode(r.Context(), from)
 	if err == nil && !room {
@@ -217,7 +225,7 @@ func encryptGrant(recipient string, grant ssoapi.Grant) ([]byte, error) {
 }
 
 // serveToken answers a terminal's poll. The grant stays until the code expires, so a lost response can be fetched again.
-func (s *Service) serveToken(w http.ResponseWriter, r *http.Request) {
+func (s *Service) serveToken(w http.ResponseWriter, r *http.Request, _ user.Info) {
 	var poll ssoapi.Code
 	if err := httpjson.Read(r, &poll); err != nil {
 		httpjson.WriteProblem(w, http.StatusBadRequest, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/versioned"
@@ -89,13 +89,12 @@ func (c *Counter) noteReleases(ctx context.Context, counted map[string]releaseCo
 }
 
 // serveReleasePage says where in the API's list the last releases before one begin. The API only pages forwards.
-func (s *Server) serveReleasePage(w http.ResponseWriter, r *http.Request, _ user.Info) {
+func (s *Server) serveReleasePage(r *http.Request, _ user.Info) (*hubapi.ReleasePage, error) {
 	before := r.URL.Query().Get("before")
 	limit, err := strconv.Atoi(r.URL.Query().Get("limit"))
 	if _, named := history.ReleaseNumber(before); err != nil || limit < 1 || limit > hubapi.MaxReleasePage || before != "" && !named {
-		httpjson.WriteProblem(w, http.StatusBadRequest, remedy.Wrap(errors.New("this is no page of releases"),
+		return nil, route.Fail(http.StatusBadRequest, remedy.Wrap(errors.New("this is no page of releases"),
 			"give a limit from 1 to %d, and before like r-000012", hubapi.MaxReleasePage))
-		return
 	}
 	var page hubapi.ReleasePage
 	names, err := catalog.Index{Sites: s.Sites}.Before(r.Context(), before, limit+1)
@@ -103,8 +102,7 @@ func (s *Server) serveReleasePage(w http.ResponseWriter, r *http.Request, _ user
 		page.Continue, err = catalog.ContinueAfter(names[limit])
 	}
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-		return
+		return nil, err
 	}
-	httpjson.Write(w, http.StatusOK, page)
+	return &page, nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
@@ -41,46 +41,36 @@ type Server struct {
 	Apps     func() []*api.App // cached; callers must not change them
 }
 
-// Routes registers the routes. toLeader wraps those that only the leader can answer.
-func (s *Server) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
-	mux.HandleFunc("GET /v1/sites/{site}/apps", s.Gate.RequireOrTeam("get", "sites/apps", s.serveSiteApps))
-	mux.Handle("GET /v1/apps/{app}/sites", toLeader(s.Gate.RequireOrTeam("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		var states []wire.State
-		for _, state := range r.URL.Query()["state"] {
-			states = append(states, wire.State(state))
-		}
-		where, err := s.Sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
-		where = append(where, s.Regions.AppEverywhere(r.Context(), r.PathValue("app"), states...)...)
-		visible, teamOnly := s.Gate.VisibleApps(who), s.Gate.Scope(who).TeamOnly()
-		where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool {
-			return !visible(a.Site, r.PathValue("app")) && (wire.ValidName(a.Site) || teamOnly)
-		})
-		images, imagesErr := s.Images.OfApp(r.Context(), r.PathValue("app"))
-		list := make([]hubapi.AppStatus, len(where))
-		for i, a := range where {
-			list[i] = hubapi.AppStatus{Site: a.Site, AppStatus: a.AppStatus, Images: images[a.Site]}
-		}
-		httpjson.WriteList(w, list, cmp.Or(err, imagesErr))
-	})))
-	mux.HandleFunc("GET /v1/release-page", s.Gate.Require("list", "releases", s.serveReleasePage))
-	mux.Handle("GET /v1/status", toLeader(s.Gate.RequireOrTeam("list", "sites", func(w http.ResponseWriter, r *http.Request, who user.Info) {
-		status, err := s.statusFor(r.Context(), s.Gate.Scope(who))
-		if err != nil {
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
-			return
-		}
-		httpjson.Write(w, http.StatusOK, status)
-	})))
+func (s *Server) serveStatus(r *http.Request, who user.Info) (*hubapi.Status, error) {
+	return s.statusFor(r.Context(), s.Gate.Scope(who))
 }
 
-func (s *Server) serveSiteApps(w http.ResponseWriter, r *http.Request, who user.Info) {
+func (s *Server) serveAppSites(r *http.Request, who user.Info) ([]hubapi.AppStatus, error) {
+	var states []wire.State
+	for _, state := range r.URL.Query()["state"] {
+		states = append(states, wire.State(state))
+	}
+	where, err := s.Sites.AppEverywhere(r.Context(), r.PathValue("app"), states...)
+	where = append(where, s.Regions.AppEverywhere(r.Context(), r.PathValue("app"), states...)...)
+	visible, teamOnly := s.Gate.VisibleApps(who), s.Gate.Scope(who).TeamOnly()
+	where = slices.DeleteFunc(where, func(a sites.AppOnSite) bool {
+		return !visible(a.Site, r.PathValue("app")) && (wire.ValidName(a.Site) || teamOnly)
+	})
+	images, imagesErr := s.Images.OfApp(r.Context(), r.PathValue("app"))
+	list := make([]hubapi.AppStatus, len(where))
+	for i, a := range where {
+		list[i] = hubapi.AppStatus{Site: a.Site, AppStatus: a.AppStatus, Images: images[a.Site]}
+	}
+	return list, cmp.Or(err, imagesErr)
+}
+
+func (s *Server) serveSiteApps(r *http.Request, who user.Info) ([]hubapi.AppStatus, error) {
 	name, visible := r.PathValue("site"), s.Gate.VisibleApps(who)
 	if err := s.Gate.MaySeeSite(who, name); err != nil {
-		httpjson.WriteProblem(w, http.StatusForbidden, err)
-		return
+		return nil, route.Fail(http.StatusForbidden, err)
 	}
 	apps, err := s.siteApps(r.Context(), name)
-	httpjson.WriteList(w, slices.DeleteFunc(apps, func(a hubapi.AppStatus) bool { return !visible(name, a.Name) }), err)
+	return slices.DeleteFunc(apps, func(a hubapi.AppStatus) bool { return !visible(name, a.Name) }), err
 }
 
 func (s *Server) siteApps(ctx context.Context, site string) (list []hubapi.AppStatus, err error) {

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,9 +19,8 @@ import (
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/sso"
-	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
-	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/version"
 )
@@ -74,10 +72,16 @@ func New(cfg Config) (*Backend, error) {
 	return b, err
 }
 
-// Routes registers /ui/. toLeader sends its requests to the leader.
-func (b *Backend) Routes(mux *http.ServeMux, toLeader func(http.Handler) http.Handler) {
-	mux.Handle("/ui/", toLeader(b.handler))
-	mux.HandleFunc("GET /ui", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/ui/", http.StatusFound) })
+// Routes returns /ui/. Package dashboard routes the paths below.
+func (b *Backend) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "/ui/", Summary: "Serve the dashboard's pages and their data",
+		Caller: route.Delegated("a dashboard session, for the data"), Scope: route.Filtered, Leader: true,
+		Handler: route.Raw(b.handler.ServeHTTP),
+	}, {
+		Pattern: "GET /ui", Summary: "Redirect to the dashboard",
+		Caller: route.Anyone(), Handler: route.Raw(http.RedirectHandler("/ui/", http.StatusFound).ServeHTTP),
+	}}
 }
 
 // IsBrowser distinguishes a user who typed the hub's address from an API client.
@@ -85,22 +89,7 @@ func IsBrowser(r *http.Request) bool {
 	return r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html")
 }
 
-// sessionPaths are the prefixes outside /ui/ that the dashboard's pages call. A page that shares its route with the CLI
-// also shares its check of the user's rights.
-var sessionPaths = []string{
-	reach.Prefix, "/v1/waiting", "/v1/enrol-tokens", "/v1/history/", "/v1/rollouts/", "/v1/site-images", "/v1/alerts", "/v1/runs",
-	"/v1/host-updates",
-}
-
-// TakesSession reports whether the dashboard's pages call a path outside /ui/.
-func TakesSession(path string) bool {
-	if path == regionapi.Path { // not as a prefix, which would include the relay to the regions' hubs
-		return true
-	}
-	return slices.ContainsFunc(sessionPaths, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
-}
-
-// WithSessionToken authenticates the dashboard's requests to such a path with the session's token. A site's response
+// WithSessionToken authenticates a request to a route with Session set by the session's token. A site's response
 // is untrusted: the CSRF header is required so that it cannot be opened as a page of this origin, and the response
 // headers keep its scripts from running if it is.
 func (b *Backend) WithSessionToken(w http.ResponseWriter, r *http.Request) *http.Request {

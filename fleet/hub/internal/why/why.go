@@ -16,8 +16,8 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
-	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -35,18 +35,29 @@ type Service struct {
 	History func() *history.History
 }
 
-// Handler serves GET /v1/fleet/why.
-func (s *Service) Handler(gate *auth.Gate) http.Handler {
-	return gate.RequireOrTeam("get", "sites/apps", func(w http.ResponseWriter, r *http.Request, who user.Info) {
+// Routes returns the route of `atoll fleet why`.
+func (s *Service) Routes(gate *auth.Gate) []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/fleet/why", Name: "explainSite",
+		Summary: "Explain why a site is not on the newest release",
+		Query: []route.Param{
+			{Name: "site", Summary: "The site", Required: true},
+			{Name: "app", Summary: "Explain only this app"},
+		},
+		Caller: route.RBACOrTeam("get", "sites/apps"), Scope: route.PerSite, Leader: true, Region: route.Relay,
+		Handler: route.JSON(s.handler(gate)),
+	}}
+}
+
+func (s *Service) handler(gate *auth.Gate) route.Func[*hubapi.Why] {
+	return func(r *http.Request, who user.Info) (*hubapi.Why, error) {
 		site, app := r.URL.Query().Get("site"), r.URL.Query().Get("app")
 		if err := gate.MaySeeSite(who, site); err != nil {
-			httpjson.WriteProblem(w, http.StatusForbidden, err)
-			return
+			return nil, route.Fail(http.StatusForbidden, err)
 		}
 		f, err := s.read(r.Context(), site)
 		if errors.Is(err, sites.ErrNotFound) {
-			httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
-			return
+			return nil, route.Fail(http.StatusNotFound, remedy.Wrap(fmt.Errorf("there is no site %q", site), "see atoll fleet site list"))
 		}
 		var answer hubapi.Why
 		if scope := gate.Scope(who); err == nil && scope.TeamView(f.object.Labels) {
@@ -56,13 +67,13 @@ func (s *Service) Handler(gate *auth.Gate) http.Handler {
 		}
 		switch {
 		case errors.Is(err, errNoApp):
-			httpjson.WriteProblem(w, http.StatusNotFound, err)
+			return nil, route.Fail(http.StatusNotFound, err)
 		case err != nil:
-			httpjson.WriteProblem(w, http.StatusInternalServerError, err)
+			return nil, err
 		default:
-			httpjson.Write(w, http.StatusOK, answer)
+			return &answer, nil
 		}
-	})
+	}
 }
 
 // answer explains one app, or the whole site for "". Errors: errNoApp.
