@@ -76,7 +76,7 @@ func relink(page, text string, pages []string) (relinked string, images []string
 		}
 		target = path.Join(path.Dir(page), target)
 		switch {
-		case bang != "", path.Ext(target) == ".png":
+		case bang != "", path.Ext(target) == ".png", path.Base(target) == "openapi.json": // published with the site
 			images = append(images, target)
 		case slices.Contains(pages, target):
 		case strings.Contains(label, "/") && strings.HasPrefix(target, label), label == path.Base(target):
