@@ -70,6 +70,7 @@ type differ struct {
 	hub       *hubclient.Client
 	images    render.Images // the digests of the release that a directory is compared with
 	limited   bool          // the hub rendered only for the sites of the user's grants
+	rendered  string        // the release that the hub rendered last
 }
 
 var releasePattern = regexp.MustCompile(`^r-\d+$`)
@@ -110,6 +111,10 @@ func (d *differ) sides(ctx context.Context) (before, after []render.View, err er
 	}
 	d.images = render.ImagesOf(before)
 	after, err = d.folder(ctx, folder, to)
+	if err != nil {
+		return nil, nil, err
+	}
+	before, err = d.withoutTeamApps(ctx, folder, before, after)
 	return before, after, err
 }
 
@@ -126,7 +131,7 @@ func (d *differ) release(ctx context.Context, name string) (apps []render.View, 
 		return nil, "", err
 	}
 	out, err := d.hub.Rendered(ctx, name, d.site, d.app)
-	d.limited = out.Limited
+	d.limited, d.rendered = out.Limited, out.Release
 	return out.Apps, out.Before, err
 }
 
