@@ -119,7 +119,10 @@ func (p *Plugin) mayTeamSteer(ctx context.Context, scope access.Scope, old, upda
 	case next.Spec.Undo == "" || next.Spec.Undo == r.Spec.Undo:
 		return nil
 	}
-	return p.mayUndoTo(ctx, all, r, next.Spec.Undo)
+	if err := p.mayUndoTo(ctx, all, r, next.Spec.Undo); err != nil {
+		return err
+	}
+	return p.mayUndoNow(ctx, r, next.Spec.Undo)
 }
 
 // mayUndoTo checks a team's undo, which reaches all sites without waves. The target must therefore have passed the
