@@ -44,7 +44,7 @@ func (t *talk) observe(s *timeline.Snapshot, now time.Time) []wire.Event {
 	}
 	events = append(events, s.SeeOperations(turns.Report(t.cfg.Operations), hold, now)...)
 	if active != nil && t.states.Whole() {
-		events = append(events, s.SeeApps(t.states.Running(), active.Release, now)...)
+		events = append(events, s.SeeApps(t.states.Running(), active, t.depot.Assigned(), now)...)
 	}
 	return events
 }

@@ -276,7 +276,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 		return nil, err
 	}
 	return gateway.New(gateway.Config{
-		Telemetry: relay.ServeSite, Replica: p.forward.Replica,
+		Telemetry: relay.ServeSite, Replica: p.forward.Replica, Attribute: p.history.Attribute,
 		Streams: func(w http.ResponseWriter, r *http.Request, site string) { p.services.ServeSite(w, r, site) },
 
 		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,

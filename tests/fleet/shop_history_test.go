@@ -71,7 +71,7 @@ func TestShopHistory(t *testing.T) {
 	noError(t, s.site.HealWAN())
 	s.awaitHubVerdict(wire.AtRisk, "ServersMissing", "")
 	s.hubSays(`PoweredOff +1 +1\.\d `, "fleet", "availability", "--by", "cause")
-	s.hubSays(`(?s)operation +\S+ +enrolled.*release +ann +r-\d+: updated .*cannot trade: check sale.*rollback +- +r-\d+: till: rolled back`+
+	s.hubSays(`(?s)operation +\S+ +enrolled.*release +ann +r-\d+: updated .*cannot trade: check sale.*rollback +ann +r-\d+: till: rolled back`+
 		`.*cannot trade: the servers were off.*node `+dead.Hostname()+` is down.*connection +- +connected`, "fleet", "site", "history", shopName)
 	s.logf("%s\n%s", s.hub.atoll("fleet", "site", "history", shopName), s.hub.atoll("fleet", "availability", "--by", "cause"))
 	total := s.wantAvailabilityOfTill(began, 30*time.Second, func(outage) bool { return false })

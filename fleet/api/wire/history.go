@@ -29,6 +29,10 @@ type Event struct {
 	Text  string     `json:"text"`
 	// By is the user who ordered the change. Only the hub sets it.
 	By string `json:"by,omitempty"`
+	// App and Bundle, which is empty for a removal, let the hub find the release that changed the app: a site knows only
+	// one release for all its apps. Only a site sets them.
+	App    string `json:"app,omitempty"`
+	Bundle Digest `json:"bundle,omitempty"`
 }
 
 // check cuts the texts to size. h may be nil.
@@ -42,6 +46,9 @@ func (h *History) check() error {
 	for i := range h.Events {
 		e := &h.Events[i]
 		e.Kind, e.Subject, e.Text, e.By = OneLine(clip(e.Kind)), OneLine(e.Subject), OneLine(e.Text), ""
+		if !ValidName(e.App) || e.Bundle != "" && !e.Bundle.Valid() {
+			e.App, e.Bundle = "", ""
+		}
 		if e.State != "" && e.State != CannotTrade && !e.State.Trades() {
 			e.State = TradeUnknown
 		}

@@ -52,7 +52,13 @@ function table(events) {
     h("tbody", null, events.map((e) => h("tr", null,
       h("td", { class: "quiet nowrap" }, h("time", { datetime: e.time, title: e.time }, clock.format(new Date(e.time)))),
       h("td", { class: "nowrap" }, status(colours[e.state ?? e.kind] ?? "new", e.kind)),
-      h("td", null, text(e), e.by ? h("span", { class: "quiet" }, e.kind === "release" ? ` (pushed by ${e.by})` : ` (by ${e.by})`) : null)))));
+      h("td", null, text(e), e.by ? h("span", { class: "quiet" }, byline(e)) : null)))));
+}
+
+/** @param {SiteEvent} e */
+function byline(e) {
+  if (e.kind === "rollback") return ` (released by ${e.by})`;
+  return e.kind === "release" && !e.text.includes(": undo to ") ? ` (pushed by ${e.by})` : ` (by ${e.by})`;
 }
 
 /** @param {SiteEvent} e */

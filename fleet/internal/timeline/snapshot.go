@@ -2,7 +2,6 @@ package timeline
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -22,12 +21,6 @@ type Snapshot struct {
 	Hold    bool                 `json:"hold,omitempty"`
 }
 
-// AppState is an app's last settled state.
-type AppState struct {
-	State  wire.State  `json:"state"`
-	Wanted wire.Digest `json:"wanted,omitempty"`
-}
-
 // NodeState is what the timeline follows of a node.
 type NodeState struct {
 	Ready  bool   `json:"ready,omitempty"`
@@ -42,59 +35,6 @@ func (s *Snapshot) SeeVerdict(t wire.Trade, now time.Time) []wire.Event {
 	}
 	s.Verdict = VerdictEvent(t, now)
 	return []wire.Event{s.Verdict}
-}
-
-// SeeApps takes all apps of the site, which runs release. The states between two settled ones cause no event.
-func (s *Snapshot) SeeApps(apps []wire.AppStatus, release string, now time.Time) (events []wire.Event) {
-	add := func(kind, text string) {
-		events = append(events, wire.Event{Time: now, Kind: kind, Subject: release, Text: wire.OneLine(text)})
-	}
-	next := make(map[string]AppState, len(apps))
-	var updated []string
-	for _, a := range apps {
-		was, known := s.Apps[a.Name]
-		is := AppState{settled(a), a.Wanted}
-		if is.State == "" {
-			is = was
-		}
-		if is.State != "" || known {
-			next[a.Name] = is
-		}
-		switch {
-		case is == was:
-		case is.State == wire.StateRolledBack:
-			add(Rollback, a.Name+": "+cmp.Or(a.Text, "rolled back"))
-		case is.State == wire.StateFailed:
-			add(App, a.Name+" is failing: "+a.Text)
-		case is.Wanted != was.Wanted || was.State == wire.StateRolledBack:
-			updated = append(updated, a.Name)
-		default:
-			add(App, a.Name+" is healthy again")
-		}
-	}
-	if len(updated) > 0 {
-		add(Release, fmt.Sprintf("%s: updated %s", release, prose.Some(updated, 5)))
-	}
-	if removed := missing(s.Apps, next); len(removed) > 0 {
-		add(Release, fmt.Sprintf("%s: removed %s", release, prose.Some(removed, 5)))
-	}
-	s.Apps = next
-	return events
-}
-
-// settled returns healthy, failed or rolledBack, or "" for an app that is changing.
-func settled(a wire.AppStatus) wire.State {
-	switch a.State {
-	case wire.StateHealthy, wire.StateHeld:
-		if a.Bundle == a.Wanted {
-			return wire.StateHealthy
-		}
-	case wire.StateDegraded, wire.StateFailed:
-		return wire.StateFailed
-	case wire.StateRolledBack:
-		return a.State
-	}
-	return ""
 }
 
 // SeeNodes takes all nodes of the site. The first list causes one event.

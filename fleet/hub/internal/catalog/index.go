@@ -80,6 +80,12 @@ func (x Index) Origins(ctx context.Context, release string) (map[string]bool, er
 	return origins, err
 }
 
+// Origin returns the release that introduced a bundle of a release, or "" if that release lacks the bundle.
+func (x Index) Origin(ctx context.Context, release, digest string) (string, error) {
+	row, err := x.origins(ctx, release)
+	return row.Since[originKey(digest)], err
+}
+
 // NewestWith returns the newest release that has a bundle, or "".
 func (x Index) NewestWith(ctx context.Context, digest string) (string, error) {
 	rows, err := x.Sites.ObjectsBefore(ctx, kindOrigins, afterAllNames, `"`+originKey(digest)+`"`, 1)

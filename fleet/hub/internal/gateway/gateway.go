@@ -18,6 +18,7 @@ import (
 	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/enrol"
@@ -62,6 +63,7 @@ type Config struct {
 	SecretKeys    *secrets.Keyring
 	RegionKeys    func(ctx context.Context, team string) (map[string]string, error) // for secrets; may be nil
 	Team          func(ctx context.Context, name string) (*api.Team, error)
+	Attribute     func(ctx context.Context, site string, h *wire.History) error // see sitehistory.Service.Attribute
 	SiteCADir     string
 	Roots         []byte // the CAs that sites trust for the hub, in PEM
 	KeyChange     enrol.KeyChange

@@ -175,6 +175,13 @@ func (g *Gateway) report(w http.ResponseWriter, r *http.Request, site string) {
 		return
 	}
 	defer g.notifier.track(site)()
+	if report.History != nil {
+		err = g.cfg.Attribute(r.Context(), site, report.History)
+	}
+	if err != nil {
+		g.writeSiteError(w, site, err)
+		return
+	}
 	hash, err := g.cfg.Sites.Report(r.Context(), site, report)
 	if err == nil {
 		err = g.auditRetired(r.Context(), site, report.Retired)

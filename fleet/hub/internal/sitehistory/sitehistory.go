@@ -13,6 +13,7 @@ import (
 
 	"k8s.io/utils/lru"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
@@ -33,15 +34,17 @@ type Config struct {
 	// AskRegion reads a path of a region's hub.
 	AskRegion func(ctx context.Context, region, path string, into any) error
 	Objects   *objects.Client
+	Rollouts  func() []*api.Rollout // cached; callers must not change them
 	Trail     *trail.Trail
 	Log       *slog.Logger
 }
 
 // Service is the timelines' part of one replica.
 type Service struct {
-	cfg   Config
-	wake  chan struct{}
-	users *lru.Cache // see userOf
+	cfg     Config
+	wake    chan struct{}
+	users   *lru.Cache // see userOf
+	origins *lru.Cache // see originOf
 
 	mu    sync.Mutex
 	queue []sites.SiteEvent
@@ -49,7 +52,7 @@ type Service struct {
 
 // New returns a service that queues events until it runs.
 func New(cfg Config) *Service {
-	return &Service{cfg: cfg, wake: make(chan struct{}, 1), users: lru.New(5000)}
+	return &Service{cfg: cfg, wake: make(chan struct{}, 1), users: lru.New(5000), origins: lru.New(5000)}
 }
 
 // Add queues an event. It never waits for the database, because callers may be inside a transaction.

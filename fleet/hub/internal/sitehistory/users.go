@@ -21,7 +21,7 @@ func (s *Service) userOf(ctx context.Context, e wire.Event) string {
 	switch {
 	case e.Kind == timeline.Operation && isUpdate:
 		key += e.Time.Format(time.DateOnly) // a later host update may have the same name
-	case e.Kind != timeline.Release || e.By != "":
+	case e.Kind != timeline.Release || e.By != "" || e.Subject == "" || strings.Contains(e.Text, undoTo):
 		return e.By
 	}
 	if known, ok := s.users.Get(key); ok {

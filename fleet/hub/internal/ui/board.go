@@ -168,6 +168,11 @@ func (b *Backend) Rollouts() (all []*api.Rollout, ok bool) {
 // Apps returns the cached apps, which callers must not change.
 func (b *Backend) Apps() []*api.App { return slices.Collect(maps.Values(cached[*api.App](b.board))) }
 
+// CachedRollouts returns all rollouts, which callers must not change.
+func (b *Backend) CachedRollouts() []*api.Rollout {
+	return slices.Collect(maps.Values(cached[*api.Rollout](b.board)))
+}
+
 // HostUpdates returns the cached host updates, which callers must not change. They are read together with the rollouts.
 func (b *Backend) HostUpdates() []*api.HostUpdate {
 	return slices.Collect(maps.Values(cached[*api.HostUpdate](b.board)))
