@@ -61,6 +61,9 @@ type SourceSpec struct {
 	Suspend bool `json:"suspend,omitempty"`
 	// Verify requires each new head of the branch to be signed, and to descend from the previous head.
 	Verify *SourceVerify `json:"verify,omitempty"`
+	// UnblockedAt lets the source's commits replace what sites got before this time and a restored hub has lost, also of
+	// other owners' apps. `atoll fleet source unblock` sets it.
+	UnblockedAt *metav1.Time `json:"unblockedAt,omitempty"`
 }
 
 // SourceVerify lists the keys that may sign a source's commits.
@@ -85,6 +88,18 @@ type SourceStatus struct {
 	Message string `json:"message,omitempty"`
 	// SignedBy names the key that signed the branch's head, if the source requires signatures.
 	SignedBy string `json:"signedBy,omitempty"`
+	// Refused is the last pushed or pulled commit, if the hub did not accept it.
+	Refused *RefusedCommit `json:"refused,omitempty"`
+}
+
+// RefusedCommit is a commit that did not become a release.
+type RefusedCommit struct {
+	// Commit is its hash.
+	Commit string `json:"commit"`
+	// Ancestors are the commits that arrived with it, up to 250.
+	Ancestors []string `json:"ancestors,omitempty"`
+	// Reason says what is wrong.
+	Reason string `json:"reason"`
 }
 
 // SourceList is a list of sources.
@@ -254,6 +269,10 @@ type ReleaseSpec struct {
 	// Author, Title and Message describe the one that was pushed.
 	// +kubebuilder:validation:MaxItems=256
 	Commits []SourceCommit `json:"commits,omitempty"`
+	// Ancestors are the commits that arrived with the pushed or pulled one, and so have no release of their own.
+	// +kubebuilder:validation:MaxItems=250
+	// +kubebuilder:validation:items:MaxLength=40
+	Ancestors []string `json:"ancestors,omitempty"`
 }
 
 // ReleaseApp is an app in a release.

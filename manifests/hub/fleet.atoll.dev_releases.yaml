@@ -65,6 +65,14 @@ spec:
           spec:
             description: Spec is the commit and what was made of it.
             properties:
+              ancestors:
+                description: Ancestors are the commits that arrived with the pushed
+                  or pulled one, and so have no release of their own.
+                items:
+                  maxLength: 40
+                  type: string
+                maxItems: 250
+                type: array
               apps:
                 description: Apps are all apps of the release.
                 items:

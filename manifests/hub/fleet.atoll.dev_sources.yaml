@@ -104,6 +104,12 @@ spec:
                 - Git
                 - Archive
                 type: string
+              unblockedAt:
+                description: |-
+                  UnblockedAt lets the source's commits replace what sites got before this time and a restored hub has lost, also of
+                  other owners' apps. `atoll fleet source unblock` sets it.
+                format: date-time
+                type: string
               url:
                 description: URL of a repository (https, ssh) or of an archive.
                 maxLength: 2048
@@ -152,6 +158,26 @@ spec:
               message:
                 description: Message says why the source failed, or is not released.
                 type: string
+              refused:
+                description: Refused is the last pushed or pulled commit, if the hub
+                  did not accept it.
+                properties:
+                  ancestors:
+                    description: Ancestors are the commits that arrived with it, up
+                      to 250.
+                    items:
+                      type: string
+                    type: array
+                  commit:
+                    description: Commit is its hash.
+                    type: string
+                  reason:
+                    description: Reason says what is wrong.
+                    type: string
+                required:
+                - commit
+                - reason
+                type: object
               release:
                 description: Release was made of that commit.
                 type: string

@@ -88,7 +88,7 @@ func Release(scope access.Scope, r *api.Release) *api.Release {
 		TypeMeta: r.TypeMeta, ObjectMeta: identity(r.ObjectMeta), Status: r.Status,
 		Spec: api.ReleaseSpec{
 			Number: s.Number, Source: s.Source, Commit: s.Commit, ShortCommit: s.ShortCommit, Ref: s.Ref, Author: s.Author, Title: s.Title,
-			Message: s.Message, PushedBy: s.PushedBy, SignedBy: s.SignedBy, CommittedAt: s.CommittedAt,
+			Message: s.Message, PushedBy: s.PushedBy, SignedBy: s.SignedBy, CommittedAt: s.CommittedAt, Ancestors: s.Ancestors,
 			Apps:    slices.DeleteFunc(slices.Clone(s.Apps), func(a api.ReleaseApp) bool { return !scope.InTeam(a.Team) }),
 			Commits: slices.DeleteFunc(slices.Clone(s.Commits), func(c api.SourceCommit) bool { return !scope.InTeam(c.Source) }),
 		},
