@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,21 +15,35 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
+	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// withRolloutWait adds --wait to a command that shows a rollout. The exit codes are those of `status --wait`.
+// withRolloutWait adds --wait, and commits as arguments, to a command that shows a rollout.
 func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 	show := command.Action
+	command.ArgsUsage = "NAME | COMMIT"
+	command.Description = "A COMMIT, of at least 7 digits, stands for the rollouts of the release that brought it. --wait then also waits\n" +
+		"for the hub to pull the commit.\n\n" + command.Description + "\n   atoll fleet rollout show --wait --wave canary --timeout 30m 3f9a01c"
 	command.Flags = append(command.Flags,
-		cmdline.Wait("first wait until the rollout is done or has stopped; the exit code is 3 unless it is done"), cmdline.Timeout(0))
+		cmdline.Wait("first wait until the change is rolled out; the exit code is 3 if it is refused, stopped or replaced"),
+		&cli.StringFlag{Name: "wave", Usage: "with --wait: wait only until this `WAVE`, a name or a number from 1, has passed or awaits approval"},
+		cmdline.Timeout(0))
 	command.Action = withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
-		if !c.Bool("wait") {
+		switch {
+		case c.IsSet("wave") && !c.Bool("wait"):
+			return argument.Wrong(remedy.Wrap(errors.New("--wave says how long to wait"), "add --wait"))
+		case commitPattern.MatchString(name):
+			return showCommit(c, s, h, name)
+		case !c.Bool("wait"):
 			return show(c)
 		}
-		follow := func(ctx context.Context, name string) (*api.Rollout, error) { return followRollout(ctx, h, name) }
-		err := cmdline.WithinTimeout(c, func(ctx context.Context) error { return awaitRollout(ctx, s.Err, name, follow) })
+		err := cmdline.WithinTimeout(c, func(ctx context.Context) error {
+			return awaitRollouts(ctx, s.Err, c.String("wave"), func() ([]*api.Rollout, error) { return readRollouts(ctx, h, []string{name}) })
+		})
 		if err != nil && !errors.Is(err, term.ErrProblems) {
 			return err
 		}
@@ -37,31 +52,108 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 	return command
 }
 
-// awaitRollout outlasts a restart of the hub. It returns term.ErrProblems if the rollout stops before it is done.
-func awaitRollout(ctx context.Context, log io.Writer, name string, get func(context.Context, string) (*api.Rollout, error)) error {
-	stopped := []string{api.RolloutHalted, api.RolloutHeld, api.RolloutUndone, api.RolloutSuperseded}
-	failures, shown, wasStopped := 0, "", false
-	for {
-		switch r, err := get(ctx, name); {
-		case err != nil:
-			if failures++; shown == "" || failures == failuresInARow {
+func readRollouts(ctx context.Context, h *hubclient.Client, names []string) (all []*api.Rollout, err error) {
+	for _, name := range names {
+		r, err := followRollout(ctx, h, name)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
+// pollHub passes what read returns to judge until judge is done or fails. Once the hub has answered, pollHub outlasts a
+// restart of the hub.
+func pollHub[T any](ctx context.Context, read func() (T, error), judge func(T) (done bool, err error)) error {
+	for triesLeft := 1; ; {
+		answer, err := read()
+		triesLeft--
+		if err == nil {
+			triesLeft = failuresInARow
+			done, err := judge(answer)
+			if done || err != nil {
 				return err
 			}
-		case r.Status.State == api.RolloutDone && unsettled(r.Status.Totals) == 0:
-			return nil
-		case wasStopped && slices.Contains(stopped, r.Status.State): // twice, because the status lags behind a resume
-			return term.ErrProblems
-		default:
-			failures, wasStopped = 0, slices.Contains(stopped, r.Status.State)
-			if line := rolloutLine(hubapi.Rollout{Name: name, State: r.Status.State, Message: r.Status.Message}); line != shown {
-				shown = line
-				fmt.Fprintln(log, line)
-			}
+		}
+		if triesLeft == 0 {
+			return err
 		}
 		if !retry.Sleep(ctx, watchEvery) {
 			return ctx.Err()
 		}
 	}
+}
+
+// awaitRollouts waits until all rollouts have passed a wave ("": the last). It returns term.ErrProblems as soon as one
+// has stopped.
+func awaitRollouts(ctx context.Context, log io.Writer, wave string, read func() ([]*api.Rollout, error)) error {
+	stoppedStates := []string{api.RolloutHalted, api.RolloutHeld, api.RolloutUndone, api.RolloutSuperseded}
+	shown, wasStopped := map[string]string{}, false
+	return pollHub(ctx, read, func(rollouts []*api.Rollout) (bool, error) {
+		if err := checkWave(rollouts, wave); err != nil {
+			return false, err
+		}
+		done, stopped := true, false
+		for _, r := range rollouts {
+			if slices.Contains(stoppedStates, r.Status.State) {
+				stopped = true
+			} else if hasPassed(r, wave) {
+				continue
+			}
+			done = false
+			line := rolloutLine(hubapi.Rollout{Name: r.Name, State: r.Status.State, Message: r.Status.Message})
+			if line != shown[r.Name] && r.Status.State != "" {
+				shown[r.Name] = line
+				fmt.Fprintln(log, line)
+			}
+		}
+		if stopped && wasStopped { // twice, because the status lags behind a resume
+			return false, term.ErrProblems
+		}
+		wasStopped = stopped
+		return done, nil
+	})
+}
+
+// hasPassed takes a wave that the rollout lacks for its last: the apps of one commit may have different strategies.
+func hasPassed(r *api.Rollout, wave string) bool {
+	st, i := &r.Status, waveIndex(r, wave)
+	switch {
+	case r.Spec.Hold || r.Spec.Undo != "": // the status lags behind
+		return false
+	case i >= 0 && (st.Wave > i || st.Wave == i && st.State == api.RolloutAwaitingApproval):
+		return true
+	}
+	return st.State == api.RolloutDone && unsettled(st.Totals) == 0
+}
+
+// waveIndex finds a wave by its name or else by its number, and returns -1 if there is none.
+func waveIndex(r *api.Rollout, wave string) int {
+	i := slices.IndexFunc(r.Status.Waves, func(w api.WaveStatus) bool { return wave != "" && w.Name == wave })
+	if n, err := strconv.Atoi(wave); i < 0 && err == nil && n >= 1 && n <= len(r.Status.Waves) {
+		return n - 1
+	}
+	return i
+}
+
+// checkWave keeps a mistyped wave from turning into a wait for the whole fleet.
+func checkWave(rollouts []*api.Rollout, wave string) error {
+	var names []string
+	for _, r := range rollouts {
+		if len(r.Status.Waves) == 0 || waveIndex(r, wave) >= 0 { // a new rollout has no status yet
+			return nil
+		}
+		for i, w := range r.Status.Waves {
+			if name := cmp.Or(w.Name, strconv.Itoa(i+1)); !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	if wave == "" || len(names) == 0 {
+		return nil
+	}
+	return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no wave %q", wave), "choose among %s", prose.List(names)))
 }
 
 func unsettled(n api.SiteCounts) int { return n.Waiting + n.Staging + n.Staged + n.Changing }

@@ -28,13 +28,13 @@ func TestAwaitRollout(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			calls := 0
-			err := awaitRollout(ctx, io.Discard, "r-1", func(context.Context, string) (*api.Rollout, error) {
+			err := awaitRollouts(ctx, io.Discard, "", func() ([]*api.Rollout, error) {
 				var r api.Rollout
 				r.Status.State = row.states[min(calls, len(row.states)-1)]
 				if calls++; r.Status.State == down {
 					return nil, io.EOF
 				}
-				return &r, nil
+				return []*api.Rollout{&r}, nil
 			})
 			if !errors.Is(err, row.want) {
 				t.Errorf("%q: %v, want %v", row.states, err, row.want)

@@ -102,6 +102,13 @@ func rolloutLine(r hubapi.Rollout) string {
 	return r.Name + ": " + r.State + ", " + afterState(r.Message)
 }
 
+func sourceLine(p hubapi.SourceProblem) string {
+	if p.Refused == nil {
+		return fmt.Sprintf("source %s has failed: %s", p.Source, wire.OneLine(p.Message))
+	}
+	return fmt.Sprintf("source %s: the hub refused commit %s: %s", p.Source, prose.ShortCommit(p.Refused.Commit), wire.OneLine(p.Refused.Reason))
+}
+
 // afterState returns a rollout's message for a line that has already named the state.
 func afterState(message string) string { return strings.TrimPrefix(message, "undone: ") }
 
@@ -113,6 +120,9 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 	printVerdictCounts(w, st.Trade)
 	if st.Newest != "" {
 		fmt.Fprintf(w, "newest release %s\n", progressLine(st))
+	}
+	for _, problem := range st.Sources {
+		fmt.Fprintln(w, sourceLine(problem))
 	}
 	printWaits(w, st)
 	for _, r := range unfinished(st) {

@@ -69,11 +69,18 @@ type progress struct {
 	none    time.Time // since when the newest release, noneOf, is there without rollouts; zero while it has some
 	noneOf  string
 	last    *hubapi.Status
+	sources []hubapi.SourceProblem
 	lines   int // that are on the terminal
 }
 
 // show prints what changed, or redraws the whole status on a terminal.
 func (p *progress) show(s Streams, st hubapi.Status) error {
+	if !reflect.DeepEqual(p.sources, st.Sources) {
+		p.sources, p.last, p.lines = st.Sources, nil, 0 // the next drawing goes below the warnings
+		for _, problem := range st.Sources {
+			fmt.Fprintln(s.Err, "Warning:", sourceLine(problem))
+		}
+	}
 	if !p.inPlace && p.last != nil && reflect.DeepEqual(p.last.Releases, st.Releases) && reflect.DeepEqual(p.last.Rollouts, st.Rollouts) && p.last.Newest == st.Newest {
 		return nil
 	}
@@ -97,7 +104,7 @@ func (p *progress) show(s Streams, st hubapi.Status) error {
 	n := newestProgress(st)
 	fmt.Fprintf(&text, "%s %s %d/%d  %s\n", st.Newest, bar(n.Active, n.Sites), n.Active, n.Sites, time.Since(p.began).Round(time.Second))
 	// Long lines wrap, and then what is above would not be written over.
-	st.Troubles, st.Rollouts = nil, slices.Clone(st.Rollouts)
+	st.Troubles, st.Sources, st.Rollouts = nil, nil, slices.Clone(st.Rollouts)
 	for i := range st.Rollouts {
 		st.Rollouts[i].Message = ""
 	}

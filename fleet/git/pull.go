@@ -62,6 +62,9 @@ func (s *Server) Pull(ctx context.Context, name string, remote Remote, out io.Wr
 			s.cfg.Log.Info("pulled without history", "repo", name, "commit", push.Updates[0].New, "reason", oneLine(unusable))
 		}
 	}
+	if _, refused := errors.AsType[contentError](err); refused { // named like a commit that a hook refuses
+		return push.Updates[0].New, false, err
+	}
 	if err != nil {
 		return "", false, err
 	}

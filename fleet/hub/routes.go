@@ -17,7 +17,7 @@ func (h *Hub) routeGroups(ready http.HandlerFunc) []route.Group {
 	summary := &status.Server{
 		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status, Parent: p.region.Status, Images: p.siteImages,
 		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
-		Apps: p.dashboard.Apps,
+		Apps: p.dashboard.Apps, Objects: p.objects,
 	}
 	siteAPIs := p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online)
 	group := func(title string, rows ...[]route.Route) route.Group {

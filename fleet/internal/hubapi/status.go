@@ -45,6 +45,17 @@ type Status struct {
 	Regions []regionapi.Region `json:"regions,omitempty"`
 	// Parent is set by a hub that is a region.
 	Parent *regionapi.Parent `json:"parent,omitempty"`
+	// Sources are those of the user's sources that have failed, or whose last commit was refused.
+	Sources []SourceProblem `json:"sources,omitempty"`
+	// Drafting is set until the newest release has all its rollouts. A team cannot see the one that is created last.
+	Drafting bool `json:"drafting,omitempty"`
+}
+
+// SourceProblem says why a source brings no new release.
+type SourceProblem struct {
+	Source  string             `json:"source"`
+	Message string             `json:"message,omitempty"` // if the source has failed
+	Refused *api.RefusedCommit `json:"refused,omitempty"`
 }
 
 // Rollout is the progress of one rollout.

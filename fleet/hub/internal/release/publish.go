@@ -99,6 +99,10 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 		return err
 	}
 	rel.Spec.SignedBy = signer
+	rel.Spec.Ancestors, err = p.cfg.Repositories.Ancestors(src, p.released(src.Name), commit)
+	if err != nil {
+		return err
+	}
 	if err := residency.Record(ctx, p.cfg.Sites, fleet); err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ type Repositories interface {
 	Head(src *api.Source) (string, error)
 	Tree(ctx context.Context, src *api.Source, commit string) (fs.FS, error)
 	Describe(src *api.Source, commit string) (source.Commit, error)
+	Ancestors(src *api.Source, released, commit string) ([]string, error)
 	// Signer fails if the source requires a signature that the commit lacks.
 	Signer(ctx context.Context, src *api.Source, commit string) (string, error)
 	// The remaining methods serve teams.

@@ -58,6 +58,17 @@ func (s *Sources) Describe(source *api.Source, commit string) (Commit, error) {
 	return Commit{Author: author, Message: c.Message, When: c.When}, nil
 }
 
+// maxAncestors is the limit of api.ReleaseSpec.Ancestors.
+const maxAncestors = 250
+
+// Ancestors lists the commits that lie between the released commit of a source and a new one.
+func (s *Sources) Ancestors(source *api.Source, released, commit string) ([]string, error) {
+	if IsArchive(commit) {
+		return nil, nil
+	}
+	return s.server.Between(source.Name, released, commit, maxAncestors)
+}
+
 // IsArchive reports whether a commit is an archive's SHA-256 rather than a Git hash.
 func IsArchive(commit string) bool { return len(commit) == 64 }
 

@@ -14,8 +14,6 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hub/controller"
 	"github.com/atollhq/atoll/fleet/pull"
-	"github.com/atollhq/atoll/internal/prose"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Run reconciles Source objects until ctx ends: it creates hosted repositories and pulls remote ones.
@@ -124,6 +122,7 @@ func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 		URL: source.Spec.URL, Branch: source.Spec.Branch, Username: string(secret["username"]), Password: string(secret["password"]),
 		Identity: secret["identity"], KnownHosts: secret["known_hosts"], CA: secret["ca.crt"], MaxBytes: source.Spec.MaxBytes,
 	}, &output)
+	s.reportPulled(ctx, name, commit, err)
 	if err != nil && output.Len() > 0 && !errors.Is(err, git.ErrUnreachable) {
 		err = fmt.Errorf("%w: %s", err, output.String())
 	}
@@ -151,10 +150,7 @@ func (s *Sources) report(name string, result pull.Status) {
 	defer cancel()
 	switch feeds, err := s.feedsReleases(ctx, name); {
 	case result.Err != nil:
-		status.State, status.Message = "Failed", prose.Truncate(result.Err.Error(), 2000)
-		if try := remedy.Of(result.Err); try != "" {
-			status.Message += "; try: " + try
-		}
+		status.State, status.Message = "Failed", describeFailure(result.Err)
 	case !feeds && err == nil: // other sources get their commit from the release
 		status.State, status.Message, status.Commit = stateNotReleased, notReleased, result.Commit
 	}

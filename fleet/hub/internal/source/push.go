@@ -62,6 +62,7 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 	if err := s.refuseInRegion(ctx, source, push); feeds && err != nil {
 		return err
 	}
+	defer func() { s.reportRefusedPush(ctx, source, push, err) }()
 	if err := s.verifyPush(ctx, source, push, out); err != nil {
 		return err
 	}
@@ -115,6 +116,9 @@ func (s *Sources) postReceive(ctx context.Context, push git.Push, out io.Writer)
 	s.reportSigner(ctx, source)
 	for _, u := range push.Updates {
 		s.cfg.Audit("push", push.User, "source", push.Repo, "ref", u.Ref, "from", u.Old, "to", u.New)
+		if isReleased(source, u.Ref) {
+			s.writeRefused(context.WithoutCancel(ctx), source, nil)
+		}
 		if !feeds || !isReleased(source, u.Ref) {
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
@@ -30,6 +31,7 @@ const maxProblems = 10
 type Server struct {
 	HubID    string
 	Sites    *sites.Store
+	Objects  *objects.Client
 	Gate     *auth.Gate
 	Sessions func() int                            // connected to this replica
 	Newest   func() string                         // release
@@ -42,7 +44,12 @@ type Server struct {
 }
 
 func (s *Server) serveStatus(r *http.Request, who user.Info) (*hubapi.Status, error) {
-	return s.statusFor(r.Context(), s.Gate.Scope(who))
+	scope := s.Gate.Scope(who)
+	st, err := s.statusFor(r.Context(), scope)
+	if err != nil {
+		return nil, err
+	}
+	return st, s.addCommits(r.Context(), st, scope)
 }
 
 func (s *Server) serveAppSites(r *http.Request, who user.Info) ([]hubapi.AppStatus, error) {
