@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -22,7 +23,7 @@ import (
 func fleetSource(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "source",
-		Usage: "list the Git sources, and require signed commits",
+		Usage: "list the Git sources, require signed commits, and unblock a source after a restore",
 		Subcommands: []*cli.Command{{
 			Name:        "list",
 			Usage:       "list sources, their state, and the signer of each head",
@@ -47,6 +48,21 @@ func fleetSource(s Streams) *cli.Command {
 				&cli.BoolFlag{Name: "off", Usage: "accept unsigned commits again"},
 			),
 			Action: func(c *cli.Context) error { return verifySource(c, s) },
+		}, {
+			Name:      "unblock",
+			Usage:     "after a restore of the hub, accept a source's commits although other owners' apps go back to the backup",
+			ArgsUsage: "NAME",
+			Description: "In a fleet with teams, a restored hub refuses a commit while sites may run newer apps of other owners.\n\n" +
+				"Example:\n\n   atoll fleet source unblock loyalty",
+			Flags: hubFlags(),
+			Action: withHubAndName("source", func(c *cli.Context, h *hubclient.Client, name string) error {
+				err := h.UnblockSource(c.Context, name, time.Now())
+				if err != nil {
+					return err
+				}
+				_, err = fmt.Fprintf(s.Out, "Source %s is unblocked. Its next release takes other owners' apps back to the backup, until they push again.\n", name)
+				return err
+			}),
 		}},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -74,6 +75,17 @@ func (c *Client) SetSigningKeys(ctx context.Context, name string, keys []byte) e
 	}
 	if old, next := source.Spec.Verify, patch.Spec.Verify; old != nil && strings.HasPrefix(old.SecretRef, prefix) && (next == nil || *next != *old) {
 		_ = secrets.Delete(ctx, old.SecretRef, metav1.DeleteOptions{}) // public keys that nothing names do no harm
+	}
+	return nil
+}
+
+// UnblockSource sets a source's spec.unblockedAt.
+func (c *Client) UnblockSource(ctx context.Context, name string, now time.Time) error {
+	patch := fmt.Appendf(nil, `{"spec":{"unblockedAt":%q}}`, now.UTC().Format(time.RFC3339))
+	_, err := kinds.Client[api.Source](c.objects).Patch(ctx, name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldValidation: metav1.FieldValidationStrict}) // an older hub would drop the field
+	if err != nil {
+		return fmt.Errorf("unblock source %s: %w", name, err)
 	}
 	return nil
 }

@@ -30,5 +30,6 @@ func (p *Plan) Of(team string) *Plan {
 	if team == "" {
 		return p
 	}
-	return &Plan{Drafts: slices.DeleteFunc(slices.Clone(p.Drafts), func(d *Draft) bool { return d.owner != team })}
+	own := slices.DeleteFunc(slices.Clone(p.Drafts), func(d *Draft) bool { return d.owner != team })
+	return &Plan{Drafts: own, Ahead: p.Ahead, MaybeAhead: p.MaybeAhead}
 }

@@ -54,6 +54,9 @@ func (p *Publisher) Check(ctx context.Context, sourceName, commit string, tree f
 	if err == nil && keep && r.change.team != "" {
 		err = p.checkGuardApproved(ctx, r.change.team)
 	}
+	if err == nil && keep {
+		err = p.checkRestored(ctx, r.change, r.fleet)
+	}
 	if err != nil || !keep {
 		return err
 	}

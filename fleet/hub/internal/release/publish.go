@@ -81,6 +81,9 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 		}
 	}
 	fleet := checked.fleet
+	if err := p.checkRestored(ctx, checked.change, fleet); err != nil {
+		return err
+	}
 	if err := p.declareSites(ctx, fleet); err != nil {
 		return err
 	}
