@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/porttest"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 // After a restore of the hub, nobody's push or undo takes another owner's apps back, unless the platform accepts that.
 func TestRestoredHubKeepsOtherOwnersApps(t *testing.T) {
+	tier.Full(t, time.Minute)
 	h := newHub(t, porttest.Reserve(t).String())
 	h.start()
 	platform := newWorktree(h, "ann")
@@ -46,7 +48,7 @@ func TestRestoredHubKeepsOtherOwnersApps(t *testing.T) {
 	}
 	platform.commit("teams", map[string]string{"fleet.yaml": "fleet: 1\nteams: {pos: {namespaces: [pos]}, signs: {namespaces: [signs]}}\n"})
 	rollOut(platform)
-	pos, signs := newVendor(platform, "https://"+h.address, "pos"), newVendor(platform, "https://"+h.address, "signs")
+	pos, signs := newVendor(platform, h.url(), "pos"), newVendor(platform, h.url(), "signs")
 	commit(pos, "till", "old")
 	rollOut(pos.work)
 	commit(signs, "board", "old")
