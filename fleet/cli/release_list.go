@@ -13,12 +13,13 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// releasesInTable is how many releases the table shows by default. Scripts read the other formats, which have all.
-const releasesInTable = 50
+// releasesOnTerminal is how many releases a terminal shows by default. A script would not notice that some are missing.
+const releasesOnTerminal = 50
 
 var fullReleaseName = regexp.MustCompile(`^r-[0-9]{6,18}$`)
 
@@ -26,10 +27,10 @@ func releaseList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "list",
 		Usage: "list releases, newest last",
-		Description: "The table shows the newest 50 releases, and the other formats show all.\n\n" +
+		Description: "On a terminal, the table shows the newest 50 releases. Pipes, files and the other formats get all.\n\n" +
 			"Examples:\n\n   atoll fleet release list\n   atoll fleet release list --limit 20 --before r-000120",
 		Flags: hubFlags(outputFlag(listFormats),
-			&cli.IntFlag{Name: "limit", Usage: "number of releases to list, or 0 for all", DefaultText: "50 in a table, otherwise all"},
+			&cli.IntFlag{Name: "limit", Usage: "number of releases to list, or 0 for all", DefaultText: "50 on a terminal, otherwise all"},
 			&cli.StringFlag{Name: "before", Usage: "list only releases that are older than this one"}),
 		Before: func(c *cli.Context) error {
 			if limit := c.Int("limit"); limit < 0 || limit > hubapi.MaxReleasePage {
@@ -42,8 +43,8 @@ func releaseList(s Streams) *cli.Command {
 		},
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			limit, table := c.Int("limit"), !slices.Contains(strings.Fields(listFormats), c.String("output"))
-			if table && !c.IsSet("limit") {
-				limit = releasesInTable
+			if table && !c.IsSet("limit") && term.IsTerminal(s.Out) {
+				limit = releasesOnTerminal
 			}
 			list, older, err := h.LastReleases(c.Context, limit, c.String("before"))
 			if err != nil {
