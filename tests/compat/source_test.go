@@ -23,6 +23,18 @@ var harmless = map[string][]string{
 	released.FourthCommit: {"fleet/api/wire: Capability: value changed from 12 to"},
 }
 
+func isHarmless(release, problem string) bool {
+	return slices.ContainsFunc(harmless[release], func(text string) bool { return strings.Contains(problem, text) })
+}
+
+// outdatedBeforeFourth are the packages that used a dependency in a way that ended with 0.4. A type error can hide a
+// declaration from the checks, so any other one fails the test.
+var outdatedBeforeFourth = []string{
+	"fleet/hub", "pkg/datastore", "pkg/datastore/etcdapi", "pkg/datastore/external", "pkg/datastore/group",
+	"pkg/datastore/peer", "pkg/datastore/state", "pkg/internal/devices", "pkg/internal/passthrough",
+	"pkg/kube/controlplane", "pkg/runtime/containerd",
+}
+
 // TestSource compares each release's source with today's. Each check must also notice its mutations of today's source.
 func TestSource(t *testing.T) {
 	const first, second = released.Commit, released.SecondCommit
@@ -38,6 +50,24 @@ func TestSource(t *testing.T) {
 	labels := map[*tree][]string{
 		old[first]: firstLabels, old[second]: secondLabels, old[third]: thirdLabels, old[fourth]: fourthLabels,
 	}
+	t.Run("types of other modules", func(t *testing.T) { checkForeignTypes(t, deps) })
+	t.Run("type errors", func(t *testing.T) {
+		for release, tr := range old {
+			for _, p := range tr.packages {
+				known := release != fourth && slices.Contains(outdatedBeforeFourth, short(p.Path()))
+				if len(p.errors) > 0 && !known {
+					t.Errorf("%s does not compile against today's dependencies: %v", release, p.errors[0])
+				}
+			}
+		}
+	})
+	t.Run("new packages are internal", func(t *testing.T) {
+		for _, p := range now.importable() {
+			if old[fourth].packages[p.Path()] == nil {
+				t.Errorf("%s would become a released API: move the package below an internal directory", short(p.Path()))
+			}
+		}
+	})
 	type mutation struct{ release, dir, from, to, want string }
 	for _, check := range []struct {
 		name      string
@@ -76,7 +106,7 @@ func TestSource(t *testing.T) {
 		t.Run(check.name, func(t *testing.T) {
 			for _, release := range []string{first, second, third, fourth} {
 				for _, problem := range check.broken(old[release], now) {
-					if !slices.ContainsFunc(harmless[release], func(text string) bool { return strings.Contains(problem, text) }) {
+					if !isHarmless(release, problem) {
 						t.Errorf("since %s: %s", release, problem)
 					}
 				}

@@ -34,13 +34,14 @@ var must = checktest.NoError
 type listed struct {
 	ImportPath, Name, Dir, Export string
 	GoFiles, Imports              []string
+	Standard                      bool
 }
 
 // goList uses the flags of scripts/env.sh, because other flags would compile Kubernetes again.
 func goList(t *testing.T, dir string, args ...string) []listed {
 	t.Helper()
 	flags := []string{"list", "-tags", "providerless,osusergo,netgo", "-trimpath", "-buildvcs=false",
-		"-json=ImportPath,Name,Dir,Export,GoFiles,Imports"}
+		"-json=ImportPath,Name,Dir,Export,GoFiles,Imports,Standard"}
 	var stderr bytes.Buffer
 	cmd := exec.Command("go", append(flags, args...)...)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr
@@ -63,6 +64,7 @@ type checked struct {
 	texts   map[string]bool // the value of every constant string expression
 	mounts  []string        // constant first arguments of Handle and HandleFunc
 	structs map[*types.Struct]token.Pos
+	errors  []error // only in a release
 }
 
 // tree is one version of the module. Its own packages are checked from source, which shows unexported types and
@@ -73,11 +75,11 @@ type tree struct {
 	listed   map[string]listed
 	packages map[string]*checked
 	edit     func(source []byte) []byte // nil, or a mutation
-	tolerate func(error)                // nil if type errors fail the test
+	released bool                       // type errors are collected, and do not end the check
 }
 
 // todaysDependencies imports the packages of other modules at today's versions. The releases are checked against them
-// too, because their own versions would compile another Kubernetes.
+// too, because their own versions would compile another Kubernetes. foreign_test.go covers what that hides.
 func todaysDependencies(t *testing.T) types.Importer {
 	t.Helper()
 	exports := map[string]string{}
@@ -99,10 +101,7 @@ func todaysDependencies(t *testing.T) types.Importer {
 func loadTree(t *testing.T, dir string, foreign types.Importer) *tree {
 	t.Helper()
 	tr := &tree{fset: token.NewFileSet(), foreign: foreign, listed: map[string]listed{}, packages: map[string]*checked{}}
-	if dir != root {
-		// A release may use a dependency in ways that have ended. If that spoils a declaration, apidiff reports a change.
-		tr.tolerate = func(error) {}
-	}
+	tr.released = dir != root
 	for _, p := range goList(t, dir, "-find", "./...") {
 		if len(p.GoFiles) > 0 && p.Name != "main" {
 			tr.listed[p.ImportPath] = p
@@ -148,8 +147,10 @@ func (tr *tree) check(p listed) (*checked, error) {
 		files = append(files, file)
 	}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
-	pkg, err := (&types.Config{Importer: tr, Error: tr.tolerate}).Check(p.ImportPath, tr.fset, files, info)
-	if err != nil && tr.tolerate == nil {
+	var typeErrors []error
+	config := types.Config{Importer: tr, Error: func(err error) { typeErrors = append(typeErrors, err) }}
+	pkg, err := config.Check(p.ImportPath, tr.fset, files, info)
+	if err != nil && !tr.released {
 		return nil, err
 	}
 	text := func(e ast.Expr) (string, bool) {
@@ -158,7 +159,7 @@ func (tr *tree) check(p listed) (*checked, error) {
 		}
 		return "", false
 	}
-	c := &checked{Package: pkg, texts: map[string]bool{}, structs: map[*types.Struct]token.Pos{}}
+	c := &checked{Package: pkg, texts: map[string]bool{}, structs: map[*types.Struct]token.Pos{}, errors: typeErrors}
 	for e, tv := range info.Types {
 		if s, ok := text(e); ok {
 			c.texts[s] = true
