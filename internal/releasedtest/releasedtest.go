@@ -1,4 +1,4 @@
-// Package releasedtest gives tests the data that a hub and a shop of the second or the third release stored.
+// Package releasedtest gives tests the data that a hub and a shop of the second or a later release stored.
 //
 // tests/compat/README.md lists the files. The tests that open them live beside the code of each format, which is
 // mostly internal.
@@ -35,6 +35,22 @@ func ThirdShop(t testing.TB) Fixture {
 	t.Helper()
 	f := Fixture{t, t.TempDir()}
 	f.untar(fileOf(t, "806ea0a9", "shop.tar.zst"))
+	return f
+}
+
+// FourthShop unpacks the data of a site of the fourth release, commit 4ed177bf.
+func FourthShop(t testing.TB) Fixture {
+	t.Helper()
+	f := Fixture{t, t.TempDir()}
+	f.untar(fileOf(t, "4ed177bf", "shop.tar.zst"))
+	return f
+}
+
+// FourthHub unpacks the data of a hub of the fourth release, which has rollouts in many states.
+func FourthHub(t testing.TB) Fixture {
+	t.Helper()
+	f := Fixture{t, t.TempDir()}
+	f.untar(fileOf(t, "4ed177bf", "rollouts.tar.zst"))
 	return f
 }
 

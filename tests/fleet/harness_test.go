@@ -310,7 +310,7 @@ func simulateOver(h *hubProcess, line sim.Line, name string, count int, labels .
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	s, err := sim.New(sim.Config{
+	return runSimulation(h, sim.Config{
 		Hub: h.url(), Roots: roots, Sites: count, Name: name, Line: line, Healthy: 200 * time.Millisecond, Bad: badText, Log: slog.New(slog.DiscardHandler),
 		Tokens: func(_ context.Context, uses int) (string, error) {
 			args := []string{"fleet", "token", "create", "--servers", "0", "--uses", fmt.Sprint(uses)}
@@ -324,6 +324,13 @@ func simulateOver(h *hubProcess, line sim.Line, name string, count int, labels .
 			return strings.TrimSpace(out), nil
 		},
 	})
+}
+
+// runSimulation runs the sites until the test ends, and returns when all are online.
+func runSimulation(h *hubProcess, config sim.Config) *sim.Sim {
+	h.t.Helper()
+	count := config.Sites
+	s, err := sim.New(config)
 	if err != nil {
 		h.t.Fatal(err)
 	}
