@@ -29,6 +29,8 @@ type Assignment struct {
 	Given Times
 	// Terms that differ from the stored ones make a new generation, as changed apps do. nil leaves them as they are.
 	Terms *Terms
+	// Changes are the only apps that may differ from the stored ones; nil if any may.
+	Changes []string
 }
 
 // Times are moments, in seconds, by what happened then.
@@ -134,7 +136,7 @@ func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, e
 		}
 		var now []Told
 		err := s.edit(ctx, edit{names, true, func(ctx context.Context, t *tx, i int, d *draft) error {
-			changed, err := t.assign(ctx, d, rows[i], vectors[i], part[i].Terms, s.now())
+			changed, err := t.assign(ctx, d, rows[i], vectors[i], &part[i], s.now())
 			if changed {
 				now = append(now, Told{names[i], d.desired.generation})
 			}
@@ -149,8 +151,8 @@ func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, e
 }
 
 // assign gives a site one assignment.
-func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encodedVector, next *Terms, now time.Time) (changed bool, err error) {
-	old := d.desired
+func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encodedVector, a *Assignment, now time.Time) (changed bool, err error) {
+	old, next := d.desired, a.Terms
 	terms, err := old.storedTerms()
 	if err != nil {
 		return false, err
@@ -171,6 +173,7 @@ func (t *tx) assign(ctx context.Context, d *draft, row desiredRow, vector *encod
 		terms.Terms = *next
 	}
 	if newApps {
+		terms.noteChanges(a.Changes, d.site.Status.Generation >= cmp.Or(terms.AppsGeneration, old.generation))
 		terms.AppsGeneration, terms.Edited = 0, row.given == ""
 	} else {
 		terms.AppsGeneration = cmp.Or(terms.AppsGeneration, old.generation)

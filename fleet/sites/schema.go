@@ -73,6 +73,17 @@ var changes = [][]string{
 // schemaVersion is written into the database; a higher one is a newer atoll's.
 const schemaVersion = 4
 
+// ownersVersion has the same tables. It marks a database whose rollouts a hub before 0.5 would misread.
+const ownersVersion = 5
+
+// RefuseOlderHubs keeps hubs before 0.5 from opening the database.
+func (s *Store) RefuseOlderHubs(ctx context.Context) error {
+	return s.change(ctx, func(ctx context.Context, t *tx) error {
+		_, err := t.exec(ctx, `INSERT INTO atoll_schema (version) VALUES (?) ON CONFLICT (version) DO NOTHING`, ownersVersion)
+		return err
+	})
+}
+
 // ensureTable runs a CREATE TABLE IF NOT EXISTS. PostgreSQL fails all but one of several that run at the same time, as
 // they do when new replicas start together, so a lock puts them in order.
 func (d *database) ensureTable(ctx context.Context, statement string) error {
@@ -103,10 +114,10 @@ func (d *database) migrate(ctx context.Context) error {
 		return err
 	}
 	switch {
-	case have == schemaVersion:
+	case have == schemaVersion, have == ownersVersion:
 		return nil
 	case have > schemaVersion:
-		return remedy.Wrap(fmt.Errorf("its tables have version %d, this atoll knows %d", have, schemaVersion),
+		return remedy.Wrap(fmt.Errorf("its tables have version %d, this atoll knows %d", have, ownersVersion),
 			"start the newer atoll that ran here last; the way back to this one is the backup from before the upgrade")
 	}
 	todo := slices.Concat(append([][]string{tables}, changes...)...)

@@ -40,6 +40,8 @@ type Seat struct {
 	// AppsGeneration is the generation at which the apps or variables last changed; 0 if that is Generation.
 	AppsGeneration int64
 	Edited         bool // that change did not come from a rollout
+	// ChangedApps are the apps that differ from what the site had accepted before that change; nil if any may. Shared.
+	ChangedApps []string
 
 	// From the site's status:
 	Current     string
@@ -92,19 +94,20 @@ func (s *Store) EachSeat(ctx context.Context, only map[string]bool, do func(*Sea
 	return s.VisitSeats(ctx, only, func(shared *Seat) {
 		seat := *shared
 		seat.Labels, seat.States = maps.Clone(seat.Labels), append([]AppState(nil), seat.States...)
-		seat.Given = maps.Clone(seat.Given)
+		seat.Given, seat.Apart = maps.Clone(seat.Given), maps.Clone(seat.Apart)
 		do(&seat)
 	})
 }
 
 // VisitSeats is EachSeat without its kilobytes of garbage per site. The Seat and its States are valid only during the
-// call of do, and the maps of Labels and Given are shared.
+// call of do, and the maps of Labels, Apart and Given are shared.
 func (s *Store) VisitSeats(ctx context.Context, only map[string]bool, do func(*Seat)) error {
 	var seat Seat
 	var states []AppState
 	told := map[string][]ToldApp{"": nil} // by vector
 	var givenText string                  // of given; a rollout assigns neighbours in the same second
 	var given Times
+	apart := map[string]map[string]string{"": nil} // by text; most sites wait for the same rollouts
 	return s.eachRecord(ctx, only, true, func(r *record) error {
 		vector := r.details.desired.vector
 		if _, known := told[vector]; !known {
@@ -124,16 +127,20 @@ func (s *Store) VisitSeats(ctx context.Context, only map[string]bool, do func(*S
 			givenText, given = text, nil
 			err = decodeOptional(text, &given)
 		}
+		if text := r.details.desired.apart; err == nil && text != "" && apart[text] == nil {
+			err = decodeOptional(text, &seat.Apart)
+			apart[text] = seat.Apart
+		}
 		if err != nil {
 			return fmt.Errorf("what site %s is to run: its row is damaged: %w", r.site.Name, err)
 		}
-		seat.Given = given
+		seat.Given, seat.Apart = given, apart[r.details.desired.apart]
 		do(&seat)
 		return nil
 	})
 }
 
-// fillSeat overwrites a seat, and leaves Given empty. states is an empty buffer.
+// fillSeat overwrites a seat, and leaves Given and Apart empty. states is an empty buffer.
 func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 	site, row := r.site, &r.details.desired
 	terms, err := row.storedTerms()
@@ -147,7 +154,7 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
 		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,
-		States: states, Trade: site.Status.Trade, Nodes: site.Status.Nodes,
+		ChangedApps: terms.ChangedApps, States: states, Trade: site.Status.Trade, Nodes: site.Status.Nodes,
 	}
 	if since := site.Status.Since; since != nil {
 		seat.Since = since.UTC()
@@ -186,7 +193,7 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 			seat.Unfit[app] = fmt.Sprint(why)
 		}
 	}
-	return decodeOptional(row.apart, &seat.Apart)
+	return nil
 }
 
 // decodeOptional decodes a JSON column in which the empty text stands for nothing.

@@ -12,8 +12,9 @@ import (
 // storedTerms is the column terms of site_desired. The zero value is stored as the empty text.
 type storedTerms struct {
 	Terms
-	AppsGeneration int64 `json:"appsGeneration,omitempty"` // see Seat
-	Edited         bool  `json:"edited,omitempty"`
+	AppsGeneration int64    `json:"appsGeneration,omitempty"` // see Seat
+	Edited         bool     `json:"edited,omitempty"`
+	ChangedApps    []string `json:"changedApps,omitempty"`
 }
 
 func (r *desiredRow) storedTerms() (t storedTerms, err error) {
@@ -26,12 +27,22 @@ func (r *desiredRow) storedTerms() (t storedTerms, err error) {
 }
 
 func (r *desiredRow) setTerms(t storedTerms) error {
-	if r.terms = ""; t.IsZero() && t.AppsGeneration == 0 && !t.Edited {
+	if r.terms = ""; t.IsZero() && t.AppsGeneration == 0 && !t.Edited && t.ChangedApps == nil {
 		return nil
 	}
 	text, err := json.Marshal(t)
 	r.terms = string(text)
 	return err
+}
+
+// noteChanges adds the apps of a new assignment to those that the site has yet to accept.
+func (t *storedTerms) noteChanges(apps []string, accepted bool) {
+	switch {
+	case accepted || apps == nil:
+		t.ChangedApps = apps
+	case t.ChangedApps != nil:
+		t.ChangedApps = slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.ChangedApps, apps))))
+	}
 }
 
 // SetTerms replaces the terms of sites' assignments, and gives those whose terms differ a new generation. Sites without an
