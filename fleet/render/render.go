@@ -91,7 +91,9 @@ type Result struct {
 	Bundles  map[wire.Digest][]byte
 	Sites    map[string][]AppAt // by site; apps by name. Sites share what is equal: nobody changes it
 	Variants []Variant
-	Plan     Plan
+	// Unused are the variants that were built although no site here needs them. Bundles does not have them.
+	Unused []Variant
+	Plan   Plan
 	// Missing are apps that could not be rendered now, with the reason, such as an archive that nobody answers for. AppAt has no digest then. Only an
 	// accepted commit has any: others are refused.
 	Missing map[string]string
@@ -580,6 +582,7 @@ func (w *work) result() (*Result, error) {
 			return nil, err
 		}
 	}
+	r.Unused = w.unusedVariants()
 	var last []AppAt
 	for _, s := range w.sites {
 		last = shared(s.appsAt(made), last)

@@ -78,7 +78,7 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 			own.Plan.Warnings = append(own.Plan.Warnings, describeHandover(app, owners[app], previous, all))
 		}
 	}
-	all.Plan = own.Plan
+	all.Plan, all.Unused = own.Plan, own.Unused
 	return all, nil
 }
 
