@@ -4,7 +4,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Rollout is a release on its way to sites, in waves. The hub makes one for each release, and further ones for apps that have a strategy of
+// Rollout is a change of some apps on its way to sites, in waves. The hub makes one for each release, and further ones for changed apps that have a strategy of
 // their own; people steer it by changing hold, promote and undo, with a reason.
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:scope=Cluster,categories=fleet,shortName=ro
@@ -33,8 +33,8 @@ type RolloutSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="a rollout is of one release; make another for another"
 	// +kubebuilder:validation:MaxLength=253
 	Release string `json:"release"`
-	// Apps that this rollout brings. Empty: all that no other rollout of the release names.
-	// +kubebuilder:validation:MaxItems=500
+	// Apps that this rollout changes. Without apps, it only gives sites the release's name.
+	// +kubebuilder:validation:MaxItems=2000
 	Apps []string `json:"apps,omitempty"`
 	// Waves in order. Sites that no wave takes are the last one. Without waves every site gets the release at once.
 	// +kubebuilder:validation:MaxItems=64
@@ -109,14 +109,14 @@ type HaltRule struct {
 
 // States of a rollout.
 const (
-	RolloutWaiting          = "Waiting"          // for sites of the wave, of which none can be reached
+	RolloutWaiting          = "Waiting"          // for sites of the wave, of which none can be reached, or for an earlier rollout
 	RolloutRunning          = "Running"          // sites change
 	RolloutBaking           = "Baking"           // the wave is through, time passes
 	RolloutAwaitingApproval = "AwaitingApproval" // of a person, for the next wave
 	RolloutHeld             = "Held"             // by a person
 	RolloutHalted           = "Halted"           // by the halt rule
 	RolloutDone             = "Done"             // the release is approved: sites that come later get it
-	RolloutSuperseded       = "Superseded"       // by the next release
+	RolloutSuperseded       = "Superseded"       // by newer changes of all its apps
 	RolloutUndone           = "Undone"           // sites went back
 )
 
@@ -138,6 +138,12 @@ type RolloutStatus struct {
 	UndoNote string `json:"undoNote,omitempty"`
 	// PeakHealthy is the largest number of sites that were healthy at one time with what this rollout changes.
 	PeakHealthy int `json:"peakHealthy,omitempty"`
+	// Replaced names, for each app that has changed again, the rollout that took the app over.
+	Replaced map[string]string `json:"replaced,omitempty"`
+	// FailedApps are the apps that a halt is about. The halt ends when all of them are replaced.
+	FailedApps []string `json:"failedApps,omitempty"`
+	// Restarted is the last release that edited the waves, after which the rollout began again.
+	Restarted string `json:"restarted,omitempty"`
 	// Wave is the index of the wave that goes on, from 0.
 	// +optional
 	Wave int `json:"wave"`

@@ -5,7 +5,7 @@
 package api
 
 import (
-	"k8s.io/apimachinery/pkg/apis/meta/v1"
+	v1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
@@ -941,6 +941,18 @@ func (in *RolloutStatus) DeepCopyInto(out *RolloutStatus) {
 	if in.Since != nil {
 		in, out := &in.Since, &out.Since
 		*out = (*in).DeepCopy()
+	}
+	if in.Replaced != nil {
+		in, out := &in.Replaced, &out.Replaced
+		*out = make(map[string]string, len(*in))
+		for key, val := range *in {
+			(*out)[key] = val
+		}
+	}
+	if in.FailedApps != nil {
+		in, out := &in.FailedApps, &out.FailedApps
+		*out = make([]string, len(*in))
+		copy(*out, *in)
 	}
 	if in.Waves != nil {
 		in, out := &in.Waves, &out.Waves

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -56,7 +57,7 @@ func fleetRollout(s Streams) *cli.Command {
 				}
 				return hubapi.Steering{Promote: new(r.Status.Wave + 1)}, said, nil
 			}),
-			rolloutSteer(s, "undo", "roll all sites back to the previous release at once", func(r *api.Rollout, c *cli.Context) (hubapi.Steering, string, error) {
+			rolloutSteer(s, "undo", "roll the rollout's apps back at all sites at once", func(r *api.Rollout, c *cli.Context) (hubapi.Steering, string, error) {
 				if err := checkUndoTarget(c, s, r); err != nil {
 					return hubapi.Steering{}, "", err
 				}
@@ -111,10 +112,7 @@ func rolloutShow(s Streams) *cli.Command {
 
 func printRollout(w io.Writer, r *api.Rollout) error {
 	st := r.Status
-	apps := "all apps without a rollout of their own"
-	if len(r.Spec.Apps) > 0 {
-		apps = strings.Join(r.Spec.Apps, ", ")
-	}
+	apps := describeApps(r)
 	if team := r.Labels[api.LabelTeam]; team != "" {
 		apps += " of team " + team
 	}
@@ -131,13 +129,16 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		}
 		fmt.Fprintln(w)
 	}
+	for _, app := range slices.Sorted(maps.Keys(st.Replaced)) {
+		fmt.Fprintf(w, "%s has changed again, and now belongs to %s\n", app, st.Replaced[app])
+	}
 	if r.Spec.Override {
 		fmt.Fprintln(w, "the rollout overrides windows, freezes and sites' holds")
 	}
 	if st.HaltAt > 0 && st.State != api.RolloutHalted {
 		fmt.Fprintf(w, "%s; the rollout halts at %d\n", prose.Count(st.Failures, "failure"), st.HaltAt)
 	}
-	if to := st.DefaultUndo(); to != "" {
+	if to := st.DefaultUndo(); to != "" && !hasNoApps(r) && !lostAllApps(r) {
 		fmt.Fprintf(w, "undo rolls back to %s%s\n", to, undoNote(r))
 	}
 	fmt.Fprintln(w)
@@ -199,7 +200,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 	}
 }
 
-// rolloutNow reads a rollout to change, and all others. It refuses one of an older release, because no site would follow the change.
+// rolloutNow reads a rollout to change, and all others. It refuses a superseded one, because no site would follow the change.
 func rolloutNow(ctx context.Context, h *hubclient.Client, name string) (*api.Rollout, []api.Rollout, error) {
 	r, err := h.Rollout(ctx, name)
 	if err != nil {
@@ -209,9 +210,13 @@ func rolloutNow(ctx context.Context, h *hubclient.Client, name string) (*api.Rol
 	if err != nil {
 		return nil, nil, err
 	}
+	if lostAllApps(r) {
+		successors := slices.Compact(slices.Sorted(maps.Values(r.Status.Replaced)))
+		return nil, nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "its apps now belong to %s", prose.List(successors))
+	}
 	for i := range all {
 		other := &all[i]
-		// The rollout of all other apps is made last: with it the newer release has taken over.
+		// Before 0.5, the rollout of all other apps is made last: with it the newer release has taken over.
 		if len(other.Spec.Apps) == 0 && other.Spec.Release > r.Spec.Release {
 			return nil, nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "%s", chooseNewest(all))
 		}

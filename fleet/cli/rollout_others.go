@@ -6,18 +6,21 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 )
 
 // withOtherRollouts adds to the answer of an undo or a hold the rollouts of the same release that go on. One rollout
 // has the release's name, so users take it for the whole release.
 func withOtherRollouts(said, verb string, r *api.Rollout, all []api.Rollout) string {
-	if verb != "undo" && verb != "hold" || len(r.Spec.Apps) > 0 {
+	if hasNoApps(r) {
+		said = "this rollout has changed no site"
+	} else if verb != "undo" && verb != "hold" || r.Name != r.Spec.Release {
 		return said
 	}
 	var others string
 	for _, o := range all {
 		stopped := o.Spec.Undo != "" || verb == "hold" && o.Spec.Hold
-		if o.Spec.Release == r.Spec.Release && len(o.Spec.Apps) > 0 && o.Status.Totals.Sites > 0 && !stopped {
+		if o.Spec.Release == r.Spec.Release && o.Name != r.Name && o.Status.Totals.Sites > 0 && !stopped {
 			others += fmt.Sprintf("\nWarning: this %s does not cover %s; for that, run `atoll fleet rollout %s %s`",
 				verb, strings.Join(o.Spec.Apps, ", "), verb, o.Name)
 		}
@@ -38,4 +41,19 @@ func chooseNewest(all []api.Rollout) string {
 		}
 	}
 	return "choose a rollout of the newest release: " + strings.Join(names, ", ")
+}
+
+// hasNoApps reports whether a rollout only gives sites the release's name.
+func hasNoApps(r *api.Rollout) bool { return r.Labels[hubapi.LabelEmptyRelease] != "" }
+
+func lostAllApps(r *api.Rollout) bool { return len(r.Spec.Apps) > 0 && len(r.OwnApps()) == 0 }
+
+func describeApps(r *api.Rollout) string {
+	switch {
+	case hasNoApps(r):
+		return "no apps"
+	case len(r.Spec.Apps) == 0:
+		return "all apps without a rollout of their own"
+	}
+	return strings.Join(r.Spec.Apps, ", ")
 }

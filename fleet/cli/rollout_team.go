@@ -5,20 +5,23 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// Anybody's push makes a release, whose rollouts replace those before. A team's commands follow its rollout through
+// On a hub before 0.5, the rollouts of anybody's push replace those before. A team's commands follow its rollout through
 // other people's releases, so that the name which its own push printed keeps working.
 
 // followRollout returns the rollout that now stands for a team's, and any other rollout as it is. A push of the team
 // itself ends the chain, because the content may differ from there on.
 func followRollout(ctx context.Context, h *hubclient.Client, name string) (*api.Rollout, error) {
 	r, err := h.Rollout(ctx, name)
-	if err != nil || r.Labels[api.LabelTeam] == "" {
+	if err != nil || r.Labels[api.LabelTeam] == "" || r.Annotations[hubapi.AnnotationChange] != "" {
 		return r, err
 	}
 	team := r.Labels[api.LabelTeam]
@@ -52,12 +55,17 @@ func rolloutToSteer(ctx context.Context, log io.Writer, h *hubclient.Client, nam
 		return nil, nil, err
 	}
 	current := r.Name
-	if verb == "undo" && r.Labels[api.LabelTeam] != "" && r.Status.State == api.RolloutDone {
+	if verb == "undo" && r.Labels[api.LabelTeam] != "" && r.Status.State == api.RolloutDone && r.Annotations[hubapi.AnnotationChange] == "" {
 		if current, err = h.Reopen(ctx, r.Name); err != nil {
 			return nil, nil, err
 		}
 	}
-	if current != name {
+	if _, app := api.SplitRolloutName(name); current != name && r.Annotations[hubapi.AnnotationChange] != "" {
+		if successor := r.Status.Replaced[app]; successor != "" {
+			return nil, nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "%s now belongs to %s", app, successor)
+		}
+		fmt.Fprintf(log, "%s is rollout %s, which has %s\n", name, current, strings.Join(r.OwnApps(), ", "))
+	} else if current != name {
 		fmt.Fprintf(log, "%s continues as %s\n", name, current)
 	}
 	for range 30 { // the hub names the target of an undo in the first status of a new rollout

@@ -70,6 +70,8 @@ func rolloutOfSameApps(all []api.Rollout, release string, undone *api.Rollout) (
 	for i := range all {
 		switch r := &all[i]; {
 		case r.Spec.Release != release:
+		case r.Name == release && slices.ContainsFunc(undone.Spec.Apps, func(app string) bool { return slices.Contains(r.Spec.Apps, app) }):
+			return r
 		case len(r.Spec.Apps) == 0:
 			found = r
 		case len(undone.Spec.Apps) > 0 && slices.Contains(r.Spec.Apps, undone.Spec.Apps[0]):

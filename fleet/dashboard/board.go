@@ -64,6 +64,11 @@ type Rollout struct {
 	// Team owns the rollout's apps. Refused are the Steps that the viewer of a TeamView may not take.
 	Team    string   `json:"team,omitempty"`
 	Refused []string `json:"-"`
+	// Owns are the apps that steering the rollout affects, and Replaced names the rollout that took over each other one.
+	Owns     []string          `json:"owns,omitempty"`
+	Replaced map[string]string `json:"replaced,omitempty"`
+	// Empty means that the rollout changes no app.
+	Empty bool `json:"empty,omitempty"`
 }
 
 // States of a rollout.
@@ -200,17 +205,24 @@ func (f *Fleet) Board(v *Viewer) Board {
 	defer f.mu.Unlock()
 	b := Board{Seq: f.seq, Now: f.now().UTC(), Part: v.Sees != nil, Alerts: f.alerts.of(v)}
 	b.Totals = f.totals(v)
-	b.Rollouts = slices.Clone(f.rollouts)
+	hasApps := map[string]bool{} // by release
+	for i := range f.rollouts {
+		hasApps[f.rollouts[i].Release] = hasApps[f.rollouts[i].Release] || !f.rollouts[i].Empty
+	}
+	b.Rollouts = slices.DeleteFunc(slices.Clone(f.rollouts), func(r Rollout) bool { return r.Empty && r.over() && hasApps[r.Release] })
 	if len(b.Rollouts) == 0 && !v.teamOnly() {
 		b.Rollouts = f.implied(v)
 	}
 	slices.SortStableFunc(b.Rollouts, func(x, y Rollout) int {
 		return cmp.Or(cmp.Compare(rank(&x), rank(&y)), cmp.Compare(y.Release, x.Release), cmp.Compare(x.Name, y.Name))
 	})
-	b.Rollouts = b.Rollouts[:min(mostOnBoard, len(b.Rollouts))]
+	if len(b.Rollouts) > mostOnBoard { // however old an app's owner is, it can be steered
+		rest := slices.DeleteFunc(b.Rollouts[mostOnBoard:], func(r Rollout) bool { return len(r.Owns) == 0 })
+		b.Rollouts = b.Rollouts[:mostOnBoard+len(rest)]
+	}
 	newest := newestOf(f.rollouts)
 	for i := range b.Rollouts {
-		if r := &b.Rollouts[i]; r.Release >= newest { // what is done with an older one no site follows
+		if r := &b.Rollouts[i]; len(r.Owns) > 0 || r.Release >= newest && !r.Empty && len(r.Replaced) == 0 { // no site follows any other
 			r.Can = slices.DeleteFunc(r.Steps(), func(step string) bool { return slices.Contains(r.Refused, step) })
 		}
 	}
@@ -227,7 +239,7 @@ func (f *Fleet) Board(v *Viewer) Board {
 	return b
 }
 
-// newestOf is the release whose rollouts go on. Its rollout of all apps that have no other is made last: with it the release has taken over.
+// newestOf is the release whose rollouts go on where a backend does not fill in Owns.
 func newestOf(rollouts []Rollout) (release string) {
 	for i := range rollouts {
 		if rollouts[i].Real && len(rollouts[i].Apps) == 0 {

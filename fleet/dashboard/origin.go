@@ -65,26 +65,16 @@ func originOf(app SiteApp, siteRelease string, releases []Release, rollouts []Ro
 		return o
 	}
 	o.Release = &releases[first]
-	for i := first; has(i); i++ { // a rollout that is superseded hands its remaining sites to the next release
-		r := rolloutOf(app.Name, releases[i].Name, rollouts)
-		o.rollouts = append(o.rollouts, r.Name)
-		if r.State != "Superseded" {
-			break
+	for i := first; has(i); i++ { // other values or targets bring the same version in a further rollout
+		for _, r := range rollouts {
+			main := i == first && len(r.Apps) == 0 && !r.Empty // before 0.5, that did not list its apps
+			if r.Release == releases[i].Name && (main || slices.Contains(r.Apps, app.Name)) {
+				o.rollouts = append(o.rollouts, r.Name)
+			}
 		}
+	}
+	if len(o.rollouts) == 0 { // the audit trail outlasts the rollouts
+		o.rollouts = []string{o.Release.Name}
 	}
 	return o
-}
-
-// rolloutOf returns the app's own rollout in a release, or else the one that is named like the release.
-func rolloutOf(app, release string, rollouts []Rollout) Rollout {
-	found := Rollout{Name: release}
-	for _, r := range rollouts {
-		if r.Release == release && slices.Contains(r.Apps, app) {
-			return r
-		}
-		if r.Name == release {
-			found = r
-		}
-	}
-	return found
 }

@@ -42,7 +42,7 @@ func TestOldReleases(t *testing.T) {
 	c := fleetClone(t, "historian")
 	c.write(map[string]string{"steady/app.yaml": "description: steady\n", "busy/app.yaml": "description: busy\n"})
 	// The app steady changes in the third release and changes back in the fourth.
-	const pinned, unused, changed, reverted, byUser, count = 0, 1, 2, 3, 4, 38
+	const pinned, unused, changed, reverted, byUser, count = 0, 5, 2, 3, 4, 38
 	var names []string
 	for i := range count {
 		c.commit(fmt.Sprint("step ", i), map[string]string{
@@ -50,6 +50,9 @@ func TestOldReleases(t *testing.T) {
 		})
 		if names = append(names, c.release()); i == pinned {
 			patchSite(t, "aged-pinned", `{"spec":{"pin":"`+names[i]+`"}}`)
+		}
+		if i <= unused+1 {
+			awaitRollout(t, names[i], api.RolloutDone)
 		}
 	}
 	newest := awaitRollout(t, names[count-1], api.RolloutDone)
@@ -143,7 +146,8 @@ func TestOldReleases(t *testing.T) {
 		_, err := shared.hub.CollectReleases(ctx, 1)
 		checktest.NoError(t, err)
 		for name, want := range map[string]bool{
-			names[pinned]: true, names[reverted]: true, newest.Name: true, newest.Status.DefaultUndo(): true, names[unused]: false, names[changed]: false,
+			names[pinned]: true, names[reverted]: true, newest.Name: true, newest.Status.DefaultUndo(): true, names[unused]: false,
+			names[changed]: true, // an undo of steady returns to it
 		} {
 			_, err := releases.Get(ctx, name, metav1.GetOptions{})
 			if found := rows(name); want != (err == nil) || want != (len(found) == 5) || !want && found != nil {

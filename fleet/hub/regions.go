@@ -86,6 +86,7 @@ func (h *Hub) wireRegions(p *parts, releases *release.Config) error {
 		Log: h.log.With("component", "parent"),
 	})
 	releases.Regions.Own, releases.Regions.Prepare = settings.Token.Region, p.region.Prepare
+	releases.Regions.ParentRollouts = p.region.ParentRollouts
 	releases.Pins.Store = region.Images{Reader: p.images, Region: p.region}
 	return err
 }

@@ -251,19 +251,18 @@ func TestWaves(t *testing.T) {
 		t.Errorf("the plan does not say %q:\n%s", want, out)
 	}
 	menu := c.release()
-	bad = menu + "-waved"
-	r = awaitRollout(t, bad, api.RolloutHeld)
 	awaitRollout(t, menu, api.RolloutDone)
+	r = awaitRollout(t, bad, api.RolloutHalted)
 	eventually(t, "the menu is everywhere", func() string {
 		if running := sites.Running("menu"); len(running) != 1 {
 			return fmt.Sprint(running)
 		}
 		return ""
 	})
-	if running := sites.Running("waved"); len(running) != 1 || !strings.Contains(r.Status.Message, "this content was halted") {
+	if running := sites.Running("waved"); len(running) != 1 || r.Status.Failures == 0 {
 		t.Errorf("%v run what was halted: %+v", running, r.Status)
 	}
-	if w := whyOf(t, spared, "waved"); !strings.Contains(w.Why, "push a fix, or resume it") {
+	if w := whyOf(t, spared, "waved"); !strings.Contains(w.Why, bad+" is halted") {
 		t.Errorf("why: %+v", w)
 	}
 
@@ -343,7 +342,7 @@ func TestUndoneStaysUndone(t *testing.T) {
 
 	c.commit("words", map[string]string{"README.md": "words"})
 	third := c.release()
-	r := awaitRollout(t, third+"-still", api.RolloutUndone)
+	r := awaitRollout(t, second, api.RolloutUndone)
 	awaitRollout(t, third, api.RolloutDone)
 	eventually(t, "all sites were told the third release", func() string {
 		w := whyOf(t, "still-00000", "")
@@ -352,13 +351,13 @@ func TestUndoneStaysUndone(t *testing.T) {
 		}
 		return ""
 	})
-	if now := everywhere("after another push", ""); now != one || r.Spec.Undo != first || !strings.Contains(r.Spec.Reason, "undone by") || !strings.Contains(r.Spec.Reason, "prices") {
+	if now := everywhere("after another push", ""); now != one || r.Spec.Undo != first || !strings.Contains(r.Spec.Reason, "prices") {
 		t.Errorf("after another push sites run %s: %+v", now, r.Spec)
 	}
 	if w := whyOf(t, "still-00000", "still"); !strings.Contains(w.Why, "prices") {
 		t.Errorf("why: %+v", w)
 	}
-	steer(t, third+"-still", map[string]any{"undo": ""})
+	steer(t, second, map[string]any{"undo": ""})
 	if now := everywhere("resumed", one); now != two {
 		t.Errorf("resumed, sites run %s, not %s", now, two)
 	}

@@ -39,7 +39,7 @@ func TestPushesWhileAReleaseWaits(t *testing.T) {
 		})
 		have := map[string]bool{}
 		for i := range count {
-			if name := fmt.Sprintf("gate-%05d", i); whyOf(t, name, "gate").Desired == release {
+			if name := fmt.Sprintf("gate-%05d", i); whyOf(t, name, "gate").Desired >= release {
 				have[name] = true
 			}
 		}
@@ -48,14 +48,16 @@ func TestPushesWhileAReleaseWaits(t *testing.T) {
 		}
 		return have
 	}
-	one := waits(c.release(), 0)
+	first := c.release()
+	one := waits(first, 0)
 
 	c.commit("words", map[string]string{"README.md": "words about a gate"})
 	out := c.git("push", "hub", "main")
-	if !strings.Contains(out, "gate goes on as in r-") {
+	if !strings.Contains(out, "gate goes on in "+first) {
 		t.Errorf("the push does not say what becomes of the app:\n%s", out)
 	}
-	if now := waits(between(out, "Release ", "\n"), 0); !maps.Equal(now, one) {
+	awaitRollout(t, between(out, "Release ", "\n"), api.RolloutDone)
+	if now := waits(first, 0); !maps.Equal(now, one) {
 		t.Errorf("with another push %v have it, before %v", now, one)
 	}
 
@@ -67,12 +69,12 @@ func TestPushesWhileAReleaseWaits(t *testing.T) {
 	steer(t, fix, map[string]any{"promote": 1})
 	two := waits(fix, 1)
 	c.commit("more words", map[string]string{"README.md": "more words about a gate"})
-	last := c.release()
-	if now := waits(last, 1); !maps.Equal(now, two) { // what a person has approved is approved
+	awaitRollout(t, c.release(), api.RolloutDone)
+	if now := waits(fix, 1); !maps.Equal(now, two) { // what a person has approved is approved
 		t.Errorf("with another push %v have it, before %v", now, two)
 	}
-	steer(t, last, map[string]any{"promote": 2})
-	if r := awaitRollout(t, last, api.RolloutDone); r.Status.Totals.Healthy != count {
+	steer(t, fix, map[string]any{"promote": 2})
+	if r := awaitRollout(t, fix, api.RolloutDone); r.Status.Totals.Healthy != count {
 		t.Errorf("%+v", r.Status)
 	}
 }
@@ -90,7 +92,7 @@ func TestMoreShopsWhileAReleaseWaits(t *testing.T) {
 	awaitRollout(t, c.release()+"-wide", api.RolloutAwaitingApproval)
 	c.commit("north", map[string]string{"wide/app.yaml": app("south,north")})
 	out := c.git("push", "hub", "main")
-	if want := fmt.Sprintf("it is now for %d more sites, which get it in the last wave", count); !strings.Contains(out, want) {
+	if want := "this release takes wide over from r-"; !strings.Contains(out, want) {
 		t.Errorf("the push does not say %q:\n%s", want, out)
 	}
 	next := between(out, "Release ", "\n") + "-wide"

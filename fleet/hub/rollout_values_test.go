@@ -53,7 +53,7 @@ func TestUndoneValuesStayUndone(t *testing.T) {
 
 	c.commit("words", map[string]string{"README.md": "words about desks"})
 	third := c.release()
-	awaitRollout(t, third+"-desk", api.RolloutUndone)
+	awaitRollout(t, second, api.RolloutUndone)
 	awaitRollout(t, third, api.RolloutDone)
 	for _, s := range shops {
 		eventually(t, s.id.Site+" is at "+third, func() string {
@@ -89,9 +89,10 @@ func TestAFixOfValues(t *testing.T) {
 	c.commit("one", files("one", "kg"))
 	awaitRollout(t, c.release()+"-scale", api.RolloutDone)
 	c.commit("two", files("two", "broken-on-purpose"))
-	awaitRollout(t, c.release()+"-scale", api.RolloutHalted)
+	halted := awaitRollout(t, c.release()+"-scale", api.RolloutHalted)
 	c.commit("words", map[string]string{"README.md": "words about scales"})
-	awaitRollout(t, c.release()+"-scale", api.RolloutHeld)
+	awaitRollout(t, c.release(), api.RolloutDone)
+	awaitRollout(t, halted.Name, api.RolloutHalted)
 	c.commit("fix", files("two", "g"))
 	if r := awaitRollout(t, c.release()+"-scale", api.RolloutDone); r.Status.Totals.Healthy != count {
 		t.Errorf("%+v", r.Status)

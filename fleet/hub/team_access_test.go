@@ -89,7 +89,7 @@ func openAccessFleet(t *testing.T) (f accessFleet) {
 		}
 	}
 	f.platform.commit("hush, the teams", map[string]string{"fleet.yaml": twoTeams, "till/app.yaml": "{}\n", "till/a.yaml": keptMap("till", foreign+prefix)})
-	f.platform.release()
+	awaitRollout(t, f.platform.release(), api.RolloutDone)
 	for _, team := range []struct{ name, namespace, app string }{{"hushsigns", "hush", "hush-screen"}, {"loyalty", "loyalty", "points"}} {
 		f.own = newClone(t)
 		f.own.git("remote", "add", "hub", userURL(t, team.name+"-"+prefix, "atoll-fleet-editor", team.name))
@@ -278,7 +278,7 @@ func TestATeamSteersItsOwnRollouts(t *testing.T) {
 	awaitRollout(t, name, api.RolloutHeld)
 	patch(lea, name, `{"spec":{"hold":false},"metadata":{"annotations":null}}`, "may change only")
 	patch(lea, name, `{"spec":{"hold":false}}`, "ask the platform team to resume it")
-	f.own.commit("the same", map[string]string{"README.md": "points\n"})
+	f.own.commit("the same", map[string]string{"points/app.yaml": "namespace: loyalty\ntargets: [{sites: region=south}]\n"})
 	name = f.own.release() + "-points"
 	awaitRollout(t, name, api.RolloutHeld)
 	patch(lea, name, `{"spec":{"hold":false}}`, "ask the platform team to resume it")

@@ -212,10 +212,10 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 	f.b.commit("good", f.app("signs", "b", "signs-1"))
 	name := f.b.release()
 	awaitRollout(t, name+"-signs", api.RolloutDone)
-	if r := getRollout(t, name+"-points"); !r.Spec.Hold || r.Labels[api.LabelTeam] != "apart-a" {
+	if r := getRollout(t, halted); !r.Spec.Hold || r.Labels[api.LabelTeam] != "apart-a" {
 		t.Errorf("the halted content is not held for its team: %v %+v", r.Labels, r.Spec)
 	}
-	cannotResume(name + "-points")
+	cannotResume(halted)
 	f.platform.commit("good", map[string]string{"till/config.yaml": teamConfig("till-2")})
 	awaitRollout(t, f.platform.release(), api.RolloutDone)
 	f.await("till", "till-2", 3)
@@ -228,7 +228,7 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 	f.platform.commit("waits", map[string]string{
 		"till/config.yaml": teamConfig("till-3"), "fleet.yaml": strings.Replace(f.fleetFile(""), "count: 1", "count: 1, approval: true", 1),
 	})
-	awaitRollout(t, f.platform.release(), api.RolloutAwaitingApproval)
+	platform := awaitRollout(t, f.platform.release(), api.RolloutAwaitingApproval)
 	pointsRelease := ""
 	for _, push := range []struct {
 		c         *clone
@@ -242,7 +242,7 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 		awaitRollout(t, name+"-"+push.app, api.RolloutDone)
 	}
 	f.await("till", "till-3", 1)
-	platform := getRollout(t, name)
+	name = platform.Name
 	steer(t, name, map[string]any{"undo": platform.Status.DefaultUndo(), "reason": "test"})
 	awaitRollout(t, name, api.RolloutUndone)
 	f.await("till", "till-2", 3)
@@ -266,10 +266,12 @@ func TestTeamsDoNotBlockEachOther(t *testing.T) {
 	steer(t, reopened.Rollout, map[string]any{"undo": status.DefaultUndo(), "reason": "test"})
 	f.await("points", "points-2", 3)
 	f.b.commit("once more", f.app("signs", "b", "signs-4"))
-	name = f.b.release()
-	awaitRollout(t, name+"-points", api.RolloutUndone)
+	f.b.release()
+	awaitRollout(t, reopened.Rollout, api.RolloutUndone)
 	f.await("signs", "signs-4", 1)
 	f.await("points", "points-2", 3)
+	f.a.commit("a fix", f.app("points", "a", "points-4"))
+	f.a.release()
 	if code, body := call(t, shared.nobody, f.a.token(), http.MethodPost, path, nil); code != http.StatusConflict {
 		t.Errorf("a rollout is reopened past a later one: %d %s", code, body)
 	}

@@ -63,16 +63,16 @@ func TestACorrectionLeavesTheOtherAppsStoppedAtTheCanary(t *testing.T) {
 
 	c.commit("correct", map[string]string{"till/m.yaml": keptMap("till", "three")})
 	out := c.git("push", "hub", "main")
-	expectPatterns(t, out, "policy stays at "+good, "roll out policy and route unchanged, run `atoll fleet rollout resume RELEASE-policy`")
+	expectPatterns(t, out, "policy, route stay at "+good, "halted by the hub in "+bad)
 	fix := between(out, "Release ", "\n")
 	canary.awaitAppNames("[route till]")
 	approve(fix)
-	expectPatterns(t, whyOf(t, "pair-canary", "").Why, fix+"-policy", "resume it")
+	expectPatterns(t, whyOf(t, "pair-canary", "").Why, bad+" is halted")
 
-	steer(t, fix+"-policy", map[string]any{"hold": false, "reason": "the till was at fault"})
+	steer(t, bad, map[string]any{"hold": false, "reason": "the till was at fault"})
 	canary.awaitAppNames("[policy till]")
 	follower.awaitAppNames("[route till]")
-	approve(fix + "-policy")
+	approve(bad)
 	follower.awaitAppNames("[policy till]")
 
 	c.commit("leave no waves to the next test", map[string]string{"fleet.yaml": "fleet: 1\n"})

@@ -55,20 +55,20 @@ func TestAnUndoneRemovalStaysUndone(t *testing.T) {
 	c.write(map[string]string{"ledger/app.yaml": "{}\n", "ledger/m.yaml": keptMap("ledger", "sales")})
 	first := push("with-ledger")
 	c.git("rm", "-qr", "ledger")
-	newest := push("without-ledger")
-	steer(t, newest, map[string]any{"undo": first, "reason": "removed by mistake"})
+	removal := push("without-ledger")
+	steer(t, removal, map[string]any{"undo": first, "reason": "removed by mistake"})
 	for _, text := range []string{"unrelated", "another"} {
 		shop.runs("ledger", "sales")
-		newest = push(text)
-		awaitRollout(t, newest+"-ledger", api.RolloutUndone)
+		push(text)
+		awaitRollout(t, removal, api.RolloutUndone)
 	}
 	shop.runs("ledger", "sales")
-	steer(t, newest+"-ledger", map[string]any{"undo": "", "hold": false, "reason": "remove it after all"})
+	steer(t, removal, map[string]any{"undo": "", "hold": false, "reason": "remove it after all"})
 	eventually(t, "the ledger goes", func() string {
 		if d, err := shop.now(); err != nil || len(d.Apps) != 1 {
 			return fmt.Sprint(d.Apps, err)
 		}
 		return ""
 	})
-	awaitRollout(t, newest+"-ledger", api.RolloutDone)
+	awaitRollout(t, removal, api.RolloutDone)
 }

@@ -48,6 +48,8 @@ type Fleet struct {
 	Strategy   Strategy // of apps that say nothing
 	Apps       []*App   // by name
 	Sites      []*Site  // that the repository declares, by name
+	// OtherSites are declared too, and a hub has moved them here from Sites because they belong to other hubs.
+	OtherSites []*Site
 	// Partial tells that apps are left out because of findings: what others need may be in them.
 	Partial bool
 	// Objections refuse a new commit, but do not keep one from loading: an older hub may have released it.

@@ -17,6 +17,8 @@ type Strategy struct {
 	Hold bool `json:"-"`
 	// IgnoreVerdict is for planned downtime: a site does not fail the release by being unable to trade.
 	IgnoreVerdict bool `json:"ignoreVerdict,omitempty"`
+	// Queue makes a change wait until the app's earlier change has finished, instead of replacing that one.
+	Queue bool `json:"-"`
 }
 
 // Wave is a step of a strategy.
@@ -55,7 +57,10 @@ func (s Strategy) Same(o Strategy) bool {
 
 // readStrategy reads what stands there; keys that do not are those of the default.
 func (l *loader) readStrategy(v value, s Strategy) Strategy {
-	fields := v.fields("waves", "atOnce", "halt", "progressDeadline", "rollback", "verdict")
+	fields := v.fields("waves", "atOnce", "halt", "progressDeadline", "rollback", "verdict", "overlap")
+	if f, ok := fields["overlap"]; ok {
+		s.Queue = readOverlap(f)
+	}
 	if f, ok := fields["waves"]; ok {
 		s.Waves = l.readWaves(f)
 	}
@@ -99,6 +104,15 @@ func (l *loader) readStrategy(v value, s Strategy) Strategy {
 		s.Halt = Halt{FailedPercent: UsualFailedPercent, MinSites: UsualMinSites}
 	}
 	return s
+}
+
+func readOverlap(v value) (queue bool) {
+	text := v.text()
+	if text != "queue" && text != "replace" {
+		v.finding(fmt.Sprintf("%q is not known", text),
+			"use replace (a push takes over from an unfinished rollout) or queue (a push waits until that rollout is done)")
+	}
+	return text == "queue"
 }
 
 func (l *loader) readWaves(v value) []Wave {

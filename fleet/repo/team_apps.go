@@ -123,8 +123,11 @@ func (l *loader) readTeamKeys(a *App, v value, fields map[string]value) {
 			delete(fields, key)
 		}
 	}
-	strategy := fields["strategy"].fields("progressDeadline", "extraBake")
+	strategy := fields["strategy"].fields("progressDeadline", "extraBake", "overlap")
 	delete(fields, "strategy")
+	if f, ok := strategy["overlap"]; ok {
+		a.Strategy.Queue = readOverlap(f)
+	}
 	if f, ok := strategy["progressDeadline"]; ok {
 		a.Strategy.Deadline = f.duration(time.Second, 24*time.Hour)
 	}

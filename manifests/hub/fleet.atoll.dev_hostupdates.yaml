@@ -272,6 +272,12 @@ spec:
                   by:
                     description: By is who steered it last.
                     type: string
+                  failedApps:
+                    description: FailedApps are the apps that a halt is about. The
+                      halt ends when all of them are replaced.
+                    items:
+                      type: string
+                    type: array
                   failures:
                     description: Failures is how many there are.
                     type: integer
@@ -331,6 +337,16 @@ spec:
                     type: integer
                   previous:
                     description: Previous is the release that was approved before.
+                    type: string
+                  replaced:
+                    additionalProperties:
+                      type: string
+                    description: Replaced names, for each app that has changed again,
+                      the rollout that took the app over.
+                    type: object
+                  restarted:
+                    description: Restarted is the last release that edited the waves,
+                      after which the rollout began again.
                     type: string
                   since:
                     description: Since is when the state began.

@@ -47,7 +47,7 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Rollout is a release on its way to sites, in waves. The hub makes one for each release, and further ones for apps that have a strategy of
+          Rollout is a change of some apps on its way to sites, in waves. The hub makes one for each release, and further ones for changed apps that have a strategy of
           their own; people steer it by changing hold, promote and undo, with a reason.
         properties:
           apiVersion:
@@ -71,11 +71,11 @@ spec:
             description: Spec is the plan, and how people steer it.
             properties:
               apps:
-                description: 'Apps that this rollout brings. Empty: all that no other
-                  rollout of the release names.'
+                description: Apps that this rollout changes. Without apps, it only
+                  gives sites the release's name.
                 items:
                   type: string
-                maxItems: 500
+                maxItems: 2000
                 type: array
               atOnce:
                 description: AtOnce bounds how many sites change at a time in waves
@@ -245,6 +245,12 @@ spec:
               by:
                 description: By is who steered it last.
                 type: string
+              failedApps:
+                description: FailedApps are the apps that a halt is about. The halt
+                  ends when all of them are replaced.
+                items:
+                  type: string
+                type: array
               failures:
                 description: Failures is how many there are.
                 type: integer
@@ -303,6 +309,16 @@ spec:
                 type: integer
               previous:
                 description: Previous is the release that was approved before.
+                type: string
+              replaced:
+                additionalProperties:
+                  type: string
+                description: Replaced names, for each app that has changed again,
+                  the rollout that took the app over.
+                type: object
+              restarted:
+                description: Restarted is the last release that edited the waves,
+                  after which the rollout began again.
                 type: string
               since:
                 description: Since is when the state began.

@@ -19,7 +19,7 @@ export function rollouts(root, app) {
         ? h("section", { class: "panel scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Rollout", ...teams.heading, "Commit", "State", "Wave", "Sites", "Began"].map((t) => h("th", { scope: "col" }, t)))),
           h("tbody", null, teams.items.map((r) => {
             const commit = board.releases.find((x) => x.name === r.release);
-            return h("tr", { data: { key: r.name } }, h("td", { class: "nowrap" }, rolloutLink(r.name)), teams.cell(r), h("td", { class: "wide" }, commit?.title ?? ""), h("td", null, rolloutStatus(r)),
+            return h("tr", { data: { key: r.name } }, h("td", { class: "nowrap" }, rolloutLink(r.name)), teams.cell(r), h("td", { class: "wide" }, commit?.title ?? "", h("div", { class: "quiet small" }, appsOf(r))), h("td", null, rolloutStatus(r)),
               h("td", { class: "nowrap" }, r.waves.length > 1 ? `${Math.min(r.wave + 1, r.waves.length)} of ${r.waves.length}` : ""),
               h("td", { class: "bar-cell" }, share(r.totals)), h("td", { class: "nowrap" }, ago(began(r, commit))));
           }))))
@@ -30,6 +30,18 @@ export function rollouts(root, app) {
 }
 
 const began = (r, commit) => (r.since && !r.since.startsWith("0001") ? r.since : commit?.at);
+
+// RELEASE-APP also names the rollout that brought the app as that release has it.
+function findRollout(all, name) {
+  const [, release, app] = /^(r-\d+)-(.+)$/.exec(name) ?? [];
+  const earlier = all.filter((x) => x.release <= release && x.apps?.includes(app)).sort((a, b) => b.release.localeCompare(a.release));
+  return all.find((x) => x.name === name) ?? all.find((x) => x.release === name) ?? earlier[0];
+}
+
+function appsOf(r) {
+  const apps = r.owns ?? r.apps ?? [];
+  return apps.length > 3 ? plural(apps.length, "app") : apps.join(", ");
+}
 
 export function rollout(root, app, { name }) {
   document.title = `${name} · atoll`;
@@ -48,7 +60,7 @@ export function rollout(root, app, { name }) {
   function draw() {
     const board = app.board;
     if (!board) { morph(root, loading()); return; }
-    const r = board.rollouts.find((x) => x.name === name) ?? board.rollouts.find((x) => x.release === name);
+    const r = findRollout(board.rollouts, name);
     if (!r) { morph(root, empty("No such rollout", `There is no rollout ${name}, or it is too old to be shown.`)); return; }
     drawn();
     const commit = board.releases.find((x) => x.name === r.release);
@@ -62,6 +74,7 @@ export function rollout(root, app, { name }) {
         h("div", null, h("h1", { class: "title" }, commit?.title || r.release), h("p", { class: "head-line" }, rolloutStatus(r), h("span", { class: "mono quiet" }, r.name), began(r, commit) ? h("span", { class: "quiet" }, `began ${ago(began(r, commit))}`) : null)),
         r.steps?.length ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: !allowed, title: allowed ? null : app.me?.steers ? "The rollout reaches sites outside your grants" : "Read-only access" }, icon(words[step].icon), words[step].button))) : null),
       r.message ? h("p", { class: "message" }, human(r.message)) : null,
+      Object.entries(r.replaced ?? {}).map(([one, by]) => h("p", { class: "quiet message" }, `${one} has changed again, and now belongs to `, rolloutLink(by))),
       r.override ? h("p", { class: "message" }, "This rollout overrides windows, freezes and sites' holds.") : null,
       r.reason && !r.message?.includes(r.reason) && !haltedByHub(r) ? h("p", { class: "quiet message" }, `Reason: ${r.reason}`, r.by ? ` (${r.by})` : null) : null,
       h("div", { class: "board" },
@@ -73,7 +86,7 @@ export function rollout(root, app, { name }) {
   root.onclick = (e) => {
     failures.handle(e);
     const step = e.target.closest("button[data-step]")?.dataset.step;
-    const r = app.board?.rollouts.find((x) => x.name === name) ?? app.board?.rollouts.find((x) => x.release === name);
+    const r = findRollout(app.board?.rollouts ?? [], name);
     if (step && r) ask(step, r, app.board.releases);
   };
   draw();
@@ -119,7 +132,7 @@ function commitPanel(commit, r) {
     h("p", { class: "commit-title" }, commit.title), rest(commit) ? h("p", { class: "commit-text" }, rest(commit)) : null,
     h("dl", { class: "facts" }, row("Release", h("span", { class: "mono" }, commit.name)), row("Commit", commit.commit && h("span", { class: "mono" }, commit.commit.slice(0, 12))), row("Author", commit.author), row("Pushed by", commit.pushedBy), row("When", when(commit.at)),
       row("Team", r.team), row("Repositories", commit.commits?.map((c) => h("div", null, `${c.source} `, h("span", { class: "mono" }, c.commit.slice(0, 12))))),
-      row("Apps", r.apps?.length ? r.apps.map((a, i) => [i ? ", " : "", appLink(a)]) : "all"))));
+      row("Apps", r.apps?.length ? r.apps.map((a, i) => [i ? ", " : "", appLink(a)]) : r.empty ? "none" : "all"))));
 }
 
 const rest = (commit) => (commit.message ?? "").split("\n").slice(1).join("\n").trim();

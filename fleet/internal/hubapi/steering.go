@@ -13,3 +13,9 @@ type Steering struct {
 type RolloutPatch struct {
 	Spec Steering `json:"spec"`
 }
+
+// AnnotationChange is on every rollout that keeps its apps through later pushes. Its value is private to the hub.
+const AnnotationChange = "fleet.atoll.dev/change"
+
+// LabelEmptyRelease is on a rollout without apps. Its value is the release.
+const LabelEmptyRelease = "fleet.atoll.dev/empty-release"

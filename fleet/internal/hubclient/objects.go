@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -64,13 +66,39 @@ func (c *Client) Rollouts(ctx context.Context, selector string) ([]api.Rollout, 
 	return kinds.List[api.Rollout](ctx, c.objects, metav1.ListOptions{LabelSelector: selector})
 }
 
-// Rollout reads one rollout.
+// Rollout reads one rollout. RELEASE-APP also names the rollout that brought the app as that release has it.
 func (c *Client) Rollout(ctx context.Context, name string) (*api.Rollout, error) {
 	rollout, err := kinds.Get[api.Rollout](ctx, c.objects, name)
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) { // a team is not told which rollouts exist
+		if owner := c.rolloutOfApp(ctx, name); owner != nil {
+			return owner, nil
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("get rollout %s: %w", name, err)
 	}
 	return rollout, nil
+}
+
+// rolloutOfApp resolves RELEASE-APP. It returns nil if it cannot, and the caller then reports the name as unknown.
+func (c *Client) rolloutOfApp(ctx context.Context, name string) (owner *api.Rollout) {
+	release, app := api.SplitRolloutName(name)
+	if app == "" {
+		return nil
+	}
+	status, err := c.Status(ctx)
+	if err != nil || status.Newest < release {
+		return nil
+	}
+	all, _ := c.Rollouts(ctx, "")
+	for i := range all {
+		r := &all[i]
+		if r.Annotations[hubapi.AnnotationChange] != "" && r.Spec.Release <= release && slices.Contains(r.Spec.Apps, app) &&
+			(owner == nil || r.Spec.Release > owner.Spec.Release) {
+			owner = r
+		}
+	}
+	return owner
 }
 
 // Windows lists the windows and freezes.

@@ -108,6 +108,7 @@ func strategy() schema {
 			"minSites":      integer("How many sites must have answered before failedPercent applies.", 0, repo.MaxSites),
 		}),
 		"progressDeadline": duration("How long a site has to become healthy."),
+		"overlap":          oneOf("replace: a push takes over from an unfinished rollout. queue: it waits until that rollout is done.", "replace", "queue"),
 		"rollback":         oneOf("auto: a failing site rolls back by itself. hold: it keeps the failing release.", "auto", "hold"),
 		"verdict":          oneOf("enforce: a release that stops the trade fails. ignore: the downtime is planned.", "enforce", "ignore"),
 	})

@@ -65,6 +65,10 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	}
 	by := old.GetAnnotations()[history.AnnotationSteeredBy]
 	steered := !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"])
+	byHub := a.GetUserInfo().GetName() == user.APIServerUser
+	if byHub && !changesAny(old, updated, "hold", "undo", "override", "reason") {
+		steered = false // a commit's new strategy must not turn a user's hold into the hub's
+	}
 	if steered {
 		if by = a.GetUserInfo().GetName(); by == user.APIServerUser {
 			by = ""
@@ -84,6 +88,9 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	updated.SetAnnotations(annotations)
 	stoppedBy := platformStop(old)
 	asTeam, err := p.authorizeSteering(ctx, p.Gate.Scope(a.GetUserInfo()), old, updated)
+	if err == nil && !byHub {
+		err = p.checkEffect(ctx, old, updated)
+	}
 	if err != nil {
 		return apierrors.NewForbidden(objects.Rollouts.GroupResource(), a.GetName(), err)
 	}

@@ -24,12 +24,7 @@ var steeringFields = []string{"hold", "promote", "undo", "override", "reason"}
 
 // dropStaleReason removes the previous user's reason from a change that gives none of its own.
 func dropStaleReason(old, updated *unstructured.Unstructured) {
-	field := func(o *unstructured.Unstructured, name string) any {
-		v, _, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", name) // nil if the field is absent
-		return v
-	}
-	steered := slices.ContainsFunc(steeringFields, func(name string) bool { return !reflect.DeepEqual(field(old, name), field(updated, name)) })
-	if steered && reflect.DeepEqual(field(old, "reason"), field(updated, "reason")) {
+	if changesAny(old, updated, steeringFields...) && !changesAny(old, updated, "reason") {
 		unstructured.RemoveNestedField(updated.Object, "spec", "reason")
 	}
 }
@@ -43,7 +38,7 @@ func (p *Plugin) maySteer(ctx context.Context, scope access.Scope, old, updated 
 	if err != nil {
 		return err
 	}
-	// A rollout affects the sites that have its apps, or would get them from either of its releases. The catch-all
+	// A rollout affects the sites that have its apps, or would get them from either of its releases. The main rollout
 	// affects every site, because it sets the site's release.
 	releases := []string{r.Spec.Release}
 	if r.Spec.Undo != "" {
@@ -51,7 +46,7 @@ func (p *Plugin) maySteer(ctx context.Context, scope access.Scope, old, updated 
 	}
 	var apps []*repo.App
 	var cohortsOfAll cohort.Set
-	if r.Spec.Apps != nil {
+	if r.Name != r.Spec.Release {
 		for _, name := range releases {
 			fleet, err := p.Catalog.Fleet(ctx, name)
 			if err != nil {
@@ -75,7 +70,7 @@ func (p *Plugin) maySteer(ctx context.Context, scope access.Scope, old, updated 
 			return
 		}
 		cohorts := cohortsOfAll.Of(s.Site, s.Labels)
-		outside = r.Spec.Apps == nil || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return slices.Contains(r.Spec.Apps, a.App) }) ||
+		outside = r.Name == r.Spec.Release || r.Spec.Apps == nil || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return slices.Contains(r.Spec.Apps, a.App) }) ||
 			slices.ContainsFunc(apps, func(a *repo.App) bool { return a.Wants(s.Labels, cohorts) })
 	})
 	if err == nil && outside {

@@ -16,19 +16,16 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/fleet/rollout"
 )
 
 const (
 	// annotationPlatformStop names the user outside the team who has held or undone a team's rollout, or byHalt.
 	annotationPlatformStop = "fleet.atoll.dev/platform-stop"
 	byHalt                 = "system:halt"
-	// annotationParentStop is set by package region while the parent hub has stopped a rollout.
-	annotationParentStop = "fleet.atoll.dev/parent-stop"
 )
 
 // platformStop returns the value for annotationPlatformStop. A halt needs the annotation to outlast the state Halted,
-// which an undo or anybody's push ends.
+// which an undo or a newer change ends.
 func platformStop(o *unstructured.Unstructured) string {
 	by := o.GetAnnotations()[annotationPlatformStop]
 	if state, _, _ := unstructured.NestedString(o.Object, "status", "state"); by == "" && state == api.RolloutHalted {
@@ -54,13 +51,17 @@ func markPlatformStop(o *unstructured.Unstructured, by string) {
 
 // inheritPlatformStop keeps a team from lifting a halt or the platform's hold by a push that repeats the held content.
 func (p *Plugin) inheritPlatformStop(ctx context.Context, o *unstructured.Unstructured) error {
-	from := o.GetAnnotations()[history.AnnotationInheritsStop]
+	from := o.GetAnnotations()[history.AnnotationRepeats]
 	if from == "" || o.GetLabels()[api.LabelTeam] == "" {
 		return nil
 	}
 	earlier, err := p.Rollouts.Objects.Resource(objects.Rollouts).Get(ctx, from, metav1.GetOptions{})
 	if err == nil {
-		markPlatformStop(o, platformStop(earlier))
+		by := platformStop(earlier)
+		if by == "" && earlier.GetAnnotations()[history.AnnotationSteeredBy] == "" { // no user has stopped the content
+			by = byHalt
+		}
+		markPlatformStop(o, by)
 	} else if !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read rollout %s: %w", from, err)
 	}
@@ -76,7 +77,7 @@ func MayTeamSteer(scope access.Scope, r *api.Rollout, next api.RolloutSpec) erro
 		return errors.New("steering it takes the role operator in its team")
 	case stop != "" && stop != byHalt:
 		return fmt.Errorf("%s of the platform team has stopped it: ask the platform team to resume it, or push a fix", stop)
-	case r.Annotations[annotationParentStop] != "":
+	case r.Annotations[history.AnnotationParentStop] != "":
 		return errors.New("the parent hub has stopped it: ask the platform team")
 	case (stop == byHalt || r.Status.State == api.RolloutHalted) && !next.Hold && next.Undo == "":
 		return errors.New("only the platform team resumes a halted rollout: push a fix, or undo it")
@@ -114,8 +115,6 @@ func (p *Plugin) mayTeamSteer(ctx context.Context, scope access.Scope, old, upda
 	switch {
 	case err != nil:
 		return err
-	case len(all) > 0 && all[0].Spec.Release > r.Spec.Release: // the team may not see the newer rollouts
-		return fmt.Errorf("release %s has taken over, so no site would follow: steer your rollout of that release, or push a revert", all[0].Spec.Release)
 	case next.Spec.Undo == "" || next.Spec.Undo == r.Spec.Undo:
 		return nil
 	}
@@ -141,15 +140,13 @@ func (p *Plugin) mayUndoTo(ctx context.Context, all []*history.Rollout, r *api.R
 	if err != nil {
 		return err
 	}
-	for _, app := range r.Spec.Apps {
+	h := history.New(all, "")
+	for _, app := range r.OwnApps() {
 		i := slices.IndexFunc(release.Spec.Apps, func(a api.ReleaseApp) bool { return a.Name == app })
 		if i >= 0 && release.Spec.Apps[i].Team != team {
 			return fmt.Errorf("app %s was not the team's in %s: ask the platform team, or push a revert", app, to)
 		}
-		approved := slices.ContainsFunc(all, func(e *history.Rollout) bool {
-			return e.Spec.Release == to && e.Covers(app) && e.Status.State == rollout.Done && !e.Policy.Stopped()
-		})
-		if !approved && to != r.Status.DefaultUndo() {
+		if !h.IsApproved(to, app) && to != r.Status.DefaultUndo() {
 			return refusal
 		}
 	}

@@ -57,6 +57,9 @@ type Catalog struct {
 	cfg    Config
 	parsed parsedFleets
 
+	inputsMu sync.Mutex
+	inputs   map[string]inputRecord // nil until they are read
+
 	mu       sync.Mutex
 	entries  []Entry        // oldest first
 	position map[string]int // in entries, by name

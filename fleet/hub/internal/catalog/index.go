@@ -25,6 +25,8 @@ const (
 	kindOrigins sites.Kind = "release-origins" // an originsRow
 
 	indexFormat versioned.Format = 1
+	// fencedFormat has the same fields. See RefuseOlderHubs.
+	fencedFormat versioned.Format = 2
 
 	// afterAllNames sorts after the name of every release, whatever the database's collation.
 	afterAllNames = "s"
@@ -110,7 +112,7 @@ func (x Index) origins(ctx context.Context, release string) (row originsRow, err
 }
 
 func decodeRow(body []byte, into any) error {
-	if err := indexFormat.Check("the index of releases", body); err != nil {
+	if err := fencedFormat.Check("the index of releases", body); err != nil {
 		return err
 	}
 	return json.Unmarshal(body, into)

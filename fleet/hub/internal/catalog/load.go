@@ -22,6 +22,7 @@ var recordKinds = []sites.Kind{kindBundles, kindCohorts, pins.KindImages}
 // Load reads the stored index, and adds the releases that an older hub or a crash has left out. It reads all Release
 // objects only if their number then differs from the index's, as after a user has deleted one.
 func (c *Catalog) Load(ctx context.Context) error {
+	c.setSiteInputs(nil) // another replica may have led
 	entries, err := c.Index().entries(ctx)
 	if err != nil {
 		return err

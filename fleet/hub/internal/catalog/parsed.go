@@ -26,6 +26,14 @@ type parsedFleet struct {
 	expiry *time.Timer
 }
 
+// SharedFleet is Fleet for callers on the leader that do not change the result.
+func (c *Catalog) SharedFleet(ctx context.Context, release string) (*repo.Fleet, error) {
+	if !c.Has(release) {
+		return c.Fleet(ctx, release)
+	}
+	return c.sharedFleetAt(ctx, c.Get(release))
+}
+
 // sharedFleetAt is fleetAt for callers that do not change the result.
 func (c *Catalog) sharedFleetAt(ctx context.Context, e Entry) (*repo.Fleet, error) {
 	tree, err := c.treeAt(ctx, e)

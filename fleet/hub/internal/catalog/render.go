@@ -68,6 +68,10 @@ func (c *Catalog) renderFor(ctx context.Context, e Entry, targets []render.Site,
 	if only != nil { // the renderer adds every site that the repository declares
 		some.Sites = slices.DeleteFunc(slices.Clone(fleet.Sites), func(s *repo.Site) bool { return !only[s.Name] })
 	}
+	some.Sites, targets, err = c.withInputs(ctx, e, &some, targets)
+	if err != nil {
+		return nil, nil, err
+	}
 	result, findings := renderer.Render(ctx, &some, targets, index)
 	if err := findings.Err(); err != nil {
 		return nil, nil, fmt.Errorf("render %s for sites as they are now: %w", e.Name, err)

@@ -107,8 +107,10 @@ func (tx *Tx) Assign(ctx context.Context, assignments map[string]history.Assignm
 		return nil
 	}
 	sitesOf := map[string]map[string]bool{} // by release
+	needs := make(map[string][]string, len(assignments))
 	for site, a := range assignments {
-		for _, release := range a.Releases() {
+		needs[site] = tx.toRender(site, a)
+		for _, release := range needs[site] {
 			if sitesOf[release] == nil {
 				if !tx.catalog.Has(release) {
 					continue
@@ -128,16 +130,18 @@ func (tx *Tx) Assign(ctx context.Context, assignments map[string]history.Assignm
 	for _, site := range slices.Sorted(maps.Keys(assignments)) {
 		a := assignments[site]
 		base := tx.catalog.Get(a.Release)
-		failed := slices.ContainsFunc(a.Releases(), func(release string) bool { return sitesOf[release] != nil && rendered[release] == nil })
+		failed := slices.ContainsFunc(needs[site], func(release string) bool { return sitesOf[release] != nil && rendered[release] == nil })
 		if failed || base.Name != a.Release { // the site keeps what it has
 			continue
 		}
-		apps, complete, err := tx.appsFor(ctx, site, a, rendered)
+		apps, complete, err := tx.appsFor(ctx, site, a, needs[site], rendered)
 		if err != nil {
 			return err
 		}
 		if complete {
-			rows = append(rows, sites.Assignment{Site: site, Release: a.Release, Commit: base.Commit, Apart: a.Overrides, Apps: apps, Given: a.Given, Terms: a.Terms})
+			rows = append(rows, sites.Assignment{
+				Site: site, Release: a.Release, Commit: base.Commit, Apart: a.Overrides, Apps: apps, Given: a.Given, Terms: a.Terms, Changes: a.Changes,
+			})
 		}
 	}
 	if err := tx.withholdOutside(ctx, rows); err != nil {
@@ -190,8 +194,16 @@ func (tx *Tx) render(ctx context.Context, release string, names map[string]bool)
 
 // appsFor assembles a site's desired apps. An app that cannot be rendered at the moment keeps its current entry if that
 // is of the same release. Otherwise complete is false: the site would seem to have a release that it lacks.
-func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, rendered map[string]renderedSites) (apps []wire.App, complete bool, err error) {
-	for release, bySite := range rendered {
+func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, releases []string, rendered map[string]renderedSites) (apps []wire.App, complete bool, err error) {
+	apps, err = tx.keptApps(ctx, site, a, releases)
+	if errors.Is(err, sites.ErrNotFound) { // deleted or reset since the decision
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	for _, release := range releases {
+		bySite := rendered[release]
 		apps = slices.Grow(apps, len(bySite[site].apps))
 		for i, app := range bySite[site].apps {
 			switch {

@@ -5,64 +5,124 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// siteDiff is what a release means for one site. Each list holds apps.
+// siteDiff is what a release means for one site.
 type siteDiff struct {
 	rollout.Candidate
-	changed []string // the site gets a different bundle or different values
-	untried []string // the site's variant or group values are ones that no site is trying
-	failed  []string // the site has already failed with exactly this content
-	trying  []string // the site has them from a rollout that is still in progress
-	ahead   bool
+	apps []appDiff
 }
 
-// diffSites compares each eligible site's assignment with the new release.
-func (b *builder) diffSites() error {
-	return b.State.EachSite(func(s *sites.Seat) {
-		apps, rendered := b.Rendered.Sites[s.Site]
-		if !rendered || !history.Eligible(s) {
-			return
-		}
-		if declared := b.Fleet.Site(s.Site); declared != nil {
-			s.Labels = declared.Labels // while a push is being checked, the row still has the old labels
-		}
-		changed, failed := changedApps(s, apps), failedApps(s, apps)
-		tries, trying := b.open.observe(s, changed)
-		// The site judges these apps anew, now or when they are resumed, so it belongs to their waves and its result counts.
-		for _, app := range history.Retried(s, func(app string) bool { return slices.Contains(changed, app) }) {
-			failed = slices.DeleteFunc(failed, func(other string) bool { return other == app })
-			if !slices.Contains(changed, app) {
-				changed = append(changed, app)
+// appDiff is one changed app at one site.
+type appDiff struct {
+	name    string
+	changes bool // the site gets a different bundle or different values
+	failed  bool // the site has already failed with exactly this content
+	awaited bool // the site is in the waves of the app's unfinished owner
+	trying  bool // and has unapproved content
+	exposed bool // the site runs unapproved content, or did until an undo
+	untried bool // the site is to get something else than the unfinished owner has for it
+}
+
+// diffSites compares each eligible site's assignment with the changed apps.
+func (b *builder) diffSites(plan *Plan) error {
+	if len(b.changed) == 0 {
+		return nil
+	}
+	apps, unfinished := slices.Sorted(maps.Keys(b.changed)), map[string]*history.Rollout{}
+	for _, app := range apps {
+		if owner := b.History.Owner(app); owner != nil && !owner.Approves() {
+			unfinished[app] = owner
+			err := b.loadMembers(owner)
+			if err != nil {
+				return err
 			}
 		}
-		changed = b.withUnreleased(s, changed)
-		if len(changed)+len(failed)+len(trying) == 0 {
+	}
+	b.changedAt, b.kept, b.reverts = map[string][]string{}, map[string]bool{}, map[string]bool{}
+	return b.State.EachSite(func(s *sites.Seat) {
+		rendered, ok := b.Rendered.Sites[s.Site]
+		if !ok || !history.Eligible(s) {
 			return
 		}
-		b.diffs = append(b.diffs, siteDiff{
-			Candidate: rollout.Candidate{
-				Name: s.Site, Labels: s.Labels, Cohorts: b.Cohorts.Of(s.Site, s.Labels), Away: s.Phase != api.PhaseConnected, Tries: tries,
-				Postponed: len(changed) > 0 && b.postponed(s),
-			},
-			changed: changed, untried: b.open.untried(s, apps, b.Fleet), failed: failed, trying: trying, ahead: history.Ahead(s),
-		})
+		site := siteDiff{Candidate: b.candidate(s)}
+		site.apps = b.diffApps(s, rendered, apps, unfinished)
+		if len(site.apps) > 0 {
+			site.Postponed = slices.ContainsFunc(site.apps, func(a appDiff) bool { return a.changes }) && b.postponed(s)
+			b.diffs = append(b.diffs, site)
+		}
+		switch {
+		case history.Ahead(s) && site.Away:
+			plan.MaybeAhead++
+		case history.Ahead(s):
+			plan.Ahead++
+		}
 	})
 }
 
-// changedApps lists the apps that are added, changed or removed at a site. For a site that is ahead of the hub, that is
-// all of them.
-func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
+func (b *builder) diffApps(s *sites.Seat, rendered []render.AppAt, apps []string, unfinished map[string]*history.Rollout) (diffs []appDiff) {
+	changed, failed := changedApps(s, rendered, b.changed), failedApps(s, rendered)
+	// The site judges these apps anew, so it belongs to their waves and its result counts.
+	retried := history.Retried(s, func(app string) bool { return slices.Contains(changed, app) })
+	for _, app := range apps {
+		d := appDiff{name: app, failed: slices.Contains(failed, app) && !slices.Contains(retried, app)}
+		d.changes = slices.Contains(changed, app) || slices.Contains(retried, app) || b.History.Unreleased(s, app)
+		has := s.Unfit[app] == "" && slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == app })
+		if slices.Contains(changed, app) {
+			b.changedAt[app] = append(b.changedAt[app], s.Site)
+		} else if has {
+			b.kept[app] = true
+		}
+		if owner := unfinished[app]; owner != nil {
+			_, d.awaited = owner.Wave[s.Site]
+			d.trying = d.awaited && has && b.History.Unapproved(s.ReleaseOf(app), app)
+			// A site that has only staged the content is not exposed to it.
+			d.exposed = (d.trying || !owner.GivenAt(s).IsZero()) && !owner.KeptBack(s)
+			d.untried = d.changes && b.untried(s, rendered, app)
+			if soFar, seen := b.reverts[app]; d.awaited && !owner.AppAssignedIn(history.AssignmentOf(s), app) {
+				b.reverts[app] = (soFar || !seen) && !d.changes
+			}
+		}
+		if d.changes || d.failed || d.awaited {
+			diffs = append(diffs, d)
+		}
+	}
+	return diffs
+}
+
+// untried reports whether a site is to get another variant or other values of an app than in the previous release.
+func (b *builder) untried(s *sites.Seat, rendered []render.AppAt, app string) bool {
+	before := b.before.Apps[app]
+	known := false
+	if i := slices.IndexFunc(rendered, func(a render.AppAt) bool { return a.App == app }); i >= 0 {
+		for _, bundle := range before.Bundles {
+			known = known || bundle == rendered[i].Digest
+		}
+	}
+	if !known || slices.Contains(b.edited[s.Site], app) {
+		return true
+	}
+	if before.Placement == b.after.Apps[app].Placement {
+		return false
+	}
+	was, is := appOf(b.previousFleet(), app), appOf(b.Fleet, app)
+	return was == nil || !maps.EqualFunc(b.previousFleet().ValuesFor(was, s.Labels, nil), b.Fleet.ValuesFor(is, s.Labels, nil),
+		func(x, y repo.Given) bool { return x.Value == y.Value })
+}
+
+// changedApps lists those of some apps that are added, changed or removed at a site. For a site that is ahead of the
+// hub, that is all of them.
+func changedApps(s *sites.Seat, rendered []render.AppAt, among map[string]bool) []string {
 	hasValues, ahead := s.ValuesMatcher(), history.Ahead(s)
 	differs := func(a render.AppAt, had wire.Digest) bool {
 		keeps := a.Unfit != "" || a.Digest == "" // the site keeps what it has
-		return !keeps && (ahead || had != a.Digest || !hasValues(a.App, a.Variables))
+		return among[a.App] && !keeps && (ahead || had != a.Digest || !hasValues(a.App, a.Variables))
 	}
 	var changed []string
 	if !ahead && slices.EqualFunc(s.Apps, rendered, func(had sites.ToldApp, a render.AppAt) bool { return had.App == a.App }) {
@@ -88,7 +148,7 @@ func changedApps(s *sites.Seat, rendered []render.AppAt) []string {
 		}
 		delete(assigned, a.App)
 	}
-	return slices.AppendSeq(changed, maps.Keys(assigned))
+	return slices.DeleteFunc(slices.AppendSeq(changed, maps.Keys(assigned)), func(app string) bool { return !among[app] })
 }
 
 // failedApps lists the apps that have failed at a site with the very bundle and values that it is to get. The site will

@@ -13,6 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
+var both = map[string]bool{"menu": true, "pos": true}
+
 // A site does not try again what it has rolled back, unless the bundle or the values change.
 func TestFailedApps(t *testing.T) {
 	site := &sites.Seat{
@@ -23,7 +25,7 @@ func TestFailedApps(t *testing.T) {
 		},
 	}
 	next := []render.AppAt{{App: "menu", Digest: "m2"}, {App: "pos", Digest: "p2"}}
-	if changed, failed := changedApps(site, next), failedApps(site, next); !slices.Equal(changed, []string{"menu"}) || !slices.Equal(failed, []string{"pos"}) {
+	if changed, failed := changedApps(site, next, both), failedApps(site, next); !slices.Equal(changed, []string{"menu"}) || !slices.Equal(failed, []string{"pos"}) {
 		t.Errorf("changed: %v; failed before: %v", changed, failed)
 	}
 	for _, fix := range []render.AppAt{{App: "pos", Digest: "p3"}, {App: "pos", Digest: "p2", Variables: map[string]any{"lanes": int64(6)}}} {
@@ -33,37 +35,11 @@ func TestFailedApps(t *testing.T) {
 	}
 }
 
-// A push that only changes the waves restarts the rollout, so a canary that has been silent since is not forgotten.
-func TestRestarts(t *testing.T) {
-	one, two := rolloutOf(nil), rolloutOf(nil)
-	open := &inProgress{
-		sameContent: map[string]*history.Rollout{"pos": one, "till": one, "menu": two, "values": one},
-		assigned:    map[string]bool{"pos": true, "values": true}, kept: map[string]bool{"pos": true},
-	}
-	for _, row := range []struct {
-		changed []string
-		want    *history.Rollout
-	}{
-		{[]string{"pos", "till"}, one}, {[]string{"pos", "new"}, nil}, {[]string{"pos", "menu"}, nil}, {[]string{"pos", "values"}, nil}, {nil, nil},
-	} {
-		d := newDraft(repo.Strategy{}, Fresh, nil)
-		for _, app := range row.changed {
-			d.changed[app] = true
-		}
-		if got := open.restarts(d); got != row.want {
-			t.Errorf("%v: %v", row.changed, got)
-		}
-		if d.Inherits, d.From = Stopped, one; open.restarts(d) != nil {
-			t.Errorf("%v: a stopped draft restarts", row.changed)
-		}
-	}
-}
-
 // With a misspelt cohort no site would try the release, and the plan says so.
 func TestPlanWarnsOfAnEmptyWave(t *testing.T) {
 	s := repo.Strategy{Waves: []repo.Wave{{Name: "lab", Cohort: "lba", Approval: true}, {Name: "canary", Count: 1}, {Name: "last", Cohort: "lsat", Approval: true}}}
 	var out strings.Builder
-	printWaves(&out, []*Draft{{Strategy: s, members: []string{"a"}, wave: map[string]int{"a": 1}, changed: map[string]bool{"pos": true}}})
+	printWaves(&out, []*Draft{{Strategy: s, members: []string{"a"}, wave: map[string]int{"a": 1}, Apps: []string{"pos"}}})
 	for _, want := range []string{
 		"warning: wave lab takes no site, and waits for your approval: none of lba gets anything new of pos\n",
 		"warning: wave last takes no site: none of lsat gets anything new of pos\n",
@@ -83,7 +59,7 @@ func TestAReleaseAfterARestore(t *testing.T) {
 	}
 	for accepted, want := range map[int64][]string{5: nil, 6: {"pos", "menu"}} {
 		s.Accepted = accepted
-		if other := changedApps(s, []render.AppAt{{App: "pos", Digest: d("1")}}); !slices.Equal(other, want) {
+		if other := changedApps(s, []render.AppAt{{App: "pos", Digest: d("1")}}, both); !slices.Equal(other, want) {
 			t.Errorf("it has %d: %v is new for it, not %v", accepted, other, want)
 		}
 	}

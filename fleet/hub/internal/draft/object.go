@@ -1,9 +1,7 @@
 package draft
 
 import (
-	"maps"
 	"slices"
-	"strings"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,60 +13,58 @@ import (
 
 // Object returns the Rollout object of the draft.
 func (d *Draft) Object(release string) *api.Rollout {
-	s := d.Strategy
 	out := &api.Rollout{
-		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Rollout"},
-		ObjectMeta: metav1.ObjectMeta{Name: release, Labels: map[string]string{history.LabelRelease: release}},
-		Spec: api.RolloutSpec{
-			Release: release, Apps: d.Apps, AtOnce: s.AtOnce, Waves: wavesOf(s), IgnoreVerdict: s.IgnoreVerdict,
-			Halt: api.HaltRule{FailedPercent: s.Halt.FailedPercent, Failures: s.Halt.Failures, MinSites: s.Halt.MinSites},
+		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Rollout"},
+		ObjectMeta: metav1.ObjectMeta{
+			Name: d.name(release), Labels: map[string]string{history.LabelRelease: release},
+			Annotations: map[string]string{history.AnnotationChange: d.change.Encode()},
 		},
+		Spec: SpecOf(d.Strategy),
 	}
-	if d.Apps != nil {
-		out.Name += "-" + d.Apps[0]
+	out.Spec.Release, out.Spec.Apps = release, d.Apps
+	if len(d.Apps) == 0 {
+		out.Labels = map[string]string{history.LabelEmptyRelease: release}
 	}
-	if s.Deadline > 0 {
-		out.Spec.ProgressDeadline = &metav1.Duration{Duration: s.Deadline}
-	}
-	switch d.Inherits {
-	case Continued:
-		out.Spec.Promote, out.Spec.Override = d.From.Spec.Promote, d.From.Spec.Override
-	case Stopped:
-		out.Annotations = map[string]string{history.AnnotationInheritsStop: d.From.Name}
-		out.Spec.Reason = whyStopped(d.From)
-		if d.From.Policy.Undo {
-			out.Spec.Undo = d.From.Spec.Undo
-		} else {
-			out.Spec.Hold = true
+	if d.Repeats != nil {
+		out.Annotations[history.AnnotationRepeats], out.Spec.Reason = d.Repeats.Name, whyStopped(d.Repeats, d.stop)
+		if d.stop == history.Undone {
+			out.Spec.Undo, _ = d.change.Targets()
 		}
+		out.Spec.Hold = out.Spec.Undo == ""
 	}
 	if team := d.Team(); team != "" {
 		out.Labels[api.LabelTeam] = team
 	}
-	if len(d.teamApps) > 0 {
-		metav1.SetMetaDataAnnotation(&out.ObjectMeta, history.AnnotationTeamApps, strings.Join(d.teamApps, ","))
-	}
 	return out
+}
+
+func (d *Draft) name(release string) string {
+	if d.main {
+		return release
+	}
+	return release + "-" + d.Apps[0]
+}
+
+// SpecOf returns the fields of a rollout's spec that a strategy decides.
+func SpecOf(s repo.Strategy) api.RolloutSpec {
+	spec := api.RolloutSpec{
+		AtOnce: s.AtOnce, Waves: wavesOf(s), IgnoreVerdict: s.IgnoreVerdict,
+		Halt: api.HaltRule{FailedPercent: s.Halt.FailedPercent, Failures: s.Halt.Failures, MinSites: s.Halt.MinSites},
+	}
+	if s.Deadline > 0 {
+		spec.ProgressDeadline = &metav1.Duration{Duration: s.Deadline}
+	}
+	return spec
 }
 
 // Membership returns the row that lists the draft's sites.
 func (d *Draft) Membership() history.Membership {
 	m := history.Membership{
-		Members: d.members, Waves: make([]int, len(d.Strategy.AllWaves())), Changed: slices.Sorted(maps.Keys(d.changed)),
+		Members: d.members, Waves: make([]int, len(d.Strategy.AllWaves())), Changed: slices.Concat(d.Apps, d.assessed),
 		Failed: d.knownFailures,
 	}
 	for _, wave := range d.wave {
 		m.Waves[min(wave, len(m.Waves)-1)]++
-	}
-	if d.Inherits == Continued || d.Inherits == Restarted {
-		m.From = append([]string{d.From.Name}, d.From.Predecessors...)
-	}
-	if d.Inherits == Continued {
-		s := d.From.APIStatus()
-		for i := range s.Waves { // the new rollout counts its sites itself
-			s.Waves[i].SiteCounts = api.SiteCounts{}
-		}
-		m.Begin = &api.RolloutStatus{Wave: s.Wave, Waves: s.Waves, Forgiven: s.Forgiven}
 	}
 	return m
 }

@@ -15,7 +15,7 @@ import (
 // maxNamedApps is how many of a rollout's apps the plan lists by name.
 const maxNamedApps = 4
 
-// Print writes the plan as `git push` shows it: warnings, inherited rollouts, then the waves of the others.
+// Print writes the plan as `git push` shows it: warnings, earlier rollouts, then the waves of the new ones.
 func (p *Plan) Print(out io.Writer) {
 	if p.Ahead > 0 {
 		fmt.Fprintf(out, "\nwarning: %s %s what was released after the backup that this hub was restored from. This release takes its place: push that again first, if it was good\n",
@@ -25,27 +25,19 @@ func (p *Plan) Print(out io.Writer) {
 		fmt.Fprintf(out, "\nwarning: %s cannot be reached, and may have what was released after the backup that this hub was restored from. They get this release in its waves; to see first what they have, wait until they are back\n",
 			prose.Count(p.MaybeAhead, "site"))
 	}
-	for _, d := range p.Drafts {
-		if d.Inherits != Stopped {
-			continue
-		}
-		for _, app := range d.Apps {
-			fmt.Fprintf(out, "\n%s stays at %s: %s\n", app, cmp.Or(d.From.Spec.Undo, d.From.Previous, "what sites have"), whyStopped(d.From))
-		}
-		if len(d.Apps) > 0 {
-			fmt.Fprintf(out, "to roll out %s unchanged, run `atoll fleet rollout resume RELEASE-%s`, where RELEASE is this release\n",
-				prose.List(d.Apps), d.Apps[0])
-		}
+	p.printNotes(out)
+	if p.Site != "" {
+		fmt.Fprintf(out, "\nonly site %s changes, so the edit applies at once, without waves\n", p.Site)
+	} else if p.editedSites > 1 {
+		fmt.Fprintf(out, "\nthe site files change what %s run; that goes in the waves of the apps concerned\n", prose.Count(p.editedSites, "site"))
 	}
 	var starting []*Draft
 	for _, d := range p.Drafts {
-		switch {
-		case d.Inherits == Continued:
-			fmt.Fprintf(out, "\n%s goes on as in %s: %s\n", d.changedApps(), d.From.Name, cmp.Or(d.From.Status.Message, "it has just begun"))
-			if more := len(d.members) - len(d.From.Members); more > 0 {
-				fmt.Fprintf(out, "it is now for %s, which %s it in the last wave\n", prose.Count(more, "more site"), prose.Pick(more, "gets", "get"))
+		if d.Repeats != nil {
+			for _, app := range d.Apps {
+				fmt.Fprintf(out, "\n%s stays at %s: %s\n", app, cmp.Or(d.change.Apps[app].Approved, "what sites have"), whyStopped(d.Repeats, d.stop))
 			}
-		case d.Inherits != Stopped && len(d.members) > 0:
+		} else if len(d.Apps) > 0 && len(d.members) > 0 {
 			starting = append(starting, d)
 		}
 	}
@@ -55,7 +47,21 @@ func (p *Plan) Print(out io.Writer) {
 	}
 }
 
-func (d *Draft) changedApps() string { return strings.Join(slices.Sorted(maps.Keys(d.changed)), ", ") }
+// PrintNames lists the rollouts of the release by the names under which they are steered.
+func (p *Plan) PrintNames(out io.Writer, release string) {
+	for _, d := range p.Drafts {
+		state := ""
+		switch {
+		case len(d.Apps) == 0:
+			continue
+		case d.Repeats != nil:
+			state = "; stopped until `atoll fleet rollout resume " + d.name(release) + "`"
+		case d.Behind != nil:
+			state = "; queued behind " + d.Behind.Name
+		}
+		fmt.Fprintf(out, "Rollout %s: %s%s\n", d.name(release), prose.Some(d.Apps, maxNamedApps), state)
+	}
+}
 
 func printWaves(out io.Writer, drafts []*Draft) {
 	fmt.Fprintln(out)
@@ -63,9 +69,9 @@ func printWaves(out io.Writer, drafts []*Draft) {
 	fmt.Fprintln(tw, "WAVE\tSITES\tAT ONCE\tTHEN\tAPPS")
 	var warnings []string
 	for _, d := range drafts {
-		apps := d.changedApps()
-		if len(d.changed) > maxNamedApps {
-			apps = fmt.Sprintf("%d apps", len(d.changed))
+		apps := strings.Join(d.Apps, ", ")
+		if len(d.Apps) > maxNamedApps {
+			apps = fmt.Sprintf("%d apps", len(d.Apps))
 		}
 		sizes := map[int]int{}
 		for _, wave := range d.wave {

@@ -37,7 +37,7 @@ type checker struct {
 func (w *world) contentOf(r *history.Rollout) (content []string) {
 	for _, s := range w.shops[:2] { // one of each region
 		for i, at := range w.releases[r.Spec.Release].appsAt(s) {
-			before := w.releases[r.Previous]
+			before := w.releases[r.Change.Apps[at.App].Approved]
 			if r.Covers(at.App) && (before == nil || !reflect.DeepEqual(before.appsAt(s)[i], at)) {
 				content = append(content, fmt.Sprint(at.Digest, at.Variables))
 			}
@@ -61,8 +61,8 @@ func (w *world) stopped(r *history.Rollout, halted bool) {
 func (w *world) checkPlan(plan *draft.Plan) {
 	covered := map[string]bool{}
 	for i, d := range plan.Drafts {
-		if (d.Apps == nil) != (i == len(plan.Drafts)-1) {
-			w.fail("the catch-all is not the last draft, or not the only one")
+		if (d.Object("r").Name == "r") != (i == len(plan.Drafts)-1) {
+			w.fail("the main rollout is not the last draft, or not the only one")
 		}
 		for _, app := range d.Apps {
 			if covered[app] {
@@ -70,7 +70,9 @@ func (w *world) checkPlan(plan *draft.Plan) {
 			}
 			covered[app] = true
 		}
-		w.seen[fmt.Sprint("inheritance ", d.Inherits)]++
+		if d.Repeats != nil {
+			w.seen["repeated"]++
+		}
 	}
 }
 
@@ -113,7 +115,7 @@ func (w *world) stepsBack(s *shop, content string) bool {
 // takenBack reports whether a site has only staged pos, for a rollout that a newer one has replaced.
 func (w *world) takenBack(s *shop) bool {
 	_, gated := s.Terms.Gates["pos"]
-	return gated && s.ReleaseOf("pos") != history.ReleaseName(int64(len(w.releases)))
+	return gated && s.ReleaseOf("pos") < w.history().Owner("pos").Spec.Release
 }
 
 func (w *world) pos() wire.Digest { return bundle("pos", w.head.versions["pos"]) }
@@ -140,18 +142,25 @@ func (w *world) randomPush() {
 		w.head.versions["menu"]++
 		fallthrough
 	default:
-		if slices.ContainsFunc(w.history().Active, func(r *history.Rollout) bool { return r.Covers("pos") && r.Policy.Stopped() }) {
-			w.canaryBudget[w.pos()] += w.head.canaries + 1 // resuming starts at the first wave
-		}
 		w.push("nothing of pos")
 	}
 }
 
 func (w *world) promote(r *history.Rollout) {
 	if r.Covers("pos") {
-		w.approved[w.pos()] = true
+		w.approved[bundle("pos", w.releases[r.Spec.Release].versions["pos"])] = true
 	}
 	w.steer(r.Name, "ann", "promote", func(spec *api.RolloutSpec) { spec.Promote = r.Status.Wave + 1 })
+}
+
+func (w *world) resume(r *history.Rollout) {
+	for _, content := range w.contentOf(r) {
+		delete(w.stoppedContent, content)
+		delete(w.inForce.stopped, content) // a second stop counts only once the hub has passed that one on
+	}
+	w.steer(r.Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold, spec.Undo = false, "" })
+	w.seen["resume"]++
+	w.resumed[r.Name] = true
 }
 
 func (w *world) randomSteering() {
@@ -160,11 +169,7 @@ func (w *world) randomSteering() {
 	switch choice := w.rnd.IntN(7); {
 	case r.Status.State == "":
 	case r.Policy.Stopped() && choice < 2:
-		for _, content := range w.contentOf(r) {
-			delete(w.stoppedContent, content)
-		}
-		w.steer(r.Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold, spec.Undo = false, "" })
-		w.seen["resume"]++
+		w.resume(r)
 	case r.Policy.Stopped():
 	case choice == 0:
 		w.stopped(r, false)
@@ -239,7 +244,7 @@ func (w *world) converge() {
 				w.promote(r)
 			}
 			totals := w.object(r.Name).Status.Totals
-			settled = settled && r.Status.State == rollout.Done && totals.Healthy == len(w.shops)
+			settled = settled && r.Status.State == rollout.Done && (totals.Healthy == len(w.shops) || r.IsEmpty())
 		}
 		if !settled {
 			continue
@@ -282,7 +287,7 @@ func TestSimulation(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, seen) })
 	}
 	for _, what := range []string{
-		"inheritance 0", "inheritance 1", "inheritance 2", "inheritance 3", "undo", "resume", "queued", "withheld", "activation in a window",
+		"repeated", "restarted", "undo", "resume", "queued", "withheld", "activation in a window",
 		"activation while cut off", "activation of an older site", "rollback outside a window", "override outside a window",
 	} {
 		if seen[what] == 0 {

@@ -20,8 +20,10 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -38,12 +40,16 @@ type world struct {
 	head     commit
 	releases map[string]*released
 	objects  []*api.Rollout
-	rows     map[string][]byte
+	rows     map[string]*history.Rollout // with only their members
+	decoded  map[string]*history.Rollout // objects that have not changed since
 	windows  *schedule.Set
 	byName   map[string]*shop
 	// A large world keeps its observations between steps, as the controller does, and skips the costly checks.
-	large    bool
-	observed history.Sites
+	large     bool
+	observed  history.Sites
+	fixedDraw bool // waves draw the same sites whatever the release's number is
+	writes    int
+	resumed   map[string]bool // rollouts
 	checker
 }
 
@@ -54,17 +60,20 @@ type commit struct {
 	canaries      int
 	posAtOnce     int
 	fleetStrategy string
+	queue         bool // of pos
 }
 
 type released struct {
 	commit
-	fleet *repo.Fleet
+	fleet       *repo.Fleet
+	definitions *draft.Definitions
 }
 
 func newWorld(t *testing.T, seed uint64, now time.Time, seen map[string]int) *world {
 	return &world{
-		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string][]byte{},
+		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string]*history.Rollout{},
 		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2, posAtOnce: 3}, byName: map[string]*shop{},
+		resumed: map[string]bool{}, decoded: map[string]*history.Rollout{},
 		checker: checker{
 			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
 			born: map[string]int{}, overridden: map[string]bool{}, zones: map[string]*time.Location{}, inForce: &decisions{},
@@ -91,6 +100,7 @@ func (w *world) must(err error) {
 }
 
 func (w *world) logf(format string, args ...any) {
+	w.writes++
 	if len(w.log) > 1000 {
 		w.log = w.log[900:]
 	}
@@ -107,28 +117,55 @@ func bundle(app string, version int) wire.Digest {
 
 func broken(d wire.Digest) bool { return strings.HasSuffix(string(d), " broken") }
 
+// loadedFleets saves the seeds from parsing the same few repositories again and again.
+var loadedFleets = map[string]*repo.Fleet{}
+
 func (w *world) load(c commit) *repo.Fleet {
+	key := fmt.Sprint(len(c.versions), c.southValue, c.canaries, c.posAtOnce, c.queue, c.fleetStrategy)
+	if loadedFleets[key] != nil {
+		return loadedFleets[key]
+	}
 	const object = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\n"
 	files := fstest.MapFS{}
 	for name, text := range map[string]string{
 		"fleet.yaml": fmt.Sprintf("fleet: 1\n%sgroups: {south: {sites: region=south, variables: {pos.lanes: %d}}}\n", c.fleetStrategy, c.southValue),
 		"pos/app.yaml": fmt.Sprintf("variables: {lanes: {type: int, default: 0}}\nstrategy:\n  halt: {failures: 1}\n"+
-			"  waves: [{count: %d, approval: true}, {percent: 50, atOnce: %d, bake: 5m}]\n", c.canaries, c.posAtOnce),
+			"  waves: [{count: %d, approval: true}, {percent: 50, atOnce: %d, bake: 5m}]\n  overlap: %s\n",
+			c.canaries, c.posAtOnce, map[bool]string{true: "queue", false: "replace"}[c.queue]),
 		"pos/a.yaml": object, "menu/app.yaml": "{}\n", "menu/a.yaml": object,
 	} {
 		files[name] = &fstest.MapFile{Data: []byte(text)}
 	}
+	for app := range c.versions {
+		if app != "pos" {
+			files[app+"/app.yaml"], files[app+"/a.yaml"] = files["menu/app.yaml"], files["menu/a.yaml"]
+		}
+	}
 	fleet, findings := repo.Load(files)
 	w.must(findings.Err())
+	for _, app := range fleet.Apps {
+		if app.Name == "coupons" {
+			app.Team = &repo.Team{}
+			app.Team.Name = "loyalty"
+		}
+	}
+	loadedFleets[key] = fleet
 	return fleet
 }
 
-func (c commit) appsAt(s *shop) []render.AppAt {
-	pos := render.AppAt{App: "pos", Digest: bundle("pos", c.versions["pos"])}
-	if s.Labels["region"] == "south" {
-		pos.Variables = map[string]any{"lanes": c.southValue}
+func (c commit) appsAt(s *shop) (apps []render.AppAt) {
+	for _, app := range slices.Sorted(maps.Keys(c.versions)) {
+		apps = append(apps, c.appAt(s, app))
 	}
-	return []render.AppAt{{App: "menu", Digest: bundle("menu", c.versions["menu"])}, pos}
+	return apps
+}
+
+func (c commit) appAt(s *shop, app string) render.AppAt {
+	at := render.AppAt{App: app, Digest: bundle(app, c.versions[app])}
+	if app == "pos" && s.Labels["region"] == "south" {
+		at.Variables = map[string]any{"lanes": c.southValue}
+	}
+	return at
 }
 
 // EachSite implements draft.State.
@@ -141,11 +178,24 @@ func (w *world) EachSite(do func(*sites.Seat)) error {
 
 // LoadMembers implements draft.State.
 func (w *world) LoadMembers(r *history.Rollout) error {
-	var m history.Membership
-	err := json.Unmarshal(w.rows[r.Name], &m)
-	r.SetMembers(m)
-	return err
+	row := w.rows[r.Name]
+	r.Members, r.Wave, r.Changed, r.KnownFailures = row.Members, row.Wave, row.Changed, row.KnownFailures
+	return nil
 }
+
+func (w *world) storeMembers(name string, m history.Membership) {
+	w.rows[name] = &history.Rollout{}
+	w.rows[name].SetMembers(m)
+	w.logf("  %s has %v in waves of %v", name, m.Members[:min(len(m.Members), 20)], m.Waves)
+}
+
+// Definitions implements draft.State.
+func (w *world) Definitions(release string) (*draft.Definitions, error) {
+	return cmp.Or(w.releases[release], &released{}).definitions, nil
+}
+
+// Cohorts implements draft.State.
+func (w *world) Cohorts(string) (cohort.Set, error) { return nil, nil }
 
 // Bundles implements draft.State.
 func (w *world) Bundles(release string) (history.Bundles, error) {
@@ -178,7 +228,10 @@ func (w *world) Render(release string, _ map[string]bool) (*render.Result, error
 
 func (w *world) rollouts() (all []*history.Rollout) {
 	for _, o := range w.objects {
-		all = append(all, history.FromObject(o, func(release string) bool { return w.releases[release] != nil }))
+		if w.decoded[o.Name] == nil {
+			w.decoded[o.Name] = history.FromObject(o, func(release string) bool { return w.releases[release] != nil })
+		}
+		all = append(all, new(*w.decoded[o.Name]))
 	}
 	return history.Arrange(all)
 }
@@ -193,6 +246,7 @@ func (w *world) history() *history.History {
 }
 
 func (w *world) object(name string) *api.Rollout {
+	delete(w.decoded, name) // the caller may change the object
 	return w.objects[slices.IndexFunc(w.objects, func(o *api.Rollout) bool { return o.Name == name })]
 }
 
@@ -210,20 +264,34 @@ func (w *world) steer(name, user, reason string, change func(*api.RolloutSpec)) 
 // push releases the head commit.
 func (w *world) push(what string) {
 	name := history.ReleaseName(int64(len(w.releases) + 1))
-	rel := &released{w.head, w.load(w.head)}
+	rel := &released{commit: w.head, fleet: w.load(w.head)}
 	rel.versions = maps.Clone(rel.versions)
 	w.releases[name] = rel
 	rendered, _ := w.Render(name, nil)
-	plan, err := draft.Build(draft.Input{Seed: name, Fleet: rel.fleet, Rendered: rendered, Past: w.rollouts(), State: w, Windows: w.windows, Now: w.now})
+	seed := name
+	if w.fixedDraw {
+		seed = string(w.pos())
+	}
+	plan, err := draft.Build(draft.Input{Seed: seed, Fleet: rel.fleet, Rendered: rendered, History: w.history(), State: w, Windows: w.windows, Now: w.now})
 	w.must(err)
 	w.logf("push %s: %s, %v", name, what, rel.versions)
 	for _, d := range plan.Drafts {
 		o := d.Object(name)
-		o.Generation = 1
+		o.Generation, o.CreationTimestamp = 1, metav1.NewTime(w.now)
 		w.objects = append(w.objects, o)
-		w.rows[o.Name], err = json.Marshal(d.Membership())
-		w.must(err)
-		w.logf("  %s inherits %d: %.400s", o.Name, d.Inherits, w.rows[o.Name])
+		w.storeMembers(o.Name, d.Membership())
+	}
+	rel.definitions = plan.Definitions
+	for _, a := range plan.Amendments {
+		if a.Members == nil {
+			continue // only the waves are ever edited
+		}
+		o, change := w.object(a.Rollout.Name), *a.Rollout.Change
+		o.Spec.Waves, o.Spec.Promote, change.Restarted = a.Spec.Waves, 0, name
+		o.Annotations[history.AnnotationChange] = change.Encode()
+		o.Generation++
+		w.storeMembers(o.Name, *a.Members)
+		w.seen["restarted"]++
 	}
 	w.observed = nil
 	for _, s := range w.shops[:2] {
@@ -242,29 +310,49 @@ func (w *world) reconcile(crash bool) {
 	for _, r := range h.Supersede(w.now) {
 		w.object(r.Name).Status = r.APIStatus()
 	}
+	if len(w.releases) > history.KeepReleases {
+		for _, r := range h.Expired() {
+			w.objects = slices.DeleteFunc(w.objects, func(o *api.Rollout) bool { return o.Name == r.Name })
+			w.seen["expired"]++
+		}
+	}
 	observed, byName := w.observe(h), w.byName
 	for i, r := range h.Active {
 		step := observed.Decide(h, i, w.now)
-		if !w.large && !reflect.DeepEqual(step, observed.Decide(h, i, w.now)) {
+		if !w.large && !w.fixedDraw && !reflect.DeepEqual(step, observed.Decide(h, i, w.now)) {
 			w.fail("the same state gives another decision than %+v", step)
 		}
 		if step.Status.Totals.Failed > 0 { // simulated sites roll back, so this can only be a deadline
 			w.fail("%s counts a site as failed: %+v", r.Name, step.Status)
 		}
+		if step.Start != nil {
+			w.object(r.Name).Annotations[history.AnnotationChange] = step.Start.Encode()
+			w.logf("%s starts", r.Name)
+			w.seen["started"]++
+			return
+		}
+		if step.Lift {
+			w.steer(r.Name, "", "replaced", func(spec *api.RolloutSpec) { spec.Hold = false })
+			w.seen["lifted"]++
+			continue
+		}
 		if step.Hold {
 			w.steer(r.Name, "", step.Status.Message, func(spec *api.RolloutSpec) { spec.Hold = true })
-			r.Spec.Hold, r.Policy.Hold = true, true
+			r.Spec.Hold, r.Policy.Hold, r.SteeredBy = true, true, ""
 			w.stopped(r, true)
 			w.seen["halt"]++
 		}
 		if crashes() {
 			return
 		}
-		if step.Status.Message != r.Status.Message {
+		if step.Status.Message != r.Status.Message && (r.Status.State != rollout.Held || step.Status.State != rollout.Held) {
 			w.logf("%s %s: %s", r.Name, step.Status.State, step.Status.Message)
 		}
-		r.Status = step.Status
-		w.object(r.Name).Status = r.APIStatus()
+		was := r.Status
+		r.Record(step)
+		if was.Message != r.Status.Message || was.Totals != r.Status.Totals || !r.Status.State.Final() {
+			w.object(r.Name).Status = r.APIStatus()
+		}
 		for _, name := range step.Revert {
 			a, ok, err := h.Revert(&byName[name].Seat, r, w.Bundles)
 			if w.must(err); ok {
@@ -281,8 +369,12 @@ func (w *world) reconcile(crash bool) {
 			}
 			a, ok, err := advance(&byName[name].Seat, r, h.Approved(), w.Bundles, w.now)
 			if w.must(err); ok {
+				before := byName[name].values
 				w.assign(byName[name], a, r.Name)
 				for app, content := range byName[name].values {
+					if w.fixedDraw && len(before) > 0 && content != before[app] && !r.Covers(app) {
+						w.fail("%s gets %s from %s, which does not own the app", name, content, r.Name)
+					}
 					w.overridden[content] = w.overridden[content] || r.Spec.Override && r.Covers(app)
 				}
 				observed.Assigned(h, name, a, w.now)
@@ -322,12 +414,12 @@ func (w *world) observe(h *history.History) history.Sites {
 func (w *world) assign(s *shop, a history.Assignment, cause string) {
 	var apps []sites.ToldApp
 	values, own := map[string]string{}, map[string]map[string]any{}
-	for i, app := range []string{"menu", "pos"} {
+	for _, app := range slices.Sorted(maps.Keys(w.head.versions)) {
 		rel := w.releases[a.ReleaseOf(app)]
 		if rel == nil {
 			continue
 		}
-		at := rel.appsAt(s)[i]
+		at := rel.appAt(s, app)
 		apps, values[app] = append(apps, sites.ToldApp{App: app, Bundle: at.Digest}), fmt.Sprint(at.Digest, at.Variables)
 		if at.Variables != nil {
 			own[app] = at.Variables
@@ -344,6 +436,11 @@ func (w *world) assign(s *shop, a history.Assignment, cause string) {
 	before := s.values
 	encoded, err := json.Marshal(own)
 	w.must(err)
+	if history.Accepted(&s.Seat) || a.Changes == nil {
+		s.ChangedApps = a.Changes
+	} else if s.ChangedApps != nil {
+		s.ChangedApps = slices.Concat(s.ChangedApps, a.Changes)
+	}
 	s.Apps, s.Own, s.values = apps, string(encoded), values
 	s.Generation++
 	s.AppsGeneration, s.Edited = s.Generation, a.Given == nil

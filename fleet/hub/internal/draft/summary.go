@@ -6,12 +6,12 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 )
 
-// WithoutStopped corrects the renderer's summary, which counts held and undone content as a change although no site
-// gets that content. The byte counts remain upper bounds. newSites counts the sites that the commit creates.
+// WithoutStopped corrects the renderer's summary, which counts as a change all that sites lack, also if it is
+// stopped or comes with an earlier rollout. The byte counts remain upper bounds. newSites counts the sites that the commit creates.
 func (p *Plan) WithoutStopped(summary render.Plan, newSites int) render.Plan {
-	var stopped []string
+	stopped := slices.Clone(p.untouched)
 	for _, d := range p.Drafts {
-		if d.Inherits == Stopped {
+		if d.Repeats != nil {
 			stopped = append(stopped, d.Apps...)
 		}
 	}
@@ -25,9 +25,12 @@ func (p *Plan) WithoutStopped(summary render.Plan, newSites int) render.Plan {
 		}
 	}
 	changed, offline := map[string]bool{}, map[string]bool{}
+	if p.Site != "" {
+		changed[p.Site] = true
+	}
 	for _, d := range p.Drafts {
 		for _, site := range d.candidates {
-			if d.Inherits == Stopped || site.Has {
+			if d.Repeats != nil || site.Has {
 				continue
 			}
 			changed[site.Name] = true

@@ -84,7 +84,7 @@ func (p *pair) correctPOS() {
 }
 
 func (p *pair) resumeMenu() {
-	p.steer(p.history().Newest()+"-menu", "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold = false })
+	p.steer(p.history().Owner("menu").Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold = false })
 }
 
 func TestTheCanaryTriesWhatTheFleetGets(t *testing.T) {

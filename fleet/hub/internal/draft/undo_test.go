@@ -12,12 +12,12 @@ import (
 // The morning's push waits for the night, and a hotfix is overridden at noon and then undone. The sites must return to
 // what they ran, and get the morning's release only in their window.
 func TestUndoOfAnOverride(t *testing.T) {
-	t.Run("one push", func(t *testing.T) { undoOverride(t, 1, 6) })
-	// The undo's target then has the content of the hotfix, which only the override has activated.
-	t.Run("hotfix pushed twice", func(t *testing.T) { undoOverride(t, 2, 9) })
+	t.Run("one push", func(t *testing.T) { undoOverride(t, 1) })
+	t.Run("an empty push after the hotfix", func(t *testing.T) { undoOverride(t, 2) })
 }
 
-func undoOverride(t *testing.T, pushes, target int) {
+func undoOverride(t *testing.T, pushes int) {
+	const target = 6
 	w := newWorld(t, 1, time.Date(2026, 5, 4, 9, 0, 0, 0, time.UTC), map[string]int{})
 	held, plain, older := w.addShop(), w.addShop(), w.addShop()
 	older.Capability = wire.CapabilityTraffic
@@ -42,7 +42,7 @@ func undoOverride(t *testing.T, pushes, target int) {
 		w.head.versions["menu"] = version
 		w.push("menu")
 		expect("after a push", 5, open...)
-		return w.history().Newest()
+		return w.history().Owner("menu").Name
 	}
 	undo := func(name string) {
 		w.steer(name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = w.object(name).Status.Previous })

@@ -8,7 +8,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 )
 
-// A new fleet tries two versions at its canaries and approves neither. menu is in the catch-all, and pos has a rollout
+// A new fleet tries two versions at its canaries and approves neither. menu is in the main rollout, and pos has a rollout
 // of its own.
 func TestUndoBeforeAnyApproval(t *testing.T) {
 	w := newWorld(t, 1, time.Date(2026, 5, 4, 9, 0, 0, 0, time.UTC), map[string]int{})
@@ -43,7 +43,7 @@ func TestUndoBeforeAnyApproval(t *testing.T) {
 	for _, r := range h.Active {
 		h.Steer(r, r)
 		if r.Previous != "" {
-			continue // a catch-all without apps
+			continue // a rollout without apps
 		}
 		if w.object(r.Name).Status = r.APIStatus(); r.UndoTarget != "r-000001" {
 			w.fail("%s would return to %q", r.Name, r.UndoTarget)

@@ -3,7 +3,6 @@ package draft
 import (
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
@@ -51,17 +50,6 @@ func (b *builder) postponed(s *sites.Seat) bool {
 		return true
 	}
 	return false
-}
-
-// withUnreleased adds to a site's changed apps those that it is assigned and may not activate yet. They need a turn in
-// the new rollouts like any other change.
-func (b *builder) withUnreleased(s *sites.Seat, changed []string) []string {
-	for _, app := range history.Unreleased(s, b.Past) {
-		if !slices.Contains(changed, app) {
-			changed = append(changed, app)
-		}
-	}
-	return changed
 }
 
 func (t *timing) print(out io.Writer) {

@@ -45,10 +45,10 @@ type Service struct {
 
 func ofRollout[T any](s *Service, next func(*http.Request, user.Info, *history.Rollout) (T, error)) route.Func[T] {
 	return func(r *http.Request, who user.Info) (none T, _ error) {
-		name, all := r.PathValue("name"), s.History().Rollouts
+		name := r.PathValue("name")
 		scope := s.Gate.Scope(who)
-		if i := slices.IndexFunc(all, func(known *history.Rollout) bool { return known.Name == name }); i >= 0 && scope.SeesTeam(all[i].Team) {
-			return next(r, who, all[i])
+		if known := s.History().Resolve(name); known != nil && scope.SeesTeam(known.Team) {
+			return next(r, who, known)
 		}
 		var stored *history.Rollout // the controller may not have loaded it yet
 		var err error
@@ -116,7 +116,8 @@ func (s *Service) serveFailures(r *http.Request, who user.Info, of *history.Roll
 }
 
 func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of *history.Rollout) (warnings []string) {
-	for _, answer := range s.Regions(ctx, pathOfCommit+"?commit="+url.QueryEscape(s.Catalog.Get(of.Spec.Release).Commit)) {
+	query := url.Values{"commit": {s.Catalog.Get(of.Spec.Release).Commit}, "rollout": {of.Name}}
+	for _, answer := range s.Regions(ctx, pathOfCommit+"?"+query.Encode()) {
 		var there rolloutstore.Failures
 		if err := answer.Decode(&there); err != nil {
 			warnings = append(warnings, fmt.Sprintf("failures in region %s are missing (%v); look at that region's own hub", answer.Region, err))
@@ -124,7 +125,7 @@ func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of 
 		}
 		to.Full = to.Full || there.Full
 		for _, f := range there.Items {
-			if f.Message = wire.OneLine(f.Message); answer.Has(f.Site) && (f.App == "" || wire.ValidName(f.App) && of.Covers(f.App)) {
+			if f.Message = wire.OneLine(f.Message); answer.Has(f.Site) && (f.App == "" || wire.ValidName(f.App) && of.Brought(f.App)) {
 				to.Items = append(to.Items, f)
 			}
 		}
@@ -137,7 +138,11 @@ func (s *Service) serveCommit(r *http.Request, who user.Info) (*rolloutstore.Fai
 	var out rolloutstore.Failures
 	commit, visible := r.URL.Query().Get("commit"), s.Gate.VisibleSites(who)
 	for _, one := range s.History().Rollouts {
-		if commit == "" || s.Catalog.Get(one.Spec.Release).Commit != commit {
+		wanted := commit != "" && s.Catalog.Get(one.Spec.Release).Commit == commit
+		if parent := r.URL.Query().Get("rollout"); parent != "" && one.Change != nil && one.Change.Parent != "" {
+			wanted = one.Change.Parent == parent // the region may have skipped the commit
+		}
+		if !wanted {
 			continue
 		}
 		stored, err := s.Store.Failures(r.Context(), one.Name)
@@ -172,7 +177,7 @@ func (s *Service) imageChanges(ctx context.Context, of *history.Rollout) (change
 		return nil, err
 	}
 	for _, app := range slices.Sorted(maps.Keys(after)) {
-		if !of.Covers(app) || before.Has(app, after[app]) {
+		if !of.Brought(app) || before.Has(app, after[app]) {
 			continue
 		}
 		was, wasErr := images.Written(before[app]...)

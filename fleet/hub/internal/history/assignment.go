@@ -17,6 +17,10 @@ type Assignment struct {
 	Overrides map[string]string // by app; the release "" means that the site does not get the app yet
 	Given     sites.Times       // see sites.Assignment.Given
 	Terms     *sites.Terms      // nil leaves them as they are
+	// From is the site's assignment so far. If it is set, apps whose release stays the same need no rendering.
+	From *Assignment
+	// Changes are the apps whose content may differ from From's; nil means all.
+	Changes []string
 }
 
 // AssignmentOf returns a site's current assignment.
@@ -69,7 +73,9 @@ func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, conten
 		a = approved
 	}
 	a.Given = h.given(s, now)
-	a.Given[r.Name] = now.Unix()
+	if !r.IsEmpty() {
+		a.Given[r.Name] = now.Unix()
+	}
 	a = r.ApplyTo(a)
 	if r.Policy.Undo {
 		h.stepBack(s, r, a, h.outsideWindow(s, now))
@@ -78,7 +84,23 @@ func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, conten
 		return Assignment{}, false, err
 	}
 	a.Terms = h.termsFor(s, r, a, queue)
-	return a, true, nil
+	return h.withChanges(s, a), true, nil
+}
+
+// withChanges fills in a.From and a.Changes.
+func (h *History) withChanges(s *sites.Seat, a Assignment) Assignment {
+	from := AssignmentOf(s)
+	if from.Empty() || Ahead(s) {
+		return a
+	}
+	a.From = &from
+	for app := range h.spans {
+		if !h.SameContent(app, from.ReleaseOf(app), a.ReleaseOf(app)) {
+			a.Changes = append(a.Changes, app)
+		}
+	}
+	slices.Sort(a.Changes)
+	return a
 }
 
 // Reassign returns the assignment of a site that is new or was edited: its pin, else the releases that it has, else
@@ -98,7 +120,7 @@ func (h *History) Reassign(s *sites.Seat, pinExists bool, approved Assignment, n
 		return current, true
 	}
 	approved.Given, approved.Terms = h.given(s, now), &sites.Terms{Schedule: terms.Schedule, Jumps: h.jumpsAfter(s, approved)}
-	return approved, approved.Release != ""
+	return approved, !approved.Empty()
 }
 
 // given returns the site's entries in sites.Seat.Given that still matter. A site's first assignment counts as given by
@@ -106,10 +128,8 @@ func (h *History) Reassign(s *sites.Seat, pinExists bool, approved Assignment, n
 func (h *History) given(s *sites.Seat, now time.Time) sites.Times {
 	given, first := sites.Times{}, AssignmentOf(s).Empty()
 	for _, r := range h.Active {
-		for _, name := range append([]string{r.Name}, r.Predecessors...) {
-			if at, ok := s.Given[name]; ok {
-				given[name] = at
-			}
+		if at := r.GivenAt(s); !at.IsZero() && !r.closedAt(s, at, now) {
+			given[r.Name] = at.Unix()
 		}
 		if first && r.Status.State == rollout.Done {
 			given[r.Name] = now.Unix()
@@ -118,44 +138,56 @@ func (h *History) given(s *sites.Seat, now time.Time) sites.Times {
 	return given
 }
 
+// closedAt reports whether a finished rollout has no more use for the time at which a site was given the change. Without
+// this, each site's row would keep a time for every app.
+func (r *Rollout) closedAt(s *sites.Seat, given, now time.Time) bool {
+	_, member := r.Wave[s.Site]
+	judged := member && (r.Policy.Immediate || given.Before(r.Status.Since.Truncate(time.Second)))
+	return r.Approves() && (judged || now.Sub(given) > rollout.LongestWait) && r.Verdict(s) == rollout.Healthy
+}
+
 // Revert returns the previously approved assignment for a site that was assigned the halted or held rollout r and
 // has not accepted it: the site was off, and would otherwise apply the stopped content when it opens. ok is false if the
 // site keeps its assignment. One that comes from an edit of the site after the stop stays.
 func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a Assignment, ok bool, err error) {
 	current := AssignmentOf(s)
-	if r.Previous == "" && r.IsCatchAll() { // nothing came before the very first release
+	if r.IsEmpty() || r.Previous == "" && r.IsMain() { // nothing came before the very first release
 		return Assignment{}, false, nil
 	}
-	if !Eligible(s) || Accepted(s) || editedSinceStop(r.Status, s.Edited, s.ToldAt) || !r.AsKnownTo(s).AssignedIn(current) {
+	if !Eligible(s) || r.acceptedBy(s) || editedSinceStop(r.Status, s.Edited, s.ToldAt) || !r.AssignedIn(current) {
 		return Assignment{}, false, nil
 	}
 	undone := *r
 	undone.Spec.Undo, undone.Policy.Undo, undone.Spec.Override = r.Previous, true, false
-	undone.UndoOverrides = h.undoOverrides(&undone)
+	undone.undoTargets = map[string]string{}
+	for _, app := range r.Apps {
+		undone.undoTargets[app] = r.Change.Apps[app].Approved
+	}
 	a = undone.ApplyTo(current)
-	for app, release := range undone.UndoOverrides {
-		if r.Covers(app) {
-			a.Overrides[app] = release // unlike a user's undo, never content that is stopped
-		}
+	for app, release := range undone.undoTargets {
+		h.set(a, app, release) // unlike a user's undo, never content that is stopped
 	}
 	if !Stages(s) { // any other site waits for its window if it has skipped the approved release
 		h.stepBack(s, &undone, a, false)
 	}
 	for _, st := range s.States { // do not take away a running app that no approved release has yet
+		if !r.Covers(st.App) {
+			continue
+		}
 		bundles, err := contentOf(a.ReleaseOf(st.App))
 		if err != nil || len(bundles[st.App]) == 0 {
 			return Assignment{}, false, err
 		}
 	}
 	a.Terms = h.termsFor(s, &undone, a, false)
-	return a, true, nil
+	return h.withChanges(s, a), true, nil
 }
 
 // editedSinceStop reports whether a site's assignment comes from an edit that a stop leaves alone. Only the time of a
 // halt is known.
 func editedSinceStop(st rollout.Status, edited bool, assignedAt time.Time) bool {
 	if st.State == rollout.Halted {
-		return assignedAt.After(st.Since)
+		return edited && assignedAt.After(st.Since)
 	}
 	return edited
 }

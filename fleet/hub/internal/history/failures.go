@@ -60,7 +60,7 @@ func (r *Rollout) FailuresAt(s *sites.Seat, reported []wire.AppStatus, now time.
 		return failed
 	case len(late) > 0:
 		return late
-	case r.AsKnownTo(s).Verdict(s) != rollout.Healthy:
+	case r.Verdict(s) != rollout.Healthy:
 		site.Outcome, site.Message = hubapi.OutcomeTimedOut, "the site did not apply the release before the deadline"
 	case s.Trade != nil && s.Trade.State == wire.CannotTrade:
 		site.Message = "the site cannot trade after this release: " + s.Trade.Text

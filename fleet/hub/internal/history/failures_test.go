@@ -12,7 +12,8 @@ import (
 )
 
 func TestFailuresAt(t *testing.T) {
-	r := &history.Rollout{Spec: api.RolloutSpec{Release: "r-000002"}, Changed: map[string]bool{"pos": true}}
+	r := &history.Rollout{Spec: api.RolloutSpec{Release: "r-000002"}, Change: &history.Change{Apps: map[string]history.Baseline{"pos": {}}}}
+	history.New([]*history.Rollout{r}, "")
 	closed := &api.SiteTrade{State: wire.CannotTrade, Text: "check sale fails"}
 	for _, row := range []struct {
 		wanted wire.Digest

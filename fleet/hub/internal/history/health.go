@@ -10,7 +10,7 @@ import (
 
 // Verdict is how a site is doing with the apps that the rollout changes.
 func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
-	if !r.AssignedIn(AssignmentOf(s)) || !Accepted(s) {
+	if !r.AssignedIn(AssignmentOf(s)) || !r.acceptedBy(s) {
 		return rollout.Changing // the report describes an earlier assignment, even if the bundle is the same
 	}
 	unassigned := 0 // reported apps
@@ -56,9 +56,34 @@ func reportedState(states []sites.AppState, app string, likely int) (sites.AppSt
 	return states[likely], true
 }
 
-// Assesses reports whether an app counts towards a site's verdict.
+// Assesses reports whether an app counts towards a site's verdict. An empty rollout reports on the edit of one site.
 func (r *Rollout) Assesses(app string) bool {
-	return r.Covers(app) && (r.Changed == nil || r.Changed[app])
+	return r.Covers(app) && (r.Changed == nil || r.Changed[app]) || r.IsEmpty() && r.Changed[app]
+}
+
+// acceptedBy reports whether a site has the rollout's apps as they are assigned, whatever else it has yet to fetch.
+func (r *Rollout) acceptedBy(s *sites.Seat) bool {
+	return Accepted(s) || s.ChangedApps != nil && !slices.ContainsFunc(s.ChangedApps, r.Covers)
+}
+
+// suspectsAt lists the rollout's apps that have failed at a site, or else those that have not settled there.
+func (r *Rollout) suspectsAt(s *sites.Seat) []string {
+	var failed, unsettled []string
+	for _, st := range s.States {
+		if !r.Assesses(st.App) || s.Unfit[st.App] != "" || slices.Contains(r.KnownFailures[s.Site], st.App) {
+			continue
+		}
+		switch v := AppVerdict(st, true); {
+		case v == rollout.Changing:
+			unsettled = append(unsettled, st.App)
+		case v != rollout.Healthy, st.Metrics == wire.MetricsBreached, st.Metrics == wire.MetricsUnreadable:
+			failed = append(failed, st.App)
+		}
+	}
+	if len(failed) > 0 {
+		return failed
+	}
+	return unsettled
 }
 
 // busy reports whether a site is still applying an older release's version of one of the rollout's apps.
@@ -89,9 +114,9 @@ func (r *Rollout) starting(s *sites.Seat) bool {
 	})
 }
 
-// concerns reports whether a site has one of the rollout's apps. The catch-all concerns every site.
+// concerns reports whether a site has one of the rollout's apps. A rollout that names the release concerns all.
 func (r *Rollout) concerns(s *sites.Seat) bool {
-	return r.IsCatchAll() || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return r.Covers(a.App) }) ||
+	return r.names || slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return r.Covers(a.App) }) ||
 		slices.ContainsFunc(s.States, func(st sites.AppState) bool { return r.Covers(st.App) })
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,17 +14,44 @@ import (
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
-// rolloutOf returns a rollout of release 2 for some apps, or the catch-all.
+// rolloutOf returns a rollout of release 2 for some apps, or the main one, in a history of its own.
 func rolloutOf(named []string, apps ...string) *Rollout {
-	r := &Rollout{Name: "r-000002", Number: 2, Spec: api.RolloutSpec{Release: "r-000002", Apps: apps}, Named: map[string]bool{}}
-	for _, app := range named {
-		r.Named[app] = true
+	r := stored(2, "", api.RolloutSpec{}, apps...)
+	if apps == nil {
+		apps = slices.DeleteFunc([]string{"gone", "menu", "pos", "scales"}, func(app string) bool { return slices.Contains(named, app) })
 	}
-	r.Policy = PolicyOf(r.Spec, "")
+	r.Change = New([]*Rollout{stored(1, rollout.Done, api.RolloutSpec{})}, "").TakeOver(Change{}, apps)
+	active(r)
 	return r
 }
 
-func active(rollouts ...*Rollout) *History { return &History{Rollouts: rollouts, Active: rollouts} }
+func active(rollouts ...*Rollout) *History { return New(rollouts, "") }
+
+// pushed returns the history of rollouts that were made one after the other. A main rollout has pos and till, unless
+// another rollout of its release does.
+func pushed(legacy string, rollouts ...*Rollout) *History {
+	rollouts = Arrange(rollouts)
+	for i, r := range slices.Backward(rollouts) {
+		apps := r.Spec.Apps
+		if r.IsMain() {
+			apps = slices.DeleteFunc([]string{"pos", "till"}, func(app string) bool {
+				return slices.ContainsFunc(rollouts, func(o *Rollout) bool { return o.Number == r.Number && slices.Contains(o.Spec.Apps, app) })
+			})
+		}
+		before := New(slices.DeleteFunc(slices.Clone(rollouts[i+1:]), func(o *Rollout) bool { return o.Number == r.Number }), legacy)
+		r.Change = before.TakeOver(Change{Follows: before.Newest()}, apps)
+	}
+	return New(rollouts, legacy)
+}
+
+// upgraded returns the history of rollouts that a hub before 0.5 made. The newest catch-all has changed menu.
+func upgraded(rollouts ...*Rollout) *History {
+	h := New(Arrange(rollouts), "")
+	for _, r := range h.Unadopted() {
+		r.Change = h.Adopt(r, Membership{Changed: []string{"menu"}}, []string{"menu", "pos", "till"}, false)
+	}
+	return New(h.Rollouts, "")
+}
 
 func is(a Assignment, release string, overrides map[string]string) bool {
 	return a.Release == release && maps.Equal(a.Overrides, overrides)
@@ -33,6 +61,7 @@ func is(a Assignment, release string, overrides map[string]string) bool {
 func TestApplyTo(t *testing.T) {
 	named := []string{"pos", "till"}
 	pos, till, rest := rolloutOf(named, "pos"), rolloutOf(named, "till"), rolloutOf(named)
+	active(pos, till, rest)
 	for _, order := range [][]*Rollout{{pos, till, rest}, {rest, pos, till}, {till, rest, pos}, {rest, till, pos}} {
 		a := Assignment{Release: "r-000001", Overrides: map[string]string{"gone": "r-000000"}}
 		for applied := 0; applied <= len(order); applied++ {
@@ -51,6 +80,7 @@ func TestApplyTo(t *testing.T) {
 		undone := rolloutOf(named, "pos")
 		undone.Spec.Undo = "r-000001"
 		undone.Policy = PolicyOf(undone.Spec, "")
+		active(undone)
 		if a = undone.ApplyTo(a); !is(a, "r-000002", map[string]string{"pos": "r-000001"}) || !undone.AssignedIn(a) {
 			t.Errorf("undone: %+v", a)
 		}
@@ -67,44 +97,47 @@ func TestApplyTo(t *testing.T) {
 
 func stored(number int64, state rollout.State, spec api.RolloutSpec, apps ...string) *Rollout {
 	spec.Release, spec.Apps = ReleaseName(number), apps
-	return &Rollout{Name: fmt.Sprint(spec.Release, apps), Number: number, Spec: spec, Policy: PolicyOf(spec, state), Status: rollout.Status{State: state}}
+	return &Rollout{Name: strings.Join(append([]string{spec.Release}, apps...), "-"), Number: number, Spec: spec, Policy: PolicyOf(spec, state), Status: rollout.Status{State: state}}
 }
 
 // A new site gets, for each app, the newest release that went to all sites.
 func TestApproved(t *testing.T) {
 	var plain api.RolloutSpec
-	h := New(Arrange([]*Rollout{
+	h := pushed("",
 		stored(5, rollout.Halted, plain, "pos"), stored(5, rollout.Running, plain),
 		stored(4, rollout.Undone, api.RolloutSpec{Undo: "r-000002"}, "till"), stored(4, rollout.Done, plain),
 		stored(3, rollout.Superseded, plain, "pos"), stored(3, rollout.Done, plain),
 		stored(2, rollout.Done, plain),
-	}), "")
+	)
 	if a := h.Approved(); !is(a, "r-000004", map[string]string{"till": "r-000002"}) {
 		t.Errorf("%+v", a)
 	}
-	h.Rollouts = slices.Delete(h.Rollouts, 2, 4) // pos did not get through in release 3
+	h = pushed("", h.Rollouts[4:]...) // pos did not get through in release 3
 	if a := h.Approved(); !is(a, "r-000003", map[string]string{"pos": "r-000002"}) {
 		t.Errorf("%+v", a)
 	}
-	h.Rollouts[3].Policy.Hold = true // after it was done
-	if a := h.Approved(); a.Release != "r-000002" {
-		t.Errorf("a new site gets %s, which is held", a.Release)
+	h.Rollouts[1].Policy.Hold = true // after it was done
+	if a := h.Approved(); !is(a, "r-000002", nil) {
+		t.Errorf("a new site gets %+v, which is held", a)
 	}
 }
 
 // Undoing the fix of a halted app returns to the approved version, although the halted one is in the previous release.
 func TestUndoOfAFix(t *testing.T) {
 	var plain api.RolloutSpec
-	fix := stored(3, rollout.Undone, api.RolloutSpec{Undo: "r-000002"})
-	h := New(Arrange([]*Rollout{
-		fix, stored(2, rollout.Halted, api.RolloutSpec{Hold: true}, "pos"), stored(2, rollout.Done, plain), stored(1, rollout.Done, plain),
-	}), "")
-	want := map[string]string{"pos": "r-000001"}
-	if a := fix.ApplyTo(Assignment{Release: "r-000003"}); !is(a, "r-000002", want) || !fix.AssignedIn(a) || fix.AssignedIn(Assignment{Release: "r-000002"}) {
-		t.Errorf("sites go to %+v", a)
-	}
-	if a := h.Approved(); !is(a, "r-000002", want) {
-		t.Errorf("new sites get %+v", a)
+	for name, build := range map[string]func(...*Rollout) *History{
+		"pushed": func(all ...*Rollout) *History { return pushed("", all...) }, "upgraded": upgraded,
+	} {
+		fix := stored(3, rollout.Undone, api.RolloutSpec{Undo: "r-000002"})
+		h := build(fix, stored(2, rollout.Halted, api.RolloutSpec{Hold: true}, "pos"), stored(2, rollout.Done, plain), stored(1, rollout.Done, plain))
+		for _, a := range []Assignment{fix.ApplyTo(Assignment{Release: "r-000003"}), h.Approved()} {
+			if a.ReleaseOf("pos") != "r-000001" || a.ReleaseOf("till") != "r-000002" || !fix.AssignedIn(a) {
+				t.Errorf("%s: sites get %+v", name, a)
+			}
+		}
+		if fix.AssignedIn(Assignment{Release: "r-000002"}) {
+			t.Errorf("%s: the halted version counts as undone", name)
+		}
 	}
 }
 
@@ -116,10 +149,10 @@ func TestExpired(t *testing.T) {
 		rollouts = append(rollouts, stored(number, rollout.Superseded, api.RolloutSpec{Hold: true}, "pos"), stored(number, rollout.Done, plain))
 	}
 	var numbers []int64
-	for _, r := range New(Arrange(rollouts), "").Expired() {
+	for _, r := range pushed("", rollouts...).Expired() {
 		numbers = append(numbers, r.Number)
 	}
-	if !slices.Equal(numbers, []int64{3, 3, 1}) {
+	if !slices.Equal(numbers, []int64{1, 3, 3}) {
 		t.Errorf("rollouts of the releases %v expire", numbers)
 	}
 }
@@ -143,7 +176,7 @@ func TestSupersede(t *testing.T) {
 		for _, o := range objects {
 			rollouts = append(rollouts, FromObject(o, nil))
 		}
-		changed := New(Arrange(rollouts), "").Supersede(time.Now())
+		changed := upgraded(rollouts...).Supersede(time.Now())
 		for _, r := range changed {
 			objects[r.Number-1].Status = r.APIStatus()
 		}
@@ -161,5 +194,15 @@ func TestSupersede(t *testing.T) {
 		if got := fmt.Sprintf("%s, %d healthy, %d changing: %s", s.State, s.Totals.Healthy, s.Waves[0].Changing, s.Message); got != want {
 			t.Errorf("%s\nwant %s", got, want)
 		}
+	}
+}
+
+func TestATeamsFinishedRolloutIsAdopted(t *testing.T) {
+	var plain api.RolloutSpec
+	first, last, main := stored(2, rollout.Done, plain, "pos"), stored(3, rollout.Done, plain, "pos"), stored(4, rollout.Done, plain)
+	first.Team, last.Team, main.teamApps = "pos", "pos", []string{"pos"}
+	h := upgraded(first, stored(2, rollout.Done, plain), last, stored(3, rollout.Done, plain), main)
+	if h.Owner("pos") != last || last.UndoTarget != "r-000002" || !last.AssignedIn(Assignment{Release: "r-000004"}) {
+		t.Errorf("the owner is %+v", h.Owner("pos"))
 	}
 }

@@ -67,21 +67,21 @@ func (h *History) jumpsAfter(s *sites.Seat, a Assignment) map[string][]sites.Jum
 
 func (h *History) appJumpsAfter(s *sites.Seat, app, to string) []sites.Jump {
 	jumps, assigned, st := jumpsOf(s, app), s.ReleaseOf(app), stateOf(s, app)
-	if to == assigned {
+	if h.SameContent(app, to, assigned) {
 		return jumps
 	}
 	next := sites.Jump{From: assigned}
 	if !activated(s, app) || st.State == wire.StateRolledBack {
-		if n := len(jumps) - 1; n >= 0 && jumps[n].To == assigned {
+		if n := len(jumps) - 1; n >= 0 && h.SameContent(app, jumps[n].To, assigned) {
 			next, jumps = jumps[n], jumps[:n]
 		} else if older(s.Current, assigned) && !s.Terms.Gates[app].Back {
-			// The app was assigned before the site had a schedule or a hold. Current names only the catch-all's release, so
+			// The app was assigned before the site had a schedule or a hold. Current names only the site's own release, so
 			// it says nothing about an app that was kept apart.
-			if next.From = s.Current; s.Current != h.Legacy && !isApproved(h.Rollouts, s.Current, app) {
+			if next.From = s.Current; s.Current != h.Legacy && !h.IsApproved(s.Current, app) {
 				next.From = ""
 			}
 		}
-		if Accepted(s) && st.Wait != "" && st.Wanted != st.Bundle {
+		if AcceptedApp(s, app) && st.Wait != "" && st.Wanted != st.Bundle {
 			next.Staged, next.StagedBundle = assigned, st.Wanted
 		}
 	}
@@ -106,7 +106,7 @@ func (h *History) knownApps(s *sites.Seat) []string {
 		apps = append(apps, a.App)
 	}
 	for _, r := range h.Active {
-		apps = slices.AppendSeq(apps, maps.Keys(r.Changed))
+		apps = append(apps, r.Apps...)
 	}
 	slices.Sort(apps)
 	return slices.DeleteFunc(slices.Compact(apps), func(app string) bool { return app == "" })
@@ -117,15 +117,12 @@ func (h *History) stepBack(s *sites.Seat, r *Rollout, a Assignment, outsideWindo
 	if h.ScheduleOf(s) == nil && s.Hold == nil {
 		return
 	}
-	for _, app := range h.knownApps(s) {
-		if !r.Covers(app) {
-			continue
-		}
+	for _, app := range r.Apps {
 		switch j, skipped := jumpOver(s, app, a.ReleaseOf(app)); {
 		case outsideWindow && !r.takesBack(s, app):
 			a.Overrides[app] = s.ReleaseOf(app) // an older site would activate this app along with the others
-		case !skipped, j.From == "", j.From != h.Legacy && rolloutFor(h.Rollouts, j.From, app) == nil:
-		case j.Staged != "" && s.Phase != api.PhaseConnected && !Accepted(s):
+		case !skipped, j.From == "", j.From != h.Legacy && h.Find(j.From) == nil:
+		case j.Staged != "" && s.Phase != api.PhaseConnected && !AcceptedApp(s, app):
 			// The site never got the undone release, and may be running the target by now.
 		default:
 			a.Overrides[app] = j.From

@@ -10,7 +10,7 @@ type Membership struct {
 	// Failed lists, by site, the apps that had already failed there with the very content that the rollout brings.
 	// Those failures do not count against the rollout.
 	Failed map[string][]string `json:"failed,omitempty"`
-	// Begin is the progress of the rollout that this one continues, or nil if this one starts at the first wave.
+	// Only hubs before 0.5 wrote the remaining fields. Begin is the progress of the rollout that this one continues.
 	Begin *api.RolloutStatus `json:"begin,omitempty"`
 	// From names the earlier rollouts that brought the same content, newest first, even if the waves start over.
 	From []string `json:"from,omitempty"`
@@ -21,7 +21,7 @@ func (r *Rollout) SetMembers(m Membership) {
 	if m.Begin != nil && r.Status.State == "" {
 		r.Status = statusFrom(*m.Begin)
 	}
-	r.Members, r.KnownFailures, r.Predecessors = m.Members, m.Failed, m.From
+	r.Members, r.KnownFailures = m.Members, m.Failed
 	r.Wave, r.Changed = make(map[string]int, len(m.Members)), map[string]bool{}
 	for _, app := range m.Changed {
 		r.Changed[app] = true

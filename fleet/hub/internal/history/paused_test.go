@@ -16,7 +16,7 @@ func TestASiteOnItsBackupLink(t *testing.T) {
 		r := stored(2, rollout.Running, spec)
 		r.Changed, r.Wave, r.Members = map[string]bool{"pos": true}, map[string]int{"oslo": 0, "rome": 0}, []string{"oslo", "rome"}
 		r.Policy.Immediate = false
-		h := New(Arrange([]*Rollout{r}), "")
+		h := pushed("", r)
 		oslo, rome := stagedSite(2, ""), stagedSite(2, "")
 		oslo.ToldAt, oslo.States[0].Wait, oslo.States[0].Paused = told, wire.WaitStaging, paused
 		rome.Site, rome.ToldAt, rome.States[0] = "rome", told, sites.AppState{App: "pos", Bundle: "new", Wanted: "new", State: wire.StateHealthy}

@@ -32,7 +32,7 @@ func (h *History) withdrawStopped(s *sites.Seat, r *Rollout, a, approved Assignm
 	held := func(r *Rollout) bool { return r != nil && r.Policy.Hold }
 	for _, app := range Retried(s, r.Assesses) {
 		assigned, target := a.ReleaseOf(app), approved.ReleaseOf(app)
-		stopped := held(rolloutFor(h.Rollouts, assigned, app)) || held(rolloutFor(h.Active, h.Newest(), app))
+		stopped := h.stoppedAt(assigned, app) || held(h.Owner(app))
 		if r.Covers(app) || !stopped || !older(target, assigned) {
 			continue
 		}

@@ -20,13 +20,13 @@ func TestACorrectionWithdrawsStoppedApps(t *testing.T) {
 		"never approved":     {sites.AppState{Bundle: "1", TradeRollback: true}, nil, "r-000002"},
 		"rollback: hold":     {sites.AppState{Bundle: "2"}, Bundles{"db": {"1"}}, "r-000002"},
 	} {
-		fix := &Rollout{Number: 3, Spec: api.RolloutSpec{Release: "r-000003"}}
-		stopped := &Rollout{Number: 3, Spec: api.RolloutSpec{Release: "r-000003", Apps: []string{"db"}}}
+		fix := stored(3, "", api.RolloutSpec{})
+		stopped := stored(2, "", api.RolloutSpec{}, "db")
 		stopped.Policy.Hold, row.db.App, row.db.StoppedTrade = true, "db", true
-		h := New(Arrange([]*Rollout{fix, stopped}), "r-000001")
+		h := pushed("r-000001", fix, stopped)
 		s := &sites.Seat{Release: "r-000002", States: []sites.AppState{row.db, {App: "pos", StoppedTrade: true}}}
 		a, _, err := h.Advance(s, fix, h.Approved(), func(string) (Bundles, error) { return row.approved, nil }, time.Now())
-		if err != nil || a.ReleaseOf("db") != row.want || a.ReleaseOf("pos") != "r-000003" {
+		if err != nil || !h.SameContent("db", a.ReleaseOf("db"), row.want) || a.ReleaseOf("pos") != "r-000003" {
 			t.Errorf("%s: %+v, %v, want db at %s", name, a, err, row.want)
 		}
 	}

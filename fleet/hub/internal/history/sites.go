@@ -1,13 +1,12 @@
 package history
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/rollout"
-	"github.com/atollhq/atoll/fleet/sites"
 )
 
 const (
@@ -17,62 +16,6 @@ const (
 	// ackTimeout is how long an assignment counts as in flight.
 	ackTimeout = 10 * time.Second
 )
-
-// Site is what the active rollouts need to know about one site. It is much smaller than a sites.Seat.
-type Site struct {
-	reachable  bool
-	eligible   bool
-	empty      bool // nothing is assigned
-	unaccepted bool // the site has not confirmed its latest assignment
-	ahead      bool // connected and Ahead
-	requested  bool // returned by TakeUnassigned
-	stages     bool
-	edited     bool
-	paused     bool // a download waits for the main link
-	stale      bool // its terms have to be written
-	since      time.Time
-	assignedAt time.Time
-	beganAt    time.Time // when it last began to activate something
-	schedule   *schedule.Site
-	hold       *api.SiteHold
-	rollouts   []progress // parallel to History.Active
-}
-
-// progress is a site's state in one rollout.
-type progress struct {
-	assigned  bool
-	busy      bool
-	starting  bool
-	unrelated bool // the site has none of the rollout's apps
-	verdict   rollout.Verdict
-	staging   staging
-	givenAt   time.Time
-	measuring time.Time
-	breached  bool
-	trade     rollout.Trade
-}
-
-// Observe summarises a site for the active rollouts.
-func (h *History) Observe(s *sites.Seat) *Site {
-	connected := s.Phase == api.PhaseConnected
-	out := &Site{
-		reachable: connected, eligible: Eligible(s), empty: AssignmentOf(s).Empty(), unaccepted: !Accepted(s),
-		ahead: connected && Ahead(s), since: s.Since, assignedAt: s.ToldAt, rollouts: make([]progress, len(h.Active)),
-		stages: Stages(s), edited: s.Edited, beganAt: s.ActivatedAt, schedule: h.ScheduleOf(s), hold: s.Hold,
-		paused: downloadPaused(s), stale: !AssignmentOf(s).Empty() && !h.Terms(s).Equal(s.Terms),
-	}
-	for i, r := range h.Active {
-		r = r.AsKnownTo(s)
-		assigned := r.AssignedIn(AssignmentOf(s))
-		out.rollouts[i] = progress{
-			assigned: assigned, busy: !assigned && r.busy(s), starting: r.starting(s), unrelated: !r.concerns(s),
-			verdict: r.Verdict(s), givenAt: r.givenAt(s), staging: h.stagingOf(s, r, assigned),
-		}
-		out.rollouts[i].measuring, out.rollouts[i].breached = r.metricsAt(s)
-		out.rollouts[i].trade = h.tradeAt(s, r)
-	}
-	return out
-}
 
 // Sites are the observed sites, by name.
 type Sites map[string]*Site
@@ -85,12 +28,22 @@ func (all Sites) Assigned(h *History, name string, a Assignment, now time.Time) 
 	}
 	s.empty, s.assignedAt = a.Empty(), now.UTC().Truncate(time.Second)
 	for i := range s.rollouts {
-		s.rollouts[i].assigned = h.Active[i].AssignedIn(a)
+		if assigned := h.Active[i].AssignedIn(a); assigned != s.rollouts[i].assigned {
+			s.rollouts[i] = new(*s.rollouts[i])
+			s.rollouts[i].assigned = assigned
+		}
 	}
 }
 
 // Step is the next step of one rollout.
 type Step struct {
+	// Start is the new Change of a queued rollout whose turn has come. Lift means that a halt is over, because all apps
+	// that failed have been replaced. With either, the rest of the step is empty.
+	Start *Change
+	Lift  bool
+	// FailedApps are those of api.RolloutStatus.
+	FailedApps []string
+
 	Hold   bool // the rollout has halted; set spec.hold before anything else is written
 	Status rollout.Status
 	Assign []string  // candidates for History.Advance
@@ -104,16 +57,36 @@ type Step struct {
 // Decide returns the next step of the active rollout with index i.
 func (all Sites) Decide(h *History, i int, now time.Time) Step {
 	r := h.Active[i]
+	if r.Queued() {
+		return h.decideQueued(r, now)
+	}
 	names, input, opens := all.planInput(r, i, now)
 	actions := rollout.Plan(r.Policy, r.Status, input, now)
+	byRule := r.Policy.Hold && r.SteeredBy == "" && !r.Repeats && !r.parentStop
+	if byRule && actions.Status.State == rollout.Done { // a crash may have come between a late halt's hold and its status
+		unheld := r.Policy
+		unheld.Hold = false
+		if again := rollout.Plan(unheld, r.Status, input, now); again.Hold {
+			actions = again
+		}
+	}
 	step := Step{Hold: actions.Hold, Status: actions.Status, Next: Earlier(actions.Next, opens)}
 	for _, site := range actions.Failed {
 		step.Failed = append(step.Failed, names[site])
 	}
+	if r.IsEmpty() && step.Status.State == rollout.Done && step.Status.Totals.Sites == 0 {
+		step.Status.Message = noAppsMessage
+	}
+	if step.Status.State == rollout.Halted {
+		step.FailedApps = all.failedApps(r, i, step.Failed)
+		if byRule && len(step.FailedApps) > 0 && !slices.ContainsFunc(step.FailedApps, r.Covers) {
+			return Step{Lift: true}
+		}
+	}
 	if halted := step.Status.State == rollout.Halted; halted || r.Policy.Hold && !r.Policy.Undo {
 		for name, s := range all {
 			// A hold needs this only for older sites; Terms withholds the release from the others.
-			if s.unaccepted && s.eligible && s.rollouts[i].assigned && (halted || !s.stages) && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
+			if s.rollouts[i].unaccepted && s.eligible && (halted || !s.stages) && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
 				step.Revert = append(step.Revert, name)
 			}
 		}
@@ -131,6 +104,20 @@ func (all Sites) Decide(h *History, i int, now time.Time) Step {
 		step.More = free < wanted
 	}
 	return step
+}
+
+// failedApps adds the apps that fail at some sites to those that a halt is known to be about.
+func (all Sites) failedApps(r *Rollout, i int, failed []string) []string {
+	apps := slices.Clone(r.FailedApps)
+	for _, name := range failed {
+		if suspects := all[name].rollouts[i].suspects; suspects != "" {
+			apps = append(apps, strings.Split(suspects, ",")...)
+		} else {
+			apps = append(apps, r.Apps...)
+		}
+	}
+	slices.Sort(apps)
+	return slices.Compact(apps)
 }
 
 // Earlier returns the earlier of two times, where zero means never.
@@ -173,14 +160,21 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, in
 		if n < members {
 			wave = r.Wave[name]
 		}
-		p := &s.rollouts[i]
+		p := s.rollouts[i]
+		// A new name would take a site that is ahead back to the hub's backup, outside all waves.
+		leftAlone := !s.eligible || s.ahead && p.assigned || s.restored && r.IsEmpty()
 		input[n] = rollout.Site{
-			Wave: wave, Reachable: s.reachable, Since: s.since, Held: !s.eligible || s.ahead && p.assigned,
-			Told: p.assigned, ToldAt: s.assignedAt, Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
+			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone,
+			Told: p.assigned, ToldAt: cmp.Or(p.deadlineAt, s.assignedAt), Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
 			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached, Trade: p.trade,
 		}
-		if p.assigned && s.beganAt.After(s.assignedAt) {
+		if p.assigned && s.beganAt.After(input[n].ToldAt) {
 			input[n].ToldAt = s.beganAt
+		}
+		if p.busy && s.reachable { // the pushes of other apps must not prolong the slot
+			input[n].ToldAt = Earlier(s.assignedAt, r.Created)
+		} else if p.busy {
+			input[n].ToldAt = s.since
 		}
 		opens = Earlier(opens, s.addStaging(&input[n], r, p, times))
 	}
@@ -202,14 +196,14 @@ func (all Sites) capacity(p rollout.Policy, now time.Time) int {
 }
 
 // TakeUnassigned returns the sites that have nothing and should get the approved release, each once per observation.
-// It leaves out the members of a catch-all that is done, which that rollout assigns itself.
+// It leaves out the members of a main rollout that is done, which that rollout assigns itself.
 func (all Sites) TakeUnassigned(h *History) (names []string) {
-	if h.approvedOf("", 0) == "" {
+	if h.Approved().Empty() {
 		return nil
 	}
 	var members map[string]int
 	for _, r := range h.Active {
-		if r.IsCatchAll() && r.Status.State == rollout.Done {
+		if r.names && r.Approves() {
 			members = r.Wave
 		}
 	}

@@ -92,21 +92,31 @@ func TestKnownFailure(t *testing.T) {
 	}
 }
 
-// An unrelated push gives a rollout a new name. A site that went offline under the old name still counts as assigned.
-func TestOfflineSiteOfAContinuedRollout(t *testing.T) {
+// Before 0.5, every push gave a rollout a new name. A site that went offline under an old name still counts as assigned.
+func TestOfflineSiteOfAnAdoptedRollout(t *testing.T) {
 	r := rolloutOf(nil)
-	r.Name, r.Spec.Release, r.Predecessors = "r-000003", "r-000003", []string{"r-000002"}
-	h, now := active(r), time.Unix(9, 0)
+	r.Name, r.Spec.Release, r.Change.Adopted = "r-000003", "r-000003", &Adoption{At: "r-000003", Names: []string{"r-000002"}}
+	h := active(r)
 	s := &sites.Seat{Site: "canary", Phase: api.PhaseAway, Release: "r-000002", Given: sites.Times{"r-000002": 7, "r-000001": 5}}
 	if p := h.Observe(s).rollouts[0]; !p.assigned || p.givenAt.Unix() != 7 {
 		t.Errorf("away: %+v", p)
 	}
-	if a, _, _ := h.Advance(s, r, Assignment{}, nil, now); !maps.Equal(a.Given, sites.Times{"r-000002": 7, "r-000003": 9}) {
-		t.Errorf("given: %v", a.Given)
+	if given := h.given(s, time.Unix(9, 0)); !maps.Equal(given, sites.Times{"r-000003": 7}) {
+		t.Errorf("given: %v", given)
 	}
-	s.Phase = api.PhaseConnected
-	if h.Observe(s).rollouts[0].assigned {
-		t.Error("a connected site must be assigned the new name")
+}
+
+// Hourly pushes of other apps must not keep a silent site from ever reaching its deadline.
+func TestOtherPushesDoNotExtendTheDeadline(t *testing.T) {
+	r, now := rolloutOf(nil), time.Now()
+	r.SetMembers(Membership{Members: []string{"oslo"}, Waves: []int{1}, Changed: []string{"pos"}})
+	h := active(r)
+	s := &sites.Seat{
+		Site: "oslo", Phase: api.PhaseConnected, Release: "r-000002", ToldAt: now, Given: sites.Times{r.Name: now.Add(-3 * time.Hour).Unix()},
+		Apps: []sites.ToldApp{{App: "pos", Bundle: "2"}}, States: []sites.AppState{{App: "pos", Wanted: "2", State: wire.StateProgressing}},
+	}
+	if got := (Sites{"oslo": h.Observe(s)}).Decide(h, 0, now).Status; got.Failures != 1 {
+		t.Errorf("%+v", got.Totals)
 	}
 }
 
@@ -185,7 +195,10 @@ func BenchmarkDecision(b *testing.B) {
 			r.Policy, r.Wave = PolicyOf(r.Spec, ""), map[string]int{}
 			for i := range n {
 				name := fmt.Sprintf("store-%06d", i)
-				all[name] = &Site{eligible: true, reachable: i%10 > 0, rollouts: []progress{{assigned: i < n/3, verdict: rollout.Verdict(i % 2)}}}
+				all[name] = &Site{
+					standing: standing{eligible: true}, presence: presence{reachable: i%10 > 0},
+					rollouts: []*progress{{assigned: i < n/3, verdict: rollout.Verdict(i % 2)}},
+				}
 				r.Members, r.Wave[name] = append(r.Members, name), min(i/(n/10), 1)
 			}
 			b.ReportAllocs()

@@ -37,8 +37,7 @@ func (h *History) stagingOf(s *sites.Seat, r *Rollout, assigned bool) staging {
 	case r.Spec.Override || len(s.States) == 0:
 		return staging{}
 	default:
-		// A site that has the content from a predecessor gets only the release's name, like a site that is no member.
-		changes := len(gated) > 0 || member && r.givenAt(s).IsZero()
+		changes := len(gated) > 0 || member && !r.IsEmpty() // any other site gets only the release's name
 		return staging{queue: changes && (s.Hold != nil || h.ScheduleOf(s) != nil)}
 	}
 }
@@ -74,7 +73,7 @@ func (r *Rollout) whileQueued(s *sites.Seat, gated []string) staging {
 	out := staging{stage: rollout.Staged, untold: true, needsWindow: !r.overrides(), notReady: !r.overrides()}
 	for _, app := range gated {
 		switch st := stateOf(s, app); {
-		case !Accepted(s), st.Wait == "", st.Wait == wire.WaitStaging && st.State != wire.StateFailed:
+		case !AcceptedApp(s, app), st.Wait == "", st.Wait == wire.WaitStaging && st.State != wire.StateFailed:
 			out.stage, out.stuck = rollout.Staging, true
 		case st.Wait == wire.WaitClock:
 			out.wrongClock = true

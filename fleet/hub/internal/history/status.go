@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // APIStatus converts the rollout's status to the form in which it is stored.
@@ -18,6 +19,10 @@ func (r *Rollout) APIStatus() api.RolloutStatus {
 		State: string(s.State), Message: s.Message, Since: timeOf(s.Since), By: r.SteeredBy, Previous: r.Previous, Wave: s.Wave,
 		Later: countsTo(s.Later), Totals: countsTo(s.Totals), HaltAt: s.HaltAt, Failures: s.Failures, Forgiven: s.Forgiven,
 		UndoTarget: r.UndoTarget, UndoNote: r.UndoNote, PeakHealthy: r.PeakHealthy,
+		FailedApps: r.FailedApps, Replaced: r.Replaced, Restarted: r.Restarted(),
+	}
+	if own := r.ownTargets(); len(own) > 0 {
+		out.UndoNote = strings.TrimPrefix(out.UndoNote+"; "+prose.Some(own, maxNamedSkips), "; ")
 	}
 	if r.Spec.Undo != "" && !r.Policy.Undo {
 		out.Message = fmt.Sprintf("there is no release %s to go back to; %s", r.Spec.Undo, s.Message)

@@ -9,7 +9,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
-	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -21,6 +20,11 @@ func Stages(s *sites.Seat) bool { return s.Capability >= wire.CapabilityStaging 
 
 // Accepted reports whether a site has its current apps. It may still lack a later change of its terms.
 func Accepted(s *sites.Seat) bool { return s.Accepted >= cmp.Or(s.AppsGeneration, s.Generation) }
+
+// AcceptedApp is Accepted for one app.
+func AcceptedApp(s *sites.Seat, app string) bool {
+	return Accepted(s) || s.ChangedApps != nil && !slices.Contains(s.ChangedApps, app)
+}
 
 // ScheduleOf returns a site's windows and freezes, or nil.
 func (h *History) ScheduleOf(s *sites.Seat) *schedule.Site {
@@ -78,15 +82,15 @@ func (h *History) review(s *sites.Seat, app string, gate sites.Gate) (_ sites.Ga
 	if gate.Back {
 		return gate, true
 	}
-	r := rolloutFor(h.Active, h.Newest(), app)
-	switch assigned := r != nil && r.AsKnownTo(s).AssignedIn(AssignmentOf(s)); {
+	r := h.Owner(app)
+	switch assigned := r != nil && r.AssignedIn(AssignmentOf(s)); {
 	case !Eligible(s):
 		gate.Activation = wire.ActivateWithheld
 	case assigned && !r.Policy.Stopped():
 		if gate.Activation != wire.ActivateNow || !r.Spec.Override {
 			gate.Activation = wire.ActivateQueued
 		}
-	case assigned && r.Policy.Undo, isApproved(h.Rollouts, s.ReleaseOf(app), app):
+	case assigned && r.Policy.Undo, h.IsApproved(s.ReleaseOf(app), app):
 		return gate, false // no rollout gives the site a turn any more, so its own window decides
 	default:
 		gate.Activation = wire.ActivateWithheld
@@ -101,12 +105,12 @@ func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
 		return nil
 	}
 	for _, r := range h.Active {
-		if !r.Policy.Hold || r.Policy.Undo {
+		if !r.Policy.Hold || r.Policy.Undo || r.Queued() {
 			continue
 		}
-		for app := range r.Changed {
-			// The site may have the content under the name of an earlier release, whose rollout was not stopped itself.
-			if from := rolloutFor(h.Rollouts, s.ReleaseOf(app), app); from != nil && !from.approves() && !activated(s, app) {
+		for _, app := range r.Apps {
+			// The site may have the content from an earlier rollout, which was not stopped itself.
+			if r.Assesses(app) && h.Unapproved(s.ReleaseOf(app), app) && !activated(s, app) {
 				apps = append(apps, app)
 			}
 		}
@@ -114,8 +118,7 @@ func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
 	// Staging can outlast the rollout that was stopped, and an undo does not reassign a suspended site.
 	stopped := func(r *Rollout) bool { return r != nil && r.Policy.Stopped() }
 	for _, st := range s.States {
-		if st.Wait == "" ||
-			!stopped(rolloutFor(h.Rollouts, s.ReleaseOf(st.App), st.App)) && !stopped(rolloutFor(h.Active, h.Newest(), st.App)) {
+		if st.Wait == "" && AcceptedApp(s, st.App) || !h.stoppedAt(s.ReleaseOf(st.App), st.App) && !stopped(h.Owner(st.App)) {
 			continue
 		}
 		if gate, keep := h.review(s, st.App, sites.Gate{}); keep && gate.Activation == wire.ActivateWithheld {
@@ -125,40 +128,10 @@ func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
 	return apps
 }
 
-// Unreleased lists the apps that a site is assigned and will not activate unless a new rollout lets it. past is as
-// Arrange returns it.
-func Unreleased(s *sites.Seat, past []*Rollout) (apps []string) {
-	for app, gate := range s.Terms.Gates {
-		if !gate.Back && !activated(s, app) && !isApproved(past, s.ReleaseOf(app), app) {
-			apps = append(apps, app)
-		}
-	}
-	slices.Sort(apps)
-	return apps
-}
-
-// rolloutFor returns the rollout of a release that covers an app, or nil.
-func rolloutFor(rollouts []*Rollout, release, app string) *Rollout {
-	for _, r := range rollouts {
-		if r.Spec.Release == release && r.Covers(app) {
-			return r
-		}
-	}
-	return nil
-}
-
-func isApproved(rollouts []*Rollout, release, app string) bool {
-	r := rolloutFor(rollouts, release, app)
-	return r != nil && r.approves()
-}
-
-func (r *Rollout) approves() bool { return r.Status.State == rollout.Done && !r.Policy.Stopped() }
-
-// older reports whether release a came before b. No release comes before all.
-func older(a, b string) bool {
-	x, _ := ReleaseNumber(a)
-	y, _ := ReleaseNumber(b)
-	return x < y
+// Unreleased reports whether a site is assigned an app that it will not activate unless a rollout lets it.
+func (h *History) Unreleased(s *sites.Seat, app string) bool {
+	gate, gated := s.Terms.Gates[app]
+	return gated && !gate.Back && !activated(s, app) && !h.IsApproved(s.ReleaseOf(app), app)
 }
 
 // stateOf returns a site's report on an app, or the zero value.
@@ -171,7 +144,7 @@ func stateOf(s *sites.Seat, app string) sites.AppState {
 
 // activated reports whether a site has begun to apply, or to remove, an app as it is assigned.
 func activated(s *sites.Seat, app string) bool {
-	if !Accepted(s) {
+	if !AcceptedApp(s, app) {
 		return false
 	}
 	st := stateOf(s, app)
@@ -191,8 +164,8 @@ func (h *History) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) 
 		return &t
 	}
 	if r.Policy.Undo {
-		for _, app := range append(h.knownApps(s), r.appsAt(s)...) {
-			if r.Covers(app) && returnsTo(s, app, a.ReleaseOf(app)) {
+		for _, app := range r.Apps {
+			if returnsTo(s, app, a.ReleaseOf(app)) {
 				setGate(&t, app, sites.Gate{Activation: wire.ActivateNow, Back: true})
 			}
 		}
@@ -202,7 +175,7 @@ func (h *History) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) 
 	if queue {
 		gate.Activation = wire.ActivateQueued
 	}
-	for _, app := range r.appsAt(s) {
+	for _, app := range r.Apps {
 		setGate(&t, app, gate)
 		// What a connected site activates from here on is the override's doing, and its undo has to take that back.
 		if jumps := t.Jumps[app]; !queue && len(jumps) > 0 && s.Phase == api.PhaseConnected {
@@ -219,17 +192,6 @@ func returnsTo(s *sites.Seat, app, release string) bool {
 	}
 	_, skipped := jumpOver(s, app, release)
 	return older(release, s.ReleaseOf(app)) && !skipped
-}
-
-// appsAt lists the apps that the rollout may change at a site. It may hold duplicates.
-func (r *Rollout) appsAt(s *sites.Seat) []string {
-	apps := slices.AppendSeq(slices.Collect(maps.Keys(r.Changed)), maps.Keys(s.Terms.Gates))
-	if r.Policy.Undo && r.Spec.Undo != r.Previous { // the releases in between changed further apps
-		for _, a := range s.Apps {
-			apps = append(apps, a.App)
-		}
-	}
-	return slices.DeleteFunc(apps, func(app string) bool { return !r.Covers(app) })
 }
 
 // scheduledByHub returns the schedule of a site that cannot keep to it itself, or nil. A site that runs nothing has
@@ -250,7 +212,5 @@ func (h *History) outsideWindow(s *sites.Seat, now time.Time) bool {
 
 // skipsWindows reports whether r goes ahead at an older site whatever its schedule says.
 func (r *Rollout) skipsWindows(s *sites.Seat) bool {
-	return r.overrides() || r.Policy.Undo && slices.ContainsFunc(append(r.appsAt(s), ""), func(app string) bool {
-		return r.Covers(app) && r.takesBack(s, app)
-	})
+	return r.overrides() || r.Policy.Undo && slices.ContainsFunc(r.Apps, func(app string) bool { return r.takesBack(s, app) })
 }

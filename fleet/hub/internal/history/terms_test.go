@@ -16,7 +16,7 @@ func nightly(rollouts ...*Rollout) *History {
 	for _, r := range rollouts {
 		r.Changed, r.Wave = map[string]bool{"pos": true}, map[string]int{"oslo": 0}
 	}
-	h := New(Arrange(rollouts), "")
+	h := pushed("", rollouts...)
 	h.Windows = schedule.NewSet([]api.Window{{Spec: api.WindowSpec{Kind: api.KindWindow, From: "02:00", To: "05:00"}}})
 	return h
 }
@@ -118,10 +118,10 @@ func TestDeadlineRunsFromTheActivation(t *testing.T) {
 // The very first release was held, so no version of pos was ever approved.
 func TestUndoKeepsAppsThatWereNeverApproved(t *testing.T) {
 	held := api.RolloutSpec{Hold: true}
-	h := New(Arrange([]*Rollout{
+	h := pushed("",
 		stored(3, rollout.Undone, api.RolloutSpec{Undo: ReleaseName(2)}),
 		stored(2, rollout.Superseded, held, "pos"), stored(2, rollout.Done, api.RolloutSpec{}), stored(1, rollout.Done, held),
-	}), "")
+	)
 	r := h.Active[0]
 	for have, want := range map[string]string{ReleaseName(3): ReleaseName(2), ReleaseName(1): ReleaseName(1), "": ""} {
 		a := r.ApplyTo(Assignment{Release: ReleaseName(3), Overrides: map[string]string{"pos": have}})

@@ -25,8 +25,11 @@ func (h *History) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 	if t == nil || t.Cause == wire.CauseNoApps {
 		return rollout.Trade{}
 	}
-	given := r.givenAt(s)
-	planned := func(other *Rollout) bool { return other.Spec.IgnoreVerdict && !other.givenAt(s).IsZero() }
+	given := r.GivenAt(s)
+	planned := func(other *Rollout) bool { // a finished rollout stays active, and must not excuse later outages
+		return other.Spec.IgnoreVerdict && !other.GivenAt(s).IsZero() &&
+			(other.Number >= r.Number || other.GivenAt(s).Add(other.Policy.Deadline).After(given))
+	}
 	if given.IsZero() || slices.ContainsFunc(h.Active, planned) {
 		return rollout.Trade{}
 	}
@@ -48,6 +51,11 @@ func (h *History) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 	// A site that has just connected may have just booted.
 	stopped, accident := t.StoppedAt.Time, s.Since
 	blamed := t.State == wire.CannotTrade && blame.PointsAtRelease(t.Cause)
+	for _, other := range h.Active { // a change that has baked is less suspect than one that has just arrived
+		if at := other.GivenAt(s); at.After(settled.Add(r.Policy.Deadline)) && !stopped.Before(at) && stopped.Before(at.Add(other.Policy.Deadline)) {
+			blamed = false
+		}
+	}
 	for _, node := range s.Nodes {
 		if node.Since != nil && node.Since.After(stopped.Add(-times.Recovery)) {
 			// The node's time is by the site's clock, which must not postpone the decision for ever.

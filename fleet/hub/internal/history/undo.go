@@ -2,28 +2,29 @@ package history
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
 // A rollout without a halt rule is done, and its release approved, even if every site rolled back. Such a release is no
 // place to return to, so the default target of an undo is not always the previously approved release.
 
-// undoTarget returns the newest release approved before r that has not failed everywhere, and a note if that is not
-// r.Previous. If all of them have failed, the target is r.Previous and the note warns.
-func (h *History) undoTarget(r *Rollout) (target, note string) {
-	app := r.firstApp()
+// undoTarget returns the newest approved release of an app that has not failed everywhere, and a note if that is not
+// the release approved. If all of them have failed, the target is that release and the note warns.
+func (h *History) undoTarget(app, approved string) (target, note string) {
+	if approved == "" {
+		return h.unapprovedTarget(app)
+	}
 	var skipped []string
-	for target = r.Previous; target != ""; {
-		earlier := rolloutFor(h.Rollouts, target, app)
+	for target = approved; target != ""; {
+		earlier := h.RolloutFor(target, app)
 		if earlier == nil || !earlier.failedEverywhere() {
 			break
 		}
-		skipped = append(skipped, fmt.Sprintf("%s (failed at %s)", target, prose.Count(earlier.Status.Failures, "site")))
-		if target = h.approvedOf(app, earlier.Number); !older(target, earlier.Spec.Release) {
+		skipped = append(skipped, fmt.Sprintf("%s (failed at %s)", earlier.Spec.Release, prose.Count(earlier.Status.Failures, "site")))
+		target = h.BaselineOf(earlier, app)
+		if !older(target, earlier.since()) {
 			target = "" // an undo may name a newer release, which would lead in a circle
 		}
 	}
@@ -31,11 +32,19 @@ func (h *History) undoTarget(r *Rollout) (target, note string) {
 	case len(skipped) == 0:
 		return target, ""
 	case target == "":
-		return r.Previous, skipped[0] + " was healthy at no site, and no earlier release did better"
+		return approved, skipped[0] + " was healthy at no site, and no earlier release did better"
 	case len(skipped) > maxNamedSkips:
 		skipped = append(skipped[:maxNamedSkips], fmt.Sprintf("%d more", len(skipped)-maxNamedSkips))
 	}
 	return target, "skips what was healthy at no site: " + strings.Join(skipped, ", ")
+}
+
+// BaselineOf returns the release of an app that was approved when r began.
+func (h *History) BaselineOf(r *Rollout, app string) string {
+	if r.Change == nil {
+		return h.legacyApproved(app, r.Number)
+	}
+	return r.Change.Apps[app].Approved
 }
 
 const maxNamedSkips = 5
@@ -44,41 +53,61 @@ const unapprovedNote = "it was never approved, so only sites with a later releas
 
 // unapprovedTarget is undoTarget for a new fleet, where no release has passed all waves: the newest release with other
 // content that was healthy at some site.
-func (h *History) unapprovedTarget(r *Rollout) (target, note string) {
-	switch {
-	case r.BackOnly:
-		return r.Spec.Undo, unapprovedNote
-	case r.Policy.Undo: // a user has sent a release to all sites, and that must not turn into the default undo
-		return "", ""
-	}
+func (h *History) unapprovedTarget(app string) (target, note string) {
 	for _, earlier := range h.Rollouts {
-		sameContent := slices.Contains(r.Predecessors, earlier.Name) || r.InheritsStop && earlier.Policy.Hold
-		if earlier.Number >= r.Number || !earlier.Covers(r.firstApp()) || sameContent || earlier.Policy.Undo {
-			continue
-		}
-		if max(earlier.PeakHealthy, earlier.Status.Totals.Healthy) > 0 && !earlier.failedEverywhere() {
+		worked := max(earlier.PeakHealthy, earlier.Status.Totals.Healthy) > 0 && !earlier.failedEverywhere()
+		if earlier.Brought(app) && !earlier.Policy.Undo && worked {
 			return earlier.Spec.Release, unapprovedNote
 		}
 	}
 	return "", ""
 }
 
-// backOnly reports whether r is undone to its unapprovedTarget, or has inherited such an undo.
-func (h *History) backOnly(r *Rollout) bool {
-	if !r.Policy.Undo || r.Previous != "" || h.approvedOf(r.firstApp(), r.Number) != "" {
-		return false
+// aim fills in where an undo takes the rollout's apps. One release name stands for the targets of all of them, and that
+// name stays the same when the rollout loses an app.
+func (h *History) aim(r *Rollout) {
+	if c := r.Change; c != nil && (c.Adopted == nil || r.UndoTarget == "") {
+		r.Previous, r.UndoTarget = c.Targets()
 	}
-	return r.Spec.Undo == r.UndoTarget || r.InheritsStop && slices.ContainsFunc(h.Rollouts, func(earlier *Rollout) bool {
-		return earlier.Number < r.Number && earlier.BackOnly && earlier.Spec.Undo == r.Spec.Undo
-	})
+	if r.Change != nil {
+		r.UndoNote = r.Change.UndoNote
+	}
+	r.BackOnly, r.undoTargets = r.Policy.Undo && r.Previous == "" && r.Spec.Undo == r.UndoTarget, nil
+	if !r.Policy.Undo || r.Change == nil {
+		return
+	}
+	targets := map[string]string{}
+	for _, app := range r.Apps {
+		switch b, adopted := r.Change.Apps[app], r.Change.Adopted; {
+		case adopted != nil && adopted.Undo == r.Spec.Undo, r.Spec.Undo != r.UndoTarget && r.Spec.Undo != r.Previous:
+			targets[app] = h.namedTarget(r.Spec.Undo, app)
+		case r.Spec.Undo == r.UndoTarget && (b.Approved != "" || r.BackOnly):
+			targets[app] = b.UndoTo
+		default:
+			targets[app] = b.Approved
+		}
+	}
+	r.undoTargets = targets
 }
 
-// firstApp stands for all apps of the rollout, which share their history. It is "" for the catch-all.
-func (r *Rollout) firstApp() string {
-	if len(r.Spec.Apps) == 0 {
-		return ""
+// Targets returns the Previous and UndoTarget of api.RolloutStatus.
+func (c *Change) Targets() (previous, undo string) {
+	if len(c.Apps) == 0 && c.Site == "" {
+		return c.Follows, c.Follows
 	}
-	return r.Spec.Apps[0]
+	for _, b := range c.Apps {
+		previous, undo = newer(previous, b.Approved), newer(undo, b.UndoTo)
+	}
+	return previous, undo
+}
+
+// namedTarget returns where an undo to a release that a user has named takes an app. The user vouches for the main
+// rollout of that release, and not for unapproved content that the release merely contains.
+func (h *History) namedTarget(release, app string) string {
+	if r := h.RolloutFor(release, app); r == nil || r.Name == release || r.Covers(app) && r.Policy.Undo {
+		return release
+	}
+	return h.approvedAt(release, app)
 }
 
 func (r *Rollout) failedEverywhere() bool {
@@ -87,8 +116,19 @@ func (r *Rollout) failedEverywhere() bool {
 }
 
 // Record takes the status of the rollout's latest step.
-func (r *Rollout) Record(status rollout.Status) {
-	if r.Status = status; !r.Policy.Undo { // the counts of an undone rollout describe the undo's target
-		r.PeakHealthy = max(r.PeakHealthy, status.Totals.Healthy-status.Unaffected.Healthy)
+func (r *Rollout) Record(step Step) {
+	r.Status, r.FailedApps = step.Status, step.FailedApps
+	if !r.Policy.Undo { // the counts of an undone rollout describe the undo's target
+		r.PeakHealthy = max(r.PeakHealthy, r.Status.Totals.Healthy-r.Status.Unaffected.Healthy)
 	}
+}
+
+// ownTargets describes the apps that the default undo takes to another release than UndoTarget.
+func (r *Rollout) ownTargets() (own []string) {
+	for _, app := range r.Apps {
+		if to := r.Change.Apps[app].UndoTo; to != "" && to != r.UndoTarget {
+			own = append(own, app+" returns to "+to)
+		}
+	}
+	return own
 }

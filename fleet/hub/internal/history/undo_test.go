@@ -14,10 +14,10 @@ func done(number int64, apps []string, steps ...rollout.Counts) *Rollout {
 	for _, members := range steps {
 		totals := members
 		totals.Healthy += 7
-		r.Record(rollout.Status{
+		r.Record(Step{Status: rollout.Status{
 			State: rollout.Done, Waves: []rollout.WaveState{{Counts: members}}, Totals: totals,
 			Unaffected: rollout.Counts{Healthy: 7}, Failures: members.Failed + members.RolledBack,
-		})
+		}})
 	}
 	return r
 }
@@ -59,7 +59,7 @@ func TestUndoTarget(t *testing.T) {
 			if row.apps != nil {
 				all = append(all, done(9, row.apps))
 			}
-			got := New(Arrange(all), "").Active[0].APIStatus()
+			got := pushed("", all...).Active[0].APIStatus()
 			if got.UndoTarget != row.target || !strings.Contains(got.UndoNote, row.note) || (got.UndoNote == "") != (row.note == "") {
 				t.Errorf("undo goes to %s: %q", got.UndoTarget, got.UndoNote)
 			}
@@ -69,7 +69,7 @@ func TestUndoTarget(t *testing.T) {
 
 func TestUndoTargetWhenAllHaveFailed(t *testing.T) {
 	failed := rollout.Counts{Failed: 1}
-	r := New(Arrange([]*Rollout{done(1, nil, failed), done(2, nil, failed), done(3, nil)}), "").Active[0]
+	r := pushed("", done(1, nil, failed), done(2, nil, failed), done(3, nil)).Active[0]
 	if r.UndoTarget != "r-000002" || !strings.Contains(r.UndoNote, "no earlier release did better") {
 		t.Errorf("undo goes to %s: %q", r.UndoTarget, r.UndoNote)
 	}

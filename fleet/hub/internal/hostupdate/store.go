@@ -54,7 +54,8 @@ func (c *Controller) choose(ctx context.Context, u *api.HostUpdate, all []*api.S
 		if err != nil {
 			return nil, fmt.Errorf("read the fleet's waves: %w", err)
 		}
-		strategy = (&draft.Draft{Strategy: fleet.Strategy}).Object(release).Spec
+		strategy = draft.SpecOf(fleet.Strategy)
+		strategy.Release = release
 	}
 	return newMembership(u, all, strategy, cohorts)
 }

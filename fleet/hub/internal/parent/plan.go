@@ -44,14 +44,10 @@ type plan struct {
 	holds    map[string]string // the reason, by rollout
 }
 
-// decide advances the newest release through the regions, which are sorted. It changes their Turns, which must not be
+// decide advances the active rollouts through the regions, which are sorted. It changes their Turns, which must not be
 // shared. ownDone has the rollouts that the parent's own sites have finished.
 func decide(all releases, regions []region, ownDone map[string]bool) plan {
 	out := plan{verdicts: map[string]verdict{}, holds: map[string]string{}}
-	if len(all) == 0 {
-		return out
-	}
-	newest := all[len(all)-1]
 	var waves [][]*region
 	for i := range regions {
 		r := &regions[i]
@@ -65,18 +61,18 @@ func decide(all releases, regions []region, ownDone map[string]bool) plan {
 		out.addHalts(all, r)
 		forgetTurns(all, r)
 	}
-	for _, o := range newest.rollouts {
+	for _, o := range all.Active {
 		_, halts := out.holds[o.Name]
-		out.verdicts[o.Name] = advance(newest, o, waves, ownDone[o.Name] || approved(o), halts || stopped(o))
+		out.verdicts[o.Name] = advance(all, o, waves, ownDone[o.Name] || o.Approves(), halts || o.Policy.Stopped())
 	}
 	return out
 }
 
 // addHalts holds the parent's rollouts for a region that has halted or undone one by itself. If the region is still at
-// an older release, the newest is held too, because that may bring the same content.
+// an older release, a newer rollout of the same apps is held too, because that may bring the same content.
 func (p plan) addHalts(all releases, r *region) {
 	own := all.heldBy(r)
-	if own == nil || !r.live {
+	if own == "" || !r.live {
 		return
 	}
 	for i := range r.State.Rollouts {
@@ -84,32 +80,43 @@ func (p plan) addHalts(all releases, r *region) {
 		if one.StoppedBy != regionapi.ByRegion || one.State == api.RolloutHeld {
 			continue
 		}
-		for _, rel := range []*release{own, all[len(all)-1]} {
-			for _, o := range rel.rollouts {
-				if !stopped(o) && p.holds[o.Name] == "" && rel.scope(o).Covers(one) {
-					where, _, _ := strings.Cut(one.Message, ": ") // the counts would go stale in the hold's reason
-					p.holds[o.Name] = fmt.Sprintf("halted in region %s, where %s is %s", r.Name, one.Name, where)
-				}
+		for _, o := range all.Active {
+			if !o.Policy.Stopped() && p.holds[o.Name] == "" && all.concerns(o, own, one) {
+				where, _, _ := strings.Cut(one.Message, ": ") // the counts would go stale in the hold's reason
+				p.holds[o.Name] = fmt.Sprintf("halted in region %s, where %s is %s", r.Name, one.Name, where)
 			}
 		}
 	}
 }
 
+// concerns reports whether a region's rollout brings the content of o, or earlier content of its apps. own is the
+// region's release.
+func (all releases) concerns(o *history.Rollout, own string, one *regionapi.Rollout) bool {
+	scope := all.scope(o, o.Apps)
+	if o.Spec.Release > own && !o.IsEmpty() {
+		if o.SteeredBy != "" { // a user has resumed o in spite of the region's halt, which ends only when o arrives there
+			return false
+		}
+		scope.From = ""
+	}
+	return !o.Queued() && scope.Covers(one)
+}
+
 // forgetTurns drops the turns that no order can depend on any more.
 func forgetTurns(all releases, r *region) {
 	own, kept := all.heldBy(r), map[string]turn{}
-	for _, rel := range all {
-		for _, o := range rel.rollouts {
-			if t := r.Turns[o.Name]; t != 0 && (own == nil || rel.number >= own.number) {
-				kept[o.Name] = t
-			}
+	for _, o := range all.Rollouts {
+		t := r.Turns[o.Name]
+		brings := func(app string) bool { return all.RolloutFor(own, app) == o }
+		if t != 0 && (o.IsActive() || o.Spec.Release >= own || slices.ContainsFunc(o.ChangedApps(), brings)) {
+			kept[o.Name] = t
 		}
 	}
 	r.Turns = kept
 }
 
 // advance begins and passes turns, wave by wave. open means that all before the first wave is done.
-func advance(rel *release, o *api.Rollout, waves [][]*region, open, isStopped bool) verdict {
+func advance(all releases, o *history.Rollout, waves [][]*region, open, isStopped bool) verdict {
 	v := verdict{state: api.RolloutDone, wave: max(len(waves)-1, 0)}
 	for i, regions := range waves {
 		var names []string
@@ -122,7 +129,7 @@ func advance(rel *release, o *api.Rollout, waves [][]*region, open, isStopped bo
 			case isStopped && t == passed, !isStopped && open && t == 0:
 				r.Turns[o.Name] = begun
 			}
-			s := standingOf(rel, o, r)
+			s := standingOf(all, o, r)
 			promoted := s.stuck && o.Spec.Promote > ownWaves(&o.Spec)+i
 			if r.Turns[o.Name] == begun && !isStopped && (s.state == api.RolloutDone || promoted) {
 				r.Turns[o.Name] = passed
@@ -155,26 +162,27 @@ func compareStandings(a, b standing) int {
 	return cmp.Or(rank(a)-rank(b), failures(a.counts)-failures(b.counts), a.counts.Sites-b.counts.Sites)
 }
 
-func standingOf(rel *release, o *api.Rollout, r *region) standing {
+func standingOf(all releases, o *history.Rollout, r *region) standing {
 	s := standing{state: api.RolloutWaiting, counts: api.SiteCounts{Sites: r.sites, Waiting: r.sites}, stuck: true}
-	number, _ := history.ReleaseNumber(r.State.Release.Name)
-	has := r.State.Release.Commit == rel.Commit
+	release := o.Spec.Release
+	has := all.heldBy(r) >= release || r.State.Release.Commit == all.commitOf(release)
 	switch {
 	case !r.live:
 		s.counts.Waiting, s.counts.Unreachable = 0, r.sites
 		s.text = cutOff(r.Name) + "; it goes on when the region is back, or when a person promotes it"
-	case !has && number >= rel.number:
+	case !has && r.State.Release.Name >= release:
 		s.text = fmt.Sprintf("region %s has a release %s that this hub does not know; it follows from the next push", r.Name, r.State.Release.Name)
-	case !has && r.State.Refused == rel.Name:
-		s.text = fmt.Sprintf("region %s refuses %s: %s", r.Name, rel.Name, r.State.Refusal)
+	case !has && r.State.Refused != "" && r.State.Refused == targetFor(all, r, all.heldBy(r)):
+		s.text = fmt.Sprintf("region %s refuses %s: %s", r.Name, r.State.Refused, r.State.Refusal)
 	case !has && o.Spec.Undo != "":
 		return standing{state: api.RolloutRunning} // none of its sites has the release
 	case !has || len(r.State.Rollouts) == 0:
-		s.state, s.stuck, s.text = api.RolloutRunning, false, fmt.Sprintf("region %s fetches %s", r.Name, rel.Name)
+		s.state, s.stuck, s.text = api.RolloutRunning, false, fmt.Sprintf("region %s fetches %s", r.Name, release)
 	default:
 		s = standing{state: api.RolloutDone} // unless the rollout changes something there
+		scope := all.scope(o, o.Apps)
 		for i := range r.State.Rollouts {
-			if one := &r.State.Rollouts[i]; rel.scope(o).Covers(one) {
+			if one := &r.State.Rollouts[i]; scope.Covers(one) || one.CatchAll && one.Name == o.Name {
 				s = slices.MaxFunc([]standing{standingIn(r.Name, one), s}, compareStandings)
 			}
 		}

@@ -14,7 +14,7 @@ const older, newer = "r-000001", "r-000002"
 // world is a parent whose regions east and west run the older release, while the newer one has just been pushed.
 type world struct {
 	t          *testing.T
-	all        releases
+	objects    []*api.Rollout
 	rollout    *api.Rollout // of the newer release
 	regions    []region
 	east, west *region
@@ -26,10 +26,12 @@ func newWorld(t *testing.T) *world {
 	for _, name := range []string{older, newer} {
 		o := &api.Rollout{Spec: api.RolloutSpec{Release: name}}
 		o.Name, o.Labels = name, map[string]string{history.LabelRelease: name}
+		change := history.FromObjects(rollouts).TakeOver(history.Change{}, []string{"till"})
+		o.Annotations = map[string]string{history.AnnotationChange: change.Encode()}
 		rollouts = append(rollouts, o)
+		rollouts[0].Status.State = api.RolloutDone
 	}
-	rollouts[0].Status.State = api.RolloutDone
-	w := &world{t: t, rollout: rollouts[1], all: releasesOf(rollouts, func(name string) string { return "commit " + name })}
+	w := &world{t: t, rollout: rollouts[1], objects: rollouts}
 	for i, name := range []string{"east", "west"} {
 		w.regions = append(w.regions, region{record: record{Name: name, Order: i + 1, Hub: regionapi.Hub{URL: "https://" + name}}, live: true})
 		report(&w.regions[i], older, regionapi.Rollout{State: api.RolloutDone})
@@ -38,16 +40,20 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
+func (w *world) all() releases {
+	return releasesOf(w.objects, func(name string) string { return "commit " + name })
+}
+
 func report(r *region, release string, o regionapi.Rollout) {
-	o.Name, o.CatchAll = release, true
+	o.Name, o.Release, o.Apps = release, release, []string{"till"}
 	r.State = regionapi.State{Release: regionapi.Release{Name: release, Commit: "commit " + release}, Rollouts: []regionapi.Rollout{o}}
 }
 
 // expect decides once, and checks the verdict and the release that west is told to fetch.
 func (w *world) expect(state, message, westFetches string) {
 	w.t.Helper()
-	w.plan = decide(w.all, w.regions, map[string]bool{newer: true})
-	v, fetches := w.plan.verdicts[newer], orderFor(w.all, w.west).Release.Name
+	w.plan = decide(w.all(), w.regions, map[string]bool{newer: true})
+	v, fetches := w.plan.verdicts[newer], orderFor(w.all(), w.west).Release.Name
 	if v.state != state || !strings.Contains(v.message, message) || fetches != westFetches {
 		w.t.Errorf("%s, %q, and west fetches %q; want %s, %q, %q", v.state, v.message, fetches, state, message, westFetches)
 	}
@@ -55,7 +61,7 @@ func (w *world) expect(state, message, westFetches string) {
 
 func TestRegionsGoInOrder(t *testing.T) {
 	w := newWorld(t)
-	if decide(w.all, w.regions, nil); orderFor(w.all, w.east).Release.Name != "" {
+	if decide(w.all(), w.regions, nil); orderFor(w.all(), w.east).Release.Name != "" {
 		t.Error("east goes before the parent's own sites")
 	}
 	w.expect(api.RolloutRunning, "east fetches", "")
@@ -97,11 +103,11 @@ func TestAnOrderRepeatsAnUndo(t *testing.T) {
 	report(w.east, newer, regionapi.Rollout{State: api.RolloutDone})
 	w.east.live, w.rollout.Spec.Undo = false, older
 	w.expect(api.RolloutWaiting, "does not reach", "")
-	stops := orderFor(w.all, w.east).Steering["commit "+newer].Stops
+	stops := orderFor(w.all(), w.east).Steering["commit "+newer].Stops
 	if len(stops) != 1 || stops[0].Kind != regionapi.Undo || stops[0].To.Commit != "commit "+older {
 		t.Errorf("east's stops: %+v", stops)
 	}
-	if stops := orderFor(w.all, w.west).Steering["commit "+older].Stops; len(stops) > 0 {
+	if stops := orderFor(w.all(), w.west).Steering["commit "+older].Stops; len(stops) > 0 {
 		t.Errorf("west, which never had the release, is stopped: %+v", stops)
 	}
 }

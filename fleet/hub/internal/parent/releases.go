@@ -2,7 +2,6 @@ package parent
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -10,69 +9,51 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
-// release is one of the parent's releases, with its rollouts.
-type release struct {
-	regionapi.Release
-	number   int64
-	rollouts []*api.Rollout // by name
+// releases is the parent's history, with the commits by which regions know its releases.
+type releases struct {
+	*history.History
+	commitOf func(release string) string
 }
 
-// releases are sorted, oldest first.
-type releases []*release
-
-// releasesOf leaves out a release whose rollouts are still being created: the catch-all comes last.
 func releasesOf(rollouts []*api.Rollout, commitOf func(release string) string) releases {
-	byName := map[string]*release{}
-	for _, o := range rollouts {
-		name := o.Spec.Release
-		number, ok := history.ReleaseNumber(name)
-		if !ok || o.Labels[history.LabelRelease] == "" {
-			continue
-		}
-		if byName[name] == nil {
-			byName[name] = &release{Release: regionapi.Release{Name: name, Commit: commitOf(name)}, number: number}
-		}
-		byName[name].rollouts = append(byName[name].rollouts, o)
-	}
-	all := slices.DeleteFunc(slices.Collect(maps.Values(byName)), func(r *release) bool {
-		slices.SortFunc(r.rollouts, func(a, b *api.Rollout) int { return cmp.Compare(a.Name, b.Name) })
-		return r.Commit == "" || len(r.rollouts[0].Spec.Apps) > 0 // the catch-all has the release's own name
-	})
-	slices.SortFunc(all, func(a, b *release) int { return cmp.Compare(a.number, b.number) })
-	return all
+	return releases{history.FromObjects(rollouts), commitOf}
 }
 
-// newestWith returns the newest release that match takes, or nil.
-func (all releases) newestWith(match func(*release) bool) *release {
-	for _, r := range slices.Backward(all) {
-		if match(r) {
-			return r
-		}
-	}
-	return nil
+func (all releases) release(name string) regionapi.Release {
+	return regionapi.Release{Name: name, Commit: all.commitOf(name)}
 }
 
-// heldBy returns the release that a region has made last, or nil if that commit is not one of the parent's.
-func (all releases) heldBy(r *region) *release {
+// heldBy returns the release that a region has made last, or "" if that commit is not one of the parent's.
+func (all releases) heldBy(r *region) string {
 	has := r.State.Release
-	return cmp.Or(all.newestWith(func(one *release) bool { return one.Release == has }),
-		all.newestWith(func(one *release) bool { return one.Commit == has.Commit }))
+	if has.Commit == "" {
+		return ""
+	}
+	if all.release(has.Name) == has {
+		return has.Name
+	}
+	for _, o := range all.Rollouts {
+		if all.commitOf(o.Spec.Release) == has.Commit {
+			return o.Spec.Release
+		}
+	}
+	return ""
 }
 
-func (r *release) scope(o *api.Rollout) regionapi.Scope {
-	if len(o.Spec.Apps) > 0 {
-		return regionapi.Scope{Apps: o.Spec.Apps}
+// scope selects a region's rollouts that bring the same content of some apps as o. An empty rollout stands for all
+// that no other rollout of the parent has.
+func (all releases) scope(o *history.Rollout, apps []string) regionapi.Scope {
+	s := regionapi.Scope{Apps: apps, From: o.Spec.Release}
+	for _, other := range all.Active {
+		switch {
+		case len(apps) == 0:
+			s.Except = append(s.Except, other.Apps...)
+		case other.Queued() && other.Number > o.Number && slices.ContainsFunc(apps, other.Covers):
+			s.Before = min(cmp.Or(s.Before, other.Spec.Release), other.Spec.Release)
+		}
 	}
-	named := history.TeamAppsOf(o)
-	for _, other := range r.rollouts {
-		named = append(named, other.Spec.Apps...)
-	}
-	return regionapi.Scope{Except: named}
+	return s
 }
-
-func stopped(o *api.Rollout) bool { return o.Spec.Hold || o.Spec.Undo != "" }
-
-func approved(o *api.Rollout) bool { return o.Status.State == api.RolloutDone && !stopped(o) }
 
 // ownWaves is the number of a rollout's waves for the parent's own sites. The regions' waves follow them.
 func ownWaves(spec *api.RolloutSpec) int { return max(len(spec.Waves), 1) }

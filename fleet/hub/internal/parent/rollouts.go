@@ -23,8 +23,14 @@ func (p *Parent) reconcile(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	all := releasesOf(rollouts, func(name string) string { return p.cfg.Catalog.Get(name).Commit })
 	regions, _ := p.snapshot()
+	if len(regions) == 0 {
+		rollouts = nil // a hub without regions must not pay for them
+	}
+	all := releasesOf(rollouts, func(name string) string { return p.cfg.Catalog.Get(name).Commit })
+	if len(all.Unadopted()) > 0 || all.Newest() != "" && all.commitOf(all.Newest()) == "" {
+		return nil // the hub is starting, and an order without its stops would lift them
+	}
 	stored := make([]map[string]turn, len(regions))
 	for i := range regions {
 		stored[i], regions[i].Turns = regions[i].Turns, maps.Clone(regions[i].Turns)
@@ -45,8 +51,10 @@ func (p *Parent) reconcile(ctx context.Context) error {
 	changed := false
 	p.update(func() {
 		changed, p.verdicts = !reflect.DeepEqual(p.verdicts, next.verdicts), next.verdicts
-		if changed && len(all) > 0 {
-			maps.DeleteFunc(p.ownDone, func(name string, _ bool) bool { return name < all[len(all)-1].Name })
+		if changed {
+			maps.DeleteFunc(p.ownDone, func(name string, _ bool) bool {
+				return name < all.Newest() && next.verdicts[name].state == ""
+			})
 		}
 	})
 	if changed {
@@ -147,7 +155,7 @@ func extend(r *history.Rollout, st *rollout.Status, v verdict, ownDone bool) {
 	for _, w := range v.waves {
 		t = sum(t, w.SiteCounts)
 	}
-	byRegion := r.Spec.Hold && r.SteeredBy == "" && !r.InheritsStop && st.Failures == 0
+	byRegion := r.Spec.Hold && r.SteeredBy == "" && !r.Repeats && st.Failures == 0
 	switch {
 	case st.State == rollout.Done && r.Status.State != rollout.Done && v.state != api.RolloutDone:
 		st.State, st.Message = rollout.State(v.state), v.message

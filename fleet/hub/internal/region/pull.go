@@ -72,7 +72,7 @@ func (r *Region) follow(ctx context.Context, order *regionapi.Order) error {
 	if !ok || number <= newest.Number || order.Release.Commit == newest.Commit {
 		return nil
 	}
-	// First, so that the new release inherits a halt or an undo that the region has missed.
+	// First, so that the new release builds on a halt or an undo that the region has missed.
 	if err := r.applySteering(ctx, order); err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -34,13 +33,13 @@ type slowFacts struct {
 	findings []byte
 }
 
-// activeRollout is a rollout of the newest release.
+// activeRollout is one of history.History.Active.
 type activeRollout struct {
 	object *api.Rollout
 	regionapi.Rollout
 }
 
-// active returns the newest release that has rollouts, and those rollouts. It returns none while the cache lacks one.
+// active returns the newest release that has rollouts, and the active rollouts. It returns none while the cache lacks one.
 func (r *Region) active() (regionapi.Release, []activeRollout, error) {
 	h := r.cfg.History()
 	cached, ok := r.cfg.Rollouts()
@@ -54,21 +53,18 @@ func (r *Region) active() (regionapi.Release, []activeRollout, error) {
 		if i < 0 {
 			return release, nil, nil
 		}
-		all = append(all, activeRollout{cached[i], describe(cached[i], slices.Sorted(maps.Keys(one.Changed)))})
+		all = append(all, activeRollout{cached[i], describe(cached[i], one.Apps)})
 	}
 	return release, all, nil
 }
 
 // describe goes by the spec where the status lags behind it, or the parent would take an old state for the answer to
-// its order. changed are the apps that the rollout changes.
-func describe(o *api.Rollout, changed []string) regionapi.Rollout {
+// its order. apps are those that the rollout owns.
+func describe(o *api.Rollout, apps []string) regionapi.Rollout {
 	st := &o.Status
 	out := regionapi.Rollout{
-		Name: o.Name, Apps: o.Spec.Apps, CatchAll: len(o.Spec.Apps) == 0,
+		Name: o.Name, Release: o.Spec.Release, Apps: apps, CatchAll: len(apps) == 0,
 		State: st.State, Message: st.Message, Counts: st.Totals, FailedEverywhere: st.FailedEverywhere(),
-	}
-	if out.CatchAll {
-		out.Apps = changed
 	}
 	wasStopped := st.State == api.RolloutHeld || st.State == api.RolloutHalted || st.State == api.RolloutUndone
 	if st.State == "" || stopped(o) != wasStopped {
@@ -79,7 +75,7 @@ func describe(o *api.Rollout, changed []string) regionapi.Rollout {
 	case !wasStopped:
 	case o.Annotations[annotationStop] != "":
 		out.StoppedBy = regionapi.ByParent
-	case inheritsStop(o):
+	case repeatsStop(o):
 		out.StoppedBy = regionapi.ByEarlier
 	default:
 		out.StoppedBy = regionapi.ByRegion

@@ -16,14 +16,13 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
-	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
 // The annotations say what the parent has set on a rollout, because the parent lifts only that.
 const (
-	annotationStop     = "fleet.atoll.dev/parent-stop" // a regionapi.StopKind
+	annotationStop     = history.AnnotationParentStop
 	annotationOverride = "fleet.atoll.dev/parent-override"
 )
 
@@ -31,8 +30,8 @@ const steerEvery = time.Second
 
 func stopped(o *api.Rollout) bool { return o.Spec.Hold || o.Spec.Undo != "" }
 
-func inheritsStop(o *api.Rollout) bool {
-	return o.Generation <= 1 && o.Annotations[history.AnnotationInheritsStop] != ""
+func repeatsStop(o *api.Rollout) bool {
+	return o.Generation <= 1 && o.Annotations[history.AnnotationRepeats] != ""
 }
 
 // strongest returns the stop that decides about a rollout, or the zero Stop.
@@ -40,11 +39,28 @@ func strongest(s regionapi.Steering, r *regionapi.Rollout) (found regionapi.Stop
 	order := []regionapi.StopKind{regionapi.Wait, regionapi.Hold, regionapi.Undo}
 	for _, stop := range s.Stops {
 		spared := stop.SparesDone && r.State == api.RolloutDone
+		if stop.From == "" && r.Release != "" { // a stop of a later release, or the catch-all of a parent before 0.5
+			spared = spared || r.Release <= stop.To.Name || stop.Kind == regionapi.Hold && len(stop.Apps) == 0 && r.State == api.RolloutDone
+		}
+		if stop.Kind == regionapi.Undo && s.Rollouts != nil && !undoesAll(s, r) {
+			stop.Kind = regionapi.Hold // until the release arrives that separates the apps
+		}
 		if !spared && stop.Covers(r) && slices.Index(order, stop.Kind) > slices.Index(order, found.Kind) {
 			found = stop
 		}
 	}
 	return found
+}
+
+// undoesAll reports whether the parent has undone every app of a rollout.
+func undoesAll(s regionapi.Steering, r *regionapi.Rollout) bool {
+	left := *r
+	for _, stop := range s.Stops {
+		if stop.Kind == regionapi.Undo && stop.Covers(r) {
+			left.Apps = stop.Outside(&left)
+		}
+	}
+	return len(left.Apps) == 0
 }
 
 // steer returns a rollout as the parent wants it. has reports whether this hub has made one of the parent's releases.
@@ -57,10 +73,10 @@ func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, has 
 	if was == regionapi.Wait && (o.Annotations[history.AnnotationSteeredBy] != "" || r.State == api.RolloutHalted) {
 		was = "" // the rollout is stopped here too, and the region's turn must not lift that
 	}
-	resumed := inheritsStop(o) && !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })
+	resumed := repeatsStop(o) && !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })
 	own := stopped(o) && was == "" && !resumed
 	to := stop.To.Name
-	if stop.Kind == regionapi.Undo && !has(stop.To) { // the region has skipped that release
+	if stop.Kind == regionapi.Undo && (stop.Default || !has(stop.To)) { // the region may have skipped that release
 		if to = o.Status.DefaultUndo(); to == "" {
 			stop.Kind = regionapi.Hold
 		}
@@ -105,8 +121,7 @@ func (r *Region) has(release regionapi.Release) bool {
 }
 
 // Prepare steers a rollout that is about to be created, so that no site gets content which the parent has stopped.
-// changed are the apps that the rollout changes.
-func (r *Region) Prepare(ctx context.Context, o *api.Rollout, changed []string) error {
+func (r *Region) Prepare(o *api.Rollout) {
 	s, known := regionapi.Steering{}, false
 	if order := r.order.Load(); order != nil {
 		s, known = order.Steering[r.cfg.Catalog.Get(o.Spec.Release).Commit]
@@ -114,17 +129,16 @@ func (r *Region) Prepare(ctx context.Context, o *api.Rollout, changed []string) 
 	if !known { // the hub has restarted, or the parent has moved on since the pull
 		s.Stops = []regionapi.Stop{{Kind: regionapi.Wait, Reason: "waits for the parent's order"}}
 	}
-	if from := o.Annotations[history.AnnotationInheritsStop]; from != "" {
-		earlier, err := kinds.Get[api.Rollout](ctx, r.cfg.Objects, from)
-		if err != nil {
-			return fmt.Errorf("read rollout %s: %w", from, err)
-		}
-		if earlier.Annotations[annotationStop] == string(regionapi.Wait) { // nothing was wrong with that content
-			o.Annotations[annotationStop] = string(regionapi.Wait)
-		}
+	*o = *steer(o, new(describe(o, o.Spec.Apps)), s, r.has)
+}
+
+// ParentRollouts returns regionapi.Steering.Rollouts for a commit, or nil.
+func (r *Region) ParentRollouts(commit string) map[string]string {
+	order := r.order.Load()
+	if order == nil {
+		return nil
 	}
-	*o = *steer(o, new(describe(o, changed)), s, r.has)
-	return nil
+	return order.Steering[commit].Rollouts
 }
 
 func (r *Region) keepSteering(ctx context.Context) {

@@ -150,6 +150,7 @@ func (p *Publisher) checkRollouts(ctx context.Context, team string, in draft.Inp
 	if err := p.noteRegions(ctx, out); err != nil {
 		return nil, err
 	}
+	in.Pusher = team
 	plan, err := p.plan(ctx, in)
 	if err != nil {
 		return nil, err

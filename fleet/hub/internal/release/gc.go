@@ -85,6 +85,20 @@ func (p *Publisher) CollectBundles(ctx context.Context, now time.Time) (removed 
 
 func (p *Publisher) recentBundles(ctx context.Context) (map[wire.Digest]bool, error) {
 	recent := map[wire.Digest]bool{}
+	read := p.cfg.Catalog.BundlesReader(ctx)
+	for _, r := range p.cfg.Controller.History().Active { // however old, these can be resumed or undone
+		for _, app := range r.Apps {
+			for _, release := range []string{r.Spec.Release, r.Change.Apps[app].UndoTo} {
+				bundles, err := read(release)
+				if err != nil {
+					return nil, err
+				}
+				for _, digest := range bundles[app] {
+					recent[wire.Digest(digest)] = true
+				}
+			}
+		}
+	}
 	for _, entry := range p.cfg.Catalog.Recent(keepReleases) {
 		rel, err := p.cfg.Objects.Release(ctx, entry.Name)
 		if err != nil {

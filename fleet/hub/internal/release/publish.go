@@ -33,6 +33,9 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 		return err
 	}
 	if p.isReleased(sourceName, commit) { // Run saw the commit first
+		if p.byTeam == teamOf(sourceName) {
+			fmt.Fprint(out, p.rolloutNames)
+		}
 		fmt.Fprintf(out, "Release %s\n", p.newest)
 		return nil
 	}
@@ -50,7 +53,7 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 		fmt.Fprintf(out, "The commit is accepted, but not released yet: %v\nThe hub goes on trying.\n", err)
 		return err
 	}
-	fmt.Fprintf(out, "Release %s\n", p.newest)
+	fmt.Fprintf(out, "%sRelease %s\n", p.rolloutNames, p.newest)
 	if sourceName == objects.DefaultSource && len(p.commits) > 0 {
 		p.Wake() // the source of a new team may have a head already
 	}

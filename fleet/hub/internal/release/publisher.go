@@ -99,12 +99,13 @@ type Publisher struct {
 	checked   checkedCommit
 
 	// The lock of cfg.Desired guards these.
-	newest    string
-	commits   []api.SourceCommit    // of newest, if it has teams
-	byTeam    string                // the team whose push made newest
-	appsShown string                // the release that the App objects describe
-	noTeams   bool                  // the API is known to have no Team objects
-	failed    map[string]failedHead // by team
+	newest       string
+	commits      []api.SourceCommit    // of newest, if it has teams
+	byTeam       string                // the team whose push made newest
+	rolloutNames string                // of newest, as its pusher is shown them
+	appsShown    string                // the release that the App objects describe
+	noTeams      bool                  // the API is known to have no Team objects
+	failed       map[string]failedHead // by team
 }
 
 // NewPublisher returns a publisher.
@@ -247,4 +248,5 @@ func (p *Publisher) newestCommit() string { return p.cfg.Catalog.Get(p.newest).C
 
 func (p *Publisher) setNewest(rel *api.Release) {
 	p.newest, p.commits, p.byTeam = rel.Name, rel.Spec.Commits, rel.Labels[api.LabelTeam]
+	p.rolloutNames = ""
 }

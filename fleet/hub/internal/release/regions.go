@@ -23,7 +23,16 @@ type Regions struct {
 	Plans func(ctx context.Context, files fs.FS, trusted bool) []hubapi.RegionPlan
 	// Own is the name of a region, and Prepare steers its rollouts before they are created.
 	Own     string
-	Prepare func(ctx context.Context, o *api.Rollout, changed []string) error
+	Prepare func(o *api.Rollout)
+	// ParentRollouts returns draft.Input.Parent for a commit.
+	ParentRollouts func(commit string) map[string]string
+}
+
+func (r Regions) parentRollouts(commit string) map[string]string {
+	if r.ParentRollouts == nil {
+		return nil
+	}
+	return r.ParentRollouts(commit)
 }
 
 func (r Regions) names(ctx context.Context) ([]string, string, error) {
@@ -47,6 +56,9 @@ func (p *Publisher) keepOwnSites(ctx context.Context, fleet *repo.Fleet) (shared
 		keep, warning := ownsSite(own, regions, d.Labels[regionapi.Label], stored)
 		if warning != "" {
 			fleet.Warnings = append(fleet.Warnings, repo.Finding{File: d.File, Line: d.Line, Text: "site " + d.Name + " " + warning})
+		}
+		if !keep && own == "" {
+			fleet.OtherSites = append(fleet.OtherSites, d)
 		}
 		return !keep
 	})
@@ -81,9 +93,7 @@ func (p *Publisher) noteRegions(ctx context.Context, out io.Writer) error {
 
 func (p *Publisher) createRollout(ctx context.Context, o *api.Rollout, members history.Membership) error {
 	if prepare := p.cfg.Regions.Prepare; prepare != nil {
-		if err := prepare(ctx, o, members.Changed); err != nil {
-			return err
-		}
+		prepare(o)
 	}
 	return p.cfg.Rollouts.Create(ctx, o, members)
 }

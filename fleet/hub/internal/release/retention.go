@@ -90,8 +90,9 @@ func (p *Publisher) releasesNeeded(ctx context.Context) (map[string]bool, error)
 		return nil, err
 	}
 	for _, r := range rollouts {
-		needed[r.Spec.Release], needed[r.Spec.Undo], needed[r.Previous], needed[r.UndoTarget] = true, true, true, true
+		needed[r.Spec.Release], needed[r.Spec.Undo] = true, true
 	}
+	maps.Copy(needed, history.New(rollouts, "").Needed())
 	needed[p.cfg.Controller.History().Legacy] = true
 	return needed, p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
 		for _, jumps := range s.Terms.Jumps {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -15,12 +15,14 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// createRollouts creates the rollouts of the newest release. The catch-all comes last and marks the set as complete.
+// createRollouts creates the rollouts of the newest release. The main one comes last and marks the set as complete, so
+// every step before it can be repeated.
 func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *repo.Fleet, rendered *render.Result) error {
 	tx.Cache(p.newest, rendered)
 	if err := p.cfg.Rollouts.DeclareWindows(ctx, fleet.Windows); err != nil { // they bind the commit's own rollouts
@@ -31,18 +33,52 @@ func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *r
 		return err
 	}
 	plan, err := p.plan(ctx, draft.Input{
-		Seed: p.newest, Fleet: fleet, Rendered: rendered, Cohorts: cohorts, Pusher: p.byTeam, Regions: p.byTeam != "" && p.isShared(ctx),
+		Seed: p.newest, Fleet: fleet, Rendered: rendered, Cohorts: cohorts, Pusher: p.byTeam, Parent: p.cfg.Regions.parentRollouts(p.newestCommit()),
 	})
 	if err != nil {
 		return fmt.Errorf("plan the rollout of %s: %w", p.newest, err)
+	}
+	err = p.prepareRollouts(ctx, tx, plan, fleet)
+	if err != nil {
+		return err
 	}
 	for _, d := range plan.Drafts {
 		if err := p.createRollout(ctx, d.Object(p.newest), d.Membership()); err != nil {
 			return err
 		}
 	}
+	var names strings.Builder
+	plan.Of(p.byTeam).PrintNames(&names, p.newest)
+	p.rolloutNames = names.String()
 	tx.SetRolledOut(p.newest)
 	p.cfg.Controller.Reload()
+	return nil
+}
+
+// prepareRollouts carries out all of a plan but its drafts.
+func (p *Publisher) prepareRollouts(ctx context.Context, tx *desired.Tx, plan *draft.Plan, fleet *repo.Fleet) error {
+	err := p.cfg.Catalog.RefuseOlderHubs(ctx, p.newest)
+	if err == nil {
+		err = p.cfg.Rollouts.WriteDefinitions(ctx, p.newest, plan.Definitions)
+	}
+	for _, a := range plan.Amendments {
+		if err == nil {
+			err = p.cfg.Rollouts.Amend(ctx, p.newest, a)
+		}
+	}
+	edited := fleet.Site(plan.Site) // nil also for a region's site
+	if err != nil || edited == nil {
+		return err
+	}
+	err = p.cfg.Catalog.RecordEdit(ctx, p.cfg.Catalog.Before(p.cfg.Catalog.Get(p.newest).Number), edited)
+	if err != nil {
+		return err
+	}
+	err = tx.Reassign(ctx, map[string]bool{plan.Site: true}, p.cfg.Controller.History())
+	if err != nil { // an old release that cannot be rendered must not hold up this one
+		p.cfg.Log.Warn("the edit of a site is not applied yet", "site", plan.Site, "err", err)
+		p.SitesChanged(plan.Site)
+	}
 	return nil
 }
 
@@ -71,16 +107,14 @@ func (p *Publisher) ensureRollouts(ctx context.Context, tx *desired.Tx) error {
 
 // plan completes the input with the stored state, and drafts the rollouts.
 func (p *Publisher) plan(ctx context.Context, in draft.Input) (*draft.Plan, error) {
-	past, err := p.cfg.Rollouts.List(ctx)
+	h, err := p.cfg.Rollouts.History(ctx, p.cfg.Catalog.Before)
 	if err != nil {
 		return nil, err
 	}
 	if in.Windows, err = p.windowsWith(ctx, in.Fleet); err != nil {
 		return nil, err
 	}
-	in.Now = time.Now()
-	// A crash may have left some of this release's own rollouts.
-	in.Past = slices.DeleteFunc(past, func(r *history.Rollout) bool { return r.Spec.Release == in.Seed })
+	in.Now, in.History, in.Regions = time.Now(), h, p.isShared(ctx)
 	in.State = storedState{ctx: ctx, cfg: &p.cfg, bundles: p.cfg.Catalog.BundlesReader(ctx)}
 	plan, err := draft.Build(in)
 	if err = cmp.Or(err, ctx.Err()); err != nil { // Build takes a cancelled read for an unreadable release
@@ -109,8 +143,16 @@ func (s storedState) LoadMembers(r *history.Rollout) error {
 
 func (s storedState) Bundles(release string) (history.Bundles, error) { return s.bundles(release) }
 
+func (s storedState) Definitions(release string) (*draft.Definitions, error) {
+	return s.cfg.Rollouts.Definitions(s.ctx, release)
+}
+
+func (s storedState) Cohorts(release string) (cohort.Set, error) {
+	return s.cfg.Catalog.Cohorts(s.ctx, release)
+}
+
 func (s storedState) Fleet(release string) (*repo.Fleet, error) {
-	return s.cfg.Catalog.Fleet(s.ctx, release)
+	return s.cfg.Catalog.SharedFleet(s.ctx, release)
 }
 
 func (s storedState) Render(release string, only map[string]bool) (*render.Result, error) {
@@ -121,5 +163,6 @@ func (s storedState) Render(release string, only map[string]bool) (*render.Resul
 	if err != nil {
 		return nil, err
 	}
-	return &render.Result{Sites: rendered.Sites, Missing: rendered.Missing}, nil // the bundles are large
+	rendered.Bundles = nil // they are large
+	return rendered, nil
 }

@@ -36,7 +36,7 @@ func (p *Publisher) Routes(gate *auth.Gate, anonymous func() (*source.Anonymous,
 		Request: hubapi.NewPlan{}, Handler: route.Writes[hubapi.Plan](http.StatusOK, plans.serve),
 	}, {
 		Pattern: "POST /v1/rollouts/{name}/reopen", Name: "reopenRollout",
-		Summary: "Reopen a rollout of an earlier release, so that it can be undone",
+		Summary: "Return the name under which a finished rollout can be undone",
 		Caller:  route.RBACOrTeam("patch", "rollouts").AndInHandler("the role operator at all sites or in its team"),
 		Scope:   route.Refused, Leader: true, Session: true,
 		Handler: route.JSON(s.serveReopen),

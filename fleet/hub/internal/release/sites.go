@@ -25,10 +25,18 @@ func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 		return err
 	}
 	unchanged := map[*repo.Site]bool{} // nearly all, and those need no transaction
+	var overwritten []*api.Site
 	for _, s := range stored {
 		if d := fleet.Site(s.Name); d != nil {
 			unchanged[d] = !declare(new(*s), d)
+			if !unchanged[d] && s.Status.DesiredGeneration != 0 {
+				overwritten = append(overwritten, s)
+			}
 		}
+	}
+	err = p.cfg.Catalog.FreezeSites(ctx, overwritten)
+	if err != nil {
+		return err
 	}
 	// Concurrent changes share a transaction.
 	g, ctx := errgroup.WithContext(ctx)

@@ -1,6 +1,7 @@
 package rolloutctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func (c *Controller) write(ctx context.Context, r *history.Rollout, names []stri
 	tx := c.cfg.Desired.Lock()
 	defer tx.Unlock()
 	stored, err := c.cfg.Store.Get(ctx, r.Name)
-	if err != nil || !r.StillCurrent(stored, tx.RolledOut()) {
+	if err != nil || !c.history.StillCurrent(r, stored, tx.RolledOut()) {
 		return nil, err
 	}
 	only := make(map[string]bool, len(names))
@@ -81,4 +82,19 @@ func (c *Controller) write(ctx context.Context, r *history.Rollout, names []stri
 		return nil, err
 	}
 	return assignments, tx.Assign(ctx, assignments)
+}
+
+// start hands a queued rollout its apps. The lock keeps a push from drafting its own rollouts at the same time.
+func (c *Controller) start(ctx context.Context, r *history.Rollout, started *history.Change) error {
+	tx := c.cfg.Desired.Lock()
+	defer tx.Unlock()
+	defer c.Reload()
+	for _, one := range []*history.Rollout{r, cmp.Or(c.history.Owner(r.Apps[0]), r)} {
+		stored, err := c.cfg.Store.Get(ctx, one.Name)
+		if err != nil || !c.history.StillCurrent(one, stored, tx.RolledOut()) {
+			return err
+		}
+	}
+	c.outdated = true
+	return c.cfg.Store.WriteChange(ctx, r.Name, started)
 }

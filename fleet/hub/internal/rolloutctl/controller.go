@@ -68,6 +68,7 @@ type Controller struct {
 	dirtyMu sync.Mutex
 	dirty   map[string]bool // sites to read again
 	reload  bool            // read the rollouts and all sites again
+	stepAll bool            // something besides sites has changed
 
 	// Only Run's goroutine writes these, so it reads them without the lock.
 	mu                    sync.Mutex
@@ -79,6 +80,8 @@ type Controller struct {
 	sites    history.Sites
 	written  map[string]writtenStatus  // by rollout
 	failures map[string]*failureRecord // by rollout
+	due      []time.Time               // parallel to history.Active: when each needs its next step if no site changes
+	outdated bool                      // the owners have changed since the history was loaded
 	inWindow map[string]bool           // see history.Sites.InWindow
 	backlog  bool                      // the last reconcile assigned nearly as many sites as one may, and more are due
 }
@@ -109,7 +112,7 @@ func (c *Controller) Touch(names ...string) {
 		c.dirty[n] = true
 	}
 	c.dirtyMu.Unlock()
-	c.Wake()
+	loop.Wake(c.wakes)
 }
 
 // Reload asks for everything to be read again.
@@ -121,8 +124,11 @@ func (c *Controller) Reload() {
 	c.Wake()
 }
 
-// Wake asks for a reconcile.
+// Wake asks for a step of every active rollout.
 func (c *Controller) Wake() {
+	c.dirtyMu.Lock()
+	c.stepAll = true
+	c.dirtyMu.Unlock()
 	loop.Wake(c.wakes)
 }
 
@@ -134,17 +140,22 @@ func (c *Controller) History() *history.History {
 	return c.history.Clone()
 }
 
-// Progress summarises the rollouts of a release, if they are the active ones.
+// Progress summarises the rollouts of the newest release, and the earlier ones that are stopped or have work left. It
+// returns nothing for another release.
 func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if release != c.history.Newest() {
+		return nil
+	}
 	for _, r := range c.history.Active {
-		if s := &r.Status; r.Spec.Release == release {
-			left := history.Unsettled(s.Totals)
-			if s.State.Final() { // only then are the unaffected sites assigned the release
-				left += s.Unaffected.Waiting + s.Unaffected.Changing
-			}
-			message := c.withLackingImages(s.Message, release, r.Team)
+		s := &r.Status
+		left := history.Unsettled(s.Totals)
+		if s.State.Final() { // only then are the unaffected sites assigned the release
+			left += s.Unaffected.Waiting + s.Unaffected.Changing
+		}
+		if r.Spec.Release == release || !r.Approves() || left > 0 {
+			message := c.withLackingImages(s.Message, r.Spec.Release, r.Team)
 			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: message, Left: left, Team: r.Team})
 		}
 	}
@@ -172,6 +183,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.update(func() { c.history = &history.History{Loading: true} }) // another replica may have approved more in the meantime
+	c.written = map[string]writtenStatus{}
 	if err := c.loadCatalog(ctx); err != nil {
 		return err
 	}

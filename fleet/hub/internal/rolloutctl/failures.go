@@ -54,7 +54,7 @@ func (c *Controller) recordFailures(ctx context.Context, i int, failed []string)
 	for n := range record.Items {
 		// After an undo a site is healthy with another release, which says nothing about this one.
 		f := &record.Items[n]
-		if f.Outcome != hubapi.OutcomeRecovered && f.Undo == r.Policy.Undo && !failing[f.Site] && c.sites[f.Site].Healthy(i) {
+		if f.Outcome != hubapi.OutcomeRecovered && f.Undo == r.Policy.Undo && !failing[f.Site] && c.sites[f.Site].Healthy(i) && r.Replaced[f.App] == "" {
 			f.Outcome, record.dirty = hubapi.OutcomeRecovered, true
 		}
 	}

@@ -2,6 +2,7 @@ package rolloutctl
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -14,6 +15,13 @@ const lacksImages = "; the hub lacks layers of "
 func (c *Controller) newestReleases() (names []string) {
 	for _, entry := range c.cfg.Catalog.Recent(prefetchReleases) {
 		names = append(names, entry.Name)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.history.Active { // a rollout can outlast many pushes
+		if r.InProgress() && !slices.Contains(names, r.Spec.Release) {
+			names = append(names, r.Spec.Release)
+		}
 	}
 	return names
 }

@@ -2,6 +2,7 @@ package rolloutctl
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,8 +20,8 @@ import (
 // happens; zero means never.
 func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) {
 	c.dirtyMu.Lock()
-	dirty, reload := c.dirty, c.reload
-	c.dirty, c.reload = map[string]bool{}, false
+	dirty, reload, stepAll := c.dirty, c.reload, c.stepAll
+	c.dirty, c.reload, c.stepAll = map[string]bool{}, false, false
 	c.dirtyMu.Unlock()
 	defer func() {
 		if err != nil { // keep the work for the retry
@@ -30,6 +31,9 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 			c.dirtyMu.Unlock()
 		}
 	}()
+	if stepAll {
+		clear(c.due)
+	}
 	switch {
 	case reload:
 		err = c.load(ctx)
@@ -40,9 +44,24 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 		return next, err
 	}
 	var errs []error
-	for i := range c.history.Active {
+	for i, r := range c.history.Active {
+		if c.due[i].After(time.Now()) && !r.Queued() {
+			continue
+		}
+		c.due[i] = time.Now().Add(resyncEvery)
 		at, err := c.step(ctx, i)
-		next, errs = history.Earlier(next, at), append(errs, err)
+		errs = append(errs, err)
+		switch {
+		case c.outdated:
+			return next, errors.Join(errs...)
+		case err != nil:
+			c.due[i] = time.Time{}
+		case !c.due[i].IsZero():
+			c.due[i] = history.Earlier(c.due[i], at)
+		}
+	}
+	for _, at := range c.due {
+		next = history.Earlier(next, cmp.Or(at, time.Now()))
 	}
 	errs = append(errs, c.writeTerms(ctx))
 	c.reassignInWindow()
@@ -55,30 +74,27 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 // load reads all rollouts and sites, and tidies up the rollouts of older releases. Tidying that fails is left for the
 // next load.
 func (c *Controller) load(ctx context.Context) error {
-	rollouts, err := c.cfg.Store.List(ctx)
+	h, err := c.cfg.Store.History(ctx, c.cfg.Catalog.Before)
 	if err != nil {
 		return err
-	}
-	legacy := ""
-	if len(rollouts) > 0 {
-		legacy = c.cfg.Catalog.Before(rollouts[len(rollouts)-1].Number)
 	}
 	windows, err := c.cfg.Store.Windows(ctx) // after the rollouts, which are created after their commit's windows
 	if err != nil {
 		return err
 	}
-	h := history.New(rollouts, legacy)
 	h.Windows = schedule.NewSet(windows)
 	for _, r := range h.Active {
+		if known := c.history.Find(r.Name); known != nil && known.Wave != nil && known.Restarted() == r.Restarted() && r.Status.State != "" {
+			r.Members, r.Wave, r.Changed, r.KnownFailures = known.Members, known.Wave, known.Changed, known.KnownFailures
+			continue
+		}
 		if err := c.cfg.Store.LoadMembers(ctx, r); err != nil {
 			return err
 		}
 	}
 	for _, known := range c.history.Active { // step sees no difference once the history is replaced
-		for _, stored := range rollouts {
-			if stored.Name == known.Name {
-				c.auditOverride(known, stored)
-			}
+		if stored := h.Find(known.Name); stored != nil {
+			c.auditOverride(known, stored)
 		}
 	}
 	superseded := h.Supersede(time.Now())
@@ -90,15 +106,17 @@ func (c *Controller) load(ctx context.Context) error {
 	if deferred {
 		c.cfg.Unassigned()
 	}
-	c.written, c.failures = map[string]writtenStatus{}, map[string]*failureRecord{}
+	c.due, c.outdated, c.failures = make([]time.Time, len(h.Active)), false, map[string]*failureRecord{}
+	maps.DeleteFunc(c.written, func(name string, _ writtenStatus) bool { return h.Find(name) == nil })
 	for _, r := range superseded {
 		if err := c.cfg.Store.WriteStatus(ctx, r.Name, r.APIStatus()); err != nil && ctx.Err() == nil {
 			c.cfg.Log.Warn("a rollout is not noted as superseded", "rollout", r.Name, "err", err)
 		}
 	}
 	for _, r := range h.Expired() {
-		if err := c.cfg.Store.Delete(ctx, r.Name); err != nil && ctx.Err() == nil {
+		if err := c.cfg.Store.Delete(ctx, r); err != nil {
 			c.cfg.Log.Debug("an old rollout stays for now", "rollout", r.Name, "err", err)
+			break
 		}
 	}
 	return c.observe(ctx, nil)
@@ -119,9 +137,16 @@ func (c *Controller) observe(ctx context.Context, names map[string]bool) error {
 	}
 	if names == nil {
 		c.sites = observed
+		clear(c.due)
 		return nil
 	}
 	for name := range names {
+		before, now := c.sites[name], observed[name]
+		for i, r := range c.history.Active {
+			if !c.due[i].IsZero() && before != now && now.Affects(before, r, i) {
+				c.due[i] = time.Time{}
+			}
+		}
 		delete(c.sites, name)
 	}
 	maps.Copy(c.sites, observed)
@@ -136,6 +161,11 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	if err != nil || stored == nil { // a deletion triggers a reload
 		return next, err
 	}
+	if stored.Restarted() != r.Restarted() {
+		c.outdated = true
+		c.Reload()
+		return next, nil
+	}
 	c.auditOverride(r, stored)
 	retargeted := false
 	c.update(func() { retargeted = c.history.Steer(r, stored) })
@@ -147,6 +177,12 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	now := time.Now()
 	step := c.sites.Decide(c.history, i, now)
 	c.update(func() { c.decisions.add(time.Since(now)) })
+	if step.Start != nil {
+		return now, c.start(ctx, r, step.Start)
+	}
+	if step.Lift {
+		return now, c.cfg.Store.Lift(ctx, stored)
+	}
 	if step.Hold {
 		if err := c.cfg.Store.Hold(ctx, r.Name, step.Status.Message); err != nil {
 			return next, err
@@ -163,7 +199,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		}
 	}
 	state, transition := step.Status.State, step.Status.State != r.Status.State
-	c.update(func() { r.Record(step.Status) })
+	c.update(func() { r.Record(step) })
 	if transition {
 		c.cfg.Audit("rollout."+strings.ToLower(string(state)), "",
 			"rollout", r.Name, "release", r.Spec.Release, "message", r.Status.Message, "by", r.SteeredBy, "reason", r.Spec.Reason)
@@ -175,7 +211,9 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	}
 	if step.More {
 		c.backlog = c.backlog || len(step.Assign)+len(step.Queue) >= history.MaxInFlight*3/4
-		c.Wake()
+	}
+	if step.More || transition || len(step.Assign)+len(step.Queue) > 0 {
+		step.Next = now
 	}
 	err = errors.Join(c.revertUnaccepted(ctx, r, step.Revert),
 		c.assign(ctx, r, step.Assign, c.history.Advance), c.assign(ctx, r, step.Queue, c.history.Queue))

@@ -38,6 +38,9 @@ func (s *Store) List(ctx context.Context) ([]*history.Rollout, error) {
 	}
 	var rollouts []*history.Rollout
 	for _, o := range list {
+		if err := history.CheckFormat(&o); err != nil {
+			return nil, err
+		}
 		if r := history.FromObject(&o, s.ReleaseExists); r != nil {
 			rollouts = append(rollouts, r)
 		}
@@ -59,37 +62,51 @@ func (s *Store) Get(ctx context.Context, name string) (*history.Rollout, error) 
 
 // LoadMembers adds the membership row to a rollout. Without a row, the rollout has no members.
 func (s *Store) LoadMembers(ctx context.Context, r *history.Rollout) error {
-	body, err := s.Sites.Object(ctx, sites.KindWaves, r.Name)
-	if errors.Is(err, sites.ErrNotFound) {
+	m, err := s.members(ctx, r)
+	if errors.Is(err, sites.ErrNotFound) && r.Restarted() == "" { // else a further restart has just replaced the row
 		r.Wave = map[string]int{}
 		return nil
 	}
 	if err == nil {
+		r.SetMembers(m)
+	}
+	return err
+}
+
+func (s *Store) members(ctx context.Context, r *history.Rollout) (m history.Membership, err error) {
+	body, err := s.Sites.Object(ctx, sites.KindWaves, membersRow(r))
+	if err == nil {
 		err = membershipFormat.Check("the record", body)
 	}
-	var m history.Membership
 	if err == nil {
 		err = json.Unmarshal(body, &m)
 	}
 	if err != nil {
-		return fmt.Errorf("read the waves of rollout %s: %w", r.Name, err)
+		return m, fmt.Errorf("read the waves of rollout %s: %w", r.Name, err)
 	}
-	r.SetMembers(m)
+	return m, nil
+}
+
+func (s *Store) writeMembers(ctx context.Context, row string, m history.Membership) error {
+	body, err := membershipFormat.Marshal(m)
+	if err != nil {
+		return err
+	}
+	err = s.Sites.ChangeObject(ctx, sites.KindWaves, row, func(old []byte) ([]byte, error) {
+		return body, membershipFormat.Check("the record", old)
+	})
+	if err != nil {
+		return fmt.Errorf("keep the waves of %s: %w", row, err)
+	}
 	return nil
 }
 
 // Create stores a new rollout, the row first, so that the object never exists without it. It can be repeated after a
 // crash.
 func (s *Store) Create(ctx context.Context, object *api.Rollout, m history.Membership) error {
-	body, err := membershipFormat.Marshal(m)
+	err := s.writeMembers(ctx, object.Name, m)
 	if err != nil {
 		return err
-	}
-	err = s.Sites.ChangeObject(ctx, sites.KindWaves, object.Name, func(old []byte) ([]byte, error) {
-		return body, membershipFormat.Check("the record", old)
-	})
-	if err != nil {
-		return fmt.Errorf("keep the waves of %s: %w", object.Name, err)
 	}
 	if err := s.Objects.Create(ctx, objects.Rollouts, object); err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("make rollout %s: %w", object.Name, err)
@@ -108,18 +125,36 @@ func (s *Store) Hold(ctx context.Context, name, reason string) error {
 
 // WriteStatus updates a rollout's status. A deleted rollout is not an error.
 func (s *Store) WriteStatus(ctx context.Context, name string, status api.RolloutStatus) error {
-	if err := s.Objects.PatchStatus(ctx, objects.Rollouts, name, status); err != nil {
+	clearing := struct { // in a merge patch, only null removes a field
+		api.RolloutStatus
+		FailedApps []string `json:"failedApps"`
+		UndoNote   *string  `json:"undoNote"`
+	}{RolloutStatus: status, FailedApps: status.FailedApps}
+	if status.UndoNote != "" {
+		clearing.UndoNote = &status.UndoNote
+	}
+	if err := s.Objects.PatchStatus(ctx, objects.Rollouts, name, clearing); err != nil {
 		return fmt.Errorf("write the status of rollout %s: %w", name, err)
 	}
 	return nil
 }
 
 // Delete removes a rollout.
-func (s *Store) Delete(ctx context.Context, name string) error {
-	for _, kind := range []sites.Kind{kindFailures, sites.KindWaves} {
-		if err := s.Sites.DeleteObject(ctx, kind, name); err != nil && !errors.Is(err, sites.ErrNotFound) {
-			return err
-		}
+func (s *Store) Delete(ctx context.Context, r *history.Rollout) error {
+	err := errors.Join(s.deleteRow(ctx, kindFailures, r.Name), s.deleteRow(ctx, kindDefinitions, r.Name), s.deleteRow(ctx, sites.KindWaves, r.Name))
+	if err == nil {
+		err = s.Objects.Resource(objects.Rollouts).Delete(ctx, r.Name, metav1.DeleteOptions{})
 	}
-	return s.Objects.Resource(objects.Rollouts).Delete(ctx, name, metav1.DeleteOptions{})
+	if err != nil || r.Restarted() == "" {
+		return err
+	}
+	return s.deleteRow(ctx, sites.KindWaves, membersRow(r))
+}
+
+func (s *Store) deleteRow(ctx context.Context, kind sites.Kind, name string) error {
+	err := s.Sites.DeleteObject(ctx, kind, name)
+	if errors.Is(err, sites.ErrNotFound) {
+		return nil
+	}
+	return err
 }

@@ -216,8 +216,10 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
 		Totals: countsView(st.Totals), Team: r.Labels[api.LabelTeam],
 		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Override: r.Spec.Override,
-		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: r.Labels[history.LabelRelease] != "",
+		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: history.MadeByHub(r),
+		Replaced: st.Replaced, Empty: r.Labels[history.LabelEmptyRelease] != "",
 	}
+	out.Owns = history.OwnApps(r)
 	if out.State == "" {
 		out.State = dashboard.StateWaiting
 	}

@@ -104,13 +104,7 @@ func (b *Backend) teamView(ctx context.Context, scope access.Scope) (*dashboard.
 }
 
 func (b *Backend) teamBoard(scope access.Scope) (rollouts []dashboard.Rollout, releases []dashboard.Release, apps []dashboard.App) {
-	all, newest := cached[*api.Rollout](b.board), ""
-	for _, r := range all {
-		if len(r.Spec.Apps) == 0 {
-			newest = max(newest, r.Spec.Release)
-		}
-	}
-	for _, r := range all {
+	for _, r := range cached[*api.Rollout](b.board) {
 		if !scope.SeesTeam(r.Labels[api.LabelTeam]) {
 			continue
 		}
@@ -118,7 +112,7 @@ func (b *Backend) teamBoard(scope access.Scope) (rollouts []dashboard.Rollout, r
 		promoted.Promote, resumed.Hold, resumed.Undo = r.Status.Wave+1, false, ""
 		switch {
 		case scope.Anywhere(access.Operate): // the ordinary grant may allow more
-		case r.Spec.Release < newest || admit.MayTeamSteer(scope, r, r.Spec) != nil:
+		case len(view.Owns) == 0 || admit.MayTeamSteer(scope, r, r.Spec) != nil:
 			view.Refused = view.Steps()
 		case admit.MayTeamSteer(scope, r, resumed) != nil:
 			view.Refused = []string{dashboard.StepResume}

@@ -49,15 +49,8 @@ func (f *facts) explain(app string) hubapi.Why {
 		Site: f.site.Site, App: app, Desired: f.site.ReleaseOf(app), Current: f.object.Status.Current, Newest: f.history.Newest(),
 		Why: "there is no release yet", Trade: f.object.Status.Verdict(f.now),
 	}
-	// For a whole site, the first rollout that is not finished there answers; failing that, the catch-all.
-	for i, r := range f.history.Active {
-		if app != "" && !r.Covers(app) {
-			continue
-		}
+	if r := f.answering(app); r != nil {
 		a := answer{facts: f, r: r, app: app}
-		if app == "" && i < len(f.history.Active)-1 && (a.verdict() == rollout.Healthy || a.unaffected()) {
-			continue
-		}
 		out.Rollout, out.Why = r.Name, a.text()
 		for _, name := range slices.Sorted(maps.Keys(f.site.Unfit)) {
 			switch app {
@@ -68,11 +61,10 @@ func (f *facts) explain(app string) hubapi.Why {
 			}
 		}
 		if app == "" {
-			out.Why += a.otherFailures() + a.undoneApps()
+			out.Why += a.otherFailures() + a.undoneApps() + a.otherRollouts()
 		}
-		break
 	}
-	out.Why += f.warnings(app, out.Why) + f.kept(app) + f.hold() + f.backupLink()
+	out.Why += f.queued(app) + f.warnings(app, out.Why) + f.kept(app) + f.hold() + f.backupLink()
 	if refusal := f.object.Status.Refused(f.now); refusal != nil {
 		out.Why = refusal.Text + "; " + refusal.Remedy + "\nas last reported, " + out.Why
 	}
@@ -124,8 +116,8 @@ func (a *answer) otherFailures() (text string) {
 // undoneApps lists the site's apps that the undo of another rollout keeps at an earlier release.
 func (a *answer) undoneApps() (text string) {
 	for _, r := range a.history.Active {
-		for _, app := range r.Spec.Apps {
-			if r != a.r && r.Policy.Undo && a.assigned(app) != "" && a.site.ReleaseOf(app) == r.TargetOf(app) {
+		for _, app := range r.Apps {
+			if r != a.r && !r.Queued() && r.Policy.Undo && a.assigned(app) != "" && a.site.ReleaseOf(app) == r.TargetOf(app) {
 				text += fmt.Sprintf("\n%s is assigned %s, because %s is undone", app, r.TargetOf(app), r.Name)
 			}
 		}
@@ -147,7 +139,10 @@ func (a *answer) describe(st *wire.AppStatus) string {
 }
 
 func (a *answer) target() string {
-	if a.app != "" {
+	switch {
+	case a.app != "" && !a.r.Covers(a.app):
+		return a.site.ReleaseOf(a.app)
+	case a.app != "" && a.r.Policy.Undo:
 		return a.r.TargetOf(a.app)
 	}
 	return a.r.Target()
@@ -156,7 +151,7 @@ func (a *answer) target() string {
 // isAssigned reports whether the site is assigned the rollout's target.
 func (a *answer) isAssigned() bool {
 	if a.app != "" {
-		return a.site.ReleaseOf(a.app) == a.target()
+		return !a.r.Covers(a.app) || a.r.AppAssignedIn(history.AssignmentOf(a.site), a.app)
 	}
 	return a.r.AssignedIn(history.AssignmentOf(a.site))
 }
@@ -212,6 +207,8 @@ func (a *answer) unaffected() bool {
 
 func (a *answer) text() string {
 	s, r := a.site, a.r
+	// The newest release need not have reached the site for an app that it does not change.
+	sameLater := a.app != "" && !r.Policy.Undo && a.assigned(a.app) != "" && a.isAssigned() && s.ReleaseOf(a.app) < a.history.Newest()
 	switch {
 	case a.untargeted != "":
 		return a.untargeted
@@ -231,9 +228,11 @@ func (a *answer) text() string {
 		return a.whyUnassigned()
 	case a.object.Status.Ahead():
 		return api.AheadText
+	case sameLater && a.queued(a.app) == "":
+		return a.sameIn(a.history.Newest())
 	case a.verdict() != rollout.Healthy:
 		return a.whyUnsettled()
-	case r.Policy.Undo:
+	case r.Policy.Undo && (a.app == "" || r.Covers(a.app)):
 		return because(fmt.Sprintf("it runs %s, because %s is undone", a.target(), r.Name), r.Spec.Reason)
 	}
 	return "it runs " + a.target()
@@ -263,11 +262,7 @@ func (a *answer) away() string {
 func (a *answer) whyUnassigned() string {
 	r, state := a.r, a.r.Status.State
 	if a.app != "" && a.unaffected() {
-		same := fmt.Sprintf("%s is the same in %s as in %s, which the site is assigned", a.app, r.Spec.Release, a.site.ReleaseOf(a.app))
-		if a.verdictOf(a.app) != rollout.Healthy {
-			return a.whyUnsettled() + "; " + same
-		}
-		return same
+		return a.sameIn(r.Spec.Release)
 	}
 	switch {
 	case r.Policy.Undo:
@@ -286,6 +281,15 @@ func (a *answer) whyUnassigned() string {
 	}
 }
 
+// sameIn says that a release has the app just as the site is assigned it.
+func (a *answer) sameIn(release string) string {
+	same := fmt.Sprintf("%s is the same in %s as in %s, which the site is assigned", a.app, release, a.site.ReleaseOf(a.app))
+	if a.verdictOf(a.app) != rollout.Healthy {
+		return a.whyUnsettled() + "; " + same
+	}
+	return same
+}
+
 // turn says why the rollout has not reached the site, or returns "" if it has.
 func (a *answer) turn() string {
 	r := a.r
@@ -295,7 +299,7 @@ func (a *answer) turn() string {
 		return fmt.Sprintf("the site is in wave %s, and %s", waveName(r, wave), r.Status.Message)
 	case member || r.Status.State == rollout.Done:
 		return ""
-	case a.newest != nil && !a.object.CreationTimestamp.Time.Before(a.newest.CreationTimestamp.Time):
+	case !r.Created.IsZero() && !a.object.CreationTimestamp.Time.Before(r.Created):
 		return fmt.Sprintf("the site joined after %s began, and gets it when all waves have passed", r.Name)
 	case a.unaffected():
 		return fmt.Sprintf("%s changes nothing here; the site is assigned the release when all waves have passed", r.Name)

@@ -25,23 +25,25 @@ type shop struct {
 
 func rolloutOf(apps ...string) *history.Rollout {
 	spec := api.RolloutSpec{Release: "r-000002", Apps: apps}
-	return &history.Rollout{Name: spec.Release, Number: 2, Spec: spec, Policy: history.PolicyOf(spec, ""), Named: map[string]bool{}}
+	change := history.New(nil, "r-000001").TakeOver(history.Change{}, apps)
+	return &history.Rollout{Name: spec.Release, Number: 2, Spec: spec, Policy: history.PolicyOf(spec, ""), Change: change}
 }
 
 func digestOf(text string) wire.Digest { return wire.DigestOf([]byte(text)) }
 
 func newShop() *shop {
-	rest := rolloutOf()
+	rest := rolloutOf("menu", "pos")
 	rest.Spec.Apps, rest.Wave, rest.Changed = nil, map[string]int{"oslo": 1}, map[string]bool{"pos": true, "menu": true}
 	rest.Spec.Waves = []api.Wave{{Name: "first", AtOnce: 5}, {Name: "others"}}
 	rest.Policy, rest.Status = history.PolicyOf(rest.Spec, ""), rollout.Status{State: rollout.Running, Message: "wave first: 1 of 3 sites settled"}
 	began := time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
+	rest.Created = began
 	newest := &api.Release{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(began)}}
 	for app, bundle := range map[string]string{"pos": "pos 2", "menu": "menu 2", "base": "base"} {
 		newest.Spec.Apps = append(newest.Spec.Apps, api.ReleaseApp{Name: app, Variants: []api.Variant{{Digest: string(digestOf(bundle))}}})
 	}
 	s := &shop{rest: rest, facts: &facts{
-		history: &history.History{Active: []*history.Rollout{rest}},
+		history: history.New([]*history.Rollout{rest}, ""),
 		site:    &sites.Seat{Site: "oslo", Phase: api.PhaseConnected, Generation: 1, Accepted: 1}, object: &api.Site{}, newest: newest,
 	}}
 	s.object.CreationTimestamp = metav1.NewTime(began.Add(-time.Hour))
@@ -81,6 +83,7 @@ func (s *shop) menuFails() {
 func (s *shop) undo() {
 	s.rest.Spec.Undo, s.rest.Spec.Reason = "r-000001", "prices"
 	s.rest.Policy, s.rest.Status.State = history.PolicyOf(s.rest.Spec, ""), rollout.Undone
+	s.history.Steer(s.rest, s.rest)
 }
 
 func (s *shop) halt() {
@@ -173,8 +176,7 @@ func TestWhyOfOthersApps(t *testing.T) {
 	s := newShop()
 	oven := rolloutOf("oven")
 	oven.Name, oven.Wave, oven.Changed, oven.Status.State, oven.Status.Message = "r-000002-oven", map[string]int{}, map[string]bool{"oven": true}, rollout.Halted, "halted in wave 1"
-	s.rest.Named["oven"] = true
-	s.history.Active = []*history.Rollout{oven, s.rest}
+	s.history = history.New([]*history.Rollout{oven, s.rest}, "")
 	s.two()
 	s.site.Apart = map[string]string{"oven": "r-000001"}
 	if got := s.explain(""); got.Why != "it runs r-000002" || got.Rollout != "r-000002" {

@@ -12,11 +12,11 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// hidePlatform removes the platform's words from the catch-all, which covers those apps of a team that do not change.
+// hidePlatform removes the platform's words from the main rollouts, which answer for apps without an owner.
 func (f *facts) hidePlatform() {
 	f.history = f.history.Clone()
 	for _, r := range f.history.Active {
-		if r.IsCatchAll() {
+		if r.IsMain() {
 			r.Spec.Reason, r.Status.Message = "", "the platform's rollout has not ended"
 		}
 	}

@@ -72,6 +72,8 @@ type Steering struct {
 	// Resumed are the apps whose inherited stop a user has lifted at the parent.
 	Resumed   []string `json:"resumed,omitempty"`
 	Overrides []Scope  `json:"overrides,omitempty"`
+	// Rollouts names, by app, the parent's rollout that brought the app as the commit has it.
+	Rollouts map[string]string `json:"rollouts,omitempty"`
 }
 
 // StopKind says why a rollout must not go on.
@@ -90,6 +92,8 @@ type Stop struct {
 	Kind   StopKind `json:"kind"`
 	To     Release  `json:"to,omitzero"` // of an undo
 	Reason string   `json:"reason"`
+	// Default means that the undo returns each app to its own previous content, whichever release has that in the region.
+	Default bool `json:"default,omitempty"`
 	// SparesDone leaves rollouts alone that are done, whose content must stay approved.
 	SparesDone bool `json:"sparesDone,omitempty"`
 }
@@ -98,14 +102,28 @@ type Stop struct {
 type Scope struct {
 	Apps   []string `json:"apps,omitempty"`
 	Except []string `json:"except,omitempty"`
+	// From and Before, if set, limit the releases of the region's rollouts. A queued rollout has the same apps as the
+	// one that it waits for.
+	From   string `json:"from,omitempty"`
+	Before string `json:"before,omitempty"`
 }
 
 // Covers reports whether a region's rollout has an app of the scope. Each hub groups apps into rollouts by itself.
 func (s Scope) Covers(r *Rollout) bool {
+	if r.Release != "" && (r.Release < s.From || s.Before != "" && r.Release >= s.Before) {
+		return false
+	}
 	if len(s.Apps) > 0 {
 		return slices.ContainsFunc(r.Apps, func(app string) bool { return slices.Contains(s.Apps, app) })
 	}
 	return r.CatchAll || slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Except, app) })
+}
+
+// Outside lists the apps of a region's rollout that the scope does not have.
+func (s Scope) Outside(r *Rollout) []string {
+	return slices.DeleteFunc(slices.Clone(r.Apps), func(app string) bool {
+		return slices.Contains(s.Apps, app) || len(s.Apps) == 0 && !slices.Contains(s.Except, app)
+	})
 }
 
 // Report is what has changed in a region since the last Report of the session.
@@ -124,7 +142,7 @@ type Report struct {
 // State is a region besides its sites.
 type State struct {
 	Hub Hub `json:"hub"`
-	// Release is the newest one, and Rollouts are its rollouts. There are none while they are being created.
+	// Release is the newest one, and Rollouts are the active ones. There are none while they are being created.
 	Release  Release   `json:"release,omitzero"`
 	Rollouts []Rollout `json:"rollouts,omitempty"`
 	// Refused is the ordered release that the region could not make, and Refusal the cause.
@@ -138,9 +156,11 @@ type State struct {
 
 // Rollout is one of a region's rollouts.
 type Rollout struct {
-	Name     string   `json:"name"`
-	Apps     []string `json:"apps,omitempty"` // of the catch-all, those that it changes
-	CatchAll bool     `json:"catchAll,omitempty"`
+	Name    string   `json:"name"`
+	Release string   `json:"release,omitempty"` // regions before 0.5 send none, and only the newest release's rollouts
+	Apps    []string `json:"apps,omitempty"`    // that it changes and still owns
+	// CatchAll marks a rollout without apps. Before 0.5, it marks one that also has every unchanged app.
+	CatchAll bool `json:"catchAll,omitempty"`
 
 	State            string         `json:"state"`
 	Message          string         `json:"message,omitempty"`

@@ -1,0 +1,92 @@
+package draft
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/internal/prose"
+)
+
+// note tells the pusher what the release means for an earlier rollout.
+type note struct {
+	owner string // the team that is shown the note, besides the platform
+	text  string
+}
+
+// noteEarlier describes the rollouts that are unfinished or stopped.
+func (b *builder) noteEarlier(plan *Plan) {
+	for _, r := range slices.Backward(b.History.Active) {
+		if r.Approves() || r.IsEmpty() || r.Policy.Immediate && !r.Policy.Stopped() {
+			continue
+		}
+		owner := r.Team
+		if app := appOf(b.Fleet, r.Apps[0]); app != nil {
+			owner = app.TeamName()
+		}
+		var staying, replaced []string
+		for _, app := range r.Apps {
+			if b.changed[app] && !slices.ContainsFunc(plan.Drafts, func(d *Draft) bool { return d.Behind == r && slices.Contains(d.Apps, app) }) {
+				replaced = append(replaced, app)
+			} else {
+				staying = append(staying, app)
+			}
+		}
+		if len(replaced) > 0 && !r.Policy.Stopped() {
+			plan.notes = append(plan.notes, note{owner, b.describeReplaced(r, replaced)})
+		}
+		if len(staying) > 0 {
+			plan.notes = append(plan.notes, note{owner, b.describeStaying(plan, r, staying)})
+			plan.untouched = append(plan.untouched, slices.DeleteFunc(staying, func(app string) bool { return b.changed[app] })...)
+		}
+	}
+}
+
+func (b *builder) describeStaying(plan *Plan, r *history.Rollout, apps []string) string {
+	list := prose.Some(apps, maxNamedApps)
+	stop := history.Stop("")
+	for _, app := range apps {
+		stop = cmp.Or(stop, b.History.StopOf(r, app))
+	}
+	i := slices.IndexFunc(plan.Amendments, func(a Amendment) bool { return a.Rollout == r })
+	goesOn := list + prose.Pick(len(apps), " goes", " go") + " on in " + r.Name
+	switch {
+	case stop != "":
+		at := cmp.Or(r.Spec.Undo, r.Previous, "what sites have")
+		return fmt.Sprintf("%s %s at %s: %s", list, prose.Pick(len(apps), "stays", "stay"), at, whyStopped(r, stop))
+	case i >= 0 && plan.Amendments[i].Members != nil:
+		return goesOn + ", which begins again with the new waves"
+	case r.Policy.Hold && !r.AwaitsParent:
+		return goesOn + ", whose halt ends because all that failed is replaced"
+	}
+	return goesOn + ": " + cmp.Or(r.Status.Message, "it has just begun")
+}
+
+// describeReplaced warns if pushes keep an app from ever reaching its last wave.
+func (b *builder) describeReplaced(r *history.Rollout, apps []string) string {
+	text := fmt.Sprintf("this release takes %s over from %s, which has not finished", prose.Some(apps, maxNamedApps), r.Name)
+	app, attempts, began := apps[0], 0, time.Time{}
+	approved := b.History.ApprovedOf(app)
+	for _, earlier := range b.History.Rollouts {
+		if earlier.Spec.Release > approved && earlier.Change != nil && earlier.Brought(app) && len(earlier.Status.Waves) > 0 {
+			attempts, began = attempts+1, history.Earlier(began, earlier.Status.Waves[0].Started)
+		}
+	}
+	if attempts < 2 || r.Queued() || began.IsZero() {
+		return text
+	}
+	return fmt.Sprintf("%s\nwarning: none of the last %d changes of %s has passed the last wave, in %s; with `strategy: {overlap: queue}` each finishes first",
+		text, attempts, app, b.Now.Sub(began).Round(time.Second))
+}
+
+func (p *Plan) printNotes(out io.Writer) {
+	if len(p.notes) > 0 {
+		fmt.Fprintln(out)
+	}
+	for _, n := range p.notes {
+		fmt.Fprintln(out, n.text)
+	}
+}

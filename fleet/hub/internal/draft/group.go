@@ -1,0 +1,127 @@
+package draft
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// kin is what the apps of one rollout have in common, besides their strategy.
+type kin struct {
+	Repeats *history.Rollout // has stopped the same content
+	Behind  *history.Rollout // must finish first
+	owner   string           // the team whose apps these are
+	parent  string           // at a region, the parent's rollout
+}
+
+// group drafts a rollout for each set of changed apps that can move together. Removing an app is a change like any other.
+func (b *builder) group() (drafts []*Draft, err error) {
+	for _, app := range b.changedApps() {
+		name := app.Name
+		k := kin{owner: app.TeamName(), parent: b.Parent[name]}
+		k.Repeats, err = b.stopOf(name)
+		if err != nil {
+			return nil, err
+		}
+		shares := false
+		if owner := b.History.Owner(name); app.Strategy.Queue && k.Repeats == nil && b.waitsFor(owner, name) {
+			k.Behind = owner
+			shares, err = b.repeats(owner, name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(drafts, func(d *Draft) bool { return d.kin == k && d.Strategy.Same(app.Strategy) })
+		if i < 0 {
+			drafts, i = append(drafts, &Draft{Strategy: app.Strategy, kin: k, teamSteers: b.Pusher != ""}), len(drafts)
+		}
+		drafts[i].Apps, drafts[i].sharesContent = append(drafts[i].Apps, name), drafts[i].sharesContent || shares
+	}
+	return b.withMain(drafts), nil
+}
+
+func appOf(fleet *repo.Fleet, name string) *repo.App {
+	if i := slices.IndexFunc(fleet.Apps, func(a *repo.App) bool { return a.Name == name }); i >= 0 {
+		return fleet.Apps[i]
+	}
+	return nil
+}
+
+// changedApps lists the removed apps last, so that a rollout is named after an app that exists. They are as the previous
+// release had them, for the waves in which they go.
+func (b *builder) changedApps() []*repo.App {
+	apps := slices.DeleteFunc(slices.Clone(b.Fleet.Apps), func(app *repo.App) bool { return !b.changed[app.Name] })
+	for _, name := range slices.Sorted(maps.Keys(b.changed)) {
+		if _, exists := b.after.Apps[name]; !exists {
+			apps = append(apps, cmp.Or(appOf(b.previousFleet(), name), &repo.App{Name: name, Strategy: b.Fleet.Strategy}))
+		}
+	}
+	return apps
+}
+
+// waitsFor reports whether a change with overlap: queue has to wait. A revert does not: the owner would first bring all
+// sites what the author has just taken back.
+func (b *builder) waitsFor(owner *history.Rollout, app string) bool {
+	return owner != nil && owner.InProgress() && !b.reverts[app]
+}
+
+// withMain moves to the end the draft that gets the release's name: that of the platform's apps with the fleet's
+// strategy, or else an empty one.
+func (b *builder) withMain(drafts []*Draft) []*Draft {
+	var main *Draft
+	for _, d := range drafts {
+		fits := d.owner == "" && d.Repeats == nil && d.Strategy.Same(b.Fleet.Strategy)
+		if fits && (main == nil || d.parent > main.parent || d.parent == main.parent && main.Behind != nil && d.Behind == nil) {
+			main = d
+		}
+	}
+	main = cmp.Or(main, &Draft{})
+	main.main = true
+	return append(slices.DeleteFunc(drafts, func(d *Draft) bool { return d == main }), main)
+}
+
+// addCandidates gives a draft the sites at which its apps change. It also assesses the sites that are trying the same
+// content already, or its first waves could be empty and pass at once.
+func (b *builder) addCandidates(d *Draft) {
+	d.knownFailures = map[string][]string{}
+	for _, site := range b.diffs {
+		candidate, changes, member := site.Candidate, false, false
+		for _, app := range site.apps {
+			if !slices.Contains(d.Apps, app.name) {
+				continue
+			}
+			changes = changes || app.changes || d.Behind != nil && app.awaited
+			member = member || changes || app.trying
+			candidate.Tries, candidate.Untried = candidate.Tries || app.exposed, candidate.Untried || app.untried
+			if app.failed && (!app.trying || d.Repeats != nil) {
+				d.knownFailures[site.Name] = append(d.knownFailures[site.Name], app.name)
+			}
+		}
+		if member {
+			candidate.Has = !changes
+			d.candidates = append(d.candidates, candidate)
+		}
+	}
+}
+
+// complete records what a draft takes over, and draws its waves.
+func (b *builder) complete(d *Draft) error {
+	remains := func(app string) bool { return appOf(b.Fleet, app) != nil }
+	d.change = b.History.TakeOver(history.Change{
+		Follows: b.History.Newest(), Queued: d.Behind != nil, SharesContent: d.sharesContent, Parent: d.parent,
+		Removes: len(d.Apps) > 0 && !slices.ContainsFunc(d.Apps, remains),
+	}, d.Apps)
+	if d.Repeats != nil {
+		d.stop = b.History.StopOf(d.Repeats, d.Apps[0])
+	}
+	if len(d.Apps) == 0 && b.onlySite != "" {
+		d.change.Site, d.assessed = b.onlySite, slices.Sorted(slices.Values(b.edited[b.onlySite]))
+		d.members, d.wave = []string{b.onlySite}, map[string]int{b.onlySite: 0}
+		return nil
+	}
+	b.addCandidates(d)
+	return d.fillWaves(b.Seed)
+}

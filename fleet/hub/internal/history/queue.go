@@ -1,0 +1,55 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/rollout"
+)
+
+// Queued reports whether the rollout has yet to take its apps over from their owner.
+func (r *Rollout) Queued() bool { return r.Change != nil && r.Change.Queued }
+
+// InProgress reports whether the rollout is neither finished nor stopped, so that a newer change can wait for it.
+func (r *Rollout) InProgress() bool {
+	return r.AwaitsParent || !r.Status.State.Final() && !r.Policy.Stopped()
+}
+
+// decideQueued starts a queued rollout once the owner of its apps has finished or is stopped.
+func (h *History) decideQueued(r *Rollout, now time.Time) Step {
+	owner := h.Owner(r.Apps[0]) // apps with different owners are queued separately
+	st := rollout.Status{State: rollout.Waiting, Waves: make([]rollout.WaveState, len(r.Policy.Waves))}
+	switch {
+	case r.Policy.Undo:
+		st.State, st.Message = rollout.Undone, "undone before it started"
+	case r.Policy.Hold:
+		st.State, st.Message = rollout.Held, "held before it started"
+	case owner == nil:
+	case owner.InProgress():
+		st.Message = "queued behind " + owner.Name + "; holding that rollout starts this one at once"
+	case owner.Policy.Undo && (owner.Status.State != rollout.Undone || owner.Status.Totals.Waiting > 0):
+		st.Message = "queued until the undo of " + owner.Name + " has reached the sites"
+	case r.Change.SharesContent && slices.ContainsFunc(r.Apps, func(app string) bool { return h.StopOf(owner, app) != "" }):
+		st.Message = "queued, and repeats content that is stopped in " + owner.Name + ": push a fix, or resume that rollout"
+	}
+	if st.Message == "" {
+		started := h.TakeOver(*r.Change, r.Apps)
+		started.Queued, started.SharesContent = false, false
+		return Step{Start: started}
+	}
+	for _, wave := range r.Wave {
+		c := &st.Waves[min(wave, len(st.Waves)-1)].Counts
+		c.Sites++
+		st.Totals.Sites++
+		if !r.Policy.Undo {
+			c.Waiting++
+			st.Totals.Waiting++
+		}
+	}
+	st.Since = now
+	if st.State == r.Status.State {
+		st.Since = cmp.Or(r.Status.Since, now)
+	}
+	return Step{Status: st}
+}

@@ -1,0 +1,48 @@
+package why
+
+import (
+	"fmt"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/internal/prose"
+)
+
+const maxNamedApps = 4
+
+// answering returns an app's owner or, for a whole site, the newest rollout that is not finished there. Failing that, it
+// returns the newest main rollout, or nil.
+func (f *facts) answering(app string) (main *history.Rollout) {
+	for _, r := range f.history.Active {
+		a := answer{facts: f, r: r}
+		switch {
+		case r.Queued():
+		case r.Covers(app), app == "" && !r.IsEmpty() && a.verdict() != rollout.Healthy && !a.unaffected():
+			return r
+		case main == nil && r.IsMain():
+			main = r
+		}
+	}
+	return main
+}
+
+// otherRollouts has a line for each further rollout that has yet to reach the site.
+func (a *answer) otherRollouts() (text string) {
+	for _, r := range a.history.Active {
+		other := answer{facts: a.facts, r: r}
+		if r != a.r && history.Eligible(a.site) && !r.IsEmpty() && !r.Queued() && !other.isAssigned() && !other.unaffected() {
+			text += fmt.Sprintf("\n%s (%s): %s", prose.Some(r.Apps, maxNamedApps), r.Name, other.whyUnassigned())
+		}
+	}
+	return text
+}
+
+// queued has a line for each change of an app, or of any if app is "", that has not started.
+func (f *facts) queued(app string) (text string) {
+	for _, r := range f.history.Active {
+		if _, member := r.Wave[f.site.Site]; member && r.Queued() && (app == "" || r.Covers(app)) {
+			text += fmt.Sprintf("\n%s (%s): %s", prose.Some(r.Apps, maxNamedApps), r.Name, r.Status.Message)
+		}
+	}
+	return text
+}
