@@ -1,6 +1,7 @@
 // Command age compares a hub that holds years of releases and tags with a new one: the CPU time of a push and of a
 // restart, and memory. Both hubs run at the same time and get the same pushes in turn. scripts/bench-age runs it.
 // With -teams it compares a hub with teams and one without in the same way; scripts/bench-teams runs that.
+// With -rollouts it compares a hub with rollouts in flight and one at rest; scripts/bench-rollouts runs that.
 package main
 
 import (
@@ -21,7 +22,7 @@ import (
 type settings struct {
 	atoll, keep, profiles  string
 	releases, apps, pushes int
-	teams, sites           int
+	teams, sites, rollouts int
 }
 
 // figures are what one hub has cost.
@@ -39,7 +40,8 @@ func main() {
 	flag.IntVar(&s.apps, "apps", 30, "apps of the fleet")
 	flag.IntVar(&s.pushes, "pushes", 40, "pushes that are measured; within 40, each hub joins its packs once")
 	flag.IntVar(&s.teams, "teams", 0, "compare a hub with so many teams, instead of an aged one; each has one of the apps")
-	flag.IntVar(&s.sites, "sites", 2000, "with -teams: simulated sites of each hub")
+	flag.IntVar(&s.rollouts, "rollouts", 0, "compare a hub with so many rollouts in flight, instead of an aged one")
+	flag.IntVar(&s.sites, "sites", 2000, "with -teams or -rollouts: simulated sites of each hub")
 	flag.Parse()
 	if err := run(s); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
@@ -58,8 +60,11 @@ func run(s settings) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	if s.teams >= s.apps {
-		return errors.New("-apps must be more than -teams")
+	if max(s.teams, s.rollouts) >= s.apps {
+		return errors.New("-apps must be more than -teams and -rollouts")
+	}
+	if s.rollouts > 0 {
+		return compareRollouts(ctx, s, dir)
 	}
 	if s.teams > 0 {
 		return compareTeams(ctx, s, dir)

@@ -23,20 +23,26 @@ import (
 // fleetUnderTest is a hub with simulated sites. With teams, the first apps each have a team and a repository.
 type fleetUnderTest struct {
 	*hub
+	title           string
 	teams, releases int
+	inFlight        int // rollouts of the last apps that bake meanwhile
 	sites           *sim.Sim
 	cpu, answers    []float64 // seconds, for each push
 }
 
 // compareTeams pushes the same changes to a hub with teams and to one that has all apps in one repository.
 func compareTeams(ctx context.Context, s settings, dir string) error {
+	plain, teams := &hub{binary: s.atoll, dir: filepath.Join(dir, "plain")}, &hub{binary: s.atoll, dir: filepath.Join(dir, "teams")}
+	return compareFleets(ctx, s, s.teams,
+		&fleetUnderTest{hub: plain, title: "No teams"}, &fleetUnderTest{hub: teams, teams: s.teams, title: fmt.Sprint(s.teams, " teams")})
+}
+
+// compareFleets pushes changes of the first apps to two fleets in turn.
+func compareFleets(ctx context.Context, s settings, apps int, fleets ...*fleetUnderTest) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var simulations sync.WaitGroup
 	defer simulations.Wait()
 	defer cancel()
-	fleets := []*fleetUnderTest{
-		{hub: &hub{binary: s.atoll, dir: filepath.Join(dir, "plain")}}, {hub: &hub{binary: s.atoll, dir: filepath.Join(dir, "teams")}, teams: s.teams},
-	}
 	var hubs []*hub
 	for _, f := range fleets {
 		defer f.stop()
@@ -49,7 +55,7 @@ func compareTeams(ctx context.Context, s settings, dir string) error {
 	for i := range s.pushes {
 		for _, f := range fleets {
 			before, began := f.cpuSeconds(), time.Now()
-			rollout, err := f.pushApp(ctx, i%s.teams, fmt.Sprint("pushed-", i))
+			rollout, err := f.pushApp(ctx, i%apps, fmt.Sprint("pushed-", i))
 			answered := time.Since(began)
 			if err = errors.Join(err, f.awaitRollout(ctx, rollout)); err != nil {
 				return err
@@ -59,7 +65,8 @@ func compareTeams(ctx context.Context, s settings, dir string) error {
 	}
 	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 	fmt.Printf("Measured on %s: %s.\n\n", checkout.Name(checkout.Commit()), gauge.Machine())
-	fmt.Printf("%d sites, %d apps, medians of %d pushes\n\n| | No teams | %d teams | Ratio |\n|---|---|---|---|\n", s.sites, s.apps, s.pushes, s.teams)
+	fmt.Printf("%d sites, %d apps, medians of %d pushes\n\n| | %s | %s | Ratio |\n|---|---|---|---|\n",
+		s.sites, s.apps, s.pushes, fleets[0].title, fleets[1].title)
 	row := func(name string, a, b float64) { fmt.Printf("| %s | %.2f | %.2f | %.2f |\n", name, a, b, b/a) }
 	row("Hub's CPU until all sites have the release, s", median(fleets[0].cpu), median(fleets[1].cpu))
 	row("`git push` returns, s", median(fleets[0].answers), median(fleets[1].answers))
@@ -126,14 +133,22 @@ func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync
 			return errors.Join(fmt.Errorf("the sites do not connect: %+v", figures), ctx.Err())
 		}
 	}
-	return f.awaitRollout(ctx, rollout)
+	err = f.awaitRollout(ctx, rollout)
+	if err != nil {
+		return err
+	}
+	return f.startRollouts(ctx, s)
 }
 
 // writeApp adds to the usual app what the Pod Security level of a team's namespace demands.
 func writeApp(to *hub, app int, version string) error {
 	const restricted = "        securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}\n"
 	objects := strings.Replace(gauge.App(appName(app), version, 2), "        ports:", restricted+"        ports:", 1)
-	return errors.Join(to.write("apps/"+appName(app)+"/app.yaml", "namespace: "+appName(app)+"\n"), to.write(appFile(app), objects))
+	settings := "namespace: " + appName(app) + "\n"
+	if version == bakingVersion {
+		settings += "strategy: {waves: [{percent: 1, bake: 24h}]}\n"
+	}
+	return errors.Join(to.write("apps/"+appName(app)+"/app.yaml", settings), to.write(appFile(app), objects))
 }
 
 // pushApp releases a new image of one app from the repository that has the app.
@@ -145,7 +160,7 @@ func (f *fleetUnderTest) pushApp(ctx context.Context, app int, version string) (
 	err = errors.Join(writeApp(work, app, version), os.WriteFile(work.tokenFile(), []byte(f.token()), 0o600), work.git(ctx, "init", "-q", "-b", "main"),
 		work.git(ctx, "add", "-A"), work.git(ctx, "commit", "-q", "-m", version), work.git(ctx, "push", "-q", remote, "main"))
 	f.releases++
-	if rollout = fmt.Sprintf("r-%06d", f.releases); app < f.teams && f.sites != nil { // without sites, the catch-all has the app
+	if rollout = fmt.Sprintf("r-%06d", f.releases); app < f.teams {
 		rollout += "-" + appName(app)
 	}
 	return rollout, err
