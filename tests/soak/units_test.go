@@ -17,10 +17,11 @@ func TestTiersFitTheirBudgets(t *testing.T) {
 	tests, err := declaredTests(os.DirFS(root))
 	checktest.NoError(t, err)
 	for tier, budget := range map[string]time.Duration{"smoke": 16 * time.Minute, "ci": 24 * time.Minute} {
+		missing := func(need string) bool { return tier == "smoke" || need != "Browser" && need != "OpenAPI" }
 		var sum time.Duration
 		for _, u := range checktest.Must(named(tests, []string{tier})) {
 			sum += u.takes
-			if len(u.needs) > 0 && (tier == "smoke" || !slices.Equal(u.needs, []string{"Browser"})) {
+			if slices.ContainsFunc(u.needs, missing) {
 				t.Errorf("%s needs %v, which scripts/test does not install for the tier %s", u.name, u.needs, tier)
 			}
 		}

@@ -28,6 +28,7 @@ const (
 	Kubernetes
 	Mosquitto
 	NUT
+	OpenAPI
 	Packaging
 	Prometheus
 	Registries
