@@ -62,7 +62,7 @@ func goList(t *testing.T, dir string, args ...string) []listed {
 type checked struct {
 	*types.Package
 	texts   map[string]bool // the value of every constant string expression
-	mounts  []string        // constant first arguments of Handle and HandleFunc
+	mounts  []string        // constant first arguments of Handle and HandleFunc, and patterns of the hub's rows
 	structs map[*types.Struct]token.Pos
 	errors  []error // only in a release
 }
@@ -167,6 +167,17 @@ func (tr *tree) check(p listed) (*checked, error) {
 		switch e := e.(type) {
 		case *ast.StructType:
 			c.structs[tv.Type.(*types.Struct)] = e.Pos()
+		case *ast.CompositeLit:
+			if !strings.HasSuffix(tv.Type.String(), "/route.Route") {
+				continue
+			}
+			for _, element := range e.Elts {
+				if field, ok := element.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Pattern" {
+					if s, ok := text(field.Value); ok {
+						c.mounts = append(c.mounts, s)
+					}
+				}
+			}
 		case *ast.CallExpr:
 			if f, ok := e.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(f.Sel.Name, "Handle") && len(e.Args) > 0 {
 				if s, ok := text(e.Args[0]); ok {
