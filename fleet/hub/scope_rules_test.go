@@ -121,8 +121,8 @@ const (
 	podOfSite   = "/api/v1/namespaces/default/pods/{site}"
 )
 
-// patternsIn collects the patterns in the dashboard's ServeMux, which has no method that lists them. If net/http changes
-// its private types, this finds none, and the test fails for every rule below /ui/.
+// patternsIn collects the patterns in the dashboard's ServeMux, which has no method that lists them. If net/http
+// changes its private types, this finds none, and the test fails for every rule below /ui/.
 func patternsIn(v reflect.Value, found map[string]bool) {
 	switch v.Kind() {
 	case reflect.Pointer:
