@@ -187,6 +187,7 @@ func TestRealWaves(t *testing.T) {
 		}
 	}
 
+	var bad string
 	step("an image that is not there, a program that crashes and a rule that does not hold stop at the first site", func(t *testing.T) {
 		// Strategies that differ give each app a rollout of its own.
 		strategy := func(seconds int) string { return fmt.Sprintf("strategy: {progressDeadline: %ds}\n", seconds) }
@@ -200,7 +201,7 @@ func TestRealWaves(t *testing.T) {
 		files["scale/app.yaml"] += strategy(17)
 		w.commit("bad in three ways", files)
 		pushed := time.Now()
-		bad := w.push()
+		bad = w.push()
 		const activated = 2 // the till is never staged
 		one.tries("2", activated)
 		if err := one.site.CutWAN(); err != nil {
@@ -260,6 +261,11 @@ func TestRealWaves(t *testing.T) {
 			s.runs("1")
 		}
 		untouched(t)
+		for _, app := range programs {
+			if r := h.awaitRollout(bad+"-"+app, api.RolloutHalted); r.Status.Failures != 1 {
+				t.Errorf("%s has lost its failure: %+v", r.Name, r.Status)
+			}
+		}
 	})
 
 	files = released("3")

@@ -72,6 +72,7 @@ type releasedShop struct {
 	repo                  *worktree
 	nodes                 []*lab.Node
 	siteToken, enrolToken string
+	pricesRollout         string // keeps its name through upgrades and other pushes
 }
 
 // openReleasedShop starts the hub and the nodes, servers first in the list. It returns when the till has stored a
@@ -109,7 +110,7 @@ func openReleasedShop(t *testing.T, h *hubProcess, nodes []*lab.Node, servers in
 		s.repo.commit("the running version", version)
 		h.awaitRollout(s.repo.push()+"-atoll", api.RolloutDone)
 	}
-	pushNewPrices(s.repo)
+	s.pricesRollout = pushNewPrices(s.repo)
 	return s
 }
 
@@ -178,20 +179,9 @@ func (s *releasedShop) on(n *lab.Node, argv ...string) (out string) {
 	return out
 }
 
-// pricesRollout is the newest rollout of the prices: each release makes one that continues the unfinished one.
-func (s *releasedShop) pricesRollout() (newest string) {
-	s.t.Helper()
-	for name := range strings.FieldsSeq(s.hub.kubectl("get", "rollouts", "-o", "jsonpath={.items[*].metadata.name}")) {
-		if strings.HasSuffix(name, "-prices") {
-			newest = max(newest, name)
-		}
-	}
-	return newest
-}
-
 func (s *releasedShop) wantPricesWaiting() {
 	s.t.Helper()
-	s.hub.awaitRollout(s.pricesRollout(), api.RolloutAwaitingApproval)
+	s.hub.awaitRollout(s.pricesRollout, api.RolloutAwaitingApproval)
 	if got, err := s.text("prices"); err != nil || got != "one" {
 		s.t.Errorf("before the approval the site has the prices %q, %v", got, err)
 	}

@@ -109,7 +109,7 @@ func (s *shop) undoPastAFailedRelease() {
 	s.awaitSelling()
 	s.awaitTrading(shopName)
 
-	s.release = s.pushTill("4") // later pushes would inherit the undo
+	s.release = s.pushTill("4") // the till stays undone until it changes
 	s.awaitTrading(shopName)
 	s.awaitSelling()
 	s.wantAllSales()

@@ -161,9 +161,9 @@ func (s *judgedShop) nightRelease() {
 	s.work.commit("Receipts", map[string]string{
 		"apps/receipts/app.yaml": "dependsOn: [till]\n", "apps/receipts/text.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: receipts}}\n",
 	})
-	s.release = s.work.push()
+	receipts := s.work.push() // the till stays in the rollout of s.release
 	s.hubSays(`receipts +healthy`, "fleet", "site", "show", shopName)
-	s.hubSays(s.release+` +Done`, "fleet", "rollout", "list")
+	s.hubSays(receipts+` +Done`, "fleet", "rollout", "list")
 
 	s.trade(20, "2", 0)
 	before := s.awaitTill(wire.StateHealthy, `waits for events, 20 of 50 so far`)

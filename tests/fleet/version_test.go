@@ -225,7 +225,7 @@ func TestClusterVersion(t *testing.T) {
 	s.awaitIngress(readReceipt, receipt) // the app that was held back
 	passed("the upgrade of three nodes")
 
-	h.atoll("fleet", "rollout", "promote", s.pricesRollout(), "--reason", "the canary sells")
+	h.atoll("fleet", "rollout", "promote", s.pricesRollout, "--reason", "the canary sells")
 	s.awaitText("prices", "two")
 	w.commit("another path", map[string]string{"web/ingress.yaml": tillIngress("/env")})
 	w.push()
