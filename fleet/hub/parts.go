@@ -243,7 +243,8 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 		Desired:  desired.NewWriter(h.sites, releases, h.log),
 		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has},
 		Strict:   strict, Accepted: accepted, Keys: p.pushKeys, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
-		Pins: images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,
+		CheckReplicas: p.elector.CheckUpgraded,
+		Pins:          images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,
 	}
 }
 

@@ -74,6 +74,8 @@ type peer struct {
 	Beat      int64  `json:"beat,omitempty"` // increases while the replica is alive
 	Term      int64  `json:"term,omitempty"` // in the leader's row
 	RekeyStep string `json:"rekeyStep,omitempty"`
+	// RolloutOwners is set since 0.5, which keeps rollouts through later pushes.
+	RolloutOwners bool `json:"rolloutOwners,omitempty"`
 }
 
 // ReplicaID identifies a replica among those on one database. It stays the same across restarts.

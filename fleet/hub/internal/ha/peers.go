@@ -29,7 +29,7 @@ func (e *Elector) Heartbeat(ctx context.Context) error {
 			if old != nil {
 				_ = json.Unmarshal(old, &p) // a damaged row is overwritten
 			}
-			return json.Marshal(peer{ID: e.cfg.ID, URL: e.cfg.URL, Beat: p.Beat + 1, RekeyStep: e.cfg.RekeyStep})
+			return json.Marshal(peer{ID: e.cfg.ID, URL: e.cfg.URL, Beat: p.Beat + 1, RekeyStep: e.cfg.RekeyStep, RolloutOwners: true})
 		})
 		e.heartbeat.Store(&heartbeat{err: err})
 		if err != nil && ctx.Err() == nil {
