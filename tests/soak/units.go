@@ -75,6 +75,7 @@ func steps() []unit {
 		step("fleet/lease", 2, "long ./fleet/hub/internal/lease", "Databases"),
 		step("fleet/decisions", 3, "long ./fleet/rollout ./fleet/hub -run ^$ -bench ^Benchmark(Plan|Decision)$"),
 		step("fleet/week", 10, "long ./fleet/hub/internal/draft -run TestWeek"),
+		step("fleet/invariants", 8, "long ./fleet/hub/internal/draft -run TestInvariants"),
 		step("fleet/large-layer", 5, "long ./fleet/internal/layerdelta -run TestLargeModelFile"),
 		step("fleet/agent", 10, "long ./fleet/agent"),
 		step("site/repository", 5, "long ./pkg/internal/sitebackup/repository", "S3"),

@@ -67,6 +67,9 @@ func placementOf(fleet *repo.Fleet, app *repo.App, cohorts cohort.Set) []byte {
 	text := fmt.Appendf(nil, "%q %q %v %d\n%s", app.TeamName(), app.Repin, app.Require, len(app.Targets), fleet.GroupValues(app.Name))
 	if app.Team != nil {
 		text = fmt.Appendln(text, app.Team.Sites)
+		for _, name := range slices.Sorted(maps.Keys(app.Variables)) { // the platform can withhold a variable's values
+			text = fmt.Appendln(text, name, slices.Contains(app.Team.Spec.Variables, name))
+		}
 	}
 	targets := slices.Clone(app.Targets)
 	for _, overlay := range app.Overlays {

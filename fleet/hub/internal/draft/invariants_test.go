@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -25,11 +24,11 @@ import (
 //  4. Content passes an approval only by its own promotion, and stopped content reaches no further site.
 //  5. Only a resume forgives failures, and failed attempts reuse their canaries.
 //  6. With overlap: queue, a healthy change or its successor reaches all sites within two rollouts' time.
-//  7. A restart changes no assignment: the hub of this world starts from its stored state at every step.
+//  7. A restart changes no assignment: the hub of this world starts from its stored state after every write.
 func TestInvariants(t *testing.T) {
 	seeds := uint64(100)
-	if n, err := strconv.ParseUint(os.Getenv("ATOLL_SEEDS"), 10, 64); err == nil {
-		seeds = n
+	if os.Getenv("ATOLL_SOAK") != "" {
+		seeds = 10_000
 	}
 	seen := map[string]int{}
 	for seed := range seeds {
@@ -194,7 +193,7 @@ func (c *chain) checkRollouts() {
 	owners := map[string]string{}
 	for _, r := range c.history().Active {
 		was := c.known[r.Name]
-		c.known[r.Name] = r
+		c.known[r.Name] = new(*r)
 		for app := range c.head.versions {
 			if r.Covers(app) && was != nil && (!was.Covers(app) || was.Spec.Release != r.Spec.Release) {
 				c.fail("%s has gained %s", r.Name, app)

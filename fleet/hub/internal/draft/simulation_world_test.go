@@ -42,6 +42,7 @@ type world struct {
 	objects  []*api.Rollout
 	rows     map[string]*history.Rollout // with only their members
 	decoded  map[string]*history.Rollout // objects that have not changed since
+	loaded   *history.History            // likewise
 	windows  *schedule.Set
 	byName   map[string]*shop
 	// A large world keeps its observations between steps, as the controller does, and skips the costly checks.
@@ -237,8 +238,11 @@ func (w *world) rollouts() (all []*history.Rollout) {
 }
 
 func (w *world) history() *history.History {
+	if w.loaded != nil && w.loaded.Windows == w.windows && len(w.loaded.Rollouts) == len(w.objects) {
+		return w.loaded
+	}
 	h := history.New(w.rollouts(), "")
-	h.Windows = w.windows
+	h.Windows, w.loaded = w.windows, h
 	for _, r := range h.Active {
 		w.must(w.LoadMembers(r))
 	}
@@ -247,6 +251,7 @@ func (w *world) history() *history.History {
 
 func (w *world) object(name string) *api.Rollout {
 	delete(w.decoded, name) // the caller may change the object
+	w.loaded = nil
 	return w.objects[slices.IndexFunc(w.objects, func(o *api.Rollout) bool { return o.Name == name })]
 }
 
@@ -281,7 +286,7 @@ func (w *world) push(what string) {
 		w.objects = append(w.objects, o)
 		w.storeMembers(o.Name, d.Membership())
 	}
-	rel.definitions = plan.Definitions
+	rel.definitions, w.loaded = plan.Definitions, nil
 	for _, a := range plan.Amendments {
 		if a.Members == nil {
 			continue // only the waves are ever edited
@@ -317,7 +322,7 @@ func (w *world) reconcile(crash bool) {
 		}
 	}
 	observed, byName := w.observe(h), w.byName
-	for i, r := range h.Active {
+	for i, r := range h.InStepOrder {
 		step := observed.Decide(h, i, w.now)
 		if !w.large && !w.fixedDraw && !reflect.DeepEqual(step, observed.Decide(h, i, w.now)) {
 			w.fail("the same state gives another decision than %+v", step)
@@ -348,9 +353,10 @@ func (w *world) reconcile(crash bool) {
 		if step.Status.Message != r.Status.Message && (r.Status.State != rollout.Held || step.Status.State != rollout.Held) {
 			w.logf("%s %s: %s", r.Name, step.Status.State, step.Status.Message)
 		}
-		was := r.Status
+		was, failed := r.Status, r.FailedApps
 		r.Record(step)
-		if was.Message != r.Status.Message || was.Totals != r.Status.Totals || !r.Status.State.Final() {
+		if was.State != r.Status.State || was.Message != r.Status.Message || was.Totals != r.Status.Totals ||
+			!slices.Equal(was.Waves, r.Status.Waves) || !slices.Equal(failed, r.FailedApps) {
 			w.object(r.Name).Status = r.APIStatus()
 		}
 		for _, name := range step.Revert {

@@ -18,5 +18,6 @@ func (p *Plan) Of(team string) *Plan {
 		return p
 	}
 	own := slices.DeleteFunc(slices.Clone(p.Drafts), func(d *Draft) bool { return d.owner != team })
-	return &Plan{Drafts: own, Ahead: p.Ahead, MaybeAhead: p.MaybeAhead}
+	notes := slices.DeleteFunc(slices.Clone(p.notes), func(n note) bool { return n.owner != team })
+	return &Plan{Drafts: own, notes: notes, untouched: p.untouched, Ahead: p.Ahead, MaybeAhead: p.MaybeAhead}
 }

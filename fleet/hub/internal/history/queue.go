@@ -53,3 +53,15 @@ func (h *History) decideQueued(r *Rollout, now time.Time) Step {
 	}
 	return Step{Status: st}
 }
+
+// InStepOrder yields the active rollouts with their indexes, the queued ones last: those depend on what the steps of the
+// owners have just found.
+func (h *History) InStepOrder(yield func(int, *Rollout) bool) {
+	for _, queued := range []bool{false, true} {
+		for i, r := range h.Active {
+			if r.Queued() == queued && !yield(i, r) {
+				return
+			}
+		}
+	}
+}

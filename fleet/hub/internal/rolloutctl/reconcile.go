@@ -44,7 +44,7 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 		return next, err
 	}
 	var errs []error
-	for i, r := range c.history.Active {
+	for i, r := range c.history.InStepOrder {
 		if c.due[i].After(time.Now()) && !r.Queued() {
 			continue
 		}

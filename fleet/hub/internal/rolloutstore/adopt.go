@@ -3,6 +3,7 @@ package rolloutstore
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -23,6 +24,9 @@ func (s *Store) History(ctx context.Context, releaseBefore func(number int64) st
 	unadopted := h.Unadopted()
 	if len(unadopted) == 0 {
 		return h, nil
+	}
+	if releaseBefore(math.MaxInt64) == "" { // every undo would seem to be to a missing release
+		return nil, errors.New("the hub has not loaded its releases yet: try again")
 	}
 	changes := make([]*history.Change, len(unadopted))
 	for i, r := range unadopted {
