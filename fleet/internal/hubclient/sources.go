@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -84,6 +85,9 @@ func (c *Client) UnblockSource(ctx context.Context, name string, now time.Time) 
 	patch := fmt.Appendf(nil, `{"spec":{"unblockedAt":%q}}`, now.UTC().Format(time.RFC3339))
 	_, err := kinds.Client[api.Source](c.objects).Patch(ctx, name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldValidation: metav1.FieldValidationStrict}) // an older hub would drop the field
+	if apierrors.IsInvalid(err) {
+		return remedy.Wrap(errors.New("this hub is older than 0.5, and blocks no source"), "push again what was pushed after the backup")
+	}
 	if err != nil {
 		return fmt.Errorf("unblock source %s: %w", name, err)
 	}
