@@ -212,7 +212,8 @@ func TestShopTeams(t *testing.T) {
 	s.awaitShown(shopName, `points +rolledBack .*could not trade after this release`)
 	s.awaitPage("loyalty", "first")
 	s.awaitShown(shopName, "Verdict: can trade")
-	s.hubSays(`(?s)loyalty-dev +`+strings.TrimSuffix(second, "-points")+`: updated points.*loyalty-dev +\S+: undo to r-\d+: updated points`+
+	s.hubSays(`(?s)loyalty-dev +`+strings.TrimSuffix(first, "-points")+`: updated points`+
+		`.*loyalty-dev +`+strings.TrimSuffix(second, "-points")+`: updated points.*loyalty-dev +\S+: undo to r-\d+: updated points`+
 		`.*loyalty-dev +r-\d+: updated points.*cannot trade.*rollback +loyalty-dev +r-\d+: points: rolled back`, "fleet", "site", "history", shopName)
 	if outages := s.sales.outages(opened); len(outages) > 0 {
 		t.Errorf("the till had no sales for %v", outages)
