@@ -47,7 +47,8 @@ func showCommit(c *cli.Context, s Streams, h *hubclient.Client, commit string) e
 		if err != nil || !search.wait {
 			return err
 		}
-		return awaitRollouts(ctx, s.Err, c.String("wave"), func() ([]*api.Rollout, error) { return readRollouts(ctx, h, names) })
+		goal := waitGoal{wave: c.String("wave"), allApps: true}
+		return awaitRollouts(ctx, s.Err, goal, func() ([]*api.Rollout, error) { return readRollouts(ctx, h, names) })
 	})
 	if outcome != nil && !errors.Is(outcome, term.ErrProblems) {
 		return outcome

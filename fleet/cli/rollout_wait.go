@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -42,7 +43,7 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 			return show(c)
 		}
 		err := cmdline.WithinTimeout(c, func(ctx context.Context) error {
-			return awaitRollouts(ctx, s.Err, c.String("wave"), func() ([]*api.Rollout, error) { return readRollouts(ctx, h, []string{name}) })
+			return awaitRollouts(ctx, s.Err, waitGoal{wave: c.String("wave")}, func() ([]*api.Rollout, error) { return readRollouts(ctx, h, []string{name}) })
 		})
 		if err != nil && !errors.Is(err, term.ErrProblems) {
 			return err
@@ -85,21 +86,32 @@ func pollHub[T any](ctx context.Context, read func() (T, error), judge func(T) (
 	}
 }
 
-// awaitRollouts waits until all rollouts have passed a wave ("": the last). It returns term.ErrProblems as soon as one
-// has stopped.
-func awaitRollouts(ctx context.Context, log io.Writer, wave string, read func() ([]*api.Rollout, error)) error {
+// waitGoal is how far rollouts have to get.
+type waitGoal struct {
+	wave    string // "" is the last
+	allApps bool   // a rollout must not lose an app to a later change on the way
+}
+
+// awaitRollouts waits until all rollouts have reached a goal. It returns term.ErrProblems as soon as one cannot.
+func awaitRollouts(ctx context.Context, log io.Writer, goal waitGoal, read func() ([]*api.Rollout, error)) error {
 	stoppedStates := []string{api.RolloutHalted, api.RolloutHeld, api.RolloutUndone, api.RolloutSuperseded}
 	shown, wasStopped := map[string]string{}, false
 	return pollHub(ctx, read, func(rollouts []*api.Rollout) (bool, error) {
-		if err := checkWave(rollouts, wave); err != nil {
+		if err := checkWave(rollouts, goal.wave); err != nil {
 			return false, err
 		}
 		done, stopped := true, false
 		for _, r := range rollouts {
 			if slices.Contains(stoppedStates, r.Status.State) {
 				stopped = true
-			} else if hasPassed(r, wave) {
+			} else if hasPassed(r, goal.wave) {
 				continue
+			}
+			if goal.allApps && len(r.Status.Replaced) > 0 && r.Status.State != api.RolloutDone {
+				for _, app := range slices.Sorted(maps.Keys(r.Status.Replaced)) {
+					fmt.Fprintf(log, "%s: %s is replaced by %s\n", r.Name, app, r.Status.Replaced[app])
+				}
+				return false, term.ErrProblems
 			}
 			done = false
 			line := rolloutLine(hubapi.Rollout{Name: r.Name, State: r.Status.State, Message: r.Status.Message})

@@ -28,7 +28,7 @@ func TestAwaitRollout(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			calls := 0
-			err := awaitRollouts(ctx, io.Discard, "", func() ([]*api.Rollout, error) {
+			err := awaitRollouts(ctx, io.Discard, waitGoal{}, func() ([]*api.Rollout, error) {
 				var r api.Rollout
 				r.Status.State = row.states[min(calls, len(row.states)-1)]
 				if calls++; r.Status.State == down {

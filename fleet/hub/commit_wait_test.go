@@ -134,6 +134,7 @@ func TestWaitForOneCommitAmongOthers(t *testing.T) {
 	expectWait(t, 2, "choose among canary", gated, "--wave", "canray")
 	expectCommand(t, 2, "add --wait", "rollout", "show", gated, "--wave", "1")
 	expectCommand(t, 1, "stopped waiting", "rollout", "show", gated, "--wait", "--wave", "2", "--timeout", "2s")
+	finishGated := startWait(t, gated, "AwaitingApproval")
 
 	empty := f.a.commitHash(map[string]string{"README.md": "points"})
 	f.a.release()
@@ -152,5 +153,17 @@ func TestWaitForOneCommitAmongOthers(t *testing.T) {
 	refused := f.a.commitHash(f.app("points", "b", "points-3"))
 	f.a.pushRefused("not a namespace", "main")
 	expectWait(t, 3, "the hub refused", refused)
+
+	steer(t, name, map[string]any{"promote": 1})
+	finishGated(0, "Done")
+
+	// The rollout goes on with one app, but the commit will never run as a whole.
+	both := f.platform.commitHash(map[string]string{
+		"till/config.yaml": teamConfig("till-3"), "scale/app.yaml": "{}\n", "scale/config.yaml": keptMap("scale", "grams"),
+	})
+	f.platform.release()
+	finish = startWait(t, both, "AwaitingApproval")
+	f.platform.commitHash(map[string]string{"till/config.yaml": teamConfig("till-4")})
+	finish(3, "till is replaced by "+f.platform.release())
 
 }
