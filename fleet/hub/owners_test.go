@@ -130,8 +130,16 @@ func TestHistoryNamesTheReleaseAndUserOfEachApp(t *testing.T) {
 		t.Helper()
 		return awaitOutput(t, f.platform, "site history blame-shop", pattern)
 	}
-	first := f.rollOut("a", "points", "points-1")
+	f.a.commit("points", f.app("points", "a", "points-1"))
+	f.b.commit("signs", f.app("signs", "b", "signs-0"))
+	first, overlapping := func() (string, string) {
+		s.mu.Lock() // the shop does not answer, so the first rollout outlasts the second push
+		defer s.mu.Unlock()
+		return f.a.release(), f.b.release()
+	}()
 	history(`release +blame-a-dev +` + first + `: updated points\n`)
+	history(`release +blame-b-dev +` + overlapping + `: updated signs\n`)
+	awaitRollout(t, first+"-points", api.RolloutDone)
 
 	// Events arrive after later pushes of both teams.
 	s.report(func() { late = true })
