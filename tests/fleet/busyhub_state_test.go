@@ -96,7 +96,7 @@ func progressOf(rollouts map[string]api.Rollout) map[string]string {
 
 func (b *busyHub) awaitProgress(what string, want map[string]api.Rollout) {
 	b.t.Helper()
-	eventually(b.t, 3*time.Minute, what, func() error { return changedValues(progressOf(want), progressOf(b.rollouts())) })
+	eventually(b.t, time.Minute, what, func() error { return changedValues(progressOf(want), progressOf(b.rollouts())) })
 }
 
 // changedValues names the keys of want that have another value in got.

@@ -74,12 +74,7 @@ func TestRolloutsOfTheFourthRelease(t *testing.T) {
 	f := releasedtest.FourthHub(t)
 	var rollouts map[string]api.Rollout
 	noError(t, json.Unmarshal(f.Read("rollouts.json"), &rollouts))
-	for name, r := range rollouts {
-		if r.Status.State == api.RolloutBaking && time.Until(r.Status.Waves[0].BakeUntil.Time) < time.Minute {
-			r.Status.State = api.RolloutAwaitingApproval // the fixture has outlived the bake time
-			rollouts[name] = r
-		}
-	}
+	ageRollouts(rollouts, time.Now().Add(time.Minute))
 	b := &busyHub{hubProcess: loopbackHub(t, binary(t)), rings: map[string]*sim.Sim{}}
 	b.atoll("hub", "restore", "--from", f.Path("hub.backup"), "--data-dir", b.dir)
 	assigned := assignmentsIn(t, f.Path("hub.backup"))
@@ -103,6 +98,20 @@ func TestRolloutsOfTheFourthRelease(t *testing.T) {
 	b.platform = newWorktree(b.hubProcess, "bob")
 	b.platform.git("pull", "-q", "hub", "main")
 	b.pushUnrelated("v2", assigned)
+}
+
+// ageRollouts applies what time alone does to the fixture: the bake ends, and the slow site fails by its silence, at
+// most a week and two deadlines after its assignment. Both rollouts then wait for approval.
+func ageRollouts(rollouts map[string]api.Rollout, now time.Time) {
+	for name, r := range rollouts {
+		switch st := &r.Status; {
+		case st.State == api.RolloutBaking && now.After(st.Waves[0].BakeUntil.Time):
+			st.State = api.RolloutAwaitingApproval
+		case st.State == api.RolloutRunning && now.Sub(st.Waves[0].StartedAt.Time) > 9*24*time.Hour:
+			st.State, st.Failures = api.RolloutAwaitingApproval, 1
+		}
+		rollouts[name] = r
+	}
 }
 
 // wantUnchangedByUpgrade also enrols a site, and adds that site to assigned. The new site shows which versions count
