@@ -62,7 +62,7 @@ func (s *shop) recordFixtures() {
 	s.hub.atoll("hub", "backup", "--data-dir", s.hub.dir, "--skip-images", "--to", filepath.Join(out, "hub.backup"))
 	secrets := s.on(n, "kubectl", "-n", "kube-system", "get", "secrets", "-o", "json")
 	noError(s.t, os.WriteFile(filepath.Join(out, "secrets.json"), []byte(secrets), 0o600))
-	s.recordDatastore(n, filepath.Join(out, "datastore"))
+	recordDatastore(s.t, n, filepath.Join(out, "datastore"))
 	// Only the office's node has logs in its spool.
 	name := s.on(n, "kubectl", "-n", "shop", "get", "pod", "office-0", "-o", "jsonpath={.spec.nodeName}")
 	_, office, err := s.lab.Find(s.site.Name() + "/" + strings.TrimSpace(name))
@@ -85,19 +85,19 @@ func (s *shop) recordFixtures() {
 }
 
 // recordDatastore writes each of atoll's own keys to a file. The first release's fixtures have a whole datastore.
-func (s *shop) recordDatastore(n *lab.Node, dir string) {
-	s.t.Helper()
+func recordDatastore(t *testing.T, n *lab.Node, dir string) {
+	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///datastore", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return n.Dial(ctx, "unix", "/run/atoll/kine.sock")
 		}))
-	noError(s.t, err)
+	noError(t, err)
 	defer func() { _ = conn.Close() }()
-	all, err := etcdserverpb.NewKVClient(conn).Range(s.t.Context(),
+	all, err := etcdserverpb.NewKVClient(conn).Range(t.Context(),
 		&etcdserverpb.RangeRequest{Key: []byte("/atoll/"), RangeEnd: []byte("/atoll0")})
-	noError(s.t, err)
-	noError(s.t, os.Mkdir(dir, 0o700))
+	noError(t, err)
+	noError(t, os.Mkdir(dir, 0o700))
 	for _, kv := range all.Kvs {
-		noError(s.t, os.WriteFile(filepath.Join(dir, url.PathEscape(string(kv.Key))), kv.Value, 0o600))
+		noError(t, os.WriteFile(filepath.Join(dir, url.PathEscape(string(kv.Key))), kv.Value, 0o600))
 	}
 }

@@ -56,7 +56,7 @@ func TestRecordThirdRelease(t *testing.T) {
 	s.hub.atoll("fleet", "hub", "add", "north")
 
 	s.hub.atoll("hub", "backup", "--data-dir", s.hub.dir, "--skip-images", "--to", filepath.Join(out, "hub.backup"))
-	s.recordDatastore(n, filepath.Join(out, "datastore"))
+	recordDatastore(s.t, n, filepath.Join(out, "datastore"))
 	keep := func(name string, data []byte, err error) {
 		noError(t, err)
 		noError(t, os.MkdirAll(filepath.Dir(filepath.Join(out, name)), 0o700))
