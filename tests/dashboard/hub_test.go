@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/atollhq/atoll/fleet/sim"
+	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
@@ -104,19 +105,20 @@ func (h *realHub) start(flags ...string) (stop func()) {
 
 func (h *realHub) eventually(d time.Duration, what string, check func() error) {
 	h.t.Helper()
-	deadline := time.Now().Add(d)
+	began := time.Now()
 	for {
+		asked := time.Now()
 		err := check()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > d {
 			h.t.Fatalf("%s: %v", what, err)
 		}
 		select {
 		case <-h.t.Context().Done():
 			h.t.Fatal(h.t.Context().Err())
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(lab.Pause(time.Since(began), time.Since(asked))):
 		}
 	}
 }
@@ -158,19 +160,32 @@ func (h *realHub) editor(name string) string {
 	return token
 }
 
-// push releases files, as a user who may.
-func (h *realHub) push(dir, token, message string, files map[string]string) {
+// tryGit returns both streams, because the hub answers a push on standard error.
+func (h *realHub) tryGit(dir string, args ...string) (string, error) {
+	env := []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0", "GIT_SSL_CAINFO=" + h.root, "GIT_AUTHOR_NAME=Ann", "GIT_AUTHOR_EMAIL=ann@example.com", "GIT_COMMITTER_NAME=Ann", "GIT_COMMITTER_EMAIL=ann@example.com"}
+	return h.run(dir, env, "sh", append([]string{"-c", `exec git "$@" 2>&1`, "git"}, args...)...)
+}
+
+func (h *realHub) git(dir string, args ...string) string {
 	h.t.Helper()
-	git := func(args ...string) {
-		h.t.Helper()
-		env := []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0", "GIT_SSL_CAINFO=" + h.root, "GIT_AUTHOR_NAME=Ann", "GIT_AUTHOR_EMAIL=ann@example.com", "GIT_COMMITTER_NAME=Ann", "GIT_COMMITTER_EMAIL=ann@example.com"}
-		if out, err := h.run(dir, env, "git", args...); err != nil {
-			h.t.Fatal(err, out)
-		}
+	out, err := h.tryGit(dir, args...)
+	if err != nil {
+		h.t.Fatal(err)
 	}
+	return out
+}
+
+func (h *realHub) initRepository(dir, source, user, token string) {
+	h.t.Helper()
+	h.git(dir, "init", "-q", "-b", "main")
+	h.git(dir, "remote", "add", "hub", strings.Replace(h.url, "https://", "https://"+user+":"+token+"@", 1)+"/git/"+source)
+}
+
+// push releases files, as a user who may, and returns what git printed.
+func (h *realHub) push(dir, token, message string, files map[string]string) string {
+	h.t.Helper()
 	if _, err := os.Stat(filepath.Join(dir, ".git")); err != nil {
-		git("init", "-q", "-b", "main")
-		git("remote", "add", "hub", strings.Replace(h.url, "https://", "https://ann:"+token+"@", 1)+"/git/fleet")
+		h.initRepository(dir, "fleet", "ann", token)
 	}
 	for name, text := range files {
 		path := filepath.Join(dir, name)
@@ -181,9 +196,9 @@ func (h *realHub) push(dir, token, message string, files map[string]string) {
 			h.t.Fatal(err)
 		}
 	}
-	git("add", "-A")
-	git("commit", "-q", "-m", message)
-	git("push", "-q", "hub", "main")
+	h.git(dir, "add", "-A")
+	h.git(dir, "commit", "-q", "-m", message)
+	return h.git(dir, "push", "hub", "main")
 }
 
 // simulate runs sites with labels until the test ends.
