@@ -117,7 +117,7 @@ function wave(w, i, r) {
 function haltPanel(r) {
   const rows = r.haltAt > 0;
   const left = Math.max(0, r.haltAt - r.failures);
-  const text = r.state === "Halted" ? "The rollout has halted. No further site gets the release." : !rows ? (r.real ? "Nothing would halt this rollout now." : "This release goes to all sites at once and never halts.") : left === 0 ? "The rollout is about to halt." : `${plural(left, "more failure")} would halt it.`;
+  const text = r.state === "Halted" ? "The rollout has halted. No further site gets the release." : !rows || r.state === "Superseded" ? (r.real ? "Nothing would halt this rollout now." : "This release goes to all sites at once and never halts.") : left === 0 ? "The rollout is about to halt." : `${plural(left, "more failure")} would halt it.`;
   return h("section", { class: "panel", "aria-label": "Failure limit" }, h("header", null, h("h2", null, "Failure limit")), h("div", { class: "inside" },
     h("p", { class: "big" }, h("span", { class: r.failures ? "tone-bad" : "" }, count(r.failures)), rows ? h("span", { class: "quiet" }, r.failures >= r.haltAt ? ` ${r.failures === 1 ? "failure" : "failures"}, the limit is ${count(r.haltAt)}` : ` of ${count(r.haltAt)} failures`) : h("span", { class: "quiet" }, r.failures === 1 ? " failure" : " failures")),
     rows ? h("div", { class: "halt", role: "meter", "aria-valuemin": 0, "aria-valuemax": r.haltAt, "aria-valuenow": r.failures, "aria-label": "failures until it halts" },
