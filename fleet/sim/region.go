@@ -74,13 +74,24 @@ type region struct {
 
 	order   regionapi.Order
 	release regionapi.Release
-	updated int // how many sites have the release
+	apps    []string // that the release changes
+	updated int      // how many sites have the release
 }
 
 func (r *region) Obey(order *regionapi.Order) {
-	if r.order = *order; order.Release.Name != "" && order.Release != r.release {
-		r.release, r.updated = order.Release, 0
+	r.order = *order
+	if order.Release.Name == "" || order.Release == r.release {
+		return
 	}
+	if r.updated == len(r.sites) { // or the next rollout finishes these apps too
+		r.apps = nil
+	}
+	for app, rollout := range order.Steering[order.Release.Commit].Rollouts {
+		if release, _ := api.SplitRolloutName(rollout); release > r.release.Name && !slices.Contains(r.apps, app) {
+			r.apps = append(r.apps, app)
+		}
+	}
+	r.release, r.updated = order.Release, 0
 }
 
 // State also advances the rollout.
@@ -89,8 +100,11 @@ func (r *region) State(context.Context) (*regionapi.State, error) {
 	if r.release.Name == "" {
 		return state, nil
 	}
-	rollout := regionapi.Rollout{Name: r.release.Name, CatchAll: true, State: api.RolloutRunning}
-	if len(r.order.Steering[r.release.Commit].Stops) > 0 {
+	rollout := regionapi.Rollout{
+		Name: r.release.Name, Release: r.release.Name, Apps: r.apps, CatchAll: len(r.apps) == 0, State: api.RolloutRunning,
+	}
+	covers := func(stop regionapi.Stop) bool { return stop.Covers(&rollout) }
+	if slices.ContainsFunc(r.order.Steering[r.release.Commit].Stops, covers) {
 		rollout.State, rollout.StoppedBy = api.RolloutHeld, regionapi.ByParent
 	} else if r.advance(); r.updated == len(r.sites) {
 		rollout.State = api.RolloutDone

@@ -2,6 +2,7 @@ package draft
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -194,10 +195,13 @@ func differingApps(before, after []render.AppAt) (apps []string) {
 // compareOtherSites goes by the files alone, because a parent does not render for its regions' sites.
 func (b *builder) compareOtherSites(files map[string]bool) {
 	for _, site := range b.Fleet.OtherSites {
-		if !files[site.Name] || b.previousFleet().Site(site.Name) == nil {
+		if !files[site.Name] {
 			continue
 		}
-		was := b.previousFleet().Site(site.Name)
+		was := cmp.Or(b.previousFleet().Site(site.Name), b.Mirror(site.Name))
+		if was == nil { // a new site gets the approved apps
+			continue
+		}
 		for _, app := range b.Fleet.Apps {
 			if b.inputsOf(app, was) != b.inputsOf(app, site) {
 				b.edited[site.Name] = append(b.edited[site.Name], app.Name)

@@ -54,6 +54,8 @@ type Input struct {
 	Pusher string
 	// Regions is set at a parent, whose own sites do not show all that a commit changes.
 	Regions bool
+	// Mirror returns, at a parent, what it knows of a region's site, or nil if no region has the site.
+	Mirror func(site string) *repo.Site
 	// Parent names, at a region, the parent's rollout of each app. A region skips releases, and must not join changes
 	// that the parent steers separately.
 	Parent map[string]string

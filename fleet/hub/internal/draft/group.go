@@ -65,7 +65,8 @@ func (b *builder) changedApps() []*repo.App {
 // waitsFor reports whether a change with overlap: queue has to wait. A revert does not: the owner would first bring all
 // sites what the author has just taken back.
 func (b *builder) waitsFor(owner *history.Rollout, app string) bool {
-	return owner != nil && owner.InProgress() && !b.reverts[app]
+	// An owner that is done in a region may be in progress at the parent, whose undo must still find it.
+	return owner != nil && (owner.InProgress() || b.Parent[app] != "" && owner.Approves()) && !b.reverts[app]
 }
 
 // withMain moves to the end the draft that gets the release's name: that of the platform's apps with the fleet's
@@ -74,6 +75,9 @@ func (b *builder) withMain(drafts []*Draft) []*Draft {
 	var main *Draft
 	for _, d := range drafts {
 		fits := d.owner == "" && d.Repeats == nil && d.Strategy.Same(b.Fleet.Strategy)
+		if d.parent != "" && d.parent != b.Seed && b.History.Newest() != "" {
+			continue // at the parent, the release's name stands for another change
+		}
 		if fits && (main == nil || d.parent > main.parent || d.parent == main.parent && main.Behind != nil && d.Behind == nil) {
 			main = d
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -14,7 +13,6 @@ import (
 	"k8s.io/apiserver/pkg/warning"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
@@ -31,7 +29,7 @@ func (p *Parent) Admit(ctx context.Context, object, old runtime.Object) error {
 		if before, ok := old.(*unstructured.Unstructured); ok {
 			was, _, _ := unstructured.NestedInt64(before.Object, "spec", "promote") // 0 if the field is absent
 			undo, _, _ := unstructured.NestedString(before.Object, "spec", "undo")
-			return cmp.Or(p.admitPromotion(o, int(was)), p.admitUndo(o, undo))
+			return cmp.Or(p.admitPromotion(o, int(was)), p.admitUndo(ctx, o, undo))
 		}
 	case *api.Window, *api.Cohort:
 		records, err := p.records(ctx)
@@ -67,24 +65,6 @@ func (p *Parent) admitPromotion(o *api.Rollout, was int) error {
 		return nil
 	}
 	return fmt.Errorf("the rollout is in %s, and a region passes its own waves: add --region NAME", v.waves[v.wave].Name)
-}
-
-// admitUndo refuses an undo that would take further apps back in a region. Regions before 0.5 join the changes that they
-// get together, and fold every finished one into the catch-all of their newest release.
-func (p *Parent) admitUndo(o *api.Rollout, was string) error {
-	scope := regionapi.Scope{Apps: history.OwnApps(o)}
-	if o.Spec.Undo == "" || o.Spec.Undo == was || len(scope.Apps) == 0 {
-		return nil
-	}
-	regions, _ := p.snapshot()
-	for _, r := range regions {
-		older := len(r.State.Rollouts) > 0 && r.State.Rollouts[0].Release == ""
-		mixed := slices.ContainsFunc(r.State.Rollouts, func(one regionapi.Rollout) bool { return scope.Covers(&one) && len(scope.Outside(&one)) > 0 })
-		if older && (r.State.Release.Name > o.Spec.Release || r.State.Release.Name == o.Spec.Release && mixed) {
-			return fmt.Errorf("region %s cannot undo these apps apart from others: upgrade its hub, or push a revert", r.Name)
-		}
-	}
-	return nil
 }
 
 // Names returns the regions, and a sentence for the plan of a push.

@@ -165,7 +165,9 @@ func (f *follower) take(ctx context.Context, report *regionapi.Report) error {
 		f.cfg.Changed()
 		loop.Wake(f.wakes)
 	}
-	if time.Since(f.saved) < saveEvery {
+	// Other replicas decide about an undo by the stored rollouts.
+	sameRollouts := last.State.Release == before.State.Release && len(last.State.Rollouts) == len(before.State.Rollouts)
+	if sameRollouts && time.Since(f.saved) < saveEvery {
 		return nil
 	}
 	f.saved = time.Now()

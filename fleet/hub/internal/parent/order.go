@@ -32,6 +32,14 @@ func targetFor(all releases, r *region, own string) (target string) {
 	}
 	target = all.Rollouts[i].Spec.Release
 	for _, o := range all.Active {
+		// The apps that o still has can move only once the region has taken the replaced ones out of its rollout.
+		if !o.Approves() && (hasTurn(r, o) || o.Policy.Undo && own >= o.Spec.Release) {
+			for _, successor := range o.Replaced {
+				target = max(target, all.Find(successor).Spec.Release)
+			}
+		}
+	}
+	for _, o := range all.Active {
 		for _, app := range o.Apps {
 			if owner := all.Owner(app); o.Queued() && owner != nil && own < owner.Spec.Release {
 				target = min(target, owner.TargetOf(app))
@@ -43,29 +51,54 @@ func targetFor(all releases, r *region, own string) (target string) {
 
 // steeringFor says how a region steers its rollouts while it has a release.
 func steeringFor(all releases, r *region, release string) regionapi.Steering {
-	s := regionapi.Steering{Rollouts: map[string]string{}}
+	s := regionapi.Steering{Rollouts: map[string]string{}, Stops: legacyStops(all, r, release)}
 	for _, o := range all.Rollouts {
-		brings := slices.DeleteFunc(slices.Clone(o.ChangedApps()), func(app string) bool { return all.RolloutFor(release, app) != o })
-		for _, app := range brings {
-			s.Rollouts[app] = o.Name
+		if o.Change == nil {
+			continue
 		}
-		if o.Resumed {
-			s.Resumed = append(s.Resumed, brings...)
+		for _, app := range o.ChangedApps() {
+			brings := all.RolloutFor(release, app) == o
+			if brings {
+				s.Rollouts[app] = o.Name
+			}
+			if brings && o.Resumed {
+				s.Resumed = append(s.Resumed, app)
+			}
+			switch {
+			case o.Covers(app):
+			case brings:
+				s.Stops = appendStop(s.Stops, stopOfReplaced(all, r, o, app))
+			case o.Spec.Release < release && !o.Queued():
+				stop := stopOfReplaced(all, r, o, app)
+				if stop.Kind == regionapi.Wait { // the turn never comes, and the successor would wait for it
+					stop.Kind, stop.Reason = regionapi.Hold, "the parent has replaced "+o.Name
+				}
+				s.Earlier = appendStop(s.Earlier, stop)
+			}
 		}
-		s.Stops = append(s.Stops, stopsOfReplaced(all, r, o, slices.DeleteFunc(brings, o.Covers))...)
 		if !o.IsActive() {
 			continue
 		}
-		if o.Spec.Override {
+		if o.Spec.Override && o.Spec.Release <= release { // regions before 0.5 ignore From
 			s.Overrides = append(s.Overrides, all.scope(o, o.Apps))
 		}
-		if stop := stopOf(all, r, o, release); stop.Kind != "" {
-			s.Stops = append(s.Stops, stop)
-		}
+		s.Stops = appendStop(s.Stops, stopOf(all, r, o, release))
 	}
-	// Regions before 0.5 ignore From.
-	s.Overrides = slices.DeleteFunc(s.Overrides, func(scope regionapi.Scope) bool { return scope.From > release })
 	return s
+}
+
+func appendStop(stops []regionapi.Stop, stop regionapi.Stop) []regionapi.Stop {
+	if stop.Kind == "" {
+		return stops
+	}
+	return append(stops, stop)
+}
+
+// undoOf completes a stop for an undone rollout. An adopted one names its target, as it did before the upgrade.
+func undoOf(all releases, o *history.Rollout, stop regionapi.Stop) regionapi.Stop {
+	stop.Kind, stop.To = regionapi.Undo, all.release(o.Spec.Undo)
+	stop.Default = o.Spec.Undo == "" || o.Spec.Undo == o.UndoTarget && o.Change.Adopted == nil
+	return stop
 }
 
 // stopOf returns what an active rollout means for a region that has a release, or the zero Stop.
@@ -85,7 +118,7 @@ func stopOf(all releases, r *region, o *history.Rollout, release string) regiona
 		}
 	case behind:
 	case o.Policy.Undo && o.Spec.Undo < release:
-		stop.Kind, stop.To, stop.Default = regionapi.Undo, all.release(o.Spec.Undo), o.Spec.Undo == o.UndoTarget
+		return undoOf(all, o, stop)
 	case o.Policy.Stopped():
 		stop.Kind = regionapi.Hold
 	case !hasTurn(r, o):
@@ -96,23 +129,22 @@ func stopOf(all releases, r *region, o *history.Rollout, release string) regiona
 
 const waitsForTurn = "waits for earlier regions"
 
-// stopsOfReplaced keeps back the content of apps that o has lost at the parent, and that a region has yet to replace.
-func stopsOfReplaced(all releases, r *region, o *history.Rollout, apps []string) (stops []regionapi.Stop) {
-	for _, app := range apps {
-		stop := regionapi.Stop{Scope: regionapi.Scope{Apps: []string{app}, From: o.Spec.Release}, Reason: reasonOf(o)}
-		switch how := all.StopOf(o, app); {
-		case how == history.Undone:
-			stop.Kind, stop.To, stop.Default = regionapi.Undo, all.release(o.Spec.Undo), o.Spec.Undo == "" || o.Spec.Undo == o.UndoTarget
-		case how != "":
-			stop.Kind = regionapi.Hold
-		case !hasTurn(r, o) && !all.IsApproved(o.Spec.Release, app):
-			stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, waitsForTurn
-		default:
-			continue
-		}
-		stops = append(stops, stop)
+// stopOfReplaced keeps back the content of an app that o has lost at the parent, until a region has replaced the app
+// too. It returns the zero Stop if the content may go on.
+func stopOfReplaced(all releases, r *region, o *history.Rollout, app string) regionapi.Stop {
+	how := all.StopOf(o, app)
+	// Once o has lost the app, neither a turn of its other apps nor their approval is evidence for this one.
+	if how == "" && (len(o.Apps) == 0 && hasTurn(r, o) || all.IsApproved(o.Spec.Release, app)) {
+		return regionapi.Stop{}
 	}
-	return stops
+	stop := regionapi.Stop{Scope: all.scope(o, []string{app}), Kind: regionapi.Hold, Reason: reasonOf(o)}
+	if how == history.Undone {
+		return undoOf(all, o, stop)
+	}
+	if how == "" {
+		stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, waitsForTurn
+	}
+	return stop
 }
 
 func reasonOf(o *history.Rollout) string {

@@ -69,7 +69,7 @@ type Parent struct {
 	mu       sync.Mutex
 	regions  map[string]*region // nil unless Run has loaded them
 	link     *link              // nil while there has been no region in this term
-	verdicts map[string]verdict // by rollout of the newest release
+	verdicts map[string]verdict // by active rollout
 	ownDone  map[string]bool    // rollouts that the hub's own sites have finished
 
 	pinned pinnedImages // only Run's goroutine uses it

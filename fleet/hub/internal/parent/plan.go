@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
@@ -12,7 +11,7 @@ import (
 	"github.com/atollhq/atoll/internal/prose"
 )
 
-// The functions of this file and of order.go do no I/O and read no clock.
+// The functions of this file, halts.go and order.go do no I/O and read no clock.
 
 // turn is how far a region is with one of the parent's rollouts. Only a stop takes a turn back, so that a late site
 // in an earlier region does not hold up a later one.
@@ -29,6 +28,7 @@ type verdict struct {
 	waves          []api.WaveStatus // one for each group of regions with the same order
 	wave           int              // the first that has not passed, or the last
 	promotable     bool             // that wave waits for a region that cannot go on
+	failedApps     []string         // that the regions' halts are about
 }
 
 // standing is how far one region is with one of the parent's rollouts.
@@ -68,40 +68,6 @@ func decide(all releases, regions []region, ownDone map[string]bool) plan {
 	return out
 }
 
-// addHalts holds the parent's rollouts for a region that has halted or undone one by itself. If the region is still at
-// an older release, a newer rollout of the same apps is held too, because that may bring the same content.
-func (p plan) addHalts(all releases, r *region) {
-	own := all.heldBy(r)
-	if own == "" || !r.live {
-		return
-	}
-	for i := range r.State.Rollouts {
-		one := &r.State.Rollouts[i]
-		if one.StoppedBy != regionapi.ByRegion || one.State == api.RolloutHeld {
-			continue
-		}
-		for _, o := range all.Active {
-			if !o.Policy.Stopped() && p.holds[o.Name] == "" && all.concerns(o, own, one) {
-				where, _, _ := strings.Cut(one.Message, ": ") // the counts would go stale in the hold's reason
-				p.holds[o.Name] = fmt.Sprintf("halted in region %s, where %s is %s", r.Name, one.Name, where)
-			}
-		}
-	}
-}
-
-// concerns reports whether a region's rollout brings the content of o, or earlier content of its apps. own is the
-// region's release.
-func (all releases) concerns(o *history.Rollout, own string, one *regionapi.Rollout) bool {
-	scope := all.scope(o, o.Apps)
-	if o.Spec.Release > own && !o.IsEmpty() {
-		if o.SteeredBy != "" { // a user has resumed o in spite of the region's halt, which ends only when o arrives there
-			return false
-		}
-		scope.From = ""
-	}
-	return !o.Queued() && scope.Covers(one)
-}
-
 // forgetTurns drops the turns that no order can depend on any more.
 func forgetTurns(all releases, r *region) {
 	own, kept := all.heldBy(r), map[string]turn{}
@@ -130,6 +96,7 @@ func advance(all releases, o *history.Rollout, waves [][]*region, open, isStoppe
 				r.Turns[o.Name] = begun
 			}
 			s := standingOf(all, o, r)
+			v.failedApps = append(v.failedApps, failedAppsIn(all, o, r)...)
 			promoted := s.stuck && o.Spec.Promote > ownWaves(&o.Spec)+i
 			if r.Turns[o.Name] == begun && !isStopped && (s.state == api.RolloutDone || promoted) {
 				r.Turns[o.Name] = passed

@@ -7,6 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
+	"github.com/atollhq/atoll/fleet/rollout"
 )
 
 const older, newer = "r-000001", "r-000002"
@@ -109,5 +110,39 @@ func TestAnOrderRepeatsAnUndo(t *testing.T) {
 	}
 	if stops := orderFor(w.all(), w.west).Steering["commit "+older].Stops; len(stops) > 0 {
 		t.Errorf("west, which never had the release, is stopped: %+v", stops)
+	}
+}
+
+func TestALateHaltInARegionHaltsAFinishedRollout(t *testing.T) {
+	w := newWorld(t)
+	w.rollout.Status.State = api.RolloutDone
+	report(w.east, newer, regionapi.Rollout{State: api.RolloutHalted, StoppedBy: regionapi.ByRegion})
+	next := decide(w.all(), w.regions, nil)
+	w.rollout.Spec.Hold, w.rollout.Spec.Reason = true, next.holds[newer]
+	status := rollout.Status{State: rollout.Done}
+	extend(w.all().Find(newer), &status, next.verdicts[newer], true)
+	if status.State != rollout.Halted {
+		t.Errorf("the rollout is %s: %s", status.State, status.Message)
+	}
+}
+
+func TestOnlyAUserForgivesARegionsFailures(t *testing.T) {
+	for user, holds := range map[string]int{"": 1, "ann": 0} {
+		w := newWorld(t)
+		w.rollout.Annotations[history.AnnotationSteeredBy] = user
+		report(w.east, newer, regionapi.Rollout{State: api.RolloutHalted, StoppedBy: regionapi.ByParent, FailedApps: []string{"till"}})
+		if got := decide(w.all(), w.regions, nil).holds; len(got) != holds {
+			t.Errorf("resumed by %q: %v", user, got)
+		}
+	}
+}
+
+func TestAHoldFromBeforeTheUpgradeStaysInARegionThatIsBehind(t *testing.T) {
+	w := newWorld(t)
+	held := w.objects[0]
+	held.Annotations, held.Spec.Hold, held.Status.State = nil, true, api.RolloutSuperseded
+	stops := orderFor(w.all(), w.west).Steering["commit "+older].Stops
+	if len(stops) != 1 || stops[0].Kind != regionapi.Hold || !stops[0].Covers(&w.west.State.Rollouts[0]) {
+		t.Errorf("west's stops: %+v", stops)
 	}
 }

@@ -1,7 +1,6 @@
 package parent
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -44,12 +43,24 @@ func (all releases) heldBy(r *region) string {
 // that no other rollout of the parent has.
 func (all releases) scope(o *history.Rollout, apps []string) regionapi.Scope {
 	s := regionapi.Scope{Apps: apps, From: o.Spec.Release}
-	for _, other := range all.Active {
-		switch {
-		case len(apps) == 0:
+	if len(apps) == 0 {
+		for _, other := range all.Active {
 			s.Except = append(s.Except, other.Apps...)
-		case other.Queued() && other.Number > o.Number && slices.ContainsFunc(apps, other.Covers):
-			s.Before = min(cmp.Or(s.Before, other.Spec.Release), other.Spec.Release)
+		}
+		return s
+	}
+	for _, later := range all.Rollouts {
+		if later.Number <= o.Number {
+			break
+		}
+		if slices.ContainsFunc(apps, later.Brought) {
+			s.Before = later.Spec.Release
+		}
+	}
+	if o.Change.Adopted != nil {
+		s.From, s.After = "", map[string]string{}
+		for _, app := range apps {
+			s.After[app] = all.BaselineOf(o, app)
 		}
 	}
 	return s

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -131,12 +132,12 @@ func (p *Parent) verdictOn(ctx context.Context, name string) (v verdict, ok bool
 }
 
 // Extend implements rolloutctl.Regions.
-func (p *Parent) Extend(ctx context.Context, r *history.Rollout, st *rollout.Status) error {
+func (p *Parent) Extend(ctx context.Context, r *history.Rollout, step *history.Step) error {
 	v, ok, err := p.verdictOn(ctx, r.Name)
 	if !ok || err != nil {
 		return err
 	}
-	ownDone := false
+	st, ownDone := &step.Status, false
 	p.update(func() {
 		if st.State == rollout.Done && p.ownDone != nil && !p.ownDone[r.Name] {
 			p.ownDone[r.Name] = true
@@ -145,6 +146,9 @@ func (p *Parent) Extend(ctx context.Context, r *history.Rollout, st *rollout.Sta
 		ownDone = p.ownDone[r.Name]
 	})
 	extend(r, st, v, ownDone)
+	if st.State == rollout.Halted { // history ends the halt once these apps are replaced
+		step.FailedApps = slices.Compact(slices.Sorted(slices.Values(slices.Concat(step.FailedApps, v.failedApps))))
+	}
 	return nil
 }
 
@@ -155,16 +159,16 @@ func extend(r *history.Rollout, st *rollout.Status, v verdict, ownDone bool) {
 	for _, w := range v.waves {
 		t = sum(t, w.SiteCounts)
 	}
-	byRegion := r.Spec.Hold && r.SteeredBy == "" && !r.Repeats && st.Failures == 0
+	byRegion := r.Spec.Hold && r.SteeredBy == "" && strings.HasPrefix(r.Spec.Reason, haltedInRegion)
 	switch {
+	case byRegion && st.State != rollout.Undone: // also after the rollout was done, when late sites fail
+		st.State, st.Message = rollout.Halted, r.Spec.Reason
 	case st.State == rollout.Done && r.Status.State != rollout.Done && v.state != api.RolloutDone:
 		st.State, st.Message = rollout.State(v.state), v.message
 	case st.State == rollout.Done:
 		st.Message = fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d offline", t.Healthy, t.Changing+t.Waiting, failures(t), t.Unreachable)
 	case st.State == rollout.Undone:
 		st.Message = fmt.Sprintf("undone: %d of %s %s back", t.Healthy, prose.Count(t.Sites, "site"), prose.Pick(t.Sites, "is", "are"))
-	case byRegion:
-		st.State, st.Message = rollout.Halted, r.Spec.Reason
 	case st.State == rollout.Held && (ownDone || own.Sites == 0) && len(v.waves) > 0:
 		st.Message = "held in " + v.waves[v.wave].Name
 	}

@@ -90,12 +90,9 @@ func (p *Parent) load(ctx context.Context) (map[string]*region, error) {
 	regions := map[string]*region{}
 	for _, rec := range records {
 		r := newRegion(rec)
-		body, err := p.cfg.Sites.Object(ctx, kindReport, rec.Name)
-		if err == nil {
-			err = decode(body, &r.lastReport)
-		}
-		if err != nil && !errors.Is(err, sites.ErrNotFound) {
-			return nil, fmt.Errorf("read the last report of region %s: %w", rec.Name, err)
+		r.lastReport, err = p.storedReport(ctx, rec.Name)
+		if err != nil {
+			return nil, err
 		}
 		regions[rec.Name] = r
 	}
@@ -138,4 +135,33 @@ func (p *Parent) edit(ctx context.Context, r *region, change func(*record) error
 	}
 	p.update(func() { r.record = rec })
 	return nil
+}
+
+// storedReport returns the zero report for a region that has sent none.
+func (p *Parent) storedReport(ctx context.Context, name string) (last lastReport, err error) {
+	body, err := p.cfg.Sites.Object(ctx, kindReport, name)
+	if err == nil {
+		err = decode(body, &last)
+	}
+	if err != nil && !errors.Is(err, sites.ErrNotFound) {
+		return last, fmt.Errorf("read the last report of region %s: %w", name, err)
+	}
+	return last, nil
+}
+
+// lastKnown is snapshot for any replica. One that does not lead goes by the stored reports.
+func (p *Parent) lastKnown(ctx context.Context) ([]region, error) {
+	regions, _ := p.snapshot()
+	if len(regions) > 0 {
+		return regions, nil
+	}
+	records, err := p.records(ctx)
+	for _, rec := range records {
+		last, err := p.storedReport(ctx, rec.Name)
+		if err != nil {
+			return nil, err
+		}
+		regions = append(regions, region{record: rec, lastReport: last})
+	}
+	return regions, err
 }

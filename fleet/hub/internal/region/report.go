@@ -53,7 +53,19 @@ func (r *Region) active() (regionapi.Release, []activeRollout, error) {
 		if i < 0 {
 			return release, nil, nil
 		}
-		all = append(all, activeRollout{cached[i], describe(cached[i], one.Apps)})
+		apps := one.Apps
+		if one.Change.Adopted != nil && one.IsMain() {
+			// An undone catch-all is adopted with all apps. The parent would wait for it in the rollouts of every app.
+			apps = slices.DeleteFunc(slices.Clone(apps), func(app string) bool { return !one.Changed[app] })
+			if len(apps) == 0 && one.Spec.Release != release.Name {
+				continue
+			}
+		}
+		described := describe(cached[i], apps)
+		if described.StoppedBy == regionapi.ByParent && stoppedBefore(cached[i], release.Name) {
+			described.StoppedBy = regionapi.ByEarlier
+		}
+		all = append(all, activeRollout{cached[i], described})
 	}
 	return release, all, nil
 }
@@ -71,6 +83,7 @@ func describe(o *api.Rollout, apps []string) regionapi.Rollout {
 		out.State, out.Message = api.RolloutRunning, "its rollout is being updated"
 		return out
 	}
+	out.FailedApps = st.FailedApps
 	switch {
 	case !wasStopped:
 	case o.Annotations[annotationStop] != "":

@@ -24,6 +24,8 @@ import (
 const (
 	annotationStop     = history.AnnotationParentStop
 	annotationOverride = "fleet.atoll.dev/parent-override"
+	// annotationStopAt is the newest release for which a parent before 0.5 has ordered the hold or the undo.
+	annotationStopAt = "fleet.atoll.dev/parent-stop-at"
 )
 
 const steerEvery = time.Second
@@ -34,18 +36,37 @@ func repeatsStop(o *api.Rollout) bool {
 	return o.Generation <= 1 && o.Annotations[history.AnnotationRepeats] != ""
 }
 
+// stoppedBefore reports whether a parent before 0.5 has stopped a rollout, and has not repeated that for a release. Such
+// a parent leaves it to the region to carry a stop over a push, unless the parent's own sites have the app.
+func stoppedBefore(o *api.Rollout, release string) bool {
+	at := o.Annotations[annotationStopAt]
+	return stopped(o) && at != "" && at < release
+}
+
+// undoTarget returns where the parent's undo takes a rollout, or "".
+func undoTarget(o *api.Rollout, stop regionapi.Stop, has func(regionapi.Release) bool) string {
+	// A later target than the parent's has passed the waves of this region, but not those of the fleet.
+	if own := o.Status.DefaultUndo(); !has(stop.To) || stop.Default && own <= stop.To.Name {
+		return own
+	}
+	return stop.To.Name
+}
+
 // strongest returns the stop that decides about a rollout, or the zero Stop.
 func strongest(s regionapi.Steering, r *regionapi.Rollout) (found regionapi.Stop) {
 	order := []regionapi.StopKind{regionapi.Wait, regionapi.Hold, regionapi.Undo}
-	for _, stop := range s.Stops {
+	for _, stop := range slices.Concat(s.Stops, s.Earlier) {
+		if !stop.Covers(r) {
+			continue
+		}
 		spared := stop.SparesDone && r.State == api.RolloutDone
-		if stop.From == "" && r.Release != "" { // a stop of a later release, or the catch-all of a parent before 0.5
+		if stop.From == "" && stop.After == nil && r.Release != "" { // a stop of a later release, or the catch-all of a parent before 0.5
 			spared = spared || r.Release <= stop.To.Name || stop.Kind == regionapi.Hold && len(stop.Apps) == 0 && r.State == api.RolloutDone
 		}
 		if stop.Kind == regionapi.Undo && s.Rollouts != nil && !undoesAll(s, r) {
 			stop.Kind = regionapi.Hold // until the release arrives that separates the apps
 		}
-		if !spared && stop.Covers(r) && slices.Index(order, stop.Kind) > slices.Index(order, found.Kind) {
+		if !spared && slices.Index(order, stop.Kind) > slices.Index(order, found.Kind) {
 			found = stop
 		}
 	}
@@ -55,7 +76,7 @@ func strongest(s regionapi.Steering, r *regionapi.Rollout) (found regionapi.Stop
 // undoesAll reports whether the parent has undone every app of a rollout.
 func undoesAll(s regionapi.Steering, r *regionapi.Rollout) bool {
 	left := *r
-	for _, stop := range s.Stops {
+	for _, stop := range slices.Concat(s.Stops, s.Earlier) {
 		if stop.Kind == regionapi.Undo && stop.Covers(r) {
 			left.Apps = stop.Outside(&left)
 		}
@@ -63,8 +84,9 @@ func undoesAll(s regionapi.Steering, r *regionapi.Rollout) bool {
 	return len(left.Apps) == 0
 }
 
-// steer returns a rollout as the parent wants it. has reports whether this hub has made one of the parent's releases.
-func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, has func(regionapi.Release) bool) *api.Rollout {
+// steer returns a rollout as the parent wants it while release is the newest here.
+// has reports whether this hub has made one of the parent's releases.
+func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, release string, has func(regionapi.Release) bool) *api.Rollout {
 	o := before.DeepCopy()
 	if o.Annotations == nil {
 		o.Annotations = map[string]string{}
@@ -73,13 +95,20 @@ func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, has 
 	if was == regionapi.Wait && (o.Annotations[history.AnnotationSteeredBy] != "" || r.State == api.RolloutHalted) {
 		was = "" // the rollout is stopped here too, and the region's turn must not lift that
 	}
-	resumed := repeatsStop(o) && !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })
-	own := stopped(o) && was == "" && !resumed
-	to := stop.To.Name
-	if stop.Kind == regionapi.Undo && (stop.Default || !has(stop.To)) { // the region may have skipped that release
-		if to = o.Status.DefaultUndo(); to == "" {
-			stop.Kind = regionapi.Hold
-		}
+	resumed := !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })
+	ordered := stop.Kind == regionapi.Hold || stop.Kind == regionapi.Undo
+	switch {
+	case ordered && s.Rollouts == nil:
+		mark(o, annotationStopAt, release)
+	case !ordered && !resumed && stoppedBefore(o, release):
+		return o
+	default:
+		mark(o, annotationStopAt, "")
+	}
+	own := stopped(o) && was == "" && (!resumed || !repeatsStop(o))
+	to := undoTarget(o, stop, has)
+	if stop.Kind == regionapi.Undo && to == "" {
+		stop.Kind = regionapi.Hold
 	}
 	switch {
 	case stop.Kind == regionapi.Undo:
@@ -129,7 +158,7 @@ func (r *Region) Prepare(o *api.Rollout) {
 	if !known { // the hub has restarted, or the parent has moved on since the pull
 		s.Stops = []regionapi.Stop{{Kind: regionapi.Wait, Reason: "waits for the parent's order"}}
 	}
-	*o = *steer(o, new(describe(o, o.Spec.Apps)), s, r.has)
+	*o = *steer(o, new(describe(o, o.Spec.Apps)), s, o.Spec.Release, r.has)
 }
 
 // ParentRollouts returns regionapi.Steering.Rollouts for a commit, or nil.
@@ -164,8 +193,9 @@ func (r *Region) applySteering(ctx context.Context, order *regionapi.Order) erro
 	if err != nil || !known {
 		return err
 	}
-	for _, one := range rollouts {
-		before, o := one.object, steer(one.object, &one.Rollout, s, r.has)
+	// Oldest first, or a queued rollout could take over before its predecessor is undone.
+	for _, one := range slices.Backward(rollouts) {
+		before, o := one.object, steer(one.object, &one.Rollout, s, release.Name, r.has)
 		if objects.SameJSON(before.Spec, o.Spec) && maps.Equal(before.Annotations, o.Annotations) {
 			continue
 		}
@@ -188,7 +218,7 @@ type steeringPatch struct {
 func patchTo(o *api.Rollout) (patch steeringPatch) {
 	patch.Spec = hubapi.Steering{Hold: &o.Spec.Hold, Undo: &o.Spec.Undo, Override: &o.Spec.Override, Reason: o.Spec.Reason}
 	patch.Metadata.ResourceVersion, patch.Metadata.Annotations = o.ResourceVersion, map[string]*string{}
-	for _, key := range []string{annotationStop, annotationOverride} {
+	for _, key := range []string{annotationStop, annotationStopAt, annotationOverride} {
 		if patch.Metadata.Annotations[key] = nil; metav1.HasAnnotation(o.ObjectMeta, key) {
 			patch.Metadata.Annotations[key] = new(o.Annotations[key])
 		}

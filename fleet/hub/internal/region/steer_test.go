@@ -13,7 +13,7 @@ import (
 func TestTheParentLiftsOnlyItsOwnStops(t *testing.T) {
 	apply := func(o *api.Rollout, stops ...regionapi.Stop) *api.Rollout {
 		r := &regionapi.Rollout{Apps: []string{"till"}, State: api.RolloutRunning}
-		return steer(o, r, regionapi.Steering{Stops: stops}, func(r regionapi.Release) bool { return r.Name == "r-000001" })
+		return steer(o, r, regionapi.Steering{Stops: stops}, "r-000003", func(r regionapi.Release) bool { return r.Name == "r-000001" })
 	}
 	hold, undo := regionapi.Stop{Kind: regionapi.Hold}, regionapi.Stop{Kind: regionapi.Undo, To: regionapi.Release{Name: "r-000001"}}
 	skipped := regionapi.Stop{Kind: regionapi.Undo, To: regionapi.Release{Name: "r-000002"}}
@@ -50,5 +50,28 @@ func TestTheRegionCapsTheCaller(t *testing.T) {
 	name, groups, err := caller(header, access.Operator)
 	if err != nil || name != "parent:system:admin" || !slices.Equal(groups, []string{grantGroup(access.Viewer), rbacGroup(access.Operator)}) {
 		t.Errorf("%s in %v, %v", name, groups, err)
+	}
+}
+
+func TestAnOlderParentsHoldOutlastsItsNextPush(t *testing.T) {
+	apply := func(o *api.Rollout, release string, s regionapi.Steering) *api.Rollout {
+		r := &regionapi.Rollout{Release: "r-000002", Apps: []string{"till"}, State: api.RolloutRunning}
+		return steer(o, r, s, release, func(regionapi.Release) bool { return true })
+	}
+	none, hold := regionapi.Steering{}, regionapi.Steering{Stops: []regionapi.Stop{{Kind: regionapi.Hold}}}
+	held := apply(&api.Rollout{}, "r-000002", hold)
+	for name, c := range map[string]struct {
+		got  *api.Rollout
+		hold bool
+	}{
+		"a push without the hold":         {apply(held, "r-000003", none), true},
+		"the parent's upgrade after that": {apply(held, "r-000003", regionapi.Steering{Rollouts: map[string]string{}}), true},
+		"a resume":                        {apply(held, "r-000002", none), false},
+		"a resume of the copy":            {apply(apply(held, "r-000003", hold), "r-000003", none), false},
+		"a resume of a skipped copy":      {apply(held, "r-000004", regionapi.Steering{Resumed: []string{"till"}}), false},
+	} {
+		if c.got.Spec.Hold != c.hold {
+			t.Errorf("%s: %+v", name, c.got.Spec)
+		}
 	}
 }

@@ -103,3 +103,12 @@ func (p *Publisher) isShared(ctx context.Context) bool {
 	regions, _, _ := p.cfg.Regions.names(ctx)
 	return len(regions) > 0
 }
+
+// mirror implements draft.Input.Mirror. A site's variables stay in its region, so all those in its first file count as new.
+func (p *Publisher) mirror(name string) *repo.Site {
+	stored, _ := p.cfg.Sites.Remembered(name)
+	if stored == nil {
+		return nil
+	}
+	return &repo.Site{Name: name, Labels: stored.Labels}
+}

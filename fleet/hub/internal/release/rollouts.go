@@ -114,7 +114,7 @@ func (p *Publisher) plan(ctx context.Context, in draft.Input) (*draft.Plan, erro
 	if in.Windows, err = p.windowsWith(ctx, in.Fleet); err != nil {
 		return nil, err
 	}
-	in.Now, in.History, in.Regions = time.Now(), h, p.isShared(ctx)
+	in.Now, in.History, in.Regions, in.Mirror = time.Now(), h, p.isShared(ctx), p.mirror
 	in.State = storedState{ctx: ctx, cfg: &p.cfg, bundles: p.cfg.Catalog.BundlesReader(ctx)}
 	plan, err := draft.Build(in)
 	if err = cmp.Or(err, ctx.Err()); err != nil { // Build takes a cancelled read for an unreadable release

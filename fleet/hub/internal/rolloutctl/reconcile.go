@@ -194,7 +194,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		c.cfg.Log.Warn("failures of a rollout not recorded", "rollout", r.Name, "err", err)
 	}
 	if c.cfg.Regions != nil {
-		if err := c.cfg.Regions.Extend(ctx, r, &step.Status); err != nil {
+		if err := c.cfg.Regions.Extend(ctx, r, &step); err != nil {
 			return next, err
 		}
 	}

@@ -72,8 +72,12 @@ type Steering struct {
 	// Resumed are the apps whose inherited stop a user has lifted at the parent.
 	Resumed   []string `json:"resumed,omitempty"`
 	Overrides []Scope  `json:"overrides,omitempty"`
-	// Rollouts names, by app, the parent's rollout that brought the app as the commit has it.
-	Rollouts map[string]string `json:"rollouts,omitempty"`
+	// Rollouts names, by app, the parent's rollout that brought the app as the commit has it. Only parents before 0.5
+	// leave it nil.
+	Rollouts map[string]string `json:"rollouts,omitzero"`
+	// Earlier are further stops, of content that the commit no longer has. The rollout of such content stays active in a
+	// region while its successor is queued. Regions before 0.5 would apply these stops to the successor.
+	Earlier []Stop `json:"earlier,omitempty"`
 }
 
 // StopKind says why a rollout must not go on.
@@ -106,6 +110,9 @@ type Scope struct {
 	// one that it waits for.
 	From   string `json:"from,omitempty"`
 	Before string `json:"before,omitempty"`
+	// After takes the place of From for a rollout that was made before 0.5, when every push renamed it. After has each
+	// app's last approved release, and the region's rollouts of all later releases count.
+	After map[string]string `json:"after,omitempty"`
 }
 
 // Covers reports whether a region's rollout has an app of the scope. Each hub groups apps into rollouts by itself.
@@ -114,7 +121,9 @@ func (s Scope) Covers(r *Rollout) bool {
 		return false
 	}
 	if len(s.Apps) > 0 {
-		return slices.ContainsFunc(r.Apps, func(app string) bool { return slices.Contains(s.Apps, app) })
+		return slices.ContainsFunc(r.Apps, func(app string) bool {
+			return slices.Contains(s.Apps, app) && (r.Release == "" || r.Release > s.After[app])
+		})
 	}
 	return r.CatchAll || slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Except, app) })
 }
@@ -166,6 +175,7 @@ type Rollout struct {
 	Message          string         `json:"message,omitempty"`
 	Counts           api.SiteCounts `json:"counts"`
 	FailedEverywhere bool           `json:"failedEverywhere,omitempty"`
+	FailedApps       []string       `json:"failedApps,omitempty"` // of a halt
 	// StoppedBy is set for a held, halted or undone rollout.
 	StoppedBy Origin `json:"stoppedBy,omitempty"`
 }
