@@ -31,7 +31,7 @@ func addRegion(parent *hubProcess, name, address string, flags ...string) *regio
 	r := &regionHub{name: name}
 	token := write(t, parent.atoll("fleet", "hub", "add", name))
 	r.hubProcess = newHub(t, address, append(flags, "--parent", "https://"+r.openLine(parent), "--parent-token-file", token)...)
-	r.in = parent.in
+	r.in, r.binary = parent.in, parent.binary
 	r.start()
 	parent.awaitOutput(`(?m)^`+name+` +\d+ +Connected`, "fleet", "hub", "list")
 	return r
