@@ -56,7 +56,11 @@ func (b *builder) describeStaying(plan *Plan, r *history.Rollout, apps []string)
 	switch {
 	case stop != "":
 		at := cmp.Or(r.Spec.Undo, r.Previous, "what sites have")
-		return fmt.Sprintf("%s %s at %s: %s", list, prose.Pick(len(apps), "stays", "stay"), at, whyStopped(r, stop))
+		text := fmt.Sprintf("%s %s at %s: %s", list, prose.Pick(len(apps), "stays", "stay"), at, whyStopped(r, stop))
+		if r.Repeats { // the reason names the earlier rollout
+			text += " as " + r.Name
+		}
+		return text
 	case i >= 0 && plan.Amendments[i].Members != nil:
 		return goesOn + ", which begins again with the new waves"
 	case r.Policy.Hold && !r.AwaitsParent:

@@ -46,6 +46,9 @@ func (b *builder) stopOf(app string) (*history.Rollout, error) {
 // values of a few sites says nothing about those of all others, so one such site is enough.
 func (b *builder) repeats(r *history.Rollout, app string) (bool, error) {
 	baseline, next := b.History.BaselineOf(r, app), b.bundles[app]
+	if r.Policy.Undo && r.Spec.Undo < baseline { // what the undo returned to is not stopped
+		baseline = r.Spec.Undo
+	}
 	brought, err := b.State.Bundles(r.Spec.Release)
 	if err != nil || !slices.ContainsFunc(next, func(bundle string) bool { return slices.Contains(brought[app], bundle) }) {
 		return false, err
