@@ -43,15 +43,12 @@ func compareFleets(ctx context.Context, s settings, apps int, fleets ...*fleetUn
 	var simulations sync.WaitGroup
 	defer simulations.Wait()
 	defer cancel()
-	var hubs []*hub
 	for _, f := range fleets {
 		defer f.stop()
 		if err := f.open(ctx, s, &simulations); err != nil {
 			return err
 		}
-		hubs = append(hubs, f.hub)
 	}
-	saved := saveProfiles(ctx, s.profiles, hubs)
 	for i := range s.pushes {
 		for _, f := range fleets {
 			before, began := f.cpuSeconds(), time.Now()
@@ -71,7 +68,23 @@ func compareFleets(ctx context.Context, s settings, apps int, fleets ...*fleetUn
 	row("Hub's CPU until all sites have the release, s", median(fleets[0].cpu), median(fleets[1].cpu))
 	row("`git push` returns, s", median(fleets[0].answers), median(fleets[1].answers))
 	row("Peak memory, MiB", fleets[0].statusMiB("VmHWM"), fleets[1].statusMiB("VmHWM"))
-	return saved()
+	return profilePush(ctx, s.profiles, fleets)
+}
+
+// profilePush profiles one more push to each fleet, so that the profiler costs the measured pushes nothing.
+func profilePush(ctx context.Context, dir string, fleets []*fleetUnderTest) error {
+	if dir == "" {
+		return nil
+	}
+	for _, f := range fleets {
+		saved := saveProfiles(ctx, dir, []*hub{f.hub})
+		rollout, err := f.pushApp(ctx, 0, "profiled")
+		err = errors.Join(err, f.awaitRollout(ctx, rollout), saved())
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (f *fleetUnderTest) cli(ctx context.Context, args ...string) (string, error) {
