@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // Each seed tells the story of the app pos twice: in a quiet fleet, and in one where others push and steer all the time
@@ -185,8 +187,21 @@ func (c *chain) settle() {
 		}
 		before = c.writes
 		c.reconcile(false)
+		c.answerWhileQueued()
 	}
 	c.checkRollouts()
+}
+
+// answerWhileQueued lets the sites that have staged pos accept their assignments at once. The hub gives such a site its
+// turn only then, and a round trip that another app has caused must not count as a whole step.
+func (c *chain) answerWhileQueued() {
+	for _, s := range c.shops {
+		staged := slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.App == "pos" && st.Wait == wire.WaitQueued })
+		if staged && s.Terms.Gates["pos"].Activation == wire.ActivateQueued && s.Phase == api.PhaseConnected && s.Accepted < s.Generation {
+			c.run(s, 0)
+			c.writes++
+		}
+	}
 }
 
 func (c *chain) checkRollouts() {

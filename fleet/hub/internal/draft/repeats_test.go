@@ -22,7 +22,7 @@ func TestStoppedContent(t *testing.T) {
 		"the innocent version returns":             {"menu=8,board=6 board=7 board=6", "menu:Halted board:Done"},
 		"an undone version returns":                {"menu=6 undo:menu menu=7 menu=6", "menu:Undone"},
 		"and was resumed since":                    {"menu=6 undo:menu menu=7 menu=6 resume:menu menu=9 menu=6", "menu:Done"},
-		"what an undo returned to": {"menu=6 menu=5 first:menu menu=7 menu=5", "menu:Done"},
+		"what an undo returned to":                 {"menu=6 menu=5 first:menu menu=7 menu=5", "menu:Done"},
 		"a revert of the stopped version":          {"menu=8 menu=5", "menu:Done"},
 		"its rollout was undone without the app":   {"menu=6,board=6 menu=7 undo:board menu=6", "menu:Done board:Undone"},
 		"other values for a few sites":             {"pos=6 hold:pos south=1", "pos:Held"},

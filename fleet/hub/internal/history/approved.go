@@ -135,6 +135,9 @@ func (h *History) TakeOver(c Change, apps []string) *Change {
 			c.UndoNote = note
 		}
 		b.UndoTo = target
+		if from := h.RolloutFor(target, app); target != "" && from != nil && from.Change != nil && older(from.since(), target) {
+			b.CameWith = from.since()
+		}
 		c.Apps[app] = b
 	}
 	return &c

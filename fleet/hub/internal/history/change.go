@@ -44,6 +44,7 @@ type Change struct {
 type Baseline struct {
 	Approved string `json:"approved,omitempty"` // a release; "" if none ever was
 	UndoTo   string `json:"undoTo,omitempty"`   // the default target of an undo
+	CameWith string `json:"cameWith,omitempty"` // the release that brought the content of UndoTo, if that is an earlier one
 	Stop     Stop   `json:"stop,omitempty"`     // of the earlier owner's content
 }
 

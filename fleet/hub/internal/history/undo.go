@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -52,15 +53,19 @@ const maxNamedSkips = 5
 const unapprovedNote = "it was never approved, so only sites with a later release get it"
 
 // unapprovedTarget is undoTarget for a new fleet, where no release has passed all waves: the newest release with other
-// content that was healthy at some site.
+// content that was healthy at some site and is not stopped. If all of them are stopped, the target is the oldest.
 func (h *History) unapprovedTarget(app string) (target, note string) {
 	for _, earlier := range h.Rollouts {
 		worked := max(earlier.PeakHealthy, earlier.Status.Totals.Healthy) > 0 && !earlier.failedEverywhere()
-		if earlier.Brought(app) && !earlier.Policy.Undo && worked {
-			return earlier.Spec.Release, unapprovedNote
+		if !earlier.Brought(app) || earlier.Policy.Undo || !worked {
+			continue
+		}
+		target, note = earlier.Spec.Release, unapprovedNote
+		if h.StopOf(earlier, app) == "" {
+			break
 		}
 	}
-	return "", ""
+	return target, note
 }
 
 // aim fills in where an undo takes the rollout's apps. One release name stands for the targets of all of them, and that
@@ -123,11 +128,12 @@ func (r *Rollout) Record(step Step) {
 	}
 }
 
-// ownTargets describes the apps that the default undo takes to another release than UndoTarget.
+// ownTargets describes the apps that the default undo takes to content that did not come with UndoTarget.
 func (r *Rollout) ownTargets() (own []string) {
 	for _, app := range r.Apps {
-		if to := r.Change.Apps[app].UndoTo; to != "" && to != r.UndoTarget {
-			own = append(own, app+" returns to "+to)
+		b := r.Change.Apps[app]
+		if to := cmp.Or(b.CameWith, b.UndoTo); to != "" && to != r.UndoTarget {
+			own = append(own, app+" returns to its version of "+to)
 		}
 	}
 	return own
