@@ -36,7 +36,7 @@ func printAs(s Streams, format string, v any, table func(w io.Writer) error) err
 		}
 		_, err = s.Out.Write(data)
 		return err
-	case "table":
+	case "table", "wide":
 		return table(s.Out)
 	}
 	return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no output format %q", format), "use table, json or yaml"))

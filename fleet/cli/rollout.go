@@ -68,12 +68,14 @@ func fleetRollout(s Streams) *cli.Command {
 	}
 }
 
+const maxListedApps = 5
+
 func rolloutList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "list",
 		Usage:       "list rollouts, newest last",
-		Description: "Example:\n\n   atoll fleet rollout list",
-		Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats)),
+		Description: "-o wide adds the apps that each rollout still has.\n\nExample:\n\n   atoll fleet rollout list",
+		Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats+" wide")),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			list, err := h.Rollouts(c.Context, "")
 			if err != nil {
@@ -81,9 +83,17 @@ func rolloutList(s Streams) *cli.Command {
 			}
 			slices.SortFunc(list, func(a, b api.Rollout) int { return cmp.Compare(a.Name, b.Name) })
 			meta := func(r api.Rollout) metav1.ObjectMeta { return r.ObjectMeta }
-			return printByTeam(c, s, h, "ROLLOUT\tSTATE\tWAVE\tSITES\tHEALTHY\tFAILED\tMESSAGE", list, meta, func(r api.Rollout) []any {
-				return []any{r.Name, r.Status.State, fmt.Sprintf("%d/%d", r.Status.Wave+1, max(len(r.Status.Waves), 1)),
+			header, wide := "ROLLOUT\tSTATE\tWAVE\tSITES\tHEALTHY\tFAILED\tMESSAGE", c.String("output") == "wide"
+			if wide {
+				header = strings.Replace(header, "\t", "\tAPPS\t", 1)
+			}
+			return printByTeam(c, s, h, header, list, meta, func(r api.Rollout) []any {
+				row := []any{r.Name, r.Status.State, fmt.Sprintf("%d/%d", r.Status.Wave+1, max(len(r.Status.Waves), 1)),
 					r.Status.Totals.Sites, r.Status.Totals.Healthy, r.Status.Failures, r.Status.Message}
+				if wide {
+					return slices.Insert(row, 1, any(cmp.Or(prose.Some(r.OwnApps(), maxListedApps), "-")))
+				}
+				return row
 			})
 		}),
 	}

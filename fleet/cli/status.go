@@ -96,10 +96,14 @@ func unfinished(st hubapi.Status) []hubapi.Rollout {
 }
 
 func rolloutLine(r hubapi.Rollout) string {
-	if r.Message == "" {
-		return r.Name + ": " + r.State
+	line := r.Name + ": " + r.State
+	if r.Message != "" {
+		line += ", " + afterState(r.Message)
 	}
-	return r.Name + ": " + r.State + ", " + afterState(r.Message)
+	if r.Apps != "" {
+		line += " (" + r.Apps + ")"
+	}
+	return line
 }
 
 func sourceLine(p hubapi.SourceProblem) string {

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-/** @typedef {{team?: string}} Owned */
+/** @typedef {{team?: string, empty?: boolean}} Owned */
 
 const chosen = () => new URL(location.href).searchParams.get("team");
 
@@ -23,6 +23,6 @@ export function byTeam(all) {
     items: all.filter((item) => team === null || (item.team ?? "") === team),
     filter: teams.length > 1 ? h("nav", { class: "head-line team-filter", "aria-label": "Teams" }, link("all teams", null), teams.map((t) => link(t || "platform", t))) : null,
     heading: any ? ["Team"] : [],
-    cell: (/** @type {T} */ item) => (any ? h("td", { class: "quiet" }, item.team ?? "platform") : null),
+    cell: (/** @type {T} */ item) => (any ? h("td", { class: "quiet" }, item.team ?? (item.empty ? "" : "platform")) : null),
   };
 }

@@ -65,6 +65,8 @@ type Rollout struct {
 	Message string `json:"message"`
 	Left    int    `json:"left"` // reachable sites that have not settled
 	Team    string `json:"team,omitempty"`
+	// Apps names, for display, the apps of an earlier release's main rollout.
+	Apps string `json:"apps,omitempty"`
 }
 
 // Trouble is the worst problem at a site.

@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -157,6 +158,9 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 		if r.Spec.Release == release || !r.Approves() || left > 0 {
 			message := c.withLackingImages(s.Message, r.Spec.Release, r.Team)
 			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: message, Left: left, Team: r.Team})
+			if r.Spec.Release != release && r.IsMain() {
+				out[len(out)-1].Apps = prose.Some(r.Apps, 5)
+			}
 		}
 	}
 	return out
