@@ -49,9 +49,10 @@ func busyApp(app, version string) map[string]string {
 	switch app {
 	case "baking": // the approval keeps the fixture's assignments as they are once the longest bake time is over
 		strategy = "strategy: {waves: [{name: baking, sites: ring=canary, bake: 744h, approval: true}]}\n"
-	case "running": // likewise once the longest deadline is over
+	case "running": // likewise once the longest deadline is over, when the fleet's rule would halt the rollout
 		rings += ",slow"
-		strategy = "strategy: {waves: [{name: slow, sites: ring=slow, approval: true}], progressDeadline: 24h}\n"
+		strategy = "strategy: {waves: [{name: slow, sites: ring=slow, approval: true}], progressDeadline: 24h, " +
+			"halt: {failures: 2}}\n"
 	case "waiting":
 		rings, strategy = rings+",away", "strategy: {waves: [{name: away, sites: ring=away}]}\n"
 	case "done", "notice":
