@@ -38,6 +38,11 @@ func (b *builder) noteEarlier(plan *Plan) {
 		if len(replaced) > 0 && !r.Policy.Stopped() {
 			plan.notes = append(plan.notes, note{owner, b.describeReplaced(r, replaced)})
 		}
+		for _, app := range replaced {
+			if text := b.describeCarried(plan, r, app); text != "" {
+				plan.notes = append(plan.notes, note{owner, text})
+			}
+		}
 		if len(staying) > 0 {
 			plan.notes = append(plan.notes, note{owner, b.describeStaying(plan, r, staying)})
 			plan.untouched = append(plan.untouched, slices.DeleteFunc(staying, func(app string) bool { return b.changed[app] })...)
@@ -84,6 +89,32 @@ func (b *builder) describeReplaced(r *history.Rollout, apps []string) string {
 	}
 	return fmt.Sprintf("%s\nwarning: none of the last %d changes of %s has passed the last wave, in %s; with `strategy: {overlap: queue}` each finishes first",
 		text, attempts, app, b.Now.Sub(began).Round(time.Second))
+}
+
+// describeCarried warns if a new attempt contains the stopped change of r. App files and site files often have different
+// authors, and the hub cannot tell whether one is the fix of the other. What cannot be read only costs the warning.
+func (b *builder) describeCarried(plan *Plan, r *history.Rollout, app string) string {
+	stop := b.History.StopOf(r, app)
+	if stop == "" || slices.ContainsFunc(plan.Drafts, func(d *Draft) bool { return d.Repeats != nil && slices.Contains(d.Apps, app) }) {
+		return ""
+	}
+	before, errBefore := b.State.Definitions(r.Change.Follows)
+	brought, errBrought := b.State.Definitions(r.Spec.Release)
+	next, exists := b.after.Apps[app]
+	if errBefore != nil || errBrought != nil || before == nil || brought == nil || !exists {
+		return ""
+	}
+	carried := ""
+	switch bundles := brought.Apps[app].Bundles; {
+	case (r.Repeats || conflict(before.Apps[app].Bundles, bundles)) && !conflict(bundles, next.Bundles) && len(b.edited) > 0:
+		carried = "the app files"
+	case before.Sites != brought.Sites && len(b.edited) == 0:
+		carried = "the site files"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("warning: the new rollout of %s also sends %s of %s, which is %s; unless this commit is the fix, hold the new rollout and revert those files",
+		app, carried, r.Name, stop)
 }
 
 func (p *Plan) printNotes(out io.Writer) {

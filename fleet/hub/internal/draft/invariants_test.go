@@ -28,12 +28,12 @@ import (
 //  6. With overlap: queue, a healthy change or its successor reaches all sites within two rollouts' time.
 //  7. A restart changes no assignment: the hub of this world starts from its stored state after every write.
 func TestInvariants(t *testing.T) {
-	seeds := uint64(100)
-	if os.Getenv("ATOLL_SOAK") != "" {
-		seeds = 10_000
-	}
+	rare := []uint64{532, 652, 1650, 1687, 2382, 2399, 2521} // reach states that the first hundred do not
 	seen := map[string]int{}
-	for seed := range seeds {
+	for seed := range uint64(10_000) {
+		if seed >= 100 && os.Getenv("ATOLL_SOAK") == "" && !slices.Contains(rare, seed) {
+			continue
+		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			tellTwice(t, seed, seen)
 			switch seed % 10 {

@@ -58,6 +58,9 @@ func (h *History) ApprovedOf(app string) string {
 
 // approvedAt returns release if its version of an app is approved, and else the release that was approved in its place.
 func (h *History) approvedAt(release, app string) string {
+	if b, unapproved := h.replaced(release, app); unapproved {
+		return b.Approved
+	}
 	r := h.RolloutFor(release, app)
 	switch {
 	case r == nil:
@@ -73,6 +76,17 @@ func (h *History) approvedAt(release, app string) string {
 		return approved
 	}
 	return release
+}
+
+// replaced returns what the next rollout has recorded of a release's version of an app. That record outlives the rollout
+// that brought the version.
+func (h *History) replaced(release, app string) (b Baseline, unapproved bool) {
+	next := h.successor(release, app)
+	if next == nil || next.Change.Adopted != nil {
+		return b, false
+	}
+	b = next.Change.Apps[app]
+	return b, older(b.Approved, release)
 }
 
 // IsApproved reports whether a release's version of an app is known to have passed its waves, and is not stopped.
@@ -101,7 +115,10 @@ func (r *Rollout) Approves() bool { return r.Status.State == rollout.Done && !r.
 // StopOf returns how the content that r brought for an app is stopped. A halt stops only the apps that failed.
 func (h *History) StopOf(r *Rollout, app string) Stop {
 	if next := h.successor(r.Spec.Release, app); next != nil && r.Change != nil && !r.Queued() {
-		return next.Change.Apps[app].Stop
+		if b := next.Change.Apps[app]; older(b.Approved, r.since()) {
+			return b.Stop
+		}
+		return "" // r was approved, so any stop is that of an expired rollout in between
 	}
 	switch {
 	case r.Policy.Undo:
@@ -119,6 +136,9 @@ func (h *History) StopOf(r *Rollout, app string) Stop {
 // stoppedAt reports whether a release's version of an app is stopped.
 func (h *History) stoppedAt(release, app string) bool {
 	r := h.RolloutFor(release, app)
+	if b, unapproved := h.replaced(release, app); unapproved && b.Stop != "" {
+		return true
+	}
 	return r != nil && h.StopOf(r, app) != ""
 }
 

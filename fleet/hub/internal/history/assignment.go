@@ -163,6 +163,8 @@ func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a 
 	for _, app := range r.Apps {
 		undone.undoTargets[app] = r.Change.Apps[app].Approved
 	}
+	current.Given = sites.Times{} // without times, the assignment would count as an edit, which other apps' holds leave alone
+	maps.Copy(current.Given, s.Given)
 	a = undone.ApplyTo(current)
 	for app, release := range undone.undoTargets {
 		h.set(a, app, release) // unlike a user's undo, never content that is stopped

@@ -138,6 +138,7 @@ func (r *Rollout) deadlineAt(s *sites.Seat, given time.Time) time.Time {
 	for _, st := range s.States {
 		switch {
 		case !r.Assesses(st.App):
+		case st.Wait != "" && s.Phase != api.PhaseConnected: // the report is from before the site's turn
 		case st.Wait != "":
 			return time.Time{}
 		case !st.Since.IsZero():
