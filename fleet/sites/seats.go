@@ -203,3 +203,14 @@ func decodeOptional(text string, into any) error {
 	}
 	return json.Unmarshal([]byte(text), into)
 }
+
+// firstTimedGeneration separates generations that are Unix times from those that older hubs merely counted.
+const firstTimedGeneration = 1_000_000_000
+
+// ChangedAt is ToldAt without the assignments that only changed the name of the release.
+func (s *Seat) ChangedAt() time.Time {
+	if s.Generation < firstTimedGeneration || s.Generation >= s.ToldAt.Unix() {
+		return s.ToldAt
+	}
+	return time.Unix(s.Generation, 0).UTC()
+}

@@ -145,10 +145,6 @@ func (b *busyHub) wantUnchangedByUpgrade(rollouts map[string]api.Rollout, assign
 func (b *busyHub) pushUnrelated(version string, assigned assignments) {
 	b.t.Helper()
 	before := b.rollouts()
-	// A known gap, which only the aged fixture meets: any push restarts a silent site's deadline, and ends its failure.
-	maps.DeleteFunc(before, func(name string, r api.Rollout) bool {
-		return strings.HasSuffix(name, "-running") && r.Status.Failures > 0
-	})
 	b.push("notice", version, api.RolloutDone)
 	assigned.set("", "notice", version)
 	b.awaitVersions("the versions after an unrelated push", assigned)

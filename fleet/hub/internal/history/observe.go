@@ -123,8 +123,14 @@ func (h *History) progressOf(s *sites.Seat, r *Rollout, unsettled bool) progress
 		p.measuring, p.breached = r.metricsAt(s)
 		p.suspects = strings.Join(r.suspectsAt(s), ",")
 	}
-	if p.assigned && p.verdict != rollout.Healthy && h.ScheduleOf(s) == nil {
+	if !p.assigned || p.verdict == rollout.Healthy {
+		return p
+	}
+	if h.ScheduleOf(s) == nil {
 		p.deadlineAt = r.deadlineAt(s, p.givenAt)
+	}
+	if changed := s.ChangedAt(); p.deadlineAt.IsZero() && !p.givenAt.IsZero() && changed.Before(s.ToldAt) {
+		p.deadlineAt = later(p.givenAt, changed)
 	}
 	return p
 }
