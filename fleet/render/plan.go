@@ -12,6 +12,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"k8s.io/utils/lru"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/internal/prose"
@@ -179,13 +181,26 @@ func (c *comparison) cost(from, to wire.Digest) int64 {
 	if n, ok := c.bytes[key]; ok {
 		return n
 	}
-	frame, err := content.Compress(c.r.Bundles[to], c.old(from))
-	n := int64(len(frame))
-	if err != nil {
-		n = int64(len(c.r.Bundles[to]))
+	c.bytes[key] = deltaSize(key, c.old(from), c.r.Bundles[to])
+	return c.bytes[key]
+}
+
+// deltaSizes outlive a plan, because every push compares the bundles of all unfinished rollouts again.
+var deltaSizes = lru.New(1000)
+
+func deltaSize(key [2]wire.Digest, from, to []byte) int64 {
+	if len(from) == 0 {
+		key[0] = ""
 	}
-	c.bytes[key] = n
-	return n
+	if n, ok := deltaSizes.Get(key); ok {
+		return n.(int64)
+	}
+	frame, err := content.Compress(to, from)
+	if err != nil || len(to) == 0 {
+		return int64(len(to))
+	}
+	deltaSizes.Add(key, int64(len(frame)))
+	return int64(len(frame))
 }
 
 // old returns a bundle of before, or nothing when it is not there any more: then the plan counts it as new.

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -80,7 +81,7 @@ type encodedVector struct {
 	text, digest string
 }
 
-// newDesiredRow encodes an assignment, all but its terms, generation and time. The vector of the site before, which may be nil,
+// newDesiredRow encodes an assignment, all but its terms, apps of other releases, generation and time. The vector of the site before, which may be nil,
 // is returned again if it fits, as it mostly does.
 func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector *encodedVector, err error) {
 	byName := func(a, b wire.App) int { return strings.Compare(a.Name, b.Name) }
@@ -113,8 +114,7 @@ func newDesiredRow(a Assignment, before *encodedVector) (row desiredRow, vector 
 		}
 		row.given = string(given)
 	}
-	row.apart, err = apartText(a.Apart)
-	return row, vector, err
+	return row, vector, nil
 }
 
 // assignAtOnce is how many sites one change of the database gives their assignments.
@@ -129,7 +129,13 @@ func (s *Store) Assign(ctx context.Context, assignments []Assignment) ([]Told, e
 		names, rows, vectors := make([]string, len(part)), make([]desiredRow, len(part)), make([]*encodedVector, len(part))
 		for i, a := range part { // outside the transaction, for which reports wait
 			var err error
-			if rows[i], vector, err = newDesiredRow(a, vector); err != nil {
+			rows[i], vector, err = newDesiredRow(a, vector)
+			if i > 0 && maps.Equal(a.Apart, part[i-1].Apart) { // one entry for each unfinished rollout, alike at most sites
+				rows[i].apart = rows[i-1].apart
+			} else if err == nil {
+				rows[i].apart, err = apartText(a.Apart)
+			}
+			if err != nil {
 				return told, fmt.Errorf("tell sites what to run: site %s: %w", a.Site, err)
 			}
 			names[i], vectors[i] = a.Site, vector

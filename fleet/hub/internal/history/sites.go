@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -60,7 +61,9 @@ func (all Sites) Decide(h *History, i int, now time.Time) Step {
 	if r.Queued() {
 		return h.decideQueued(r, now)
 	}
-	names, input, opens := all.planInput(r, i, now)
+	buffers := idleBuffers.Get().(*planBuffers)
+	defer idleBuffers.Put(buffers)
+	names, input, opens := all.planInput(r, i, now, buffers)
 	actions := rollout.Plan(r.Policy, r.Status, input, now)
 	byRule := r.Policy.Hold && r.SteeredBy == "" && !r.Repeats && !r.parentStop
 	if byRule && actions.Status.State == rollout.Done { // a crash may have come between a late halt's hold and its status
@@ -128,11 +131,20 @@ func Earlier(a, b time.Time) time.Time {
 	return a
 }
 
+// planBuffers are reused, because each decision of each rollout needs a few hundred bytes for every site.
+type planBuffers struct {
+	names    []string
+	observed []*Site // parallel to names: in a large fleet the lookups are most of a decision
+	input    []rollout.Site
+}
+
+var idleBuffers = sync.Pool{New: func() any { return &planBuffers{} }}
+
 // planInput lists the sites for the planner, with their names: the members in order, then the others. opens is when
 // the next window opens that a site waits for.
-func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, input []rollout.Site, opens time.Time) {
-	names = make([]string, 0, len(all))
-	observed := make([]*Site, 0, len(all)) // parallel to names: in a large fleet the lookups are most of a decision
+func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (names []string, input []rollout.Site, opens time.Time) {
+	*b = planBuffers{slices.Grow(b.names, len(all)), slices.Grow(b.observed, len(all)), slices.Grow(b.input, len(all))}
+	names, observed := b.names, b.observed
 	for _, name := range r.Members {
 		if s := all[name]; s != nil {
 			names, observed = append(names, name), append(observed, s)
@@ -153,7 +165,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time) (names []string, in
 	for _, name := range names[members:] {
 		observed = append(observed, all[name])
 	}
-	input = make([]rollout.Site, len(names))
+	input = b.input[:len(names)]
 	times := newWindowTimes(r, now)
 	for n, name := range names {
 		s, wave := observed[n], rollout.Later

@@ -181,7 +181,7 @@ func TestSitesWithoutTheApp(t *testing.T) {
 	} {
 		all[name] = active(pos).Observe(site)
 	}
-	if names, _, _ := all.planInput(pos, 0, time.Time{}); !slices.Equal(names, []string{"left", "new", "shop"}) {
+	if names, _, _ := all.planInput(pos, 0, time.Time{}, &planBuffers{}); !slices.Equal(names, []string{"left", "new", "shop"}) {
 		t.Errorf("the planner sees %v", names)
 	}
 }
