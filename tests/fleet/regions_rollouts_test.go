@@ -147,6 +147,7 @@ func TestRegionsQueue(t *testing.T) {
 	t.Log("A hold starts the queued change. West has both changes, and must start neither.")
 	fifth := c.push("till", "v5", chainQueue)
 	c.release("signs", "v3")
+	c.awaitAt(c.west.hubProcess, fourth, api.RolloutHeld, "waits for earlier regions")
 	c.steer("hold", fourth)
 	c.await(fifth, api.RolloutAwaitingApproval, "region east")
 	c.expect("till", "v2 v5 | v2 v2")

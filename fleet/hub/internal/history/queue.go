@@ -8,6 +8,10 @@ import (
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
+// ReasonAwaitsTurn is the reason for which a region holds a change that has started at the parent. Such a rollout leaves
+// the region's queue while it is held, or the next queued change would replace it. The text is part of the protocol.
+const ReasonAwaitsTurn = "waits for earlier regions"
+
 // Queued reports whether the rollout has yet to take its apps over from their owner.
 func (r *Rollout) Queued() bool { return r.Change != nil && r.Change.Queued }
 
@@ -23,7 +27,7 @@ func (h *History) decideQueued(r *Rollout, now time.Time) Step {
 	switch {
 	case r.Policy.Undo:
 		st.State, st.Message = rollout.Undone, "undone before it started"
-	case r.Policy.Hold:
+	case r.Policy.Hold && (!r.AwaitsParent || r.Spec.Reason != ReasonAwaitsTurn):
 		st.State, st.Message = rollout.Held, "held before it started"
 	case owner == nil:
 	case owner.InProgress():

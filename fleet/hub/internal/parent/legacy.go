@@ -32,7 +32,7 @@ func legacyStops(all releases, r *region, release string) (stops []regionapi.Sto
 		case o.Policy.Stopped():
 			stop.Kind = regionapi.Hold
 		case !hasTurn(r, o):
-			stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, waitsForTurn
+			stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, reasonToWait(o)
 		}
 		stops = appendStop(stops, stop)
 	}

@@ -122,12 +122,17 @@ func stopOf(all releases, r *region, o *history.Rollout, release string) regiona
 	case o.Policy.Stopped():
 		stop.Kind = regionapi.Hold
 	case !hasTurn(r, o):
-		stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, waitsForTurn
+		stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, reasonToWait(o)
 	}
 	return stop
 }
 
-const waitsForTurn = "waits for earlier regions"
+func reasonToWait(o *history.Rollout) string {
+	if o.Queued() {
+		return "queued at the parent"
+	}
+	return history.ReasonAwaitsTurn
+}
 
 // stopOfReplaced keeps back the content of an app that o has lost at the parent, until a region has replaced the app
 // too. It returns the zero Stop if the content may go on.
@@ -142,7 +147,7 @@ func stopOfReplaced(all releases, r *region, o *history.Rollout, app string) reg
 		return undoOf(all, o, stop)
 	}
 	if how == "" {
-		stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, waitsForTurn
+		stop.Kind, stop.SparesDone, stop.Reason = regionapi.Wait, true, reasonToWait(o)
 	}
 	return stop
 }

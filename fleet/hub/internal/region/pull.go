@@ -76,6 +76,9 @@ func (r *Region) follow(ctx context.Context, order *regionapi.Order) error {
 	if err := r.applySteering(ctx, order); err != nil {
 		return err
 	}
+	if r.queueLags(order) {
+		return errStarting
+	}
 	if err := r.cfg.Sites.SkipReleases(ctx, number-1); err != nil {
 		return err
 	}
@@ -86,4 +89,27 @@ func (r *Region) follow(ctx context.Context, order *regionapi.Order) error {
 		return remedy.Wrap(errors.New("the commit is accepted, but not released yet"), "`kubectl get source fleet` at the region says why")
 	}
 	return nil
+}
+
+// queueLags reports whether a queued rollout is about to start. The next release could replace that rollout, although
+// the parent still expects the region to run it.
+func (r *Region) queueLags(order *regionapi.Order) bool {
+	release, rollouts, err := r.active()
+	s, known := order.Steering[release.Commit]
+	if err != nil || !known {
+		return false
+	}
+	h := r.cfg.History()
+	for _, one := range rollouts {
+		queued := h.Find(one.Name)
+		if queued == nil || !queued.Queued() || len(queued.Apps) == 0 {
+			continue
+		}
+		o, owner := steer(one.object, &one.Rollout, s, release.Name, r.has), h.Owner(queued.Apps[0])
+		awaitsTurn := o.Annotations[annotationStop] == string(regionapi.Wait) && o.Spec.Reason == history.ReasonAwaitsTurn
+		if (awaitsTurn || !stopped(o)) && (owner == nil || owner.Approves()) {
+			return true
+		}
+	}
+	return false
 }
