@@ -56,6 +56,9 @@ func fleetDiff(s Streams) *cli.Command {
 				} else if len(changes) == 0 {
 					fmt.Fprintln(s.Err, "no differences")
 				}
+				if len(changes) == 0 && d.site == "" {
+					fmt.Fprintln(s.Err, "values and targets are compared only with --site")
+				}
 				return nil
 			})
 		},

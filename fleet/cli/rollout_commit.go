@@ -203,5 +203,19 @@ func rolloutsOfRelease(ctx context.Context, h *hubclient.Client, release *api.Re
 			names = append(names, all[i].Name)
 		}
 	}
+	if err != nil || len(all) > 0 || team != "" {
+		return names, err
+	}
+	return siteEditOf(ctx, h, release.Name)
+}
+
+// siteEditOf returns the rollout without apps that assesses the edit of one site, if the release is such an edit.
+func siteEditOf(ctx context.Context, h *hubclient.Client, release string) (names []string, err error) {
+	empty, err := h.Rollouts(ctx, hubapi.LabelEmptyRelease+"="+release)
+	for i := range empty {
+		if editedSite(&empty[i]) != "" {
+			names = append(names, empty[i].Name)
+		}
+	}
 	return names, err
 }

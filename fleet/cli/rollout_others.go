@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,10 +47,21 @@ func chooseNewest(all []api.Rollout) string {
 // hasNoApps reports whether a rollout only gives sites the release's name.
 func hasNoApps(r *api.Rollout) bool { return r.Labels[hubapi.LabelEmptyRelease] != "" }
 
+// editedSite returns the site whose edit is all that a rollout's release changes, or "".
+func editedSite(r *api.Rollout) string {
+	var change struct {
+		Site string `json:"site"`
+	}
+	_ = json.Unmarshal([]byte(r.Annotations[hubapi.AnnotationChange]), &change) // older hubs write none
+	return change.Site
+}
+
 func lostAllApps(r *api.Rollout) bool { return len(r.Spec.Apps) > 0 && len(r.OwnApps()) == 0 }
 
 func describeApps(r *api.Rollout) string {
 	switch {
+	case editedSite(r) != "":
+		return "the edit of site " + editedSite(r)
 	case hasNoApps(r):
 		return "no apps"
 	case len(r.Spec.Apps) == 0:

@@ -61,7 +61,11 @@ func rolloutToSteer(ctx context.Context, log io.Writer, h *hubclient.Client, nam
 		}
 	}
 	if _, app := api.SplitRolloutName(name); current != name && r.Annotations[hubapi.AnnotationChange] != "" {
-		if successor := r.Status.Replaced[app]; successor != "" {
+		successor := r.Status.Replaced[app]
+		if successor == name { // the rollout exists, and is hidden from this user
+			return nil, nil, remedy.Wrap(fmt.Errorf("%s comes from a push of the platform", name), "ask the platform team to steer it")
+		}
+		if successor != "" {
 			return nil, nil, remedy.Wrap(fmt.Errorf("%s is superseded by a newer release", name), "%s now belongs to %s", app, successor)
 		}
 		fmt.Fprintf(log, "%s is rollout %s, which has %s\n", name, current, strings.Join(r.OwnApps(), ", "))

@@ -22,8 +22,8 @@ func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
 	if to == "" || to == r.Status.DefaultUndo() {
 		to, note = r.Status.DefaultUndo(), undoNote(r)
 	}
-	if to == "" && hasNoApps(r) && r.Status.Totals.Sites == 1 {
-		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s only edits one site, which applies at once", r.Name), "push a revert")
+	if site := editedSite(r); site != "" {
+		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s only edits site %s, which applies at once", r.Name, site), "push a revert")
 	}
 	if to == "" {
 		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("no release was approved before %s, and there is no other healthy one to return to", r.Name),
