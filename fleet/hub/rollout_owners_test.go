@@ -189,6 +189,10 @@ func TestQueuedRollouts(t *testing.T) {
 	if st := awaitRollout(t, last, api.RolloutWaiting).Status; !strings.Contains(st.Message, "queued behind "+first) {
 		t.Error(st.Message)
 	}
+	_, err := shared.objects.Resource(rolloutsResource).Patch(t.Context(), last, types.MergePatchType, []byte(`{"spec":{"promote":1}}`), metav1.PatchOptions{})
+	if err == nil || !strings.Contains(err.Error(), "is queued") {
+		t.Errorf("the promotion of a queued rollout: %v", err)
+	}
 	finish(t, f.push("b", "2"))
 	f.expect("a", "v", "2", 1)
 	finish(t, first)
@@ -238,4 +242,24 @@ func TestSiteFilesGoInWaves(t *testing.T) {
 	undoByDefault(t, second)
 	f.expect("a", "printer", "old", busySites-1)
 	f.expect("a", "printer", "new", 1)
+}
+
+func TestAppFilesAndSiteFilesAfterAnUndo(t *testing.T) {
+	f := newBusyFleet(t, "mixed", oneCanary)
+	defer f.close()
+	f.declare("wrong", 0, 1, 2, 3, 4, 5)
+	imported := f.push("", "")
+	awaitRollout(t, imported, api.RolloutAwaitingApproval)
+	undoByDefault(t, imported)
+
+	f.commit("a new version", map[string]string{"mixed-a/m.yaml": keptMap("mixed-a", "'new ${v} ${printer}'")})
+	out := f.git("push", "hub", "main")
+	expectPatterns(t, out, "also sends the site files of "+imported+", which is undone")
+	version := strings.TrimSpace(between(out, "Release ", "\n"))
+	awaitRollout(t, version, api.RolloutAwaitingApproval)
+	undoByDefault(t, version)
+
+	f.declare("right", 0, 1, 2, 3, 4, 5)
+	awaitRollout(t, f.push("", "")+"-mixed-a", api.RolloutUndone)
+	f.expect("a", "printer", "right", 0)
 }

@@ -41,6 +41,8 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 		return fmt.Errorf("%s has no apps: `atoll fleet rollout list` shows the rollout of each change", r.Name)
 	case !r.IsActive():
 		return fmt.Errorf("%s is superseded: %s, so no site would follow; steer that instead, or push a revert", r.Name, h.TakenOver(r))
+	case r.Queued() && changesAny(old, updated, "promote"):
+		return fmt.Errorf("%s is queued, so no site has tried its first wave: hold the rollout before it to start it now", r.Name)
 	}
 	return nil
 }

@@ -45,6 +45,7 @@ func (b *builder) findChanged() error {
 		b.onlySite = slices.Collect(maps.Keys(b.edited))[0]
 		return nil
 	}
+	b.redefined = maps.Clone(b.changed)
 	for _, apps := range b.edited {
 		b.change(apps...)
 	}

@@ -109,9 +109,10 @@ type builder struct {
 	warnings      []error
 	timing        timing
 
-	changed  map[string]bool     // apps
-	edited   map[string][]string // by site, the apps that its file changes there
-	onlySite string              // see Plan.Site
+	changed   map[string]bool     // apps
+	redefined map[string]bool     // those of changed that differ whatever the site files say
+	edited    map[string][]string // by site, the apps that its file changes there
+	onlySite  string              // see Plan.Site
 
 	// diffSites fills in the rest. The maps are by changed app.
 	diffs     []siteDiff

@@ -61,7 +61,9 @@ func (b *builder) repeats(r *history.Rollout, app string) (bool, error) {
 		if !brought.Has(app, next) || before.Has(app, next) {
 			return false, nil
 		}
-		if b.kept[app] || len(b.changedAt[app]) == 0 {
+		// Site files may be the fix for a halt, but their author does not overrule a user who has stopped the app.
+		bySiteFiles := !b.redefined[app] && b.History.StopOf(r, app) != history.Halted
+		if bySiteFiles || b.kept[app] || len(b.changedAt[app]) == 0 {
 			return true, nil
 		}
 	}
