@@ -28,7 +28,6 @@ const (
 	Kubernetes
 	Mosquitto
 	NUT
-	OpenAPI
 	Packaging
 	Prometheus
 	Registries
@@ -41,6 +40,8 @@ const (
 	SecondRelease
 	ThirdRelease
 	FourthRelease
+
+	OpenAPI // new needs go last, so that released values stay the same
 )
 
 // Smoke declares a test of `make test`.
