@@ -43,6 +43,7 @@ type world struct {
 	rows     map[string]*history.Rollout // with only their members
 	decoded  map[string]*history.Rollout // objects that have not changed since
 	loaded   *history.History            // likewise
+	fleets   map[string]*repo.Fleet      // most commits share their settings
 	windows  *schedule.Set
 	byName   map[string]*shop
 	// A large world keeps its observations between steps, as the controller does, and skips the costly checks.
@@ -74,7 +75,7 @@ func newWorld(t *testing.T, seed uint64, now time.Time, seen map[string]int) *wo
 	return &world{
 		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string]*history.Rollout{},
 		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2, posAtOnce: 3}, byName: map[string]*shop{},
-		resumed: map[string]bool{}, decoded: map[string]*history.Rollout{},
+		resumed: map[string]bool{}, decoded: map[string]*history.Rollout{}, fleets: map[string]*repo.Fleet{},
 		checker: checker{
 			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
 			born: map[string]int{}, overridden: map[string]bool{}, zones: map[string]*time.Location{}, inForce: &decisions{},
@@ -118,13 +119,10 @@ func bundle(app string, version int) wire.Digest {
 
 func broken(d wire.Digest) bool { return strings.HasSuffix(string(d), " broken") }
 
-// loadedFleets saves the seeds from parsing the same few repositories again and again.
-var loadedFleets = map[string]*repo.Fleet{}
-
 func (w *world) load(c commit) *repo.Fleet {
 	key := fmt.Sprint(len(c.versions), c.southValue, c.canaries, c.posAtOnce, c.queue, c.fleetStrategy)
-	if loadedFleets[key] != nil {
-		return loadedFleets[key]
+	if w.fleets[key] != nil {
+		return w.fleets[key]
 	}
 	const object = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}\n"
 	files := fstest.MapFS{}
@@ -150,7 +148,7 @@ func (w *world) load(c commit) *repo.Fleet {
 			app.Team.Name = "loyalty"
 		}
 	}
-	loadedFleets[key] = fleet
+	w.fleets[key] = fleet
 	return fleet
 }
 
