@@ -46,11 +46,20 @@ func TestSitesLikeAnyOtherKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Stop()
-	expect := func(kind watch.EventType, name string) *unstructured.Unstructured {
+	assigned := map[string]string{}
+	var expect func(kind watch.EventType, name string) *unstructured.Unstructured
+	expect = func(kind watch.EventType, name string) *unstructured.Unstructured {
 		t.Helper()
 		select {
 		case e := <-w.ResultChan():
 			o, ok := e.Object.(*unstructured.Unstructured)
+			if ok && e.Type == watch.Modified {
+				desired, _, _ := unstructured.NestedString(o.Object, "status", "desired")
+				if desired != assigned[o.GetName()] { // the hub assigns the release of earlier tests whenever it gets to that
+					assigned[o.GetName()] = desired
+					return expect(kind, name)
+				}
+			}
 			if !ok || e.Type != kind || o.GetName() != name {
 				t.Fatalf("got %s %v, want %s of %s", e.Type, e.Object, kind, name)
 			}

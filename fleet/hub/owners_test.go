@@ -97,7 +97,7 @@ func TestDiffLeavesOutTheTeamsApps(t *testing.T) {
 	f.rollOut("a", "points", "points-1")
 	release := f.rollOut("b", "signs", "signs-1")
 	diff := func(flags string) string { return f.platform.command("diff " + flags + " " + f.platform.dir) }
-	expectPatterns(t, diff(""), "^no differences\n$")
+	expectPatterns(t, diff(""), "^no differences\nvalues and targets are compared only with --site\n$")
 	expectPatterns(t, diff("--site diffs-00000"), "^no differences\n$")
 	expectPatterns(t, diff("--app points"), "in the repository of team diffs-a")
 	expectPatterns(t, f.platform.command("diff "+release), `\+ +text: signs-1`)
