@@ -2,9 +2,11 @@ package why
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/rollout"
+	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -26,12 +28,17 @@ func (f *facts) answering(app string) (main *history.Rollout) {
 	return main
 }
 
-// otherRollouts has a line for each further rollout that has yet to reach the site.
+// otherRollouts has a line for each further rollout that has yet to reach the site, or whose apps wait there.
 func (a *answer) otherRollouts() (text string) {
 	for _, r := range a.history.Active {
 		other := answer{facts: a.facts, r: r}
-		if r != a.r && history.Eligible(a.site) && !r.IsEmpty() && !r.Queued() && !other.isAssigned() && !other.unaffected() {
+		waits := func(st sites.AppState) bool { return st.Wait != "" && r.Covers(st.App) }
+		switch {
+		case r == a.r, !history.Eligible(a.site), r.IsEmpty(), r.Queued(), other.unaffected():
+		case !other.isAssigned():
 			text += fmt.Sprintf("\n%s (%s): %s", prose.Some(r.Apps, maxNamedApps), r.Name, other.whyUnassigned())
+		case other.verdict() == rollout.Changing && slices.ContainsFunc(a.site.States, waits):
+			text += fmt.Sprintf("\n%s: %s", r.Name, other.whyUnsettled())
 		}
 	}
 	return text
