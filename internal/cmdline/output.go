@@ -54,7 +54,7 @@ func (l *line) checkOutput(w io.Writer) error {
 		case !ok:
 			continue
 		case slices.Contains(f.formats, i.value):
-		case i.value == "wide", i.value == "": // tables always have all their columns
+		case i.value == "wide", i.value == "": // this table has no further columns
 			l.items[n].text = []string{"--" + flagName(i.text[0]), "table"}
 		case f.lenient:
 			fmt.Fprintf(w, "Warning: there is no output format %q; use %s\n", i.value, f.choices())

@@ -147,9 +147,15 @@ func TestCommonFlags(t *testing.T) {
 			t.Errorf("%s: --%s is not %q (declare the flag with internal/cmdline): %v", line, flag, want, p.err)
 		}
 	}
-	eachCommandWith(t, "output", func(name string, _ *cli.Command) {
+	eachCommandWith(t, "output", func(name string, c *cli.Command) {
 		expect(name+" -ojson", "output", "json")
-		expect(name+" word -o wide", "output", "table")
+		wide := "table"
+		for _, f := range c.Flags {
+			if f.Names()[0] == "output" && strings.Contains(f.String(), "wide") { // the command has further columns
+				wide = "wide"
+			}
+		}
+		expect(name+" word -o wide", "output", wide)
 		if p := probeLine(t, name+" -o xml"); !p.refused() && !strings.Contains(p.errs, "xml") {
 			t.Errorf("%s ignores an unknown format", name)
 		}
