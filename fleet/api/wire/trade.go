@@ -53,7 +53,19 @@ type Trade struct {
 	Checks int        `json:"checks,omitempty"` // how many trade checks the site declares
 	// Expiring is nil if no certificate expires soon. It has no bearing on State.
 	Expiring *Expiring `json:"expiring,omitempty"`
+	// Search is set while the site finds out by itself which release, if any, has stopped its trade.
+	Search Search `json:"search,omitempty"`
 }
+
+// Search is how far a site has come in taking back recent releases.
+type Search string
+
+// The stages of a search.
+const (
+	Searching Search = "Searching"
+	// Unexplained means that no rollback has reopened the site.
+	Unexplained Search = "Unexplained"
+)
 
 // MaxExpiring bounds Expiring.Certificates.
 const MaxExpiring = 16
@@ -94,6 +106,9 @@ func (t *Trade) check() error {
 	}
 	if !slices.Contains([]TradeState{CanTrade, AtRisk, CannotTrade}, t.State) {
 		t.State = TradeUnknown
+	}
+	if t.Search != "" && t.Search != Unexplained {
+		t.Search = Searching
 	}
 	t.Text, t.Remedy = OneLine(t.Text), OneLine(t.Remedy)
 	t.Expiring.check()

@@ -20,19 +20,6 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
-// Phase is how far the worker has come with a change.
-type Phase int
-
-// The phases.
-const (
-	// Blocked changes wait for something else, or cannot be applied.
-	Blocked Phase = iota
-	// Starting changes replace pods or run hooks. The app's own deadline bounds an outage meanwhile.
-	Starting
-	// Started changes have their full effect.
-	Started
-)
-
 // Config is what a Judge needs.
 type Config struct {
 	KV    records.KV

@@ -31,6 +31,8 @@ type Probation struct {
 	Passed bool   `json:"passed,omitempty"`
 	// Failure is set once the change has stopped the trade.
 	Failure string `json:"failure,omitempty"`
+	// Tentative is set with Failure while the site may still put the change back.
+	Tentative bool `json:"tentative,omitempty"`
 }
 
 // KeyOf is App.Key, or "" for an app that is absent.
