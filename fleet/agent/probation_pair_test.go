@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/blame"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 func (s *shop) wantTradeFailure(app string, state wire.State, rollback bool) {
 	s.t.Helper()
 	st := s.await(app, state)
-	if stopped, back := blame.InStatus(st.Text); !stopped || back != rollback {
+	text := statustext.Parse(st.Text).Activated()
+	if stopped, back := text.StoppedTrade(), text.RollsBack(); !stopped || back != rollback {
 		s.t.Errorf("the hub misreads %q: stopped the trade %t, rolls back %t", st.Text, stopped, back)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/internal/blame"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -89,7 +89,7 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 	assigned := depot.ByName(d.Assigned())
 	for _, app := range apps {
 		wanted, isAssigned := assigned[app.Name]
-		stoppedTrade := site == own && r.talk.judge != nil && strings.HasPrefix(app.Reason, blame.FailurePrefix)
+		stoppedTrade := site == own && r.talk.judge != nil && statustext.App{Reason: app.Reason}.StoppedTrade()
 		if !isAssigned && d.Assigned() != nil && (!stoppedTrade || app.Failed != "") {
 			continue
 		}

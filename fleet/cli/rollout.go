@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/term"
@@ -127,12 +128,12 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 		apps += " of team " + team
 	}
 	state := st.State + ": " + afterState(st.Message)
-	if where, halted := strings.CutPrefix(st.Message, "halted "); halted {
-		state = st.State + " " + where
+	if halt, halted := statustext.ParseHalt(st.Message); halted {
+		state = st.State + " " + halt.Account()
 	}
 	fmt.Fprintf(w, "%s  release %s, %s\n%s\n", r.Name, r.Spec.Release, apps, state)
 	// The hub's reason for a halt is the message of that moment, and further sites may have failed since.
-	if r.Spec.Reason != "" && (st.By != "" || !strings.HasPrefix(r.Spec.Reason, "halted ")) {
+	if _, byHub := statustext.HubHalt(r.Spec.Reason, st.By); r.Spec.Reason != "" && !byHub {
 		fmt.Fprintf(w, "reason: %s", r.Spec.Reason)
 		if st.By != "" {
 			fmt.Fprintf(w, " (%s)", st.By)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -58,12 +59,14 @@ func (l *look) message() string {
 		return fmt.Sprintf("held in %s", wave)
 	case Halted:
 		if l.late.failures() > 0 {
-			return fmt.Sprintf("halted after it was done: %d of %s that came later failed", l.late.failures(), plural(l.late.answered(), "site"))
+			failed := fmt.Sprintf("%d of %s that came later failed", l.late.failures(), plural(l.late.answered(), "site"))
+			return statustext.Halt{Where: "after it was done", Detail: failed}.Format()
 		}
 		if !st.Waves[len(st.Waves)-1].Ended.IsZero() { // so it was, at an earlier look
 			return st.Message
 		}
-		return fmt.Sprintf("halted in %s: %d of %s that answered failed", wave, st.Failures, plural(t.answered(), "site")) + l.tradeText()
+		failed := fmt.Sprintf("%d of %s that answered failed", st.Failures, plural(t.answered(), "site"))
+		return statustext.Halt{Where: "in " + wave, Detail: failed + l.tradeText()}.Format()
 	case Done:
 		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d offline", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable) + stagingText(t)
 	case Superseded:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 func takeNodes(st *api.SiteStatus, nodes []wire.Node) {
@@ -41,10 +42,11 @@ func (s *Store) Vouched(ctx context.Context, site string, v *wire.Vouch) error {
 		}
 		now := metav1.Time{Time: s.now()}
 		st.LastSeen = &now
-		st.Uplink = fmt.Sprintf("the uplink of %s, which speaks for the site, is gone; %s reaches the hub", v.Speaker, v.Node)
+		vouch := statustext.Vouch{Leader: v.Speaker, Server: v.Node}
 		if len(v.Nodes) > 0 {
-			st.Uplink += fmt.Sprintf(" and says that %d of %d nodes are ready", st.ReadyNodes(), len(st.Nodes))
+			vouch.ReadyNodes, vouch.Nodes = st.ReadyNodes(), len(st.Nodes)
 		}
+		st.Uplink = vouch.Format()
 		return true, nil
 	})
 }

@@ -2,10 +2,10 @@ package timeline
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // The verbs in the text of a release event, "RELEASE: VERB APPS".
@@ -91,7 +91,7 @@ func keyIn(d *wire.Desired, a wire.AppStatus) string {
 // triedAgain reports whether an app that was rolled back runs the rejected release once more. If that release changed
 // only variables, the text alone tells the two apart.
 func triedAgain(a wire.AppStatus) bool {
-	back := a.State == wire.StateRolledBack || strings.HasPrefix(a.Text, "rolling back") || strings.HasPrefix(a.Text, "rolled back")
+	back := a.State == wire.StateRolledBack || statustext.Parse(a.Text).RollsBack()
 	return a.Bundle == a.Wanted && !back
 }
 

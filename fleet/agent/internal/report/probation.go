@@ -7,7 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/blame"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // Probation is a change on which the site's verdict has yet to decide, or which has stopped the trade. The hub sees
@@ -50,19 +50,22 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 		}
 		return st.Bundle == bundle && health.Serves(st)
 	}
+	failure := func(stage statustext.Rollback, now string) string {
+		return statustext.App{Rollback: stage, Reason: p.Failure, Now: now}.Format()
+	}
 	switch {
 	case p.Failure == "" && !absent && !health.Works(st.State):
 		return st
 	case p.Failure == "":
 		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
 	case !p.RolledBack:
-		st.State, st.Text = wire.StateDegraded, blame.NotRolledBack+p.Failure
+		st.State, st.Text = wire.StateDegraded, failure(statustext.NotRolledBack, "")
 	case runs(p.Before): // the worker's text lists what was kept
-		st.State, st.Text = wire.StateRolledBack, message.Join("rolled back: "+p.Failure, st.Text)
+		st.State, st.Text = wire.StateRolledBack, message.Join(failure(statustext.RolledBack, ""), st.Text)
 	case st.State == wire.StateDegraded, st.State == wire.StateFailed:
-		st.State, st.Text = wire.StateDegraded, "rolled back: "+p.Failure+"; and now: "+st.Text
+		st.State, st.Text = wire.StateDegraded, failure(statustext.RolledBack, st.Text)
 	default:
-		st.State, st.Text = wire.StateProgressing, "rolling back: "+p.Failure
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "")
 	}
 	st.Wanted, st.Text = p.Wanted, wire.OneLine(st.Text)
 	return st

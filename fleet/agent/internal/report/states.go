@@ -12,9 +12,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
-	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
 
@@ -244,7 +244,7 @@ func withWarnings(apps map[string]wire.AppStatus, warnings map[string]string) ma
 func withRunning(wait, running wire.AppStatus) wire.AppStatus {
 	wait.Bundle, wait.Objects, wait.Wait.Running = running.Bundle, running.Objects, running.State
 	if !health.Works(running.State) {
-		wait.Text = wire.OneLine(wait.Text + "; meanwhile " + message.Join(string(running.State), running.Text))
+		wait.Text = wire.OneLine(statustext.Meanwhile(wait.Text, running))
 	}
 	return wait
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
@@ -18,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
@@ -134,12 +134,12 @@ func (w *Worker) endRunningHook(ctx context.Context, app string, l *records.Life
 	if err != nil || !isOf(app, live) {
 		return err
 	}
-	v, _ := hookState(ctx, w.c, live)
+	v := hookState(ctx, w.c, live)
 	if v.State != wire.StateProgressing {
 		return nil
 	}
 	spent := s.hookClock.spent(fmt.Sprint(l.RunID(), l.Next), false, time.Now())
-	if strings.HasSuffix(v.Text, hookIsRunning) && spent <= health.Deadline(wire.Progress{Deadline: l.Deadline}) {
+	if v.running && spent <= health.Deadline(wire.Progress{Deadline: l.Deadline}) {
 		return &hookError{text: fmt.Sprintf("waits for the previous release: %s hook %s", l.Event(), v.Text)}
 	}
 	return deleteObject(ctx, w.c, live)
@@ -249,7 +249,7 @@ func (w *Worker) stoppedByHook(ctx context.Context, a wire.App, err error, hook 
 	}
 	st.State, st.Text = wire.StateProgressing, message.Shorten(err)
 	if s.trial.Bad == key {
-		st.Text = "rolling back: " + s.trial.Reason + "; and now: " + st.Text
+		st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason, Now: st.Text}.Format()
 	}
 	return st, w.cfg.Pace.Health, nil
 }

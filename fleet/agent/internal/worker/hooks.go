@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
@@ -86,9 +85,9 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 				return err
 			}
 		}
-		v, pulls := stepHook(ctx, r.c, o, hooks[r.Next], r)
+		v := stepHook(ctx, r.c, o, hooks[r.Next], r)
 		limit := health.Deadline(wire.Progress{Deadline: r.Deadline})
-		late := s.hookClock.spent(fmt.Sprint(r.RunID(), r.Next), pulls || s.disturbance != "", time.Now()) > limit
+		late := s.hookClock.spent(fmt.Sprint(r.RunID(), r.Next), v.pulls || s.disturbance != "", time.Now()) > limit
 		text := fmt.Sprintf("%s hook %s", r.Event(), v.Text)
 		switch {
 		case ctx.Err() != nil:
@@ -102,7 +101,7 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 			w.keepHookLog(ctx, r, cluster.RefOf(o), s)
 			return w.hookFailed(ctx, r, hooks, fmt.Sprintf("%s; gave up after %s", text, limit), runsToEnd(o))
 		default:
-			if !strings.HasSuffix(v.Text, hookIsRunning) {
+			if !v.running {
 				w.noteHookLog(ctx, r, cluster.RefOf(o), health.Crashed, s)
 			}
 			return &hookError{text: text}
@@ -175,9 +174,10 @@ func runsToEnd(o *unstructured.Unstructured) bool {
 
 // stepHook creates a hook's object unless this run has done so, and reports its state: healthy when it has succeeded,
 // degraded when it has failed. An error of the API is a reason to wait.
-func stepHook(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstructured, h wire.Hook, r *hookRun) (v health.Verdict, pulls bool) {
-	waiting := func(cause string) (health.Verdict, bool) {
-		return health.Verdict{State: wire.StateProgressing, Text: fmt.Sprintf("%s: %s", cluster.RefOf(o), cause)}, false
+func stepHook(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstructured, h wire.Hook, r *hookRun) hookStatus {
+	waiting := func(cause string) hookStatus {
+		text := fmt.Sprintf("%s: %s", cluster.RefOf(o), cause)
+		return hookStatus{Verdict: health.Verdict{State: wire.StateProgressing, Text: text}}
 	}
 	live, err := c.Get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
 	if err != nil {
@@ -214,8 +214,8 @@ func stillThere(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstruc
 }
 
 // hookState waits for Jobs and Pods only, as Helm does.
-func hookState(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstructured) (v health.Verdict, pulls bool) {
-	v, cause := health.Verdict{State: wire.StateHealthy}, ""
+func hookState(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstructured) hookStatus {
+	v, cause, pulls := health.Verdict{State: wire.StateHealthy}, "", false
 	switch {
 	case cluster.IsJob(live):
 		if v = health.Judge(cluster.RefOf(live), live); v.State != wire.StateHealthy {
@@ -239,13 +239,17 @@ func hookState(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstr
 	case cause != "":
 		v.Text = fmt.Sprintf("%s: %s", cluster.RefOf(live), cause)
 	default:
-		v.Text = cluster.RefOf(live).String() + hookIsRunning
+		v.Text = cluster.RefOf(live).String() + " is running"
 	}
-	return v, pulls
+	return hookStatus{Verdict: v, pulls: pulls, running: v.State == wire.StateProgressing && cause == ""}
 }
 
-// hookIsRunning ends the text of a hook that has no trouble.
-const hookIsRunning = " is running"
+// hookStatus is the state of a hook's object.
+type hookStatus struct {
+	health.Verdict
+	pulls   bool // a pod waits for its image
+	running bool // the hook has not ended and has no trouble, so deleting it could cut off a migration
+}
 
 // protectedHook reports whether a hook's object holds data that no delete policy may remove.
 func protectedHook(live *unstructured.Unstructured, guards wire.Guards) bool {

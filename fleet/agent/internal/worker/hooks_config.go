@@ -69,7 +69,8 @@ func (w *Worker) restoreHookConfigs(ctx context.Context, r *hookRun) error {
 		case live == nil && !slices.ContainsFunc(r.Created, cluster.RefOf(o).Is): // the hook has never run
 		case live != nil && (!apply.DataDiffers(o, live) || slices.ContainsFunc(live.GetManagedFields(), byOthers)):
 		default:
-			if v, _ := stepHook(ctx, r.c, o, h, r); v.State != wire.StateHealthy {
+			v := stepHook(ctx, r.c, o, h, r)
+			if v.State != wire.StateHealthy {
 				return fmt.Errorf("restore the hook %s", v.Text)
 			}
 		}

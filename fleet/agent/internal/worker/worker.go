@@ -29,6 +29,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/retry"
@@ -396,7 +397,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	case blocked:
 		st.State, st.Text = wire.StateProgressing, message.Shorten(err)
 		if back {
-			st.Text = "rolling back: " + s.trial.Reason + "; and now: " + st.Text
+			st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason, Now: st.Text}.Format()
 		}
 		return st, w.cfg.Pace.Health, nil
 	case err != nil:
@@ -476,7 +477,8 @@ func (w *Worker) goBack(ctx context.Context, a wire.App, key, reason string, s *
 	if err := w.failed(ctx, a, key, reason, s.trial); err != nil {
 		return err
 	}
-	st.State, st.Text = wire.StateProgressing, "rolling back: "+s.trial.Reason
+	st.State = wire.StateProgressing
+	st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason}.Format()
 	return nil
 }
 
@@ -484,11 +486,11 @@ func (w *Worker) goBack(ctx context.Context, a wire.App, key, reason string, s *
 func rolledBack(v health.Verdict, reason string) (wire.State, string) {
 	switch v.State {
 	case wire.StateHealthy:
-		return wire.StateRolledBack, "rolled back: " + reason
+		return wire.StateRolledBack, statustext.App{Rollback: statustext.RolledBack, Reason: reason}.Format()
 	case wire.StateDegraded:
-		return wire.StateDegraded, "rolled back: " + reason + "; and now: " + v.Text
+		return wire.StateDegraded, statustext.App{Rollback: statustext.RolledBack, Reason: reason, Now: v.Text}.Format()
 	}
-	return wire.StateProgressing, "rolling back: " + reason
+	return wire.StateProgressing, statustext.App{Rollback: statustext.RollingBack, Reason: reason}.Format()
 }
 
 // bring applies what is to run, in full or what has changed of it. waits names an app that has to be healthy first.

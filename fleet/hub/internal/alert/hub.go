@@ -2,13 +2,13 @@ package alert
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	certexpiry "github.com/atollhq/atoll/internal/contract/expiry"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -43,8 +43,8 @@ func AppendHub(found []Finding, hub Hub, now time.Time) []Finding {
 			continue
 		}
 		message := wire.OneLine(r.Status.Message)
-		if where, ok := strings.CutPrefix(message, "halted "); ok && f.Type == alertapi.RolloutHalted {
-			f.Text += " " + where
+		if halt, ok := statustext.ParseHalt(message); ok && f.Type == alertapi.RolloutHalted {
+			f.Text += " " + halt.Account()
 		} else {
 			f.Text = withCause(f.Text, message)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -124,7 +125,7 @@ func lost(site *api.Site, hubStarted, now time.Time) Finding {
 	case t.Current() && t.Cause == wire.CauseNoQuorum:
 		// Still sent, for receivers that take only this type. The subject makes the loss of the last server a new alert.
 		f.Subject, f.Text, f.Remedy = t.Cause, "the site has no quorum, and only its server "+t.Server+" reaches the hub", t.RemedyFor(site.Name)
-	case strings.HasPrefix(st.Uplink, "the uplink of "): // another node has vouched for the site, which still trades
+	case statustext.IsVouch(st.Uplink): // another node has vouched for the site, which still trades
 		f.Text, f.Critical = st.Uplink, false
 	case len(st.Nodes) == 1:
 		f.Text = "the site's only node, " + st.Nodes[0].Name + ", is offline"
@@ -206,7 +207,9 @@ func appendApps(found []Finding, apps []FailingApp) []Finding {
 		a := &apps[i]
 		verb, text := " is failing", a.Text
 		if a.State == wire.StateRolledBack {
-			verb, text = " was rolled back", strings.TrimPrefix(text, "rolled back: ")
+			status := statustext.Parse(text)
+			status.Rollback = statustext.NoRollback // the verb says so
+			verb, text = " was rolled back", status.Format()
 		}
 		found = append(found, Finding{
 			Key: Key{Type: alertapi.AppFailing, Subject: a.Name}, Critical: a.State != wire.StateRolledBack, Since: a.Since, Delay: appDelay,

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // figure matches what a metric rule has measured, which differs at every site.
@@ -18,8 +18,9 @@ var figure = regexp.MustCompile(`\b\d+(\.\d+)?(e[+-]?\d+)?`)
 
 // causeOf returns what is equal for messages that mean the same.
 func causeOf(f *history.Failure) string {
-	message, _, _ := strings.Cut(f.Message, "; and now: ")
-	if (wire.AppStatus{Text: message}).Metrics() == wire.MetricsBreached {
+	text := statustext.Parse(f.Message)
+	message := text.Reason
+	if text.Metrics() == wire.MetricsBreached {
 		message = figure.ReplaceAllString(message, "…")
 	}
 	return dashboard.Cause(message, f.Site)

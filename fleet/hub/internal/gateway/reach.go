@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
@@ -13,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -95,7 +95,7 @@ func whyUnreachable(s *api.Site, now time.Time) string {
 	if s.Status.LastSeen != nil {
 		text += " since " + s.Status.LastSeen.UTC().Format(time.RFC3339) + " (" + now.Sub(s.Status.LastSeen.Time).Round(time.Second).String() + ")"
 	}
-	if strings.HasPrefix(s.Status.Uplink, "the uplink of") {
+	if statustext.IsVouch(s.Status.Uplink) {
 		return s.Status.Uplink
 	}
 	if n := len(s.Status.Nodes); n > 0 {

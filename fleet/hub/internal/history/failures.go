@@ -3,11 +3,11 @@ package history
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -73,11 +73,11 @@ func (r *Rollout) FailuresAt(s *sites.Seat, reported []wire.AppStatus, now time.
 // reasonIn strips a status of what became of the failure, so that sites which have rolled back share a cause with
 // sites which have not.
 func reasonIn(st wire.AppStatus) string {
-	text := st.WithoutWarning().Text
-	for _, prefix := range []string{"rolled back: ", "rolling back: "} {
-		text = strings.TrimPrefix(text, prefix)
+	text := statustext.Parse(st.WithoutWarning().Text)
+	if text.RollsBack() {
+		text.Rollback = statustext.NoRollback
 	}
-	return cmp.Or(text, "the app is "+string(st.State)+", and the site gives no reason")
+	return cmp.Or(text.Format(), "the app is "+string(st.State)+", and the site gives no reason")
 }
 
 // Healthy reports whether a site runs the active rollout with index i, and its apps are healthy.

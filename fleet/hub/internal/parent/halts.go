@@ -1,17 +1,13 @@
 package parent
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
-
-// haltedInRegion begins the reason of a hold that a region has caused.
-const haltedInRegion = "halted in region "
 
 // addHalts holds the parent's rollouts for a region that has halted or undone one by itself.
 func (p plan) addHalts(all releases, r *region) {
@@ -26,8 +22,7 @@ func (p plan) addHalts(all releases, r *region) {
 		}
 		for _, o := range all.Active {
 			if !o.Policy.Stopped() && !o.Queued() && p.holds[o.Name] == "" && all.halts(o, own, one) {
-				where, _, _ := strings.Cut(one.Message, ": ") // the counts would go stale in the hold's reason
-				p.holds[o.Name] = fmt.Sprintf("%s%s, where %s is %s", haltedInRegion, r.Name, one.Name, where)
+				p.holds[o.Name] = statustext.RegionHalt(r.Name, one.Name, one.Message).Format()
 			}
 		}
 	}

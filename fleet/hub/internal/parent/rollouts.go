@@ -7,12 +7,12 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
@@ -159,7 +159,8 @@ func extend(r *history.Rollout, st *rollout.Status, v verdict, ownDone bool) {
 	for _, w := range v.waves {
 		t = sum(t, w.SiteCounts)
 	}
-	byRegion := r.Spec.Hold && r.SteeredBy == "" && strings.HasPrefix(r.Spec.Reason, haltedInRegion)
+	halt, byHub := statustext.HubHalt(r.Spec.Reason, r.SteeredBy)
+	byRegion := r.Spec.Hold && byHub && halt.InRegion()
 	switch {
 	case byRegion && st.State != rollout.Undone: // also after the rollout was done, when late sites fail
 		st.State, st.Message = rollout.Halted, r.Spec.Reason

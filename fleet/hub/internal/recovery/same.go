@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -48,7 +49,7 @@ func (s *Service) rolledBack(ctx context.Context, name string) (failed []wire.Ro
 		// Where only variables differ, the failure is of the assigned values only if the site has received those.
 		ofValues := st.State == wire.StateRolledBack && row.Status.Generation == d.Generation
 		if i >= 0 && (ofValues || behind && (st.State == wire.StateRolledBack || st.State == wire.StateDegraded)) {
-			failed = append(failed, wire.RolledBack{App: st.Name, Key: d.Apps[i].Key(), Reason: strings.TrimPrefix(st.Text, "rolled back: ")})
+			failed = append(failed, wire.RolledBack{App: st.Name, Key: d.Apps[i].Key(), Reason: statustext.Parse(st.Text).Reason})
 		}
 	}
 	return failed[:min(len(failed), wire.MaxRolledBack)], nil
