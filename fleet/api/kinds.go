@@ -61,8 +61,8 @@ type SourceSpec struct {
 	Suspend bool `json:"suspend,omitempty"`
 	// Verify requires each new head of the branch to be signed, and to descend from the previous head.
 	Verify *SourceVerify `json:"verify,omitempty"`
-	// UnblockedAt lets the source's commits replace what sites got before this time and a restored hub has lost, also of
-	// other owners' apps. `atoll fleet source unblock` sets it.
+	// UnblockedAt accepts the loss of releases after a restore of the hub. This source's next commit may then revert
+	// any owner's changes that reached sites between the backup and this time. `atoll fleet source unblock` sets it.
 	UnblockedAt *metav1.Time `json:"unblockedAt,omitempty"`
 }
 

@@ -60,6 +60,11 @@ type RolloutSpec struct {
 	// Override lets sites activate the release outside their windows, in freezes, and despite their own holds. Waves
 	// still apply. Setting it takes the admin role and a reason.
 	Override bool `json:"override,omitempty"`
+	// Retries asks sites that have rolled the release back to try once more. A key is a site, or "*" for all such
+	// sites. Any new value is a request, and the hub replaces that value with its own time. A hold, a new halt or an
+	// undo removes the requests.
+	// +kubebuilder:validation:MaxProperties=5001
+	Retries map[string]metav1.Time `json:"retries,omitempty"`
 	// Reason is why somebody changed hold, promote or undo last.
 	// +kubebuilder:validation:MaxLength=1024
 	Reason string `json:"reason,omitempty"`
@@ -144,6 +149,8 @@ type RolloutStatus struct {
 	FailedApps []string `json:"failedApps,omitempty"`
 	// Restarted is the last release that edited the waves, after which the rollout began again.
 	Restarted string `json:"restarted,omitempty"`
+	// Retry says how far the sites in spec.retries are.
+	Retry string `json:"retry,omitempty"`
 	// Wave is the index of the wave that goes on, from 0.
 	// +optional
 	Wave int `json:"wave"`

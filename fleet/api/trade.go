@@ -32,6 +32,10 @@ type SiteTrade struct {
 	Since *metav1.Time `json:"since,omitempty"`
 	// StoppedAt is when the hub heard that the site, which had traded, is no longer known to trade.
 	StoppedAt *metav1.Time `json:"stoppedAt,omitempty"`
+	// Search is Searching while the site looks for the release that stopped its trade, or Unexplained if none did.
+	Search wire.Search `json:"search,omitempty"`
+	// SearchEndedAt is when the hub heard that the site's last search had ended.
+	SearchEndedAt *metav1.Time `json:"searchEndedAt,omitempty"`
 	// Server is set if the site has no working leader, and names the server that has sent the verdict directly.
 	Server string `json:"server,omitempty"`
 	// HeardAt is when Server last sent the verdict, or when the site's connection ended.
@@ -72,6 +76,7 @@ func (s *SiteStatus) TakeTrade(t wire.Trade, server string, now time.Time) {
 	if server != "" {
 		next.HeardAt = at
 	}
+	next.takeSearch(t.Search, s.Trade, at)
 	var expiring []SiteCertificate
 	if t.Expiring != nil {
 		for _, c := range t.Expiring.Certificates {
@@ -83,6 +88,31 @@ func (s *SiteStatus) TakeTrade(t wire.Trade, server string, now time.Time) {
 		s.Certificates = expiring
 	}
 	s.Trade = next
+}
+
+// takeSearch sets the fields of the search. was is the verdict before t, and may be nil.
+func (t *SiteTrade) takeSearch(search wire.Search, was *SiteTrade, now *metav1.Time) {
+	t.Search = search
+	switch {
+	case was == nil:
+	case was.Search == "" || search != "":
+		t.SearchEndedAt = was.SearchEndedAt
+	case t.Server != "" || t.Cause == wire.CauseNotAssessed: // only a running leader knows of the search
+		t.Search, t.SearchEndedAt = was.Search, was.SearchEndedAt
+	default:
+		t.SearchEndedAt = now
+	}
+}
+
+// Detail returns Text, followed by the state of the site's search if there is one.
+func (t *SiteTrade) Detail() string {
+	switch t.Search {
+	case wire.Searching:
+		return t.Text + "; the site is testing whether a recent release caused the outage"
+	case wire.Unexplained:
+		return t.Text + "; no release explains the outage"
+	}
+	return t.Text
 }
 
 // OutdateTrade marks the verdict as old when the site's connection ends, so that no reader takes it for current.
@@ -121,7 +151,7 @@ func (t *SiteTrade) Troubled() bool {
 // Line returns the verdict with its cause, and its age if it is old.
 func (t *SiteTrade) Line(now time.Time) string {
 	if t.Current() {
-		return t.State.Words() + ": " + t.Text
+		return t.State.Words() + ": " + t.Detail()
 	}
 	age := ""
 	if t.HeardAt != nil {

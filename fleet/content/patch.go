@@ -147,7 +147,7 @@ func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []
 // patched is what a patch says, unchecked.
 func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Patch) (want *wire.Desired, bundles [][]byte, err error) {
 	want = &wire.Desired{Site: have.Site, Generation: generation, Release: patch.Release, Commit: patch.Commit, IssuedAt: patch.IssuedAt, Apps: slices.Clone(have.Apps)}
-	want.Schedule = have.Schedule
+	want.Schedule, want.Retries = have.Schedule, have.Retries
 	room := int64(maxPatched)
 	for i := range want.Apps {
 		a := &want.Apps[i]

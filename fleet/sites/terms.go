@@ -19,6 +19,16 @@ type Terms struct {
 	// Jumps say, by app and oldest first, which releases the site has skipped. An undo to one of those has to wait.
 	// Those of the app "" apply to apps without an entry.
 	Jumps map[string][]Jump `json:"jumps,omitempty"`
+	// Retries are, by app, the requests to try a rolled-back release again that the site has been sent.
+	Retries map[string]Retry `json:"retries,omitempty"`
+}
+
+// Retry is a request that a site has been sent. The times are Unix seconds.
+type Retry struct {
+	RequestedAt int64 `json:"requestedAt"`
+	SentAt      int64 `json:"sentAt"`
+	// After is the site's last generation without the request.
+	After int64 `json:"after"`
 }
 
 // Jump is a site's move from a release that it ran to a later one, without running those in between.
@@ -38,17 +48,25 @@ type Gate struct {
 }
 
 // IsZero reports whether the terms restrict nothing.
-func (t Terms) IsZero() bool { return t.Schedule == nil && len(t.Gates) == 0 && len(t.Jumps) == 0 }
+func (t Terms) IsZero() bool {
+	return t.Schedule == nil && len(t.Gates) == 0 && len(t.Jumps) == 0 && len(t.Retries) == 0
+}
 
 // Equal reports whether two terms are the same.
 func (t Terms) Equal(o Terms) bool {
-	return maps.Equal(t.Gates, o.Gates) && maps.EqualFunc(t.Jumps, o.Jumps, slices.Equal) &&
+	return maps.Equal(t.Gates, o.Gates) && maps.EqualFunc(t.Jumps, o.Jumps, slices.Equal) && maps.Equal(t.Retries, o.Retries) &&
 		(t.Schedule == o.Schedule || reflect.DeepEqual(t.Schedule, o.Schedule))
 }
 
 // addTo puts the terms into a desired state that already has its apps.
 func (t Terms) addTo(d *wire.Desired) {
 	d.Schedule = t.Schedule
+	for app, retry := range t.Retries {
+		if d.Retries == nil {
+			d.Retries = map[string]int64{}
+		}
+		d.Retries[app] = retry.RequestedAt
+	}
 	for app, gate := range t.Gates {
 		switch i := slices.IndexFunc(d.Apps, func(a wire.App) bool { return a.Name == app }); {
 		case gate.Activation == wire.ActivateInWindow:

@@ -136,6 +136,16 @@ spec:
                 x-kubernetes-validations:
                 - message: a rollout is of one release; make another for another
                   rule: self == oldSelf
+              retries:
+                additionalProperties:
+                  format: date-time
+                  type: string
+                description: |-
+                  Retries asks sites that have rolled the release back to try once more. A key is a site, or "*" for all such
+                  sites. Any new value is a request, and the hub replaces that value with its own time. A hold, a new halt or an
+                  undo removes the requests.
+                maxProperties: 5001
+                type: object
               undo:
                 description: Undo is the release that all sites of this rollout go
                   back to, at once.
@@ -319,6 +329,9 @@ spec:
               restarted:
                 description: Restarted is the last release that edited the waves,
                   after which the rollout began again.
+                type: string
+              retry:
+                description: Retry says how far the sites in spec.retries are.
                 type: string
               since:
                 description: Since is when the state began.

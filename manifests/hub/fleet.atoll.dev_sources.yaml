@@ -106,8 +106,8 @@ spec:
                 type: string
               unblockedAt:
                 description: |-
-                  UnblockedAt lets the source's commits replace what sites got before this time and a restored hub has lost, also of
-                  other owners' apps. `atoll fleet source unblock` sets it.
+                  UnblockedAt accepts the loss of releases after a restore of the hub. This source's next commit may then revert
+                  any owner's changes that reached sites between the backup and this time. `atoll fleet source unblock` sets it.
                 format: date-time
                 type: string
               url:

@@ -35,9 +35,11 @@ const (
 	CapabilityVerdict = 12
 	// CapabilityTeams adds Bundle.Team. A site without it would apply a team's objects with all rights.
 	CapabilityTeams = CapabilityVerdict
+	// CapabilitySearch adds Trade.Search, the separate judgement of owners, and Desired.Retries. No bundle requires it.
+	CapabilitySearch = 13
 
 	// Capability is the level of this binary.
-	Capability = CapabilityVerdict
+	Capability = CapabilitySearch
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

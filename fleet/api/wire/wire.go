@@ -196,6 +196,9 @@ type Desired struct {
 	Schedule *Schedule `json:"schedule,omitempty"`
 	// Removals holds, by name, the Activation of removing an app that is not in Apps, where that is not the default.
 	Removals map[string]Activation `json:"removals,omitempty"`
+	// Retries holds, by app, the number of the last request to try a rolled-back release or removal again. A site from
+	// CapabilitySearch on acts once on each higher number. A Patch leaves Retries as they are.
+	Retries map[string]int64 `json:"retries,omitempty"`
 	// JoinedSecrets takes the place of every App.Secrets, and only for a site that has asked with QueryJoinedSecrets.
 	// The site divides it among the apps (secrets.Split) before it stores the document.
 	JoinedSecrets []byte `json:"joinedSecrets,omitempty"`

@@ -1,5 +1,7 @@
 package hubapi
 
+import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 // Steering holds the fields of api.RolloutSpec by which users control a rollout. A nil field is left unchanged.
 type Steering struct {
 	Hold     *bool   `json:"hold,omitempty"`
@@ -7,6 +9,8 @@ type Steering struct {
 	Reason   string  `json:"reason"`
 	Undo     *string `json:"undo,omitempty"`
 	Override *bool   `json:"override,omitempty"`
+	// Retries are added to those of the rollout.
+	Retries map[string]metav1.Time `json:"retries,omitempty"`
 }
 
 // RolloutPatch is the merge patch that steers a rollout.

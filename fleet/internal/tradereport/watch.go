@@ -65,7 +65,7 @@ func (w *Watch) Confirm(sent *wire.Trade) {
 func (w *Watch) Resend() { w.Confirm(&wire.Trade{}) }
 
 func sameCause(a, b wire.Trade) bool {
-	return a.State == b.State && a.Cause == b.Cause && a.Checks == b.Checks
+	return a.State == b.State && a.Cause == b.Cause && a.Checks == b.Checks && a.Search == b.Search
 }
 
 // Now returns the last verdict, which has no state before the first.

@@ -1480,6 +1480,19 @@ func schema_atollhq_atoll_fleet_api_SiteTrade(ref common.ReferenceCallback) comm
 							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
 						},
 					},
+					"search": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Search is Searching while the site looks for the release that stopped its trade, or Unexplained if none did.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"searchEndedAt": {
+						SchemaProps: spec.SchemaProps{
+							Description: "SearchEndedAt is when the hub heard that the site's last search had ended.",
+							Ref:         ref(metav1.Time{}.OpenAPIModelName()),
+						},
+					},
 					"server": {
 						SchemaProps: spec.SchemaProps{
 							Description: "Server is set if the site has no working leader, and names the server that has sent the verdict directly.",

@@ -78,6 +78,14 @@ type Steering struct {
 	// Earlier are further stops, of content that the commit no longer has. The rollout of such content stays active in a
 	// region while its successor is queued. Regions before 0.5 would apply these stops to the successor.
 	Earlier []Stop `json:"earlier,omitempty"`
+	// Retries are users' requests to try rolled-back releases again. Regions before 0.5 ignore them.
+	Retries []Retry `json:"retries,omitempty"`
+}
+
+// Retry applies once to each of the region's rollouts that its scope covers.
+type Retry struct {
+	Scope
+	At time.Time `json:"at"` // by the parent's clock; identifies the request
 }
 
 // StopKind says why a rollout must not go on.
