@@ -71,14 +71,7 @@ func (l *loader) readStrategy(v value, s Strategy) Strategy {
 		s.Deadline = f.duration(time.Second, 24*time.Hour)
 	}
 	if f, ok := fields["rollback"]; ok {
-		switch text := f.text(); text {
-		case "auto":
-			s.Hold = false
-		case "hold":
-			s.Hold = true
-		default:
-			f.finding(fmt.Sprintf("%q is not known", text), "use auto (a site goes back by itself) or hold (it stays as it is)")
-		}
+		s.Hold = readRollback(f)
 	}
 	if f, ok := fields["verdict"]; ok {
 		text := f.text()
@@ -207,3 +200,12 @@ func (s Strategy) AllWaves() []Wave {
 
 // Immediate tells whether there is nothing to wait for.
 func (s Strategy) Immediate() bool { return len(s.Waves) == 0 && s.AtOnce == 0 && s.Halt == (Halt{}) }
+
+// readRollback reports whether sites keep a release that fails.
+func readRollback(f value) (hold bool) {
+	text := f.text()
+	if text != "auto" && text != "hold" {
+		f.finding(fmt.Sprintf("%q is not known", text), "use auto (a site goes back by itself) or hold (it stays as it is)")
+	}
+	return text == "hold"
+}

@@ -123,10 +123,13 @@ func (l *loader) readTeamKeys(a *App, v value, fields map[string]value) {
 			delete(fields, key)
 		}
 	}
-	strategy := fields["strategy"].fields("progressDeadline", "extraBake", "overlap")
+	strategy := fields["strategy"].fields("progressDeadline", "extraBake", "overlap", "rollback")
 	delete(fields, "strategy")
 	if f, ok := strategy["overlap"]; ok {
 		a.Strategy.Queue = readOverlap(f)
+	}
+	if f, ok := strategy["rollback"]; ok {
+		a.Strategy.Hold = readRollback(f)
 	}
 	if f, ok := strategy["progressDeadline"]; ok {
 		a.Strategy.Deadline = f.duration(time.Second, 24*time.Hour)

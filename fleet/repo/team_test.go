@@ -87,3 +87,23 @@ func FuzzTeams(f *testing.F) {
 		}
 	})
 }
+
+func TestATeamChoosesItsRollback(t *testing.T) {
+	load := func(strategy string) (*repo.Fleet, string) {
+		fleet, findings := repo.Load(files("fleet.yaml", teamsFleet, ".teams/a/points/app.yaml", "namespace: a\nstrategy: {"+strategy+"}\n"))
+		if len(findings) == 0 {
+			findings = fleet.Of("a").Objections
+		}
+		return fleet, findings.Error()
+	}
+	for strategy, hold := range map[string]bool{"rollback: hold": true, "rollback: auto": false} {
+		if fleet, problems := load(strategy); problems != "" || fleet.Apps[0].Name != "points" || fleet.Apps[0].Strategy.Hold != hold {
+			t.Errorf("%s is not applied: %s", strategy, problems)
+		}
+	}
+	for strategy, want := range map[string]string{"rollback: never": "use auto", "verdict: ignore": "no such key"} {
+		if _, problems := load(strategy); !strings.Contains(problems, want) {
+			t.Errorf("%s: %q, want %q", strategy, problems, want)
+		}
+	}
+}
