@@ -19,6 +19,9 @@ func (l *look) message() string {
 		if l.cutOff() {
 			return fmt.Sprintf("%s: %s; the rollout continues when one reconnects, or when a person promotes it", wave, l.silence())
 		}
+		if l.searches.unexplained > 0 {
+			return wave + l.searches.text()
+		}
 		if l.awaitsEvents() {
 			return l.eventsText(wave)
 		}
@@ -32,6 +35,8 @@ func (l *look) message() string {
 		return fmt.Sprintf("all sites of %s are offline; the rollout continues when one reconnects, or when a person promotes it", wave)
 	case Running:
 		switch {
+		case l.searches != searches{}:
+			return fmt.Sprintf("%s, with %d of %s settled,%s", wave, w.answered(), plural(w.Sites, "site"), l.searches.text())
 		case w.pending()+w.Changing > 0:
 			text := fmt.Sprintf("%s: %d of %s settled, %d changing, %d to go", wave, w.answered(), plural(w.Sites, "site"), w.Changing, w.Waiting) + stagingText(w.Counts)
 			if l.older > 0 && l.places() == 0 {

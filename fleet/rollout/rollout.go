@@ -211,6 +211,7 @@ type look struct {
 	notTrading     []int      // sites that cannot trade for a reason other than the release, by wave
 	lastWave       int        // that has sites
 	stoppedTrading int        // sites that have failed by their verdict alone
+	searches       searches
 
 	out, queued, failed []int
 	next                time.Time
@@ -318,7 +319,7 @@ func (l *look) count() {
 
 func (l *look) countOne(s *Site, c *Counts, wave int) {
 	switch {
-	case l.countPending(s, c, wave), l.countTrade(s, c, wave), l.countMetrics(s, c, wave):
+	case l.countPending(s, c, wave), l.countSearch(s, c, wave), l.countTrade(s, c, wave), l.countMetrics(s, c, wave):
 	case s.Told && s.Verdict == Healthy:
 		c.Healthy++
 	case s.tried() && s.Verdict == RolledBack:
@@ -521,7 +522,9 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 		return Done
 	}
 	switch {
-	case busy > 0, waiting > 0 && !l.cutOff():
+	case l.searches.unexplained > 0 && busy == 0 && (waiting == 0 || l.places() == 0):
+		return Waiting
+	case busy > 0, l.searches.running > 0, waiting > 0 && !l.cutOff():
 		return Running
 	case waiting > 0:
 		return Waiting

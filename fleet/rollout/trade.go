@@ -3,6 +3,7 @@ package rollout
 import (
 	"time"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -12,6 +13,8 @@ type Trade struct {
 	UndecidedUntil time.Time
 	// Closed means that the site is not known to trade, and Blamed that the release is taken for the cause.
 	Closed, Blamed bool
+	// Search is set while the site looks for the cause itself. Unlike the other fields, it applies to unhealthy apps too.
+	Search wire.Search
 }
 
 // countTrade counts a site whose apps are healthy and whose verdict objects, and reports whether it was one. As with

@@ -69,7 +69,7 @@ func (b *builder) diffSites(plan *Plan) error {
 func (b *builder) diffApps(s *sites.Seat, rendered []render.AppAt, apps []string, unfinished map[string]*history.Rollout) (diffs []appDiff) {
 	changed, failed := changedApps(s, rendered, b.changed), failedApps(s, rendered)
 	// The site judges these apps anew, so it belongs to their waves and its result counts.
-	retried := history.Retried(s, func(app string) bool { return slices.Contains(changed, app) })
+	retried := b.History.Retried(s, func(app string) bool { return slices.Contains(changed, app) })
 	for _, app := range apps {
 		d := appDiff{name: app, failed: slices.Contains(failed, app) && !slices.Contains(retried, app)}
 		d.changes = slices.Contains(changed, app) || slices.Contains(retried, app) || b.History.Unreleased(s, app)

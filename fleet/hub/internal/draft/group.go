@@ -115,6 +115,7 @@ func (b *builder) addCandidates(d *Draft) {
 func (b *builder) complete(d *Draft) error {
 	remains := func(app string) bool { return appOf(b.Fleet, app) != nil }
 	d.change = b.History.TakeOver(history.Change{
+		Team:    d.owner,
 		Follows: b.History.Newest(), Queued: d.Behind != nil, SharesContent: d.sharesContent, Parent: d.parent,
 		Removes: len(d.Apps) > 0 && !slices.ContainsFunc(d.Apps, remains),
 	}, d.Apps)

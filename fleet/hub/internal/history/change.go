@@ -21,6 +21,8 @@ type Change struct {
 	Follows string `json:"follows,omitempty"`
 	// Apps are the apps that the rollout was made for.
 	Apps map[string]Baseline `json:"apps,omitempty"`
+	// Team owns the apps, even if the platform has pushed the change and the team may not steer the rollout.
+	Team string `json:"team,omitempty"`
 	// UndoNote is that of api.RolloutStatus.
 	UndoNote string `json:"undoNote,omitempty"`
 	// Removes means that the release has none of the apps.

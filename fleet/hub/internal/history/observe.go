@@ -56,6 +56,7 @@ type progress struct {
 	suspects   string // the apps that do worst, with commas
 	givenAt    time.Time
 	deadlineAt time.Time // from when the deadline counts; zero means from the site's last assignment
+	renewedAt  time.Time // when the site began another attempt, which has the whole deadline
 	measuring  time.Time
 	trade      rollout.Trade
 }
@@ -123,9 +124,11 @@ func (h *History) progressOf(s *sites.Seat, r *Rollout, unsettled bool) progress
 		p.measuring, p.breached = r.metricsAt(s)
 		p.suspects = strings.Join(r.suspectsAt(s), ",")
 	}
+	p.trade.Search = searchAt(s, r, &p)
 	if !p.assigned || p.verdict == rollout.Healthy {
 		return p
 	}
+	p.renewedAt = searchEndedAt(s)
 	if h.ScheduleOf(s) == nil {
 		p.deadlineAt = r.deadlineAt(s, p.givenAt)
 	}

@@ -1,36 +1,49 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // A site that has rolled back several apps for its trade tries all of them again, as they are assigned, once one of
 // them changes. So that assignment must hold no stopped content: the site could close for the same fault again, and
-// would vouch for a combination that no other site gets.
+// would vouch for a combination that no other site gets. From wire.CapabilitySearch on, a site keeps owners apart.
 
 // ContentReader returns the content of a release, or nil if there is no such release.
 type ContentReader func(release string) (Bundles, error)
 
-// Retried lists the apps that a site has rolled back for its trade, and tries again when some of its apps change.
-func Retried(s *sites.Seat, changes func(app string) bool) (apps []string) {
-	if !slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.StoppedTrade && changes(st.App) }) {
-		return nil
-	}
+// Retried lists the apps that a site has rolled back for its trade, and may try again when some of its apps change.
+// The hub cannot tell which pushes reached a site together, so the list has all such apps of the same owner.
+func (h *History) Retried(s *sites.Seat, changes func(app string) bool) (apps []string) {
 	for _, st := range s.States {
-		if st.TradeRollback {
+		corrects := func(other sites.AppState) bool {
+			return other.StoppedTrade && changes(other.App) &&
+				(s.Capability < wire.CapabilitySearch || h.teamOf(other.App) == h.teamOf(st.App))
+		}
+		if st.TradeRollback && slices.ContainsFunc(s.States, corrects) {
 			apps = append(apps, st.App)
 		}
 	}
 	return apps
 }
 
+// teamOf returns the team that an app belongs to, or "" for the platform.
+func (h *History) teamOf(app string) string {
+	r := h.Owner(app)
+	if r == nil {
+		return ""
+	}
+	return cmp.Or(r.Change.Team, r.Team) // an adopted rollout has only the label
+}
+
 // withdrawStopped changes a, the assignment by r, so that the stopped apps that the site would try again are at their
 // approved release. A gate would not do: an app waits for a dependency that is withheld.
 func (h *History) withdrawStopped(s *sites.Seat, r *Rollout, a, approved Assignment, contentOf ContentReader) error {
 	held := func(r *Rollout) bool { return r != nil && r.Policy.Hold }
-	for _, app := range Retried(s, r.Assesses) {
+	for _, app := range h.Retried(s, r.Assesses) {
 		assigned, target := a.ReleaseOf(app), approved.ReleaseOf(app)
 		stopped := h.stoppedAt(assigned, app) || held(h.Owner(app))
 		if r.Covers(app) || !stopped || !older(target, assigned) {

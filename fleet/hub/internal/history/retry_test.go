@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -27,6 +28,29 @@ func TestACorrectionWithdrawsStoppedApps(t *testing.T) {
 		s := &sites.Seat{Release: "r-000002", States: []sites.AppState{row.db, {App: "pos", StoppedTrade: true}}}
 		a, _, err := h.Advance(s, fix, h.Approved(), func(string) (Bundles, error) { return row.approved, nil }, time.Now())
 		if err != nil || !h.SameContent("db", a.ReleaseOf("db"), row.want) || a.ReleaseOf("pos") != "r-000003" {
+			t.Errorf("%s: %+v, %v, want db at %s", name, a, err, row.want)
+		}
+	}
+}
+
+func TestACorrectionWithdrawsNoOtherOwnersApp(t *testing.T) {
+	for name, row := range map[string]struct {
+		capability   int
+		dbTeam, want string
+	}{
+		"the same team": {wire.CapabilitySearch, "tills", "r-000001"},
+		"another team":  {wire.CapabilitySearch, "stock", "r-000002"},
+		"the platform":  {wire.CapabilitySearch, "", "r-000002"},
+		"an older site": {wire.CapabilityVerdict, "stock", "r-000001"},
+	} {
+		fix, stopped := stored(3, "", api.RolloutSpec{}), stored(2, "", api.RolloutSpec{Hold: true}, "db")
+		h := pushed("r-000001", fix, stopped)
+		fix.Team, stopped.Change.Team = "tills", row.dbTeam
+		s := &sites.Seat{Release: "r-000002", Capability: row.capability, States: []sites.AppState{
+			{App: "db", StoppedTrade: true, TradeRollback: true}, {App: "pos", StoppedTrade: true, TradeRollback: true},
+		}}
+		a, _, err := h.Advance(s, fix, h.Approved(), func(string) (Bundles, error) { return nil, nil }, time.Now())
+		if err != nil || !h.SameContent("db", a.ReleaseOf("db"), row.want) {
 			t.Errorf("%s: %+v, %v, want db at %s", name, a, err, row.want)
 		}
 	}

@@ -180,8 +180,8 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 			Told: p.assigned, ToldAt: cmp.Or(p.deadlineAt, s.assignedAt), Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
 			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached, Trade: p.trade,
 		}
-		if p.assigned && s.beganAt.After(input[n].ToldAt) {
-			input[n].ToldAt = s.beganAt
+		if p.assigned {
+			input[n].ToldAt = later(input[n].ToldAt, later(s.beganAt, p.renewedAt))
 		}
 		if p.busy && s.reachable { // the pushes of other apps must not prolong the slot
 			input[n].ToldAt = Earlier(s.assignedAt, r.Created)

@@ -47,6 +47,8 @@ func (h *History) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 		return rollout.Trade{UndecidedUntil: settled.Add(times.Proof)}
 	case t.StoppedAt == nil || t.StoppedAt.Time.Before(given):
 		return rollout.Trade{Closed: true}
+	case t.Search != "" || !searchEndedAt(s).Before(t.StoppedAt.Time): // the site's experiment outranks the hub's guess
+		return rollout.Trade{Closed: true}
 	}
 	// A site that has just connected may have just booted.
 	stopped, accident := t.StoppedAt.Time, s.Since
@@ -68,6 +70,22 @@ func (h *History) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 	}
 	until := later(later(stopped, settled).Add(times.Outage+reportDelay), accident.Add(times.Recovery))
 	return rollout.Trade{UndecidedUntil: until, Closed: true, Blamed: blamed}
+}
+
+// searchAt returns the site's search, if that has a bearing on a rollout with progress p.
+func searchAt(s *sites.Seat, r *Rollout, p *progress) wire.Search {
+	if s.Trade == nil || p.verdict == rollout.Healthy && (p.givenAt.IsZero() || r.Spec.IgnoreVerdict) {
+		return ""
+	}
+	return s.Trade.Search
+}
+
+// searchEndedAt returns when a site's last search ended, or the zero time.
+func searchEndedAt(s *sites.Seat) time.Time {
+	if s.Trade == nil {
+		return time.Time{}
+	}
+	return fromTime(s.Trade.SearchEndedAt)
 }
 
 func later(a, b time.Time) time.Time {

@@ -13,7 +13,7 @@ func verdictView(site *api.Site, now time.Time) dashboard.Verdict {
 	if t == nil {
 		return dashboard.Verdict{}
 	}
-	v := dashboard.Verdict{Answer: "unknown", Text: t.Text, Empty: t.Cause == wire.CauseNoApps}
+	v := dashboard.Verdict{Answer: "unknown", Text: t.Detail(), Empty: t.Cause == wire.CauseNoApps}
 	switch t.State {
 	case wire.CanTrade:
 		v.Answer = "yes"

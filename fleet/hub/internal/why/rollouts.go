@@ -53,3 +53,18 @@ func (f *facts) queued(app string) (text string) {
 	}
 	return text
 }
+
+// search has a line for each rollout of an app, or of any if app is "", whose current wave has a site that searches.
+func (f *facts) search(app string) (text string) {
+	if f.site.Trade == nil || f.site.Trade.Search == "" {
+		return ""
+	}
+	for _, r := range f.history.Active {
+		wave, member := r.Wave[f.site.Site]
+		waits := r.Status.State == rollout.Running || r.Status.State == rollout.Waiting
+		if member && waits && wave == r.Status.Wave && !r.GivenAt(f.site).IsZero() && (app == "" || r.Covers(app)) {
+			text += fmt.Sprintf("\n%s: %s", r.Name, r.Status.Message)
+		}
+	}
+	return text
+}
