@@ -30,7 +30,7 @@ import (
 func fleetRollout(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "rollout",
-		Usage: "inspect, hold, resume, promote and undo rollouts",
+		Usage: "inspect, hold, resume, promote, retry and undo rollouts",
 		Subcommands: []*cli.Command{
 			rolloutList(s), withRolloutWait(s, rolloutShow(s)),
 			rolloutSteer(s, "hold", "keep the release from all sites that have not activated it yet", func(*api.Rollout, *cli.Context) (hubapi.Steering, string, error) {
@@ -41,7 +41,8 @@ func fleetRollout(s Streams) *cli.Command {
 					return hubapi.Steering{Hold: new(false), Undo: new("")}, "resumed", nil
 				}
 				if !r.Spec.Hold {
-					return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State), "see which rollout is stopped: atoll fleet rollout list")
+					return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State),
+						"see which rollout is stopped: atoll fleet rollout list; after a rollback at a site: atoll fleet rollout retry %s", r.Name)
 				}
 				return hubapi.Steering{Hold: new(false)}, "resumed", nil
 			}),
@@ -64,7 +65,7 @@ func fleetRollout(s Streams) *cli.Command {
 				}
 				return undoOf(r, c.String("to"))
 			}, &cli.StringFlag{Name: "to", Usage: "release to send to all sites, approved or not; if omitted, the last approved release that did not fail everywhere"}),
-			rolloutOverride(s),
+			rolloutRetry(s), rolloutOverride(s),
 		},
 	}
 }
@@ -152,7 +153,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	if to := st.DefaultUndo(); to != "" && !hasNoApps(r) && !lostAllApps(r) {
 		fmt.Fprintf(w, "undo rolls back to %s%s\n", to, undoNote(r))
 	}
-	fmt.Fprintln(w)
+	fmt.Fprintln(w, retryLines(r))
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "WAVE\tSITES\tWAITING\tSTAGING\tSTAGED\tCHANGING\tHEALTHY\tROLLED BACK\tFAILED\tOFFLINE\tPOSTPONED\tNOTE")
 	row := func(name string, n api.SiteCounts, note string) {

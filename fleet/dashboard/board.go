@@ -94,17 +94,21 @@ func (r *Rollout) Steps() []string {
 	if !r.Real {
 		return nil
 	}
+	last := []string{StepUndo}
+	if r.Totals.RolledBack > 0 && (!r.Hold || r.State == StateHalted) {
+		last = []string{StepRetry, StepUndo}
+	}
 	switch r.State {
 	case StateHeld, StateHalted:
-		return []string{StepResume, StepUndo}
+		return append([]string{StepResume}, last...)
 	case StateUndone:
 		return []string{StepResume}
 	case StateDone:
-		return []string{StepUndo}
+		return last
 	case StateSuperseded:
 		return nil
 	}
-	return []string{StepHold, StepPromote, StepUndo}
+	return append([]string{StepHold, StepPromote}, last...)
 }
 
 // Steps of a Wish.
@@ -113,6 +117,7 @@ const (
 	StepResume  = "resume"
 	StepPromote = "promote"
 	StepUndo    = "undo"
+	StepRetry   = "retry"
 )
 
 // Wish is what a person wants of a rollout.
@@ -133,7 +138,7 @@ const (
 
 // Check says what is wrong with a wish.
 func (w *Wish) Check() error {
-	if !slices.Contains([]string{StepHold, StepResume, StepPromote, StepUndo}, w.Step) {
+	if !slices.Contains([]string{StepHold, StepResume, StepPromote, StepUndo, StepRetry}, w.Step) {
 		return fmt.Errorf("%w: %q is nothing that a rollout does", ErrWrong, w.Step)
 	}
 	if n := len([]rune(w.Reason)); n < minReason || n > mostReason {

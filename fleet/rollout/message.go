@@ -71,6 +71,9 @@ func (l *look) message() string {
 			return st.Message
 		}
 		failed := fmt.Sprintf("%d of %s that answered failed", st.Failures, plural(t.answered(), "site"))
+		if st.Failures == 0 && t.Changing == 0 && t.Healthy > 0 { // as after a retry
+			failed += "; the rollout waits to be resumed"
+		}
 		return statustext.Halt{Where: "in " + wave, Detail: failed + l.tradeText()}.Format()
 	case Done:
 		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d offline", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable) + stagingText(t)

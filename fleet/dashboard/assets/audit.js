@@ -129,6 +129,7 @@ function row(e) {
 function steering(facts) {
   if (facts.promote) return `approved wave ${facts.promote} of`;
   if (facts.undo) return "undid";
+  if (facts.retry) return "retried";
   if (facts.hold) return facts.hold === "true" ? "put on hold" : "resumed";
   return "changed";
 }

@@ -8,6 +8,7 @@ export const words = {
   hold: { title: "Hold this rollout", button: "Hold", icon: "pause", explain: "No further site activates the release. Sites that have activated it continue, and assess its health themselves." },
   resume: { title: "Resume this rollout", button: "Resume", icon: "play", explain: (r) => (r.state === "Undone" ? "Sites get the release again, from the wave in which it was undone." : r.state === "Halted" ? "The rollout continues where it halted. Only new failures can halt it again." : "The rollout continues where it was held.") },
   promote: { title: "Let this wave pass", button: "Promote", icon: "next", explain: (r) => (r.wave + 1 < r.waves.length ? `Wave ${r.wave + 2} of ${r.waves.length} begins at once, whatever wave ${r.wave + 1} still waits for.` : "This is the last wave: it passes once its sites have settled. Until then the rollout can still halt.") },
+  retry: { title: "Retry this release", button: "Retry", icon: "play", explain: (r) => `Sites that have rolled the release back try it once more, wave by wave and in their windows.${r.state === "Halted" ? " The rollout stays halted for all other sites." : ""}` },
   undo: { title: "Undo this rollout", button: "Undo", icon: "back", danger: true, explain: (r) => `All sites take ${r.owns?.join(", ") ?? "this rollout's apps"} back to an earlier release, at once and without waves.` },
 };
 

@@ -69,6 +69,12 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	if byHub && !changesAny(old, updated, "hold", "undo", "override", "reason") {
 		steered = false // a commit's new strategy must not turn a user's hold into the hub's
 	}
+	if requested, _ := ctx.Value(isRetryKey{}).(bool); onlyRetries(old, updated, requested) {
+		steered = false
+		if err := keepReason(old, updated); err != nil {
+			return err
+		}
+	}
 	if steered {
 		if by = a.GetUserInfo().GetName(); by == user.APIServerUser {
 			by = ""
@@ -90,6 +96,9 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	asTeam, err := p.authorizeSteering(ctx, p.Gate.Scope(a.GetUserInfo()), old, updated)
 	if err == nil && !byHub {
 		err = p.checkEffect(ctx, old, updated)
+	}
+	if err == nil {
+		err = p.admitRetries(ctx, old, updated, byHub, steered)
 	}
 	if err != nil {
 		return apierrors.NewForbidden(objects.Rollouts.GroupResource(), a.GetName(), err)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -60,6 +62,7 @@ func (p *Plugin) audited(api http.Handler) http.Handler {
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		r = r.WithContext(context.WithValue(r.Context(), hasReasonKey{}, hasReason(r.Method, body)))
+		r = r.WithContext(context.WithValue(r.Context(), isRetryKey{}, len(retriesIn(body)) > 0 && r.Method == http.MethodPatch))
 		if !auth.Succeeds(api, w, r) { // a refused request changed nothing, and its user name may be forged
 			return
 		}
@@ -80,6 +83,19 @@ func hasReason(method string, body []byte) bool {
 	}
 	var patch struct{ Spec struct{ Reason *string } }
 	return method == http.MethodPatch && yaml.Unmarshal(body, &patch) == nil && patch.Spec.Reason != nil
+}
+
+// isRetryKey is the context key under which Admit finds whether a patch asks for a retry. One that is repeated within a
+// second changes only the reason, as the hold of a halted rollout does.
+type isRetryKey struct{}
+
+// retriesIn lists the keys of spec.retries in a merge patch.
+func retriesIn(body []byte) []string {
+	var patch hubapi.RolloutPatch
+	if json.Unmarshal(body, &patch) != nil {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(patch.Spec.Retries))
 }
 
 // auditFacts returns the steering fields of a patch as key-value pairs.
@@ -106,6 +122,9 @@ func auditFacts(body []byte) []any {
 	}
 	if patch.Spec.Override != nil {
 		facts = append(facts, "override", *patch.Spec.Override)
+	}
+	if sites := retriesIn(body); len(sites) > 0 {
+		facts = append(facts, "retry", prose.Some(sites, 20))
 	}
 	if patch.Spec.Reason != nil {
 		facts = append(facts, "reason", prose.Truncate(*patch.Spec.Reason, 1000))

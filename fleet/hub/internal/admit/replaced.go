@@ -25,7 +25,7 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 	if old.GetAnnotations()[history.AnnotationChange] != updated.GetAnnotations()[history.AnnotationChange] {
 		return fmt.Errorf("the annotation %s is the hub's own record: leave it as it is", history.AnnotationChange)
 	}
-	if !changesAny(old, updated, "hold", "promote", "undo", "override") {
+	if !changesAny(old, updated, "hold", "promote", "undo", "override", "retries") {
 		return nil
 	}
 	all, err := p.Rollouts.List(ctx)

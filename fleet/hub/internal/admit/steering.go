@@ -20,7 +20,7 @@ import (
 )
 
 // steeringFields are the fields of a rollout's spec by which users control it.
-var steeringFields = []string{"hold", "promote", "undo", "override", "reason"}
+var steeringFields = []string{"hold", "promote", "undo", "override", "retries", "reason"}
 
 // dropStaleReason removes the previous user's reason from a change that gives none of its own.
 func dropStaleReason(old, updated *unstructured.Unstructured) {

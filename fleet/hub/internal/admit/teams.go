@@ -98,7 +98,7 @@ func MayTeamSteer(scope access.Scope, r *api.Rollout, next api.RolloutSpec) erro
 
 func (p *Plugin) mayTeamSteer(ctx context.Context, scope access.Scope, old, updated *unstructured.Unstructured) error {
 	if !onlySteers(old, updated) {
-		return errors.New("a team may change only a rollout's hold, promote, undo and reason")
+		return errors.New("a team may change only a rollout's hold, promote, undo, retries and reason")
 	}
 	r, err := kinds.Decode[api.Rollout](old)
 	if err != nil {

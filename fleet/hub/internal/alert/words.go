@@ -118,12 +118,13 @@ func remedy(a *alertapi.Alert) string {
 		}
 		return "Ask the site whether it has power and internet. If only the uplink is gone, its apps keep running. " + show + " shows the last known state."
 	case alertapi.AppFailing:
-		return "`atoll fleet why " + site + "` gives the cause. If a release caused it, push a fix, or go back with `atoll fleet rollout undo`."
+		return "`atoll fleet why " + site + "` gives the cause. If a release caused it, push a fix, or go back with `atoll fleet rollout undo`. " +
+			"After a rollback for another cause, use `atoll fleet rollout retry`."
 	case alertapi.AppWarning:
 		return "A part of the app does not work, and the site does not roll it back. `atoll fleet why " + site + "` names the object " +
 			"and the cause; `kubectl describe` of that object at the site has the details."
 	case alertapi.RolloutHalted:
-		return "`atoll fleet rollout show " + subject + "` lists the failures. Then push a fix, or undo or resume the rollout."
+		return "`atoll fleet rollout show " + subject + "` lists the failures. Then push a fix, or undo, retry or resume the rollout."
 	case alertapi.RolloutAwaitingApproval:
 		return "Check `atoll fleet rollout show " + subject + "`, then run `atoll fleet rollout promote " + subject + " --reason TEXT`."
 	case alertapi.DiskFilling:

@@ -53,6 +53,7 @@ type progress struct {
 	breached   bool
 	verdict    rollout.Verdict
 	staging    staging
+	retry      retryStage
 	suspects   string // the apps that do worst, with commas
 	givenAt    time.Time
 	deadlineAt time.Time // from when the deadline counts; zero means from the site's last assignment
@@ -124,11 +125,15 @@ func (h *History) progressOf(s *sites.Seat, r *Rollout, unsettled bool) progress
 		p.measuring, p.breached = r.metricsAt(s)
 		p.suspects = strings.Join(r.suspectsAt(s), ",")
 	}
+	p.retry, p.renewedAt = r.retryAt(s)
+	if p.retry == retrySent && p.verdict != rollout.Healthy { // the report is about the attempt before
+		p.verdict = rollout.Changing
+	}
 	p.trade.Search = searchAt(s, r, &p)
 	if !p.assigned || p.verdict == rollout.Healthy {
 		return p
 	}
-	p.renewedAt = searchEndedAt(s)
+	p.renewedAt = later(p.renewedAt, searchEndedAt(s))
 	if h.ScheduleOf(s) == nil {
 		p.deadlineAt = r.deadlineAt(s, p.givenAt)
 	}

@@ -80,6 +80,7 @@ type Rollout struct {
 	KnownFailures map[string][]string // see Membership.Failed
 
 	parentStop    bool
+	retryNote     string
 	shownReplaced int // how many replaced apps the stored status names
 	legacy
 }
@@ -300,5 +301,5 @@ func (r *Rollout) GivenAt(s *sites.Seat) time.Time {
 // stored, a fresh read of r, is steered in the same way. stored is nil if the rollout was deleted.
 func (h *History) StillCurrent(r, stored *Rollout, rolledOut string) bool {
 	return stored != nil && !older(h.Newest(), rolledOut) && stored.Spec.Undo == r.Spec.Undo &&
-		stored.Spec.Override == r.Spec.Override && r.Policy.Same(stored.Policy)
+		stored.Spec.Override == r.Spec.Override && r.Policy.Same(stored.Policy) && r.sameRetries(stored)
 }

@@ -44,12 +44,15 @@ type Step struct {
 	Lift  bool
 	// FailedApps are those of api.RolloutStatus.
 	FailedApps []string
+	// RetryNote is api.RolloutStatus.Retry.
+	RetryNote string
 
 	Hold   bool // the rollout has halted; set spec.hold before anything else is written
 	Status rollout.Status
 	Assign []string  // candidates for History.Advance
 	Queue  []string  // candidates for History.Queue
 	Revert []string  // candidates for History.Revert
+	Retry  []string  // candidates for History.RetryTerms
 	Failed []string  // the sites that Status.Failures counts
 	More   bool      // MaxInFlight has shortened Assign or Queue
 	Next   time.Time // when to decide again if nothing happens; zero means never
@@ -106,6 +109,7 @@ func (all Sites) Decide(h *History, i int, now time.Time) Step {
 		}
 		step.More = free < wanted
 	}
+	all.planRetries(r, i, &step, now)
 	return step
 }
 

@@ -19,7 +19,7 @@ func (r *Rollout) APIStatus() api.RolloutStatus {
 		State: string(s.State), Message: s.Message, Since: timeOf(s.Since), By: r.SteeredBy, Previous: r.Previous, Wave: s.Wave,
 		Later: countsTo(s.Later), Totals: countsTo(s.Totals), HaltAt: s.HaltAt, Failures: s.Failures, Forgiven: s.Forgiven,
 		UndoTarget: r.UndoTarget, UndoNote: r.UndoNote, PeakHealthy: r.PeakHealthy,
-		FailedApps: r.FailedApps, Replaced: r.Replaced, Restarted: r.Restarted(),
+		FailedApps: r.FailedApps, Replaced: r.Replaced, Restarted: r.Restarted(), Retry: r.retryNote,
 	}
 	if own := r.ownTargets(); len(own) > 0 {
 		out.UndoNote = strings.TrimPrefix(out.UndoNote+"; "+prose.Some(own, maxNamedSkips), "; ")

@@ -42,7 +42,7 @@ func (h *History) Terms(s *sites.Seat) sites.Terms {
 }
 
 func (h *History) currentTerms(s *sites.Seat) sites.Terms {
-	t := sites.Terms{Jumps: s.Terms.Jumps}
+	t := sites.Terms{Jumps: s.Terms.Jumps, Retries: h.standingRetries(s)}
 	if site := h.ScheduleOf(s); site != nil {
 		t.Schedule = site.Wire
 	}
@@ -53,15 +53,20 @@ func (h *History) currentTerms(s *sites.Seat) sites.Terms {
 		}
 	}
 	for app, gate := range s.Terms.Gates {
+		if _, retried := t.Retries[app]; retried && gate == (sites.Gate{Activation: wire.ActivateNow}) {
+			continue // hurryRetries decides
+		}
 		if gate, keep := h.review(s, app, gate); keep {
 			setGate(&t, app, gate)
 		}
 	}
 	for _, app := range h.stoppedBeforeActivation(s) {
-		if _, ok := t.Gates[app]; !ok {
+		_, retried := t.Retries[app] // a halt lets the sites that have failed try again
+		if _, ok := t.Gates[app]; !ok && !retried {
 			setGate(&t, app, sites.Gate{Activation: wire.ActivateWithheld})
 		}
 	}
+	h.hurryRetries(s, &t)
 	return t
 }
 

@@ -3,6 +3,7 @@ package parent
 import (
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
@@ -81,6 +82,9 @@ func steeringFor(all releases, r *region, release string) regionapi.Steering {
 		}
 		if o.Spec.Override && o.Spec.Release <= release { // regions before 0.5 ignore From
 			s.Overrides = append(s.Overrides, all.scope(o, o.Apps))
+		}
+		if at, ok := o.Spec.Retries[api.RetryAll]; ok && o.Spec.Release <= release {
+			s.Retries = append(s.Retries, regionapi.Retry{Scope: all.scope(o, o.Apps), At: at.UTC()})
 		}
 		s.Stops = appendStop(s.Stops, stopOf(all, r, o, release))
 	}

@@ -26,6 +26,8 @@ const (
 	annotationOverride = "fleet.atoll.dev/parent-override"
 	// annotationStopAt is the newest release for which a parent before 0.5 has ordered the hold or the undo.
 	annotationStopAt = "fleet.atoll.dev/parent-stop-at"
+	// annotationRetry is the time of the parent's last retry that was passed on, so that none is passed on twice.
+	annotationRetry = "fleet.atoll.dev/parent-retry"
 )
 
 const steerEvery = time.Second
@@ -139,6 +141,17 @@ func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, rele
 	return o
 }
 
+// takeRetry marks the parent's requests as passed on, and returns the entry for spec.retries if one of them is new.
+func takeRetry(o *api.Rollout, r *regionapi.Rollout, s regionapi.Steering) (request map[string]metav1.Time) {
+	for _, retry := range s.Retries {
+		if at := retry.At.UTC().Format(time.RFC3339); retry.Covers(r) && at > o.Annotations[annotationRetry] {
+			mark(o, annotationRetry, at)
+			request = map[string]metav1.Time{api.RetryAll: {Time: retry.At}}
+		}
+	}
+	return request
+}
+
 func mark(o *api.Rollout, annotation, value string) {
 	if o.Annotations[annotation] = value; value == "" {
 		delete(o.Annotations, annotation)
@@ -196,10 +209,13 @@ func (r *Region) applySteering(ctx context.Context, order *regionapi.Order) erro
 	// Oldest first, or a queued rollout could take over before its predecessor is undone.
 	for _, one := range slices.Backward(rollouts) {
 		before, o := one.object, steer(one.object, &one.Rollout, s, release.Name, r.has)
+		retries := takeRetry(o, &one.Rollout, s)
 		if objects.SameJSON(before.Spec, o.Spec) && maps.Equal(before.Annotations, o.Annotations) {
 			continue
 		}
-		if err := r.cfg.Objects.Patch(ctx, objects.Rollouts, o.Name, patchTo(o)); err != nil {
+		patch := patchTo(o)
+		patch.Spec.Retries = retries
+		if err := r.cfg.Objects.Patch(ctx, objects.Rollouts, o.Name, patch); err != nil {
 			return fmt.Errorf("steer rollout %s: %w", o.Name, err)
 		}
 	}
@@ -218,7 +234,7 @@ type steeringPatch struct {
 func patchTo(o *api.Rollout) (patch steeringPatch) {
 	patch.Spec = hubapi.Steering{Hold: &o.Spec.Hold, Undo: &o.Spec.Undo, Override: &o.Spec.Override, Reason: o.Spec.Reason}
 	patch.Metadata.ResourceVersion, patch.Metadata.Annotations = o.ResourceVersion, map[string]*string{}
-	for _, key := range []string{annotationStop, annotationStopAt, annotationOverride} {
+	for _, key := range []string{annotationStop, annotationStopAt, annotationOverride, annotationRetry} {
 		if patch.Metadata.Annotations[key] = nil; metav1.HasAnnotation(o.ObjectMeta, key) {
 			patch.Metadata.Annotations[key] = new(o.Annotations[key])
 		}

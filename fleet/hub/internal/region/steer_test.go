@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
@@ -72,6 +73,21 @@ func TestAnOlderParentsHoldOutlastsItsNextPush(t *testing.T) {
 	} {
 		if c.got.Spec.Hold != c.hold {
 			t.Errorf("%s: %+v", name, c.got.Spec)
+		}
+	}
+}
+
+func TestAParentsRetryIsPassedOnOnce(t *testing.T) {
+	o, r := &api.Rollout{}, &regionapi.Rollout{Apps: []string{"till"}}
+	o.Annotations = map[string]string{}
+	for i, row := range []struct {
+		app    string
+		at     int64
+		passed bool
+	}{{"menu", 9, false}, {"till", 5, true}, {"till", 5, false}, {"till", 6, true}} {
+		retry := regionapi.Retry{Scope: regionapi.Scope{Apps: []string{row.app}}, At: time.Unix(row.at, 0)}
+		if got := takeRetry(o, r, regionapi.Steering{Retries: []regionapi.Retry{retry}}); len(got) > 0 != row.passed {
+			t.Errorf("order %d: %v", i, got)
 		}
 	}
 }

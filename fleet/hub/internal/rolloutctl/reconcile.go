@@ -215,7 +215,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	if step.More || transition || len(step.Assign)+len(step.Queue) > 0 {
 		step.Next = now
 	}
-	err = errors.Join(c.revertUnaccepted(ctx, r, step.Revert),
+	err = errors.Join(c.revertUnaccepted(ctx, r, step.Revert), c.sendRetries(ctx, r, step.Retry),
 		c.assign(ctx, r, step.Assign, c.history.Advance), c.assign(ctx, r, step.Queue, c.history.Queue))
 	if step.Hold { // the terms of sites that have not activated the release are stale now
 		err = errors.Join(err, c.observe(ctx, nil))

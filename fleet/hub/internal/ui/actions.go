@@ -16,6 +16,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
@@ -117,6 +118,8 @@ func (b *Backend) Steer(ctx context.Context, token, rollout string, request dash
 		spec.Promote = new(request.Wave + 1)
 	case dashboard.StepUndo:
 		spec.Undo = &request.To
+	case dashboard.StepRetry:
+		spec.Retries = map[string]metav1.Time{api.RetryAll: metav1.Now()}
 	}
 	body, err := json.Marshal(hubapi.RolloutPatch{Spec: spec})
 	if err != nil {

@@ -220,6 +220,9 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 		Replaced: st.Replaced, Empty: r.Labels[history.LabelEmptyRelease] != "",
 	}
 	out.Owns = history.OwnApps(r)
+	if st.Retry != "" {
+		out.Message += "; retry: " + st.Retry
+	}
 	if out.State == "" {
 		out.State = dashboard.StateWaiting
 	}

@@ -64,7 +64,7 @@ func (f *facts) explain(app string) hubapi.Why {
 			out.Why += a.otherFailures() + a.undoneApps() + a.otherRollouts()
 		}
 	}
-	out.Why += f.queued(app) + f.search(app) + f.warnings(app, out.Why) + f.kept(app) + f.hold() + f.backupLink()
+	out.Why += f.queued(app) + f.search(app) + f.retries(app) + f.warnings(app, out.Why) + f.kept(app) + f.hold() + f.backupLink()
 	if refusal := f.object.Status.Refused(f.now); refusal != nil {
 		out.Why = refusal.Text + "; " + refusal.Remedy + "\nas last reported, " + out.Why
 	}

@@ -68,3 +68,13 @@ func (f *facts) search(app string) (text string) {
 	}
 	return text
 }
+
+// retries has a line for each rollout of an app, or of any if app is "", that the site is yet to try again.
+func (f *facts) retries(app string) (text string) {
+	for _, r := range f.history.Active {
+		if (app == "" || r.Covers(app)) && r.AwaitsRetry(f.site) {
+			text += fmt.Sprintf("\na retry is requested, and has not reached the site: see `atoll fleet rollout show %s`", r.Name)
+		}
+	}
+	return text
+}
