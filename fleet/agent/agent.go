@@ -331,6 +331,9 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	sets := images.New(a.cfg.forImages(), a.depot, work)
 	talk := newTalk(a, states, boxes, a.newUplink(ctx, sets, states), epoch)
 	talk.judge = a.cfg.newJudge(work, epoch)
+	if talk.judge != nil {
+		work.Verdict = talk.verdict.Now
+	}
 	recovery := newRecovery(a.cfg, work, talk)
 	talk.activator = activator.New(activator.Config{
 		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,

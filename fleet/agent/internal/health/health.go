@@ -64,7 +64,7 @@ type Findings struct {
 	Objects, rules []Verdict
 	times          []time.Duration // that the rules may take
 	Pulls          bool            // a pod waits for its image
-	Starting       bool            // an object that may run pods is not healthy; routes and settings do not count
+	Starting       []cluster.Ref   // objects that may run pods and are not healthy; routes and settings do not count
 	Refused        bool            // the API refuses the pods of a workload, as for a quota
 }
 
@@ -82,7 +82,9 @@ func Check(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, rules []
 		}
 		f.Objects, f.Pulls = append(f.Objects, v), f.Pulls || pulls
 		passive := r.Group == "gateway.networking.k8s.io" || r.Group == "atoll.dev" && r.Kind != "ClusterVersion"
-		f.Starting = f.Starting || v.State != wire.StateHealthy && !passive
+		if v.State != wire.StateHealthy && !passive {
+			f.Starting = append(f.Starting, r)
+		}
 		f.Refused = f.Refused || strings.Contains(v.Text, podsRefused)
 	}
 	f.Objects = append(f.Objects, addresses...)

@@ -188,6 +188,7 @@ func (w *Worker) finishHooks(ctx context.Context, v health.Verdict, s *appState)
 		}
 		err := w.runPhase(ctx, r, s)
 		if hook, ok := errors.AsType[*hookError](err); ok {
+			s.startup.interrupts = true
 			state := wire.StateProgressing
 			if hook.failed {
 				state = wire.StateDegraded
@@ -247,6 +248,7 @@ func (w *Worker) stoppedByHook(ctx context.Context, a wire.App, err error, hook 
 	case hook.failed:
 		return st, 0, err
 	}
+	s.startup.interrupts = true
 	st.State, st.Text = wire.StateProgressing, message.Shorten(err)
 	if s.trial.Bad == key {
 		st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason, Now: st.Text}.Format()

@@ -36,8 +36,7 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 	in := &releases.Input{App: a, Key: key, Bundle: b, Hidden: hidden}
 	if s.done != key { // after a partial apply or a failed hook, a rollback has to take the last good release from the start
 		s.done, s.repairs, s.replaced, s.metricWarnings = "", nil, nil, nil
-		s.started.Store(false)
-		s.stalled.Store(false)
+		s.startup = startup{}
 	}
 	if err := w.actFor(ctx, b, s); err != nil {
 		return err

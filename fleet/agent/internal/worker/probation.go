@@ -14,23 +14,7 @@ import (
 
 // Phase implements probation.Config.Phase.
 func (w *Worker) Phase(app string, removal bool) probation.Phase {
-	st, known := w.states.Of(app)
-	w.mu.Lock()
-	s := w.apps[app]
-	w.mu.Unlock()
-	switch absent := !known || st.Kept(); {
-	case st.State == wire.StateWaiting, st.State == wire.StateFailed, st.Wait.Reason != "":
-		return probation.Blocked
-	case removal && absent:
-		return probation.Started
-	case removal, absent, s == nil, st.State == wire.StatePending:
-		return probation.Starting
-	case st.State != wire.StateProgressing, s.started.Load():
-		return probation.Started
-	case s.stalled.Load():
-		return probation.Blocked
-	}
-	return probation.Starting
+	return w.Facts(app, removal).Phase
 }
 
 // ScaledDown names the apps that somebody has stopped by hand, as for the restore of a claim, in order.

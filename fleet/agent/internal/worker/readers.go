@@ -74,7 +74,7 @@ func (w *Worker) restartReaders(changed []cluster.Ref) {
 
 // readersHealth judges the workloads of other apps that read configuration which the release on trial has changed. Only
 // a rollback of that release can bring them back.
-func (w *Worker) readersHealth(ctx context.Context, s *appState) (all []health.Verdict) {
+func (w *Worker) readersHealth(ctx context.Context, s *appState) (all []health.Verdict, starting []cluster.Ref) {
 	for _, r := range w.readers() {
 		mark := apply.ChangedAt(s.sources[r.config])
 		if !markedSince(mark, s.trial.Since) {
@@ -99,8 +99,8 @@ func (w *Worker) readersHealth(ctx context.Context, s *appState) (all []health.V
 		}
 		if v.State != wire.StateHealthy {
 			v.Text = fmt.Sprintf("app %s reads %s: %s", r.app, r.config, cmp.Or(v.Text, r.workload.String()+" has not been restarted yet"))
-			all = append(all, v)
+			all, starting = append(all, v), append(starting, r.workload)
 		}
 	}
-	return all
+	return all, starting
 }

@@ -69,11 +69,15 @@ type Worker struct {
 	begun  chan struct{} // closed once c is set
 	Orders Orders        // may stop the site's own apps; nil for a guest's worker
 	Guest  *guest.Map    // nil for the site's own apps
+	// Verdict returns the site's last verdict. It is nil at a site without one, and for a guest's worker.
+	Verdict func() wire.Trade
 	// releasesChanged is poked when other releases may be assigned, running or good than before.
 	releasesChanged chan struct{}
 
-	mu   sync.Mutex
-	apps map[string]*appState
+	mu    sync.Mutex
+	apps  map[string]*appState
+	facts map[string]appFacts
+	roles roles
 }
 
 // appState is what the worker remembers of an app between two looks at it. The queue lets one look at it at a time; mu guards what watches touch.
@@ -118,8 +122,7 @@ type appState struct {
 	meter          *metrics.Meter // nil until the app is healthy
 	metricWarnings []string
 
-	started    atomic.Bool        // the pods and hooks of the applied release have all been healthy once
-	stalled    atomic.Bool        // its pods are refused, or it has missed its deadline
+	startup    startup
 	scaledDown atomic.Bool        // somebody has scaled a workload to zero
 	undoes     *records.Probation // the change that stopped the trade, if the applied release is its rollback
 
@@ -145,7 +148,7 @@ func New(cfg Config, d *depot.Depot, s *report.States, epoch uint64) *Worker {
 	limit := workqueue.NewTypedItemExponentialFailureRateLimiter[string](cfg.Pace.Retry, retryMost*cfg.Pace.Retry)
 	return &Worker{
 		cfg: cfg, log: cfg.Log, depot: d, states: s, epoch: epoch, queue: workqueue.NewTypedRateLimitingQueue(limit), apps: map[string]*appState{},
-		begun: make(chan struct{}), releasesChanged: make(chan struct{}, 1),
+		begun: make(chan struct{}), releasesChanged: make(chan struct{}, 1), facts: map[string]appFacts{}, roles: newRoles(),
 	}
 }
 
@@ -313,6 +316,11 @@ func (w *Worker) look(ctx context.Context, name string) {
 		w.apps[name] = s
 	}
 	w.mu.Unlock()
+	if s != nil {
+		key := keyIn(want, name)
+		w.resetFacts(ctx, want, name, key)
+		defer w.publishFacts(ctx, name, key, s)
+	}
 	if s == nil || w.stopped(want, name, s) {
 		w.states.SetWarning(name, "")
 		return
@@ -451,15 +459,12 @@ func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verd
 	f := health.Check(ctx, s.c, s.objects, s.rules, most)
 	scaled := health.ScaledToZero(ctx, s.c, s.objects, s.sources)
 	s.scaledDown.Store(len(scaled) > 0)
-	s.stalled.Store(f.Refused || s.trial.Bad == key)
 	f.Objects = append(scaled, f.Objects...) // first: it is why the others fail
 	if s.trial.Trying == key || s.trial.Watched(key) {
-		readers := w.readersHealth(ctx, s)
-		f.Objects, f.Starting = append(f.Objects, readers...), f.Starting || len(readers) > 0
+		readers, rolled := w.readersHealth(ctx, s)
+		f.Objects, f.Starting = append(f.Objects, readers...), append(f.Starting, rolled...)
 	}
-	if !f.Starting && (s.run == nil || len(wire.HooksAt(s.run.hooks, s.run.Event())) == 0) {
-		s.started.Store(true)
-	}
+	w.noteStartup(ctx, f.Starting, f.Refused, s)
 	s.waitForImages(f.Pulls, time.Now())
 	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
