@@ -2,11 +2,14 @@ package agent
 
 import (
 	"context"
+	"maps"
 	"strconv"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/journal"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
+	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/agent/internal/turns"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
@@ -44,9 +47,37 @@ func (t *talk) observe(s *timeline.Snapshot, now time.Time) []wire.Event {
 	}
 	events = append(events, s.SeeOperations(turns.Report(t.cfg.Operations), hold, now)...)
 	if active != nil && t.states.Whole() {
-		events = append(events, s.SeeApps(t.states.Running(), active, t.depot.Assigned(), now)...)
+		events = append(events, t.observeApps(s, review, active, now)...)
 	}
 	return events
+}
+
+// observeApps skips the moment between a decision of the judge and the review that publishes the decision. The apps'
+// states would then show the site's own move as a release.
+func (t *talk) observeApps(s *timeline.Snapshot, review *report.Review, active *wire.Desired, now time.Time) []wire.Event {
+	apps, out := t.states.Running(), takenBack(review.Probations)
+	if !maps.Equal(out, takenBack(t.judge.Statuses())) {
+		return nil
+	}
+	runs := depot.ByName(active)
+	for i, a := range apps {
+		_, isOut := out[a.Name]
+		if !isOut && a.Wanted != "" && runs[a.Name].Name == "" { // the worker has not reported on the removal yet
+			apps[i] = wire.AppStatus{Name: a.Name, State: wire.StateProgressing}
+		}
+	}
+	events := s.SeeApps(apps, active, t.depot.Assigned(), now)
+	return append(events, s.SeeSearch(out, active.Release, now)...)
+}
+
+func takenBack(probations map[string]report.Probation) map[string]timeline.TakenBack {
+	out := map[string]timeline.TakenBack{}
+	for app, p := range probations {
+		if p.RolledBack {
+			out[app] = timeline.TakenBack{To: p.Before, Reason: p.Failure}
+		}
+	}
+	return out
 }
 
 func (t *talk) servers() (n int) {

@@ -15,6 +15,7 @@ import (
 type Snapshot struct {
 	Verdict wire.Event           `json:"verdict,omitzero"`
 	Apps    map[string]AppState  `json:"apps,omitempty"`
+	Out     map[string]OutState  `json:"out,omitempty"` // by app
 	Nodes   map[string]NodeState `json:"nodes,omitempty"`
 	Alarms  map[string]bool      `json:"alarms,omitempty"` // by device
 	Turn    wire.Turn            `json:"turn,omitzero"`
