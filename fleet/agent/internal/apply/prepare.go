@@ -16,6 +16,8 @@ import (
 // Policy says what an apply may delete to make room for its objects.
 type Policy struct {
 	Guards wire.Guards
+	// KeepData leaves an object as it is if recreating it would delete data, although Guards allow that.
+	KeepData bool
 	// Pruned lists the objects that the release deletes once it is applied. It is nil for a drift repair, and a function
 	// because the answer takes requests and is seldom needed.
 	Pruned func() ([]cluster.Ref, error)
@@ -37,6 +39,8 @@ const (
 	recreatedFirst
 	// appliedLast objects follow all others: a Job that runs again, a Service whose node port has to become free.
 	appliedLast
+	// notApplied objects stay as they are; see Policy.KeepData.
+	notApplied
 )
 
 // change is one wanted object and what applying it takes.
@@ -102,6 +106,13 @@ func prepareOne(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstruc
 	stage, err := recreation(ctx, c, o, live, p.Guards)
 	if err != nil || stage == inPlace {
 		return ch, err
+	}
+	if p.KeepData {
+		data, err := holdsData(ctx, c, live)
+		if data || err != nil {
+			ch.stage, ch.remark = notApplied, cluster.RefOf(o).String()+" is not recreated, because it holds data"
+			return ch, err
+		}
 	}
 	return change{object: asWritten, stage: stage, displaces: []*unstructured.Unstructured{live}, editor: ch.editor}, nil
 }

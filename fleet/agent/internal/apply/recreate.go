@@ -66,6 +66,16 @@ func recreation(ctx context.Context, c *cluster.Cluster, wanted, live *unstructu
 	return when, nil
 }
 
+// holdsData reports whether deleting an object would delete data.
+func holdsData(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstructured) (bool, error) {
+	guards := wire.Guards{AllowDelete: []string{"StatefulSet"}}
+	if guards.Keeps(cluster.RefOf(live).Wire(), false) != "" || deletesClaims(live) {
+		return true, nil
+	}
+	_, found, err := c.Cascade(guards).Takes(ctx, live)
+	return found, err
+}
+
 // deletesClaims reports whether Kubernetes deletes the claims of a StatefulSet together with it.
 func deletesClaims(o *unstructured.Unstructured) bool {
 	whenDeleted, _, _ := unstructured.NestedString(o.Object, "spec", "persistentVolumeClaimRetentionPolicy", "whenDeleted")

@@ -27,6 +27,10 @@ type Inventory struct {
 	Removed bool `json:"removed,omitempty"`
 	// Team is that of the last bundle.
 	Team string `json:"team,omitempty"`
+	// Held is set if maxDeletePercent has kept the release from deleting anything.
+	Held bool `json:"held,omitempty"`
+	// Suspended is set while a search has removed the app tentatively.
+	Suspended bool `json:"suspended,omitempty"`
 }
 
 // PassTo notes the team of a new bundle. Names of apps are free once they are unused, so a team does not inherit objects

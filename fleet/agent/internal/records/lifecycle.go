@@ -47,7 +47,27 @@ const (
 // Lifecycle records the last action on an app, so that no hook runs twice or is skipped when the leader changes or the power
 // fails. Only apps that have had hooks, a site-rendered chart or namespace labels have one.
 type Lifecycle struct {
-	Version  int          `json:"version"`
+	Version int `json:"version"`
+	Progress
+
+	Installed bool          `json:"installed,omitempty"` // the app's objects have been applied
+	Applied   string        `json:"applied,omitempty"`   // the release whose objects are in the cluster, for its delete hooks
+	Deadline  time.Duration `json:"deadline,omitempty"`  // of each hook
+	Created   []cluster.Ref `json:"created,omitempty"`   // hook objects that may be in the cluster
+	Labelled  string        `json:"labelled,omitempty"`  // the namespace that has the app's labels
+
+	// History has the app's releases in the order in which they came, for a search to move along.
+	History   []Passage `json:"history,omitempty"`
+	Tentative bool      `json:"tentative,omitempty"` // the later releases in History may be put back
+	Restore   bool      `json:"restore,omitempty"`   // a search has deleted or changed the objects of completed hooks
+	Recalled  bool      `json:"recalled,omitempty"`  // see Recall
+	Removal   *Progress `json:"removal,omitempty"`   // that Recall has interrupted
+
+	stored int64 // the datastore's revision; 0 when there is no record
+}
+
+// Progress is how far one action has come.
+type Progress struct {
 	Key      string       `json:"key"` // App.Key of the release
 	Action   Action       `json:"action"`
 	Revision int          `json:"revision"` // counts actions, as Helm's .Release.Revision does
@@ -60,14 +80,7 @@ type Lifecycle struct {
 	Failure  string    `json:"failure,omitempty"`
 	FailedAt time.Time `json:"failedAt,omitzero"`
 
-	Installed   bool          `json:"installed,omitempty"`   // the app's objects have been applied
-	PostInstall bool          `json:"postInstall,omitempty"` // the post-install hooks have yet to succeed
-	Applied     string        `json:"applied,omitempty"`     // the release whose objects are in the cluster, for its delete hooks
-	Deadline    time.Duration `json:"deadline,omitempty"`    // of each hook
-	Created     []cluster.Ref `json:"created,omitempty"`     // hook objects that may be in the cluster
-	Labelled    string        `json:"labelled,omitempty"`    // the namespace that has the app's labels
-
-	stored int64 // the datastore's revision; 0 when there is no record
+	PostInstall bool `json:"postInstall,omitempty"` // the post-install hooks have yet to succeed
 }
 
 func ReadLifecycle(ctx context.Context, kv KV, app string) (*Lifecycle, error) {
@@ -126,6 +139,15 @@ func (l *Lifecycle) ActionFor(key string, why Purpose, inv Inventory) Action {
 }
 
 func (l *Lifecycle) Begin(key string, a Action, now time.Time) {
+	l.park()
+	if a == ActionInstall || a == ActionUpgrade {
+		l.branch(key)
+	}
+	l.Recalled, l.Removal = false, nil
+	l.start(key, a, now)
+}
+
+func (l *Lifecycle) start(key string, a Action, now time.Time) {
 	l.Installed = l.Installed || a == ActionUpgrade || a == ActionRollback
 	l.PostInstall = a == ActionInstall || l.PostInstall && a == ActionUpgrade
 	l.Key, l.Action, l.Phase, l.Revision = key, a, PhasePre, l.Revision+1
@@ -160,9 +182,9 @@ func (l *Lifecycle) RunID() string {
 }
 
 // SurvivesFailure reports whether the action goes on after a failed hook. A site that cannot roll back stays broken, and after
-// its objects are deleted an app is gone either way.
+// its objects are deleted an app is gone either way, as after a tentative removal.
 func (l *Lifecycle) SurvivesFailure() bool {
-	return l.Action == ActionRollback || l.Action == ActionDelete && l.Phase == PhasePost
+	return l.Action == ActionRollback || l.Action == ActionDelete && (l.Phase == PhasePost || l.Restore)
 }
 
 // Retries reports whether a failed phase is run again after a pause. These actions have no release to go back to.

@@ -31,6 +31,8 @@ type Trial struct {
 	Fallback *wire.App `json:"fallback,omitempty"`
 	// Restored is set while Good comes from a backup and no other release has been tried in this cluster.
 	Restored bool `json:"restored,omitempty"`
+	// Search is set from when the judge takes a change back until that is final, or another release comes.
+	Search *Search `json:"search,omitempty"`
 
 	revision int64
 }
@@ -81,6 +83,11 @@ func (t *Trial) Open(key string) bool {
 // Watched tells whether the wanted one is the good one, and has yet to show that it stays well.
 func (t *Trial) Watched(key string) bool {
 	return t.Before != nil && t.Good.Key() == key
+}
+
+// ReturnTo makes an earlier release the good one without a trial. good is nil if the app had none.
+func (t *Trial) ReturnTo(good *wire.App) {
+	t.Good, t.Before, t.Fallback, t.Search, t.Trying, t.Bad, t.Reason = good, nil, nil, nil, "", "", ""
 }
 
 // Restore replaces the record with what a backup holds.

@@ -48,8 +48,14 @@ func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why recor
 	if why == records.ToMaintain {
 		return w.applyObjects(ctx, in, rel, s)
 	}
-	r := &hookRun{l, name, rel.Hooks, b.Guards, s.c}
+	r := &hookRun{l, name, rel.Hooks, s.searchGuards(b.Guards), s.c}
+	if l.Recalled {
+		r.hooks = passiveHooks(r.hooks)
+	}
 	if err := w.labelNamespace(ctx, r, b.Namespace); err != nil {
+		return err
+	}
+	if err := w.restoreHookObjects(ctx, r); err != nil {
 		return err
 	}
 	if r.Phase == records.PhasePre {
@@ -63,8 +69,11 @@ func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why recor
 	if err := w.applyObjects(ctx, in, rel, s); err != nil {
 		return err
 	}
-	if r.Phase == records.PhaseObjects {
-		r.Advance()
+	if r.Phase == records.PhaseObjects || r.Applied != r.Key { // a release that is put back is past that phase
+		if r.Phase == records.PhaseObjects {
+			r.Advance()
+		}
+		r.Applied = r.Key
 		if err := r.Write(ctx, w.cfg.KV, name, w.epoch); err != nil {
 			return err
 		}
@@ -82,26 +91,27 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	if inv.Epoch > w.epoch {
 		return nil, records.ErrDeposed
 	}
-	next := l.ActionFor(in.Key, why, inv)
-	if next == "" {
-		return releases.Load(ctx, s.c, in, l)
-	}
-	if next == records.ActionInstall && !l.Exists() {
-		if next, err = firstAction(ctx, s.c, in); err != nil {
+	if inv.Suspended { // hooks create objects from now on
+		inv.Suspended, inv.Epoch = false, w.epoch
+		revision, err = records.WriteInventory(ctx, w.cfg.KV, inv, revision)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if err := w.endRunningHook(ctx, in.App.Name, l, s); err != nil {
-		return nil, err
+	next := l.ActionFor(in.Key, why, inv)
+	if l.Recalled && why != records.ToMaintain && (next != "" || !s.tentative()) {
+		next = l.OwedAction()
 	}
-	l.Begin(in.Key, next, time.Now())
-	l.Deadline = in.Bundle.Progress.Deadline
-	var rel *releases.Release
-	if next == records.ActionRollback { // to what ran, not to what the chart would give now
-		rel, err = releases.Load(ctx, s.c, in, l)
-	} else {
-		rel, err = releases.Make(ctx, s.c, in, l)
+	if next == "" {
+		if why != records.ToMaintain && l.Tentative != s.tentative() {
+			l.Tentative = s.tentative()
+			if err := l.Write(ctx, w.cfg.KV, in.App.Name, w.epoch); err != nil {
+				return nil, err
+			}
+		}
+		return releases.Load(ctx, s.c, in, l)
 	}
+	rel, err := w.startAction(ctx, in, l, next, s)
 	if err != nil {
 		return nil, err
 	}
@@ -115,13 +125,46 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	if err := l.Write(ctx, w.cfg.KV, in.App.Name, w.epoch); err != nil {
 		return nil, err
 	}
+	if s.tentative() || s.trial.Search != nil { // the search may still move to any of the stored releases
+		return rel, nil
+	}
 	keep := []string{in.Key, l.Applied}
-	for _, a := range []*wire.App{s.trial.Good, s.trial.Before, s.trial.Fallback} {
-		if a != nil {
-			keep = append(keep, a.Key())
-		}
+	suspects, err := records.BeforeProbation(ctx, w.cfg.KV)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range append(suspects, s.trial.Kept()...) {
+		keep = append(keep, a.Key())
 	}
 	return rel, releases.Drop(ctx, w.c, in.App.Name, keep)
+}
+
+// startAction moves l on to the release, in memory. A release that returns is what ran, not what its chart gives now.
+func (w *Worker) startAction(ctx context.Context, in *releases.Input, l *records.Lifecycle, next records.Action, s *appState) (rel *releases.Release, err error) {
+	if next == records.ActionInstall && !l.Exists() {
+		next, err = firstAction(ctx, s.c, in)
+	}
+	if err == nil {
+		err = w.endRunningHook(ctx, in.App.Name, l, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	returns := next == records.ActionRollback
+	switch {
+	case s.tentative() && !returns:
+		l.Recall(in.Key, next, time.Now())
+	case l.TakenBack(in.Key):
+		l.PutBack(in.Key, time.Now())
+		returns = true
+	default:
+		l.Begin(in.Key, next, time.Now())
+	}
+	l.Deadline, l.Tentative = in.Bundle.Progress.Deadline, s.tentative()
+	if returns {
+		return releases.Load(ctx, s.c, in, l)
+	}
+	return releases.Make(ctx, s.c, in, l)
 }
 
 // endRunningHook lets the hook of an overtaken action finish: a migration must not be cut off because somebody pushed again.
@@ -211,6 +254,9 @@ func (w *Worker) finishHooks(ctx context.Context, v health.Verdict, s *appState)
 		s.remarks = append(s.remarks, secrets.Redact(r.Failure, s.hidden))
 	}
 	s.run = nil
+	if s.tentative() { // a Job may be the only record that a hook has completed
+		return v, nil
+	}
 	return v, w.dropStaleJobs(ctx, r)
 }
 

@@ -47,6 +47,10 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 
 func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *releases.Release, s *appState) error {
 	a, b, key, objects := in.App, in.Bundle, in.Key, rel.Unstructured()
+	rules := rel.Rules(w.c, b.Health)
+	if s.tentative() {
+		objects, rules = slices.DeleteFunc(objects, runsOnce), slices.DeleteFunc(rules, judgesJob)
+	}
 	w.c.Place(objects)
 	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 	if err != nil {
@@ -66,14 +70,14 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	old := inv
 	old.PassTo(b.Team)
 	old.Objects = rel.WithoutHooks(w.c, slices.Clone(old.Objects), now)
-	write := inv.Want != key || inv.Epoch != w.epoch || len(inv.Objects) != len(now)
+	write := inv.Want != key || inv.Epoch != w.epoch || len(inv.Objects) != len(now) || len(cluster.Union(inv.Objects, now)) != len(now)
 	if write {
 		if err := checkReach(ctx, s.c, objects...); err != nil {
 			return err
 		}
 		inv = records.Inventory{App: a.Name, Objects: cluster.Union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
 		if old.Want == key { // nothing else takes its place
-			inv.Bundle, inv.Want = old.Bundle, old.Want
+			inv.Bundle, inv.Want, inv.Held = old.Bundle, old.Want, old.Held
 		}
 		if revision, err = records.WriteInventory(ctx, w.cfg.KV, inv, revision); err != nil {
 			return err
@@ -102,7 +106,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	}
 	w.watch.Follow(a.Name, now)
 	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, w.withFailedGuards(b.Guards, s), s.trial)
-	did, err := apply.Objects(ctx, s.c, objects, apply.Policy{Guards: guards, Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
+	did, err := apply.Objects(ctx, s.c, objects, apply.Policy{Guards: guards, KeepData: s.keepsData(), Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 		if p.held != "" {
 			return nil, err
@@ -134,7 +138,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if write {
 		inv = records.Inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.keep, later), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
 		if p.held != "" {
-			inv.Objects = cluster.Union(old.Objects, now)
+			inv.Objects, inv.Held = cluster.Union(old.Objects, now), true
 		}
 		if _, err := records.WriteInventory(ctx, w.cfg.KV, inv, revision); err != nil {
 			return err
@@ -151,7 +155,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if s.isGuard && old.Want != key {
 		w.reapplyOthers(a.Name)
 	}
-	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, rel.Rules(w.c, b.Health), in.Hidden
+	s.done, s.verified, s.objects, s.sources, s.rules, s.hidden = key, time.Now(), now, sources, rules, in.Hidden
 	return nil
 }
 
@@ -204,7 +208,7 @@ func (w *Worker) putRight(ctx context.Context, app string, s *appState) error {
 	var did apply.Result
 	err := apply.AwaitTeam(ctx, s.c)
 	if err == nil {
-		did, err = apply.Objects(ctx, s.c, objects, apply.Policy{Guards: s.guards})
+		did, err = apply.Objects(ctx, s.c, objects, apply.Policy{Guards: s.guards, KeepData: s.keepsData()})
 	}
 	if err != nil {
 		s.mu.Lock()

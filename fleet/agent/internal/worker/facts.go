@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"slices"
+	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -129,12 +130,13 @@ func (s *appState) phase(key string, st wire.AppStatus, absent bool) probation.P
 func (w *Worker) noteStartup(ctx context.Context, starting []cluster.Ref, refused bool, s *appState) {
 	up := &s.startup
 	hooks := s.run != nil && len(wire.HooksAt(s.run.hooks, s.run.Event())) > 0
-	up.done, up.stalled = up.done || len(starting) == 0 && !hooks, refused
+	up.done = up.done || len(starting) == 0 && !hooks
+	up.stalled = refused || s.spared && time.Since(s.at) > health.Deadline(s.progress)
 	if up.done || w.Verdict == nil {
 		return
 	}
 	up.interrupts = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Interrupts(ctx, w.c, r) })
-	if s.undoes != nil && !up.crashed {
+	if (s.undoes != nil || s.putBack()) && !up.crashed {
 		up.crashed = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Crashes(ctx, w.c, r) })
 	}
 }

@@ -81,6 +81,9 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 				return fmt.Errorf("%s hook %w", r.Event(), err)
 			}
 			r.Running, r.Created = &created, cluster.Union(r.Created, []cluster.Ref{created})
+			if r.Action == records.ActionRollback && runsToEnd(o) {
+				r.MarkUndone()
+			}
 			if err := r.Write(ctx, w.cfg.KV, r.app, w.epoch); err != nil {
 				return err
 			}

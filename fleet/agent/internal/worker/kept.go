@@ -18,13 +18,18 @@ import (
 )
 
 // planPruning decides what happens to the objects that have left an app: plan, corrected by what only the live objects
-// can tell. later lists the objects that another app has yet to take over.
-func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster.Ref, guards wire.Guards, removed bool) (p pruning, later []cluster.Ref, err error) {
+// can tell. later lists the objects that another app has yet to take over, and the Jobs that a search leaves
+// alone. What the pods of users need stays too.
+func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster.Ref, guards wire.Guards, removed bool,
+	users ...wire.Manifest,
+) (p pruning, later []cluster.Ref, err error) {
 	mine, later, err := w.handOver(ctx, app, old, now)
 	if err != nil {
 		return p, nil, err
 	}
-	undone := w.undoing(app)
+	s := w.stateOf(app)
+	undone := s.undoes
+	guards = s.searchGuards(guards)
 	if undone != nil {
 		guards, removed = rollbackGuards(), false
 	}
@@ -67,6 +72,8 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		}
 		switch {
 		case !exists[i]:
+		case s.tentative() && runsOnce(live[i]):
+			later, kept = append(later, r), append(kept, live[i].Object)
 		case stays:
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
 		case predates(live[i], undone):
@@ -75,7 +82,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 			candidates, leaving = append(candidates, r), append(leaving, live[i].Object)
 		}
 	}
-	needed := retention.Needed(kept, leaving, removed)
+	needed := retention.Needed(append(kept, users...), leaving, removed)
 	for i, r := range candidates {
 		if _, stays := needed[i]; stays {
 			p.keep = append(p.keep, r)

@@ -22,7 +22,7 @@ func (w *Worker) judgeMetrics(ctx context.Context, run wire.App, back bool, s *a
 	}
 	key, t := run.Key(), s.trial
 	s.meter.Follow(key, s.rules, health.Deadline(s.progress), time.Now())
-	if again = w.cfg.Pace.Probe; s.disturbance == "" {
+	if again = w.cfg.Pace.Probe; s.disturbance == "" && !s.spared {
 		again = s.meter.Scrape(ctx, s.c, w.cfg.Pace)
 	}
 	if err := s.meter.Save(ctx, w.cfg.KV, w.epoch); err != nil { // at worst the next leader measures again

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -30,30 +29,11 @@ func (w *Worker) ScaledDown() (apps []string) {
 	return apps
 }
 
-// noteReturn finds out whether the active release with this key is the rollback of a change that stopped the trade.
-// Such a release is not tried: it is the good one again, however healthy the app was with the change.
-func (w *Worker) noteReturn(ctx context.Context, app, key string, s *appState) error {
-	p, err := records.ReadProbation(ctx, w.cfg.KV, app)
-	if s.undoes = nil; err != nil || !p.ReturnsTo(key) {
-		return err
-	}
-	s.undoes = p
-	t := s.trial
-	if key == "" || records.KeyOf(t.Good) == key && t.Trying == "" {
-		return nil
-	}
-	t.Good, t.Before, t.Fallback, t.Trying, t.Bad, t.Reason = p.Before, nil, nil, "", "", ""
-	return t.Write(ctx, w.cfg.KV, app, w.epoch)
-}
-
-// undoing returns the failed change that the app is being taken back from, or nil. Only the look at that app may ask.
-func (w *Worker) undoing(app string) *records.Probation {
+// stateOf returns what the worker remembers of an app. Only the reconcile of that app may ask.
+func (w *Worker) stateOf(app string) *appState {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s := w.apps[app]; s != nil {
-		return s.undoes
-	}
-	return nil
+	return w.apps[app]
 }
 
 // rollbackGuards let a rollback delete whatever the change has added, or the shop would stay closed, except for data.

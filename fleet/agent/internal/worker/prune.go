@@ -46,12 +46,13 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		w.queue.AddAfter(name, rest) // the watches of other apps see these objects too, and some change all the time
 		return
 	}
+	s.trial, s.undoes, s.suspended = nil, nil, nil
 	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, name)
 	if err == nil && inv.Epoch > w.epoch {
 		return
 	}
 	if err == nil { // a record of a newer format must not be deleted either
-		_, err = records.ReadTrial(ctx, w.cfg.KV, name)
+		s.trial, err = records.ReadTrial(ctx, w.cfg.KV, name)
 	}
 	if err == nil {
 		s.c, err = w.c.As(inv.Team, name)
@@ -64,8 +65,12 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 			return
 		}
 	}
-	if s.undoes = nil; err == nil && !inv.Removed {
-		err = w.noteReturn(ctx, name, "", s)
+	if err == nil && !inv.Removed && revision != 0 {
+		err = w.followJudge(ctx, name, nil, s)
+	}
+	if err == nil && s.tentative() {
+		w.suspend(ctx, inv, revision, s)
+		return
 	}
 	var uninstall *hookRun
 	if err == nil {
@@ -110,13 +115,7 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		err = records.DeleteInventory(ctx, w.cfg.KV, name)
 	}
 	if err != nil {
-		if ctx.Err() == nil {
-			w.log.Warn("app not removed", "app", name, "err", err)
-			if !was.Kept() { // the removal itself is complete, and a failed look at its leftovers is no failure of the site
-				w.states.Set(wire.AppStatus{Name: name, State: wire.StateFailed, Text: "not removed: " + message.Shorten(err)})
-			}
-			w.queue.AddRateLimited(name)
-		}
+		w.notRemoved(ctx, name, err)
 		return
 	}
 	w.watch.Follow(name, nil)
@@ -128,6 +127,18 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 	w.mu.Lock()
 	delete(w.apps, name)
 	w.mu.Unlock()
+}
+
+func (w *Worker) notRemoved(ctx context.Context, name string, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	w.log.Warn("app not removed", "app", name, "err", err)
+	// With leftovers, the removal itself is complete, and a failed look at them is no failure of the site.
+	if was, _ := w.states.Of(name); !was.Kept() {
+		w.states.Set(wire.AppStatus{Name: name, State: wire.StateFailed, Text: "not removed: " + message.Shorten(err)})
+	}
+	w.queue.AddRateLimited(name)
 }
 
 // handOver sorts out what an app has left behind and another one of the site holds, as when an app was renamed: it is that one's as soon as it is

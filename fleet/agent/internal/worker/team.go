@@ -108,6 +108,9 @@ func (w *Worker) guardUser(ctx context.Context, guard records.Inventory) (string
 	}
 	for _, app := range apps {
 		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, app)
+		if inv.Suspended {
+			continue
+		}
 		if err != nil || inv.Team == name && !inv.Removed {
 			return app, err
 		}

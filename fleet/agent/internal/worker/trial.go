@@ -92,6 +92,8 @@ func (s *appState) watchedLong() bool {
 // a line that is gone for a minute is no reason.
 func (s *appState) late(key string) func(time.Duration) bool {
 	switch {
+	case s.spared:
+		return func(time.Duration) bool { return false }
 	case s.trial.Trying == key:
 		return func(d time.Duration) bool { return s.spent(d) > d }
 	case s.trial.Watched(key):

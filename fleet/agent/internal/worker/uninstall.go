@@ -22,12 +22,15 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	if err != nil || !l.Exists() {
 		return nil, err
 	}
-	r := &hookRun{Lifecycle: l, app: inv.App, guards: inv.Guards, c: w.c}
+	r := &hookRun{Lifecycle: l, app: inv.App, guards: s.searchGuards(inv.Guards), c: w.c}
 	if l.Action != records.ActionDelete {
 		if err := w.endRunningHook(ctx, inv.App, l, s); err != nil {
 			return nil, err
 		}
-		l.Begin(l.Applied, records.ActionDelete, time.Now())
+		l.BeginRemoval(time.Now())
+		if err := l.Write(ctx, w.cfg.KV, inv.App, w.epoch); err != nil {
+			return nil, err
+		}
 	}
 	others, err := w.heldByOthers(inv.App)
 	if err != nil {
@@ -38,7 +41,7 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 		l.Created = nil
 	} else if rel, err := releases.Stored(ctx, w.c, inv.App, l.Key); err != nil {
 		return nil, err
-	} else if rel != nil {
+	} else if rel != nil && !l.Recalled {
 		if err := w.uninstallAs(ctx, r, rel); err != nil {
 			return nil, err
 		}

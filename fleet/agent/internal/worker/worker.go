@@ -125,6 +125,9 @@ type appState struct {
 	startup    startup
 	scaledDown atomic.Bool        // somebody has scaled a workload to zero
 	undoes     *records.Probation // the change that stopped the trade, if the applied release is its rollback
+	suspended  *records.Trial     // the stored trial, while that rollback is tentative
+	followed   string             // App.Key of the active release at the last followJudge
+	spared     bool               // see noteOutage
 
 	wasStopped bool        // by an order, at the last look
 	goodServes atomic.Bool // the wanted release waits for another app, and the good one is healthy meanwhile
@@ -374,19 +377,12 @@ func (w *Worker) look(ctx context.Context, name string) {
 func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, s *appState) (st wire.AppStatus, again time.Duration, err error) {
 	was, _ := w.states.Of(a.Name)
 	st = wire.AppStatus{Name: a.Name, Wanted: a.Bundle, Bundle: was.Bundle, Objects: len(s.objects), State: wire.StatePending}
-	if s.trial == nil {
-		if s.trial, err = records.ReadTrial(ctx, w.cfg.KV, a.Name); err != nil {
-			s.trial = nil
-			return st, 0, err
-		}
+	key := a.Key()
+	if err := w.loadTrial(ctx, a, s); err != nil {
+		return st, 0, err
 	}
 	w.noteDisturbance(s)
-	key := a.Key()
-	if s.done != key {
-		if err := w.noteReturn(ctx, a.Name, key, s); err != nil {
-			return st, 0, err
-		}
-	}
+	w.noteOutage(key, s)
 	run, back := s.trial.Effective(a, key)
 	waits, err := w.bring(ctx, want, a, run, back, s, st)
 	if waits != "" && err == nil {
@@ -447,7 +443,12 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if v.State != wire.StateHealthy {
 		w.replaceStuckPods(ctx, a.Name, s)
 		again = w.cfg.Pace.Health
-	} else if err == nil {
+	}
+	switch {
+	case err != nil:
+	case s.tentative(): // no activation announces that the rollback has become final
+		again, err = w.cfg.Pace.Health, w.noteStandIn(ctx, a.Name, v, s)
+	case v.State == wire.StateHealthy:
 		again, err = w.judgeMetrics(ctx, run, back, s, &st)
 	}
 	return st, again, err
@@ -515,7 +516,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
 	}
 	restored := s.trial.StartsRestored(key)
-	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && (!back && s.undoes == nil || restored) {
+	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && (!back && s.undoes == nil && !s.putBack() || restored) {
 		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 		if err != nil {
 			return "", err

@@ -1,0 +1,113 @@
+package records
+
+import (
+	"slices"
+	"time"
+)
+
+// The worker's notes on a search are fields of Trial, Lifecycle and Inventory. Version 0.4 ignores the fields and drops
+// them when it writes, so none is stale after a downgrade.
+
+// Search records that the judge has taken a change back. The rest of the Trial stays as the change left it. In both
+// keys, "" stands for the app's absence.
+type Search struct {
+	Suspect string    `json:"suspect,omitempty"` // App.Key of the change
+	StandIn string    `json:"standIn,omitempty"` // App.Key of the release that runs, or ran, in its place
+	Since   time.Time `json:"since,omitzero"`    // Probation.Since
+	Applied bool      `json:"applied,omitempty"` // the change had been applied in full
+	Held    bool      `json:"held,omitempty"`    // Inventory.Held of the change
+	Traded  bool      `json:"traded,omitempty"`  // when last seen, the stand-in was healthy and the site traded
+	PutBack bool      `json:"putBack,omitempty"`
+}
+
+// Out reports whether the change is taken back now. s may be nil.
+func (s *Search) Out() bool { return s != nil && !s.PutBack }
+
+// Passage is how far the hooks had come that brought a release.
+type Passage struct {
+	Progress
+	// Undone is set once a rollback hook has started, which may have reversed a migration.
+	Undone bool `json:"undone,omitempty"`
+}
+
+// maxHistory bounds the releases of one app that a search can put back without running their hooks.
+const maxHistory = 16
+
+func (l *Lifecycle) position(key string) int {
+	return slices.IndexFunc(l.History, func(p Passage) bool { return p.Key == key })
+}
+
+// park notes the progress of an installation or upgrade before another action replaces it.
+func (l *Lifecycle) park() {
+	if l.Action != ActionInstall && l.Action != ActionUpgrade {
+		return
+	}
+	if i := l.position(l.Key); i >= 0 {
+		l.History[i].Progress = l.Progress
+		return
+	}
+	l.History = append(l.History[max(len(l.History)+1-maxHistory, 0):], Passage{Progress: l.Progress})
+}
+
+// branch forgets the releases that were rolled back, because the release with this key follows the present one.
+func (l *Lifecycle) branch(key string) {
+	l.History = slices.DeleteFunc(l.History[:l.position(l.Key)+1], func(p Passage) bool { return p.Key == key })
+}
+
+// MarkUndone notes that a hook of the present rollback starts.
+func (l *Lifecycle) MarkUndone() {
+	for i := l.position(l.Key) + 1; i < len(l.History); i++ {
+		l.History[i].Undone = true
+	}
+}
+
+// TakenBack reports whether a search has taken the release with this key back, and may put it back.
+func (l *Lifecycle) TakenBack(key string) bool {
+	return l.Tentative && l.Action != ActionDelete && l.position(key) > l.position(l.Key)
+}
+
+// PutBack continues the action of a release that is TakenBack. The RunID is the old one, so a hook that has ended
+// meanwhile is found again. After a rollback hook, the upgrade begins anew.
+func (l *Lifecycle) PutBack(key string, now time.Time) {
+	l.park()
+	at := l.position(key)
+	was, revision := l.History[at], l.Revision
+	l.Progress, l.Restore = was.Progress, true
+	if was.Undone {
+		l.Revision = revision
+		l.start(key, ActionUpgrade, now)
+	}
+	for i := range l.History[:at+1] {
+		l.History[i].Undone = false
+	}
+}
+
+// Recall begins the tentative return of a removed app, which runs no Job or Pod.
+func (l *Lifecycle) Recall(key string, a Action, now time.Time) {
+	removal := l.Removal
+	if l.Action == ActionDelete && !l.Recalled {
+		removal = new(l.Progress)
+	}
+	l.Begin(key, a, now)
+	l.Recalled, l.Removal = true, removal
+}
+
+// OwedAction returns the action whose hooks Recall has left out, and takes back that Recall has installed the app.
+func (l *Lifecycle) OwedAction() Action {
+	l.Installed = l.Removal != nil && l.Removal.Phase == PhasePre // the removal had deleted nothing yet
+	if l.Installed {
+		return ActionUpgrade
+	}
+	return ActionInstall
+}
+
+// BeginRemoval begins the app's removal, or continues the one that Recall has interrupted. Recalled stays set if that
+// removal had run all its hooks.
+func (l *Lifecycle) BeginRemoval(now time.Time) {
+	recalled, removal := l.Recalled, l.Removal
+	l.Begin(l.Applied, ActionDelete, now)
+	l.Tentative, l.Recalled = false, recalled && removal == nil
+	if removal != nil {
+		l.Progress = *removal
+	}
+}

@@ -1,0 +1,175 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/agent/internal/records"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// While the site searches for the cause of an outage, the judge takes changes back and puts them back. The worker does
+// nothing irreversible meanwhile, and completes the rollback when the judge makes it final.
+
+// tentative reports whether the active release, or removal, stands in for a change that may be put back.
+func (s *appState) tentative() bool { return s.suspended != nil }
+
+// putBack reports whether the active release, or removal, has returned after it had been applied in full.
+func (s *appState) putBack() bool {
+	t := s.trial
+	return t != nil && t.Search != nil && t.Search.PutBack && t.Search.Applied && t.Bad == ""
+}
+
+// loadTrial brings s.trial up to date for the active release. A settled app causes no request.
+func (w *Worker) loadTrial(ctx context.Context, a wire.App, s *appState) (err error) {
+	key := a.Key()
+	if s.trial == nil || s.tentative() {
+		s.trial, err = records.ReadTrial(ctx, w.cfg.KV, a.Name)
+	}
+	if err == nil && (s.done != key || s.followed != key || s.tentative()) {
+		err = w.followJudge(ctx, a.Name, &a, s)
+	}
+	if err == nil {
+		s.followed = key
+	}
+	return err
+}
+
+// followJudge finds out why a release is active: as assigned, as a stand-in, put back, or as a final rollback. active is
+// nil for a removal. s.trial must be the stored record.
+func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, s *appState) error {
+	p, err := records.ReadProbation(ctx, w.cfg.KV, app)
+	if err != nil {
+		return err
+	}
+	t, key := s.trial, records.KeyOf(active)
+	s.undoes = undoneBy(active, p, t.Search, keyIn(w.depot.Assigned(), app))
+	tentative := s.undoes != nil && s.undoes.Tentative
+	if tentative != s.tentative() { // the same release has other objects now
+		s.done, s.tried = "", ""
+	}
+	s.suspended = nil
+	switch {
+	case tentative:
+		// A stand-in is not on trial. Its record has nothing to change, and so is never stored.
+		s.suspended, s.trial = t, &records.Trial{Good: active}
+		return w.noteTakenBack(ctx, app, key, s)
+	case s.undoes != nil:
+		if key == "" || records.KeyOf(t.Good) == key && t.Trying == "" && t.Search == nil {
+			return nil
+		}
+		t.ReturnTo(active) // however healthy the app was with the change
+	case t.Search == nil, t.Search.PutBack && t.Search.Suspect == key:
+		return nil
+	case t.Search.PutBack:
+		t.Search = nil
+	case t.Search.Suspect == key:
+		t.Search.PutBack, t.Since = true, time.Now().UTC()
+		if t.Bad == key && !t.Search.Traded { // the app's own rollback has not helped either
+			t.Bad, t.Reason = "", ""
+		}
+	default: // if the correction fails, the suspect is no place to return to
+		t.ReturnTo(beforeCorrection(key, p, t))
+	}
+	return t.Write(ctx, w.cfg.KV, app, w.epoch)
+}
+
+// undoneBy returns the change of which the active release is the rollback, or nil. The judge's record changes before
+// the activation that follows from it, and the power may fail in between. So a stand-in stays one by the worker's own
+// record, until the hub assigns that release.
+func undoneBy(active *wire.App, p *records.Probation, search *records.Search, assignedKey string) *records.Probation {
+	key := records.KeyOf(active)
+	switch {
+	case p.ReturnsTo(key):
+		return p
+	case search.Out() && search.StandIn == key:
+		return &records.Probation{Before: active, Key: search.Suspect, Since: search.Since, Tentative: assignedKey != key}
+	}
+	return nil
+}
+
+// beforeCorrection returns the good release for one that was pushed during a search. p may be nil.
+func beforeCorrection(key string, p *records.Probation, t *records.Trial) *wire.App {
+	if p != nil && p.Key == key {
+		return p.Before
+	}
+	for _, a := range []*wire.App{nil, t.Before, t.Fallback} {
+		if records.KeyOf(a) == t.Search.StandIn {
+			return a
+		}
+	}
+	return t.Good
+}
+
+func (w *Worker) noteTakenBack(ctx context.Context, app, key string, s *appState) error {
+	t, p := s.suspended, s.undoes
+	if t.Search.Out() && t.Search.Suspect == p.Key && t.Search.StandIn == key {
+		return nil
+	}
+	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, app)
+	if err != nil {
+		return err
+	}
+	next := records.Search{Suspect: p.Key, StandIn: key, Since: p.Since, Applied: inv.Want == p.Key, Held: inv.Held}
+	switch was := t.Search; {
+	case was != nil && was.Suspect == p.Key && was.Applied:
+		next.Applied, next.Held = true, was.Held
+	case p.Key == "":
+		next.Applied = revision == 0 || inv.Removed
+	}
+	t.Search = &next
+	return t.Write(ctx, w.cfg.KV, app, w.epoch)
+}
+
+func (w *Worker) trades() bool { return w.Verdict == nil || w.Verdict().State.Trades() }
+
+// noteStandIn records whether the shop works with the stand-in; see noteOutage.
+func (w *Worker) noteStandIn(ctx context.Context, app string, v health.Verdict, s *appState) error {
+	if s.meter != nil {
+		s.meter.Pause()
+	}
+	t, traded := s.suspended, v.State == wire.StateHealthy && w.trades()
+	if t.Search.Traded == traded {
+		return nil
+	}
+	t.Search.Traded = traded
+	return t.Write(ctx, w.cfg.KV, app, w.epoch)
+}
+
+// noteOutage restarts the deadline and pauses the metric rules of a release that was put back, while the shop is
+// closed and was closed without that release too. The app's own rollback is final, and the release before may be
+// unable to use a migrated database. The judge's next search tries that release again anyway.
+func (w *Worker) noteOutage(key string, s *appState) {
+	t := s.trial
+	watched := t.Trying == key || t.Watched(key) || t.Fallback != nil
+	s.spared = watched && t.Search != nil && t.Search.PutBack && !t.Search.Traded && t.Bad == "" && !w.trades()
+	if !s.spared {
+		return
+	}
+	s.triedAt, s.pulled = time.Now(), 0
+	if s.meter != nil {
+		s.meter.Pause()
+	}
+}
+
+// keepsData reports whether allowDelete is void. The permission was for the data that the release found when it first
+// came, not for what the shop has written since.
+func (s *appState) keepsData() bool { return s.tentative() || s.putBack() }
+
+// searchGuards returns the guards of a release that a search has moved, and leaves those of others alone.
+func (s *appState) searchGuards(guards wire.Guards) wire.Guards {
+	if !s.keepsData() {
+		return guards
+	}
+	// The claims of a StatefulSet have their own guard.
+	guards.AllowDelete = slices.DeleteFunc(slices.Clone(guards.AllowDelete), func(entry string) bool {
+		return !strings.HasPrefix(entry, "StatefulSet")
+	})
+	if s.putBack() && !s.trial.Search.Held {
+		guards.MaxDeletePercent = 100
+	}
+	return guards
+}

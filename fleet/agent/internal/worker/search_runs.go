@@ -1,0 +1,125 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/fleet/agent/internal/records"
+	"github.com/atollhq/atoll/fleet/agent/internal/releases"
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+// runsOnce reports whether creating an object again would repeat finished work, such as a migration.
+func runsOnce(o *unstructured.Unstructured) bool {
+	policy, _, _ := unstructured.NestedString(o.Object, "spec", "restartPolicy")
+	return cluster.IsJob(o) || runsToEnd(o) && (policy == "Never" || policy == "OnFailure")
+}
+
+func judgesJob(rule wire.HealthRule) bool {
+	return rule.Job != nil || rule.CEL != nil && rule.CEL.Kind == "Job"
+}
+
+// passiveHooks returns the hooks that run nothing, and whose objects stay for the app's pods to use.
+func passiveHooks(hooks []wire.Hook) []wire.Hook {
+	return slices.DeleteFunc(slices.Clone(hooks), func(h wire.Hook) bool {
+		return runsToEnd(&unstructured.Unstructured{Object: h.Object}) || h.Deletes(wire.HookSucceeded)
+	})
+}
+
+// restoreHookObjects gives a release that is put back what its completed hooks had created.
+func (w *Worker) restoreHookObjects(ctx context.Context, r *hookRun) error {
+	if !r.Restore {
+		return nil
+	}
+	if err := w.restoreHookConfigs(ctx, r); err != nil {
+		return err
+	}
+	for _, h := range passiveHooks(r.hooks) {
+		o := w.hookObject(r, h)
+		if !slices.ContainsFunc(r.Created, cluster.RefOf(o).Is) {
+			continue
+		}
+		live, err := r.c.Get(ctx, o.GroupVersionKind(), o.GetNamespace(), o.GetName())
+		if err != nil {
+			return err
+		}
+		if live != nil {
+			continue
+		}
+		v := stepHook(ctx, r.c, o, h, r)
+		if v.State != wire.StateHealthy {
+			return fmt.Errorf("restore the hook %s", v.Text)
+		}
+	}
+	r.Restore = false
+	return r.Write(ctx, w.cfg.KV, r.app, w.epoch)
+}
+
+// suspend is the tentative removal of a new app. No hook runs, and the app's records, Jobs and stored releases stay, so
+// that the app can either return or be removed for good.
+func (w *Worker) suspend(ctx context.Context, inv records.Inventory, revision int64, s *appState) {
+	app := inv.App
+	var err error
+	if !inv.Suspended {
+		err = w.deleteTentatively(ctx, inv, revision, s)
+	}
+	if w.awaitsHook(app, err) {
+		return
+	}
+	if err != nil {
+		w.notRemoved(ctx, app, err)
+		return
+	}
+	w.watch.Follow(app, nil)
+	if _, known := w.states.Of(app); known {
+		w.states.Forget(app)
+	}
+	s.fresh, s.run, s.objects, s.meter, s.verified = true, nil, nil, nil, time.Time{}
+	s.scaledDown.Store(false)
+	w.queue.Forget(app)
+	w.queue.AddAfter(app, w.cfg.Pace.Health) // no activation announces that the removal has become final
+}
+
+func (w *Worker) deleteTentatively(ctx context.Context, inv records.Inventory, revision int64, s *appState) error {
+	l, err := records.ReadLifecycle(ctx, w.cfg.KV, inv.App)
+	if err != nil {
+		return err
+	}
+	if err := w.endRunningHook(ctx, inv.App, l, s); err != nil {
+		return err
+	}
+	if l.Exists() {
+		l.Restore = true
+		if err := l.Write(ctx, w.cfg.KV, inv.App, w.epoch); err != nil {
+			return err
+		}
+	}
+	rel, err := releases.Stored(ctx, w.c, inv.App, l.Applied)
+	if err != nil {
+		return err
+	}
+	var deleteHooks []wire.Manifest // a final removal runs these, so their accounts and configuration stay
+	if rel != nil {
+		for _, h := range slices.Concat(wire.HooksAt(rel.Hooks, wire.PreDelete), wire.HooksAt(rel.Hooks, wire.PostDelete)) {
+			deleteHooks = append(deleteHooks, h.Object)
+		}
+	}
+	// A hook's Job may have filled a hook's Secret, and will not run again.
+	created := slices.DeleteFunc(slices.Clone(l.Created), cluster.Ref.IsConfig)
+	p, _, err := w.planPruning(ctx, inv.App, cluster.Union(inv.Objects, created), nil, inv.Guards, true, deleteHooks...)
+	if err == nil {
+		err = w.prune(ctx, inv.App, &p, s)
+	}
+	if err != nil {
+		return err
+	}
+	w.log.Info("app removed tentatively", "app", inv.App, "deleted", len(p.delete))
+	inv.Bundle, inv.Want, inv.Suspended, inv.Epoch = "", "", true, w.epoch
+	_, err = records.WriteInventory(ctx, w.cfg.KV, inv, revision)
+	return err
+}
