@@ -33,8 +33,8 @@ func (w *Worker) clientOf(app string) *cluster.Cluster {
 
 // actFor chooses the client for a bundle, and waits until the API server confines that client.
 func (w *Worker) actFor(ctx context.Context, b *wire.Bundle, s *appState) error {
-	if b.Team != "" && (b.Namespace != nil || b.Progress.Hold || b.Progress.IgnoreVerdict) {
-		return errors.New("a team's app cannot create or label a namespace, hold a failed release or ignore the verdict")
+	if b.Team != "" && (b.Namespace != nil || b.Progress.IgnoreVerdict) {
+		return errors.New("a team's app cannot create or label a namespace, or ignore the verdict")
 	}
 	c, err := w.c.As(b.Team, b.App)
 	if err != nil {
