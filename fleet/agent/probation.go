@@ -16,7 +16,7 @@ func (c Config) newJudge(work *worker.Worker, epoch uint64) *probation.Judge {
 		return nil
 	}
 	return probation.New(probation.Config{
-		KV: c.KV, Epoch: epoch, Times: c.probationTimes(), Phase: work.Phase, Failed: work.KeepTradeLogs, Log: c.Log,
+		KV: c.KV, Epoch: epoch, Times: c.probationTimes(), Facts: work.Facts, Failed: work.KeepTradeLogs, Log: c.Log,
 	})
 }
 
@@ -37,9 +37,10 @@ func (t *talk) judgedTrade(work *worker.Worker) func(context.Context) wire.Trade
 		o := probation.Observation{Trade: t.cfg.Trade(ctx), Times: t.cfg.probationTimes()}
 		o.Down = append(t.boxes.Down(), work.ScaledDown()...)
 		o.Disturbed = t.cfg.Operations != nil && t.cfg.Operations.Disturbed() != "" || t.orders.WhyStopped() != ""
-		if t.judge.Observe(o) {
+		undecided := t.judge.Observe(o)
+		if undecided {
 			t.activator.Wake()
 		}
-		return o.Trade
+		return t.judge.Explain()
 	}
 }

@@ -56,7 +56,7 @@ func exportReleases(ctx context.Context, kv KV, who Identity) (apps []transfer.A
 	}
 	probations, err := records.Probations(ctx, kv)
 	for _, p := range probations {
-		if p.RolledBack() {
+		if p.RolledBack() && !p.Tentative {
 			apps = transfer.WithRollbacks(apps, []wire.RolledBack{{App: p.App, Key: p.Key, Reason: p.Failure}})
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/turns"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/agent/activation"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/staging"
@@ -63,6 +64,7 @@ type Activator struct {
 	calendar calendarCache
 	bundles  map[wire.Digest]bundleFacts
 	stalls   map[string]stall // by App.Key
+	arrivals map[string]int64 // the generation that brought each waiting change
 	waits    map[string]wire.AppStatus
 	shownAt  time.Time // when progress last changed in waits
 
@@ -142,7 +144,7 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	if err := a.store(ctx, &record); err != nil {
 		return false, err
 	}
-	if err := a.beginProbation(ctx, changes, decisions); err != nil {
+	if err := a.beginProbation(ctx, assigned, changes, decisions); err != nil {
 		return false, err
 	}
 	if running := withRestored(a.active, changes, decisions); incoming != nil || len(decisions) < len(changes) || running != a.active {
@@ -281,6 +283,9 @@ type bundleFacts struct {
 	progress  wire.Progress
 	encrypted bool
 	upgrades  bool // has a ClusterVersion
+
+	team                 string
+	guard, rollbackHooks bool
 }
 
 // facts are empty for a bundle that cannot be read, which the worker reports after the activation.
@@ -296,9 +301,11 @@ func (a *Activator) facts(bundle wire.Digest) bundleFacts {
 	if a.bundles == nil {
 		a.bundles = map[wire.Digest]bundleFacts{}
 	}
+	guarded, _ := team.Guarded(b.Objects...) // the worker reports bounds that cannot be read
 	a.bundles[bundle] = bundleFacts{
 		b.DependsOn, b.Progress, slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted),
 		slices.ContainsFunc(b.Objects, isClusterVersion),
+		b.Team, guarded != nil, len(wire.HooksAt(b.Hooks, wire.PreRollback))+len(wire.HooksAt(b.Hooks, wire.PostRollback)) > 0,
 	}
 	return a.bundles[bundle]
 }

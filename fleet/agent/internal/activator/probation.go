@@ -1,29 +1,32 @@
 package activator
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 )
 
-// rollBack takes back the changes that have stopped the trade. No window, hold or other operation delays that.
+// rollBack takes suspects back and puts them back, as the judge says. No window, hold or other operation delays that.
 func (a *Activator) rollBack(ctx context.Context) error {
 	if a.cfg.Judge == nil || a.active == nil {
 		return nil
 	}
-	back, err := a.cfg.Judge.Assess(ctx, depot.ByName(a.active))
+	back, err := a.cfg.Judge.Assess(ctx, depot.ByName(a.active), depot.ByName(a.depot.Assigned()))
 	if err != nil || len(back) == 0 {
 		return err
 	}
 	running := *a.active
 	running.Apps = slices.DeleteFunc(slices.Clone(running.Apps), func(app wire.App) bool {
-		_, failed := back[app.Name]
-		return failed
+		_, moves := back[app.Name]
+		return moves
 	})
 	for _, before := range back {
 		if before != nil {
@@ -57,48 +60,61 @@ func (a *Activator) withholdRejected(ctx context.Context, assigned *wire.Desired
 		app, has := depot.ByName(assigned)[name]
 		return has && app.Key() != failedKey || !has && failedKey != ""
 	})
-	mayReopen := a.active != nil && a.cfg.Judge.MayReopen()
 	for i := range changes {
 		c := &changes[i]
-		if c.Reopening = mayReopen && !c.returns; a.cfg.Judge.Rejects(c.Name, c.key) {
+		if a.cfg.Judge.Rejects(c.Name, c.key) {
 			c.rejected, c.Harmless, c.Mark = true, false, wire.ActivateWithheld
+			c.Bypassed = a.cfg.Judge.OutInVain(c.Name)
 		}
 	}
+	a.notePushes(assigned, changes)
 	return err
 }
 
-// beginProbation records the changes that are about to be activated.
-func (a *Activator) beginProbation(ctx context.Context, changes []pendingChange, waits map[string]activation.Decision) error {
+// notePushes remembers the assignment with which each change arrived, since a window activates many pushes at once.
+func (a *Activator) notePushes(assigned *wire.Desired, changes []pendingChange) {
+	arrivals := map[string]int64{}
+	for _, c := range changes {
+		if !c.rejected {
+			arrivals[c.Name+c.key] = cmp.Or(a.arrivals[c.Name+c.key], assigned.Generation)
+		}
+	}
+	a.arrivals = arrivals
+}
+
+// beginProbation announces the changes that are about to be activated.
+func (a *Activator) beginProbation(ctx context.Context, assigned *wire.Desired, changes []pendingChange, waits map[string]activation.Decision) error {
 	if a.cfg.Judge == nil || len(changes) == len(waits) {
 		return nil
 	}
-	var begun []records.Probation
-	partial, active := false, depot.ByName(a.active)
+	var begun []probation.Change
+	active, wanted := depot.ByName(a.active), depot.ByName(assigned)
 	for _, c := range changes {
-		if d, waiting := waits[c.Name]; waiting {
-			partial = partial || !c.rejected && (d.Reason == wire.WaitStaging || d.Reason == wire.WaitDependency)
+		if !waits[c.Name].Activate() || c.First || c.restored != nil { // the last two have no earlier state to return to
 			continue
 		}
-		if c.First || c.restored != nil { // the site has no earlier state to return to
-			continue
+		facts := a.facts(cmp.Or(c.wanted, c.running))
+		p := probation.Change{
+			App: c.Name, Progress: facts.progress, Push: fmt.Sprintf("%s@%d", facts.team, a.arrivals[c.Name+c.key]),
+			Costly: facts.upgrades || a.facts(c.running).rollbackHooks, Guard: facts.guard,
 		}
-		p := records.Probation{App: c.Name, Key: c.key, Bundle: c.wanted, Progress: a.facts(c.wanted).progress}
 		if running, runs := active[c.Name]; runs {
 			p.Before = a.effective(ctx, running)
 		}
-		if c.New && a.facts(c.wanted).upgrades { // deleting the first ClusterVersion would bring no version back
+		if c.New && facts.upgrades { // deleting the first ClusterVersion would bring no version back
 			p.Progress.Hold = true
 		}
 		if c.Removal {
-			p.Progress = a.facts(c.running).progress
 			p.Progress.Hold = false // a removal migrates no data
+		} else {
+			p.After = new(wanted[c.Name])
 		}
 		begun = append(begun, p)
 	}
 	if len(begun) == 0 {
 		return nil
 	}
-	return a.cfg.Judge.Begin(ctx, begun, partial)
+	return a.cfg.Judge.Begin(ctx, begun)
 }
 
 // effective returns the release that runs for an active app, which differs if the app has rolled back by itself.

@@ -67,7 +67,8 @@ func (a *Activator) onTrial(ctx context.Context) operation.Facts {
 	}
 	if a.cfg.Judge != nil {
 		for app, p := range a.cfg.Judge.Statuses() {
-			if st, _ := a.states.Of(app); p.Failure == "" && st.State != wire.StateWaiting && st.State != wire.StateFailed {
+			undecided := (p.Failure == "" || p.Tentative) && !p.Unexplained // a repair must not wait out hours of searching
+			if st, _ := a.states.Of(app); undecided && st.State != wire.StateWaiting && st.State != wire.StateFailed {
 				add(app, p.Wanted)
 			}
 		}

@@ -1,16 +1,14 @@
-// Package probation judges a release by the site's verdict: a site that traded before a change, and cannot trade
-// afterwards, returns to what it ran before, whichever app changed.
+// Package probation judges releases by the site's verdict. A site that stops trading takes recent pushes back one at a
+// time, and keeps only the rollback that helps.
 //
-// The activator records each change here before it activates the change, and makes active what Assess returns. So a
-// rollback is the activation of earlier releases, which covers new and removed apps too, and needs no hub. The records
-// are in the datastore. All clocks start anew with each leader, since a new term means that a node has restarted.
+// The activator announces each change here before it activates the change, and makes active what Assess returns. So a
+// rollback is the activation of earlier releases, which covers new and removed apps too, and needs no hub. The type
+// state decides; Judge feeds it and stores it.
 package probation
 
 import (
 	"context"
-	"crypto/rand"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -22,166 +20,228 @@ import (
 
 // Config is what a Judge needs.
 type Config struct {
-	KV    records.KV
-	Epoch uint64
-	Times blame.Times // until the first Observation
-	Phase func(app string, removal bool) Phase
-	Log   *slog.Logger
-	// Failed is called with the changes that have stopped the trade, before they are rolled back. It may be nil.
+	KV       records.KV
+	Epoch    uint64
+	Times    blame.Times // until the first Observation
+	Facts    func(app string, removal bool) App
+	Restarts Restarts // may be nil
+	Log      *slog.Logger
+	// Failed is called with the changes that are about to be taken back. It may be nil.
 	Failed func(ctx context.Context, changes []records.Probation)
 }
 
-// Judge keeps the changes on probation during one leader's term.
+// Judge keeps the suspects during one leader's term.
 type Judge struct {
 	cfg Config
 
-	mu      sync.Mutex
-	site    timeline
-	changes map[string]*change // by app; nil until loaded
-	partial bool               // other changes were left waiting by the last activation
+	mu        sync.Mutex
+	site      timeline
+	steppedAt time.Time
+	store     *store
+	loaded    bool // store agrees with the datastore
 }
 
-type change struct {
-	records.Probation
-	startedAt time.Time // zero unless Started
+// Change is an app that is about to be changed, added (Before is nil) or removed (After is nil).
+type Change struct {
+	App           string
+	Before, After *wire.App
+	Progress      wire.Progress
+	// Push is the same for the changes of one owner that reached the site together.
+	Push string
+	// Costly changes are upgrades, or run hooks when they are taken back.
+	Costly bool
+	// Guard is set for a team's bounds. Taking those back may give the team what the platform has revoked.
+	Guard bool
 }
 
 // New returns a judge that has seen no verdict.
-func New(cfg Config) *Judge { return &Judge{cfg: cfg, site: newTimeline(cfg.Times, time.Now())} }
+func New(cfg Config) *Judge {
+	return &Judge{cfg: cfg, site: newTimeline(cfg.Times, time.Now()), store: &store{}}
+}
 
 // Observe takes the site's state, and reports whether Assess has something to decide.
 func (j *Judge) Observe(o Observation) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.site.observe(o, time.Now())
-	return len(j.current()) > 0
+	return len(j.store.those(running, takenBack, unproven)) > 0
 }
 
-// MayReopen reports whether a release should wait a little, as after a boot. A release that is activated while the
-// site does not trade counts as a fix, and is never rolled back for the verdict.
-func (j *Judge) MayReopen() bool {
+// update applies an event to the state, and stores the result.
+func (j *Judge) update(ctx context.Context, event func(*store)) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return len(j.current()) == 0 && j.site.mayReopen(time.Now())
-}
-
-// Begin puts changes on probation before they are activated. partial means that more of their release follows.
-func (j *Judge) Begin(ctx context.Context, changes []records.Probation, partial bool) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	planned := slices.ContainsFunc(changes, func(c records.Probation) bool { return c.Progress.IgnoreVerdict })
-	trades := j.site.last.Trade.State.Trades()
-	if err := j.load(ctx); err != nil {
-		return err
-	}
-	// A release that has passed is what the next release returns to.
-	if err := j.drop(ctx, j.current(), func(c *change) bool { return planned || c.Passed && trades && !j.partial }); err != nil {
-		return err
-	}
-	group := rand.Text()
-	if current := j.current(); len(current) > 0 {
-		group = current[0].Group
-	} else if planned || !trades {
-		return nil
-	}
-	j.partial, j.site.closed = partial, 0
-	for _, p := range changes {
-		p.Group, p.Since = group, time.Now().UTC().Truncate(time.Second)
-		if earlier := j.changes[p.App]; earlier != nil && earlier.Failure == "" && (!earlier.Passed || !trades) {
-			p.Before, p.Since = earlier.Before, earlier.Since
-			p.Progress.Hold = p.Progress.Hold || earlier.Progress.Hold
-		}
-		if err := j.store(ctx, &change{Probation: p}); err != nil {
+	if !j.loaded {
+		s, err := load(ctx, j.cfg.KV, j.cfg.Epoch)
+		if err != nil {
 			return err
 		}
+		j.store, j.steppedAt = s, j.site.at
 	}
-	return nil
+	event(j.store)
+	j.announce(ctx)
+	err := j.store.save(ctx)
+	j.loaded = err == nil // a write that failed may have arrived all the same
+	return err
 }
 
-// Retry ends each failure for which the hub has sent a correction: a change of any app that was part of the failure.
-// The site cannot tell which app was at fault, so the others are tried again too, unless the hub has withdrawn them.
-// A change of an unrelated app is no correction, or every push would close the shop once more.
-func (j *Judge) Retry(ctx context.Context, corrected func(app, failedKey string) bool) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if err := j.load(ctx); err != nil {
-		return err
+// announce logs the decisions that are about to be stored, and has the logs of the pods kept that are about to go.
+func (j *Judge) announce(ctx context.Context) {
+	var leaving []records.Probation
+	for app, last := range j.store.latest() {
+		was, now := j.store.probations[app], j.store.probation(last)
+		switch {
+		case now.Tentative && !was.Tentative:
+			j.cfg.Log.Warn("release is taken back to see whether the site reopens", "app", app, "reason", now.Failure)
+		case now.Failure == "" && was.Tentative:
+			j.cfg.Log.Info("release is put back", "app", app)
+		case now.Failure != "" && !now.Tentative && (was.Failure == "" || was.Tentative):
+			j.cfg.Log.Warn("release has stopped the trade", "app", app, "rollback", now.RolledBack(), "reason", now.Failure)
+		}
+		kept := j.store.heldInVain(last)
+		if was.App != "" && was.Failure == "" && now.Failure != "" || kept && !last.logged {
+			leaving = append(leaving, now)
+		}
+		last.logged = kept
 	}
-	apps, groups := map[string]bool{}, map[string]bool{}
-	for _, c := range j.changes {
-		if c.Failure != "" && corrected(c.App, c.Key) {
-			apps[c.App] = true
-			groups[c.Group] = groups[c.Group] || !j.cleared(c)
+	if len(leaving) > 0 && j.cfg.Failed != nil {
+		j.cfg.Failed(ctx, leaving)
+	}
+}
+
+// Begin announces changes before they are activated.
+func (j *Judge) Begin(ctx context.Context, changes []Change) error {
+	return j.update(ctx, func(s *store) {
+		v := j.site.view(j.site.at)
+		if len(s.those(running, takenBack, unproven)) == 0 { // no steps were taken meanwhile
+			j.steppedAt = j.site.at
+		}
+		judged := s.judges(v)
+		if slices.ContainsFunc(changes, func(c Change) bool { return c.Progress.IgnoreVerdict }) {
+			s.planDowntime()
+			judged = false
+		}
+		var apps []string
+		for _, c := range changes {
+			if !judged {
+				s.retry(c.App)
+				s.drop(s.chain(c.App)...)
+				continue
+			}
+			apps = append(apps, c.App)
+			s.begin(&change{
+				App: c.App, From: s.keep(c.Before), To: s.keep(c.After), Bundle: bundleOf(c.After), Progress: c.Progress,
+				Since: time.Now().UTC().Truncate(time.Second), Costly: c.Costly, Guard: c.Guard,
+			}, c.Push, v)
+		}
+		if len(apps) == 0 || j.cfg.Restarts == nil {
+			return
+		}
+		err := j.cfg.Restarts.Before(ctx, apps)
+		if err != nil { // the change may be the fix for that
+			j.cfg.Log.Warn("cannot tell which pods could start again before the release", "err", err)
+		}
+	})
+}
+
+// Assess decides on the suspects. It returns the releases that have to replace active ones, by app; nil stands for an
+// app that has to go.
+func (j *Judge) Assess(ctx context.Context, active, assigned map[string]wire.App) (map[string]*wire.App, error) {
+	moves := map[string]*wire.App{}
+	err := j.update(ctx, func(s *store) {
+		v := j.site.view(j.steppedAt)
+		j.steppedAt, v.apps = j.site.at, map[string]App{}
+		activeKeys := s.keysIn(active, false)
+		s.follow(activeKeys, s.keysIn(assigned, true))
+		for app, key := range s.targets() {
+			facts := j.cfg.Facts(app, activeKeys[app] == "")
+			if activeKeys[app] != key {
+				facts.Phase = Starting
+			}
+			v.apps[app] = facts
+		}
+		s.step(v)
+		j.checkRestarts(ctx, v)
+		for app, key := range s.targets() {
+			switch {
+			case key == activeKeys[app]:
+			case key != "" && s.releases[key] == nil: // its record is damaged, and nil would remove the app
+				s.drop(s.chain(app)...)
+			default:
+				moves[app] = s.releases[key]
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return moves, nil
+}
+
+// keysIn returns the keys that the suspects' apps have in a document. It keeps the releases that an adopted record
+// lacks, and with resealed also those whose secrets differ, as after a rekey.
+func (s *store) keysIn(document map[string]wire.App, resealed bool) map[string]string {
+	keys := map[string]string{}
+	for app := range s.latest() {
+		release, has := document[app]
+		if !has {
+			continue
+		}
+		keys[app] = release.Key()
+		if s.releases[keys[app]] == nil || resealed && len(release.Secrets) > 0 {
+			s.keep(&release)
 		}
 	}
-	return j.drop(ctx, slices.Collect(maps.Values(j.changes)), func(c *change) bool { return apps[c.App] || groups[c.Group] })
+	return keys
 }
 
-// cleared reports whether the site trades again although it has kept a failed change. The app is then reported as
-// healthy, so the hub would not expect a change of that app to start another attempt.
-func (j *Judge) cleared(c *change) bool { return c.Failure != "" && !c.RolledBack() && j.site.open() }
+func (j *Judge) checkRestarts(ctx context.Context, v view) {
+	for _, c := range j.store.due(v) {
+		broken, err := "", error(nil)
+		if j.cfg.Restarts != nil {
+			broken, err = j.cfg.Restarts.Broken(ctx, c.App)
+		}
+		if err != nil {
+			j.cfg.Log.Debug("cannot tell yet whether pods could start again", "app", c.App, "err", err)
+			return
+		}
+		j.store.checked(c, broken)
+		if broken != "" { // the others are checked without this change
+			return
+		}
+	}
+}
 
-// Rejects reports whether a release of an app, or with the empty key its removal, has been rolled back.
-func (j *Judge) Rejects(app, key string) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	c := j.changes[app]
-	return c != nil && c.RolledBack() && c.Key == key
+// Retry ends each failure for which the hub has sent a correction: a change of any app of the failed suspect. The site
+// cannot tell which of those apps was at fault, so the others are tried again too, unless the hub has withdrawn them.
+func (j *Judge) Retry(ctx context.Context, corrected func(app, failedKey string) bool) error {
+	return j.update(ctx, func(s *store) {
+		for _, p := range s.those(failed) {
+			if s.has(p, func(c *change) bool { return corrected(c.App, c.To) }) {
+				s.drop(s.changesOf(p)...)
+			}
+		}
+	})
+}
+
+// TryAgain ends the rollback of an app, and of those that came with it, because a person has asked for that.
+func (j *Judge) TryAgain(ctx context.Context, app string) error {
+	return j.update(ctx, func(s *store) { s.retry(app) })
 }
 
 // Restore records that the site of a backup had rolled back a change from before to after. Either may be nil.
 func (j *Judge) Restore(ctx context.Context, app string, before, after *wire.App, failure string) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if err := j.load(ctx); err != nil {
-		return err
-	}
-	p := records.Probation{App: app, Before: before, Group: "restored", Failure: failure}
-	if p.Since = time.Now().UTC().Truncate(time.Second); after != nil {
-		p.Key, p.Bundle = after.Key(), after.Bundle
-	}
-	return j.store(ctx, &change{Probation: p})
+	return j.update(ctx, func(s *store) {
+		s.adopt(records.Probation{
+			App: app, Before: before, Key: records.KeyOf(after), Bundle: bundleOf(after), Group: "restored", Failure: failure,
+			Since: time.Now().UTC().Truncate(time.Second),
+		})
+	})
 }
 
-// current lists the changes that an outage would fail. They have one Group.
-func (j *Judge) current() []*change {
-	return slices.DeleteFunc(slices.Collect(maps.Values(j.changes)), func(c *change) bool { return c.Failure != "" })
-}
-
-func (j *Judge) load(ctx context.Context) error {
-	if j.changes != nil {
-		return nil
+func bundleOf(release *wire.App) wire.Digest {
+	if release == nil {
+		return ""
 	}
-	all, err := records.Probations(ctx, j.cfg.KV)
-	if err != nil {
-		return err
-	}
-	j.changes = map[string]*change{}
-	for _, p := range all {
-		j.changes[p.App] = &change{Probation: *p}
-	}
-	return nil
-}
-
-func (j *Judge) store(ctx context.Context, c *change) error {
-	if err := c.Write(ctx, j.cfg.KV, j.cfg.Epoch); err != nil {
-		j.changes = nil // the write may have arrived all the same
-		return err
-	}
-	j.changes[c.App] = c
-	return nil
-}
-
-func (j *Judge) drop(ctx context.Context, among []*change, ends func(*change) bool) error {
-	for _, c := range among {
-		if !ends(c) {
-			continue
-		}
-		if err := c.Delete(ctx, j.cfg.KV, j.cfg.Epoch); err != nil {
-			j.changes = nil
-			return err
-		}
-		delete(j.changes, c.App)
-	}
-	return nil
+	return release.Bundle
 }

@@ -1,156 +1,150 @@
 package probation_test
 
 import (
-	"log/slog"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
-	"github.com/atollhq/atoll/fleet/agent/internal/records/recordstest"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
-// site plays the activator and the worker for one app, in fake time.
-type site struct {
-	*testing.T
-	probation.Observation
-	judge  *probation.Judge
-	kv     records.KV
-	active wire.App
-	phase  probation.Phase
+// story is what happens at a shop, the releases that the judge activates in order, and the outcome.
+type story struct {
+	name, moves, outcome string
+	play                 func(*shop)
 }
 
-func (s *site) boot() {
-	s.judge = probation.New(probation.Config{
-		KV: s.kv, Times: s.Times, Log: slog.New(slog.DiscardHandler),
-		Phase: func(string, bool) probation.Phase { return s.phase },
-	})
-}
-
-func (s *site) push(version string) {
-	before := s.active
-	s.active = wire.App{Name: "till", Bundle: wire.Digest(version)}
-	change := records.Probation{App: "till", Before: &before, Key: s.active.Key(), Bundle: s.active.Bundle}
-	if err := s.judge.Begin(s.Context(), []records.Probation{change}, false); err != nil {
-		s.Fatal(err)
-	}
-}
-
-func (s *site) live(seconds int, state wire.TradeState, cause string) {
-	s.Trade = wire.Trade{State: state, Cause: cause}
-	for range seconds {
-		time.Sleep(time.Second)
-		s.judge.Observe(s.Observation)
-		back, err := s.judge.Assess(s.Context(), map[string]wire.App{"till": s.active})
-		if err != nil {
-			s.Fatal(err)
-		}
-		if before := back["till"]; before != nil {
-			s.active = *before
-		}
-	}
-}
-
-func (s *site) sells(seconds int) { s.live(seconds, wire.CanTrade, "") }
-func (s *site) fails(seconds int) { s.live(seconds, wire.CannotTrade, "CheckFailed") }
-func (s *site) nodeDies()         { s.fails(14); s.Down = []string{"n2"} }
-
-func (s *site) outcome() string {
-	p, listed := s.judge.Statuses()["till"]
-	switch {
-	case p.RolledBack:
-		return "back at " + string(s.active.Bundle)
-	case listed:
-		return "undecided"
-	}
-	return "runs " + string(s.active.Bundle)
-}
-
-func TestVerdictDecides(t *testing.T) {
-	for _, row := range []struct {
-		name, want string
-		story      func(*site)
-	}{
-		{"checks may not have noticed yet", "undecided", func(s *site) { s.push("2"); s.sells(34) }},
-		{"good", "runs 2", func(s *site) { s.push("2"); s.sells(37) }},
-		{"closes the shop", "back at 1", func(s *site) { s.push("2"); s.sells(20); s.fails(22) }},
-		{"a short outage", "runs 2", func(s *site) { s.push("2"); s.fails(15); s.sells(37) }},
-		{"opens and closes by turns", "back at 1", func(s *site) { s.push("2"); s.fails(12); s.sells(20); s.fails(12) }},
-		{"no verdict", "undecided", func(s *site) { s.push("2"); s.live(600, wire.TradeUnknown, "NotAssessed") }},
-		{"closes the shop minutes later", "back at 1", func(s *site) { s.push("2"); s.sells(200); s.fails(22) }},
-		{"an outage after the deadline", "runs 2", func(s *site) { s.push("2"); s.sells(310); s.fails(600) }},
-		{"the release before had passed", "back at 2", func(s *site) { s.push("2"); s.sells(40); s.push("3"); s.fails(22) }},
-		{"the release before was undecided", "back at 1", func(s *site) { s.push("2"); s.fails(9); s.push("3"); s.fails(22) }},
-		{"broken before", "runs 2", func(s *site) { s.fails(60); s.push("2"); s.fails(600) }},
-		{"a node dies at once", "runs 2", func(s *site) { s.push("2"); s.nodeDies(); s.fails(90); s.sells(37) }},
-		{"a node dies in the bake", "runs 2", func(s *site) { s.push("2"); s.sells(40); s.nodeDies(); s.fails(600) }},
-		{"bad beside a dead node", "back at 1", func(s *site) { s.nodeDies(); s.sells(40); s.push("2"); s.fails(22) }},
-		{"bad while a node dies", "back at 1", func(s *site) { s.push("2"); s.nodeDies(); s.fails(205) }},
-		{"a power cut", "runs 2", func(s *site) { s.push("2"); s.boot(); s.fails(90); s.sells(37) }},
-		{"bad across a power cut", "back at 1", func(s *site) { s.push("2"); s.boot(); s.fails(205) }},
-		{"maintenance", "undecided", func(s *site) { s.push("2"); s.Disturbed = true; s.fails(900) }},
-		{"a volume fails", "undecided", func(s *site) { s.push("2"); s.live(90, wire.CannotTrade, "VolumeUnavailable") }},
-		{"a slow restart", "runs 2", func(s *site) {
-			s.phase = probation.Starting
-			s.push("2")
-			s.fails(200)
-			s.phase = probation.Started
-			s.fails(10)
-			s.sells(37)
-		}},
-	} {
+func play(t *testing.T, stories []story) {
+	for _, row := range stories {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newSite(t)
-				s.sells(60)
-				if row.story(s); s.outcome() != row.want {
-					t.Errorf("%s, want %s", s.outcome(), row.want)
+				s := newShop(t)
+				row.play(s)
+				if moves := strings.Join(s.moves, " "); moves != row.moves || s.outcome() != row.outcome {
+					t.Errorf("activated %q with the outcome %q, want %q and %q", moves, s.outcome(), row.moves, row.outcome)
 				}
 			})
 		})
 	}
 }
 
-func newSite(t *testing.T) *site {
-	s := &site{T: t, kv: recordstest.NewKV(), active: wire.App{Name: "till", Bundle: "1"}, phase: probation.Started}
-	s.Times = blame.For(blame.Unit, 0)
-	s.boot()
-	return s
-}
+func (s *shop) runs(name string, r release, seconds int) { s.push(name, r); s.live(seconds) }
+func (s *shop) good(name string, seconds int)            { s.runs(name, release{}, seconds) }
+func (s *shop) bad(name string, seconds int)             { s.runs(name, release{bad: true}, seconds) }
+func (s *shop) fails(seconds int)                        { s.outage(seconds); s.live(seconds) }
+func (s *shop) nodeDies()                                { s.fails(14); s.Down = []string{"n2"} }
 
-// A shop that is switched on in the morning must not take the night's release for a fix.
-func TestReleaseWaitsForABootingSite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		if s.fails(120); !s.judge.MayReopen() {
-			t.Error("the site counts as broken two minutes after its boot")
-		}
-		if s.fails(61); s.judge.MayReopen() {
-			t.Error("a fix still waits after three minutes")
-		}
+func TestOneSuspect(t *testing.T) {
+	const back, undecided = "till rolled back", "till undecided"
+	play(t, []story{
+		{"checks may not have noticed yet", "", undecided, func(s *shop) { s.good("till", 38) }},
+		{"good", "", "", func(s *shop) { s.good("till", 42) }},
+		{"closes the shop", "till0", undecided, func(s *shop) { s.bad("till", 30) }},
+		{"the rollback helps", "till0", back, func(s *shop) { s.bad("till", 72) }},
+		{"a short outage", "", "", func(s *shop) { s.good("till", 4); s.fails(20); s.live(40) }},
+		{"opens and closes by turns", "till0", undecided, func(s *shop) { s.good("till", 4); s.fails(20); s.live(10); s.fails(20) }},
+		{"fails late, twice", "till0 till1 till0", back, func(s *shop) { s.runs("till", release{failsAfter: 200}, 600) }},
+		{"an outage after the deadline", "", "", func(s *shop) { s.good("till", 310); s.fails(600) }},
+		{"broken before", "", "", func(s *shop) { s.outage(900); s.live(60); s.good("till", 600) }},
+		{"a node dies at once", "", "", func(s *shop) { s.good("till", 0); s.nodeDies(); s.fails(90); s.live(40) }},
+		{"a node dies in the bake", "", "", func(s *shop) { s.good("till", 44); s.nodeDies(); s.fails(600) }},
+		{"bad beside a dead node", "till0", back, func(s *shop) { s.nodeDies(); s.live(40); s.bad("till", 72) }},
+		{"bad while a node dies", "till0", back, func(s *shop) { s.bad("till", 0); s.nodeDies(); s.live(250) }},
+		{"a power cut", "", "", func(s *shop) { s.good("till", 0); s.boot(90); s.live(130) }},
+		{"bad across a power cut", "till0", back, func(s *shop) { s.bad("till", 0); s.boot(40); s.live(250) }},
+		{"bad at a shop that boots", "till0 till1 till0", back, func(s *shop) { s.boot(40); s.live(10); s.bad("till", 400) }},
+		{"maintenance", "", undecided, func(s *shop) { s.Disturbed = true; s.bad("till", 900) }},
+		{"a volume fails", "", undecided, func(s *shop) { s.good("till", 0); s.cause = "VolumeUnavailable"; s.fails(90) }},
+		{"a slow restart", "", "", func(s *shop) { s.runs("till", release{startsIn: 200, down: true}, 240) }},
+		{"pods could not start again", "till0", back, func(s *shop) { s.runs("till", release{strands: true}, 50) }},
+		{"hold", "", "till degraded", func(s *shop) { s.runs("till", release{bad: true, progress: wire.Progress{Hold: true}}, 32) }},
+		{"planned", "", "", func(s *shop) { s.runs("till", release{bad: true, progress: wire.Progress{IgnoreVerdict: true}}, 99) }},
 	})
 }
 
-func TestAChangeOfAnAppThatStayedIsACorrectionOnlyAtAClosedSite(t *testing.T) {
-	for _, reopens := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newSite(t)
-			for _, app := range []string{"db", "policy"} {
-				p := records.Probation{App: app, Key: "2", Group: "g", Failure: "closed", Progress: wire.Progress{Hold: app == "db"}}
-				if err := p.Write(t.Context(), s.kv, 0); err != nil {
-					t.Fatal(err)
-				}
+func TestTheSiteDoubtsItsBlame(t *testing.T) {
+	migrates := release{schema: 1}
+	play(t, []story{
+		{"the provider fails after a migration", "till0 till1", "", func(s *shop) { s.runs("till", migrates, 60); s.fails(45); s.live(60) }},
+		{"and before the release has passed", "till0 till1", "", func(s *shop) { s.runs("till", migrates, 10); s.fails(45); s.live(120) }},
+		{"and the power too", "till0 till1", "", func(s *shop) { s.runs("till", migrates, 60); s.fails(36); s.boot(40); s.live(260) }},
+		{"the provider returns by chance", "till0 till1", "", func(s *shop) { s.good("till", 60); s.fails(45); s.live(360) }},
+		{"the provider stays away", strings.TrimSpace(strings.Repeat("till0 till1 ", 6)), "till unexplained", func(s *shop) {
+			s.good("till", 60)
+			s.fails(12 * 3600)
+			if v := s.judge.Explain(); v.Search != wire.Unexplained || !strings.Contains(v.Remedy, "no release explains") {
+				s.Errorf("the verdict is %+v", v)
 			}
-			if s.fails(5); reopens {
-				s.sells(5)
+		}},
+		{"a person knows better", "till0", "", func(s *shop) {
+			s.good("till", 6)
+			s.fails(40)
+			s.live(60)
+			was, err := s.outcome(), s.judge.TryAgain(s.Context(), "till")
+			if was != "till rolled back" || err != nil {
+				s.Error(was, err)
 			}
-			err := s.judge.Retry(t.Context(), func(app, _ string) bool { return app == "db" })
-			if rejects := s.judge.Rejects("policy", "2"); err != nil || rejects != reopens {
-				t.Errorf("the site has reopened: %t, and rejects the policy: %t, %v", reopens, rejects, err)
-			}
-		})
+			s.live(50)
+		}},
+	})
+}
+
+func TestSeveralSuspects(t *testing.T) {
+	const back = "till rolled back"
+	three := func(s *shop) { s.bad("till", 0); s.good("policy", 0); s.good("board", 130) }
+	play(t, []story{
+		{"the worst guess", "board0 board1 policy0 policy1 till0", back, three},
+		{"the till is needed", "till0", back, func(s *shop) { s.apps["till"].role = probation.Needed; three(s) }},
+		{"two are bad", "board0 board1 till0 board0", "board rolled back, " + back, func(s *shop) { s.bad("till", 0); s.bad("board", 130) }},
+		{"signage is stuck", "till0", "board undecided, " + back, func(s *shop) { s.runs("board", release{startsIn: 3600}, 14); s.bad("till", 72) }},
+		{"a needed app restarts", "", "", func(s *shop) {
+			s.apps["till"].role = probation.Needed
+			s.good("board", 0)
+			s.runs("till", release{startsIn: 100, down: true}, 140)
+		}},
+		{"another owner pushes later", "till0", back, func(s *shop) { s.bad("till", 40); s.good("board", 40); s.good("board", 50) }},
+		{"a later push hides no late failure", "board0 board1 till0 till1 till0", back, func(s *shop) {
+			s.runs("till", release{failsAfter: 100}, 50)
+			s.good("board", 400)
+		}},
+		{"the release before had passed", "till1", back, func(s *shop) { s.good("till", 44); s.bad("till", 72) }},
+		{"the release before was bad too", "till1 till0", back, func(s *shop) { s.bad("till", 4); s.bad("till", 100) }},
+		{"a fix in the search", "till0", "", func(s *shop) {
+			s.runs("till", release{bad: true, schema: 1}, 60)
+			s.runs("till", release{schema: 1}, 50)
+		}},
+		{"an undo is not taken back", "", "", func(s *shop) { s.outage(300); s.bad("till", 14); s.assign("till", 0); s.live(200) }},
+	})
+}
+
+// An upgrade, and the rollback of one, hand the records from one version to the other.
+func TestRecordsOfTheFourthRelease(t *testing.T) {
+	write := func(s *shop, more string) {
+		s.kv.Values["probation/till"] = fmt.Appendf(nil, `{"app":"till","before":{"name":"till","bundle":"till0","size":0},`+
+			`"key":%q,"bundle":"till1","since":"2026-12-01T10:00:00Z","group":"G"%s}`, version("till", 1).Key(), more)
+		s.apps["till"] = &app{releases: []release{{}, {bad: true}}, assigned: 1, active: 1}
+		s.boot(0)
 	}
+	play(t, []story{
+		{"undecided", "till0", "till rolled back", func(s *shop) { write(s, ""); s.live(250) }},
+		{"failed", "till0", "till rolled back", func(s *shop) { write(s, `,"failure":"closed"`); s.live(2) }},
+		{"decided by 0.4 meanwhile", "till0", "till rolled back", func(s *shop) { s.good("till", 4); write(s, `,"failure":"closed"`); s.live(2) }},
+		{"ended by 0.4 meanwhile", "", "", func(s *shop) { s.good("till", 4); delete(s.kv.Values, "probation/till"); s.boot(0); s.live(2) }},
+		{"0.4 sees a rollback", "till0", "till undecided", func(s *shop) {
+			s.bad("till", 30)
+			p, err := records.ReadProbation(s.Context(), s.kv, "till")
+			if err != nil || !p.ReturnsTo(version("till", 0).Key()) {
+				s.Error(p, err)
+			}
+		}},
+		{"a damaged record", "till0", "till rolled back", func(s *shop) {
+			s.bad("till", 72)
+			s.kv.Values["suspects"] = []byte(`{"changes":[null]}`)
+			s.boot(0)
+			s.live(60)
+		}},
+	})
 }

@@ -26,9 +26,8 @@ type timeline struct {
 	since time.Time
 	// accidentAt is when something other than a release last hit the site; zero once the site has recovered.
 	accidentAt time.Time
-	// closed adds up the outage that nothing but a release explains. Short recoveries do not reset the sum, or a
-	// release with which the shop opens and closes by turns would never be decided.
-	closed time.Duration
+	// tolerated is Down as it was when the site last traded steadily.
+	tolerated []string
 }
 
 // newTimeline begins with an accident, because a term begins with a boot or with the loss of a leader.
@@ -42,8 +41,9 @@ func (t *timeline) open() bool {
 }
 
 func (t *timeline) observe(o Observation, now time.Time) {
-	was, wasOpen, elapsed := t.last, t.open(), now.Sub(t.at)
-	if t.last, t.at = o, now; t.open() != wasOpen {
+	was, wasOpen := t.last, t.open()
+	t.last, t.at = o, now
+	if t.open() != wasOpen {
 		t.since = now
 	}
 	stopped := o.Trade.State == wire.CannotTrade
@@ -54,11 +54,8 @@ func (t *timeline) observe(o Observation, now time.Time) {
 	case t.provenSince(t.accidentAt), now.Sub(t.accidentAt) >= o.Times.Recovery, o.Trade.Cause == wire.CauseNoApps:
 		t.accidentAt = time.Time{}
 	}
-	switch {
-	case t.recovering(), t.provenSince(t.since):
-		t.closed = 0
-	case stopped && was.Trade.State == wire.CannotTrade:
-		t.closed += elapsed
+	if t.open() && !t.recovering() {
+		t.tolerated = o.Down
 	}
 }
 
@@ -69,16 +66,36 @@ func (t *timeline) provenSince(event time.Time) bool {
 	return t.open() && min(t.at.Sub(t.since), t.at.Sub(event)) >= t.last.Times.Proof
 }
 
-func (t *timeline) failed() bool {
-	return t.last.Trade.State == wire.CannotTrade && t.closed >= t.last.Times.Outage
-}
-
 // mayReopen reports whether a site that does not trade is too young in that state to be called broken.
-func (t *timeline) mayReopen(now time.Time) bool {
+func (t *timeline) mayReopen() bool {
 	limit := t.last.Times.Proof
 	if t.recovering() {
 		limit = t.last.Times.Recovery
 	}
 	lasting := t.last.Trade.Cause == "VirtualIPOutsideSubnet" // only a release ends that
-	return !t.open() && !lasting && now.Sub(t.since) < limit
+	return !t.open() && !lasting && t.at.Sub(t.since) < limit
+}
+
+// view is all that the state machine knows of the site.
+type view struct {
+	times   blame.Times
+	elapsed time.Duration // since the last step, with the site as open or closed as now
+	text    string        // of the verdict
+	apps    map[string]App
+
+	trades, open, stopped bool // all false while the verdict is unknown
+	proven                bool // open for Times.Proof
+	recovering, mayReopen bool
+	// impaired is set while a node, the power, the LAN or a person's intervention explains an outage.
+	impaired bool
+}
+
+func (t *timeline) view(lastStep time.Time) view {
+	trade := t.last.Trade
+	lost := slices.ContainsFunc(t.last.Down, func(name string) bool { return !slices.Contains(t.tolerated, name) })
+	return view{
+		times: t.last.Times, elapsed: min(t.at.Sub(lastStep), t.at.Sub(t.since)), text: trade.Text,
+		trades: trade.State.Trades(), open: t.open(), stopped: trade.State == wire.CannotTrade, proven: t.provenSince(t.since),
+		recovering: t.recovering(), mayReopen: t.mayReopen(), impaired: lost || t.last.Disturbed || !blame.PointsAtRelease(trade.Cause),
+	}
 }

@@ -3,6 +3,8 @@ package records
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +35,8 @@ type Probation struct {
 	Failure string `json:"failure,omitempty"`
 	// Tentative is set with Failure while the site may still put the change back.
 	Tentative bool `json:"tentative,omitempty"`
+	// Derived marks a record that follows from the judge's own. Version 0.4 drops the mark when it writes.
+	Derived bool `json:"derived,omitempty"`
 }
 
 // KeyOf is App.Key, or "" for an app that is absent.
@@ -106,13 +110,20 @@ func Probations(ctx context.Context, kv KV) (all []*Probation, err error) {
 	return all, nil
 }
 
-// BeforeProbation lists the releases whose bundles and images a failed probation would need.
+// BeforeProbation lists the releases whose bundles and images a search for a bad release may need.
 func BeforeProbation(ctx context.Context, kv KV) (apps []wire.App, err error) {
+	releases, err := SuspectReleases(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
 	all, err := Probations(ctx, kv)
-	for _, p := range all {
+	for _, p := range all { // version 0.4 has written only these
 		if p.Before != nil {
-			apps = append(apps, *p.Before)
+			releases[p.Before.Key()] = p.Before
 		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(releases)) {
+		apps = append(apps, *releases[key])
 	}
 	return apps, err
 }

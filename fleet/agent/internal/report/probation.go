@@ -17,6 +17,9 @@ type Probation struct {
 	Since          time.Time
 	Failure        string // empty while undecided
 	RolledBack     bool
+	Tentative      bool // the site may still put the change back
+	Returned       bool // the site has put the change back after it had reopened without
+	Unexplained    bool // the site is closed, and no rollback has helped
 }
 
 // Rejected returns why the assigned release of an app was rolled back for stopping the trade, or "".
@@ -43,6 +46,8 @@ func (s *States) withProbations() map[string]wire.AppStatus {
 	return apps
 }
 
+const unexplained = "no release explains the outage"
+
 func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	runs := func(bundle wire.Digest) bool {
 		if bundle == "" {
@@ -56,10 +61,18 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	switch {
 	case p.Failure == "" && !absent && !health.Works(st.State):
 		return st
+	case p.Failure == "" && p.Unexplained:
+		st.State, st.Text = wire.StateProgressing, unexplained
+	case p.Failure == "" && p.Returned:
+		st.State, st.Text = wire.StateProgressing, "put back after an outage that may have had another cause; watched until its deadline"
 	case p.Failure == "":
 		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
 	case !p.RolledBack:
 		st.State, st.Text = wire.StateDegraded, failure(statustext.NotRolledBack, "")
+	case p.Tentative && p.Unexplained:
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, unexplained)
+	case p.Tentative:
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site tests whether that helps")
 	case runs(p.Before): // the worker's text lists what was kept
 		st.State, st.Text = wire.StateRolledBack, message.Join(failure(statustext.RolledBack, ""), st.Text)
 	case st.State == wire.StateDegraded, st.State == wire.StateFailed:

@@ -50,8 +50,6 @@ type Change struct {
 	Harmless bool
 	// First is set for the apps of a site that ran nothing when they were assigned.
 	First bool
-	// Reopening is set while the site does not trade and soon may, as after a boot.
-	Reopening bool
 	// After names an app that has to go first.
 	After string
 	// Turn says which other operation goes first.
@@ -97,8 +95,6 @@ func Decide(s Site, c Change) Decision {
 		return Decision{Reason: wire.WaitQueued, Text: "waits for the hub"}
 	case s.Contact == Connected && c.Mark == wire.ActivateQueued && !c.First:
 		return Decision{Reason: wire.WaitQueued, Text: "waits for the hub"}
-	case c.Reopening && !c.First:
-		return Decision{Reason: wire.WaitQueued, Text: "waits a moment for the site to trade, so that the verdict can judge the change"}
 	}
 	return after(c)
 }

@@ -12,6 +12,8 @@ type App struct {
 	Name string
 	// New apps do not run at the site yet. A Removal is of an app that is no longer assigned.
 	New, Removal bool
+	// Bypassed apps hold up no other: a closed site has taken them back, and the other may be the fix.
+	Bypassed bool
 	// DependsOn is that of the assigned release, RunningDependsOn that of the release that runs.
 	DependsOn, RunningDependsOn []string
 }
@@ -58,7 +60,7 @@ func predecessor(s Site, a App, apps []App, waits map[string]Decision, healthy f
 	urgent := a.Mark == wire.ActivateNow
 	for _, other := range apps {
 		_, waiting := waits[other.Name]
-		if !waiting || other.Removal || urgent && other.Mark != wire.ActivateNow {
+		if !waiting || other.Bypassed || other.Removal || urgent && other.Mark != wire.ActivateNow {
 			continue
 		}
 		// A new app may be the replacement of one that is removed.
@@ -71,7 +73,7 @@ func predecessor(s Site, a App, apps []App, waits map[string]Decision, healthy f
 	}
 	// The agent applies an activated app once its dependencies are healthy, which may be after the window has closed.
 	for _, on := range a.DependsOn {
-		if !healthy(on) || slices.ContainsFunc(apps, func(other App) bool { return other.Name == on && !other.Removal }) {
+		if !healthy(on) || slices.ContainsFunc(apps, func(other App) bool { return other.Name == on && !other.Removal && !other.Bypassed }) {
 			return on
 		}
 	}

@@ -1,0 +1,206 @@
+package probation_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
+	"github.com/atollhq/atoll/fleet/agent/internal/records/recordstest"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
+)
+
+// release is how one version of an app behaves. Times are in seconds.
+type release struct {
+	bad        bool
+	failsAfter int // since its pods have started
+	schema     int // a release that starts raises its app's schema, with which older ones cannot sell
+	startsIn   int
+	down       bool // sales fail while the release starts
+	strands    bool
+	progress   wire.Progress
+}
+
+type app struct {
+	role             probation.Role
+	releases         []release
+	assigned, active int
+	serving, schema  int
+	activatedAt      int
+}
+
+// shop plays the activator, the worker and the trade check in fake time. Each app has another owner.
+type shop struct {
+	*testing.T
+	probation.Observation
+	judge *probation.Judge
+	kv    *recordstest.KV
+	apps  map[string]*app
+
+	now, failing   int // failing is how long no sale has worked
+	outsideUntil   int
+	cause          string
+	closed, traded int
+	moves          []string
+	movedAt        int
+	story          []string
+}
+
+const tick = 2
+
+func newShop(t *testing.T) *shop {
+	s := &shop{T: t, kv: recordstest.NewKV(), apps: map[string]*app{}, cause: "CheckFailed"}
+	for _, name := range []string{"board", "policy", "till"} {
+		s.apps[name] = &app{releases: []release{{}}}
+	}
+	s.Times = blame.For(blame.Unit, 0)
+	s.boot(0)
+	s.live(60)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log("\n" + strings.Join(s.story, "\n"))
+		}
+	})
+	return s
+}
+
+func (s *shop) tell(format string, args ...any) {
+	s.story = append(s.story, fmt.Sprintf("%5d ", s.now)+fmt.Sprintf(format, args...))
+}
+
+func (s *shop) boot(closedFor int) {
+	s.tell("boot")
+	s.kv.Writes = -1
+	s.judge = probation.New(probation.Config{KV: s.kv, Times: s.Times, Facts: s.facts, Restarts: s, Log: slog.New(slog.DiscardHandler)})
+	s.outsideUntil, s.failing = max(s.outsideUntil, s.now+closedFor), 60
+}
+
+func (s *shop) outage(seconds int) {
+	s.tell("outage of %d s", seconds)
+	s.outsideUntil = max(s.outsideUntil, s.now+seconds)
+}
+
+func (s *shop) facts(name string, _ bool) probation.App {
+	a := s.apps[name]
+	if a.serving != a.active {
+		return probation.App{Phase: probation.Starting, Role: a.role, Interrupts: a.releases[a.active].down}
+	}
+	return probation.App{Phase: probation.Started, Role: a.role}
+}
+
+func (*shop) Before(context.Context, []string) error { return nil }
+
+func (s *shop) Broken(_ context.Context, name string) (string, error) {
+	if a := s.apps[name]; a.releases[a.active].strands {
+		return "pods would not start again", nil
+	}
+	return "", nil
+}
+
+func version(name string, n int) *wire.App {
+	return &wire.App{Name: name, Bundle: wire.Digest(fmt.Sprint(name, n)), Size: int64(n)}
+}
+
+// push returns false if the power has failed before the activation.
+func (s *shop) push(name string, r release) bool {
+	a := s.apps[name]
+	a.releases = append(a.releases, r)
+	return s.assign(name, len(a.releases)-1)
+}
+
+func (s *shop) assign(name string, n int) bool {
+	a := s.apps[name]
+	err := s.judge.Begin(s.Context(), []probation.Change{{
+		App: name, Before: version(name, a.active), After: version(name, n), Push: fmt.Sprint(name, n), Progress: a.releases[n].progress,
+	}})
+	if err != nil {
+		s.boot(40)
+		return false
+	}
+	s.tell("push %s%d %+v", name, n, a.releases[n])
+	a.assigned, a.active, a.activatedAt = n, n, s.now
+	return true
+}
+
+func (s *shop) sells() bool {
+	sells := s.now > s.outsideUntil
+	for _, a := range s.apps {
+		next := a.releases[a.active]
+		if s.now >= a.activatedAt+max(next.startsIn, 4) {
+			a.serving, a.schema = a.active, max(a.schema, next.schema)
+		}
+		r := a.releases[a.serving]
+		worn := r.failsAfter > 0 && (a.serving != a.active && s.failing > 0 || s.now > a.activatedAt+r.failsAfter)
+		sells = sells && !r.bad && !worn && r.schema >= a.schema && (a.serving == a.active || !next.down)
+	}
+	return sells
+}
+
+func (s *shop) live(seconds int) {
+	for end := s.now + seconds; s.now < end; {
+		s.step(tick)
+	}
+}
+
+func (s *shop) step(seconds int) {
+	time.Sleep(time.Duration(seconds) * time.Second)
+	s.now += seconds
+	if s.sells() {
+		s.failing = 0
+	} else {
+		s.failing, s.closed = s.failing+seconds, s.closed+seconds
+	}
+	was := s.Trade.State
+	s.Trade = wire.Trade{State: wire.CannotTrade, Cause: s.cause}
+	if s.failing < 8 { // the check takes that long to notice
+		s.Trade, s.traded = wire.Trade{State: wire.CanTrade}, s.traded+seconds
+	}
+	if was != s.Trade.State {
+		s.tell("%s", s.Trade.State)
+	}
+	s.judge.Observe(s.Observation)
+	active, assigned := map[string]wire.App{}, map[string]wire.App{}
+	for name, a := range s.apps {
+		active[name], assigned[name] = *version(name, a.active), *version(name, a.assigned)
+	}
+	moves, err := s.judge.Assess(s.Context(), active, assigned)
+	if err != nil {
+		s.boot(40)
+	}
+	for _, name := range slices.Sorted(maps.Keys(moves)) {
+		s.apps[name].active, s.apps[name].activatedAt = int(moves[name].Size), s.now
+		s.moves, s.movedAt = append(s.moves, string(moves[name].Bundle)), s.now
+		s.tell("activate %s", moves[name].Bundle)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.apps)) {
+		a := s.apps[name]
+		if err == nil && a.active != a.assigned && !s.judge.Rejects(name, assigned[name].Key()) && !s.assign(name, a.assigned) {
+			return
+		}
+	}
+}
+
+// outcome lists the apps that are not simply healthy.
+func (s *shop) outcome() string {
+	var all []string
+	for name, p := range s.judge.Statuses() {
+		word := "undecided"
+		switch {
+		case p.Failure != "" && !p.RolledBack:
+			word = "degraded"
+		case p.Unexplained:
+			word = "unexplained"
+		case p.RolledBack && !p.Tentative:
+			word = "rolled back"
+		}
+		all = append(all, name+" "+word)
+	}
+	slices.Sort(all)
+	return strings.Join(all, ", ")
+}

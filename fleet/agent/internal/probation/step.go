@@ -1,0 +1,173 @@
+package probation
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
+)
+
+// longestWatch caps a change's deadline: that of an upgrade is hours, in which much else can stop a shop.
+const longestWatch = 10 * time.Minute
+
+// step lets v.elapsed pass.
+func (s *state) step(v view) {
+	for app, last := range s.latest() {
+		if v.apps[app].Phase == Withdrawn && len(s.undone(app)) == 0 { // putting it back would retry a failed release
+			if s.Search != nil {
+				s.Search.Confounded = true
+			}
+			s.drop(last)
+		}
+	}
+	for _, c := range s.Changes {
+		c.tick(v, !slices.Contains(s.undone(c.App), c))
+	}
+	interrupted := s.interrupted(v)
+	for _, p := range s.Suspects {
+		switch {
+		// Short recoveries do not reset the sum, or a release that opens and closes the shop by turns would stay.
+		case v.recovering, v.proven, interrupted, s.starting(p, v):
+			p.closed = 0
+		case v.stopped:
+			p.closed += v.elapsed
+		}
+	}
+	switch {
+	case s.Search != nil:
+		s.continueSearch(v)
+	case v.stopped:
+		s.beginSearch(v)
+	case v.open:
+		s.watch(v)
+	}
+}
+
+func (c *change) tick(v view, inEffect bool) {
+	started := inEffect && v.apps[c.App].Phase == Started
+	switch {
+	case !started, !v.open:
+		c.traded = 0
+	case c.started:
+		c.traded += v.elapsed
+	}
+	if v.open && inEffect && (c.Passed || c.started && started) {
+		c.watched += v.elapsed
+	}
+	c.started = started
+}
+
+// watch is the step of a site that trades.
+func (s *state) watch(v view) {
+	for _, p := range s.Suspects {
+		p.Fix, p.moved = false, false
+	}
+	for _, c := range s.Changes {
+		over := c.Passed && c.watched > min(health.Deadline(c.Progress), longestWatch)
+		if over && s.suspectOf(c).Standing == running && s.chain(c.App)[0] == c {
+			s.drop(c)
+		}
+	}
+	// One at a time, so that the next outage has one explanation. A suspect that never starts holds up no other.
+	busy := slices.ContainsFunc(s.those(running), func(p *suspect) bool {
+		return p.Returns > 0 && s.has(p, func(c *change) bool { return !c.Passed && (c.started || v.apps[c.App].Phase == Starting) })
+	})
+	waiting := s.ranked(s.those(unproven), v)
+	if len(waiting) == 0 || busy || !v.proven || v.recovering {
+		return
+	}
+	s.giveChance(waiting[len(waiting)-1])
+}
+
+// giveChance puts an unproven suspect back, with those that share an app: the release between two may be one that
+// its owner has corrected since.
+func (s *state) giveChance(p *suspect) {
+	if p.Standing != unproven {
+		return
+	}
+	p.Returns++
+	s.move(p, running)
+	for _, c := range s.changesOf(p) {
+		c.Passed, c.watched = false, 0
+		for _, other := range s.chain(c.App) {
+			s.giveChance(s.suspectOf(other))
+		}
+	}
+}
+
+// move takes a suspect back or puts it back. What the site has traded so far proves nothing about the result.
+func (s *state) move(p *suspect, to standing) {
+	p.Standing, p.moved, p.closed = to, true, 0
+	for _, c := range s.Changes {
+		c.traded = 0
+	}
+}
+
+// starting reports whether a suspect has yet to take its full effect on sales.
+func (s *state) starting(p *suspect, v view) bool {
+	return s.has(p, func(c *change) bool { return v.apps[c.App].Phase == Starting && v.apps[c.App].Role != Unneeded })
+}
+
+// interrupted reports whether a push restarts something that sales need, which excuses all suspects.
+func (s *state) interrupted(v view) bool {
+	return slices.ContainsFunc(s.Changes, func(c *change) bool {
+		app := v.apps[c.App]
+		return app.Phase == Starting && app.Role == Needed && app.Interrupts && !s.suspectOf(c).moved
+	})
+}
+
+// eligible lists the suspects that may explain the outage. A failed node is a better explanation than a release with
+// which the site has traded.
+func (s *state) eligible(v view) []*suspect {
+	return filter(s.those(running, takenBack), func(p *suspect) bool { return !v.impaired || !s.passed(p) })
+}
+
+// candidates lists the suspects that a search may take back now, the likeliest first.
+func (s *state) candidates(v view) []*suspect {
+	return s.ranked(filter(s.eligible(v), func(p *suspect) bool { return p.moved || p.Standing == takenBack || !s.starting(p, v) }), v)
+}
+
+func (s *state) ranked(suspects []*suspect, v view) []*suspect {
+	timing := func(p *suspect) int {
+		switch {
+		case p.Fix:
+			return 0
+		case s.passed(p):
+			return 1
+		}
+		return 2
+	}
+	role := func(p *suspect) Role {
+		most := Unneeded
+		for _, c := range s.changesOf(p) {
+			if !c.Guard && !c.Costly { // these go back last
+				most = max(most, v.apps[c.App].Role)
+			}
+		}
+		return most
+	}
+	return slices.SortedFunc(slices.Values(suspects), func(a, b *suspect) int {
+		return cmp.Or(timing(b)-timing(a), b.Returns-a.Returns, int(role(b)-role(a)), b.ID-a.ID)
+	})
+}
+
+func (s *state) beginSearch(v view) {
+	candidates := s.candidates(v)
+	if len(candidates) == 0 || candidates[0].closed < v.times.Outage {
+		return
+	}
+	s.Search = &search{Reason: blame.FailurePrefix + shorten(v.text)}
+	s.nextExperiment(v)
+}
+
+// shorten leaves room in a status for the list of what a rollback has kept.
+func shorten(text string) string {
+	const room = wire.MaxText / 2
+	if runes := []rune(text); len(runes) > room {
+		return string(runes[:room]) + "..."
+	}
+	return text
+}
