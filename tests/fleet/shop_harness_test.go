@@ -122,6 +122,10 @@ type shopOptions struct {
 	beforeStart func(*lab.Node)
 	// beforeHub may add flags to the hub.
 	beforeHub func(*hubProcess)
+	// deploy replaces pushShop. The nodes start afterwards, so that several pushes reach them as their first release.
+	deploy func(s *shop, databaseArchive string)
+	// tillHost is the host of the till's Ingress, if that has one.
+	tillHost string
 }
 
 // openShop returns when the till sells, and the site would survive the loss of any node.
@@ -157,12 +161,19 @@ func openShop(t *testing.T, o shopOptions) *shop {
 			o.beforeStart(n)
 		}
 	}
-	s.start(s.nodes...)
+	if o.deploy == nil {
+		s.start(s.nodes...)
+	}
 
 	s.hook, s.work = webhookBesideHub(t, l, s.hub), newWorktree(s.hub, "ann")
 	s.admin = signIn(s.hub, "operator")
-	s.pushShop(image, o)
-	s.sales = startTill(t, s.site, s.vip)
+	if o.deploy == nil {
+		s.pushShop(image, o)
+	} else {
+		o.deploy(s, image)
+		s.start(s.nodes...)
+	}
+	s.sales = startTillForHost(t, s.site, s.vip, o.tillHost)
 	t.Cleanup(s.describeFailure)
 
 	s.awaitSelling()
@@ -176,9 +187,13 @@ func openShop(t *testing.T, o shopOptions) *shop {
 
 // startTill sells from the LAN of a site until the test ends.
 func startTill(t *testing.T, site *lab.Site, address netip.Addr) *salesLog {
+	return startTillForHost(t, site, address, "")
+}
+
+func startTillForHost(t *testing.T, site *lab.Site, address netip.Addr, host string) *salesLog {
 	router, err := site.RouterPID()
 	noError(t, err)
-	sales := &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: address.String(), forgiven: map[int64]bool{}}
+	sales := &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: address.String(), host: host, forgiven: map[int64]bool{}}
 	sales.patience.Store(int64(2 * time.Second))
 	var selling sync.WaitGroup
 	selling.Go(func() { sales.run(t.Context()) })
@@ -186,14 +201,18 @@ func startTill(t *testing.T, site *lab.Site, address netip.Addr) *salesLog {
 	return sales
 }
 
-func (s *shop) pushShop(databaseArchive string, o shopOptions) {
+func tillBinary(t *testing.T) []byte {
 	root, err := lab.Repository()
-	noError(s.t, err)
+	noError(t, err)
 	till := filepath.Join(root, "out", "images", "programs", "till")
-	noError(s.t, lab.BuildStatic(s.t.Context(), root, "./tests/images/till", till))
+	noError(t, lab.BuildStatic(t.Context(), root, "./tests/images/till", till))
 	content, err := os.ReadFile(till)
-	noError(s.t, err)
-	s.work.pushImage("shop/till:1", "till", content)
+	noError(t, err)
+	return content
+}
+
+func (s *shop) pushShop(databaseArchive string, o shopOptions) {
+	s.work.pushImage("shop/till:1", "till", tillBinary(s.t))
 	s.work.pushArchive("shop/db:1", databaseArchive)
 
 	secret := filepath.Join(s.work.dir, "apps", "db", "secret.yaml")
@@ -385,10 +404,15 @@ func (s *shop) describeFailure() {
 	}
 	shown, err := s.hub.ask("fleet", "site", "show", shopName)
 	s.t.Log(shown, err)
+	s.t.Log(s.hub.ask("fleet", "rollout", "list"))
 	for _, n := range s.nodes {
 		ctx, cancel := lab.Within(20*time.Second, "the status")
 		out, err := n.Exec(ctx, "sh", "-c", "atoll status; atoll volume list; atoll kubectl get pods -A -o wide --request-timeout 3s")
 		cancel()
 		s.t.Log(n.Name()+":", strings.TrimSpace(out), err)
+		log, err := n.Logs()
+		ofOthers := func(line string) bool { return !strings.Contains(line, "component=fleet-agent") }
+		lines := slices.DeleteFunc(strings.Split(log, "\n"), ofOthers)
+		s.t.Log("the fleet agent of "+n.Name()+":\n"+tail(strings.Join(lines, "\n"), 80), err)
 	}
 }

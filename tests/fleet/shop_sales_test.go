@@ -1,6 +1,7 @@
 package fleet_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -26,6 +27,7 @@ type sale struct {
 // salesLog posts a numbered sale every 0.2 s from the LAN, each on a new connection, and remembers every outcome.
 type salesLog struct {
 	netns, address string
+	host           string       // sent in place of the address, if set
 	reserved       int64        // the numbers up to this one are left to other tills
 	patience       atomic.Int64 // a time.Duration, after which a sale counts as refused
 
@@ -42,6 +44,7 @@ func (l *salesLog) request(ctx context.Context, method, url string, config *tls.
 	if err != nil {
 		return "", err
 	}
+	request.Host = cmp.Or(l.host, request.Host)
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return "", err

@@ -1,15 +1,20 @@
 // Command till is the till API of the lab's shop. It opens a connection to the PostgreSQL at the name db for each request.
 //
 //	POST /sale/N   records sale N; repeating it is harmless
+//	POST /charge/N only has sale N paid, as a payment gateway would
 //	GET /sales     lists the numbers of all sales
 //	GET /healthz   asks the database
 //	GET /metrics   counts and times the sales; sale 0 is the trade check's
 //
 // TILL_VERSION names the release. One that ends in "crash" does not start. One that ends in "wrong" passes its probe and
 // refuses every sale, and one that ends in "flaky" refuses every fifth.
+//
+// With PAYMENT_URL and PAYMENT_KEY, a payment provider has to approve each sale. TILL_COLUMN names the column of the
+// sales after a migration. With an argument, the command runs that SQL, prints the result and exits.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +89,15 @@ func counted(sell func(*http.Request) (string, error)) func(*http.Request) (stri
 }
 
 func main() {
-	version := os.Getenv("TILL_VERSION")
+	if len(os.Args) > 1 {
+		rows, err := query(context.Background(), os.Args[1])
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Print(rows)
+		return
+	}
+	version, column := os.Getenv("TILL_VERSION"), cmp.Or(os.Getenv("TILL_COLUMN"), "n")
 	if strings.HasSuffix(version, "crash") {
 		log.Fatal("this version cannot start")
 	}
@@ -94,18 +107,23 @@ func main() {
 		if err != nil {
 			return "", err
 		}
-		if strings.HasSuffix(version, "wrong") {
-			return "", errors.New("this version refuses all sales")
+		err = charge(r.Context(), version, r.PathValue("n"))
+		if err != nil {
+			return "", err
 		}
 		if strings.HasSuffix(version, "flaky") && n%5 == 4 {
 			return "", errors.New("this version refuses every fifth sale")
 		}
 		// The update makes a repeated sale a write too, which is what a trade check has to try.
-		_, err = query(r.Context(), fmt.Sprintf("insert into sales values (%d) on conflict (n) do update set n = excluded.n", n))
+		const insert = "insert into sales values (%d) on conflict (%[2]s) do update set %[2]s = excluded.%[2]s"
+		_, err = query(r.Context(), fmt.Sprintf(insert, n, column))
 		return "sold by " + version, err
 	})))
+	mux.Handle("POST /charge/{n}", answer(func(r *http.Request) (string, error) {
+		return "paid", charge(r.Context(), version, r.PathValue("n"))
+	}))
 	mux.Handle("GET /metrics", promhttp.Handler())
-	mux.Handle("GET /sales", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select n from sales") }))
+	mux.Handle("GET /sales", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select "+column+" from sales") }))
 	mux.Handle("GET /healthz", answer(func(r *http.Request) (string, error) { return query(r.Context(), "select 1") }))
 
 	server := &http.Server{Addr: ":8080", Handler: mux, ReadHeaderTimeout: 10 * time.Second}
