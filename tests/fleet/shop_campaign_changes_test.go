@@ -2,14 +2,20 @@ package fleet_test
 
 import "time"
 
-// badPush lets the shop roll back one of the ordinary mistakes, and reverts the commit.
-func (c *campaign) badPush() {
+// awaitCleanSlate prepares for a bad push, which is to be the only release that the site has a reason to blame.
+func (c *campaign) awaitCleanSlate() {
 	if c.crashed {
 		c.goodRelease()
 	}
+	c.awaitAssigned()
+	c.awaitSteady()
+}
+
+// badPush lets the shop roll back one of the ordinary mistakes, and reverts the commit.
+func (c *campaign) badPush() {
+	c.awaitCleanSlate()
 	all := badPushes()
 	bad := all[c.random.IntN(len(all))]
-	c.awaitSteady()
 	c.work.commit(bad.name, bad.edit(c.shop))
 	pushed := time.Now()
 	c.work.push()
@@ -22,9 +28,14 @@ func (c *campaign) maintenance() {
 	if c.crashed {
 		c.goodRelease()
 	}
+	c.awaitAssigned()
+	c.upgrades++
 	var version, update, run string
 	orders := []func(){
-		func() { c.release = c.pushTill(c.nextVersion("")) },
+		func() {
+			c.work.commit("A new till", c.tillFiles(c.nextVersion("")))
+			c.release = c.work.push()
+		},
 		func() { version = c.orderUpgrade() },
 		func() { update = c.orderHostUpdate() },
 		func() { run = c.orderRun(30 * time.Second) },

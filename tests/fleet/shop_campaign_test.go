@@ -27,6 +27,8 @@ const (
 	clearedWithin = 30 * time.Second
 	// sellsWithin bounds the shop's own repair, once it has what it needs.
 	sellsWithin = 5 * time.Minute
+	// stepsPerMaintenance rations the one step that takes as long as ten others.
+	stepsPerMaintenance = 50
 )
 
 // fault is what the campaign has done to a node.
@@ -40,9 +42,10 @@ const (
 
 // conditions are what the campaign has done to the shop and not yet undone.
 type conditions struct {
-	faults    map[*lab.Node]fault
-	uplinkCut bool
-	// refusing is the release of a till that passes its probe and refuses sales, until it is undone or replaced.
+	faults       map[*lab.Node]fault
+	uplinkCut    bool
+	providerDown bool
+	// refusing is the rollout of a till that passes its probe and refuses sales, until it is undone or replaced.
 	refusing string
 	// hurt are the nodes that have had a fault since the site was last whole. With two of them the current copies or
 	// the right to move the database may be out of reach, and the manual then promises no sale.
@@ -58,9 +61,16 @@ func (c conditions) with(kinds ...fault) (n int) {
 	return n
 }
 
+func (c conditions) refusesSales() bool { return c.refusing != "" || c.providerDown }
+
+// releasable reports whether the site hears of a release, can start pods, and can find the release good.
+func (c conditions) releasable() bool {
+	return !c.uplinkCut && !c.providerDown && c.with(slowLink) == 0 && (len(c.faults) == 0 || len(c.hurt) == 1)
+}
+
 // mustSell does not count a slow link: the manual promises the site's progress, and no sale within two seconds.
 func (c conditions) mustSell() bool {
-	return c.refusing == "" && c.with(slowLink) == 0 && (len(c.faults) == 0 || len(c.hurt) == 1)
+	return !c.refusesSales() && c.with(slowLink) == 0 && (len(c.faults) == 0 || len(c.hurt) == 1)
 }
 
 func (c conditions) reachesHub() bool { return !c.uplinkCut && c.with(poweredOff, lanCut) < 3 }
@@ -74,7 +84,7 @@ func (c conditions) rightCause(t api.SiteTrade) bool {
 		return false
 	case c.with(poweredOff, lanCut) >= 2:
 		return t.Cause == wire.CauseNoQuorum
-	case len(c.hurt) == 0 && c.refusing != "":
+	case len(c.hurt) == 0 && c.refusesSales():
 		return t.Cause == "CheckFailed"
 	}
 	return slices.Contains([]string{"VolumeUnavailable", "AppStopped", "CheckFailed"}, t.Cause)
@@ -84,8 +94,12 @@ func (c conditions) rightCause(t api.SiteTrade) bool {
 type campaign struct {
 	*shop
 	conditions
-	random   *rand.Rand
-	versions int
+	pay, signs *worktree
+	provider   *paymentProvider
+	random     *rand.Rand
+	done       int // steps
+	versions   int
+	upgrades   int
 	// crashed is set while the repository has a till that the shop has rolled back.
 	crashed bool
 	// outages counts the steps after which sales failed and the hub gave the right cause.
@@ -95,7 +109,8 @@ type campaign struct {
 	falseNos []string
 }
 
-// Random power cuts, replacements, cuts, restarts, good and bad releases, maintenance, recoveries and restores.
+// Random power cuts, replacements, cuts, restarts, good, bad and overlapping releases of three owners, outages of the
+// payment provider, maintenance, recoveries and restores.
 // ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
 func TestShopCampaign(t *testing.T) {
 	tier.Soak(t, 20*time.Minute)
@@ -108,23 +123,25 @@ func TestShopCampaign(t *testing.T) {
 	t.Logf("ATOLL_SEED=%d", seed)
 
 	began := time.Now()
-	c := &campaign{shop: openShop(t, withOperations(t, shopOptions{})), random: rand.New(rand.NewPCG(seed, 0))}
+	c := &campaign{random: rand.New(rand.NewPCG(seed, 0))}
+	openShop(t, withOperations(t, shopOptions{deploy: c.deploy}))
 	c.faults, c.hurt = map[*lab.Node]fault{}, map[*lab.Node]bool{}
 	c.equip = c.prepareHostUpdates
 	var watching sync.WaitGroup
 	watching.Go(c.watchForFalseAlarms)
 	t.Cleanup(watching.Wait)
 
-	done, kinds, opened := 0, map[string]int{}, time.Now()
+	kinds, took, opened := map[string]int{}, map[string]time.Duration{}, time.Now()
 	var unrecorded []outage
 	defer func() {
 		all := c.sales.since(time.Time{})
-		t.Logf("ATOLL_SEED=%d: %d steps passed in %s, %d with an outage that the hub explained; %d of %d sales acknowledged; %v", seed, done,
+		t.Logf("ATOLL_SEED=%d: %d steps passed in %s, %d with an outage that the hub explained; %d of %d sales acknowledged; %v", seed, c.done,
 			time.Since(began).Round(time.Second), c.outages, len(all)-len(c.sales.refused(time.Time{})), len(all), kinds)
+		t.Logf("time by kind of step: %v", took)
 	}()
-	for done < steps && time.Since(began) < limit && !t.Failed() {
+	for c.done < steps && time.Since(began) < limit && !t.Failed() {
 		next, node := c.draw(kinds)
-		c.logf("step %d: %s (%s); before it: %s", done+1, next.name, node.Hostname(), c.describe())
+		c.logf("step %d: %s (%s); before it: %s", c.done+1, next.name, node.Hostname(), c.describe())
 		from, slow := time.Now(), c.with(slowLink) > 0
 		next.do(node)
 		c.settle()
@@ -133,12 +150,17 @@ func TestShopCampaign(t *testing.T) {
 			unrecorded = append(unrecorded, outage{from: from, to: time.Now()})
 		}
 		if !t.Failed() {
-			done++
+			c.done++
+			took[next.name] += time.Since(from).Round(time.Second)
 			kinds[next.name]++
 		}
 	}
+	ended := time.Now()
+	if !t.Failed() && c.releasable() && c.refusing == "" {
+		c.awaitAssigned()
+	}
 	if !t.Failed() && c.reachesHub() && c.with(poweredOff, lanCut) < 2 {
-		time.Sleep(time.Minute) // a new leader gathers the other servers' records
+		time.Sleep(time.Minute - time.Since(ended)) // a new leader gathers the other servers' records
 		c.wantAvailabilityOfTill(opened, toldWithin, func(o outage) bool {
 			return slices.ContainsFunc(unrecorded, func(u outage) bool { return u.from.Before(o.to) && o.from.Before(u.to) })
 		})
@@ -150,7 +172,7 @@ func (c *campaign) describe() string {
 	for _, n := range c.nodes {
 		parts = append(parts, n.Hostname()+" "+string(cmp.Or(c.faults[n], "well")))
 	}
-	return fmt.Sprintf("%v, uplink cut: %t, refusing release: %q", parts, c.uplinkCut, c.refusing)
+	return fmt.Sprintf("%v, uplink cut: %t, provider down: %t, refusing release: %q", parts, c.uplinkCut, c.providerDown, c.refusing)
 }
 
 // watchForFalseAlarms runs beside the steps, since a wrong "cannot trade" may be over when a step ends.
@@ -263,8 +285,8 @@ func (c *campaign) steps() []step {
 		return func(n *lab.Node) { delete(c.faults, n); noError(c.t, do(n)) }
 	}
 	ctx, slow := c.t.Context(), lab.Shape{To: lab.Quality{Delay: 400 * time.Millisecond}}
-	// A release needs a site that hears of it and can start pods.
-	releasable := !c.uplinkCut && c.with(slowLink) == 0 && (len(c.faults) == 0 || len(c.hurt) == 1)
+	releasable := c.releasable()
+	whole := releasable && len(c.hurt) == 0 && c.refusing == ""
 	return []step{
 		{"power off", 4, spare, hurt(poweredOff, func(n *lab.Node) error { return n.Kill(ctx) })},
 		{"power on", 8, has(poweredOff), heal(func(n *lab.Node) error { return n.Start(ctx) })},
@@ -281,10 +303,13 @@ func (c *campaign) steps() []step {
 		{"crashing release", 1, always(releasable && c.refusing == ""), func(*lab.Node) { c.crashingRelease() }},
 		{"refusing release", 1, always(releasable && c.refusing == ""), func(*lab.Node) { c.refusingRelease() }},
 		{"bad push", 2, always(releasable && c.refusing == ""), func(*lab.Node) { c.badPush() }},
-		{"maintenance", 1, always(releasable && len(c.hurt) == 0 && c.refusing == ""), func(*lab.Node) { c.maintenance() }},
+		{"overlapping pushes", 2, always(releasable && c.refusing == ""), func(*lab.Node) { c.overlappingPushes() }},
+		{"fail the provider", 2, always(releasable && c.refusing == ""), func(*lab.Node) { c.failProvider() }},
+		{"mend the provider", 12, always(c.providerDown), func(*lab.Node) { c.setProviderDown(false) }},
+		{"maintenance", 1, always(whole && c.upgrades <= c.done/stepsPerMaintenance), func(*lab.Node) { c.maintenance() }},
 		{"undo", 12, always(releasable && c.refusing != ""), func(*lab.Node) { c.undo() }},
 		{"recovery", 12, c.recoverable, c.recoverOn},
-		{"restore", 1, always(releasable && len(c.hurt) == 0 && c.refusing == ""), func(*lab.Node) { c.restore() }},
+		{"restore", 1, always(whole), func(*lab.Node) { c.restore() }},
 	}
 }
 
@@ -324,7 +349,7 @@ func (c *campaign) powerCut() {
 // replaceable reports whether the two other nodes have all data.
 func (c *campaign) replaceable(n *lab.Node) bool {
 	hurt := slices.Collect(maps.Keys(c.hurt))
-	return c.refusing == "" && (len(hurt) == 0 || len(hurt) == 1 && c.faults[n] == poweredOff)
+	return !c.refusesSales() && (len(hurt) == 0 || len(hurt) == 1 && c.faults[n] == poweredOff)
 }
 
 func (c *campaign) nextVersion(suffix string) string {
@@ -334,32 +359,29 @@ func (c *campaign) nextVersion(suffix string) string {
 
 func (c *campaign) goodRelease() {
 	version := c.nextVersion("")
-	c.release, c.refusing, c.crashed = c.pushTill(version), "", false
-	c.awaitTrading(shopName)
-	eventually(c.t, 2*time.Minute, "a sale by "+version, func() error {
-		if last, _ := c.sales.streak(); last.version != version {
-			return fmt.Errorf("the last was by %q: %w", last.version, last.err)
-		}
-		return nil
-	})
+	c.refusing, c.crashed = "", false
+	c.awaitPassed(c.pushApp(c.work, "till", c.tillFiles(version)))
+	c.awaitSaleBy(version, 2*time.Minute)
 }
 
 func (c *campaign) crashingRelease() {
-	usual := c.work.git("show", "HEAD:fleet.yaml")
-	// The site rolls back only at the deadline.
-	c.work.commit("Give up sooner", map[string]string{"fleet.yaml": strings.Replace(usual, "progressDeadline: 3m", "progressDeadline: 45s", 1)})
-	release := c.pushTill(c.nextVersion("-crash"))
-	c.hubSays(release+` +Done +1/1 +1 +0 +1`, "fleet", "rollout", "list")
-	c.awaitShown(shopName, `till +rolledBack`)
+	c.awaitAssigned()
+	files := c.tillFiles(c.nextVersion("-crash"))
+	files["apps/till/app.yaml"] += "strategy: {progressDeadline: 20s}\n" // the site rolls back only at the deadline
+	till := c.pushApp(c.work, "till", files)
+	c.awaitApp("till", wire.StateRolledBack, "")
+	c.awaitRollout(till.rollout, "done, with one rollback", func(st api.RolloutStatus) bool {
+		return st.State == api.RolloutDone && st.Totals.RolledBack == 1
+	})
 	c.crashed = true
-	c.work.commit("Wait as before", map[string]string{"fleet.yaml": usual}) // goes with the next push
 }
 
 // refusingRelease is declared as planned downtime, so that the shop stays closed during the next faults.
 func (c *campaign) refusingRelease() {
+	c.awaitAssigned()
 	c.work.commit("Plan downtime", c.edited("fleet.yaml", "strategy: {", "strategy: {verdict: ignore, "))
-	c.refusing = c.pushTill(c.nextVersion("-wrong"))
-	c.awaitShown(shopName, "Connected, release "+c.refusing+"\n")
+	c.refusing = c.pushApp(c.work, "till", c.tillFiles(c.nextVersion("-wrong"))).rollout
+	c.awaitApp("till", wire.StateHealthy, "")
 	c.work.commit("End the downtime", c.edited("fleet.yaml", "verdict: ignore, ", "")) // goes with the next push
 }
 
@@ -371,7 +393,7 @@ func (c *campaign) undo() {
 }
 
 func (c *campaign) recoverable(n *lab.Node) bool {
-	return c.with(poweredOff) == 2 && c.faults[n] == "" && !c.uplinkCut && c.refusing == ""
+	return c.with(poweredOff) == 2 && c.faults[n] == "" && !c.uplinkCut && !c.refusesSales()
 }
 
 // recoverOn gives up the two servers that are off. Only sales after the time that the command announces may be lost.
@@ -391,6 +413,7 @@ func (c *campaign) recoverOn(survivor *lab.Node) {
 
 // restore burns the shop. Only sales after the backup that the command names may be lost.
 func (c *campaign) restore() {
+	c.awaitAssigned()
 	c.backUpNow(c.nodes[0])
 	c.kill(c.nodes...)
 	for _, n := range c.nodes {
