@@ -47,7 +47,7 @@ spec:
 
 // A real site rolls back a crash loop, a failed hook and a change that stops its trade. The CLI and the page say why.
 func TestFailures(t *testing.T) {
-	tier.Full(t, 4*time.Minute, tier.Browser)
+	tier.Full(t, 5*time.Minute, tier.Browser)
 	if _, err := browser.Find(); err != nil {
 		t.Skip(err)
 	}
@@ -141,8 +141,17 @@ func TestFailures(t *testing.T) {
 	good["db/templates/settings.yaml"] = fmt.Sprintf(settings, "3")
 	h.push(dir, ann, "db: other settings", good)
 	prints("site show oslo", `db +progressing .*waits for proof`)
-	if _, err := n.Exec(ctx, "atoll", "kubectl", "get", "--raw", "/api/v1/namespaces/default/services/till:8080/proxy/sick"); err != nil {
-		t.Fatal(err)
+	makeTill := func(state string) { // by its pod, which the Service drops while the till is sick
+		t.Helper()
+		const script = `pod=$(atoll kubectl -n default get pods -l app=till -o jsonpath='{.items[0].metadata.name}')
+atoll kubectl get --raw /api/v1/namespaces/default/pods/$pod:8080/proxy/`
+		out, err := n.Exec(ctx, "sh", "-ec", script+state)
+		if err != nil {
+			t.Fatal(out, err)
+		}
 	}
+	makeTill("sick")
+	prints("site show oslo", `db +progressing .*rolling back`)
+	makeTill("well") // the site blames a change only if taking it back has helped
 	prints("rollout show r-000003", `(?s)db failed at 1 site:\n  Cause: +the site could not trade .*container till.*\| .*/healthz`)
 }

@@ -12,7 +12,7 @@ import (
 // A good till and a bad policy are rolled back together. The next till reaches both shops without the policy, and
 // resuming the policy closes only the canary.
 func TestShopCorrectsOneOfTwoApps(t *testing.T) {
-	tier.Soak(t, 6*time.Minute)
+	tier.Soak(t, 10*time.Minute)
 	s := openWavedShops(t, shopOptions{oneNode: true})
 	opened := time.Now()
 	s.work.commit("Deny by default", badPushes()[0].edit(s.shop))

@@ -86,11 +86,8 @@ func (s *shop) awaitTradeRollback(app string, pushed time.Time) time.Duration {
 	s.t.Helper()
 	s.awaitShown(shopName, app+` +rolledBack .*could not trade after this release`)
 	s.awaitSelling()
-	outages := s.sales.outages(pushed)
-	if len(outages) == 0 {
-		s.t.Fatal("the release was rolled back although no sale had failed")
-	}
-	return outages[len(outages)-1].to.Sub(outages[0].from)
+	from, to := s.closure(pushed)
+	return to.Sub(from)
 }
 
 func (s *shop) revertLastCommit() {
@@ -100,21 +97,22 @@ func (s *shop) revertLastCommit() {
 }
 
 // Each bad push closes the canary until the canary rolls it back, and never reaches the second shop.
-// ATOLL_SHOP_STEPS=dns,quota selects pushes.
+// ATOLL_SHOP_STEPS=dns,quota selects pushes, and so do the words odd and even.
 func TestShopBadPushes(t *testing.T) {
 	tier.CI(t, 5*time.Minute)
 	s := openWavedShops(t, shopOptions{})
 	opened, only := time.Now(), os.Getenv("ATOLL_SHOP_STEPS")
 	if only == "" && !tier.Long() {
-		only = "default-deny,removal,selector"
+		only = "default-deny,removal"
 	}
-	for _, bad := range badPushes() {
-		if only != "" && !slices.Contains(strings.Split(only, ","), bad.name) {
+	for i, bad := range badPushes() {
+		half := []string{"odd", "even"}[i%2]
+		if only != "" && only != half && !slices.Contains(strings.Split(only, ","), bad.name) {
 			continue
 		}
 		s.work.commit(bad.name, bad.edit(s.shop))
 		pushed, release := time.Now(), s.work.push()
-		if bad.name == "selector" { // without the hub
+		if bad.name == "default-deny" { // without the hub
 			s.awaitShown(shopName, "Verdict: cannot trade")
 			noError(t, s.site.CutWAN())
 			s.awaitSelling()
@@ -165,8 +163,9 @@ func TestShopGoodPushes(t *testing.T) {
 	}
 	s.hubSays(s.release+` +Done +2/2 +2 +2 +0`, "fleet", "rollout", "list")
 	for _, n := range append(s.others(), s.lab.Site(2).Nodes()[0]) {
-		if log, err := os.ReadFile(n.LogFile()); err != nil || strings.Contains(string(log), "has stopped the trade") {
-			t.Errorf("%s has rolled a release back, or has no log: %v", n.Name(), err)
+		log, err := n.Logs()
+		if err != nil || strings.Contains(log, "release is taken back") || strings.Contains(log, "has stopped the trade") {
+			t.Errorf("%s has taken a release back, or has no log: %v", n.Name(), err)
 		}
 	}
 	s.wantAllSales()

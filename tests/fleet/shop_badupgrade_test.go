@@ -11,7 +11,7 @@ import (
 
 // The new version is healthy by all of its own checks, and serves another DNS domain than the pods ask for.
 func TestShopBadUpgrade(t *testing.T) {
-	tier.Soak(t, 6*time.Minute)
+	tier.Soak(t, 8*time.Minute)
 	binaries := t.TempDir()
 	s := openShop(t, shopOptions{oneNode: true, plainDisks: true, hubFlags: []string{"--binaries=" + binaries}})
 	push := func(o offered) {

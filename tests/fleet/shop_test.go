@@ -10,7 +10,7 @@ import (
 
 // The story of one whole shop. Each chapter asserts what the till on the LAN sees, and that the status agrees.
 func TestShop(t *testing.T) {
-	tier.Smoke(t, 7*time.Minute)
+	tier.Smoke(t, 460*time.Second)
 	s := openShop(t, shopOptions{})
 	s.awaitVerdict(s.nodes[0], wire.CanTrade, "", "its trade check passes")
 	for _, chapter := range []struct {

@@ -13,7 +13,6 @@ var ownSizes = map[string][]string{
 	"dashboard/TestTenThousand":      {"ATOLL_DASHBOARD_SITES=10000"},
 	"datastore/fast":                 {"SKIP"},
 	"datastore/suites-":              {"SUITES", "RUN", "SKIP"},
-	"fleet/TestShopBadPushes":        {"ATOLL_SHOP_STEPS"},
 	"fleet/TestShopCampaign":         {"ATOLL_STEPS=200"},
 	"fleet/TestShopMistakes":         {"ATOLL_SHOP_STEPS"},
 	"fleet/TestTelemetryOfManySites": {"ATOLL_TELEMETRY_SITES=10000"},

@@ -38,7 +38,6 @@ var longForms = map[string][]slice{
 	"fleet/TestClusterVersion":       {{minutes: 8}},
 	"fleet/TestReach":                {{minutes: 6}},
 	"fleet/TestRealSite":             {{minutes: 4, env: "ATOLL_FLEET_NODES=3"}},
-	"fleet/TestShopBadPushes":        {{minutes: 19}},
 	"fleet/TestShopCampaign":         {{minutes: 20, seeds: 20, env: "ATOLL_CAMPAIGN_FOR=11m"}}, // a step can take nine
 	"fleet/TestTelemetryOfARealSite": {{minutes: 15, env: "ATOLL_TELEMETRY_CUT=10m"}},
 	"site/TestIngress":               {{minutes: 4}},
@@ -46,6 +45,10 @@ var longForms = map[string][]slice{
 	"site/TestSiteSettings":          {{minutes: 4}},
 	"site/TestThreeBoxesFormASite":   {{minutes: 8}},
 	"site/TestVolumePowerCuts":       {{minutes: 18, seeds: 10, env: "ATOLL_WRITER_CUTS=20 ATOLL_SITE_CUTS=5"}},
+	"fleet/TestShopBadPushes": {
+		{minutes: 14, env: "ATOLL_SHOP_STEPS=odd"},
+		{name: ":even", minutes: 13, env: "ATOLL_SHOP_STEPS=even"},
+	},
 	"site/TestHistories": {
 		{name: ":faults", minutes: 8, except: "^(the_switch|power_cuts)"},
 		{name: ":switch", minutes: 12, only: "^the_switch"},
