@@ -6,15 +6,9 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
-
-// Phase implements probation.Config.Phase.
-func (w *Worker) Phase(app string, removal bool) probation.Phase {
-	return w.Facts(app, removal).Phase
-}
 
 // ScaledDown names the apps that somebody has stopped by hand, as for the restore of a claim, in order.
 func (w *Worker) ScaledDown() (apps []string) {
