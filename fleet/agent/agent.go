@@ -330,7 +330,11 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	boxes := report.NewNodes(a.cfg.forReport(), func() { pace.Poke(states.Changed) })
 	sets := images.New(a.cfg.forImages(), a.depot, work)
 	talk := newTalk(a, states, boxes, a.newUplink(ctx, sets, states), epoch)
-	talk.judge = a.cfg.newJudge(work, epoch)
+	restarts := a.newRestarts(epoch)
+	if restarts != nil {
+		wg.Go(func() { restarts.Run(ctx) })
+	}
+	talk.judge = a.cfg.newJudge(work, restarts, epoch)
 	if talk.judge != nil {
 		work.Verdict = talk.verdict.Now
 	}

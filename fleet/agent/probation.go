@@ -5,19 +5,24 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/probation"
+	"github.com/atollhq/atoll/fleet/agent/internal/restarts"
 	"github.com/atollhq/atoll/fleet/agent/internal/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/blame"
 )
 
 // newJudge returns nil for a site without a verdict.
-func (c Config) newJudge(work *worker.Worker, epoch uint64) *probation.Judge {
+func (c Config) newJudge(work *worker.Worker, monitor *restarts.Monitor, epoch uint64) *probation.Judge {
 	if c.Trade == nil {
 		return nil
 	}
-	return probation.New(probation.Config{
+	cfg := probation.Config{
 		KV: c.KV, Epoch: epoch, Times: c.probationTimes(), Facts: work.Facts, Failed: work.KeepTradeLogs, Log: c.Log,
-	})
+	}
+	if monitor != nil {
+		cfg.Restarts = monitor
+	}
+	return probation.New(cfg)
 }
 
 func (c Config) probationTimes() blame.Times {

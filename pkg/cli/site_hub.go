@@ -122,6 +122,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		failover.Link = a
 		host.OfferNotes(a.Notes)
 		host.OfferBreaches(a.Breaches)
+		host.OfferRestartRisk(a.RestartRisk)
 		host.OfferFailures(a.Failures)
 		host.OfferUpgradeGate(a.UpgradeGate)
 		if host.OfferBackupAttachment != nil {

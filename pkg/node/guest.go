@@ -51,6 +51,8 @@ type Host struct {
 	OfferFailures func(func(context.Context) []string)
 	// OfferBreaches takes, for the verdict, the breached metric rules by app.
 	OfferBreaches func(func(context.Context) map[string][]string)
+	// OfferRestartRisk takes, for the verdict, which running pods could not start again.
+	OfferRestartRisk func(func(context.Context) (text, remedy string))
 	// OfferUpgradeGate takes what may postpone the site's ClusterVersion.
 	OfferUpgradeGate func(rolling.Gate)
 	// OfferTelemetryHub takes the hub as the destination of metrics and logs. Call it before the guest returns.
@@ -118,7 +120,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
 			CheckTimeout: n.verdict.CheckTimeout, Operations: n.sessions.site,
-			OfferBreaches: n.verdict.UseBreaches,
+			OfferBreaches: n.verdict.UseBreaches, OfferRestartRisk: n.verdict.UseRestartRisk,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

@@ -34,6 +34,7 @@ const (
 	VolumeDegraded    TradeCause = "VolumeDegraded"
 	CheckUnsteady     TradeCause = "CheckUnsteady"
 	MetricBreached    TradeCause = "MetricBreached"
+	CannotRestart     TradeCause = "CannotRestart"
 	BackupFailing     TradeCause = "BackupFailing"
 	OnBattery         TradeCause = "OnBattery"
 	LowBattery        TradeCause = "LowBattery"

@@ -204,6 +204,8 @@ func reasonWords(r status.TradeReason) string {
 		return "The test request " + prose.List(r.Names) + " fails now and then."
 	case status.MetricBreached:
 		return "Too many requests to " + prose.List(r.Names) + " fail or are slow."
+	case status.CannotRestart:
+		return "Some apps would not start again. Do not switch the machines off."
 	case status.BackupFailing:
 		return "Backups do not work."
 	case status.ForwardingFailing:

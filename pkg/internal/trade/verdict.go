@@ -37,6 +37,7 @@ type Facts struct {
 	ForwardingFaults map[string]string
 	// Breaches holds, by app of the fleet, its breached metric rules with their figures.
 	Breaches map[string][]string
+	Restarts RestartRisk
 }
 
 // Server is a server that belongs to the site.
@@ -57,8 +58,8 @@ type reason struct {
 func Decide(f Facts) status.Trade {
 	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
-	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.backupReasons(), f.Hardware.faultReasons())
-	reasons = slices.Concat(reasons, f.forwardingReasons(), f.retainedReasons())
+	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
+	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons())
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
 

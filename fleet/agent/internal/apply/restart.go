@@ -18,7 +18,7 @@ import (
 // in the same write as its new data, and the pod template of each reader lists these times. A time, unlike a checksum,
 // reveals nothing about a secret, is absent until the first change, and is new on a rollback too. See DESIGN.md.
 const (
-	annotationChangedAt = "fleet.atoll.dev/changed-at" // on a ConfigMap or Secret
+	AnnotationChangedAt = "fleet.atoll.dev/changed-at" // on a ConfigMap or Secret
 	annotationConfig    = takeover.AnnotationConfig    // on a pod template
 	// annotationRestart with the value "false" on a workload keeps its pods running when their configuration changes.
 	annotationRestart = takeover.AnnotationRestart
@@ -46,7 +46,7 @@ func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructure
 		if at == "" {
 			return nil
 		}
-		return SetAnnotation(o, at, "metadata", "annotations", annotationChangedAt)
+		return SetAnnotation(o, at, "metadata", "annotations", AnnotationChangedAt)
 	})
 	for _, o := range configs {
 		if ChangedAt(o) == now {
@@ -60,7 +60,7 @@ func ChangedAt(config *unstructured.Unstructured) string {
 	if config == nil {
 		return ""
 	}
-	return config.GetAnnotations()[annotationChangedAt]
+	return config.GetAnnotations()[AnnotationChangedAt]
 }
 
 // SetAnnotation sets a string at a path. Charts often render an empty map of annotations as null.
@@ -177,5 +177,5 @@ func MarkHookChange(o, live *unstructured.Unstructured, installed bool) error {
 	if at == "" {
 		return nil
 	}
-	return SetAnnotation(o, at, "metadata", "annotations", annotationChangedAt)
+	return SetAnnotation(o, at, "metadata", "annotations", AnnotationChangedAt)
 }

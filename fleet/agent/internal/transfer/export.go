@@ -152,7 +152,7 @@ func exported(o *unstructured.Unstructured) bool {
 		return name != volumeapi.ClassName
 	case o.GetLabels()[labelApp] != "":
 		return false
-	case is(o, "ResourceQuota") && name == stopQuota, o.GetKind() == "NetworkPolicy" && name == isolationPolicy:
+	case is(o, "ResourceQuota") && name == StopQuota, o.GetKind() == "NetworkPolicy" && name == isolationPolicy:
 		return false
 	case isIngressCA(o), is(o, "Secret") && namespace == guest.IngressNamespace: // the tills trust that CA
 		return true

@@ -14,9 +14,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// stopQuota allows no pods. Unlike scaling workloads down, a quota covers those of operators and people too, leaves
+// StopQuota allows no pods. Unlike scaling workloads down, a quota covers those of operators and people too, leaves
 // nothing to remember, and holds across a restart and a rollback of atoll.
-const stopQuota = "atoll-stopped"
+const StopQuota = "atoll-stopped"
 
 // Stop forbids pods in the scope and deletes those that exist. It reports whether none is left and none can start.
 func Stop(ctx context.Context, c client.Client, s Scope) (stopped bool, err error) {
@@ -48,7 +48,7 @@ func Stop(ctx context.Context, c client.Client, s Scope) (stopped bool, err erro
 
 // forbidPods reports whether the quota is in force, which it is only once its controller has written the status.
 func forbidPods(ctx context.Context, c client.Client, namespace string) (inForce bool, err error) {
-	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: stopQuota}}
+	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: StopQuota}}
 	if err = c.Get(ctx, client.ObjectKeyFromObject(quota), quota); apierrors.IsNotFound(err) {
 		quota.Spec.Hard = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("0")}
 		err = c.Create(ctx, quota, client.FieldOwner(fieldManager))
@@ -71,7 +71,7 @@ func Resume(ctx context.Context, c client.Client, s Scope) error {
 			}
 		}
 		if err == nil {
-			err = c.Delete(ctx, &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: stopQuota}})
+			err = c.Delete(ctx, &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: StopQuota}})
 		}
 		if client.IgnoreNotFound(err) != nil {
 			return fmt.Errorf("allow pods in namespace %s: %w", namespace, err)

@@ -134,7 +134,7 @@ type appState struct {
 
 	run       *hookRun // the applied release's action, until its post hooks have run
 	hookClock hookClock
-	hookMarks map[cluster.Ref]string // annotationChangedAt of the hooks that the applied release's action has changed
+	hookMarks map[cluster.Ref]string // apply.ChangedAt of the hooks that the applied release's action has changed
 
 	mu    sync.Mutex
 	dirty map[cluster.Ref]bool

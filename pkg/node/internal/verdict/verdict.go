@@ -66,6 +66,7 @@ type Service struct {
 	site     atomic.Pointer[member]
 	breaches atomic.Pointer[Breaches]
 	failures atomic.Pointer[Failures]
+	restarts atomic.Pointer[RestartRisk]
 }
 
 // Breaches returns trade.Facts.Breaches.
@@ -73,6 +74,12 @@ type Breaches = func(context.Context) map[string][]string
 
 // UseBreaches adds the fleet agent's metric rules to the verdict.
 func (s *Service) UseBreaches(read Breaches) { s.breaches.Store(&read) }
+
+// RestartRisk returns the fields of trade.RestartRisk.
+type RestartRisk = func(context.Context) (text, remedy string)
+
+// UseRestartRisk adds the fleet agent's check for pods that could not start again to the verdict.
+func (s *Service) UseRestartRisk(read RestartRisk) { s.restarts.Store(&read) }
 
 // member is a Site with what the service keeps about it.
 type member struct {
@@ -116,6 +123,9 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	listing.Go(func() { m.listWorkloads(ctx, &f) })
 	if read := s.breaches.Load(); read != nil {
 		listing.Go(func() { f.Breaches = (*read)(ctx) })
+	}
+	if read := s.restarts.Load(); read != nil {
+		listing.Go(func() { f.Restarts.Text, f.Restarts.Remedy = (*read)(ctx) })
 	}
 	listing.Go(func() { f.VirtualIP.Refused = s.refusedVirtualIP(ctx, m.Settings()) })
 	m.askServers(ctx, &f)

@@ -1,0 +1,109 @@
+package agent_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+)
+
+func openTradingShop(t *testing.T, servers int) *shop {
+	s := openShop(t, servers)
+	s.trade = func(context.Context) wire.Trade { return wire.Trade{State: wire.CanTrade} }
+	s.restart(0, 0)
+	return s
+}
+
+// awaitRisk waits until the last server's verdict has, or lacks, a risk in the test's namespace.
+func (s *shop) awaitRisk(want bool) {
+	s.t.Helper()
+	s.eventually("the risk is as wanted", func() bool {
+		text, remedy := s.boxes[len(s.boxes)-1].RestartRisk(s.t.Context())
+		return want == (strings.Contains(text, "/"+s.name+"/") && remedy != "")
+	})
+}
+
+func (s *shop) appWith(name, version string, objects ...wire.Manifest) wire.Bundle {
+	b := s.configApp(name, name+"-"+version)
+	b.Objects, b.Guards.MaxDeletePercent = append(b.Objects, objects...), 100
+	return b
+}
+
+func TestDeletedSecretFailsItsRelease(t *testing.T) {
+	s := openTradingShop(t, 2)
+	secret, db := s.dbSecret("password"), s.workload("StatefulSet", "db", "", readsDB)
+	s.applied(s.release(s.appWith("config", "1", secret), s.appWith("db", "1", db)))
+	s.serviceAccount()
+	s.runPods(db)
+
+	// Neither a second push of the app nor a new leader makes the trouble an old one.
+	s.release(s.appWith("config", "2"), s.appWith("db", "1", db))
+	s.exists(false, secret)
+	s.restart(1, 0)
+	d := s.release(s.appWith("config", "3"), s.appWith("db", "1", db))
+	s.reports(d, wire.StateRolledBack, "pods would not start again: StatefulSet/"+s.name+"/db needs Secret/"+s.name+"/db")
+	s.exists(true, secret)
+	s.await("db", wire.StateHealthy)
+	s.awaitRisk(false)
+}
+
+func TestTroubleByHandIsOnlyARisk(t *testing.T) {
+	s := openTradingShop(t, 2)
+	secret, db := s.dbSecret("password"), s.workload("StatefulSet", "db", "", readsDB)
+	s.applied(s.release(s.appWith("db", "1", db)))
+	s.serviceAccount()
+	s.create(secret)
+	s.runPods(db)
+
+	second := s.appWith("db", "2", db)
+	d := s.release(second)
+	s.exists(true, second.Objects[0])
+	s.deleteByHand(secret)
+	s.applied(d)
+	s.awaitRisk(true)
+	s.applied(s.release(s.appWith("db", "3", db)))
+	s.create(secret)
+	s.awaitRisk(false)
+}
+
+func TestLowQuotaFailsUnlessItRevokes(t *testing.T) {
+	s := openTradingShop(t, 1)
+	bounds, till := s.team(), s.object("apps/v1 Deployment", "till", podsWith("replicas: 2,", "", ""))
+	push := func() wire.Desired { return s.release(s.guard(bounds), s.teamApp("till", till)) }
+	s.applied(push())
+	s.serviceAccount()
+	s.runPods(till)
+
+	bounds.Spec.Quota["limits.memory"] = "200Mi"
+	s.reports(push(), wire.StateRolledBack, "limits.memory would be 281Mi")
+	s.eventually("the quota is back", func() bool { return s.field(s.teamQuota(), "status", "hard", "limits.memory") == "2Gi" })
+	s.awaitRisk(false)
+
+	bounds.Spec.Ports = nil
+	s.applied(push())
+	s.awaitRisk(true)
+}
+
+func TestOneOfThreeOwnersStrandsPods(t *testing.T) {
+	s := openTradingShop(t, 1)
+	pos, signs := s.team(), s.team()
+	signs.Name += "-signs"
+	signs.Spec.Namespaces = []string{signs.Name}
+	secret := s.dbSecret("password")
+	till := s.object("apps/v1 Deployment", "till", strings.Replace(podsWith("", "", ""), "name: main,", readsDB+" name: main,", 1))
+	push := func(version string, objects ...wire.Manifest) wire.Desired {
+		board := bundle("zboard", s.object("v1 ConfigMap", "board", "metadata: {namespace: NS-signs}, data: {version: "+version+"}"))
+		board.Team, board.DependsOn = signs.Name, []string{s.guard(signs).App}
+		return s.release(s.teamApp("pos", objects...), s.guard(pos), s.guard(signs), board)
+	}
+	s.applied(push("a", till, secret))
+	s.serviceAccount()
+	s.runPods(till)
+
+	signs.Spec.Ports = nil
+	d := push("b", till)
+	s.reports(d, wire.StateRolledBack, "pods would not start again")
+	s.exists(true, secret)
+	s.applied(wire.Desired{Apps: d.Apps[1:]})
+}
