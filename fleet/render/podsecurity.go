@@ -10,6 +10,7 @@ import (
 	psa "k8s.io/pod-security-admission/api"
 	"k8s.io/pod-security-admission/policy"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
@@ -116,7 +117,10 @@ func (p *podSecurity) checkPod(o placed, at []string, namespaces map[string]name
 
 func allowPods(app *repo.App, name string, n namespaceInfo, level psa.Level) string {
 	label := psa.EnforceLevelLabel + ": " + string(level)
-	switch {
+	switch owner := n.labels[api.LabelTeam]; {
+	case owner != "":
+		return fmt.Sprintf("a team's namespace is always restricted: change the pods as named, move the workload, "+
+			"or take %s out of teams.%s.namespaces in %s", name, owner, repo.FleetFile)
 	case n.object != nil:
 		return fmt.Sprintf("to allow them, give Namespace %s (%s) the label `%s`", name, n.object.file, label)
 	case name == app.Namespace:

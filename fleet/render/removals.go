@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/retention"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -71,6 +72,7 @@ func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, 
 	}
 	guards := cmp.Or(after.bundle, before.bundle).Guards // a removed app has only its old guards
 	removed := step[1] == ""
+	guarded, _ := team.Guarded(before.bundle.Objects...) // unreadable bounds are planned like any other app
 	var staying, going []Removal
 	var kept, unprotected []wire.Manifest // parallel to staying and going
 	for _, data := range before.bundle.Objects {
@@ -79,7 +81,11 @@ func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, 
 		if after.objects[i] != nil || after.hooks[i] {
 			continue
 		}
-		if r := removalOf(o, guards, removed, older); r.Held != "" {
+		r := removalOf(o, guards, removed, older)
+		if guarded != nil && outlivesTeam(i, after) {
+			r.Kept, r.Note, r.Held = true, "", "confines what the team leaves behind, unless a platform app has workloads there"
+		}
+		if r.Held != "" {
 			staying, kept = append(staying, r), append(kept, data)
 		} else {
 			going, unprotected = append(going, r), append(unprotected, data)
@@ -103,6 +109,12 @@ func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, 
 		deleted[key].Sites += sites
 		deleted[key].Held = cmp.Or(r.Held, held, deleted[key].Held)
 	}
+}
+
+// outlivesTeam reports whether an object that leaves a guard is a limit on a namespace that the team has lost.
+func outlivesTeam(i id, after *contents) bool {
+	lost := after.objects[id{Kind: "Namespace", Name: i.Namespace}] == nil
+	return i.Group == "admissionregistration.k8s.io" || i.Name == team.ObjectName && lost
 }
 
 // removalOf says what a site does with an object that has left its app. older is a site below wire.CapabilityVerdict.

@@ -6,9 +6,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	resourcehelper "k8s.io/component-helpers/resource"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/podneeds"
 	"github.com/atollhq/atoll/fleet/internal/substitute"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -86,8 +86,8 @@ func replicasOf(v *variant, o *object) any {
 	return dryrun.At(o.data, []string{"spec", "replicas"})
 }
 
-// pods returns false for a workload that cannot be read, which the check of the object reports.
-func (s sizing) pods(app string, values map[string]any) (podGroup, bool) {
+// read returns no replicas for a workload that cannot be read, which the check of the object reports.
+func (s sizing) read(values map[string]any) (replicas int64, spec *corev1.PodSpec) {
 	tree := s.tree
 	if len(s.variables) > 0 {
 		tree = withValues(tree, values)
@@ -96,31 +96,23 @@ func (s sizing) pods(app string, values map[string]any) (podGroup, bool) {
 		Replicas int64
 		Spec     corev1.PodSpec
 	}{Replicas: 1}
-	if !convert(tree, &read) || read.Replicas <= 0 {
-		return podGroup{}, false
+	if !convert(tree, &read) {
+		return 0, nil
 	}
-	for _, containers := range [][]corev1.Container{read.Spec.Containers, read.Spec.InitContainers} {
-		for i := range containers {
-			defaultRequests(&containers[i].Resources)
-		}
-	}
-	requests := resourcehelper.PodRequests(&corev1.Pod{Spec: read.Spec}, resourcehelper.PodResourcesOptions{})
-	return podGroup{
-		app: app, workload: s.id().String(), daemon: s.kind() == "DaemonSet", replicas: min(read.Replicas, maxReplicas),
-		each: NodeSize{MilliCPU: capped(requests.Cpu(), resource.Milli), MemoryBytes: capped(requests.Memory(), 0)},
-	}, true
+	return min(read.Replicas, maxReplicas), &read.Spec
 }
 
-// defaultRequests does as the API server: a limit without a request is the request too.
-func defaultRequests(r *corev1.ResourceRequirements) {
-	for name, limit := range r.Limits {
-		if r.Requests == nil {
-			r.Requests = corev1.ResourceList{}
-		}
-		if _, set := r.Requests[name]; !set {
-			r.Requests[name] = limit
-		}
+// pods returns false for a workload without pods.
+func (s sizing) pods(app string, values map[string]any) (podGroup, bool) {
+	replicas, spec := s.read(values)
+	if replicas <= 0 {
+		return podGroup{}, false
 	}
+	requests := podneeds.Share(spec)
+	return podGroup{
+		app: app, workload: s.id().String(), daemon: s.kind() == "DaemonSet", replicas: replicas,
+		each: NodeSize{MilliCPU: capped(requests.Cpu(), resource.Milli), MemoryBytes: capped(requests.Memory(), 0)},
+	}, true
 }
 
 func capped(q *resource.Quantity, scale resource.Scale) int64 {

@@ -78,8 +78,27 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 			own.Plan.Warnings = append(own.Plan.Warnings, describeHandover(app, owners[app], previous, all))
 		}
 	}
+	across := slices.DeleteFunc(warningsAcrossOwners(fleet, c.Team, all, previous), func(text string) bool {
+		return slices.Contains(own.Plan.Warnings, text)
+	})
+	own.Plan.Warnings = append(across, own.Plan.Warnings...)
 	all.Plan, all.Unused = own.Plan, own.Unused
 	return all, nil
+}
+
+// warningsAcrossOwners finds pods that could not start because of another owner's objects. A team learns only of its
+// own quota, and never the names of others' workloads.
+func warningsAcrossOwners(fleet *repo.Fleet, pusher string, all *Result, previous Index) (warnings []string) {
+	c := &comparison{r: all, previous: previous, decoded: map[wire.Digest]*contents{}}
+	if pusher == "" {
+		warnings = c.referenceWarnings()
+	}
+	for _, app := range fleet.Apps {
+		if t := app.GuardOf; t != nil && len(t.Spec.Quota) > 0 && (pusher == "" || pusher == t.Name) {
+			warnings = append(warnings, c.quotaWarnings(fleet, t)...)
+		}
+	}
+	return warnings
 }
 
 // checkHandover checks a team's copies of the platform's apps, as updates of what the sites run. No later check would:
