@@ -169,3 +169,21 @@ func TestTakeBackThenAFailedCorrection(t *testing.T) {
 		t.Errorf("the site has returned to version %q", got)
 	}
 }
+
+func TestTakeBackACorrectionAndItsSuspect(t *testing.T) {
+	r := newWorkerRig(t)
+	first := r.push(r.withHooks("1", r.hookJob("down", wire.PreRollback)))
+	r.serves("1")
+	second := r.push(r.withHooks("2"))
+	r.serves("2")
+	r.takeBack(first)
+	r.finishes("down", "2", true)
+	r.serves("1")
+	r.push(r.withHooks("3"))
+	r.serves("3")
+	r.takeBack(second)
+	r.serves("2")
+	r.takeBack(first)
+	r.finishes("down", "2", true)
+	r.serves("1")
+}

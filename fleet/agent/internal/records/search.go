@@ -15,6 +15,7 @@ type Search struct {
 	StandIn string    `json:"standIn,omitempty"` // App.Key of the release that runs, or ran, in its place
 	Since   time.Time `json:"since,omitzero"`    // Probation.Since
 	Applied bool      `json:"applied,omitempty"` // the change had been applied in full
+	Passed  bool      `json:"passed,omitempty"`  // Probation.Passed
 	Held    bool      `json:"held,omitempty"`    // Inventory.Held of the change
 	Traded  bool      `json:"traded,omitempty"`  // when last seen, the stand-in was healthy and the site traded
 	PutBack bool      `json:"putBack,omitempty"`
@@ -49,9 +50,15 @@ func (l *Lifecycle) park() {
 	l.History = append(l.History[max(len(l.History)+1-maxHistory, 0):], Passage{Progress: l.Progress})
 }
 
-// branch forgets the releases that were rolled back, because the release with this key follows the present one.
+// branch prepares History for a new release, whose hooks migrate anew. The releases that were rolled back for good go.
 func (l *Lifecycle) branch(key string) {
-	l.History = slices.DeleteFunc(l.History[:l.position(l.Key)+1], func(p Passage) bool { return p.Key == key })
+	if !l.Tentative {
+		l.History = l.History[:l.position(l.Key)+1]
+	}
+	l.History = slices.DeleteFunc(l.History, func(p Passage) bool { return p.Key == key })
+	for i := range l.History {
+		l.History[i].Undone = false
+	}
 }
 
 // MarkUndone notes that a hook of the present rollback starts.

@@ -41,6 +41,7 @@ func (s *States) withProbations() map[string]wire.AppStatus {
 		if !known {
 			st = wire.AppStatus{Name: name, Since: p.Since}
 		}
+		p.Tentative = p.Tentative || s.tentative[name]
 		apps[name] = p.qualify(st, !known || st.Kept())
 	}
 	return apps

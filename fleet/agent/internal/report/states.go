@@ -41,6 +41,7 @@ type States struct {
 	// hubKnowsKept is Welcome.Kept.
 	hubKnowsKept bool
 	warnings     map[string]string // by app
+	tentative    map[string]bool   // see SetTentative
 }
 
 // ShowKept says whether the hub is told of what the site has kept of removed apps.
@@ -120,7 +121,7 @@ func (s *States) SetIfUnknown(app wire.AppStatus) {
 func NewStates() *States {
 	return &States{
 		apps: map[string]wire.AppStatus{}, sent: map[string]wire.AppStatus{}, Changed: make(chan struct{}, 1),
-		warnings: map[string]string{},
+		warnings: map[string]string{}, tentative: map[string]bool{},
 	}
 }
 
@@ -227,6 +228,17 @@ func (s *States) SetWarning(app, text string) {
 		delete(s.warnings, app)
 	}
 	pace.Poke(s.Changed)
+}
+
+// SetTentative says whether the worker's state of an app is that of a tentative rollback. A rollback that the judge has
+// made final is reported only once the worker has followed, with the Jobs and hooks that it had left out.
+func (s *States) SetTentative(app string, tentative bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.tentative[app] != tentative {
+		s.tentative[app] = tentative
+		pace.Poke(s.Changed)
+	}
 }
 
 func withWarnings(apps map[string]wire.AppStatus, warnings map[string]string) map[string]wire.AppStatus {

@@ -99,6 +99,7 @@ func (w *Worker) publishFacts(ctx context.Context, app, key string, s *appState)
 	if w.Verdict != nil && slices.ContainsFunc(s.objects, func(r cluster.Ref) bool { return r.Kind == settings.Kind }) {
 		w.readChecks(ctx)
 	}
+	w.states.SetTentative(app, s.tentative())
 	st, known := w.states.Of(app)
 	phase := s.phase(key, st, !known || st.Kept())
 	w.mu.Lock()

@@ -71,8 +71,12 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 		if t.Bad == key && !t.Search.Traded { // the app's own rollback has not helped either
 			t.Bad, t.Reason = "", ""
 		}
-	default: // if the correction fails, the suspect is no place to return to
-		t.ReturnTo(beforeCorrection(key, p, t))
+	default:
+		good, err := w.beforeCorrection(ctx, t)
+		if err != nil {
+			return err
+		}
+		t.ReturnTo(good)
 	}
 	return t.Write(ctx, w.cfg.KV, app, w.epoch)
 }
@@ -91,17 +95,26 @@ func undoneBy(active *wire.App, p *records.Probation, search *records.Search, as
 	return nil
 }
 
-// beforeCorrection returns the good release for one that was pushed during a search. p may be nil.
-func beforeCorrection(key string, p *records.Probation, t *records.Trial) *wire.App {
-	if p != nil && p.Key == key {
-		return p.Before
+// beforeCorrection returns where a release that is pushed during a search goes if it fails: to the release with which
+// the site has traded last.
+func (w *Worker) beforeCorrection(ctx context.Context, t *records.Trial) (*wire.App, error) {
+	if t.Search.Passed && !t.Search.Traded {
+		return t.Good, nil
 	}
-	for _, a := range []*wire.App{nil, t.Before, t.Fallback} {
+	if t.Search.StandIn == "" {
+		return nil, nil
+	}
+	known, err := records.BeforeProbation(ctx, w.cfg.KV)
+	candidates := []*wire.App{t.Before, t.Fallback}
+	for i := range known {
+		candidates = append(candidates, &known[i])
+	}
+	for _, a := range candidates {
 		if records.KeyOf(a) == t.Search.StandIn {
-			return a
+			return a, err
 		}
 	}
-	return t.Good
+	return t.Good, err
 }
 
 func (w *Worker) noteTakenBack(ctx context.Context, app, key string, s *appState) error {
@@ -113,7 +126,7 @@ func (w *Worker) noteTakenBack(ctx context.Context, app, key string, s *appState
 	if err != nil {
 		return err
 	}
-	next := records.Search{Suspect: p.Key, StandIn: key, Since: p.Since, Applied: inv.Want == p.Key, Held: inv.Held}
+	next := records.Search{Suspect: p.Key, StandIn: key, Since: p.Since, Passed: p.Passed, Applied: inv.Want == p.Key, Held: inv.Held}
 	switch was := t.Search; {
 	case was != nil && was.Suspect == p.Key && was.Applied:
 		next.Applied, next.Held = true, was.Held
