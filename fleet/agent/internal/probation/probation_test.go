@@ -79,6 +79,12 @@ func TestTheSiteDoubtsItsBlame(t *testing.T) {
 				s.Errorf("the verdict is %+v", v)
 			}
 		}},
+		{"the app's own rollback closes the shop", "till0 till1", "", func(s *shop) {
+			s.runs("till", migrates, 60)
+			s.apps["till"].withdrawn = true
+			s.live(120)
+		}},
+		{"the app's own rollback works", "", "", func(s *shop) { s.good("till", 10); s.apps["till"].withdrawn = true; s.live(40); s.fails(99) }},
 		{"a person knows better", "till0", "", func(s *shop) {
 			s.good("till", 6)
 			s.fails(40)

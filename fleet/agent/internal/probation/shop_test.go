@@ -33,6 +33,7 @@ type app struct {
 	assigned, active int
 	serving, schema  int
 	activatedAt      int
+	withdrawn        bool // by the worker, until the next activation
 }
 
 // shop plays the activator, the worker and the trade check in fake time. Each app has another owner.
@@ -88,6 +89,9 @@ func (s *shop) outage(seconds int) {
 
 func (s *shop) facts(name string, _ bool) probation.App {
 	a := s.apps[name]
+	if a.withdrawn {
+		return probation.App{Phase: probation.Withdrawn}
+	}
 	if a.serving != a.active {
 		return probation.App{Phase: probation.Starting, Role: a.role, Interrupts: a.releases[a.active].down}
 	}
@@ -135,6 +139,9 @@ func (s *shop) sells() bool {
 		if s.now >= a.activatedAt+max(next.startsIn, 4) {
 			a.serving, a.schema = a.active, max(a.schema, next.schema)
 		}
+		if a.withdrawn {
+			a.serving = a.active - 1
+		}
 		r := a.releases[a.serving]
 		worn := r.failsAfter > 0 && (a.serving != a.active && s.failing > 0 || s.now > a.activatedAt+r.failsAfter)
 		sells = sells && !r.bad && !worn && r.schema >= a.schema && (a.serving == a.active || !next.down)
@@ -174,7 +181,7 @@ func (s *shop) step(seconds int) {
 		s.boot(40)
 	}
 	for _, name := range slices.Sorted(maps.Keys(moves)) {
-		s.apps[name].active, s.apps[name].activatedAt = int(moves[name].Size), s.now
+		s.apps[name].active, s.apps[name].activatedAt, s.apps[name].withdrawn = int(moves[name].Size), s.now, false
 		s.moves, s.movedAt = append(s.moves, string(moves[name].Bundle)), s.now
 		s.tell("activate %s", moves[name].Bundle)
 	}

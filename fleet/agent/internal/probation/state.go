@@ -56,8 +56,9 @@ type change struct {
 	Activated bool `json:"activated,omitempty"`
 	Passed    bool `json:"passed,omitempty"`
 
-	started, logged bool
-	traded, watched time.Duration // of trade since the start: without a break, and in all
+	started, withdrawn, logged bool
+	tradedWithout              time.Duration // since the worker has withdrawn the release
+	traded, watched            time.Duration // of trade since the start: without a break, and in all
 }
 
 func (s *state) suspectOf(c *change) *suspect {

@@ -15,17 +15,10 @@ const longestWatch = 10 * time.Minute
 
 // step lets v.elapsed pass.
 func (s *state) step(v view) {
-	for app, last := range s.latest() {
-		if v.apps[app].Phase == Withdrawn && len(s.undone(app)) == 0 { // putting it back would retry a failed release
-			if s.Search != nil {
-				s.Search.Confounded = true
-			}
-			s.drop(last)
-		}
-	}
 	for _, c := range s.Changes {
 		c.tick(v, !slices.Contains(s.undone(c.App), c))
 	}
+	s.noteWithdrawn(v)
 	interrupted := s.interrupted(v)
 	for _, p := range s.Suspects {
 		switch {
@@ -43,6 +36,25 @@ func (s *state) step(v view) {
 		s.beginSearch(v)
 	case v.open:
 		s.watch(v)
+	}
+}
+
+// noteWithdrawn lets go of a release that has failed its own rules, once the site trades without it: a later search
+// must not retry that release. Until then, the app's own rollback may be what keeps the site closed.
+func (s *state) noteWithdrawn(v view) {
+	for app, last := range s.latest() {
+		was := last.withdrawn
+		last.withdrawn = v.apps[app].Phase == Withdrawn && len(s.undone(app)) == 0
+		if last.withdrawn && !was && s.Search != nil {
+			s.Search.Confounded = true
+		}
+		last.tradedWithout += v.elapsed
+		if !last.withdrawn || !was || !v.open {
+			last.tradedWithout = 0
+		}
+		if last.tradedWithout >= v.times.Proof {
+			s.drop(last)
+		}
 	}
 }
 
