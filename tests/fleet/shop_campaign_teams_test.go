@@ -16,7 +16,7 @@ func (c *campaign) deploy(blank *shop, databaseArchive string) {
 	c.shop, c.provider = blank, blank.startProvider()
 	c.pushShop(databaseArchive, shopOptions{})
 	// A short deadline, because a release that was put back stays undecided for that long.
-	files := c.edited("fleet.yaml", "progressDeadline: 3m", "progressDeadline: 90s")
+	files := c.edited("fleet.yaml", "progressDeadline: 3m", "progressDeadline: 2m")
 	files["fleet.yaml"] += "teams: {pay: {namespaces: [pay]}, signs: {namespaces: [signs]}}\n"
 	c.work.commit("Two teams", files)
 	c.work.commit("Take cards", c.tillFiles("1"))

@@ -232,7 +232,7 @@ func (s *teamShop) secretIsDeleted() {
 	pushed := time.Now()
 	s.pos.git("rm", "-q", "db/secret.yaml")
 	db := s.pushApp(s.pos, "db", nil)
-	expectMatch(s.t, db.printed, `(?is)warning.*Secret`)
+	expectMatch(s.t, db.printed, "app db deletes .*, without which the pods of .* cannot start")
 	s.awaitHalted(db, wouldNotStart+`.*(?i:secret)`)
 	s.wantNoOutageSince(pushed)
 	s.powerCut()
@@ -242,7 +242,9 @@ func (s *teamShop) secretIsDeleted() {
 // quotaIsLowered allows 200Mi to pods that have 512Mi, first by a push and then by hand.
 func (s *teamShop) quotaIsLowered() {
 	pushed := time.Now()
-	s.awaitHalted(s.pushApp(s.work, "team-pos", s.edited("fleet.yaml", "2Gi", "200Mi")), wouldNotStart+`.*(?i:quota)`)
+	bounds := s.pushApp(s.work, "team-pos", s.edited("fleet.yaml", "2Gi", "200Mi"))
+	expectMatch(s.t, bounds.printed, "team pos has a quota of 200Mi")
+	s.awaitHalted(bounds, wouldNotStart+`.*(?i:quota)`)
 	s.wantText(s.kubectl("pos", "get", "resourcequota/atoll-team", "-o", "jsonpath={.spec.hard}"), "2Gi")
 	s.awaitHubVerdict(wire.CanTrade, "", "")
 
