@@ -67,6 +67,24 @@ func TestTroubleByHandIsOnlyARisk(t *testing.T) {
 	s.awaitRisk(false)
 }
 
+func TestStricterNamespaceFailsItsRelease(t *testing.T) {
+	s := openTradingShop(t, 1)
+	ledger := s.workload("StatefulSet", "ledger", "", "")
+	app := s.appWith("zledger", "1", ledger)
+	s.applied(s.release(app))
+	s.serviceAccount()
+	s.runPods(ledger)
+
+	strict := s.appWith("strict", "1")
+	strict.Namespace.Labels = map[string]string{"pod-security.kubernetes.io/enforce": "restricted"}
+	for _, b := range []wire.Bundle{strict, s.guard(s.team())} {
+		s.reports(s.release(b, app), wire.StateRolledBack, "ledger is refused: violates PodSecurity")
+		s.eventually("the level is as before", func() bool {
+			return s.field(s.object("v1 Namespace", s.name, ""), "metadata", "labels", "pod-security.kubernetes.io/enforce") == ""
+		})
+	}
+}
+
 func TestLowQuotaFailsUnlessItRevokes(t *testing.T) {
 	s := openTradingShop(t, 1)
 	bounds, till := s.team(), s.object("apps/v1 Deployment", "till", podsWith("replicas: 2,", "", ""))

@@ -103,6 +103,13 @@ func (w *Worker) finishUninstall(ctx context.Context, r *hookRun, kept []cluster
 	if err != nil {
 		return nil, fmt.Errorf("delete the objects of its hooks: %w", err)
 	}
+	// A failed app's Pod Security level would go on refusing the pods of others. A kept workload may need that level.
+	if s.undoes != nil && r.Labelled != "" && !slices.ContainsFunc(kept, cluster.Ref.Rolls) {
+		if err := w.labelNamespace(ctx, r, nil); err != nil {
+			return nil, err
+		}
+		w.reapplyOthers(r.app) // whose labels the app may have replaced
+	}
 	return cluster.Union(p.keep, kept), releases.Drop(ctx, w.c, r.app, nil)
 }
 
