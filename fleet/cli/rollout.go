@@ -150,7 +150,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	if st.HaltAt > 0 && st.State != api.RolloutHalted {
 		fmt.Fprintf(w, "%s; the rollout halts at %d\n", prose.Count(st.Failures, "failure"), st.HaltAt)
 	}
-	if to := st.DefaultUndo(); to != "" && !hasNoApps(r) && !lostAllApps(r) {
+	if to := st.DefaultUndo(); to != "" && (!hasNoApps(r) || editedSite(r) != "") && !lostAllApps(r) {
 		fmt.Fprintf(w, "undo rolls back to %s%s\n", to, undoNote(r))
 	}
 	fmt.Fprintln(w, retryLines(r))
@@ -203,7 +203,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			if spec.Reason, err = reasonFrom(s, c.String("reason"), term.IsTerminal(s.In)); err != nil {
 				return err
 			}
-			if err := h.Steer(c.Context, r.Name, spec); err != nil {
+			if err := h.Steer(hubclient.WithWarnings(c.Context, s.Err), r.Name, spec); err != nil {
 				return fmt.Errorf("%s rollout %s: %w", verb, name, err)
 			}
 			fmt.Fprintf(s.Out, "%s: %s\n", r.Name, withOtherRollouts(said, verb, r, all))

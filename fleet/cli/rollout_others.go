@@ -13,6 +13,9 @@ import (
 // withOtherRollouts adds to the answer of an undo or a hold the rollouts of the same release that go on. One rollout
 // has the release's name, so users take it for the whole release.
 func withOtherRollouts(said, verb string, r *api.Rollout, all []api.Rollout) string {
+	if editedSite(r) != "" {
+		return said
+	}
 	if hasNoApps(r) {
 		said = "this rollout has changed no site"
 	} else if verb != "undo" && verb != "hold" || r.Name != r.Spec.Release {

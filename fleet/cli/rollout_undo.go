@@ -22,8 +22,9 @@ func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
 	if to == "" || to == r.Status.DefaultUndo() {
 		to, note = r.Status.DefaultUndo(), undoNote(r)
 	}
-	if site := editedSite(r); site != "" {
-		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s only edits site %s, which applies at once", r.Name, site), "push a revert")
+	if site := editedSite(r); site != "" && to != "" {
+		said := "the edit of site " + site + " is withdrawn until the site's file changes again; revert the commit too"
+		return hubapi.Steering{Undo: new(to)}, said, nil
 	}
 	if to == "" {
 		return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("no release was approved before %s, and there is no other healthy one to return to", r.Name),

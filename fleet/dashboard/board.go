@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // Counts are sites of a wave, or of a rollout, by how far they are. Each site is in one of them.
@@ -69,6 +70,8 @@ type Rollout struct {
 	Replaced map[string]string `json:"replaced,omitempty"`
 	// Empty means that the rollout changes no app.
 	Empty bool `json:"empty,omitempty"`
+	// HaltedByHub means that Reason is the hub's message at the time of a halt, whose counts may be stale.
+	HaltedByHub bool `json:"haltedByHub,omitempty"`
 }
 
 // States of a rollout.
@@ -227,7 +230,11 @@ func (f *Fleet) Board(v *Viewer) Board {
 	}
 	newest := newestOf(f.rollouts)
 	for i := range b.Rollouts {
-		if r := &b.Rollouts[i]; len(r.Owns) > 0 || r.Release >= newest && !r.Empty && len(r.Replaced) == 0 { // no site follows any other
+		r := &b.Rollouts[i]
+		_, r.HaltedByHub = statustext.HubHalt(r.Reason, r.By)
+		// The edit of one site has no apps either.
+		changesSites := !r.Empty || r.Totals.Sites > 0
+		if len(r.Owns) > 0 || r.Release >= newest && changesSites && len(r.Replaced) == 0 { // no site follows any other
 			r.Can = slices.DeleteFunc(r.Steps(), func(step string) bool { return slices.Contains(r.Refused, step) })
 		}
 	}

@@ -142,10 +142,11 @@ func TestSteeringTouchesOnlyItsApps(t *testing.T) {
 	f.expect("b", "v", "2", busySites)
 
 	next := awaitRollout(t, f.push("b", "3"), api.RolloutAwaitingApproval)
-	_, err := shared.objects.Resource(rolloutsResource).Patch(t.Context(), b, types.MergePatchType, []byte(`{"spec":{"hold":true}}`), metav1.PatchOptions{})
-	if err == nil || !strings.Contains(err.Error(), next.Name+" has taken over") {
-		t.Errorf("holding a replaced rollout: %v", err)
-	}
+	stop := hubapi.Steering{Hold: new(true), Undo: new(a)}
+	expectPatterns(t, warningsOf(t, b, stop), "has no effect.*"+next.Name+" has taken over")
+	expectPatterns(t, warningsOf(t, empty.Name, stop), "has no effect.*has no apps")
+	awaitRollout(t, f.push("", ""), api.RolloutDone) // makes the controller read all rollouts again
+	f.expect("b", "v", "2", busySites-1)
 }
 
 func TestAHaltEndsWithItsCause(t *testing.T) {

@@ -76,7 +76,7 @@ export function rollout(root, app, { name }) {
       r.message ? h("p", { class: "message" }, human(r.message)) : null,
       Object.entries(r.replaced ?? {}).map(([one, by]) => h("p", { class: "quiet message" }, `${one} has changed again, and now belongs to `, rolloutLink(by))),
       r.override ? h("p", { class: "message" }, "This rollout overrides windows, freezes and sites' holds.") : null,
-      r.reason && !r.message?.includes(r.reason) && !haltedByHub(r) ? h("p", { class: "quiet message" }, `Reason: ${r.reason}`, r.by ? ` (${r.by})` : null) : null,
+      r.reason && !r.message?.includes(r.reason) && !r.haltedByHub ? h("p", { class: "quiet message" }, `Reason: ${r.reason}`, r.by ? ` (${r.by})` : null) : null,
       h("div", { class: "board" },
         h("div", { class: "stack" }, failures.failuresPanel(), h("section", { class: "panel" }, h("header", null, h("h2", null, "Waves"), h("span", { class: "quiet small" }, `${count(r.totals.healthy)} of ${plural(r.totals.sites, "site")}, ${percent(r.totals.healthy, r.totals.sites)}%`)), h("div", { class: "inside" }, legend(r.totals), h("ol", { class: "waves" }, r.waves.map((w, i) => wave(w, i, r))))), failures.imagesPanel(), changesPanel(changes, failed, commit)),
         h("div", { class: "side" }, haltPanel(r), commitPanel(commit, r))));
@@ -93,9 +93,6 @@ export function rollout(root, app, { name }) {
   const timer = setInterval(draw, 15000);
   return { update: (what) => what !== "sites" && draw(), close: () => { clearInterval(timer); failures.close(); root.onclick = root.onchange = null; } };
 }
-
-// The hub's reason for a halt is the message of that moment, and further sites may have failed since.
-const haltedByHub = (r) => !r.by && r.reason.startsWith("halted ");
 
 function wave(w, i, r) {
   const passed = !!w.endedAt || r.state === "Done" || i < r.wave;

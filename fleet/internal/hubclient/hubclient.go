@@ -39,6 +39,7 @@ func New(config *rest.Config) (*Client, error) {
 	config = rest.CopyConfig(config)
 	config.QPS, config.Burst = 100, 200 // a list of 100,000 sites takes many pages
 	config.Timeout = Timeout
+	config.WarningHandlerWithContext = contextWarnings{}
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return explainCA{next, config.Host} })
 	httpClient, err := rest.HTTPClientFor(config)
 	if err != nil {

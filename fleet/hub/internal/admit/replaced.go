@@ -7,8 +7,10 @@ import (
 	"slices"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apiserver/pkg/warning"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // changesAny reports whether two versions of a rollout differ in one of some fields of the spec.
@@ -20,7 +22,7 @@ func changesAny(old, updated *unstructured.Unstructured, fields ...string) bool 
 	})
 }
 
-// checkEffect refuses steering that no site would follow. Clients before 0.5 and kubectl cannot tell that themselves.
+// checkEffect warns of steering that no site would follow. Released hubs accept such a patch, so it must not fail.
 func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Unstructured) error {
 	if old.GetAnnotations()[history.AnnotationChange] != updated.GetAnnotations()[history.AnnotationChange] {
 		return fmt.Errorf("the annotation %s is the hub's own record: leave it as it is", history.AnnotationChange)
@@ -35,14 +37,51 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 	h := history.New(all, "")
 	switch r := h.Find(old.GetName()); {
 	case r == nil, r.Change == nil && r.Spec.Release == h.Newest(): // about to be completed or adopted
-	case r.IsEmpty() && r.Change.Site != "":
-		return fmt.Errorf("release %s only edits site %s, which applies at once: push a revert", r.Spec.Release, r.Change.Site)
+	case r.EditedSite() != "":
+		return p.warnOfSiteEdit(ctx, r, old, updated)
 	case r.IsEmpty() && !r.IsActive():
-		return fmt.Errorf("%s has no apps: `atoll fleet rollout list` shows the rollout of each change", r.Name)
+		warnf(ctx, "this has no effect, because %s has no apps: `atoll fleet rollout list` shows the rollout of each change", r.Name)
 	case !r.IsActive():
-		return fmt.Errorf("%s is superseded: %s, so no site would follow; steer that instead, or push a revert", r.Name, h.TakenOver(r))
+		warnf(ctx, "this has no effect, because %s is superseded: %s; steer that instead, or push a revert", r.Name, h.TakenOver(r))
 	case r.Queued() && changesAny(old, updated, "promote"):
 		return fmt.Errorf("%s is queued, so no site has tried its first wave: hold the rollout before it to start it now", r.Name)
 	}
 	return nil
+}
+
+// warnOfSiteEdit says where steering the edit of one site does less than a user may expect.
+func (p *Plugin) warnOfSiteEdit(ctx context.Context, r *history.Rollout, old, updated *unstructured.Unstructured) error {
+	open, err := p.Catalog.OpenEdits(ctx)
+	if err != nil {
+		return err
+	}
+	fleet, err := p.Catalog.Fleet(ctx, r.Spec.Release)
+	if err != nil {
+		return err
+	}
+	site := r.EditedSite()
+	inRegion := slices.ContainsFunc(fleet.OtherSites, func(s *repo.Site) bool { return s.Name == site })
+	hold, _, _ := unstructured.NestedBool(updated.Object, "spec", "hold")
+	undo, _, _ := unstructured.NestedString(updated.Object, "spec", "undo")
+	switch edit, found := open[site]; {
+	case inRegion && !r.IsActive():
+		warnf(ctx, "after a later push, this no longer reaches the region of site %s: change the site's file instead", site)
+	case !inRegion && (!found || !r.IsEditAfter(edit.Follows)):
+		warnf(ctx, "this has no effect, because site %s was pinned, or its file is gone or has changed again: "+
+			"change the site's file instead", site)
+	case changesAny(old, updated, "override") && !r.IsActive():
+		warnf(ctx, "after a later push, an override has no effect on the edit of site %s: edit the site's file again", site)
+	case !changesAny(old, updated, "hold", "undo", "override"):
+		warnf(ctx, "this has no effect, because the edit of site %s has no waves: to skip its windows, use an override", site)
+	case undo != "" && undo != r.UndoTarget:
+		warnf(ctx, "this takes back only the edit of site %s: to return apps to %s, undo their rollouts", site, undo)
+	case undo == "" && hold && !edit.Withdrawn:
+		warnf(ctx, "a hold has no effect once site %s has activated the edit, or after a later push: "+
+			"then run `atoll fleet rollout undo %s`", site, r.Name)
+	}
+	return nil
+}
+
+func warnf(ctx context.Context, format string, args ...any) {
+	warning.AddWarning(ctx, "", fmt.Sprintf(format, args...))
 }

@@ -32,8 +32,8 @@ const (
 type inputRecord struct {
 	UID string `json:"uid"` // a site that is created again under the same name starts afresh
 	// Undeclared is the site as it was before commits first changed it, for releases that do not declare the site.
-	Undeclared *inputs  `json:"undeclared,omitempty"`
-	Edits      []inputs `json:"edits,omitempty"` // oldest first
+	Undeclared *inputs    `json:"undeclared,omitempty"`
+	Edits      []siteEdit `json:"edits,omitempty"` // oldest first
 }
 
 type inputRecords struct {
@@ -47,6 +47,12 @@ func (c *Catalog) siteInputs(ctx context.Context) (map[string]inputRecord, error
 	if c.inputs != nil {
 		return c.inputs, nil
 	}
+	records, err := c.readSiteInputs(ctx)
+	c.inputs = records
+	return records, err
+}
+
+func (c *Catalog) readSiteInputs(ctx context.Context) (map[string]inputRecord, error) {
 	stored := inputRecords{Sites: map[string]inputRecord{}}
 	body, err := c.cfg.Sites.Object(ctx, kindSiteInputs, siteInputsRow)
 	if err == nil {
@@ -58,8 +64,7 @@ func (c *Catalog) siteInputs(ctx context.Context) (map[string]inputRecord, error
 	if err != nil && !errors.Is(err, sites.ErrNotFound) {
 		return nil, fmt.Errorf("read the sites' earlier labels and variables: %w", err)
 	}
-	c.inputs = stored.Sites
-	return c.inputs, nil
+	return stored.Sites, nil
 }
 
 func (c *Catalog) setSiteInputs(records map[string]inputRecord) {
@@ -98,10 +103,12 @@ func (c *Catalog) isOf(name string, r inputRecord) bool {
 	return exists && string(site.UID) == r.UID
 }
 
-// FreezeSites keeps the existing releases rendering some sites as they are now. Call it before a commit overwrites them.
+// FreezeSites keeps the existing releases rendering some sites as they are now, and closes their edits. Call it before
+// a commit overwrites their labels, variables or time zones.
 func (c *Catalog) FreezeSites(ctx context.Context, before []*api.Site) error {
 	newest := c.Get(c.Newest()).Number
 	return c.changeInputs(ctx, before, func(site *api.Site, r *inputRecord) {
+		r.changeOpenEdit(func(e *siteEdit) { e.Last = newest })
 		if r.Undeclared == nil {
 			r.Undeclared = new(difference(&repo.Site{}, declarationOf(site), newest))
 		}
@@ -124,8 +131,10 @@ func (c *Catalog) RecordEdit(ctx context.Context, release string, next *repo.Sit
 		if was == nil {
 			was = r.Undeclared.applyTo(&repo.Site{})
 		}
-		earlier := slices.Clone(r.Edits[max(0, len(r.Edits)-maxEdits+1):])
-		r.Edits = append(earlier, difference(was, next, entry.Number))
+		r.Edits = slices.Clone(r.Edits[max(0, len(r.Edits)-maxEdits+1):])
+		r.Edits = slices.DeleteFunc(r.Edits, func(e siteEdit) bool { return e.UpTo == entry.Number }) // of an earlier try
+		was = r.edit(was, entry.Number)
+		r.Edits = append(r.Edits, siteEdit{inputs: difference(was, next, entry.Number), Reverse: new(difference(next, was, 0))})
 	})
 }
 
@@ -159,9 +168,7 @@ func (c *Catalog) withInputs(ctx context.Context, e Entry, fleet *repo.Fleet, ta
 
 func (r inputRecord) edit(site *repo.Site, release int64) *repo.Site {
 	for _, edit := range r.Edits {
-		if release <= edit.UpTo {
-			site = edit.applyTo(site)
-		}
+		site = edit.inRelease(site, release)
 	}
 	return site
 }

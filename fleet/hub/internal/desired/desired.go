@@ -78,15 +78,20 @@ func (tx *Tx) Cache(release string, result *render.Result) {
 	tx.cache[release].add(result, maps.Keys(result.Sites), tx.cache[tx.rolledOut])
 }
 
+// Forget drops the cached renderings of a site whose inputs have changed.
+func (tx *Tx) Forget(site string) {
+	for _, rendered := range tx.cache {
+		delete(rendered, site)
+	}
+}
+
 // Reassign renders again for sites that are new or were edited (nil: all). See history.History.Reassign.
 func (tx *Tx) Reassign(ctx context.Context, changed map[string]bool, h *history.History) error {
 	if changed == nil {
 		clear(tx.cache)
 	}
 	for name := range changed {
-		for _, rendered := range tx.cache {
-			delete(rendered, name)
-		}
+		tx.Forget(name)
 	}
 	assignments, approved, now := map[string]history.Assignment{}, h.Approved(), time.Now()
 	err := tx.sites.VisitSeats(ctx, changed, func(s *sites.Seat) {

@@ -60,6 +60,9 @@ func (h *History) currentTerms(s *sites.Seat) sites.Terms {
 			setGate(&t, app, gate)
 		}
 	}
+	for _, app := range h.overriddenByEdit(s) {
+		setGate(&t, app, sites.Gate{Activation: wire.ActivateNow})
+	}
 	for _, app := range h.stoppedBeforeActivation(s) {
 		_, retried := t.Retries[app] // a halt lets the sites that have failed try again
 		if _, ok := t.Gates[app]; !ok && !retried {

@@ -97,7 +97,7 @@ func (h *History) aim(r *Rollout) {
 
 // Targets returns the Previous and UndoTarget of api.RolloutStatus.
 func (c *Change) Targets() (previous, undo string) {
-	if len(c.Apps) == 0 && c.Site == "" {
+	if len(c.Apps) == 0 {
 		return c.Follows, c.Follows
 	}
 	for _, b := range c.Apps {

@@ -77,7 +77,9 @@ func steeringFor(all releases, r *region, release string) regionapi.Steering {
 				s.Earlier = appendStop(s.Earlier, stop)
 			}
 		}
-		if !o.IsActive() {
+		// Until a region has the next release, it would take the lack of a stop for the order to restore a site's edit.
+		stoppedEdit := o.EditedSite() != "" && o.Policy.Stopped() && o.Spec.Release == release
+		if !o.IsActive() && !stoppedEdit {
 			continue
 		}
 		if o.Spec.Override && o.Spec.Release <= release { // regions before 0.5 ignore From

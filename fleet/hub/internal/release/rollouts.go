@@ -24,7 +24,16 @@ import (
 // createRollouts creates the rollouts of the newest release. The main one comes last and marks the set as complete, so
 // every step before it can be repeated.
 func (p *Publisher) createRollouts(ctx context.Context, tx *desired.Tx, fleet *repo.Fleet, rendered *render.Result) error {
+	edits, err := p.cfg.Catalog.OpenEdits(ctx)
+	if err != nil {
+		return err
+	}
 	tx.Cache(p.newest, rendered)
+	for site, edit := range edits {
+		if edit.Withdrawn { // the commit was rendered as Git has it, with the edit
+			tx.Forget(site)
+		}
+	}
 	if err := p.cfg.Rollouts.DeclareWindows(ctx, fleet.Windows); err != nil { // they bind the commit's own rollouts
 		return err
 	}

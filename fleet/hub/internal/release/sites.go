@@ -28,8 +28,9 @@ func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 	var overwritten []*api.Site
 	for _, s := range stored {
 		if d := fleet.Site(s.Name); d != nil {
-			unchanged[d] = !declare(new(*s), d)
-			if !unchanged[d] && s.Status.DesiredGeneration != 0 {
+			declared := *s
+			unchanged[d] = !declare(&declared, d)
+			if !unchanged[d] && s.Status.DesiredGeneration != 0 && !sameInputs(s, &declared) {
 				overwritten = append(overwritten, s)
 			}
 		}
@@ -60,6 +61,12 @@ func (p *Publisher) declareSites(ctx context.Context, fleet *repo.Fleet) error {
 		})
 	}
 	return g.Wait()
+}
+
+// sameInputs reports whether two versions of a site render alike.
+func sameInputs(a, b *api.Site) bool {
+	return maps.Equal(a.Labels, b.Labels) && a.Spec.TimeZone == b.Spec.TimeZone &&
+		objects.SameJSON(a.Spec.Variables, b.Spec.Variables)
 }
 
 // declare copies a site's declaration into its object and reports whether that changed anything. It replaces

@@ -195,7 +195,11 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	// The informer only wakes the loop. Its cache could be older than the controller's own writes, so it is never read.
 	if _, err := factory.ForResource(objects.Rollouts).Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
 		UpdateFunc: func(before, after any) {
-			if generationOf(before) != generationOf(after) {
+			switch {
+			case generationOf(before) == generationOf(after):
+			case mayBeSiteEdit(after):
+				c.Reload()
+			default:
 				c.Wake()
 			}
 		},

@@ -97,6 +97,10 @@ func (c *Controller) load(ctx context.Context) error {
 			c.auditOverride(known, stored)
 		}
 	}
+	err = c.steerSiteEdits(ctx, h)
+	if err != nil {
+		return err
+	}
 	superseded := h.Supersede(time.Now())
 	deferred := false // Reassign may have put off edits that it would now apply
 	c.update(func() {

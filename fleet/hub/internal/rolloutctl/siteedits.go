@@ -1,0 +1,84 @@
+package rolloutctl
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// mayBeSiteEdit reports whether a Rollout object has no apps. The edit of one site can be steered also when its rollout
+// is not active, which only a reload notices.
+func mayBeSiteEdit(o any) bool {
+	u, ok := o.(*unstructured.Unstructured)
+	return ok && u.GetLabels()[history.LabelEmptyRelease] != ""
+}
+
+// steerSiteEdits withdraws and restores the edits of single sites as their rollouts say. h is not shared yet.
+func (c *Controller) steerSiteEdits(ctx context.Context, h *history.History) error {
+	if !slices.ContainsFunc(h.Rollouts, func(r *history.Rollout) bool { return r.EditedSite() != "" }) {
+		return nil
+	}
+	open, err := c.cfg.Catalog.OpenEdits(ctx)
+	if err != nil {
+		return err
+	}
+	for _, r := range h.Rollouts {
+		edit, found := open[r.EditedSite()]
+		if !found || !r.IsEditAfter(edit.Follows) {
+			continue
+		}
+		if edit.Withdrawn != r.Policy.Stopped() {
+			err = c.steerSiteEdit(ctx, h, r, edit)
+		}
+		changed := r.NoteEditUndone(time.Now())
+		if err == nil && changed {
+			err = c.cfg.Store.WriteStatus(ctx, r.Name, r.APIStatus())
+		}
+		if err != nil {
+			return fmt.Errorf("rollout %s: steer the edit of site %s: %w", r.Name, r.EditedSite(), err)
+		}
+	}
+	return nil
+}
+
+// steerSiteEdit writes the record before the assignment. After a crash between the two, the next leader renders all
+// sites again.
+func (c *Controller) steerSiteEdit(ctx context.Context, h *history.History, r *history.Rollout, edit catalog.OpenEdit) error {
+	err := c.cfg.Store.LoadMembers(ctx, r)
+	if err != nil {
+		return err
+	}
+	tx := c.cfg.Desired.Lock()
+	defer tx.Unlock()
+	site := r.EditedSite()
+	open, err := c.cfg.Catalog.OpenEdits(ctx)
+	if err != nil || open[site] != edit { // a push that held the lock has changed the site's file
+		return err
+	}
+	withdrawn, assignments := edit.Withdrawn, map[string]history.Assignment{}
+	err = c.cfg.Sites.VisitSeats(ctx, map[string]bool{site: true}, func(s *sites.Seat) {
+		withdrawn = r.WithdrawsEdit(s, edit.Withdrawn)
+		if a, ok := h.ReassignEdited(s, r, time.Now()); ok {
+			assignments[site] = a
+		}
+	})
+	if err != nil || withdrawn == edit.Withdrawn {
+		return err
+	}
+	tx.Forget(site)
+	err = c.cfg.Catalog.SetWithdrawn(ctx, site, withdrawn)
+	if err == nil {
+		err = tx.Assign(ctx, assignments)
+	}
+	if err != nil { // the record may be written, and then only the publisher tries again
+		c.cfg.Unassigned(site)
+	}
+	return err
+}
