@@ -2,7 +2,7 @@ package render
 
 import (
 	"encoding/json"
-	"strings"
+	"errors"
 
 	kjson "k8s.io/apimachinery/pkg/util/json"
 
@@ -58,8 +58,8 @@ func takeDocuments(v *variant, out helmchart.Output) (findings repo.Findings) {
 }
 
 // chartFinding explains an error that is about the chart as a whole or about its values, not about a template.
-func chartFinding(v *variant, text string) (repo.Finding, bool) {
-	if strings.HasPrefix(text, "the values do not satisfy") {
+func chartFinding(v *variant, err error, text string) (repo.Finding, bool) {
+	if errors.Is(err, helmchart.ErrSchema) {
 		return repo.Finding{
 			File: v.app.File, Key: "values", Text: text,
 			Try: "correct the values, or skip this check with `allow: {schema: [" + helmchart.SchemaFile + "]}` in app.yaml",
@@ -67,11 +67,11 @@ func chartFinding(v *variant, text string) (repo.Finding, bool) {
 	}
 	f := repo.Finding{File: templatePath(v, "chart/Chart.yaml"), Text: text, Try: "run `helm lint` on the chart"}
 	switch {
-	case !strings.HasPrefix(text, helmchart.InvalidChart):
+	case !errors.Is(err, helmchart.ErrInvalidChart):
 		return f, false
-	case strings.Contains(text, "is not in charts/"):
+	case errors.Is(err, helmchart.ErrMissingDependency):
 		f.Key, f.Try = "dependencies", "run `atoll fleet lock`, or run `helm dependency build` and commit charts/"
-	case strings.Contains(text, "requires kubeVersion"):
+	case errors.Is(err, helmchart.ErrKubeVersion):
 		f.Key, f.Try = "kubeVersion", "use a version of the chart that supports the fleet's Kubernetes, or correct `kubernetes:` in fleet.yaml"
 	}
 	return f, true

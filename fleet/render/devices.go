@@ -40,7 +40,7 @@ func (w *work) deviceProblems(o *object, filled map[string]any, g guesses) (prob
 // explainDeviceAddress replaces the schema's regular expression for an address with words.
 func explainDeviceAddress(o *object, problems []schema.Problem) []schema.Problem {
 	for i, p := range problems {
-		value, _, mismatch := strings.Cut(p.Text, ", does not match ")
+		value, mismatch := p.PatternMismatch()
 		if mismatch && o.is(settings.Group, device.Kind) && strings.HasSuffix(p.Key(), ".address") {
 			problems[i].Text, problems[i].Try = value+", must be HOST or HOST:PORT", device.AddressRemedy
 		}

@@ -30,7 +30,7 @@ func Serve(in io.Reader, out io.Writer) error {
 			return nil, err
 		}
 		if w.Chart != nil {
-			return w.Chart.Render()
+			return answerChart(w.Chart), nil
 		}
 		if w.Patch != nil {
 			return w.Patch.apply(), nil
@@ -39,12 +39,33 @@ func Serve(in io.Reader, out io.Writer) error {
 	})
 }
 
-func (r *Renderer) chart(ctx context.Context, w *helmchart.Request) (made *helmchart.Preview, err error) {
+// chartAnswer carries the error as data, because package apart would reduce it to text.
+type chartAnswer struct {
+	*helmchart.Preview
+	Failure *helmchart.RenderError `json:"failure,omitempty"`
+}
+
+func answerChart(request *helmchart.Request) chartAnswer {
+	preview, err := request.Render()
+	if err != nil {
+		return chartAnswer{Failure: helmchart.NewRenderError(err)}
+	}
+	return chartAnswer{Preview: preview}
+}
+
+func (r *Renderer) chart(ctx context.Context, w *helmchart.Request) (*helmchart.Preview, error) {
 	if r.Apart == nil {
 		return w.Render()
 	}
-	err = r.Apart.Call(ctx, engineWork{Chart: w}, &made, nil)
-	return made, err
+	answer := chartAnswer{Preview: &helmchart.Preview{}}
+	err := r.Apart.Call(ctx, engineWork{Chart: w}, &answer, nil)
+	if err != nil {
+		return nil, err
+	}
+	if answer.Failure != nil {
+		return nil, answer.Failure
+	}
+	return answer.Preview, nil
 }
 
 func (r *Renderer) kustomize(ctx context.Context, files fs.FS, folder string) (objects []apart.Tree, err error) {

@@ -107,7 +107,7 @@ var templatePlace = regexp.MustCompile(`\(?([\w.-]+/(?:[\w./-]+/)?[\w.-]+):(\d+)
 func templateFinding(v *variant, err error) repo.Finding {
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	f := repo.Finding{File: v.path, Text: text, Try: "run `helm template` on the chart with these values"}
-	if f, ok := chartFinding(v, text); ok {
+	if f, ok := chartFinding(v, err, text); ok {
 		return f
 	}
 	// The last place is the innermost: where the template that failed was called from comes first.

@@ -29,7 +29,7 @@ func ReadJob(file string, data []byte) (*batchv1.Job, error) {
 	objects, findings := parseObjects(file, data)
 	if len(findings) > 0 {
 		for i := range findings {
-			if strings.Contains(findings[i].Try, "the app's path") { // a run has no app
+			if try := findings[i].Try; try == tryObject || try == tryTypeMeta { // a run has no app
 				findings[i].Try = tryJob
 			}
 		}

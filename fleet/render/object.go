@@ -150,6 +150,12 @@ func readObjects(files fs.FS, name string) ([]*object, repo.Findings) {
 	return parseObjects(name, data)
 }
 
+// These remedies fit only the files of an app, so ReadJob replaces them.
+const (
+	tryObject   = "begin with apiVersion, kind and metadata, or move the file out of the app's path"
+	tryTypeMeta = "begin objects with apiVersion, kind and metadata, or move the file out of the app's path"
+)
+
 func parseObjects(name string, data []byte) ([]*object, repo.Findings) {
 	docs, findings := repo.ParseYAML(name, data)
 	var out []*object
@@ -163,7 +169,7 @@ func parseObjects(name string, data []byte) ([]*object, repo.Findings) {
 		case err != nil:
 			findings = append(findings, repo.Finding{File: name, Line: d.Root.Line, Text: err.Error(), Try: "write each key once, with plain values"})
 		case !ok:
-			findings = append(findings, repo.Finding{File: name, Line: d.Root.Line, Text: "is no object of Kubernetes", Try: "begin with apiVersion, kind and metadata, or move the file out of the app's path"})
+			findings = append(findings, repo.Finding{File: name, Line: d.Root.Line, Text: "is no object of Kubernetes", Try: tryObject})
 		default:
 			more, bad := oneOrList(&object{data: m, file: name, node: d.Root})
 			out, findings = append(out, more...), append(findings, bad...)
@@ -176,7 +182,7 @@ func oneOrList(o *object) ([]*object, repo.Findings) {
 	var findings repo.Findings
 	for _, key := range []string{"apiVersion", "kind"} {
 		if s, _ := o.data[key].(string); s == "" {
-			findings = append(findings, o.finding([]string{key}, "is missing", "begin objects with apiVersion, kind and metadata, or move the file out of the app's path"))
+			findings = append(findings, o.finding([]string{key}, "is missing", tryTypeMeta))
 		}
 	}
 	if len(findings) > 0 {

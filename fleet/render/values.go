@@ -204,10 +204,10 @@ func (r *Renderer) checkDecrypted(ctx context.Context, v *variant, request helmc
 		Try: "see the message with `sops decrypt FILE | helm template CHART -f -`"}
 	switch {
 	case err == nil:
-	case errors.Is(err, apart.ErrTooMuch), strings.HasPrefix(err.Error(), helmchart.InvalidChart):
+	case errors.Is(err, apart.ErrTooMuch), errors.Is(err, helmchart.ErrInvalidChart):
 		v.greedy = errors.Is(err, apart.ErrTooMuch)
 		f = templateFinding(v, err)
-	case strings.HasPrefix(err.Error(), "the values do not satisfy"):
+	case errors.Is(err, helmchart.ErrSchema):
 		f.Text = "the decrypted values do not satisfy " + helmchart.SchemaFile + "; the message is withheld because it may quote a secret"
 	default:
 		// An error that the placeholders cause as well is safe to show.

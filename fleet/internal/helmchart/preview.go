@@ -47,7 +47,7 @@ func (r *Request) Render() (*Preview, error) {
 		err = r.checkChart(c)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s%w", InvalidChart, err)
+		return nil, fmt.Errorf("%w: %w", ErrInvalidChart, err)
 	}
 	text := source(c, r.Chart.Values)
 	p := &Preview{Words: dottedWords(text), ReadsCapabilities: mentionsAny(text, ".Capabilities")}
@@ -135,9 +135,6 @@ func definedAPIs(documents []Document) (apis []string) {
 	return apis
 }
 
-// InvalidChart begins the text of errors about the chart as a whole. Errors cross a process boundary as text.
-const InvalidChart = "cannot install the chart: "
-
 func (r *Request) checkChart(c *chart.Chart) error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -146,10 +143,10 @@ func (r *Request) checkChart(c *chart.Chart) error {
 		return errors.New("it is a library chart")
 	}
 	if name := missingDependency(c); name != "" {
-		return fmt.Errorf("its dependency %q is not in charts/", name)
+		return fmt.Errorf("its dependency %q %w", name, ErrMissingDependency)
 	}
 	if want := c.Metadata.KubeVersion; want != "" && !r.SkipKubeVersion && !chartutil.IsCompatibleRange(want, "v"+r.Chart.Kubernetes+".0") {
-		return fmt.Errorf("it requires kubeVersion %s, and the fleet runs Kubernetes %s", want, r.Chart.Kubernetes)
+		return fmt.Errorf("%w %s, and the fleet runs Kubernetes %s", ErrKubeVersion, want, r.Chart.Kubernetes)
 	}
 	return nil
 }

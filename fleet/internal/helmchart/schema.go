@@ -46,7 +46,7 @@ func checkValues(c *chart.Chart, values Values) (warnings []Note, err error) {
 		}
 	})
 	if err := commonutil.ValidateAgainstSchema(c, values); err != nil {
-		return warnings, fmt.Errorf("the values do not satisfy %s: %w", SchemaFile, err)
+		return warnings, fmt.Errorf("%w: %w", ErrSchema, err)
 	}
 	return warnings, nil
 }

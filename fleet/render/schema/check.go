@@ -265,7 +265,7 @@ func (c *checker) text(v any, s *Schema) {
 	c.length(utf8.RuneCountInString(t), "character", s.MinLength, s.MaxLength)
 	if s.Pattern != "" {
 		if p, err := regexp.Compile(s.Pattern); err == nil && !p.MatchString(t) {
-			c.add("write it as the pattern wants", "is %s, does not match %s", describe(v), s.Pattern)
+			c.add(tryPattern, "is %s"+mismatchMark+"%s", describe(v), s.Pattern)
 		}
 	}
 }
