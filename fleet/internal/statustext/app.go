@@ -1,8 +1,8 @@
 // Package statustext writes and reads the status sentences on which decisions depend.
 //
 // Sites, hubs and regions of different versions exchange, store and hash these sentences, so their wording is a format:
-// docs/reference/formats.md lists them and tests/compat/vectors pins them. Give a new fact a field of its own instead
-// of a new sentence.
+// docs/reference/formats.md lists them and tests/compat has their vectors. Give a new fact a field of its own
+// instead of a new sentence.
 package statustext
 
 import (
