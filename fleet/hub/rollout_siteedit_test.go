@@ -63,8 +63,8 @@ func TestUndoOfASiteEdit(t *testing.T) {
 }
 
 func TestSiteEditAtASiteThatWaits(t *testing.T) {
-	s := openStagingShop(t, "edit-waits", "UTC", false)
 	c := fleetClone(t, "edit-waits-dev")
+	s := openStagingShop(t, "edit-waits", "UTC", false)
 	defer func() {
 		s.change(func() { s.hold = nil })
 		c.git("rm", "-qr", ".")
@@ -115,8 +115,16 @@ func TestSiteEditAtASiteThatWaits(t *testing.T) {
 	}
 
 	awaitRollout(t, push("small"), api.RolloutDone)
-	small := assigned()
-	expect("the first version runs", small, small)
+	var small wire.Digest
+	eventually(t, "the first version runs", func() string {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		small = s.running["menu"]
+		if small == "" {
+			return "not yet"
+		}
+		return ""
+	})
 	holdSite()
 	edit := awaitRollout(t, push("large"), api.RolloutDone).Name
 	large := assigned()
@@ -127,7 +135,7 @@ func TestSiteEditAtASiteThatWaits(t *testing.T) {
 	expect("a hold withdraws the staged edit", small, small)
 	steer(t, edit, map[string]any{"hold": false})
 	expect("resuming restores the edit", large, small)
-	steer(t, edit, map[string]any{"override": true})
+	steer(t, edit, map[string]any{"override": true, "reason": "wrong prices"})
 	expect("an override activates the edit", large, large)
 	eventually(t, "the hub knows that the edit runs", func() string {
 		if st := getRollout(t, edit).Status; st.PeakHealthy == 0 {
