@@ -69,3 +69,22 @@ func TestHandoverToATeam(t *testing.T) {
 	}
 	expectText(t, "the platform's plan", result.Plan.String(), "app points passes to team a", "removed from 1 site that")
 }
+
+func TestATeamsHoldIsHeldBackFromOlderSites(t *testing.T) {
+	result := mustRender(t, fstest.MapFS{
+		"fleet.yaml":               {Data: []byte("fleet: 1\nteams: {a: {namespaces: [a]}}\n")},
+		".teams/a/points/app.yaml": {Data: []byte("namespace: a\nstrategy: {rollback: hold}\n")},
+		".teams/a/points/m.yaml":   {Data: []byte("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\n")},
+	}, []render.Site{{Name: "paris"}}, render.Index{})
+	levels := map[string]int{}
+	for _, data := range result.Bundles {
+		b, err := wire.DecodeBundle(data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		levels[b.App] = b.Requires
+	}
+	if levels["points"] != wire.CapabilitySearch || levels["team-a"] != wire.CapabilityTeams {
+		t.Errorf("the apps need the levels %v", levels)
+	}
+}
