@@ -340,7 +340,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	}
 	recovery := newRecovery(a.cfg, work, talk)
 	talk.activator = activator.New(activator.Config{
-		Progress: sets.Progress, Activated: work.Accepted, PowerGate: a.cfg.PowerGate,
+		Progress: sets.Progress, Activated: work.Accepted, ForgetFailure: work.ForgetFailure, PowerGate: a.cfg.PowerGate,
 		Operations: a.cfg.Operations, Trade: a.cfg.Trade,
 		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
 		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log, Judge: talk.judge,

@@ -42,6 +42,9 @@ type Config struct {
 	Pace      pace.Intervals
 	Log       *slog.Logger
 
+	// ForgetFailure makes the worker forget that the release with a key has failed its health or metric rules.
+	ForgetFailure func(ctx context.Context, app, key string) error
+
 	// Operations and Trade may be nil; see turns.Queue.
 	Operations operation.Site
 	Trade      func(context.Context) wire.Trade
@@ -127,6 +130,9 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	if incoming != nil {
 		assigned = incoming.Desired
 		record.First = firstApps(record.First, a.active, assigned)
+	}
+	if err := a.retry(ctx, assigned); err != nil {
+		return false, err
 	}
 	a.Contact.update(&record, a.cfg.Now())
 	site := a.site(&record, assigned, hold)

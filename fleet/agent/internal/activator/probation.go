@@ -23,6 +23,11 @@ func (a *Activator) rollBack(ctx context.Context) error {
 	if err != nil || len(back) == 0 {
 		return err
 	}
+	return a.replace(ctx, back)
+}
+
+// replace makes other releases of some apps active at once; nil removes an app.
+func (a *Activator) replace(ctx context.Context, back map[string]*wire.App) error {
 	running := *a.active
 	running.Apps = slices.DeleteFunc(slices.Clone(running.Apps), func(app wire.App) bool {
 		_, moves := back[app.Name]

@@ -113,6 +113,8 @@ type appState struct {
 
 	logs logState
 
+	trialExpired atomic.Bool // ForgetFailure has changed the record since the last reconcile began
+
 	c         *cluster.Cluster // for the content of the release that is applied; see Worker.actFor
 	isGuard   bool             // of a team
 	podRanges []string         // in a guard's NetworkPolicies
@@ -321,6 +323,7 @@ func (w *Worker) look(ctx context.Context, name string) {
 	w.mu.Unlock()
 	if s != nil {
 		key := keyIn(want, name)
+		s.dropExpiredTrial()
 		w.resetFacts(ctx, want, name, key)
 		defer w.publishFacts(ctx, name, key, s)
 	}
@@ -337,7 +340,7 @@ func (w *Worker) look(ctx context.Context, name string) {
 	if errors.Is(err, records.ErrDeposed) || ctx.Err() != nil {
 		return // whoever leads now goes on
 	}
-	if errors.Is(err, records.ErrOvertaken) {
+	if errors.Is(err, records.ErrOvertaken) || s.trialExpired.Load() {
 		s.trial = nil
 		w.queue.AddRateLimited(name)
 		return

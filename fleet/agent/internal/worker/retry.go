@@ -1,0 +1,42 @@
+package worker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/records"
+)
+
+// ForgetFailure lets the release with a key be tried again, with its whole deadline, once that release is activated.
+func (w *Worker) ForgetFailure(ctx context.Context, app, key string) error {
+	defer w.expireTrial(app) // a write that failed may have arrived all the same
+	for {
+		t, err := records.ReadTrial(ctx, w.cfg.KV, app)
+		if err != nil || t.Bad != key {
+			return err
+		}
+		t.Bad, t.Reason = "", ""
+		err = t.Write(ctx, w.cfg.KV, app, w.epoch)
+		if !errors.Is(err, records.ErrOvertaken) { // the app's reconcile writes the same record
+			return err
+		}
+	}
+}
+
+// expireTrial makes the app's next reconcile read the record again.
+func (w *Worker) expireTrial(app string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if s := w.apps[app]; s != nil {
+		s.trialExpired.Store(true)
+		delete(w.facts, app) // the judge would not suspect a release that still counts as withdrawn
+		w.queue.Add(app)
+	}
+}
+
+func (s *appState) dropExpiredTrial() {
+	expired := s.trialExpired.Swap(false)
+	if expired {
+		s.trial, s.tried = nil, ""
+	}
+}
