@@ -76,6 +76,9 @@ func (w *work) finishBuilds() {
 		if v.app.Team != nil || v.app.GuardOf != nil {
 			v.requires = max(v.requires, wire.CapabilityTeams)
 		}
+		if v.app.Team != nil && v.app.Strategy.Hold { // older sites refuse that from a team
+			v.requires = max(v.requires, wire.CapabilitySearch)
+		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warn(f.String())

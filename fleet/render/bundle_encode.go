@@ -19,9 +19,6 @@ func (w *work) bundle(v *variant) ([]byte, wire.Digest, error) {
 	strategy := v.app.Strategy
 	b.Progress = wire.Progress{Deadline: strategy.Deadline, Hold: strategy.Hold, IgnoreVerdict: strategy.IgnoreVerdict}
 	b.Requires, b.Namespace, b.Hooks, b.KeepPods = v.requires, v.namespace, v.bundleHooks(), v.app.KeepPods
-	if b.Team != "" && b.Progress.Hold { // older sites refuse that from a team
-		b.Requires = max(b.Requires, wire.CapabilitySearch)
-	}
 	if v.helm.atSite {
 		b.Chart = &v.helm.chart
 	}
