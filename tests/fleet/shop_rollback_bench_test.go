@@ -25,8 +25,8 @@ type rollbackSeries struct {
 	closed, centred []float64
 }
 
-// TestShopRollbackBenchmark measures how long bad pushes close a canary. The shops run side by side, and so under the
-// same load. It fails on a wrong blame or a lost sale, and never on a time.
+// TestShopRollbackBenchmark measures how long bad pushes close a canary. The two versions run side by side, and so
+// under the same load. It fails on a wrong blame or a lost sale, and never on a time.
 func TestShopRollbackBenchmark(t *testing.T) {
 	tier.Manual(t, "ATOLL_BENCH_ROLLBACK")
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_BENCH_ROUNDS"), "3"))
@@ -39,10 +39,11 @@ func TestShopRollbackBenchmark(t *testing.T) {
 		{name: "three", title: "One bad among three pushes", push: (*teamShop).pushOneBadOfThree},
 	}
 	var shops sync.WaitGroup
-	for _, series := range all { // t.Parallel would run only as many as there are cores
+	for _, series := range all[:2] { // a third lab would starve the nodes on two cores
 		shops.Go(func() { t.Run(series.name, func(t *testing.T) { series.measure(t, rounds) }) })
 	}
 	shops.Wait()
+	t.Run(all[2].name, func(t *testing.T) { all[2].measure(t, rounds) })
 
 	fmt.Print("\n| Seconds closed | Rounds | Mean | Mean, centred between two checks | Longest |\n|---|---|---|---|---|\n")
 	cell := func(seconds float64, released []float64) string {

@@ -25,9 +25,18 @@ func Interrupts(ctx context.Context, c *cluster.Cluster, r cluster.Ref) bool {
 	if err != nil || live == nil {
 		return true
 	}
-	replicas, _, _ := unstructured.NestedInt64(live.Object, "status", "readyReplicas")
-	daemons, _, _ := unstructured.NestedInt64(live.Object, "status", "numberReady")
-	return replicas+daemons == 0
+	return replacedAllReady(live)
+}
+
+// replacedAllReady reports whether a workload has no ready pod because of its update. If a Deployment still has
+// earlier pods and those are not ready either, something else has broken them, such as another owner's NetworkPolicy.
+func replacedAllReady(workload *unstructured.Unstructured) bool {
+	count := func(field string) int64 {
+		n, _, _ := unstructured.NestedInt64(workload.Object, "status", field)
+		return n
+	}
+	earlier := workload.GetKind() == "Deployment" && count("replicas") > count("updatedReplicas")
+	return count("readyReplicas")+count("numberReady") == 0 && !earlier
 }
 
 // Crashes reports whether a container of a workload's present template fails. The pods that are being replaced do not

@@ -143,7 +143,9 @@ func (s *state) checked(c *change, broken string) {
 		c.Passed = true
 		return
 	}
-	p := s.suspectOf(c)
+	chain := s.chain(c.App)
+	p := s.suspectOf(chain[len(chain)-len(s.undone(c.App))-1]) // the check has seen the app's newest release
 	p.Reason = blame.FailurePrefix + shorten(broken)
+	s.move(p, failed)
 	s.fail(p)
 }

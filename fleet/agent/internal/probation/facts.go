@@ -6,7 +6,7 @@ import "context"
 type App struct {
 	Phase Phase
 	Role  Role
-	// Interrupts is set while a Starting app runs a hook or a Job, or has a workload without a ready pod.
+	// Interrupts is set while a Starting app runs a hook or a Job, or has replaced all ready pods of a workload.
 	Interrupts bool
 }
 

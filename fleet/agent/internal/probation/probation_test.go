@@ -118,6 +118,7 @@ func TestSeveralSuspects(t *testing.T) {
 		}},
 		{"the release before had passed", "till1", back, func(s *shop) { s.good("till", 44); s.bad("till", 72) }},
 		{"the release before was bad too", "till1 till0", back, func(s *shop) { s.bad("till", 4); s.bad("till", 100) }},
+		{"the second of two strands pods", "till1", back, func(s *shop) { s.good("till", 10); s.runs("till", release{strands: true}, 90) }},
 		{"a fix in the search", "till0", "", func(s *shop) {
 			s.runs("till", release{bad: true, schema: 1}, 60)
 			s.runs("till", release{schema: 1}, 50)
