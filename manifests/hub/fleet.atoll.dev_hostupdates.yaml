@@ -348,6 +348,9 @@ spec:
                     description: Restarted is the last release that edited the waves,
                       after which the rollout began again.
                     type: string
+                  retry:
+                    description: Retry says how far the sites in spec.retries are.
+                    type: string
                   since:
                     description: Since is when the state began.
                     format: date-time

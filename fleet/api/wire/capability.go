@@ -35,7 +35,7 @@ const (
 	CapabilityVerdict = 12
 	// CapabilityTeams adds Bundle.Team. A site without it would apply a team's objects with all rights.
 	CapabilityTeams = CapabilityVerdict
-	// CapabilitySearch adds Trade.Search, the separate judgement of owners, and Desired.Retries. No bundle requires it.
+	// CapabilitySearch adds Trade.Search, the separate judgement of owners, Desired.Retries and a team's Progress.Hold.
 	CapabilitySearch = 13
 
 	// Capability is the level of this binary.
