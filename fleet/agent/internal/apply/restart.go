@@ -9,8 +9,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/podneeds"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 )
 
@@ -31,7 +34,8 @@ var (
 
 // MarkChanges gives each wanted ConfigMap and Secret its time of change, and returns those that change now. Only a new
 // release is a change: a repair restores what the pods started with. On the first install there are no pods to roll.
-func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Unstructured, newRelease, installed bool) (changed []cluster.Ref, err error) {
+// Nor is it a change if one of the objects in returning is created.
+func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Unstructured, newRelease, installed bool, returning []cluster.Ref) (changed []cluster.Ref, err error) {
 	configs := slices.DeleteFunc(slices.Clone(objects), func(o *unstructured.Unstructured) bool { return !cluster.RefOf(o).IsConfig() })
 	now := time.Now().UTC().Format(time.RFC3339Nano)
 	err = EachObject(ctx, configs, func(ctx context.Context, _ int, o *unstructured.Unstructured) error {
@@ -40,7 +44,8 @@ func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructure
 			return err
 		}
 		at := ChangedAt(live)
-		if newRelease && !cluster.Marked(cluster.LeftAlone, o) && (live == nil && installed || live != nil && !cluster.Marked(cluster.LeftAlone, live) && DataDiffers(o, live)) {
+		added := live == nil && installed && !slices.ContainsFunc(returning, cluster.RefOf(o).Is)
+		if newRelease && !cluster.Marked(cluster.LeftAlone, o) && (added || live != nil && !cluster.Marked(cluster.LeftAlone, live) && DataDiffers(o, live)) {
 			at = now
 		}
 		if at == "" {
@@ -54,6 +59,26 @@ func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructure
 		}
 	}
 	return changed, err
+}
+
+// Required lists what the workloads among objects cannot start without.
+func Required(objects []*unstructured.Unstructured) (refs []cluster.Ref) {
+	for _, o := range objects {
+		if !cluster.RefOf(o).Rolls() {
+			continue
+		}
+		var pod corev1.PodSpec
+		spec, _, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", "template", "spec")
+		fields, _ := spec.(wire.Manifest)
+		err := runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &pod)
+		if err != nil {
+			continue // the apply reports that
+		}
+		for _, r := range podneeds.ToRun(&pod) {
+			refs = append(refs, cluster.Ref{Kind: r.Kind, Namespace: o.GetNamespace(), Name: r.Name})
+		}
+	}
+	return refs
 }
 
 func ChangedAt(config *unstructured.Unstructured) string {

@@ -87,7 +87,11 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	clear(s.dirty)
 	s.reads = foreignReads(b, objects) // before their configuration is read, so that no change is missed
 	s.mu.Unlock()
-	changedConfig, err := apply.MarkChanges(ctx, s.c, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed)
+	var returning []cluster.Ref
+	if s.undoes != nil { // no pod has started without these, so the return of a deleted Secret restarts no database
+		returning = apply.Required(objects)
+	}
+	changedConfig, err := apply.MarkChanges(ctx, s.c, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed, returning)
 	if err != nil {
 		return err
 	}
