@@ -84,7 +84,7 @@ func TestTheSiteDoubtsItsBlame(t *testing.T) {
 			s.apps["till"].withdrawn = true
 			s.live(120)
 		}},
-		{"the app's own rollback works", "", "", func(s *shop) { s.good("till", 10); s.apps["till"].withdrawn = true; s.live(40); s.fails(99) }},
+		{"the app's own rollback works", "", "", func(s *shop) { s.good("till", 10); s.apps["till"].withdrawn = true; s.live(4); s.fails(99) }},
 		{"a person knows better", "till0", "", func(s *shop) {
 			s.good("till", 6)
 			s.fails(40)
@@ -106,6 +106,10 @@ func TestSeveralSuspects(t *testing.T) {
 		{"the till is needed", "till0", back, func(s *shop) { s.apps["till"].role = probation.Needed; three(s) }},
 		{"two are bad", "board0 board1 till0 board0", "board rolled back, " + back, func(s *shop) { s.bad("till", 0); s.bad("board", 130) }},
 		{"signage is stuck", "till0", "board undecided, " + back, func(s *shop) { s.runs("board", release{startsIn: 3600}, 14); s.bad("till", 72) }},
+		{"a push in the outage is stuck", "till0", "board undecided, " + back, func(s *shop) {
+			s.bad("till", 16)
+			s.runs("board", release{startsIn: 3600}, 99)
+		}},
 		{"a needed app restarts", "", "", func(s *shop) {
 			s.apps["till"].role = probation.Needed
 			s.good("board", 0)

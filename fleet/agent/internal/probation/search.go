@@ -45,6 +45,10 @@ func (r *search) patience(v view) time.Duration { return v.times.Outage * time.D
 
 func (s *state) continueSearch(v view) {
 	r := s.Search
+	justStarted := func(p *suspect) bool { return p.Fix && !p.moved && !s.starting(p, v) && p.closed < v.times.Outage/2 }
+	if r.open < v.times.Outage/2 && slices.ContainsFunc(s.those(running), justStarted) {
+		r.Confounded = true
+	}
 	starting := slices.ContainsFunc(s.Suspects, func(p *suspect) bool { return p.moved && s.starting(p, v) })
 	switch {
 	case starting && r.starting < v.times.Recovery:
@@ -84,13 +88,13 @@ func (s *state) nextExperiment(v view) {
 	for _, out := range s.experiments(candidates) {
 		if !s.tried(out) {
 			r.Resting = false
-			s.takeBack(out, v)
+			s.takeBack(out)
 			return
 		}
 	}
 	if !r.Resting { // in the state that last traded, with the fixes that people have pushed since
 		r.Resting = true
-		s.takeBack(filter(candidates, func(p *suspect) bool { return !p.Fix && !s.passed(p) }), v)
+		s.takeBack(filter(candidates, func(p *suspect) bool { return !p.Fix && !s.passed(p) }))
 	}
 }
 
@@ -122,10 +126,9 @@ func (s *state) fingerprint(out []*suspect) string {
 }
 
 // takeBack makes out the only suspects that are taken back.
-func (s *state) takeBack(out []*suspect, v view) {
+func (s *state) takeBack(out []*suspect) {
 	r := s.Search
-	r.starting, r.closed, r.open = 0, 0, 0
-	r.Confounded = slices.ContainsFunc(s.those(running), func(p *suspect) bool { return p.Fix && !p.moved && p.closed < v.times.Outage/2 })
+	r.starting, r.closed, r.open, r.Confounded = 0, 0, 0, false
 	for _, p := range s.those(running, takenBack) {
 		to := running
 		if slices.Contains(out, p) && s.has(p, func(c *change) bool { return !c.Progress.Hold }) {

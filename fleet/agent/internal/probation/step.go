@@ -52,7 +52,8 @@ func (s *state) noteWithdrawn(v view) {
 		if !last.withdrawn || !was || !v.open {
 			last.tradedWithout = 0
 		}
-		if last.tradedWithout >= v.times.Proof {
+		neverServed := last.withdrawn && !last.Passed && v.proven // the earlier pods have sold all along
+		if neverServed || last.tradedWithout >= v.times.Proof {
 			s.drop(last)
 		}
 	}
@@ -145,7 +146,7 @@ func (s *state) candidates(v view) []*suspect {
 func (s *state) ranked(suspects []*suspect, v view) []*suspect {
 	timing := func(p *suspect) int {
 		switch {
-		case p.Fix:
+		case p.Fix, !s.has(p, func(c *change) bool { return !c.withdrawn }):
 			return 0
 		case s.passed(p):
 			return 1
