@@ -152,7 +152,7 @@ func (p *Plugin) explainOmissions(ctx context.Context, found int, tooOld []strin
 		warning.AddWarning(ctx, "", "regions retry at their own sites, unless the region or the site is older than 0.5: "+
 			"check with `atoll fleet rollout show --region NAME`")
 	case found == 0:
-		return cmp.Or(old, errors.New("no site has rolled this release back: see `atoll fleet rollout show`"))
+		return cmp.Or(old, errors.New("no site has rolled this release back, or its retry is still running: see `atoll fleet rollout show`"))
 	}
 	if old != nil {
 		warning.AddWarning(ctx, "", old.Error())

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -106,7 +107,8 @@ func (a *answer) otherFailures() (text string) {
 	runs := a.verdict() == rollout.Healthy
 	for _, st := range slices.SortedFunc(slices.Values(a.reported), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
 		_, unfit := a.site.Unfit[st.Name]
-		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || v != rollout.Changing) {
+		goesBack := statustext.Parse(st.Text).Rollback == statustext.RollingBack
+		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || goesBack || v != rollout.Changing) {
 			text += "\n" + a.describe(&st)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -58,6 +59,10 @@ func (f *facts) queued(app string) (text string) {
 func (f *facts) search(app string) (text string) {
 	if f.site.Trade == nil || f.site.Trade.Search == "" {
 		return ""
+	}
+	if f.site.Trade.Search == wire.Searching && f.site.Trade.State == wire.CannotTrade {
+		text = "\nthe site takes a release back after 20 s of outage, or 3 minutes after a boot or a node's failure; " +
+			"if you know the bad one, `atoll fleet rollout undo` acts at once"
 	}
 	for _, r := range f.history.Active {
 		wave, member := r.Wave[f.site.Site]
