@@ -13,6 +13,7 @@ import (
 
 // judgeTrade restarts the site with a verdict: the site trades while it has the ConfigMap route, and not firewall.
 func (s *shop) judgeTrade() {
+	s.deleteForeignWorkloads()
 	s.trade = func(ctx context.Context) wire.Trade {
 		has := func(name string) bool {
 			_, err := s.api.kube.CoreV1().ConfigMaps(s.name).Get(ctx, name, metav1.GetOptions{})

@@ -5,14 +5,40 @@ import (
 	"strings"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func openTradingShop(t *testing.T, servers int) *shop {
 	s := openShop(t, servers)
+	s.deleteForeignWorkloads()
 	s.trade = func(context.Context) wire.Trade { return wire.Trade{State: wire.CanTrade} }
 	s.restart(0, 0)
 	return s
+}
+
+// deleteForeignWorkloads clears what earlier tests have left in the shared API server. No controller gives their
+// namespaces a service account, for which each dry run of the site would wait two seconds.
+func (s *shop) deleteForeignWorkloads() {
+	ctx, apps, all := s.t.Context(), s.api.kube.AppsV1(), metav1.ListOptions{}
+	namespaces := map[string]bool{}
+	for _, o := range checktest.Must(apps.Deployments("").List(ctx, all)).Items {
+		namespaces[o.Namespace] = true
+	}
+	for _, o := range checktest.Must(apps.StatefulSets("").List(ctx, all)).Items {
+		namespaces[o.Namespace] = true
+	}
+	for _, o := range checktest.Must(apps.DaemonSets("").List(ctx, all)).Items {
+		namespaces[o.Namespace] = true
+	}
+	delete(namespaces, s.name)
+	for ns := range namespaces {
+		checktest.NoError(s.t, apps.Deployments(ns).DeleteCollection(ctx, metav1.DeleteOptions{}, all))
+		checktest.NoError(s.t, apps.StatefulSets(ns).DeleteCollection(ctx, metav1.DeleteOptions{}, all))
+		checktest.NoError(s.t, apps.DaemonSets(ns).DeleteCollection(ctx, metav1.DeleteOptions{}, all))
+	}
 }
 
 // awaitRisk waits until the last server's verdict has, or lacks, a risk in the test's namespace.

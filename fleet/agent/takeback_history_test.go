@@ -49,6 +49,7 @@ func TestHistoryTellsASearch(t *testing.T) {
 	var providerDown atomic.Bool
 	s.judgeTrade()
 	byObjects := s.trade
+	s.deleteForeignWorkloads()
 	s.trade = func(ctx context.Context) wire.Trade {
 		if providerDown.Load() {
 			return wire.Trade{State: wire.CannotTrade, Cause: "CheckFailed", Text: "check sale fails"}

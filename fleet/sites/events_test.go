@@ -96,6 +96,7 @@ func TestATimelineIsPagedAndBounded(t *testing.T) {
 		if slices.Sort(got); strings.Join(got, "") != "0123456" {
 			t.Errorf("the pages have %q", got)
 		}
+		checktest.Eventually(t, "the store remembers the sites", func() bool { return s.CountRemembered() == 2 })
 		checktest.NoError(t, s.TrimEvents(ctx))
 		wantVerdicts(t, s, "CanTrade") // which still holds
 
