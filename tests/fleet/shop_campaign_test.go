@@ -78,7 +78,7 @@ func (c conditions) reachesHub() bool { return !c.uplinkCut && c.with(poweredOff
 // rightCause reports whether a verdict explains sales that have failed for a minute under these conditions.
 func (c conditions) rightCause(t api.SiteTrade) bool {
 	switch {
-	case c.with(slowLink) > 0: // the till gives up after two seconds and the check after five
+	case c.with(slowLink) > 0: // some of the servers' checks may pass
 		return t.State == wire.CannotTrade || t.State == wire.AtRisk
 	case t.State != wire.CannotTrade:
 		return false
@@ -190,6 +190,10 @@ func (c *campaign) watchForFalseAlarms() {
 
 // settle waits until the till and the hub agree on the outcome of a step, and checks that no sale is lost.
 func (c *campaign) settle() {
+	if c.with(slowLink) > 0 { // a sale with a payment then takes seconds, and passes the check if it takes less than five
+		usual := c.sales.patience.Swap(int64(5 * time.Second))
+		defer c.sales.patience.Store(usual)
+	}
 	began := time.Now()
 	for ; ; time.Sleep(500 * time.Millisecond) {
 		last, length := c.sales.streak()
