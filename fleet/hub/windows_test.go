@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -209,7 +210,8 @@ func TestWindows(t *testing.T) {
 	steer(t, third, map[string]any{"override": true, "reason": "card payments fail"})
 	current.awaitRunning("version-3")
 	older.awaitRunning("version-3")
-	if log, err := os.ReadFile(filepath.Join(shared.dir, "audit-fleet.log")); !strings.Contains(between(string(log), "rollout.override", "\n"), "card payments fail") {
+	log, err := os.ReadFile(filepath.Join(shared.dir, "audit-fleet.log")) // has the overrides of other tests too
+	if !regexp.MustCompile(`rollout\.override.*card payments fail`).Match(log) {
 		t.Errorf("the audit log lacks the override: %v", err)
 	}
 	r := awaitRollout(t, third, api.RolloutDone)
@@ -218,7 +220,7 @@ func TestWindows(t *testing.T) {
 	older.awaitRunning("version-2")
 
 	t.Log("Only a push changes a declared window.")
-	err := shared.objects.Resource(windowsResource).Delete(t.Context(), "night", metav1.DeleteOptions{})
+	err = shared.objects.Resource(windowsResource).Delete(t.Context(), "night", metav1.DeleteOptions{})
 	if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "fleet.yaml") {
 		t.Errorf("a declared window is deleted: %v", err)
 	}
