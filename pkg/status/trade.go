@@ -49,6 +49,7 @@ const (
 	VirtualIPRefused       TradeCause = "VirtualIPRefused"
 	VirtualIPRetained      TradeCause = "VirtualIPRetained"
 	NetworkUnavailable     TradeCause = "NetworkUnavailable"
+	PodNetworkFailing      TradeCause = "PodNetworkFailing"
 )
 
 // Trade is the verdict on the whole site, as one server sees it.
