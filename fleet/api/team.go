@@ -38,6 +38,8 @@ type TeamSpec struct {
 	Ports []int32 `json:"ports,omitempty"`
 	// Variables are those of sites and groups that the team's apps may read.
 	Variables []string `json:"variables,omitempty"`
+	// Kinds are the namespaced custom kinds that the team may use, by the names of their CustomResourceDefinitions.
+	Kinds []string `json:"kinds,omitempty"`
 }
 
 // TeamStatus is what the newest release has of a team.

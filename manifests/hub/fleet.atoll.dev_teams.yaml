@@ -61,6 +61,12 @@ spec:
                 items:
                   type: string
                 type: array
+              kinds:
+                description: Kinds are the namespaced custom kinds that the team may
+                  use, by the names of their CustomResourceDefinitions.
+                items:
+                  type: string
+                type: array
               namespaces:
                 description: Namespaces belong to this team alone.
                 items:

@@ -37,6 +37,9 @@ const (
 	CapabilityTeams = CapabilityVerdict
 	// CapabilitySearch adds Trade.Search, the separate judgement of owners, Desired.Retries and a team's Progress.Hold.
 	CapabilitySearch = 13
+	// CapabilityOwners gives the platform a port or a path that a team also wants, counts a team's snapshots as storage,
+	// and limits a team's anti-affinity to the team's pods. No bundle requires it.
+	CapabilityOwners = CapabilitySearch
 
 	// Capability is the level of this binary.
 	Capability = CapabilitySearch
