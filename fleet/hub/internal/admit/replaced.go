@@ -42,7 +42,7 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 	case r.IsEmpty() && !r.IsActive():
 		warnf(ctx, "this has no effect, because %s has no apps: `atoll fleet rollout list` shows the rollout of each change", r.Name)
 	case !r.IsActive():
-		warnf(ctx, "this has no effect, because %s is superseded: %s; steer that instead, or push a revert", r.Name, h.TakenOver(r))
+		warnf(ctx, "this has no effect on what sites run, because %s is superseded: %s; steer that instead, or push a revert", r.Name, h.TakenOver(r))
 	case r.Queued() && changesAny(old, updated, "promote"):
 		return fmt.Errorf("%s is queued, so no site has tried its first wave: hold the rollout before it to start it now", r.Name)
 	}

@@ -52,8 +52,27 @@ func (h *History) ApprovedOf(app string) string {
 	case r.Approves(), r.Policy.Undo && !r.BackOnly:
 		return r.TargetOf(app)
 	default:
-		return r.Change.Apps[app].Approved
+		return h.baseline(r, app).Approved
 	}
+}
+
+// baseline returns what r has recorded of an app, less an approval that a user has withdrawn since, by holding the
+// finished rollout before r. The approval stands if no earlier release is stored.
+func (h *History) baseline(r *Rollout, app string) Baseline {
+	b := r.Change.Apps[app]
+	from := h.RolloutFor(b.Approved, app)
+	if b.Stop != "" || from == nil || from.Change == nil || from.Replaced[app] != r.Name {
+		return b
+	}
+	if !from.Policy.Hold || from.AwaitsParent || from.SteeredBy == "" {
+		return b
+	}
+	earlier := h.baseline(from, app)
+	if h.Find(earlier.Approved) == nil || h.Find(earlier.UndoTo) == nil {
+		return b
+	}
+	earlier.Stop = Held
+	return earlier
 }
 
 // approvedAt returns release if its version of an app is approved, and else the release that was approved in its place.
@@ -70,7 +89,7 @@ func (h *History) approvedAt(release, app string) string {
 	}
 	approved := h.ApprovedOf(app)
 	if next := h.successor(release, app); next != nil {
-		approved = next.Change.Apps[app].Approved
+		approved = h.baseline(next, app).Approved
 	}
 	if older(approved, r.since()) {
 		return approved
@@ -85,7 +104,7 @@ func (h *History) replaced(release, app string) (b Baseline, unapproved bool) {
 	if next == nil || next.Change.Adopted != nil {
 		return b, false
 	}
-	b = next.Change.Apps[app]
+	b = h.baseline(next, app)
 	return b, older(b.Approved, release)
 }
 
@@ -106,7 +125,7 @@ func (h *History) Unapproved(release, app string) bool {
 
 func (h *History) isBaseline(release, app string) bool {
 	r := h.Owner(app)
-	return r != nil && r.Change.Apps[app].Approved == release
+	return r != nil && h.baseline(r, app).Approved == release
 }
 
 // Approves reports whether the rollout has passed all waves and is not stopped.
@@ -115,7 +134,7 @@ func (r *Rollout) Approves() bool { return r.Status.State == rollout.Done && !r.
 // StopOf returns how the content that r brought for an app is stopped. A halt stops only the apps that failed.
 func (h *History) StopOf(r *Rollout, app string) Stop {
 	if next := h.successor(r.Spec.Release, app); next != nil && r.Change != nil && !r.Queued() {
-		if b := next.Change.Apps[app]; older(b.Approved, r.since()) {
+		if b := h.baseline(next, app); older(b.Approved, r.since()) {
 			return b.Stop
 		}
 		return "" // r was approved, so any stop is that of an expired rollout in between

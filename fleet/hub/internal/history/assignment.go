@@ -161,7 +161,7 @@ func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a 
 	undone.Spec.Undo, undone.Policy.Undo, undone.Spec.Override = r.Previous, true, false
 	undone.undoTargets = map[string]string{}
 	for _, app := range r.Apps {
-		undone.undoTargets[app] = r.Change.Apps[app].Approved
+		undone.undoTargets[app] = h.baseline(r, app).Approved
 	}
 	current.Given = sites.Times{} // without times, the assignment would count as an edit, which other apps' holds leave alone
 	maps.Copy(current.Given, s.Given)

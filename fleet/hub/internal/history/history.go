@@ -104,6 +104,8 @@ func (h *History) Needed() map[string]bool {
 		for _, app := range r.Apps {
 			b := r.Change.Apps[app]
 			needed[b.Approved], needed[b.UndoTo], needed[r.TargetOf(app)] = true, true, true
+			b = h.baseline(r, app)
+			needed[b.Approved], needed[b.UndoTo] = true, true
 			for _, i := range h.chains[app] { // queued rollouts mark the end of the owner's span
 				if later := h.Rollouts[i]; later.Number > r.Number {
 					needed[later.Spec.Release] = true

@@ -72,7 +72,11 @@ func (h *History) unapprovedTarget(app string) (target, note string) {
 // name stays the same when the rollout loses an app.
 func (h *History) aim(r *Rollout) {
 	if c := r.Change; c != nil && (c.Adopted == nil || r.UndoTarget == "") {
-		r.Previous, r.UndoTarget = c.Targets()
+		now := Change{Follows: c.Follows, Apps: map[string]Baseline{}}
+		for app := range c.Apps {
+			now.Apps[app] = h.baseline(r, app)
+		}
+		r.Previous, r.UndoTarget = now.Targets()
 	}
 	if r.Change != nil {
 		r.UndoNote = r.Change.UndoNote
@@ -83,7 +87,7 @@ func (h *History) aim(r *Rollout) {
 	}
 	targets := map[string]string{}
 	for _, app := range r.Apps {
-		switch b, adopted := r.Change.Apps[app], r.Change.Adopted; {
+		switch b, adopted := h.baseline(r, app), r.Change.Adopted; {
 		case adopted != nil && adopted.Undo == r.Spec.Undo, r.Spec.Undo != r.UndoTarget && r.Spec.Undo != r.Previous:
 			targets[app] = h.namedTarget(r.Spec.Undo, app)
 		case r.Spec.Undo == r.UndoTarget && (b.Approved != "" || r.BackOnly):
@@ -132,7 +136,7 @@ func (r *Rollout) Record(step Step) {
 func (r *Rollout) ownTargets() (own []string) {
 	for _, app := range r.Apps {
 		b := r.Change.Apps[app]
-		if to := cmp.Or(b.CameWith, b.UndoTo); to != "" && to != r.UndoTarget {
+		if to := cmp.Or(b.CameWith, b.UndoTo); to != "" && older(to, r.UndoTarget) {
 			own = append(own, app+" returns to its version of "+to)
 		}
 	}

@@ -74,3 +74,21 @@ func TestUndoTargetWhenAllHaveFailed(t *testing.T) {
 		t.Errorf("undo goes to %s: %q", r.UndoTarget, r.UndoNote)
 	}
 }
+
+func TestHoldingASupersededRolloutWithdrawsItsApproval(t *testing.T) {
+	healthy := rollout.Counts{Healthy: 2}
+	h := pushed("", done(1, nil, healthy), done(2, nil, healthy), stored(3, rollout.Running, api.RolloutSpec{}))
+	for _, step := range []struct {
+		hold bool
+		want string
+	}{{true, "r-000001"}, {false, "r-000002"}} {
+		second := h.Find("r-000002")
+		second.Policy.Hold, second.SteeredBy = step.hold, "admin"
+		h = New(h.Rollouts, "")
+		newest := h.Active[0]
+		got := h.Approved().ReleaseOf(newest.Apps[0])
+		if got != step.want || newest.UndoTarget != step.want || !h.Needed()[step.want] {
+			t.Errorf("hold %t: a new site gets %s, and an undo goes to %s; want %s", step.hold, got, newest.UndoTarget, step.want)
+		}
+	}
+}
