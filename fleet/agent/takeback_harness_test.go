@@ -120,6 +120,11 @@ func (r *workerRig) putBack() {
 	r.activate(r.assigned)
 }
 
+func (r *workerRig) lastResort() {
+	r.record.RunsJobs = true
+	r.decide("no sale", true)
+}
+
 func (r *workerRig) makeFinal() { r.decide("no sale", false) }
 
 func (r *workerRig) facts() probation.App {

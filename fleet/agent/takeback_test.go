@@ -187,3 +187,54 @@ func TestTakeBackACorrectionAndItsSuspect(t *testing.T) {
 	r.finishes("down", "2", true)
 	r.serves("1")
 }
+
+func TestLastResortRunsTheEarlierJob(t *testing.T) {
+	r := newWorkerRig(t)
+	release := func(version, before string) *wire.App {
+		app := r.push(r.withHooks(version, r.hookJob("schema", wire.PreInstall, wire.PreUpgrade)), jobOf(r.name, "prices:"+version))
+		r.finishes("schema", before, true)
+		r.ends(r.running("migrate"), true)
+		r.serves(version)
+		return app
+	}
+	first, _ := release("1", ""), release("2", "1")
+	r.takeBack(first)
+	r.serves("1")
+	r.lastResort()
+	r.finishes("migrate", "1", true)
+	r.powerCut()
+	r.serves("1")
+	r.putBack() // the Job's work has been reversed, and the hook's has not
+	r.ends(r.running("migrate"), true)
+	r.serves("2")
+}
+
+func TestLastResortRunsDeleteHooks(t *testing.T) {
+	r := newWorkerRig(t)
+	r.install()
+	r.takeBack(nil)
+	r.serves("")
+	r.lastResort()
+	r.finishes("wipe", "", true)
+	r.exists(false, jobOf(r.name, ""), r.hookJob("seed").Object)
+	r.serves("")
+	r.putBack()
+	r.finishes("seed", "", true)
+}
+
+func TestLastResortRunsInstallHooks(t *testing.T) {
+	r := newWorkerRig(t)
+	app, _ := r.install()
+	r.assign(nil)
+	r.finishes("wipe", "1", true)
+	r.serves("")
+	r.takeBack(app)
+	r.serves("1")
+	r.lastResort()
+	r.finishes("seed", "1", true)
+	r.finishes("migrate", "1", true)
+	r.serves("1")
+	r.putBack()
+	r.finishes("wipe", "1", true)
+	r.serves("")
+}

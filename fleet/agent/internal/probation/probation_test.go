@@ -44,6 +44,7 @@ func TestOneSuspect(t *testing.T) {
 		{"good", "", "", func(s *shop) { s.good("till", 42) }},
 		{"closes the shop", "till0", undecided, func(s *shop) { s.bad("till", 30) }},
 		{"the rollback helps", "till0", back, func(s *shop) { s.bad("till", 72) }},
+		{"only the earlier Job helps", "till0 till1 till0 till1 till0", back, func(s *shop) { s.runs("till", release{spoils: true}, 360) }},
 		{"a short outage", "", "", func(s *shop) { s.good("till", 4); s.fails(20); s.live(40) }},
 		{"opens and closes by turns", "till0", undecided, func(s *shop) { s.good("till", 4); s.fails(20); s.live(10); s.fails(20) }},
 		{"fails late, twice", "till0 till1 till0", back, func(s *shop) { s.runs("till", release{failsAfter: 200}, 600) }},

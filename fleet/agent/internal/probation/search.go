@@ -16,6 +16,9 @@ const (
 	aloneFirst = 3
 	// maxReturns bounds how often a trading site risks another outage for one suspect.
 	maxReturns = 2
+	// jobsRound is the round after which rollbacks run Jobs, for one rest. A Job may be a migration, so this is the last
+	// resort, and a short outage of a provider does not get that far.
+	jobsRound = 1
 )
 
 // search is a series of experiments, each with other suspects taken back. It ends when the site has traded again.
@@ -72,6 +75,9 @@ func (s *state) continueSearch(v view) {
 	case !v.stopped || r.closed < r.patience(v) || r.exhausted():
 	case r.Resting && r.rested >= r.pause(v):
 		r.Round, r.Tried, r.rested = r.Round+1, nil, 0
+		for _, p := range s.those(running, takenBack) {
+			p.RunsJobs = false
+		}
 		s.nextExperiment(v)
 	default: // also in a rest, for a suspect that has joined since
 		s.nextExperiment(v)
@@ -95,6 +101,9 @@ func (s *state) nextExperiment(v view) {
 	if !r.Resting { // in the state that last traded, with the fixes that people have pushed since
 		r.Resting = true
 		s.takeBack(filter(candidates, func(p *suspect) bool { return !p.Fix && !s.passed(p) }))
+		for _, p := range s.those(takenBack) {
+			p.RunsJobs = r.Round == jobsRound
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/probation"
+	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/records/recordstest"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/blame"
@@ -24,6 +25,7 @@ type release struct {
 	startsIn   int
 	down       bool // sales fail while the release starts
 	strands    bool
+	spoils     bool // its Job loads data with which nothing sells, until the Job of another release has run
 	progress   wire.Progress
 }
 
@@ -33,6 +35,7 @@ type app struct {
 	assigned, active int
 	serving, schema  int
 	activatedAt      int
+	spoiled          bool
 	withdrawn        bool // by the worker, until the next activation
 }
 
@@ -132,10 +135,19 @@ func (s *shop) assign(name string, n int) bool {
 	return true
 }
 
+func (s *shop) skipsJobs(name string) bool {
+	p, err := records.ReadProbation(s.Context(), s.kv, name)
+	if err != nil {
+		s.Fatal(err)
+	}
+	return p != nil && p.Tentative && !p.RunsJobs
+}
+
 func (s *shop) sells() bool {
 	sells := s.now > s.outsideUntil
-	for _, a := range s.apps {
+	for name, a := range s.apps {
 		next := a.releases[a.active]
+		a.spoiled = next.spoils || a.spoiled && s.skipsJobs(name)
 		if s.now >= a.activatedAt+max(next.startsIn, 4) {
 			a.serving, a.schema = a.active, max(a.schema, next.schema)
 		}
@@ -144,7 +156,7 @@ func (s *shop) sells() bool {
 		}
 		r := a.releases[a.serving]
 		worn := r.failsAfter > 0 && (a.serving != a.active && s.failing > 0 || s.now > a.activatedAt+r.failsAfter)
-		sells = sells && !r.bad && !worn && r.schema >= a.schema && (a.serving == a.active || !next.down)
+		sells = sells && !a.spoiled && !r.bad && !worn && r.schema >= a.schema && (a.serving == a.active || !next.down)
 	}
 	return sells
 }

@@ -36,6 +36,8 @@ type suspect struct {
 	// Fix is set while the site has not traded since before the push, which therefore did not begin the outage.
 	Fix     bool `json:"fix,omitempty"`
 	Returns int  `json:"returns,omitempty"` // how often the suspect was unproven, and put back
+	// RunsJobs is records.Probation.RunsJobs. It outlasts a search that has reopened the site, so the next one is short.
+	RunsJobs bool `json:"runsJobs,omitempty"`
 
 	closed time.Duration // of outage that nothing excuses
 	moved  bool          // by the present search, so its starting pods are the search's own doing

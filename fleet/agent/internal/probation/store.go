@@ -119,6 +119,7 @@ func (s *store) probation(last *change) records.Probation {
 	}
 	if len(undone) > 0 || suspect.Standing == failed {
 		p.Failure, p.Tentative = suspect.Reason, suspect.Standing != failed
+		p.RunsJobs = p.Tentative && suspect.RunsJobs
 	}
 	return p
 }

@@ -35,6 +35,9 @@ type Probation struct {
 	Failure string `json:"failure,omitempty"`
 	// Tentative is set with Failure while the site may still put the change back.
 	Tentative bool `json:"tentative,omitempty"`
+	// RunsJobs is set with Tentative once the rollback alone has not helped. What the change's Jobs or hooks did may be
+	// the cause, so the worker runs those of a final rollback.
+	RunsJobs bool `json:"runsJobs,omitempty"`
 	// Derived marks a record that follows from the judge's own. Version 0.4 drops the mark when it writes.
 	Derived bool `json:"derived,omitempty"`
 }

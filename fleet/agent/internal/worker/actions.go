@@ -99,7 +99,7 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 		}
 	}
 	next := l.ActionFor(in.Key, why, inv)
-	if l.Recalled && why != records.ToMaintain && (next != "" || !s.tentative()) {
+	if l.Recalled && why != records.ToMaintain && (next != "" || !s.skipsJobs) {
 		next = l.OwedAction()
 	}
 	if next == "" {
@@ -152,7 +152,7 @@ func (w *Worker) startAction(ctx context.Context, in *releases.Input, l *records
 	}
 	returns := next == records.ActionRollback
 	switch {
-	case s.tentative() && !returns:
+	case s.skipsJobs && !returns:
 		l.Recall(in.Key, next, time.Now())
 	case l.TakenBack(in.Key):
 		l.PutBack(in.Key, time.Now())

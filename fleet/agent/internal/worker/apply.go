@@ -48,9 +48,10 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *releases.Release, s *appState) error {
 	a, b, key, objects := in.App, in.Bundle, in.Key, rel.Unstructured()
 	rules := rel.Rules(w.c, b.Health)
-	if s.tentative() {
+	if s.skipsJobs {
 		objects, rules = slices.DeleteFunc(objects, runsOnce), slices.DeleteFunc(rules, judgesJob)
 	}
+	s.redoesJobs = s.tentative() && slices.ContainsFunc(objects, runsOnce)
 	w.c.Place(objects)
 	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 	if err != nil {

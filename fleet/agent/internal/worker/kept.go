@@ -72,7 +72,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		}
 		switch {
 		case !exists[i]:
-		case s.tentative() && runsOnce(live[i]):
+		case s.tentative() && !s.redoesJobs && runsOnce(live[i]):
 			later, kept = append(later, r), append(kept, live[i].Object)
 		case stays:
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)

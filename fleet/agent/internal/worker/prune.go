@@ -46,7 +46,7 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		w.queue.AddAfter(name, rest) // the watches of other apps see these objects too, and some change all the time
 		return
 	}
-	s.trial, s.undoes, s.suspended = nil, nil, nil
+	s.trial, s.undoes, s.suspended, s.skipsJobs = nil, nil, nil, false
 	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, name)
 	if err == nil && inv.Epoch > w.epoch {
 		return

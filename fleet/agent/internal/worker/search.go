@@ -12,7 +12,7 @@ import (
 )
 
 // While the site searches for the cause of an outage, the judge takes changes back and puts them back. The worker does
-// nothing irreversible meanwhile, and completes the rollback when the judge makes it final.
+// nothing irreversible until the judge makes the rollback final, or as a last resort lets it run Jobs.
 
 // tentative reports whether the active release, or removal, stands in for a change that may be put back.
 func (s *appState) tentative() bool { return s.suspended != nil }
@@ -48,10 +48,18 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 	t, key := s.trial, records.KeyOf(active)
 	s.undoes = undoneBy(active, p, t.Search, keyIn(w.depot.Assigned(), app))
 	tentative := s.undoes != nil && s.undoes.Tentative
-	if tentative != s.tentative() { // the same release has other objects now
-		s.done, s.tried = "", ""
+	skipsJobs := tentative && !s.undoes.RunsJobs
+	if tentative && !skipsJobs && active == nil { // an app cannot return from its delete hooks but by a new installation
+		hooks, err := w.deleteHooks(ctx, app)
+		if err != nil {
+			return err
+		}
+		tentative = len(hooks) == 0
 	}
-	s.suspended = nil
+	if tentative != s.tentative() || skipsJobs != s.skipsJobs { // the same release has other objects now
+		s.done, s.tried, s.redoesJobs = "", "", false
+	}
+	s.suspended, s.skipsJobs = nil, skipsJobs
 	switch {
 	case tentative:
 		// A stand-in is not on trial. Its record has nothing to change, and so is never stored.

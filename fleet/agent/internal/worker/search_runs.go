@@ -99,15 +99,9 @@ func (w *Worker) deleteTentatively(ctx context.Context, inv records.Inventory, r
 			return err
 		}
 	}
-	rel, err := releases.Stored(ctx, w.c, inv.App, l.Applied)
+	deleteHooks, err := w.deleteHooks(ctx, inv.App) // a final removal runs these, so their accounts and configuration stay
 	if err != nil {
 		return err
-	}
-	var deleteHooks []wire.Manifest // a final removal runs these, so their accounts and configuration stay
-	if rel != nil {
-		for _, h := range slices.Concat(wire.HooksAt(rel.Hooks, wire.PreDelete), wire.HooksAt(rel.Hooks, wire.PostDelete)) {
-			deleteHooks = append(deleteHooks, h.Object)
-		}
 	}
 	// A hook's Job may have filled a hook's Secret, and will not run again.
 	created := slices.DeleteFunc(slices.Clone(l.Created), cluster.Ref.IsConfig)
@@ -122,4 +116,20 @@ func (w *Worker) deleteTentatively(ctx context.Context, inv records.Inventory, r
 	inv.Bundle, inv.Want, inv.Suspended, inv.Epoch = "", "", true, w.epoch
 	_, err = records.WriteInventory(ctx, w.cfg.KV, inv, revision)
 	return err
+}
+
+// deleteHooks returns the hooks that the removal of an app would run.
+func (w *Worker) deleteHooks(ctx context.Context, app string) (hooks []wire.Manifest, err error) {
+	l, err := records.ReadLifecycle(ctx, w.cfg.KV, app)
+	if err != nil {
+		return nil, err
+	}
+	rel, err := releases.Stored(ctx, w.c, app, l.Applied)
+	if err != nil || rel == nil {
+		return nil, err
+	}
+	for _, h := range slices.Concat(wire.HooksAt(rel.Hooks, wire.PreDelete), wire.HooksAt(rel.Hooks, wire.PostDelete)) {
+		hooks = append(hooks, h.Object)
+	}
+	return hooks, nil
 }
