@@ -18,8 +18,8 @@ import (
 
 // addTelemetry adds the node's collector, which waits for nothing, so that a node without quorum is measured too. It
 // sets n.shipTelemetry, which adds the shipper and the reader of warning events of a server with a hub.
-func (n *Node) addTelemetry(g *run.Group) {
-	host := collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now()}
+func (n *Node) addTelemetry(g *run.Group, guardKills func() int) {
+	host := collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now(), GuardKills: guardKills}
 	collector := collect.New(collect.Config{
 		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods",
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,

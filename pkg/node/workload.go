@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"os"
-	"syscall"
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
@@ -11,7 +9,9 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/internal/hardware"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/storage"
@@ -20,7 +20,12 @@ import (
 // addWorkload adds what every node needs to run pods. api is ready when the API answers, site when it also knows the rights of our parts.
 func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle) error {
 	n.addDiskKeys(g)
-	g.Add(oom.Guard{Proc: os.DirFS("/proc"), Kill: func(pid int) error { return syscall.Kill(pid, syscall.SIGKILL) }, Log: n.log})
+	kills := &health.MemoryKills{
+		Node: n.cfg.NodeName, Pods: n.informers.Core().V1().Pods().Lister(), Events: n.asKubelet.CoreV1().Events(""),
+		CountFile: layout.RunDir + "/memory-kills", Log: n.log,
+	}
+	n.advise(kills.Problems)
+	g.Add(kills)
 	n.addNetwork(g, api, site, unpacked)
 	if err := n.addNetworkFilter(g, unpacked); err != nil {
 		return err
@@ -31,7 +36,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 		g.Add(volumes, run.Needs(site), run.Restartable())
 	}
 	configured := n.followSiteSettings(g, api, loader) // a blank node must pull nothing before
-	n.addTelemetry(g)
+	n.addTelemetry(g, kills.Uncounted)
 	host := hardware.Config{
 		Node: n.cfg.NodeName, DataDir: n.cfg.DataDir, VolumeDirs: []string{n.paths.Volumes, n.cfg.StoragePath()}, UPS: &n.ups,
 		Settings: n.settings.Current, Nodes: n.informers.Core().V1().Nodes(), Client: n.asKubelet, Health: &n.health, Log: n.log,
@@ -57,12 +62,16 @@ func (n *Node) kubelet() run.Component {
 		if err != nil {
 			return err
 		}
+		pids, err := kubelet.PIDShare(n.paths.KubeletConfig)
+		if err != nil {
+			return err
+		}
 		file, err := kubelet.Settings{
 			ContainerdSocket: ContainerdSocket, ImageSocket: n.kubeletImageSocket(), ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
 			ResolvConf: clusterdns.PodResolvConf(n.cfg.ResolvConf, n.paths.ResolvConf, n.log),
 			ClientCA:   n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
 			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: machine.SystemdCgroups(), GracefulShutdown: machine.SystemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
-			ReservedMemoryBytes: reserved, OOMScore: int32(oom.Score()),
+			ReservedMemoryBytes: reserved, OOMScore: int32(oom.Score()), PIDShare: pids,
 		}.File()
 		if err != nil {
 			return err

@@ -49,7 +49,7 @@ groups:
         expr: increase(atoll_node_oom_kills_total[30m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.site }}: the kernel of {{ $labels.node }} has killed a process for lack of memory"
+          summary: "{{ $labels.site }}: {{ $labels.node }} has killed a process for lack of memory"
       - alert: AtollRestartsOften
         expr: changes(atoll_process_start_time_seconds[1h]) > 3
         labels: {severity: warning}

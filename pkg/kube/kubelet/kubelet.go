@@ -84,7 +84,8 @@ func (k *Kubelet) load(ctx context.Context) (*options.KubeletServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	reserved := config.KubeReserved["memory"]
+	reserved := map[string]string{"memory": config.KubeReserved["memory"], "pid": config.KubeReserved["pid"]}
+	delete(config.KubeReserved, "pid")
 	delete(config.KubeReserved, "memory") // to see what the arguments reserve
 	flags := options.NewKubeletFlags()
 	if err := parse(flags, config, k.cfg.Args, k.cfg.UserArgs); err != nil {

@@ -25,6 +25,7 @@ type Settings struct {
 	ProtectKernelDefaults bool
 	ReservedMemoryBytes   int64 // kept from pods; see MemoryToReserve
 	OOMScore              int32 // of the whole process, to which the kubelet applies it periodically
+	PIDShare              int64 // the limit of each pod, and also what is kept from all pods; 0 for neither
 }
 
 // File renders Settings as the kubelet's configuration file. What is not named has upstream's default.
@@ -71,8 +72,12 @@ func (s Settings) File() ([]byte, error) {
 		// With upstream's 5 min a shop whose disk has room again would wait that long for its pods.
 		EvictionPressureTransitionPeriod: metav1.Duration{Duration: 30 * time.Second},
 	}
+	c.KubeReserved = map[string]string{}
 	if s.ReservedMemoryBytes > 0 {
-		c.KubeReserved = map[string]string{"memory": fmt.Sprintf("%dMi", s.ReservedMemoryBytes>>20)}
+		c.KubeReserved["memory"] = fmt.Sprintf("%dMi", s.ReservedMemoryBytes>>20)
+	}
+	if s.PIDShare > 0 { // the reservation is for replicas, which leak together
+		c.PodPidsLimit, c.KubeReserved["pid"] = &s.PIDShare, fmt.Sprint(s.PIDShare)
 	}
 	if s.ImageSocket != "" {
 		c.ImageServiceEndpoint = "unix://" + s.ImageSocket

@@ -37,6 +37,7 @@ type Host struct {
 	Version, DataDir string
 	Address          netip.Addr // of the interface whose traffic is counted
 	Started          time.Time
+	GuardKills       func() int // optional: the memory guard's kills that the kernel has not counted
 }
 
 // Metrics leaves out what the kernel does not offer.
@@ -61,7 +62,11 @@ func (h Host) Metrics() []Metric {
 	add("atoll_node_load1", numbersAfter(readProc("loadavg"), ""), 0, 1)
 	add("atoll_node_memory_available_bytes", numbersAfter(memory, "MemAvailable:"), 0, 1024)
 	add("atoll_node_memory_size_bytes", numbersAfter(memory, "MemTotal:"), 0, 1024)
-	add("atoll_node_oom_kills_total", numbersAfter(readProc("vmstat"), "oom_kill "), 0, 1)
+	kills := numbersAfter(readProc("vmstat"), "oom_kill ")
+	if len(kills) > 0 && h.GuardKills != nil {
+		kills[0] += float64(h.GuardKills())
+	}
+	add("atoll_node_oom_kills_total", kills, 0, 1)
 	add("atoll_process_resident_memory_bytes", numbersAfter(readProc("self/status"), "VmRSS:"), 0, 1024)
 	if name, ok := interfaceOf(h.Address); ok {
 		traffic := numbersAfter(readProc("net/dev"), name+":")
