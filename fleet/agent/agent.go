@@ -201,6 +201,7 @@ type Agent struct {
 	store *content.Store
 	depot *depot.Depot
 	reach http.Handler
+	began time.Time
 
 	vouched  time.Time // when this server last told the hub of the leader's uplink; used by Run alone
 	handedIn uint64    // the epoch whose leader has this server's gap; used by Run alone
@@ -226,7 +227,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{cfg: cfg, log: cfg.Log, store: store}
+	a := &Agent{cfg: cfg, log: cfg.Log, store: store, began: time.Now()}
 	remote := reach.SiteConfig{Kube: cfg.Kube, Most: cfg.Reach, Diagnose: cfg.Diagnose, FailureLog: failurelog.FindFunc(a.failureLog), Log: cfg.Log}
 	if a.reach, err = reach.NewSite(remote); err != nil {
 		return nil, err
@@ -334,7 +335,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	if restarts != nil {
 		wg.Go(func() { restarts.Run(ctx) })
 	}
-	talk.judge = a.cfg.newJudge(work, restarts, epoch)
+	talk.judge = a.cfg.newJudge(work, restarts, epoch, time.Since(a.began))
 	if talk.judge != nil {
 		work.Verdict = talk.verdict.Now
 	}

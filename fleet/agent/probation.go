@@ -12,12 +12,13 @@ import (
 )
 
 // newJudge returns nil for a site without a verdict.
-func (c Config) newJudge(work *worker.Worker, monitor *restarts.Monitor, epoch uint64) *probation.Judge {
+func (c Config) newJudge(work *worker.Worker, monitor *restarts.Monitor, epoch uint64, uptime time.Duration) *probation.Judge {
 	if c.Trade == nil {
 		return nil
 	}
 	cfg := probation.Config{
 		KV: c.KV, Epoch: epoch, Times: c.probationTimes(), Facts: work.Facts, Failed: work.KeepTradeLogs, Log: c.Log,
+		Uptime: uptime,
 	}
 	if monitor != nil {
 		cfg.Restarts = monitor

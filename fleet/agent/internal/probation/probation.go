@@ -22,7 +22,8 @@ import (
 type Config struct {
 	KV       records.KV
 	Epoch    uint64
-	Times    blame.Times // until the first Observation
+	Times    blame.Times   // until the first Observation
+	Uptime   time.Duration // of this server
 	Facts    func(app string, removal bool) App
 	Restarts Restarts // may be nil
 	Log      *slog.Logger
@@ -56,7 +57,7 @@ type Change struct {
 
 // New returns a judge that has seen no verdict.
 func New(cfg Config) *Judge {
-	return &Judge{cfg: cfg, site: newTimeline(cfg.Times, time.Now()), store: &store{}}
+	return &Judge{cfg: cfg, site: newTimeline(cfg.Times, cfg.Uptime, time.Now()), store: &store{}}
 }
 
 // Observe takes the site's state, and reports whether Assess has something to decide.

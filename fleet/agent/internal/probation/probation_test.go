@@ -54,6 +54,14 @@ func TestOneSuspect(t *testing.T) {
 		{"a node dies in the bake", "", "", func(s *shop) { s.good("till", 44); s.nodeDies(); s.fails(600) }},
 		{"bad beside a dead node", "till0", back, func(s *shop) { s.nodeDies(); s.live(40); s.bad("till", 72) }},
 		{"bad while a node dies", "till0", back, func(s *shop) { s.bad("till", 0); s.nodeDies(); s.live(250) }},
+		{"the leader dies", "", "", func(s *shop) { s.good("till", 0); s.elect(time.Hour); s.nodeDies(); s.fails(150); s.live(40) }},
+		{"bad while the leader keeps changing", "till0", back, func(s *shop) {
+			s.bad("till", 0)
+			for range 2 {
+				s.elect(time.Hour)
+				s.live(70)
+			}
+		}},
 		{"a power cut", "", "", func(s *shop) { s.good("till", 0); s.boot(90); s.live(130) }},
 		{"bad across a power cut", "till0", back, func(s *shop) { s.bad("till", 0); s.boot(40); s.live(250) }},
 		{"bad at a shop that boots", "till0 till1 till0", back, func(s *shop) { s.boot(40); s.live(10); s.bad("till", 400) }},

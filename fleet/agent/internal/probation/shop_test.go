@@ -81,8 +81,14 @@ func (s *shop) tell(format string, args ...any) {
 func (s *shop) boot(closedFor int) {
 	s.tell("boot")
 	s.kv.Writes = -1
-	s.judge = probation.New(probation.Config{KV: s.kv, Times: s.Times, Facts: s.facts, Restarts: s, Log: slog.New(slog.DiscardHandler)})
+	s.elect(0)
 	s.outsideUntil, s.failing = max(s.outsideUntil, s.now+closedFor), 60
+}
+
+func (s *shop) elect(uptime time.Duration) {
+	s.judge = probation.New(probation.Config{
+		KV: s.kv, Times: s.Times, Uptime: uptime, Facts: s.facts, Restarts: s, Log: slog.New(slog.DiscardHandler),
+	})
 }
 
 func (s *shop) outage(seconds int) {

@@ -8,7 +8,7 @@ import (
 )
 
 // state is the judge's state machine. Its methods read no clock and do no I/O; docs/concepts/release-verdict.md has
-// their table. Exported fields are stored. The clocks start anew with each leader, because a node has then restarted.
+// their table. Exported fields are stored. The clocks start anew with each leader, because a node may have restarted.
 type state struct {
 	Suspects []*suspect `json:"suspects"` // the oldest first
 	// Changes are in the order of their activation. A change of an app begins where the app's previous one ends.

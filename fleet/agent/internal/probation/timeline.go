@@ -30,9 +30,12 @@ type timeline struct {
 	tolerated []string
 }
 
-// newTimeline begins with an accident, because a term begins with a boot or with the loss of a leader.
-func newTimeline(times blame.Times, now time.Time) timeline {
-	return timeline{last: Observation{Times: times}, at: now, since: now, accidentAt: now}
+// newTimeline begins with an accident, because a term begins with a boot or with the loss of a leader. Without a boot,
+// the wait only lets a lost node show in Down: slow disks pass the leadership on every few minutes, and a whole
+// recovery each time would keep a bad release for ever.
+func newTimeline(times blame.Times, uptime time.Duration, now time.Time) timeline {
+	accidentAt := now.Add(-min(uptime, max(times.Recovery-times.Proof, 0)))
+	return timeline{last: Observation{Times: times}, at: now, since: now, accidentAt: accidentAt}
 }
 
 // open includes a site without apps: removing the last app is nobody's mistake, and waiting would change nothing.
