@@ -62,7 +62,7 @@ func TestWorkloads(t *testing.T) {
 		{"a LoadBalancer gets the nodes' addresses and answers on them from outside", loadBalancer},
 		{"pods reach pods of another node and keep their address", podToPod},
 		{"DNS knows services, pods and headless services", dnsNames},
-		{"DNS fails fast for names outside when there is no upstream", dnsOutside},
+		{"DNS fails fast for unknown names outside", dnsOutside},
 		{"ConfigMaps and Secrets arrive as files and variables", configuration},
 		{"top of nodes and pods", top},
 		{"certificates were replaced while everything went on", rotated},

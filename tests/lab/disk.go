@@ -82,7 +82,11 @@ func (n *Node) newDisk(c Config) error {
 			return fail(err)
 		}
 	}
-	if err := layOut(temp, n.Hostname(), n.Address().String()); err != nil {
+	resolver, err := n.site.lab.Resolver()
+	if err != nil {
+		return fail(err)
+	}
+	if err := layOut(temp, n.Hostname(), n.Address().String(), resolver.String()); err != nil {
 		return fail(err)
 	}
 	if err := linkOrCopy(c.Binary, filepath.Join(temp, "usr/local/bin/atoll")); err != nil {
@@ -145,7 +149,7 @@ func (n *Node) makeImage(varDir string, c Config) error {
 }
 
 // layOut makes the folders and files that any installed Linux has, and nothing else: no package, no shell, no library.
-func layOut(root, hostname, address string) error {
+func layOut(root, hostname, address, resolver string) error {
 	folders := []string{
 		"dev", "etc", "lab", "proc", "root", "run", "sys", "tmp", "usr/bin", "usr/sbin", "usr/lib", "usr/local/bin", "usr/local/sbin",
 		"var/lib", "var/log", "var/cache", "var/tmp", "opt", "mnt", "srv", "home",
@@ -175,8 +179,8 @@ func layOut(root, hostname, address string) error {
 		"etc/hostname":   hostname + "\n",
 		"etc/hosts":      "127.0.0.1 localhost\n" + address + " " + hostname + "\n",
 		"etc/machine-id": hex.EncodeToString(id) + "\n",
-		// There is no name server: the site must work without one.
-		"etc/resolv.conf": "",
+		// The name server goes silent when the uplink is cut.
+		"etc/resolv.conf": "nameserver " + resolver + "\nsearch " + SearchDomain + "\n",
 		"etc/passwd":      "root:x:0:0:root:/root:/lab/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
 		"etc/group":       "root:x:0:\ntty:x:5:\nnogroup:x:65534:\n",
 		"etc/os-release":  "NAME=\"atoll lab\"\nPRETTY_NAME=\"atoll lab node\"\nID=atoll-lab\nVERSION_ID=1\n",

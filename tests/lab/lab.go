@@ -207,6 +207,9 @@ func (l *Lab) buildNetwork(r *record) error {
 	if err := wiring.BuildWorld(r.plan(), world, r.alias()); err != nil {
 		return err
 	}
+	if err := startResolver(*r, world); err != nil {
+		return err
+	}
 	for s := range r.Options.Sites {
 		site := l.Site(s + 1)
 		router, err := l.hold(r, site.Name())

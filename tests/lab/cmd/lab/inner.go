@@ -32,6 +32,13 @@ func innerCommands() []*cli.Command {
 		{Name: "become", Hidden: true, SkipFlagParsing: true, Usage: "become another program", Action: func(c *cli.Context) error {
 			return lab.Become(os.Stdin, os.Stdout, c.Args().First(), c.Args().Tail())
 		}},
+		{Name: "resolver", Hidden: true, Usage: "be the name server behind the uplinks", Action: func(c *cli.Context) error {
+			id, err := strconv.Atoi(c.Args().First())
+			if err != nil {
+				return err
+			}
+			return lab.Resolve(os.Stdin, os.Stdout, id)
+		}},
 		{Name: "guard", Hidden: true, Usage: "remove a lab when its owner ends", Action: func(c *cli.Context) error {
 			id, err := strconv.Atoi(c.Args().Get(0))
 			if err != nil {

@@ -53,6 +53,9 @@ func (p Plan) Node(site, node int) netip.Addr { return p.addr(site, 10+node) }
 // World is the far end of every site's line.
 func (p Plan) World() netip.Addr { return p.addr(254, 1) }
 
+// Resolver is the name server beside World.
+func (p Plan) Resolver() netip.Addr { return p.addr(254, 2) }
+
 // Uplink is the router's address on the line.
 func (p Plan) Uplink(site int) netip.Addr { return p.addr(254, 10+site) }
 

@@ -121,7 +121,7 @@ func BuildWorld(p Plan, world Namespace, alias string) error {
 		if err != nil {
 			return err
 		}
-		if err := addAddr(wan, p.World(), 24); err != nil {
+		if err := errors.Join(addAddr(wan, p.World(), 24), addAddr(wan, p.Resolver(), 24)); err != nil {
 			return err
 		}
 		// Made here, marked, and only then handed to the host: there is never an unmarked interface on the host.
