@@ -20,22 +20,29 @@ import (
 // addDNS adds the cluster DNS server, which listens on the gateway address of the pod network.
 func (n *Node) addDNS(g *run.Group, network *cni.Network, site *run.Handle) {
 	if !n.cfg.Disabled(config.CoreDNS) {
-		g.Add(n.withView(n.dns(g, network), n.dnsKubeconfig(), layout.DNSViewKubeconfig), run.Needs(site), run.Restartable())
+		n.addCoreDNS(g, network, site)
 	} else {
 		g.Add(clusterdns.Disabled(n.asAgent, n.cfg.NodeName, n.log), run.Needs(site))
 	}
 }
 
-func (n *Node) dns(g *run.Group, network *cni.Network) run.Component {
+func (n *Node) addCoreDNS(g *run.Group, network *cni.Network, site *run.Handle) {
+	listen := func(ctx context.Context) (netip.Addr, error) {
+		cidr, err := network.PodCIDR(ctx)
+		if err != nil {
+			return netip.Addr{}, err
+		}
+		return cni.Gateway(cidr), nil
+	}
+	resolvConf := clusterdns.HostResolvConf(n.cfg.ResolvConf)
+	resolvers := clusterdns.Resolvers{
+		NodeName: n.cfg.NodeName, ResolvConf: resolvConf, Site: n.siteDNS,
+		Nodes: n.informers.Core().V1().Nodes().Lister(), Client: n.asKubelet, Log: n.log,
+	}
+	wildcards := &clusterdns.Wildcards{ResolvConf: resolvConf, Server: listen}
 	server := dns.New(dns.Config{
-		Listen: func(ctx context.Context) (netip.Addr, error) {
-			cidr, err := network.PodCIDR(ctx)
-			if err != nil {
-				return netip.Addr{}, err
-			}
-			return cni.Gateway(cidr), nil
-		},
-		Domain: n.cfg.ClusterDomain, Kubeconfig: layout.DNSViewKubeconfig, ResolvConf: clusterdns.HostResolvConf(n.cfg.ResolvConf), Custom: "/etc/atoll/dns",
+		Listen: listen, Peers: resolvers.Peers, Ranges: []netip.Prefix{n.cfg.ClusterCIDR, n.cfg.ServiceCIDR},
+		Domain: n.cfg.ClusterDomain, Kubeconfig: layout.DNSViewKubeconfig, ResolvConf: resolvConf, Custom: "/etc/atoll/dns",
 		Started: n.kubeLog.Reclaim, Site: n.siteDNS, StateDir: n.paths.DNSState,
 		CheckAPI: func(ctx context.Context) error {
 			return n.asAgent.Discovery().RESTClient().Get().AbsPath("/version").Timeout(3 * time.Second).Do(ctx).Error()
@@ -46,9 +53,11 @@ func (n *Node) dns(g *run.Group, network *cni.Network) run.Component {
 			return clusterdns.Publish(ctx, n.asAgent, n.cfg.NodeName, addr)
 		},
 	}, n.log)
-	n.trouble(server.Problems)
-	n.advise(server.Notes)
-	return server
+	n.trouble(server.Problems, resolvers.Problems, wildcards.Problems)
+	n.advise(server.Notes, resolvers.Notes, wildcards.Notes)
+	serving := g.Add(n.withView(server, n.dnsKubeconfig(), layout.DNSViewKubeconfig), run.Needs(site), run.Restartable())
+	g.Add(resolvers, run.Restartable())
+	g.Add(wildcards, run.Needs(serving), run.Restartable())
 }
 
 // addDNSDrain must be the last call that adds to g, so that the rest still runs during the drain.

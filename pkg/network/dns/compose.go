@@ -15,6 +15,8 @@ type base struct {
 	Listen     netip.Addr
 	Domain     string
 	Upstreams  []string
+	Search     []string
+	Ranges     []netip.Prefix
 	Hosts      []Host
 	Forwarders []Forwarder
 	// Clients may query; nil admits everyone who has a route to Listen.
@@ -54,12 +56,14 @@ func (b base) compose(port int, cluster corefile.Directive, additions []parsed) 
 	}
 	var out strings.Builder
 	main := corefile.Block{Zones: []string{"."}, Directives: b.mainBlock(cluster, overrides)}
-	for _, block := range append([]corefile.Block{main}, blocks...) {
+	all := append([]corefile.Block{main}, blocks...)
+	common := append(b.guards(), b.boundary(all))
+	for _, block := range all {
 		for _, zone := range block.Zones {
 			fmt.Fprintf(&out, "%s:%d ", zone, port)
 		}
 		out.WriteString("{\n")
-		for _, d := range append(b.guards(), block.Directives...) {
+		for _, d := range slices.Concat(common, block.Directives) {
 			out.WriteString(d.String())
 		}
 		out.WriteString("}\n")

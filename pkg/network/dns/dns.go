@@ -1,9 +1,9 @@
 // Package dns answers the cluster's DNS on every node, with CoreDNS as a library inside this process.
 //
 // It listens on the node's own address in the pod range, port 53, which nobody reaches without a route to pods. The Service kube-dns
-// points to it through an EndpointSlice that each node writes for itself; a pod asks its own node, and another one while that is
-// not ready. Names outside the cluster go to the servers in the host's resolv.conf. When there are none (no WAN, no DHCP), the
-// cluster's own names still work and others fail at once.
+// points to it through an EndpointSlice that each node writes for itself; queries are spread over the ready nodes.
+// Names outside the cluster go to the servers in the host's resolv.conf, or else to those of the other nodes. When
+// there are none, such names fail at once. The site's own names never depend on those servers.
 //
 // Additions come from files on the node, from K3s's ConfigMap coredns-custom and from the site's hosts and forwarders,
 // and win in that order. Each is tried in a second CoreDNS before it goes live. One that fails is reported and
@@ -19,7 +19,6 @@ import (
 	"os"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -42,6 +41,7 @@ import (
 	_ "github.com/coredns/coredns/plugin/template"
 
 	"github.com/atollhq/atoll/internal/contract/corefile"
+	"github.com/atollhq/atoll/internal/resolvconf"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -71,6 +71,10 @@ type Config struct {
 	// CheckAPI fails while the API is unreachable. A reload then waits, because it drops the cluster's names until the
 	// API has listed them again. nil: reloads never wait.
 	CheckAPI func(context.Context) error
+	// Peers returns the name servers and search domains of the other nodes; nil: there are none.
+	Peers func() (servers, search []string)
+	// Ranges are those of pods and Services, for which no outside server is asked.
+	Ranges []netip.Prefix
 }
 
 // Site is what the site sets for the DNS of all its nodes.
@@ -189,14 +193,30 @@ func (s *Server) read(addr netip.Addr) desired {
 	if s.cfg.Site != nil {
 		site = s.cfg.Site()
 	}
+	host := s.resolvConf()
 	d := desired{base: base{
-		Listen: addr, Domain: s.cfg.Domain, Upstreams: upstreams(s.cfg.ResolvConf), Hosts: site.Hosts, Forwarders: site.Forwarders,
+		Listen: addr, Domain: s.cfg.Domain, Upstreams: host.Servers, Hosts: site.Hosts, Forwarders: site.Forwarders,
+		Search: host.Search, Ranges: s.cfg.Ranges,
 	}}
 	d.sources, d.notes = sources(s.cfg.Custom, site.ConfigMap)
 	if len(d.sources)+len(site.Hosts)+len(site.Forwarders) > 0 && len(site.Clients) > 0 {
-		d.base.Clients = slices.Concat(site.Clients, ownAddresses())
+		onPodLink := func(p netip.Prefix) bool { return p.Addr() == addr && slices.ContainsFunc(site.Clients, p.Overlaps) }
+		d.base.Clients = slices.Concat(site.Clients, slices.DeleteFunc(ownAddresses(), onPodLink))
 	}
 	return d
+}
+
+// resolvConf adds the other nodes' search domains to the host's, and their name servers if the host has none.
+func (s *Server) resolvConf() resolvconf.File {
+	own := resolvconf.Read(s.cfg.ResolvConf)
+	var peers resolvconf.File
+	if s.cfg.Peers != nil {
+		peers.Servers, peers.Search = s.cfg.Peers()
+	}
+	if len(own.Servers) > 0 {
+		peers.Servers = nil
+	}
+	return own.Merge(peers)
 }
 
 // ownAddresses are the sources that a pod in the host's network may have. Only the first address of each interface
@@ -250,7 +270,7 @@ func (r *running) apply(ctx context.Context, d desired) error {
 		if r.instance != nil {
 			return err
 		}
-		plain, _ := base{Listen: d.base.Listen, Domain: d.base.Domain, Upstreams: d.base.Upstreams}.compose(53, cluster, nil)
+		plain, _ := base{Listen: d.base.Listen, Domain: d.base.Domain, Upstreams: d.base.Upstreams, Ranges: d.base.Ranges}.compose(53, cluster, nil)
 		r.report([]error{fmt.Errorf("DNS runs without any addition: %w", err)}, nil)
 		return r.load(plain)
 	}
@@ -293,29 +313,4 @@ func (s *Server) publish(ctx context.Context, addr netip.Addr) {
 		case <-time.After(time.Second):
 		}
 	}
-}
-
-// upstreams returns the name servers of a resolv.conf. Those on loopback would be this server itself or one that pods cannot
-// reach, and are left out.
-func upstreams(resolvConf string) []string {
-	data, err := os.ReadFile(resolvConf)
-	if err != nil {
-		return nil
-	}
-	var out []string
-	for line := range strings.Lines(string(data)) {
-		fields := strings.Fields(line)
-		if len(fields) < 2 || fields[0] != "nameserver" {
-			continue
-		}
-		addr, err := netip.ParseAddr(fields[1])
-		if err != nil || addr.IsLoopback() || slices.Contains(out, addr.String()) {
-			continue
-		}
-		out = append(out, addr.String())
-	}
-	if len(out) > 15 {
-		out = out[:15] // the forward plugin takes no more
-	}
-	return out
 }

@@ -71,6 +71,7 @@ func start(text string) (instance *caddy.Instance, err error) {
 			instance, err = nil, fmt.Errorf("CoreDNS cannot load it: %v", r)
 		}
 	}()
+	registerBoundary()
 	if instance, err = caddy.Start(input(text)); err != nil {
 		instance.ShutdownCallbacks() // plugins start goroutines while they are set up
 		return nil, err

@@ -3,6 +3,7 @@
 //	tool sleep [DURATION]               does nothing, for ever by default; ends at SIGTERM
 //	tool get URL [TIMEOUT]              prints the body; fails when the status is not 2xx
 //	tool dns NAME [SERVER:PORT]         prints addresses, sorted
+//	tool ptr ADDRESS                    prints the address's names
 //	tool tcp HOST:PORT [TIMEOUT]        fails when no connection comes about
 //	tool udp HOST:PORT TEXT [TIMEOUT]   sends a datagram and prints the answer
 //	tool cat FILE                       prints a file
@@ -47,7 +48,7 @@ func main() {
 func run(name string, args []string) (string, error) {
 	commands := map[string]func([]string) (string, error){
 		"sleep": sleep, "get": get, "dns": dns, "tcp": tcp, "udp": udp, "cat": cat, "ls": ls, "write": write, "env": env, "id": id,
-		"fail": fail, "loop": loop, "fill": fill,
+		"fail": fail, "loop": loop, "fill": fill, "ptr": ptr,
 	}
 	command, ok := commands[name]
 	if !ok {
@@ -112,6 +113,11 @@ func dns(args []string) (string, error) {
 	addrs, err := r.LookupHost(ctx, arg(args, 0, ""))
 	slices.Sort(addrs)
 	return strings.Join(append(addrs, ""), "\n"), err
+}
+
+func ptr(args []string) (string, error) {
+	names, err := net.DefaultResolver.LookupAddr(context.Background(), arg(args, 0, ""))
+	return strings.Join(append(names, ""), "\n"), err
 }
 
 func tcp(args []string) (string, error) {
