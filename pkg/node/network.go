@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
 	"github.com/atollhq/atoll/pkg/internal/oom"
@@ -58,6 +59,7 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		g.Add(noPolicy(), run.Needs(unpacked), run.Restartable())
 	}
 	n.addDNS(g, network, site)
+	n.addProbe(g, network)
 }
 
 // addAllocator adds the components that give each pod its reserved address.
@@ -77,7 +79,7 @@ func (n *Node) addEndpoints(g *run.Group, network *cni.Network) {
 	leases := n.asKubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	view := endpoints.New(endpoints.Config{
 		NodeName: n.cfg.NodeName, Factory: n.informers, Sandboxes: cni.InUse, BalancerAddress: exposure.BalancerAddress(n.addr, n.furtherNetworks),
-		Address: n.addr,
+		Address: n.addr, ProbeIP: podprobe.ServiceIP(n.cfg.ServiceCIDR),
 		Lease: func(ctx context.Context) (*coordinationv1.Lease, error) {
 			return leases.Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 		},

@@ -44,20 +44,25 @@ func (n *Node) addNetworkFilter(g *run.Group, unpacked *run.Handle) error {
 	return nil
 }
 
-// networkTakeover returns what brings the leadership, and so the virtual IPs, to a server that has the networks.
+// networkTakeover returns what brings the leadership, and so the virtual IPs, to a server that serves them better.
 func (n *Node) networkTakeover(site *siteServer, s virtualip.Server) run.Component {
 	began := time.Now()
-	return n.networks.Takeover(networks.Takeover{
-		Leader: func(ctx context.Context) string {
-			for _, server := range site.servers(ctx) {
-				if server.Leader {
-					return server.Name
-				}
+	leader := func(ctx context.Context) string {
+		for _, server := range site.servers(ctx) {
+			if server.Leader {
+				return server.Name
 			}
-			return ""
+		}
+		return ""
+	}
+	return n.networks.Takeover(networks.Takeover{
+		Leader: leader,
+		Forwards: func(ctx context.Context) bool {
+			hasAddress := n.vip.Status() != nil || len(n.furtherNetworks()) > 0
+			return hasAddress && n.probe.OutdoesLeader(ctx, leader, n.asController)
 		},
 		Ready: func(ctx context.Context) bool {
-			return health.ServesTraffic(s.Components(), time.Since(began)) && s.API.Check(ctx) == nil
+			return !n.probe.Fault().Failing() && health.ServesTraffic(s.Components(), time.Since(began)) && s.API.Check(ctx) == nil
 		},
 		Request: s.Datastore.RequestLeadership,
 	})

@@ -42,6 +42,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
+	"github.com/atollhq/atoll/pkg/node/internal/netprobe"
 	"github.com/atollhq/atoll/pkg/node/internal/networks"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/nodetelemetry"
@@ -102,6 +103,7 @@ type Node struct {
 
 	endpoints *endpoints.View  // set under mu by addNetwork
 	networks  *networks.Filter // set by addWorkload
+	probe     *netprobe.Probe  // set by addNetwork
 
 	kubeLog  process.Logging
 	health   health.Registry

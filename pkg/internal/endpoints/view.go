@@ -43,6 +43,7 @@ const maxCatchUp = 5 * time.Minute
 type Config struct {
 	NodeName string
 	Address  netip.Addr                      // on the LAN; the Node may still have a former one
+	ProbeIP  netip.Addr                      // the cluster IP of the pod network probe; zero: none
 	Factory  informers.SharedInformerFactory // for Services, EndpointSlices, pods and nodes; the caller starts it
 
 	Lease     func(context.Context) (*coordinationv1.Lease, error) // reads this node's Lease
@@ -261,6 +262,8 @@ func (v *View) publish(o observation) {
 	for i, svc := range s.services {
 		s.services[i] = offMainLAN(svc)
 	}
+	s.avoidFailingNodes(v.cfg.NodeName)
+	s = s.withProbeService(v.cfg.NodeName, v.cfg.ProbeIP)
 	feed.Replace(v.sliceFeed, s.slices)
 	feed.Replace(v.serviceFeed, s.services)
 

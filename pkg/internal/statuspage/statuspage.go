@@ -198,6 +198,8 @@ func reasonWords(r status.TradeReason) string {
 		return "A change of the shop's address is not finished."
 	case status.NetworkUnavailable:
 		return "The network " + prose.List(r.Names) + " has a fault. Check the machines' network cables."
+	case status.PodNetworkFailing:
+		return "The network settings of " + prose.List(r.Names) + " keep apps from reaching each other."
 	case status.CheckFailed:
 		return "The test request " + prose.List(r.Names) + " fails."
 	case status.CheckUnsteady:

@@ -29,10 +29,11 @@ type Facts struct {
 	Claims   []corev1.PersistentVolumeClaim
 	Backups  *volumeapi.Problem
 	// Checks has an entry for each declared check.
-	Checks    []Result
-	Hardware  Hardware
-	VirtualIP VirtualIP
-	Networks  Networks
+	Checks     []Result
+	Hardware   Hardware
+	VirtualIP  VirtualIP
+	Networks   Networks
+	PodNetwork PodNetwork
 	// ForwardingFaults holds each ForwardingFault by server.
 	ForwardingFaults map[string]string
 	// Breaches holds, by app of the fleet, its breached metric rules with their figures.
@@ -56,7 +57,8 @@ type reason struct {
 
 // Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
 func Decide(f Facts) status.Trade {
-	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.volumeReasons(), f.spaceReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
+	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.volumeReasons(), f.spaceReasons())
+	reasons = slices.Concat(reasons, f.podNetworkReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
 	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons())

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/informers"
 	coreinformers "k8s.io/client-go/informers/core/v1"
@@ -199,7 +200,7 @@ func InUse() (map[netip.Addr]bool, error) {
 	}
 	inUse := map[netip.Addr]bool{}
 	for _, r := range routes {
-		if r.Dst == nil || r.Gw != nil {
+		if r.Dst == nil || r.Gw != nil || r.Protocol == unix.RTPROT_KERNEL { // the kernel adds the route to the node's probe
 			continue
 		}
 		if ones, bits := r.Dst.Mask.Size(); ones == bits {

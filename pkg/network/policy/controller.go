@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -290,7 +291,13 @@ func (c *Controller) compute() (Rules, error) {
 	} else if !apierrors.IsNotFound(err) {
 		return Rules{}, err
 	}
-	return Compute(pods, namespaces, policies, node), nil
+	rules := Compute(pods, namespaces, policies, node)
+	if rules.Hold != nil { // a pod that waits for its volume must not make the node's probe fail
+		for _, podRange := range rules.Hold.CIDRs {
+			rules.Hold.Known[podprobe.Address(podRange)] = PodKey{Namespace: "kube-system", Name: podprobe.ServiceName}
+		}
+	}
+	return rules, nil
 }
 
 // AddressesChanged makes the controller call Config.Addresses again.

@@ -24,21 +24,25 @@ type Takeover struct {
 	Leader  func(context.Context) string // the name of the datastore's leader, or ""
 	Ready   func(context.Context) bool   // this server's API and Service rules work
 	Request func()                       // asks for the leadership
+	// Forwards reports whether this server passes the pod network probe and the leader does not.
+	Forwards func(context.Context) bool
 }
 
 // Takeover returns the component that asks for the leadership while this server could hold the virtual IPs of more
 // networks than the leader. The follower asks, because a leader that yields cannot choose its successor. Each such
 // move raises the leader's count, so the leadership comes to rest even if no server has every network.
+// A working pod network outranks that count: Ready must be false on a server whose own fails.
 func (f *Filter) Takeover(t Takeover) run.Component {
 	return run.Func("networks-takeover", func(ctx context.Context, ready func()) error {
 		ready()
 		checks := 0
 		for range loop.Every(ctx, time.Second) {
-			if checks++; !f.outdoesLeader(ctx, t.Leader) {
+			reason := f.takeoverReason(ctx, t)
+			if checks++; reason == "" {
 				checks = 0
 			}
 			if checks >= takeoverChecks && t.Ready(ctx) {
-				f.cfg.Log.Warn("the leader lacks a network that this server has; asking for the leadership")
+				f.cfg.Log.Warn("asking for the leadership", "reason", reason)
 				t.Request()
 				checks = 0
 				retry.Sleep(ctx, takeoverPause)
@@ -46,6 +50,16 @@ func (f *Filter) Takeover(t Takeover) run.Component {
 		}
 		return nil
 	})
+}
+
+func (f *Filter) takeoverReason(ctx context.Context, t Takeover) string {
+	switch {
+	case t.Forwards(ctx):
+		return "the leader's pod network fails"
+	case f.outdoesLeader(ctx, t.Leader):
+		return "the leader lacks a network that this server has"
+	}
+	return ""
 }
 
 func (f *Filter) outdoesLeader(ctx context.Context, leaderName func(context.Context) string) bool {

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/internal/contract/expiry"
+	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/config"
@@ -43,6 +44,7 @@ type Site struct {
 	Power     func() ups.State
 
 	NetworkConflicts func() []trade.NetworkConflict
+	PodNetwork       func() podprobe.Fault // this server's own
 
 	// Store is nil with an external datastore.
 	Store *datastore.Store
@@ -130,5 +132,6 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	listing.Go(func() { f.VirtualIP.Refused = s.refusedVirtualIP(ctx, m.Settings()) })
 	m.askServers(ctx, &f)
 	listing.Wait()
+	f.PodNetwork = m.podNetwork(f)
 	return f
 }
