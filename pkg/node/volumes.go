@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/storage"
 )
 
 // volumeReportPath is where a server tells the others about its disk and its copies.
@@ -36,6 +37,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
 		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
 		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
+		LocateVolume: storage.Locator(n.cfg.StoragePath()),
 	}, n.log)
 	n.mu.Lock()
 	n.volumes = volumes

@@ -81,7 +81,7 @@ func (n *Node) kubelet() run.Component {
 		}
 		return kubelet.New(kubelet.Config{
 			ConfigFile: n.paths.KubeletConfig, Args: kubeargs.Kubelet(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
-			AwaitStart: n.ups.AwaitStart,
+			AwaitStart: n.ups.AwaitStart, LocateVolume: storage.Locator(n.cfg.StoragePath()),
 		}, n.log).Run(ctx, ready)
 	})
 }

@@ -165,11 +165,11 @@ func (m *maker) Delete(_ context.Context, pv *corev1.PersistentVolume) error {
 	if pv.Spec.Local == nil {
 		return &controller.IgnoredError{Reason: "it is not a local volume"}
 	}
-	found, err := m.folders.remove(pv.Name, pv.Spec.Local.Path)
+	path, found, err := m.folders.removeVolume(pv)
 	if err != nil {
 		return errors.New(sentence(fmt.Errorf("remove volume %s: %w", pv.Name, err)))
 	}
-	m.log.Info("volume removed", "volume", pv.Name, "path", pv.Spec.Local.Path, "had folder", found)
+	m.log.Info("volume removed", "volume", pv.Name, "path", path, "had folder", found)
 	select {
 	case m.removed <- struct{}{}:
 	default: // somebody is about to look anyway

@@ -6,6 +6,7 @@
 //	<folder>/<pv>_<namespace>_<claim>              a volume, mode 0777: what is inside belongs to the pod
 //	<folder>/<namespace>/<pv>_<namespace>_<claim>  the same, for a class with the parameter perNamespace: "true"
 //	<folder>/.deleting/                            removed volumes whose content is still being deleted
+//	<folder>/.moved/                               which copies of volumes from another path count; see Locator
 //
 // # What it promises
 //
@@ -223,7 +224,12 @@ func (v *Volumes) check(ctx context.Context, folders *folders, lister listers.Pe
 		if NodeOf(pv) != v.cfg.NodeName || pv.Spec.Local == nil || pv.Spec.ClaimRef == nil || pv.Status.Phase != corev1.VolumeBound {
 			continue
 		}
-		if _, err := os.Stat(pv.Spec.Local.Path); err == nil || !os.IsNotExist(err) {
+		path, unmoved := locateVolume(folders.base, pv, v.cfg.Disk)
+		if unmoved != nil {
+			problems = append(problems, unmoved)
+			continue
+		}
+		if _, err := os.Stat(path); err == nil || !os.IsNotExist(err) {
 			continue
 		}
 		problem := remedy.Wrap(fmt.Errorf("volume %s (claim %s) has no directory on this node: its data is lost, or its disk is not mounted", pv.Name, ClaimOf(pv)),

@@ -30,7 +30,7 @@ func (v *Volumes) watchUsage(ctx context.Context, claims listers.PersistentVolum
 				continue
 			}
 			var stat unix.Statfs_t
-			if err = unix.Statfs(pv.Spec.Local.Path, &stat); err == nil {
+			if err = unix.Statfs(Locator(v.cfg.Folder)(pv), &stat); err == nil {
 				err = v.reportDisk(ctx, claim, &stat)
 			}
 			if err != nil {

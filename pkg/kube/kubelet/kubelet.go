@@ -10,6 +10,7 @@ import (
 	"log/slog"
 
 	"github.com/spf13/pflag"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 	cliflag "k8s.io/component-base/cli/flag"
@@ -33,6 +34,8 @@ type Config struct {
 	FeatureGates string
 	// AwaitStart, if set, is called before a container of the pod starts, and may block until ctx ends.
 	AwaitStart func(ctx context.Context, pod types.UID)
+	// LocateVolume, if set, returns the directory to mount for a local PersistentVolume.
+	LocateVolume func(*corev1.PersistentVolume) string
 }
 
 // New returns the component. It is ready when its health endpoint answers.
@@ -63,6 +66,11 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 			k.cfg.AwaitStart(ctx, pod)
 			return ctx.Err()
 		}}
+	}
+	if k.cfg.LocateVolume != nil {
+		if err := relocateLocalVolumes(deps.VolumePlugins, k.cfg.LocateVolume); err != nil {
+			return fmt.Errorf("prepare: %w", err)
+		}
 	}
 	if err := keepCSI(ctx, server.HostnameOverride, server.KubeConfig); err != nil {
 		return fmt.Errorf("prepare: %w", err)

@@ -85,8 +85,9 @@ type Config struct {
 	Informers informers.SharedInformerFactory // started by the caller, after New
 	// WithoutClass leaves out the StorageClass. The site's own classes and existing volumes work all the same.
 	WithoutClass bool
-	// CopyTree is described at migrate.Migrator.
-	CopyTree func(ctx context.Context, from, to string) error
+	// CopyTree and LocateVolume are described at migrate.Migrator.
+	CopyTree     func(ctx context.Context, from, to string) error
+	LocateVolume func(*corev1.PersistentVolume) string
 }
 
 // Controller is a run.Component.
@@ -261,7 +262,10 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 	recorder := broadcaster.NewRecorder(scheme.Scheme, corev1.EventSource{Component: api.DriverName, Host: c.cfg.Node})
 
 	provisioner := &claims.Reconciler{Objects: c.objects, Client: c.cfg.Client, Events: recorder, Site: c, Resolve: c.resolve, Log: c.log}
-	migrator := &migrate.Migrator{Objects: c.objects, Node: c.cfg.Node, Client: c.cfg.Client, Events: recorder, Site: c, Copy: c.cfg.CopyTree, Log: c.log}
+	migrator := &migrate.Migrator{
+		Objects: c.objects, Node: c.cfg.Node, Client: c.cfg.Client, Events: recorder, Site: c,
+		Copy: c.cfg.CopyTree, LocateVolume: c.cfg.LocateVolume, Log: c.log,
+	}
 	site := &siteLoop{Controller: c, events: recorder, workers: workers}
 	repeat := func(wake <-chan struct{}, pass func(context.Context)) {
 		workers.Go(func() {

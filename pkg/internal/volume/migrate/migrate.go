@@ -78,7 +78,9 @@ type Migrator struct {
 	Site   Volumes
 	// Copy is copytree.Copy in a child process: a write to a volume can block until atoll changes its record.
 	Copy func(ctx context.Context, from, to string) error
-	Log  *slog.Logger
+	// LocateVolume returns the directory of a local volume, which may have moved from the path in its spec.
+	LocateVolume func(*corev1.PersistentVolume) string
+	Log          *slog.Logger
 
 	delays map[string]string // the last error of each volume, which is not reported twice
 }
@@ -222,7 +224,7 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 			return p, failure{remedy.Wrap(fmt.Errorf("pod %s uses the claim, and nothing would start it again with that claim", pod.Name), "delete the pod first")}
 		}
 	}
-	bytes, entries, err := copytree.Measure(old.Spec.Local.Path)
+	bytes, entries, err := copytree.Measure(m.LocateVolume(old))
 	if err == nil {
 		p.Spec.SizeBytes, err = api.RoundSize(sizeFor(p.Spec.SizeBytes, bytes, entries))
 	}

@@ -143,8 +143,9 @@ func (c *cluster) reconcile() {
 		must(c.t, volumes.Add(&pv))
 	}
 	(&migrate.Migrator{
-		Objects: claims.Objects{Claims: listers.NewPersistentVolumeClaimLister(cached), Volumes: listers.NewPersistentVolumeLister(volumes)},
-		Node:    "n1", Client: c.client, Events: &record.FakeRecorder{}, Site: c, Log: slog.New(slog.DiscardHandler),
+		LocateVolume: func(pv *corev1.PersistentVolume) string { return pv.Spec.Local.Path },
+		Objects:      claims.Objects{Claims: listers.NewPersistentVolumeClaimLister(cached), Volumes: listers.NewPersistentVolumeLister(volumes)},
+		Node:         "n1", Client: c.client, Events: &record.FakeRecorder{}, Site: c, Log: slog.New(slog.DiscardHandler),
 		Copy: func(_ context.Context, from, to string) error {
 			if _, err := c.client.Tracker().Get(corev1.SchemeGroupVersion.WithResource("pods"), "shop", "db-0"); err == nil || c.claim().DeletionTimestamp == nil {
 				c.t.Error("the directory is copied while a pod can write to it")

@@ -39,8 +39,8 @@ func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p pla
 		if err := m.stopApp(ctx, p); err != nil {
 			return err
 		}
-		m.Events.Eventf(p.Claim, corev1.EventTypeNormal, "Migrating", "copying %s to a replicated volume of %s", old.Spec.Local.Path, prose.Bytes(volume.SizeBytes))
-		if err := m.Copy(ctx, old.Spec.Local.Path, dir); err != nil {
+		m.Events.Eventf(p.Claim, corev1.EventTypeNormal, "Migrating", "copying %s to a replicated volume of %s", m.LocateVolume(old), prose.Bytes(volume.SizeBytes))
+		if err := m.Copy(ctx, m.LocateVolume(old), dir); err != nil {
 			return failure{remedy.Wrap(fmt.Errorf("copy the directory: %w", err), "correct that and run `atoll volume migrate` again; the claim has its old volume")}
 		}
 		return nil
