@@ -488,6 +488,9 @@ func (a *Agent) Troubles() []error {
 	if s.Channel != nil && s.Channel.Untrusted != nil {
 		out = append(out, s.Channel.Untrusted)
 	}
+	if s.Channel != nil && s.Channel.Intercepted != nil {
+		out = append(out, s.Channel.Intercepted)
+	}
 	a.mu.Lock()
 	talk := a.talk
 	a.mu.Unlock()

@@ -44,6 +44,9 @@ func (a *Agent) Notes() []error {
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
 	notes := append(recoveryNotes(ctx, a.cfg.KV), uplinkNotes(ctx, a.cfg.KV)...)
+	if note := a.connectionNote(ctx); note != nil {
+		notes = append(notes, note)
+	}
 	if hold, _ := ReadHold(ctx, a.cfg.KV); hold.Active(a.cfg.Now()) {
 		until := "until somebody resumes"
 		if !hold.Until.IsZero() {

@@ -1,13 +1,16 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/images"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/agent/internal/uplink"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -67,6 +70,30 @@ func (a *Agent) LogsPaused() bool {
 func uplinkNotes(ctx context.Context, kv KV) []error {
 	if link, _ := uplink.Read(ctx, kv); link.Metered { // the status names a datastore that does not answer
 		return []error{remedy.Wrap(errors.New(link.Message), "have the main link repaired; transfers then resume by themselves")}
+	}
+	return nil
+}
+
+// offlineNoteAfter outlasts a restart of the hub.
+const offlineNoteAfter = time.Minute
+
+// connectionNote describes a connection to the hub that is impaired or has been missing for a while, unless Troubles
+// does. Some captive portals only drop packets, and look like a cut uplink.
+func (a *Agent) connectionNote(ctx context.Context) error {
+	_, enrolled := a.cfg.Identity.Identity()
+	switch c := a.Status().Channel; {
+	case !enrolled:
+	case c == nil:
+		var l line
+		text, _, err := a.cfg.KV.Get(ctx, keyUplink)
+		if err == nil && wire.Unmarshal(text, &l) == nil && !l.Online && l.Node != a.cfg.Node && time.Since(l.Since) > offlineNoteAfter {
+			return remedy.Wrap(errors.New("the site is not connected to the hub"), "run `sudo atoll status` on %s for the cause", l.Node)
+		}
+	case c.Online:
+		return c.BlackHole
+	case cmp.Or(c.Refused, c.Untrusted, c.Intercepted) == nil && time.Since(c.Since) > offlineNoteAfter:
+		return remedy.Wrap(errors.New("the site is not connected to the hub: "+c.Error), "%s", cmp.Or(c.Remedy,
+			"run `sudo atoll diagnose`; if the network has a captive portal, sign in there. The site reconnects by itself"))
 	}
 	return nil
 }

@@ -1,9 +1,7 @@
 package agent
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/siteauth"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -99,28 +98,19 @@ func (a *Agent) sendVouch(ctx context.Context, v wire.Vouch) error {
 	if err != nil {
 		return err
 	}
-	// Whatever authorities the hub names: its API knows others than the one of sites.
-	trust.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificate, nil }
 	proxy := a.cfg.Proxy
 	if proxy == nil {
 		proxy = http.ProxyFromEnvironment
 	}
-	client := &http.Client{Transport: &http.Transport{Proxy: proxy, TLSClientConfig: trust, DisableKeepAlives: true}, Timeout: pace.RequestTimeout}
 	data, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, a.cfg.hubOf(id).URL+wire.PathVouch, bytes.NewReader(data))
-	if err != nil {
-		return err
-	}
-	answer, err := client.Do(r)
-	if err != nil {
+	ctx, cancel := context.WithTimeout(ctx, pace.RequestTimeout)
+	defer cancel()
+	hub := siteauth.Hub{URL: a.cfg.hubOf(id).URL, Trust: trust, Certificate: certificate, Proxy: proxy}
+	if err := hub.Post(ctx, wire.PathVouch, data); err != nil {
 		return fmt.Errorf("vouch for the site: %w", err)
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusNoContent {
-		return fmt.Errorf("vouch for the site: the hub answers %s", answer.Status)
 	}
 	a.log.Info("told the hub that the uplink of the server that leads is gone", "leader", v.Speaker)
 	return nil

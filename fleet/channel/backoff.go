@@ -13,6 +13,8 @@ type backoff struct {
 	over     time.Duration // over which the hub wants sites to come back; it knows how many there are
 	after    time.Duration // that the hub asked for
 	refused  bool          // for a reason that does not pass by itself
+
+	intercepted bool // the attempt ended before the hub
 }
 
 const (
@@ -20,6 +22,9 @@ const (
 	retryMost    = 15 * time.Minute
 	retryRefused = time.Minute
 	patience     = 6 // attempts before the pauses grow: a hub that restarts is soon back, and an attempt costs two packets
+
+	// retryIntercepted replaces retryMost, because somebody who has signed in at a captive portal waits for the site.
+	retryIntercepted = 2 * time.Minute
 )
 
 // next is the pause before the next attempt: anywhere below its bound, so that thousands do not come together.
@@ -33,6 +38,9 @@ func (b backoff) next(chance func() float64) time.Duration {
 	}
 	// Sites must spread over the whole bound, and retry.Delay would spread them over a quarter.
 	bound = retry.Exact(bound, retryMost, b.failures-patience)
+	if b.intercepted {
+		bound = min(bound, max(retryIntercepted, b.over))
+	}
 	pause := time.Duration(chance() * float64(bound))
 	if b.failures > 1 || b.refused {
 		pause = max(pause, bound/4) // somebody who is refused again and again is not to hammer

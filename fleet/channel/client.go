@@ -2,7 +2,6 @@ package channel
 
 import (
 	"context"
-	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -64,6 +63,7 @@ type ClientConfig struct {
 type Client struct {
 	cfg       ClientConfig
 	keepalive *Keepalive
+	segments  segments
 	budgets   budgets
 	transfers transfers
 	coding    atomic.Bool // the hub reads compressed requests
@@ -93,6 +93,11 @@ type Status struct {
 	Keepalive time.Duration `json:"keepalive"`
 	In        int64         `json:"bytesIn"`
 	Out       int64         `json:"bytesOut"`
+
+	// Intercepted is set while a captive portal, a proxy or a web filter keeps the site from the hub.
+	Intercepted error `json:"-"`
+	// BlackHole is set while the session works only because it uses small packets.
+	BlackHole error `json:"-"`
 }
 
 // NewClient returns a client that does nothing until it runs.
@@ -156,6 +161,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 // after says what an attempt has taught about the next one.
 func (c *Client) after(was backoff, held bool, err error) backoff {
 	next := backoff{failures: was.failures + 1, refused: errors.Is(err, ErrRefused) || errors.Is(err, ErrSuperseded)}
+	next.intercepted = errors.Is(err, balancer.ErrIntercepted) || errors.Is(err, balancer.ErrOldTLS) || errors.As(err, new(x509.UnknownAuthorityError))
 	if held {
 		next.failures = 1
 	}
@@ -224,7 +230,7 @@ func (c *Client) Status() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.status
-	s.Keepalive = c.keepalive.Pause()
+	s.Keepalive, s.BlackHole = c.keepalive.Pause(), c.segments.blackHole()
 	s.In, s.Out = c.total[0], c.total[1]
 	if c.conn != nil {
 		s.In, s.Out = s.In+c.conn.in.Load(), s.Out+c.conn.out.Load()
@@ -244,6 +250,9 @@ func (c *Client) offline(err error, pause time.Duration) {
 	}
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		c.status.Untrusted = err
+	}
+	if errors.Is(err, balancer.ErrIntercepted) || errors.Is(err, balancer.ErrNoWebSocket) {
+		c.status.Intercepted = err
 	}
 	c.mu.Unlock()
 	if was.Online || was.Error != reason(err) { // a line that stays cut is said once
@@ -287,6 +296,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	stop := context.AfterFunc(here, func() { _ = conn.Close() })
 	var wg sync.WaitGroup
 	wg.Go(func() { c.keepAlive(here, mux, conn) })
+	wg.Go(func() { c.watchBlackHole(here) })
 	if c.cfg.Online != nil {
 		wg.Go(func() { c.cfg.Online(here) })
 	}
@@ -301,6 +311,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	c.total[1] += conn.out.Load()
 	c.mu.Unlock()
 	wg.Wait()
+	c.segments.ended(conn.cause())
 	return true, explain(conn.cause(), acceptErr)
 }
 
@@ -432,12 +443,3 @@ func (c *Client) send(r *http.Request) (*http.Response, error) {
 const BaseURL = "http://" + hubHost
 
 const hubHost = "hub"
-
-// signer returns the private key of an identity.
-func (i Identity) signer() (crypto.Signer, error) {
-	key, ok := i.Certificate.PrivateKey.(crypto.Signer)
-	if !ok || len(i.Certificate.Certificate) == 0 {
-		return nil, errors.New("this site has no key or no certificate")
-	}
-	return key, nil
-}

@@ -19,7 +19,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/balancer"
-	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/fleet/internal/siteauth"
+	"github.com/atollhq/atoll/internal/pathmtu"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -40,7 +41,7 @@ func (c *Client) dial(ctx context.Context) (*websocket.Conn, error) {
 	header := http.Header{wire.HeaderHello: {base64.StdEncoding.EncodeToString(hello)}}
 	ws, answer, err := c.upgrade(ctx, id, header)
 	if err != nil && answer != nil && answer.StatusCode == http.StatusUnauthorized && answer.Header.Get(wire.HeaderNonce) != "" {
-		signed, signErr := sign(id, answer.Header.Get(wire.HeaderNonce), hello)
+		signed, signErr := siteauth.Sign(id.Certificate, answer.Header.Get(wire.HeaderNonce), hello)
 		if signErr != nil {
 			return nil, signErr
 		}
@@ -53,31 +54,18 @@ func (c *Client) dial(ctx context.Context) (*websocket.Conn, error) {
 	return ws, nil
 }
 
-func sign(id Identity, nonce string, hello []byte) (string, error) {
-	key, err := id.signer()
-	if err != nil {
-		return "", err
-	}
-	signature, err := proof.Sign(key, wire.ProofText(nonce, hello))
-	if err != nil {
-		return "", fmt.Errorf("sign the hello: %w", err)
-	}
-	raw, err := json.Marshal(wire.Proof{Certificate: id.Certificate.Certificate[0], Nonce: nonce, Signature: signature})
-	return base64.StdEncoding.EncodeToString(raw), err
-}
-
-func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (*websocket.Conn, *http.Response, error) {
+func (c *Client) hubTransport(id Identity, mss pathmtu.MSS) *http.Transport {
 	tlsConfig := id.TLS.Clone()
 	tlsConfig.MinVersion = tls.VersionTLS13
 	tlsConfig.NextProtos = []string{"http/1.1"}
 	tlsConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &id.Certificate, nil }
 	dial := c.cfg.Dial
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: helloTimeout, KeepAlive: -1}).DialContext
+		dial = mss.Dial
 	}
-	transport := &http.Transport{
+	return &http.Transport{
 		Proxy: c.cfg.Proxy, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: helloTimeout, MaxResponseHeaderBytes: headerBytes,
-		ReadBufferSize: idleBufferBytes * 4, WriteBufferSize: idleBufferBytes * 4,
+		ReadBufferSize: idleBufferBytes * 4, WriteBufferSize: idleBufferBytes * 4, OnProxyConnectResponse: balancer.CheckTunnel,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)
 			if err == nil {
@@ -86,12 +74,20 @@ func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (
 			return conn, err
 		},
 	}
+}
+
+func (c *Client) upgrade(ctx context.Context, id Identity, header http.Header) (*websocket.Conn, *http.Response, error) {
+	transport := c.hubTransport(id, c.segments.size())
+	ctx, stalled := watchStall(ctx)
 	var used net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { used = info.Conn }})
 	ws, answer, err := websocket.Dial(ctx, cmp.Or(id.URL, c.cfg.URL)+cmp.Or(c.cfg.Path, wire.PathChannel), &websocket.DialOptions{
 		HTTPHeader: header, Subprotocols: []string{callsProtocol},
 		HTTPClient: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 	})
+	if stalled(err) {
+		c.segments.stalled()
+	}
 	if err != nil {
 		transport.CloseIdleConnections()
 	} else if c.cfg.Dialed != nil {
@@ -120,6 +116,9 @@ func refusal(answer *http.Response, err error) error {
 	var p wire.Problem
 	body, _ := io.ReadAll(io.LimitReader(answer.Body, 1024)) // the library keeps no more
 	if wire.Unmarshal(body, &p) != nil || p.Detail == "" {
+		if foreign := balancer.CheckStatus(answer.StatusCode); foreign != nil {
+			return foreign
+		}
 		p.Detail = answer.Status
 	}
 	text := wire.OneLine(p.Detail)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/siteauth"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -123,7 +124,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem(w, http.StatusBadRequest, err)
 		return
 	}
-	leaf, proven, err := l.leafOf(r, raw)
+	leaf, proven, err := siteauth.Caller(r, l.cfg.Nonces, raw)
 	if err != nil {
 		l.challenge(w, err)
 		return
@@ -170,37 +171,6 @@ func (l *Listener) begin() bool {
 		l.running.Add(1)
 	}
 	return !l.stopped
-}
-
-// leafOf finds the certificate whose key the caller has shown to have. Errors mean that a nonce is needed.
-func (l *Listener) leafOf(r *http.Request, hello []byte) (leaf *x509.Certificate, proven bool, err error) {
-	if header := r.Header.Get(wire.HeaderProof); header != "" {
-		leaf, err = l.verifyProof(header, hello)
-		return leaf, true, err
-	}
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		return nil, false, errors.New("no certificate was shown")
-	}
-	return r.TLS.PeerCertificates[0], false, nil
-}
-
-func (l *Listener) verifyProof(header string, hello []byte) (*x509.Certificate, error) {
-	var p wire.Proof
-	raw, err := base64.StdEncoding.DecodeString(header)
-	if err == nil {
-		err = wire.Unmarshal(raw, &p)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the proof: %w", err)
-	}
-	leaf, err := x509.ParseCertificate(p.Certificate)
-	if err != nil {
-		return nil, fmt.Errorf("read the proof: %w", err)
-	}
-	if !l.cfg.Nonces.Take(p.Nonce) {
-		return nil, errors.New("the nonce is not one of this hub, or old, or used")
-	}
-	return leaf, proof.Verify(leaf, wire.ProofText(p.Nonce, hello), p.Signature)
 }
 
 func (l *Listener) challenge(w http.ResponseWriter, err error) {

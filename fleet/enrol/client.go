@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/balancer"
 	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/internal/pathmtu"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -184,6 +185,7 @@ func (c Client) exchange(ctx context.Context, trust *tls.Config, method, path st
 		proxy = http.ProxyFromEnvironment
 	}
 	transport := &http.Transport{TLSClientConfig: trust, Proxy: proxy, DisableKeepAlives: true, TLSHandshakeTimeout: 20 * time.Second, MaxResponseHeaderBytes: 16 << 10}
+	transport.DialContext, transport.OnProxyConnectResponse = pathmtu.Least.Dial, balancer.CheckTunnel
 	client := http.Client{Transport: transport, Timeout: 30 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	var data []byte
 	if body != nil {
@@ -207,12 +209,18 @@ func (c Client) exchange(ctx context.Context, trust *tls.Config, method, path st
 	if response.StatusCode != http.StatusOK {
 		return nil, problemOf(response.StatusCode, response.Body)
 	}
+	if strings.HasPrefix(response.Header.Get("Content-Type"), "text/html") {
+		return nil, balancer.CheckStatus(response.StatusCode)
+	}
 	return response.Header, wire.Decode(response.Body, maxAnswer, answer)
 }
 
 func problemOf(status int, body io.Reader) error {
 	var p wire.Problem
 	if wire.Decode(body, maxAnswer, &p) != nil || p.Detail == "" {
+		if foreign := balancer.CheckStatus(status); foreign != nil {
+			return foreign
+		}
 		return balancer.ExplainStatus(status, fmt.Errorf("the hub answers %d %s", status, http.StatusText(status)))
 	}
 	text := wire.OneLine(p.Detail)

@@ -74,7 +74,8 @@ func verifyAny(chain []*x509.Certificate, name string, pools []*x509.CertPool, s
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
 		return remedy.Wrap(fmt.Errorf("%s shows a certificate of %q, which this machine does not know: %w", name, chain[0].Issuer, err),
-			"if a balancer or a proxy ends TLS before the hub, name its CA with --hub-ca-file; "+
+			"if your proxy or load balancer terminates TLS, add its CA to --hub-ca-file on each server and restart atoll, "+
+				"or exempt the hub from TLS inspection; if the network has a captive portal, sign in there; "+
 				"if the hub has replaced its keys, revoke this site there with --keep-token, and give it a new token")
 	}
 	return err
@@ -83,6 +84,10 @@ func verifyAny(chain []*x509.Certificate, name string, pools []*x509.CertPool, s
 func verify(chain []*x509.Certificate, name string, roots *x509.CertPool, now time.Time, slack time.Duration) error {
 	if len(chain) == 0 {
 		return errors.New("the hub shows no certificate")
+	}
+	// Verify checks the dates first, and would blame the clock for the expired certificate of a captive portal.
+	if err := chain[0].VerifyHostname(name); err != nil {
+		return err
 	}
 	options := x509.VerifyOptions{DNSName: name, Roots: roots, Intermediates: x509.NewCertPool(), CurrentTime: now}
 	for _, c := range chain[1:] {

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/proof"
 	"github.com/atollhq/atoll/internal/contract/diskkey"
+	"github.com/atollhq/atoll/internal/pathmtu"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/node"
@@ -76,7 +77,7 @@ func callHubAt(ctx context.Context, route unlock.HubRoute, path string, body []b
 		// A locked node cannot correct its clock, and the secrecy of a share or a grant does not depend on TLS.
 		method, trust = http.MethodPost, proof.TrustAtAnyTime
 	}
-	transport := &http.Transport{DisableKeepAlives: true}
+	transport := &http.Transport{DialContext: pathmtu.Least.Dial, DisableKeepAlives: true}
 	if transport.TLSClientConfig, err = trust(route.URL, route.Roots...); err != nil {
 		return nil, err
 	}

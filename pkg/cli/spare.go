@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/internal/pathmtu"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/onboard"
@@ -44,7 +45,7 @@ func spareCommand(s Streams) *cli.Command {
 			machine := onboard.Machine{
 				Hub: hub, Dir: c.String("state-dir"), DataDir: config.DefaultDataDir, CodeOf: enrol.CodeOf, Poll: 10 * time.Second, Screen: s.Out,
 				HTTP: &http.Client{
-					Transport:     &http.Transport{TLSClientConfig: trust, Proxy: http.ProxyFromEnvironment},
+					Transport:     &http.Transport{DialContext: pathmtu.Least.Dial, TLSClientConfig: trust, Proxy: http.ProxyFromEnvironment},
 					CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 				},
 			}

@@ -1,17 +1,14 @@
 package tradereport
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/json"
-	"errors"
-	"net/http"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/internal/siteauth"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -56,19 +53,6 @@ func post(ctx context.Context, hub channel.ClientConfig, v wire.ServerVerdict) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, cmp.Or(id.URL, hub.URL)+wire.PathVerdict, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	transport := &http.Transport{Proxy: hub.Proxy, TLSClientConfig: id.TLS.Clone(), DisableKeepAlives: true}
-	// The CAs that the hub names in the handshake are those of its API, so Go would not offer the site's certificate.
-	transport.TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &id.Certificate, nil }
-	answer, err := transport.RoundTrip(request)
-	if err != nil {
-		return err
-	}
-	if err := answer.Body.Close(); answer.StatusCode == http.StatusNoContent {
-		return err
-	}
-	return errors.New("the hub answers " + answer.Status)
+	to := siteauth.Hub{URL: cmp.Or(id.URL, hub.URL), Trust: id.TLS, Certificate: id.Certificate, Proxy: hub.Proxy}
+	return to.Post(ctx, wire.PathVerdict, body)
 }

@@ -68,6 +68,10 @@ type UplinkFacts struct {
 	HTTPStatus int    `json:"httpStatus,omitempty"`
 	// Disconnected is set on the site's leader when it has no session with the hub.
 	Disconnected bool `json:"disconnected,omitempty"`
+	// Intercepted is set if the answer cannot be the hub's.
+	Intercepted bool `json:"intercepted,omitempty"`
+	// BlackHole is set if the hub answers only over a connection with small packets.
+	BlackHole bool `json:"blackHole,omitempty"`
 }
 
 // Lookup is one DNS query to one server.

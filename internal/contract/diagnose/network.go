@@ -3,6 +3,8 @@ package diagnose
 import (
 	"cmp"
 	"strings"
+
+	"github.com/atollhq/atoll/internal/pathmtu"
 )
 
 func (u UplinkFacts) assess() Check {
@@ -14,12 +16,17 @@ func (u UplinkFacts) assess() Check {
 	switch {
 	case !u.Measured:
 		return finding(Unknown, "the uplink was not tested")
+	case u.Intercepted:
+		return finding(Broken, "a captive portal or a web filter answers in place of %s", target).
+			try("sign in at the portal, or have the nodes exempted; if the network has neither, check --hub")
 	case reached && u.HTTPStatus >= 500:
 		return finding(Broken, "%s answers with status %d: the uplink works, the hub does not", target, u.HTTPStatus).
 			try("check the hub and its load balancer; the site keeps running without them")
 	case reached && u.Disconnected:
 		return finding(Broken, "%s answers, but the site has no session with it", target).
-			try("search atoll.log for fleet-agent: the usual causes are a refused enrolment and a firewall that replaces certificates")
+			try("see `atoll status`: the usual causes are a refused enrolment and a firewall that replaces certificates")
+	case u.BlackHole:
+		return finding(Warning, "%s answers, but the uplink drops large packets without ICMP (an MTU black hole)", target).try(pathmtu.Remedy)
 	case reached:
 		return finding(OK, "%s answers", target)
 	case u.Router == "" && u.Hub == "":

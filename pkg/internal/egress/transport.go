@@ -7,13 +7,15 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+
+	"github.com/atollhq/atoll/internal/pathmtu"
 )
 
 // Transport is an http.RoundTripper that follows a changing Policy.
 type Transport struct {
 	Policy func() Policy
-	// Base supplies everything but the proxy; nil is http.DefaultTransport. If it has root CAs, those stay
-	// the only ones: a CA file on the node wins over the site's CAs.
+	// Base supplies everything but the proxy and the dialer; nil is http.DefaultTransport. If it has root CAs, those
+	// stay the only ones: a CA file on the node wins over the site's CAs.
 	Base *http.Transport
 
 	mu    sync.Mutex
@@ -37,6 +39,7 @@ func (t *Transport) current() *http.Transport {
 		t.inner.CloseIdleConnections()
 	}
 	t.cas, t.inner = cas, cmp.Or(t.Base, http.DefaultTransport.(*http.Transport)).Clone()
+	t.inner.DialContext = pathmtu.Tunnel.Dial // or an MTU black hole would stop backups
 	t.inner.Proxy = func(r *http.Request) (*url.URL, error) { return t.Policy().Proxy(r) }
 	if own := t.inner.TLSClientConfig; cas != "" && (own == nil || own.RootCAs == nil) {
 		roots, err := x509.SystemCertPool()

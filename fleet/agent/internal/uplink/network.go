@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/pathmtu"
 )
 
 const (
@@ -31,7 +32,7 @@ func Probe(ctx context.Context, hub string, trust *tls.Config, proxy func(*http.
 	if proxy == nil {
 		proxy = http.ProxyFromEnvironment
 	}
-	answer, err := (&http.Transport{Proxy: proxy, TLSClientConfig: trust, DisableKeepAlives: true}).RoundTrip(request)
+	answer, err := (&http.Transport{DialContext: pathmtu.Least.Dial, Proxy: proxy, TLSClientConfig: trust, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return "", err
 	}

@@ -79,6 +79,7 @@ type Config struct {
 type Gateway struct {
 	cfg        Config
 	enrol      *enrol.Service
+	nonces     *proof.Nonces
 	channel    *channel.Listener
 	reach      *reach.Hub
 	sessions   *sessions.Service
@@ -105,7 +106,7 @@ func New(cfg Config) (*Gateway, error) {
 	seed := sha256.Sum256(append([]byte("atoll nonces 1\n"), cfg.SigningKeys.Current().Seed()...))
 	nonces := proof.NewNonces(seed[:])
 	g := &Gateway{
-		cfg: cfg, workspaces: newWorkspaces(), vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
+		cfg: cfg, nonces: nonces, workspaces: newWorkspaces(), vault: newVault(cfg.SecretKeys, cfg.Blobs.Read),
 		patcher: content.NewPatcher(cfg.Blobs), blobs: content.Handler(cfg.Blobs), upgrades: lru.New(maxCachedBundles),
 	}
 	g.fetches = semaphore.NewWeighted(int64(cap(g.workspaces) * 3 / 4))

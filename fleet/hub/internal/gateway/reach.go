@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hub/teamview"
+	"github.com/atollhq/atoll/fleet/internal/siteauth"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -106,13 +106,15 @@ func whyUnreachable(s *api.Site, now time.Time) string {
 
 // siteOfCertificate authenticates a server that posts outside its site's channel. It writes the refusal if ok is false.
 func (g *Gateway) siteOfCertificate(w http.ResponseWriter, r *http.Request) (site string, ok bool) {
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		httpjson.WriteProblem(w, http.StatusUnauthorized, errors.New("no certificate was shown"))
-		return "", false
+	status := http.StatusUnauthorized
+	leaf, err := siteauth.Poster(r, g.nonces)
+	if err == nil {
+		status = http.StatusForbidden
+		site, err = g.enrol.Authenticate(r, leaf, wire.Hello{})
 	}
-	site, err := g.enrol.Authenticate(r, r.TLS.PeerCertificates[0], wire.Hello{})
 	if err != nil {
-		httpjson.WriteProblem(w, http.StatusForbidden, err)
+		w.Header().Set(wire.HeaderNonce, g.nonces.New()) // a proxy may have dropped the certificate, or shown its own
+		httpjson.WriteProblem(w, status, err)
 		return "", false
 	}
 	return site, true

@@ -210,7 +210,7 @@ func serverClocks(ctx context.Context, n Node, nodes []corev1.Node) (samples []d
 			continue
 		}
 		wg.Go(func() {
-			a, err := ask(ctx, "https://"+net.JoinHostPort(LANAddress(node), strconv.Itoa(n.Config.HTTPSPort))+"/readyz", nil)
+			a, err := ask(ctx, "https://"+net.JoinHostPort(LANAddress(node), strconv.Itoa(n.Config.HTTPSPort))+"/readyz", nil, 0)
 			if err == nil && a.dated {
 				mu.Lock()
 				defer mu.Unlock()

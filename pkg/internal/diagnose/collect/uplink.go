@@ -18,9 +18,12 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/atollhq/atoll/internal/contract/diagnose"
+	"github.com/atollhq/atoll/internal/pathmtu"
 )
 
 const uplinkTimeout = 8 * time.Second
+
+var errNoAnswer = errors.New("no answer in time")
 
 func measureUplink(ctx context.Context, n Node) (diagnose.UplinkFacts, []diagnose.ClockSample) {
 	u := diagnose.UplinkFacts{Measured: true, Router: n.Router}
@@ -30,10 +33,21 @@ func measureUplink(ctx context.Context, n Node) (diagnose.UplinkFacts, []diagnos
 		if proxy != nil {
 			u.Proxy = proxy.Host
 		}
-		hubCtx, cancel := context.WithTimeout(ctx, uplinkTimeout)
-		defer cancel()
-		a, err := ask(hubCtx, hub.JoinPath("readyz").String(), proxy)
-		if u.HTTPStatus = a.status; a.dated {
+		askHub := func(mss pathmtu.MSS) (answer, error) {
+			ctx, cancel := context.WithTimeout(ctx, uplinkTimeout)
+			defer cancel()
+			return ask(ctx, hub.JoinPath("readyz").String(), proxy, mss)
+		}
+		a, err := askHub(pathmtu.Least)
+		u.HTTPStatus, u.Intercepted = a.status, a.webPage || errors.As(err, new(tls.RecordHeaderError))
+		if u.Intercepted { // a portal's clock is not the hub's
+			return u, nil
+		}
+		if err == nil {
+			_, large := askHub(0)
+			u.BlackHole = errors.Is(large, errNoAnswer) && ctx.Err() == nil
+		}
+		if a.dated {
 			return u, []diagnose.ClockSample{{Name: "the hub", Source: diagnose.FromHub, Offset: a.offset}}
 		} else if err == nil {
 			return u, nil
@@ -60,10 +74,11 @@ type answer struct {
 	dated      bool
 	offset     time.Duration
 	unresolved bool // the request ended in a DNS lookup
+	webPage    bool
 }
 
 // ask sends a request without credentials, and compares the answer's Date with the local clock.
-func ask(ctx context.Context, address string, proxy *url.URL) (answer, error) {
+func ask(ctx context.Context, address string, proxy *url.URL, mss pathmtu.MSS) (answer, error) {
 	var resolving atomic.Bool
 	request, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		DNSStart: func(httptrace.DNSStartInfo) { resolving.Store(true) },
@@ -73,14 +88,14 @@ func ask(ctx context.Context, address string, proxy *url.URL) (answer, error) {
 		return answer{}, err
 	}
 	transport := &http.Transport{
-		Proxy: http.ProxyURL(proxy), DisableKeepAlives: true, TLSHandshakeTimeout: uplinkTimeout,
-		DialContext: (&net.Dialer{Timeout: uplinkTimeout}).DialContext,
+		Proxy: http.ProxyURL(proxy), DisableKeepAlives: true, TLSHandshakeTimeout: 2 * uplinkTimeout,
+		DialContext: mss.Dial,
 		// With a wrong clock no certificate is valid, and that is the case to find. The answer is only reported.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
 	}
 	response, err := transport.RoundTrip(request)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = errors.New("no answer in time")
+		err = errNoAnswer
 	}
 	if err != nil {
 		return answer{unresolved: resolving.Load()}, err
@@ -88,7 +103,14 @@ func ask(ctx context.Context, address string, proxy *url.URL) (answer, error) {
 	_ = response.Body.Close()
 	date, err := http.ParseTime(response.Header.Get("Date"))
 	// Date is rounded down to a second.
-	return answer{status: response.StatusCode, dated: err == nil, offset: time.Until(date.Add(time.Second / 2))}, nil
+	return answer{status: response.StatusCode, webPage: isWebPage(response), dated: err == nil, offset: time.Until(date.Add(time.Second / 2))}, nil
+}
+
+// isWebPage recognises a login or block page. A load balancer's error pages have other statuses.
+func isWebPage(r *http.Response) bool {
+	html := strings.HasPrefix(r.Header.Get("Content-Type"), "text/html")
+	return r.StatusCode/100 == 3 || r.StatusCode == http.StatusNetworkAuthenticationRequired ||
+		html && (r.StatusCode == http.StatusOK || r.StatusCode == http.StatusForbidden)
 }
 
 // routerDead reports whether the router fails to answer ARP, which no firewall filters.
