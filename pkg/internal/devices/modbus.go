@@ -18,16 +18,18 @@ type modbusDriver struct {
 	client *modbus.Client
 	// answers are those of the current cycle, so the bits of a register and the values of a block share a request.
 	answers map[modbus.Range]modbusAnswer
+	pacer   pacer
 }
 
 type modbusAnswer struct {
-	data []byte
-	at   time.Time
-	err  error
+	data    []byte
+	at      time.Time
+	err     error // the device's refusal
+	silence error
 }
 
 func newModbusDriver(open func(context.Context, modbus.Line) (modbus.Port, error)) *modbusDriver {
-	return &modbusDriver{modbus.NewClient(open), map[modbus.Range]modbusAnswer{}}
+	return &modbusDriver{client: modbus.NewClient(open), answers: map[modbus.Range]modbusAnswer{}}
 }
 
 func modbusUnit(p *plan) modbus.Unit {
@@ -68,15 +70,23 @@ func (d *modbusDriver) read(ctx context.Context, p *plan, property device.Proper
 	asked := rangeOf(*property.Modbus)
 	a, known := d.answers[asked]
 	if !known {
-		a.data, a.err = d.client.Read(ctx, modbusUnit(p), asked)
+		u := modbusUnit(p)
+		a.silence = d.pacer.read(u.ID, property.Name, u.Pause, func(pause time.Duration) error {
+			u.Pause = pause
+			a.data, a.err = d.client.Read(ctx, u, asked)
+			if code, refused := errors.AsType[modbus.Exception](a.err); refused && code != modbus.NoPath && code != modbus.TargetSilent {
+				return nil
+			}
+			return withoutLocalPort(a.err)
+		})
 		a.at = time.Now()
 		d.answers[asked] = a
 	}
-	switch code, refused := errors.AsType[modbus.Exception](a.err); {
+	switch code, _ := errors.AsType[modbus.Exception](a.err); {
 	case a.err == nil:
 		return sampleOfRegisters(property, a.data, int(property.Modbus.Address()-asked.Start), a.at), nil
-	case !refused || code == modbus.NoPath || code == modbus.TargetSilent:
-		return sample{}, withoutLocalPort(a.err)
+	case a.silence != nil:
+		return sample{}, a.silence
 	case code == modbus.IllegalAddress && property.Writable:
 		a.err = fmt.Errorf("%w (addresses count from 0; set writeOnly if the register cannot be read)", a.err)
 	case code == modbus.IllegalAddress:
@@ -86,8 +96,9 @@ func (d *modbusDriver) read(ctx context.Context, p *plan, property device.Proper
 }
 
 func (d *modbusDriver) write(ctx context.Context, p *plan, property device.Property, raw *big.Rat, consent func() error) (WriteState, error) {
-	r := *property.Modbus
-	err := d.client.Write(ctx, modbusUnit(p), rangeOf(r).Table, r.Address(), encodeWords(r, raw), consent)
+	r, u := *property.Modbus, modbusUnit(p)
+	u.Pause = d.pacer.beforeWrite(u.ID, u.Pause)
+	err := d.client.Write(ctx, u, rangeOf(r).Table, r.Address(), encodeWords(r, raw), consent)
 	if err == nil {
 		return Applied, nil
 	}

@@ -33,6 +33,7 @@ type scenario struct {
 	spec, inside string // further fields of the Device, and of its protocol
 	values       map[int]any
 	react        func(access) reaction
+	echo         bool
 	steps        func(*rig) // after the first minute
 	// always holds at every second after the first minute, and want after the second minute. See rig.facts.
 	always, want []string
@@ -67,7 +68,7 @@ func runScenarios(t *testing.T, rows map[string]scenario) {
 }
 
 func newRig(t *testing.T, protocol string, row scenario) *rig {
-	r := &rig{t: t, role: Leader, simulator: &simulator{react: row.react, values: map[int]any{}, reads: map[int]int{}, writes: map[int]int{}}}
+	r := &rig{t: t, role: Leader, simulator: &simulator{react: row.react, echo: row.echo, values: map[int]any{}, reads: map[int]int{}, writes: map[int]int{}}}
 	for address, value := range row.values {
 		r.set(address, value)
 	}

@@ -41,6 +41,7 @@ type reaction struct {
 // simulator is a device that speaks each protocol over pipes, so that the real drivers run on synctest's clock.
 type simulator struct {
 	react func(access) reaction
+	echo  bool // the adapter returns each request
 
 	mu                   sync.Mutex
 	values               map[int]any // int or string; otherwise an address holds its own number
@@ -102,6 +103,9 @@ func (s *simulator) serve(ctx context.Context, answer func([]byte) ([]byte, reac
 	}()
 	go func() {
 		for request := range requests {
+			if s.echo {
+				_, _ = conn.Write(request) // the client may have gone
+			}
 			data, r := answer(request)
 			if retry.Sleep(ctx, r.delay+20*time.Millisecond) && !r.ignore && !r.mute {
 				_, _ = conn.Write(data) // the client may have gone

@@ -35,6 +35,7 @@ type snmpDriver struct {
 	loggedAt time.Time
 	client   *gosnmp.GoSNMP            // nil while closed
 	types    map[string]gosnmp.Asn1BER // by OID, as last read
+	pacer    pacer
 }
 
 type snmpLogin struct{ community, username, authPassword, privPassword string }
@@ -83,8 +84,8 @@ func (d *snmpDriver) refreshLogin(ctx context.Context, agent device.SNMP) error 
 }
 
 // prepare leaves an open client. The client never repeats a request, which could be a write.
-func (d *snmpDriver) prepare(ctx context.Context, p *plan) error {
-	retry.Sleep(ctx, p.spec.Pause())
+func (d *snmpDriver) prepare(ctx context.Context, p *plan, pause time.Duration) error {
+	retry.Sleep(ctx, pause)
 	if err := d.refreshLogin(ctx, *p.spec.SNMP); err != nil || d.client != nil {
 		return err
 	}
@@ -135,8 +136,16 @@ func (*snmpDriver) endCycle(*plan) {}
 
 func oidOf(p device.Property) string { return "." + strings.TrimPrefix(p.SNMP.OID, ".") }
 
-func (d *snmpDriver) read(ctx context.Context, p *plan, property device.Property) (sample, error) {
-	if err := d.prepare(ctx, p); err != nil {
+func (d *snmpDriver) read(ctx context.Context, p *plan, property device.Property) (s sample, err error) {
+	err = d.pacer.read(0, property.Name, p.spec.Pause(), func(pause time.Duration) (err error) {
+		s, err = d.get(ctx, p, property, pause)
+		return err
+	})
+	return s, err
+}
+
+func (d *snmpDriver) get(ctx context.Context, p *plan, property device.Property, pause time.Duration) (sample, error) {
+	if err := d.prepare(ctx, p, pause); err != nil {
 		return sample{}, err
 	}
 	oid := oidOf(property)
@@ -203,7 +212,7 @@ func sampleOfOctets(p device.Property, octets []byte, at time.Time) sample {
 }
 
 func (d *snmpDriver) write(ctx context.Context, p *plan, property device.Property, raw *big.Rat, consent func() error) (WriteState, error) {
-	if err := d.prepare(ctx, p); err != nil {
+	if err := d.prepare(ctx, p, d.pacer.beforeWrite(0, p.spec.Pause())); err != nil {
 		return Pending, err
 	}
 	v, err := d.variableOf(property, raw)

@@ -69,6 +69,7 @@ type Client struct {
 	id       uint16
 	timeouts int
 	settled  bool
+	echo     echo
 	overdue  map[[2]byte]time.Time // by unit and function: when the oldest unanswered request was sent
 }
 
@@ -132,7 +133,10 @@ func (c *Client) askAfterQuiet(ctx context.Context, u Unit, r request) ([]byte, 
 		return nil, err
 	}
 	if u.Framing != TCP {
-		if second, _ := c.await(ctx, u, r, time.Now().Add(u.Timeout)); second != nil {
+		learned := c.echo
+		second, _ := c.await(ctx, u, r, time.Now().Add(u.Timeout))
+		c.echo = learned // nothing was sent, so the lack of an echo means nothing
+		if second != nil {
 			return nil, errors.New("the device answers earlier requests; raise timeoutSeconds")
 		}
 	}
@@ -141,7 +145,8 @@ func (c *Client) askAfterQuiet(ctx context.Context, u Unit, r request) ([]byte, 
 }
 
 // Write sets a coil or holding registers in one request, so that the device never has half a value. consent is called
-// after all waiting, directly before a request is sent; its error cancels the write.
+// after all waiting, directly before a request is sent; its error cancels the write. A Read must have been answered
+// before, which shows whether the line echoes.
 func (c *Client) Write(ctx context.Context, u Unit, table Table, address uint16, words []uint16, consent func() error) error {
 	single := appendWords([]byte{6}, address, words[0])
 	multiple := appendWords(append(appendWords([]byte{16}, address, uint16(len(words))), byte(2*len(words))), words...)
@@ -241,17 +246,33 @@ func (c *Client) exchange(ctx context.Context, u Unit, r request) ([]byte, error
 }
 
 func (c *Client) await(ctx context.Context, u Unit, r request, deadline time.Time) (answer []byte, err error) {
-	var received, more []byte
-	for err == nil {
+	var received, more, fromDevice []byte
+	sent := u.Framing.Wrap(c.id, u.ID, r.pdu)
+	for err == nil && answer == nil {
 		more, err = c.receive(ctx, deadline)
-		received = append(received[max(0, len(received)-maxFrameBytes):], more...)
-		if answer = u.Framing.find(received, c.id, u.ID, r); answer != nil && answer[0]&exceptionFlag != 0 {
-			return answer, Exception(answer[1])
-		} else if answer != nil {
-			return answer, nil
+		received = append(received[max(0, len(received)-2*maxFrameBytes):], more...)
+		fromDevice = received
+		if u.Framing != TCP {
+			fromDevice = c.echo.skip(sent, received)
 		}
+		answer = u.Framing.find(fromDevice, c.id, u.ID, r)
 	}
-	if len(received) > 0 {
+	switch reads := Table(r.pdu[0]) <= InputRegisters; {
+	case u.Framing == TCP:
+	case reads && answer != nil:
+		c.echo.learn(sent, received, len(u.Framing.Wrap(c.id, u.ID, answer)))
+	case reads:
+		c.echo.learn(sent, received, 0)
+	case answer == nil && !c.echo.known:
+		// No read on this noisy line had an echo, and nothing has followed the only copy: the device has sent that copy.
+		answer = u.Framing.find(received, c.id, u.ID, r)
+	}
+	switch {
+	case answer != nil && answer[0]&exceptionFlag != 0:
+		return answer, Exception(answer[1])
+	case answer != nil:
+		return answer, nil
+	case len(fromDevice) > 0:
 		err = fmt.Errorf("%w after bytes that do not answer it; check timeoutSeconds, the framing and the line settings", err)
 	}
 	return nil, err
