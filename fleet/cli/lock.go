@@ -45,7 +45,12 @@ func fleetLock(s Streams) *cli.Command {
 			if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("%s is not a directory", dir), "name the directory that holds fleet.yaml"))
 			}
-			locked, findings := lockDirectory(c, dir)
+			var locked *render.Locked
+			var findings repo.Findings
+			err := interruptible(c.Context, func() { locked, findings = lockDirectory(c, dir) })
+			if err != nil {
+				return err
+			}
 			if len(findings) > 0 {
 				return printFindings(s, c.String("output"), dir, findings)
 			}

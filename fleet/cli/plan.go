@@ -136,7 +136,13 @@ func checkFolder(ctx context.Context, renderer *render.Renderer, folder string, 
 	if err != nil {
 		return nil, nil, err
 	}
-	fleet, result, findings := renderer.Check(ctx, files, to, previous)
+	var fleet *repo.Fleet
+	var result *render.Result
+	var findings repo.Findings
+	err = interruptible(ctx, func() { fleet, result, findings = renderer.Check(ctx, files, to, previous) })
+	if err != nil {
+		return nil, nil, err
+	}
 	if len(findings) == 0 {
 		result.Plan.Warnings = append(windowWarnings(fleet, time.Now()), result.Plan.Warnings...)
 	}

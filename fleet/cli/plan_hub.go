@@ -24,9 +24,16 @@ func planAtHub(c *cli.Context, s Streams, dir string) error {
 	if err != nil {
 		return err
 	}
-	fleet, findings := repo.Load(files) // for its view of symbolic links; the hub reports all other findings
-	if team := c.String("team"); team != "" {
-		fleet, findings = repo.LoadTeam(files, team)
+	var fleet *repo.Fleet
+	var findings repo.Findings
+	err = interruptible(c.Context, func() {
+		fleet, findings = repo.Load(files) // for its view of symbolic links; the hub reports all other findings
+		if team := c.String("team"); team != "" {
+			fleet, findings = repo.LoadTeam(files, team)
+		}
+	})
+	if err != nil {
+		return err
 	}
 	if fleet == nil {
 		return printRefusal(s, output, "the commit", dir, findings)
