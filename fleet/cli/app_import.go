@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -103,7 +104,7 @@ func importOptions(c *cli.Context) (o compose.Options, err error) {
 			volume, text = "", word
 		}
 		// The lower bound also catches Docker's 512m, which to Kubernetes is half a byte.
-		size, err := resource.ParseQuantity(text)
+		size, err := quantity.Parse(text)
 		if o.VolumeSizes[volume] = size; err != nil || size.Cmp(resource.MustParse("16Mi")) < 0 {
 			return o, remedy.Wrap(fmt.Errorf("--volume-size %s is not a size of at least 16Mi", word), "write it like 512Mi or data=20Gi")
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/quantity"
 )
 
 // setValues stores the values of an app at a site. A map for every site and app would take hundreds of megabytes in a
@@ -29,6 +30,9 @@ func (s *place) setValues(a *onSite, given map[string]repo.Given) {
 	var key strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		a.values[name] = given[name].Value
+		if text, _ := given[name].Value.(string); quantity.Huge(text) && strings.Trim(text, "0123456789+-. eEinumkKMGTP") == "" {
+			a.hugeNumber = true // and no digest or UUID, which would cost a check for every site
+		}
 		if name != repo.VariableSite { // every site has another one
 			fmt.Fprintf(&key, "%s=%v\x00", name, given[name].Value)
 		}

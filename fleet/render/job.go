@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
 
@@ -62,7 +63,7 @@ func decodeJob(o *object) (*batchv1.Job, error) {
 	strict := kubejson.NewSerializerWithOptions(kubejson.DefaultMetaFactory, scheme, scheme, kubejson.SerializerOptions{Strict: true})
 	text, err := json.Marshal(o.data)
 	if err == nil {
-		_, _, err = strict.Decode(text, nil, job)
+		_, err = quantity.Decode(strict, text, nil, job)
 	}
 	if err == nil {
 		return job, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -145,5 +146,5 @@ func podTemplateAt(i id) (path []string, ok bool) {
 // convert reads part of an object into one of Kubernetes' types, and reports whether it fits.
 func convert(from, into any) bool {
 	data, err := json.Marshal(from)
-	return err == nil && json.Unmarshal(data, into) == nil
+	return err == nil && quantity.Unmarshal(data, into) == nil
 }

@@ -452,6 +452,12 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 	} else if site != nil {
 		return // checked once for all sites
 	}
+	if huge := w.hugeQuantities(o, filled); len(huge) > 0 {
+		for _, f := range huge {
+			w.add(site.withVariables(f))
+		}
+		return
+	}
 	if o.unchecked || o.annotation(SchemaAnnotation) == "off" || w.mayBeDefinedElsewhere(o) {
 		return
 	}
@@ -471,10 +477,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 	}
 	for _, p := range w.objections(o, filled, g) {
 		f := o.finding(p.Path, p.Text, remedyFor(p, filled)+o.allowHint(p.Key() == "kind"))
-		if site != nil {
-			f.Text += " (with the variables of site " + site.name + ")"
-		}
-		w.add(f)
+		w.add(site.withVariables(f))
 	}
 }
 

@@ -62,6 +62,7 @@ func (w *work) checkSites(ctx context.Context) {
 		}
 		w.blame(s, clashes)
 	}
+	w.refuseHugeValues()
 	w.pinImages(ctx)
 	for _, s := range w.sites {
 		holdBackUnrendered(s)

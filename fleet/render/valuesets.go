@@ -15,6 +15,8 @@ import (
 type valueSet struct {
 	values map[string]any // nil without any
 	key    string         // equal for equal values
+
+	hugeNumber bool // a value would be a huge quantity
 }
 
 // needs is what a variant asks of a site. Variants that share one get the same values at every site.

@@ -1,17 +1,18 @@
 package repo
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/quantity"
 )
 
 // Limits of teams.
@@ -171,12 +172,14 @@ var quotaNames = []string{
 func readQuota(v value) (quota map[string]string) {
 	each(v.fields(), func(name string, f value) {
 		text := f.labelValue() // pods: 10 needs no quotes
-		amount, err := resource.ParseQuantity(text)
+		amount, err := quantity.Parse(text)
 		inBytes := strings.HasSuffix(name, "memory") || strings.HasSuffix(name, "storage")
 		switch {
 		case !slices.Contains(quotaNames, name) && !strings.Contains(name, "/") && !strings.Contains(name, "hugepages-"):
 			f.finding("a ResourceQuota has no such resource", "%s",
 				didYouMean(name, quotaNames, "use a name such as requests.cpu, limits.memory, requests.storage or pods"))
+		case errors.Is(err, quantity.ErrHuge):
+			f.finding(err.Error(), "write it as in a ResourceQuota: 2, 500m or 2Gi")
 		case err != nil || amount.Sign() < 0:
 			f.finding(fmt.Sprintf("%q is not an amount", text), "write it as in a ResourceQuota: 2, 500m or 2Gi")
 		case inBytes && amount.Sign() > 0 && amount.CmpInt64(1e6) < 0:

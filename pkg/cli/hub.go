@@ -15,12 +15,12 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	fleetcli "github.com/atollhq/atoll/fleet/cli"
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/backup"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -79,7 +79,7 @@ func hubCommand(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			quota, err := resource.ParseQuantity(c.String("backup-quota"))
+			quota, err := quantity.Parse(c.String("backup-quota"))
 			if err != nil || quota.CmpInt64(1<<20) < 0 || quota.CmpInt64(1<<50) > 0 {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("--backup-quota %q is not a size from 1Mi to 1Pi", c.String("backup-quota")), "write it like 50Gi"))
 			}

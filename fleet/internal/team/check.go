@@ -19,6 +19,7 @@ import (
 	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/quantity"
 )
 
 // Problem is why a site would refuse an object of a team.
@@ -243,5 +244,5 @@ func PodViolation(level psa.Level, pod *corev1.PodTemplateSpec) string {
 // convert reads part of an object into one of Kubernetes' types, and reports whether it fits.
 func convert(from, into any) bool {
 	data, err := json.Marshal(from)
-	return err == nil && json.Unmarshal(data, into) == nil
+	return err == nil && quantity.Unmarshal(data, into) == nil
 }

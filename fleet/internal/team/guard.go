@@ -21,6 +21,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -81,7 +82,7 @@ func Objects(t *api.Team) ([]wire.Manifest, error) {
 func quota(t *api.Team) (corev1.ResourceList, error) {
 	hard := corev1.ResourceList{}
 	for _, name := range slices.Sorted(maps.Keys(t.Spec.Quota)) {
-		amount, err := resource.ParseQuantity(t.Spec.Quota[name])
+		amount, err := quantity.Parse(t.Spec.Quota[name])
 		if err != nil {
 			return nil, fmt.Errorf("quota %s of team %s: %w", name, t.Name, err)
 		}

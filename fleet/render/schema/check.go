@@ -10,9 +10,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"k8s.io/apimachinery/pkg/api/resource"
-
 	"github.com/atollhq/atoll/internal/prose"
+	quantities "github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/config"
 )
 
@@ -320,7 +319,7 @@ func (c *checker) quantity(v any) {
 		}
 		return
 	}
-	if _, err := resource.ParseQuantity(text); err != nil {
+	if _, err := quantities.Parse(text); err != nil {
 		c.add("write it as 500m, 2 or 128Mi", "%q is no quantity", text)
 	}
 }

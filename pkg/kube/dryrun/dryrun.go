@@ -27,6 +27,8 @@ import (
 	"k8s.io/kubernetes/pkg/api/legacyscheme"
 	"k8s.io/kubernetes/pkg/apis/core"
 	"k8s.io/kubernetes/pkg/capabilities"
+
+	"github.com/atollhq/atoll/internal/quantity"
 )
 
 // Server knows the built-in kinds, and custom ones once they are defined. Create may be called from several goroutines, Define not beside it.
@@ -104,7 +106,7 @@ func (s *Server) read(object map[string]any) (runtime.Object, context.Context, r
 		return nil, nil, nil, err
 	}
 	for _, reader := range s.readers {
-		o, _, err := reader.Decode(text, &kind, nil)
+		o, err := quantity.Decode(reader, text, &kind, nil)
 		if runtime.IsNotRegisteredError(err) {
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/contract/volume/api/claimstatus"
+	"github.com/atollhq/atoll/internal/quantity"
 )
 
 // yield edits a wanted object so that applying it leaves the fields alone that the cluster decides. Manifests often
@@ -90,7 +91,7 @@ func keepClaimSize(wanted, live *unstructured.Unstructured) (remark string) {
 
 func quantityAt(o *unstructured.Unstructured, path []string) (resource.Quantity, bool) {
 	value, _, _ := unstructured.NestedFieldNoCopy(o.Object, path...)
-	q, err := resource.ParseQuantity(fmt.Sprint(value)) // YAML may give a number
+	q, err := quantity.Parse(fmt.Sprint(value)) // YAML may give a number
 	return q, err == nil
 }
 

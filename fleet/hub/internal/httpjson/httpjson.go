@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -23,7 +24,7 @@ func Read(r *http.Request, into any) error {
 	if len(data) > maxBodyBytes {
 		return fmt.Errorf("more than %d bytes", maxBodyBytes)
 	}
-	return json.Unmarshal(data, into)
+	return quantity.Unmarshal(data, into)
 }
 
 // Write sends v with a status code.

@@ -25,6 +25,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
+	"github.com/atollhq/atoll/internal/quantity"
 )
 
 // maxBodyBytes leaves room for kubectl's copy of a Pod in an annotation.
@@ -41,7 +42,7 @@ func (c *call) body() ([]byte, error) {
 // decode reads JSON, YAML or protobuf, and refuses unknown and repeated fields.
 func decode[T runtime.Object](data []byte, kind string, into T) error {
 	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
-	decoded, _, err := decoder.Decode(data, new(corev1.SchemeGroupVersion.WithKind(kind)), into)
+	decoded, err := quantity.Decode(decoder, data, new(corev1.SchemeGroupVersion.WithKind(kind)), into)
 	if _, ok := decoded.(T); err == nil && !ok {
 		err = errors.New("the object has another kind")
 	}
