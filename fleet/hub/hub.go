@@ -38,6 +38,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/teamapi"
 	"github.com/atollhq/atoll/fleet/hub/internal/ui"
 	"github.com/atollhq/atoll/fleet/internal/objects"
+	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/fleet/sites/nodeapi"
 	"github.com/atollhq/atoll/fleet/sites/siteapi"
@@ -88,7 +89,9 @@ type Config struct {
 	APIArgs []string
 	// Render is the command of a process that calls render.Serve: what is pushed is rendered there, with a limit of memory and time. Empty: in this one.
 	Render []string
-	Built  time.Time // the earliest time that it can be
+	// RenderLimits apply to the processes that Render starts.
+	RenderLimits render.Limits
+	Built        time.Time // the earliest time that it can be
 	// Listener, when set, is used instead of Listen.
 	Listener net.Listener
 	Settled  func() // called once the start is over; may be nil

@@ -25,6 +25,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/render"
 )
 
 // running is the hub that the tests of this package share: the API server in it cannot be started twice in one process.
@@ -60,7 +61,17 @@ func (b *buffer) String() string {
 
 var shared running // set by TestMain
 
-func TestMain(m *testing.M) { os.Exit(runTests(m)) }
+// asWorker is the argument with which the shared hub starts this binary for rendering.
+const asWorker = "render-worker"
+
+func TestMain(m *testing.M) {
+	if os.Args[len(os.Args)-1] != asWorker {
+		os.Exit(runTests(m))
+	}
+	if render.Serve(os.Stdin, os.Stdout) != nil {
+		os.Exit(1)
+	}
+}
 
 func runTests(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "atoll-hub-test-")
@@ -105,7 +116,10 @@ func start(ctx context.Context, dir string) (<-chan error, error) {
 		return nil, err
 	}
 	shared.balancer = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: balancer.Certificate().Raw})
-	h, err := hub.New(hub.Config{DataDir: filepath.Join(dir, "hub"), Listener: l, URLRoots: shared.balancer, BackupSchedule: scheduleIn(dir), Log: slog.New(slog.NewTextHandler(shared.logs, nil))})
+	h, err := hub.New(hub.Config{
+		Render:  []string{"/proc/self/exe", asWorker},
+		DataDir: filepath.Join(dir, "hub"), Listener: l, URLRoots: shared.balancer, BackupSchedule: scheduleIn(dir), Log: slog.New(slog.NewTextHandler(shared.logs, nil)),
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,6 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/why"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/run"
@@ -65,6 +64,7 @@ type parts struct {
 	signingKeys *content.Keys
 	secretKeys  *secrets.Keyring
 	pushKeys    *secrets.Keyring // secretKeys without those that a rekey has retired
+	workers     *render.Workers  // nil if commits are rendered in this process
 	rekey       *hubkeys.Plan    // as at the start of this process; nil if the hub has never been rekeyed
 	blobs       *content.Store
 	binaries    *download.Binaries
@@ -194,6 +194,9 @@ func (h *Hub) wireReplicas(p *parts) {
 
 // wireReleases builds the path from a commit to the sites' desired state.
 func (h *Hub) wireReleases(p *parts) error {
+	if len(h.cfg.Render) > 0 {
+		p.workers = render.NewWorkers(h.cfg.Render, h.cfg.RenderLimits)
+	}
 	cfg := h.releaseConfig(p, p.sources)
 	if err := h.wireRegions(p, &cfg); err != nil {
 		return err
@@ -224,11 +227,8 @@ func (h *Hub) wireReleases(p *parts) error {
 // releaseConfig builds what a publisher needs, except its Controller.
 func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release.Config {
 	archives, remotes := p.sources.Archives(), p.sources.Remotes()
-	strict := render.Renderer{Archives: archives.Fetch, Remote: remotes, Secrets: p.pushKeys.Open}
-	if len(h.cfg.Render) > 0 {
-		strict.Apart = &apart.Child{Command: h.cfg.Render}
-	}
-	accepted := render.Renderer{Archives: archives.FetchAtTimes, Remote: remotes.WithBackoff(), Accepted: true, Apart: strict.Apart}
+	strict := render.Renderer{Archives: archives.Fetch, Remote: remotes, Secrets: p.pushKeys.Open, Workers: p.workers}
+	accepted := render.Renderer{Archives: archives.FetchAtTimes, Remote: remotes.WithBackoff(), Accepted: true, Workers: p.workers}
 	images := &pins.Service{Store: p.images, Sites: h.sites, Bundle: p.blobs.Read, Policy: release.SignaturePolicy(p.objects)}
 	releases := catalog.New(catalog.Config{
 		Objects: p.objects, Sites: h.sites, Blobs: p.blobs, Tree: repositories.Tree, Renderer: accepted, Log: h.log,
@@ -299,6 +299,7 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 
 func (p *parts) close() {
 	p.gateway.Close()
+	p.workers.Close()
 	p.images.Close()
 	_ = p.audit.Close()
 }

@@ -21,6 +21,12 @@ import (
 // build runs a variant's engine, then the patches of app.yaml. It may be called again.
 func (w *work) build(ctx context.Context, v *variant) {
 	v.objects, v.hooks, v.warnings, v.helm = nil, nil, nil, helmResult{apis: v.helm.apis}
+	v.findings = w.renderer.progress.skipped(v, w.renderer.Accepted)
+	if len(v.findings) > 0 {
+		return
+	}
+	w.renderer.progress.building(v, w.renderer.Accepted)
+	defer w.renderer.progress.built()
 	if v.findings = w.renderer.build(ctx, w.fleet, v); len(v.findings) == 0 {
 		v.findings = w.renderer.patch(ctx, v)
 	}

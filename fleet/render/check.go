@@ -10,7 +10,7 @@ import (
 
 // Check reads a repository and renders it, or returns all that is wrong with it: apps that could be read are rendered also when others could not.
 func (r *Renderer) Check(ctx context.Context, files fs.FS, sites []Site, previous Index) (*repo.Fleet, *Result, repo.Findings) {
-	fleet, findings := repo.Load(files)
+	fleet, findings := r.Workers.Load(ctx, "", r.commitOf(""), files, func(team string) fs.FS { return repo.TeamFiles(files, team) })
 	if fleet == nil {
 		return nil, nil, findings
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path"
 
@@ -22,21 +21,19 @@ type engineWork struct {
 	Kustomize string             `json:"kustomize,omitempty"` // a folder
 }
 
-// Serve is the process behind Renderer.Apart. It ends with in.
-func Serve(in io.Reader, out io.Writer) error {
-	return apart.Serve(in, out, func(data json.RawMessage, files fs.FS) (any, error) {
-		var w engineWork
-		if err := json.Unmarshal(data, &w); err != nil {
-			return nil, err
-		}
-		if w.Chart != nil {
-			return answerChart(w.Chart), nil
-		}
-		if w.Patch != nil {
-			return w.Patch.apply(), nil
-		}
-		return runKustomize(files, w.Kustomize)
-	})
+// runEngine answers a call of Renderer.Apart.
+func runEngine(data json.RawMessage, files fs.FS) (any, error) {
+	var w engineWork
+	if err := json.Unmarshal(data, &w); err != nil {
+		return nil, err
+	}
+	if w.Chart != nil {
+		return answerChart(w.Chart), nil
+	}
+	if w.Patch != nil {
+		return w.Patch.apply(), nil
+	}
+	return runKustomize(files, w.Kustomize)
 }
 
 // chartAnswer carries the error as data, because package apart would reduce it to text.

@@ -16,13 +16,14 @@ import (
 
 // referring is a fleet with one site and one app, whose files are in a/. ORIGIN stands for the host of the origin.
 type referring struct {
-	t      *testing.T
-	origin *remotetest.Origin
-	files  fstest.MapFS
+	t       *testing.T
+	origin  *remotetest.Origin
+	files   fstest.MapFS
+	workers *render.Workers
 }
 
 func newReferring(t *testing.T, o *remotetest.Origin, files map[string]string) *referring {
-	r := &referring{t, o, fstest.MapFS{}}
+	r := &referring{t, o, fstest.MapFS{}, newWorkers(t, render.Limits{})}
 	r.write(map[string]string{"fleet.yaml": "fleet: 1", "sites/s.yaml": "site: s", "a/app.yaml": "name: a"})
 	r.write(files)
 	return r
@@ -36,7 +37,7 @@ func (r *referring) write(files map[string]string) {
 
 // renderer has an empty cache each time, as a hub has that sees a lock for the first time.
 func (r *referring) renderer() *render.Renderer {
-	return &render.Renderer{Remote: fetch.New(fetch.Config{Dir: r.t.TempDir(), Hosts: func(context.Context) ([]fetch.Host, error) {
+	return &render.Renderer{Workers: r.workers, Remote: fetch.New(fetch.Config{Dir: r.t.TempDir(), Hosts: func(context.Context) ([]fetch.Host, error) {
 		return []fetch.Host{{Name: r.origin.Host, CA: r.origin.CA}}, nil
 	}})}
 }

@@ -13,7 +13,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -112,6 +111,8 @@ type Renderer struct {
 	// Accepted tells that the commit was checked when it was pushed and is the fleet's now: it is not checked again, and what is in the way of one app
 	// or one site is in the way of nothing else.
 	Accepted bool
+	// SkipPlan leaves Result.Plan of an accepted commit empty, and saves the checks that would only warn.
+	SkipPlan bool
 	// Made returns the bundle that this commit gave before for a variant, by its Key; nil when there is none. It is taken as it is, so that what was
 	// released stays the same under a hub whose libraries write a byte differently, and when an archive is not there any more. With an error the app is
 	// missing for now.
@@ -125,6 +126,13 @@ type Renderer struct {
 	NewlyOutside func(app, site string, labels map[string]string) bool
 	// Shared is set if other hubs release the same repository. A secret that no site here needs may then be theirs alone.
 	Shared bool
+	// Workers do all of the work, within limits of time and memory, and take the place of Apart. Nil: in this process.
+	Workers *Workers
+	// Commit returns the commit of a team, or of the platform for "", so that Workers do not keep repeating work that has
+	// exceeded a limit. It may be nil.
+	Commit func(team string) string
+
+	progress *progress
 }
 
 // Render is Renderer.Render without archives.
@@ -135,6 +143,9 @@ func Render(ctx context.Context, fleet *repo.Fleet, sites []Site, previous Index
 // Render renders all apps for sites: those given, and those that the repository declares, whose files win over what is given. The result is
 // usable only when there are no findings. What is wrong with a site that the repository does not declare is no finding: see AppAt.Unfit.
 func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, previous Index) (*Result, repo.Findings) {
+	if r.Workers != nil {
+		return r.Workers.render(ctx, r, fleet, nil, sites, previous)
+	}
 	version := fleet.Kubernetes
 	if !r.Accepted {
 		version = oldest(fleet, sites)
@@ -190,6 +201,9 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	result, err := w.result()
 	if err != nil {
 		return nil, repo.Findings{{File: ".", Text: err.Error()}}
+	}
+	if r.Accepted && r.SkipPlan {
+		return result, nil
 	}
 	if previous.unplanned {
 		result.Plan.Warnings = w.warnings
@@ -452,6 +466,8 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 	} else if site != nil {
 		return // checked once for all sites
 	}
+	w.renderer.progress.checking(o)
+	defer w.renderer.progress.checked()
 	if huge := w.hugeQuantities(o, filled); len(huge) > 0 {
 		for _, f := range huge {
 			w.add(site.withVariables(f))
@@ -497,62 +513,6 @@ func unjoin(err error) []error {
 		return j.Unwrap()
 	}
 	return []error{err}
-}
-
-func hasHoles(v any) bool {
-	switch x := v.(type) {
-	case map[string]any:
-		for _, c := range x {
-			if hasHoles(c) {
-				return true
-			}
-		}
-	case []any:
-		return slices.ContainsFunc(x, hasHoles)
-	case string:
-		return strings.Contains(x, "${")
-	}
-	return false
-}
-
-// holesOf lists the keys of strings that name one of some variables.
-func holesOf(v any, at []string, names map[string]bool) []string {
-	var out []string
-	switch x := v.(type) {
-	case map[string]any:
-		for key, c := range x {
-			out = append(out, holesOf(c, append(at, key), names)...)
-		}
-	case []any:
-		for i, c := range x {
-			out = append(out, holesOf(c, append(at, strconv.Itoa(i)), names)...)
-		}
-	case string:
-		for name, is := range names {
-			if is && strings.Contains(x, "${"+name+"}") {
-				out = append(out, schema.Problem{Path: at}.Key())
-			}
-		}
-	}
-	return out
-}
-
-func deepCopy(v any) any {
-	switch x := v.(type) {
-	case map[string]any:
-		m := make(map[string]any, len(x))
-		for k, c := range x {
-			m[k] = deepCopy(c)
-		}
-		return m
-	case []any:
-		l := make([]any, len(x))
-		for i, c := range x {
-			l[i] = deepCopy(c)
-		}
-		return l
-	}
-	return v
 }
 
 // result writes the bundles that sites need.

@@ -69,6 +69,9 @@ func (w *work) checkSites(ctx context.Context) {
 		w.holdBack(s)
 		holdSkippingUpgrade(s)
 	}
+	if w.renderer.Accepted && w.renderer.SkipPlan {
+		return
+	}
 	general := w.warnings
 	w.warnings = nil // the plan shows the first warnings only, and those about sites matter most
 	w.warnOfUnfit()

@@ -37,6 +37,9 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 	if len(fleet.Teams) == 0 {
 		return r.Render(ctx, fleet, sites, previous)
 	}
+	if r.Workers != nil {
+		return r.Workers.render(ctx, r, fleet, &c, sites, previous)
+	}
 	owners := map[string]string{}
 	for _, app := range fleet.Apps {
 		owners[app.Name] = app.TeamName()

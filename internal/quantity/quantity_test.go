@@ -6,8 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/quantity"
 )
 
@@ -32,6 +36,23 @@ func TestOnlyHugeQuantitiesAreRefused(t *testing.T) {
 		}
 		if err := quantity.Unmarshal(fmt.Appendf(nil, `{"tag": %q}`, text), &c); err != nil || c.Tag != text {
 			t.Errorf("%.20q as text: %.20q, %v", text, c.Tag, err)
+		}
+	}
+}
+
+func TestDecodeInEveryFormat(t *testing.T) {
+	scheme := runtime.NewScheme()
+	checktest.NoError(t, corev1.AddToScheme(scheme))
+	codecs := serializer.NewCodecFactory(scheme)
+	pod := &corev1.Pod{Spec: corev1.PodSpec{Hostname: "1e999999999", Overhead: corev1.ResourceList{"cpu": resource.MustParse("123456789012")}}}
+	pod.APIVersion, pod.Kind = "v1", "Pod"
+	for _, format := range codecs.SupportedMediaTypes() {
+		data := string(checktest.Must(runtime.Encode(format.Serializer, pod)))
+		for amount, want := range map[string]error{"123456789012": nil, "1e-999999999": quantity.ErrHuge} {
+			_, err := quantity.Decode(codecs.UniversalDeserializer(), []byte(strings.Replace(data, "123456789012", amount, 1)), nil, nil)
+			if !errors.Is(err, want) {
+				t.Errorf("%s in %s: %v", amount, format.MediaType, err)
+			}
 		}
 	}
 }

@@ -53,7 +53,7 @@ func hubCommand(s Streams) *cli.Command {
 			&cli.IntFlag{Name: "keep-releases", Usage: "delete releases that are not in use and not among this many newest (200 or more); 0 keeps all", EnvVars: []string{"ATOLL_HUB_KEEP_RELEASES"}},
 			&cli.StringSliceFlag{Name: "api-arg", Usage: "flag for the API server, name=value, such as oidc-issuer-url=https://id.example"},
 			&cli.BoolFlag{Name: "debug", Usage: "log debug messages"},
-		}, slices.Concat(hubBackupFlags(), hubParentFlags(), hubSSOFlags(), hubTelemetryFlags())...),
+		}, slices.Concat(hubBackupFlags(), hubParentFlags(), hubRenderFlags(), hubSSOFlags(), hubTelemetryFlags())...),
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no command `hub %s`", c.Args().First()), "see `atoll hub --help`"))
@@ -91,13 +91,17 @@ func hubCommand(s Streams) *cli.Command {
 			if err != nil {
 				return argument.Wrong(err)
 			}
+			limits, err := hubRenderLimits(c)
+			if err != nil {
+				return argument.Wrong(err)
+			}
 			h, err := hub.New(hub.Config{
 				BackupDir: c.String("backup-dir"), BackupQuotaBytes: quota.Value(), BackupSchedule: hubBackupSchedule(c), Telemetry: hubTelemetry(c),
 				URLRoots: roots, Secret: secret, PeerURL: c.String("peer-url"), SSO: sso, Parent: parent, KeepReleases: c.Int("keep-releases"),
 				DataDir: c.String("data-dir"), Listen: c.String("listen"), URL: c.String("url"), Names: c.StringSlice("tls-san"),
 				Postgres: c.String("datastore"), Binaries: c.String("binaries"), APIArgs: c.StringSlice("api-arg"), Built: version.BuiltAt(),
 				ImageBucket: c.String("image-bucket"), ImageBucketRegion: c.String("image-bucket-region"), ImageBucketCredentials: c.String("image-bucket-credentials"),
-				Render: []string{"/proc/self/exe", renderName}, Settled: logging.Settle, Log: log,
+				Render: []string{"/proc/self/exe", renderName}, RenderLimits: limits, Settled: logging.Settle, Log: log,
 			})
 			if err != nil {
 				return argument.Wrong(err)

@@ -80,6 +80,8 @@ type Fetcher struct {
 	backoff *backoff // nil: every call tries the origin
 
 	downloaded *atomic.Int64 // bytes; nil unless the Fetcher is anonymous
+
+	proxied func(context.Context, wanted) ([]byte, error) // set by Proxy
 }
 
 // New returns a Fetcher. It opens nothing.

@@ -92,16 +92,7 @@ func (s *Session) Chart(ctx context.Context, ref lockfile.ChartRef) (Package, er
 			return Package{}, fmt.Errorf("%s: %w", ref, err)
 		}
 	}
-	data, err := s.fetcher.blob(ctx, pin.Digest, func(ctx context.Context) ([]byte, error) {
-		if !strings.HasPrefix(pin.URL, ociScheme) {
-			return s.fetcher.download(ctx, pin.URL, maxChartBytes)
-		}
-		repository, err := s.fetcher.openOCI(ctx, pin.URL)
-		if err != nil {
-			return nil, err
-		}
-		return repository.blob(ctx, pin.Digest)
-	})
+	data, err := s.fetcher.content(ctx, wanted{chart: &pin})
 	if err != nil {
 		return Package{}, fmt.Errorf("%s: %w", ref, err)
 	}
@@ -151,9 +142,7 @@ func (s *Session) File(ctx context.Context, address string) ([]byte, error) {
 			return nil, fmt.Errorf("%s: %w", address, err)
 		}
 	}
-	data, err := s.fetcher.blob(ctx, pin.Digest, func(ctx context.Context) ([]byte, error) {
-		return s.fetcher.download(ctx, address, maxFileBytes)
-	})
+	data, err := s.fetcher.content(ctx, wanted{file: &pin, address: address})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", address, err)
 	}
@@ -216,21 +205,7 @@ func (s *Session) Git(ctx context.Context, ref lockfile.GitRef) (files fs.FS, co
 			return nil, "", fmt.Errorf("%s: %w", ref, err)
 		}
 	}
-	data, err := s.fetcher.get(ctx, item{
-		name: snapshotName(pin),
-		verify: func(data []byte) bool {
-			digest, err := snapshotDigest(data)
-			return err == nil && digest == pin.Digest
-		},
-		// Each file's CRC is checked when it is read. Hashing all files again would cost more than rendering.
-		intact: func(data []byte) bool {
-			_, err := openSnapshot(data)
-			return err == nil
-		},
-		download: func(ctx context.Context) ([]byte, error) {
-			return s.fetcher.downloadCommit(ctx, ref.Repository, pin.Commit)
-		},
-	})
+	data, err := s.fetcher.content(ctx, wanted{git: &pin, address: ref.Repository})
 	if err == nil {
 		files, err = openSnapshot(data)
 	}

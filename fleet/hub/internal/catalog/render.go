@@ -1,13 +1,16 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
@@ -64,6 +67,7 @@ func (c *Catalog) renderFor(ctx context.Context, e Entry, targets []render.Site,
 	if err != nil {
 		return nil, nil, err
 	}
+	renderer.SkipPlan, renderer.Commit = true, c.commits(ctx, e)
 	some := *fleet
 	if only != nil { // the renderer adds every site that the repository declares
 		some.Sites = slices.DeleteFunc(slices.Clone(fleet.Sites), func(s *repo.Site) bool { return !only[s.Name] })
@@ -92,6 +96,21 @@ func (c *Catalog) renderer(ctx context.Context, release string) (*render.Rendere
 	}
 	renderer.Made, err = c.Made(ctx, release)
 	return &renderer, err
+}
+
+// commits returns a render.Renderer.Commit, which is called only after some input has exceeded a limit.
+func (c *Catalog) commits(ctx context.Context, e Entry) func(team string) string {
+	read := sync.OnceValues(func() (*api.Release, error) { return c.cfg.Objects.Release(ctx, e.Name) })
+	return func(team string) string {
+		if rel, err := read(); err == nil {
+			for _, part := range rel.Spec.Commits {
+				if part.Source == cmp.Or(team, objects.DefaultSource) {
+					return part.Commit
+				}
+			}
+		}
+		return e.Commit
+	}
 }
 
 // Made returns a render.Renderer.Made with the bundles of a release.

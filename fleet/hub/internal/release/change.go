@@ -69,12 +69,12 @@ func (p *Publisher) newChange(ctx context.Context, sourceName, commit string, tr
 }
 
 // load reads the fleet as it is with the change.
-func (c *change) load() (*repo.Fleet, repo.Findings) {
+func (c *change) load(ctx context.Context, workers *render.Workers) (*repo.Fleet, repo.Findings) {
 	platform := c.tree
 	if c.team != "" {
 		platform = c.baseTree
 	}
-	fleet, findings := repo.LoadWithTeams(platform, func(team string) fs.FS {
+	fleet, findings := workers.Load(ctx, c.team, c.commit, platform, func(team string) fs.FS {
 		switch {
 		case team == c.team:
 			return c.tree
@@ -105,6 +105,17 @@ func (c *change) differs(team string) bool {
 	return c.parts.Of(name).Hash != c.baseParts.Of(name).Hash
 }
 
+// commitOf implements render.Renderer.Commit.
+func (c *change) commitOf(team string) string {
+	switch {
+	case c.parts != nil:
+		return c.parts.Of(sourceOf(team)).Hash
+	case team == c.team:
+		return c.commit
+	}
+	return c.baseParts.Of(sourceOf(team)).Hash
+}
+
 func sourceOf(team string) string {
 	if team == "" {
 		return objects.DefaultSource
@@ -114,6 +125,7 @@ func sourceOf(team string) string {
 
 // render checks the change with own, and renders it for the whole fleet.
 func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, own render.Renderer, targets []render.Site, previous render.Index) (*render.Result, repo.Findings) {
+	own.Commit = c.commitOf
 	if len(fleet.Teams) == 0 {
 		return own.Render(ctx, fleet, targets, previous)
 	}
@@ -122,7 +134,7 @@ func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, ow
 	}
 	// The fetchers are own's, which for an untrusted plan have no credentials.
 	as := render.Change{Team: c.team, Rest: render.Renderer{
-		Accepted: true, Apart: own.Apart, Archives: own.Archives, Remote: own.Remote, Cohorts: own.Cohorts, Images: own.Images,
+		Accepted: true, Archives: own.Archives, Remote: own.Remote, Cohorts: own.Cohorts, Images: own.Images,
 	}}
 	if images, ok := own.Images.(*pins.Draft); ok {
 		as.TrialImages = images.Draft(c.baseName())

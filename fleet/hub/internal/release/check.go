@@ -84,7 +84,7 @@ func (p *Publisher) review(ctx context.Context, sourceName, commit string, tree 
 		targets, previous, err = p.currentSites(ctx)
 		return err
 	})
-	fleet, findings := c.load()
+	fleet, findings := c.load(ctx, p.cfg.Strict.Workers)
 	if err := reading.Wait(); err != nil {
 		return review{}, err
 	}

@@ -125,7 +125,7 @@ func (p *planner) planFiles(ctx context.Context, from, seed string, files fs.FS,
 				p.cfg.Log.Warn("the downloads of a plan are not removed", "err", err)
 			}
 		}()
-		renderer = render.Renderer{Apart: p.cfg.Strict.Apart, Archives: fetchers.Archive, Remote: fetchers.Remotes}
+		renderer = render.Renderer{Workers: p.cfg.Strict.Workers, Archives: fetchers.Archive, Remote: fetchers.Remotes}
 		lookups = lookups.WithoutUpstreams()
 	}
 	r, err := p.review(ctx, from, seed, files, renderer, lookups)

@@ -144,7 +144,7 @@ func (p *Publisher) loadCommit(ctx context.Context, src *api.Source, commit stri
 	if err != nil {
 		return nil, nil, err
 	}
-	fleet, findings := c.load()
+	fleet, findings := c.load(ctx, p.cfg.Strict.Workers)
 	if err := findings.Err(); err != nil {
 		return nil, nil, fmt.Errorf("read commit %s: %w", prose.ShortCommit(commit), err)
 	}

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package apart
+package worker
 
 import (
 	"errors"
@@ -10,4 +10,6 @@ import (
 func dieWithParent(*exec.Cmd) {}
 
 // bound refuses to serve without a memory limit. Only the hub renders in a subprocess, and the hub runs on Linux.
-func bound() error { return errors.New("rendering in a memory-limited subprocess needs Linux") }
+func bound(int64) error { return errors.New("rendering in a memory-limited subprocess needs Linux") }
+
+func privateBytes(int) int64 { return 0 }
