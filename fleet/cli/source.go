@@ -85,13 +85,16 @@ func verifySource(c *cli.Context, s Streams) error {
 		return argument.Wrong(remedy.Wrap(errors.New("give either --keys or --off"), "atoll fleet source verify %s --keys FILE", name))
 	}
 	var keys []byte
+	var noneUsable bool
 	result := "Source " + name + " accepts unsigned commits."
 	if len(paths) > 0 {
 		var list *signers.List
 		if keys, list, err = readSigningKeys(paths); err != nil {
 			return err
 		}
-		result = fmt.Sprintf("Source %s keeps its present head, and accepts a new one only if it is signed by:\n  %s", name, strings.Join(list.Names(), "\n  "))
+		signedBy, usable := list.Describe(time.Now())
+		noneUsable = usable == 0
+		result = fmt.Sprintf("Source %s keeps its present head, and accepts a new one only if it is signed by:\n  %s", name, strings.Join(signedBy, "\n  "))
 	}
 	h, err := connectHub(c)
 	if err != nil {
@@ -101,6 +104,9 @@ func verifySource(c *cli.Context, s Streams) error {
 		return err
 	}
 	_, err = fmt.Fprintln(s.Out, result)
+	if noneUsable { // no refusal: listing the revocation of the only key has to work
+		fmt.Fprintf(s.Err, "Warning: no listed key can sign now, so source %s refuses every new commit; run this command again with a valid key\n", name)
+	}
 	return err
 }
 

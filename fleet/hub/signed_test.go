@@ -174,6 +174,8 @@ func TestSignedCommitsOfOtherSources(t *testing.T) {
 		Type: "Git", URL: shared.url + "/git/signed-host", Branch: "prod", SecretRef: "signed-host", Verify: &api.SourceVerify{SecretRef: "absent"},
 	})
 	awaitSource(t, "signed-pull", "Failed", "it does not exist", "")
+	expired := keys.Write("expired", `ann@example.com valid-before="20200101" `+public)
+	expectCommand(t, 0, "Warning: no listed key can sign now", "source", "verify", "signed-pull", "--keys", expired)
 	expectCommand(t, 0, "ann@example.com", "source", "verify", "signed-pull", "--keys", allowed)
 	awaitSource(t, "signed-pull", "NotReleased", "", "ann")
 
@@ -186,6 +188,7 @@ func TestSignedCommitsOfOtherSources(t *testing.T) {
 		return awaitSource(t, "signed-pull", state, message, "ann")
 	}
 	pushAndPull(c.commitSigned(""), "Failed", "it is not signed; try: sign with a listed key")
+	awaitSource(t, "signed-pull", "Failed", "merge by fast-forward", "ann")
 	second := c.commitSigned(ann)
 	if status := pushAndPull(second, "NotReleased", ""); status.Commit != second {
 		t.Errorf("a signed commit on top of an unsigned one: %+v", status)

@@ -52,6 +52,21 @@ func pgpName(entity *openpgp.Entity) string {
 	return keyName(owner, fmt.Sprintf("OpenPGP %X", entity.PrimaryKey.Fingerprint))
 }
 
+// pgpDefect is sshKey.defect for an OpenPGP key.
+func pgpDefect(entity *openpgp.Entity, now time.Time) string {
+	_, signs := entity.SigningKey(now)
+	self, _ := entity.PrimarySelfSignature()
+	switch {
+	case signs:
+		return ""
+	case entity.Revoked(now):
+		return "which is revoked"
+	case self != nil && entity.PrimaryKey.KeyExpired(self, now):
+		return "which has expired"
+	}
+	return "whose signing subkey is missing, expired or revoked"
+}
+
 func (l *List) verifyPGP(signature, signed []byte, now time.Time) (string, error) {
 	sig, body, err := readPGPSignature(signature)
 	if err != nil {
@@ -66,7 +81,7 @@ func (l *List) verifyPGP(signature, signed []byte, now time.Time) (string, error
 	case err == nil:
 		return pgpName(entity), nil
 	case errors.Is(err, pgperrors.ErrUnknownIssuer):
-		return "", fmt.Errorf("it is signed by the OpenPGP key or subkey %016X, which is not listed", *sig.IssuerKeyId)
+		return "", fmt.Errorf("it is signed by the OpenPGP key or subkey %016X, which is %w", *sig.IssuerKeyId, ErrNotListed)
 	case errors.Is(err, pgperrors.ErrKeyRevoked):
 		return "", fmt.Errorf("it is signed by %s, with a revoked key or subkey", pgpName(entity))
 	case errors.Is(err, pgperrors.ErrKeyExpired):

@@ -32,6 +32,9 @@ const (
 	signAgain  = "sign with a listed key: git commit --amend --no-edit -S, or add a signed commit: git commit --allow-empty -S"
 )
 
+// ErrNotListed is wrapped by the error for a signature of an unknown key.
+var ErrNotListed = errors.New("not listed")
+
 // List holds the keys that may sign.
 type List struct {
 	ssh []sshKey
@@ -88,16 +91,23 @@ func (l *List) addFile(text string) (number int, err error) {
 	return number, nil
 }
 
-// Names describes each key as Verify does.
-func (l *List) Names() []string {
-	var names []string
+// Describe names each key as Verify does, and adds why a key cannot sign now. usable counts the other keys.
+func (l *List) Describe(now time.Time) (lines []string, usable int) {
+	add := func(name, defect string) {
+		if defect == "" {
+			usable++
+		} else {
+			name += ", " + defect
+		}
+		lines = append(lines, name)
+	}
 	for _, key := range l.ssh {
-		names = append(names, key.name)
+		add(key.name, key.defect(now))
 	}
 	for _, entity := range l.pgp {
-		names = append(names, pgpName(entity))
+		add(pgpName(entity), pgpDefect(entity, now.Add(clockSkew)))
 	}
-	return names
+	return lines, usable
 }
 
 // Verify returns the owner and fingerprint of the listed key that made an armored signature. The owner comes from the
@@ -115,10 +125,13 @@ func (l *List) Verify(signature, signed []byte, now time.Time) (signer string, e
 	default:
 		err = errors.New("its signature is neither SSH nor OpenPGP")
 	}
-	if err != nil && remedy.Of(err) == "" {
-		err = remedy.Wrap(err, signAgain)
+	if err == nil || remedy.Of(err) != "" {
+		return signer, err
 	}
-	return signer, err
+	if _, usable := l.Describe(now); usable == 0 {
+		return "", remedy.Wrap(err, "no listed key can sign now: as an administrator, list a valid one with `atoll fleet source verify`")
+	}
+	return "", remedy.Wrap(err, signAgain)
 }
 
 // keyName cleans the owner, which is free text that reaches terminals.

@@ -31,6 +31,7 @@ type verifyCase struct {
 	name, keys, signature string
 	later                 time.Duration
 	signer, refusal       string
+	defect                string // of the only key
 }
 
 func (c verifyCase) run(t *testing.T) {
@@ -38,6 +39,10 @@ func (c verifyCase) run(t *testing.T) {
 	checktest.NoError(t, err)
 	now := time.Now().Add(c.later)
 	signer, err := list.Verify([]byte(c.signature), []byte(content), now)
+	lines, usable := list.Describe(now)
+	if (usable == 0) != (c.defect != "") || !strings.Contains(lines[0], c.defect) {
+		t.Errorf("%d keys of %q are usable; want the defect %q", usable, lines, c.defect)
+	}
 	if c.refusal != "" {
 		if err == nil || signer != "" || !strings.Contains(err.Error(), c.refusal) || remedy.Of(err) == "" {
 			t.Fatalf("signer %q, error %v; want %q with a remedy", signer, err, c.refusal)
@@ -68,11 +73,11 @@ func TestSSH(t *testing.T) {
 		{name: "quoted principal", keys: `"Ann Berg" namespaces="file,g*" ` + annKey, signature: byAnn, signer: "Ann Berg ("},
 		{name: "within its dates", keys: `a@x valid-after="20200101",valid-before="299901011200Z" ` + annKey, signature: byAnn, signer: "a@x"},
 		{name: "renewed on a second line", keys: `a@x valid-before="20200101" ` + annKey + "b@x " + annKey, signature: byAnn, signer: "b@x"},
-		{name: "expired", keys: `a@x valid-before="20200101" ` + annKey, signature: byAnn, refusal: "expired at 2020-01-01"},
-		{name: "expired login", keys: `expiry-time="20200101" ` + annKey, signature: byAnn, refusal: "expired"},
-		{name: "not yet valid", keys: `a@x valid-after="29990101" ` + annKey, signature: byAnn, refusal: "not valid before"},
-		{name: "key for files", keys: `a@x namespaces="file" ` + annKey, signature: byAnn, refusal: "exclude git"},
-		{name: "negated namespace", keys: `a@x namespaces="*,!git" ` + annKey, signature: byAnn, refusal: "exclude git"},
+		{name: "expired", keys: `a@x valid-before="20200101" ` + annKey, signature: byAnn, refusal: "expired at 2020-01-01", defect: "expired at 2020"},
+		{name: "expired login", keys: `expiry-time="20200101" ` + annKey, signature: byAnn, refusal: "expired", defect: "expired"},
+		{name: "not yet valid", keys: `a@x valid-after="29990101" ` + annKey, signature: byAnn, refusal: "not valid before", defect: "not valid before"},
+		{name: "key for files", keys: `a@x namespaces="file" ` + annKey, signature: byAnn, refusal: "exclude git", defect: "exclude git"},
+		{name: "negated namespace", keys: `a@x namespaces="*,!git" ` + annKey, signature: byAnn, refusal: "exclude git", defect: "exclude git"},
 		{name: "signature for a file", keys: annKey, signature: signSSH(h, ann, "file"), refusal: "does not match"},
 		{name: "unlisted", keys: bobKey, signature: byAnn, refusal: fingerprint + ", which is not listed"},
 		{name: "unsigned", keys: annKey, refusal: "not signed"},
@@ -107,11 +112,11 @@ func TestOpenPGP(t *testing.T) {
 		{name: "mixed file", keys: annKey + sshKey + bobKey, signature: byBob, signer: "bob@"},
 		{name: "signer's clock a minute ahead", keys: annKey, signature: byAnn, later: -time.Minute, signer: "ann@"},
 		{name: "extended key", keys: extended, signature: byAnn, later: 11 * day, signer: "ann@"},
-		{name: "expired key", keys: annKey, signature: byAnn, later: 11 * day, refusal: "expired key"},
-		{name: "expired subkey", keys: bobKey, signature: byBob, later: 6 * day, refusal: "expired key or subkey"},
-		{name: "revoked key", keys: export(ann), signature: byAnn, refusal: "revoked"},
-		{name: "revoked subkey", keys: export(bob), signature: byBob, refusal: "revoked"},
-		{name: "subkey newer than the export", keys: bobWithoutSubkey, signature: byBob, refusal: "not listed"},
+		{name: "expired key", keys: annKey, signature: byAnn, later: 11 * day, refusal: "expired key", defect: "has expired"},
+		{name: "expired subkey", keys: bobKey, signature: byBob, later: 6 * day, refusal: "expired key or subkey", defect: "signing subkey"},
+		{name: "revoked key", keys: export(ann), signature: byAnn, refusal: "revoked", defect: "is revoked"},
+		{name: "revoked subkey", keys: export(bob), signature: byBob, refusal: "revoked", defect: "signing subkey"},
+		{name: "subkey newer than the export", keys: bobWithoutSubkey, signature: byBob, refusal: "not listed", defect: "signing subkey"},
 		{name: "unlisted", keys: sshKey, signature: byAnn, refusal: ann[24:] + ", which is not listed"},
 		{name: "SHA-1", keys: annKey, signature: weak, refusal: "weak hash"},
 		{name: "two signatures", keys: both, signature: twice, refusal: "cannot be read"},
@@ -173,7 +178,8 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if names := strings.Join(list.Names(), ""); names == "" || strings.ContainsFunc(names, unicode.IsControl) {
+		lines, _ := list.Describe(time.Now())
+		if names := strings.Join(lines, ""); names == "" || strings.ContainsFunc(names, unicode.IsControl) {
 			t.Errorf("names: %q", names)
 		}
 		if signer, err := list.Verify([]byte(signature), []byte(content), time.Now()); (err == nil) == (signer == "") {

@@ -106,19 +106,28 @@ func (l *List) verifySSH(signature, signed []byte, now time.Time) (string, error
 	if sshsig.Verify(bytes.NewReader(signed), sig, sig.PublicKey, sig.HashAlgorithm, gitNamespace) != nil {
 		return "", errors.New("its SSH signature does not match its content")
 	}
-	err = fmt.Errorf("it is signed by the SSH key %s, which is not listed", ssh.FingerprintSHA256(sig.PublicKey))
+	err = fmt.Errorf("it is signed by the SSH key %s, which is %w", ssh.FingerprintSHA256(sig.PublicKey), ErrNotListed)
 	for _, key := range l.ssh { // as in OpenSSH, one valid line for a key is enough
-		switch {
+		switch defect := key.defect(now); {
 		case !bytes.Equal(key.public.Marshal(), sig.PublicKey.Marshal()):
-		case key.notForGit:
-			err = fmt.Errorf("it is signed by %s, whose namespaces exclude git", key.name)
-		case now.Before(key.after):
-			err = fmt.Errorf("it is signed by %s, which is not valid before %s", key.name, key.after.Format(time.RFC3339))
-		case !key.before.IsZero() && now.After(key.before):
-			err = fmt.Errorf("it is signed by %s, which expired at %s", key.name, key.before.Format(time.RFC3339))
+		case defect != "":
+			err = fmt.Errorf("it is signed by %s, %s", key.name, defect)
 		default:
 			return key.name, nil
 		}
 	}
 	return "", err
+}
+
+// defect says why a key cannot sign commits now, as a clause that follows its name, or is empty.
+func (k sshKey) defect(now time.Time) string {
+	switch {
+	case k.notForGit:
+		return "whose namespaces exclude git"
+	case now.Before(k.after):
+		return "which is not valid before " + k.after.Format(time.RFC3339)
+	case !k.before.IsZero() && now.After(k.before):
+		return "which expired at " + k.before.Format(time.RFC3339)
+	}
+	return ""
 }

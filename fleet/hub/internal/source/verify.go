@@ -21,6 +21,10 @@ import (
 // noKeys begins the error of a source whose keys cannot be used, and so marks that failure in its status.
 const noKeys = "no commit is accepted without the signing keys"
 
+// mergeMethods is for authors who have all signed, and whose Git host has made the head.
+const mergeMethods = "a Git host's merge, squash and rebase buttons make a new head without the author's signature: " +
+	"merge by fast-forward, or list the key with which the host signs merges"
+
 // signingKeys returns nil if the source requires no signatures. It reads the Secret each time, so that a removed key
 // stops working at once.
 func (s *Sources) signingKeys(ctx context.Context, source *api.Source) (*signers.List, error) {
@@ -92,6 +96,9 @@ func (s *Sources) verifyCommit(ctx context.Context, source *api.Source, commit s
 		return "", err
 	}
 	signer, err := keys.Verify(signature, signed, time.Now())
+	if err != nil && source.Spec.Type == typeGit && (len(signature) == 0 || errors.Is(err, signers.ErrNotListed)) {
+		err = remedy.Instead(err, "%s; %s", remedy.Of(err), mergeMethods)
+	}
 	if err != nil {
 		return "", fmt.Errorf("commit %s is refused: %w", prose.ShortCommit(commit), err)
 	}
