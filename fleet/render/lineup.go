@@ -25,6 +25,7 @@ func (w *work) checkLineups() {
 		sites = []*place{w.siteWithoutLabels()}
 	}
 	pods, ports := newPodSecurity(w), newPortCheck(w)
+	w.warnOfExports(sites)
 	checked := map[string]bool{}
 	for _, s := range sites {
 		ports.check(s)

@@ -2,6 +2,7 @@ package render_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -27,7 +28,7 @@ spec:
 			"{atoll.dev/import-from-sites: %q}}\nspec: {type: ClusterSetIP, ports: [{port: %d}]}\n", sites, port)
 	}
 	const service, above, current = "atoll.dev/overflow-service: web", "atoll.dev/overflow-above: '20'", wire.Capability
-	valid, cloud := ingress(service, above, "web"), imported("s", 80)
+	valid, cloud := ingress(service, above, "web"), imported("s", 80)+"---\n"+strings.NewReplacer("stock", "web", "shop-*", "s").Replace(exportedStock)
 	for name, row := range map[string]struct {
 		ingress, other string
 		level          int
