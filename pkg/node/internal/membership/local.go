@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/datastore"
@@ -33,14 +34,37 @@ func (l Local) Fingerprints() map[uint64]string {
 	return fingerprints
 }
 
-// Vacate frees the name of an agent that is gone. A server keeps its name even without a Node object.
+// Vacate frees the name of an agent that is gone, or of a removed server. A member keeps its name even without a Node
+// object.
 func (l Local) Vacate(nodes members.KubeNodes) func(ctx context.Context, name, requester string) (bool, error) {
 	return func(ctx context.Context, name, requester string) (bool, error) {
-		if slices.ContainsFunc(l.Store().Members(), func(m *etcdserverpb.Member) bool { return m.Name == name }) {
+		return vacate(ctx, nodes, l.Store().Members, name, requester)
+	}
+}
+
+// vacate does not wait for a removed server's Node to become NotReady. That takes minutes if the machine that wants the
+// name answers at the server's address.
+func vacate(ctx context.Context, nodes members.KubeNodes, list func() []*etcdserverpb.Member, name, requester string) (bool, error) {
+	fingerprint := ""
+	node, err := nodes.Client.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
+	if err == nil {
+		fingerprint = node.Annotations[members.BoxAnnotation]
+	} else if !apierrors.IsNotFound(err) {
+		return false, fmt.Errorf("look up the node %s: %w", name, err)
+	}
+	// A server is a member before it has a Node, so a list that is read after the Node lacks no new server.
+	for _, m := range list() {
+		if m.Name == name || fingerprint != "" && formation.BoxOf(m.PeerURLs) == fingerprint {
 			return false, nil
 		}
-		return nodes.Vacate(ctx, name, requester, time.Now())
 	}
+	if fingerprint != "" {
+		err = nodes.Forget(ctx, name, fingerprint)
+		if err != nil {
+			return false, err
+		}
+	}
+	return nodes.Vacate(ctx, name, requester, time.Now())
 }
 
 // Farewell returns the reply that notifies a member of its removal, or nil. Members of a cluster that this server left
