@@ -171,7 +171,9 @@ var immortal = []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.
 func (r *result) add(d Document, err error) {
 	cause, waits := explain(err)
 	r.waits = r.waits && waits
-	r.soon = r.soon && (errors.Is(err, errNoKind) || apierrors.IsNotFound(err))
+	// Of two servers that create a Service at once, the second is told that its address is taken, not that it exists.
+	raced := apierrors.IsInvalid(err) && strings.Contains(err.Error(), "is already allocated")
+	r.soon = r.soon && (errors.Is(err, errNoKind) || apierrors.IsNotFound(err) || raced)
 	if len(r.errs) >= 20 {
 		return
 	}

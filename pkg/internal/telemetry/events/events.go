@@ -148,7 +148,7 @@ func revision(text string) uint64 {
 func (t *term) spool(now time.Time) error {
 	var fresh []*corev1.Event
 	for _, item := range t.informer.GetStore().List() {
-		if e, ok := item.(*corev1.Event); ok && revision(e.ResourceVersion) > t.spooled {
+		if e, ok := item.(*corev1.Event); ok && revision(e.ResourceVersion) > t.spooled && !spurious(e) {
 			fresh = append(fresh, e)
 		}
 	}

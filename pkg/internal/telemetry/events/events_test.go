@@ -129,3 +129,19 @@ func TestAFloodIsCounted(t *testing.T) {
 		s.expect("after the flood", "till", 1)
 	})
 }
+
+func TestAnEmptyServiceCIDRIsNoWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		for revision, ranges := range map[string]string{"1": "[]", "2": "[10.96.0.0/12]"} {
+			checktest.Must(s.api.CoreV1().Events("default").Create(t.Context(), &corev1.Event{
+				ObjectMeta: metav1.ObjectMeta{Name: revision, ResourceVersion: revision}, Type: corev1.EventTypeWarning,
+				Reason: "KubernetesDefaultServiceCIDRInconsistent", Message: "The default ServiceCIDR " + ranges + " does not match",
+			}, metav1.CreateOptions{}))
+		}
+		s.leader.Store(1)
+		if lines := s.next(); len(lines) != 1 || !strings.Contains(lines[0], "10.96") {
+			t.Errorf("stored %q", lines)
+		}
+	})
+}

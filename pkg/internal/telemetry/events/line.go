@@ -46,6 +46,12 @@ func trim(item any) (any, error) {
 	return out, nil
 }
 
+// spurious recognises the warning of an API server that has lost the race to create the default ServiceCIDR, and
+// compares its flags with the empty answer. No stored ServiceCIDR is empty.
+func spurious(e *corev1.Event) bool {
+	return e.Reason == "KubernetesDefaultServiceCIDRInconsistent" && strings.Contains(e.Message, "ServiceCIDR [] ")
+}
+
 func logOf(e *corev1.Event, now time.Time) telemetry.Log {
 	// The author of an event sets its time, and a receiver may refuse a whole batch for one absurd time.
 	at := e.LastTimestamp.Time

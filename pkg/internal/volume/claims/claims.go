@@ -7,6 +7,7 @@ package claims
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -65,6 +66,7 @@ type failure struct {
 	version string // a change of the object ends the pause
 	message string
 	said    time.Time
+	since   time.Time
 }
 
 const (
@@ -135,7 +137,12 @@ func (p *pass) try(ctx context.Context, o object, reason string, step func(conte
 	if err == nil || ctx.Err() != nil || outdated(err) {
 		return
 	}
-	if message := api.Sentence(err); message != last.message || time.Since(last.said) > repeatEvent {
+	if last.count == 0 {
+		last.since = time.Now()
+	}
+	_, opening := errors.AsType[openingError](err)
+	usual := opening && time.Since(last.since) < openingTime
+	if message := api.Sentence(err); !usual && (message != last.message || time.Since(last.said) > repeatEvent) {
 		p.Events.Event(o, corev1.EventTypeWarning, reason, message)
 		last.message, last.said = message, time.Now()
 	}

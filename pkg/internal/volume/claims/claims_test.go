@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -64,7 +66,8 @@ func newClass() *storagev1.StorageClass {
 }
 
 // reconcile makes two passes with the objects cached in the caches and stored in the API, and returns the events.
-func reconcile(t *testing.T, site volumes, cached, stored []runtime.Object) (*fake.Clientset, string) {
+// One more pass follows each pause.
+func reconcile(t *testing.T, site volumes, cached, stored []runtime.Object, pauses ...time.Duration) (*fake.Clientset, string) {
 	t.Helper()
 	var indexers [4]cache.Indexer
 	for i := range indexers {
@@ -104,6 +107,10 @@ func reconcile(t *testing.T, site volumes, cached, stored []runtime.Object) (*fa
 	}
 	r.Reconcile(t.Context())
 	r.Reconcile(t.Context())
+	for _, pause := range pauses {
+		time.Sleep(pause)
+		r.Reconcile(t.Context())
+	}
 	close(events.Events)
 	var all []string
 	for e := range events.Events {
@@ -206,5 +213,17 @@ func TestEnsureClassLeavesASitesOwnClassAlone(t *testing.T) {
 		if err != nil || got != row.provisioner {
 			t.Errorf("wanted %v: the provisioner is %q, want %q (%v)", row.wanted, got, row.provisioner, err)
 		}
+	}
+}
+
+func TestAVolumeThatOpensGetsAWarningOnlyIfThatLasts(t *testing.T) {
+	for pause, want := range map[time.Duration]string{3 * time.Second: "", time.Minute: "Warning ProvisioningFailed it is being opened; try: wait"} {
+		synctest.Test(t, func(t *testing.T) {
+			site := volumes{"pvc-1": {ID: "pvc-1", State: api.Filling, Problem: &api.Problem{Cause: "it is being opened", Remedy: "wait"}}}
+			claim := []runtime.Object{newClaim()}
+			if _, events := reconcile(t, site, claim, claim, pause); events != want {
+				t.Errorf("after %s the events are %q", pause, events)
+			}
+		})
 	}
 }

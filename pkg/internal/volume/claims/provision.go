@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -34,6 +35,14 @@ func outdated(err error) bool {
 	return apierrors.IsNotFound(err) || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
 }
 
+// openingError says why a new volume cannot be filled yet. Every such volume has a reason for a moment, while its
+// copies connect, so only one that lasts for openingTime is worth a warning.
+type openingError struct{ error }
+
+func (e openingError) Unwrap() error { return e.error }
+
+const openingTime = 10 * time.Second
+
 func (p *pass) provision(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	id := volumeID(claim)
 	if _, err := p.Volumes.Get(id); err == nil || claim.DeletionTimestamp != nil {
@@ -62,7 +71,7 @@ func (p *pass) provision(ctx context.Context, claim *corev1.PersistentVolumeClai
 	}
 	if volume.State == api.Filling {
 		if volume.Problem != nil {
-			return remedy.Wrap(errors.New(volume.Problem.Cause), "%s", volume.Problem.Remedy)
+			return openingError{remedy.Wrap(errors.New(volume.Problem.Cause), "%s", volume.Problem.Remedy)}
 		}
 		return nil
 	}
