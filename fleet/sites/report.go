@@ -143,7 +143,13 @@ func SummarizeApps(st *api.SiteStatus, apps []wire.AppStatus) (settled bool) {
 	settled = true
 	worst, warning := -1, ""
 	for _, a := range apps {
-		if a.Kept() { // no part of any release, and no problem of the site
+		text := a.Warning()
+		if text != "" {
+			st.Apps.Warned++
+			warning = cmp.Or(warning, a.Name+": warning: "+text)
+			a = a.WithoutWarning()
+		}
+		if a.Kept() { // no part of any release
 			st.Apps.Total--
 			continue
 		}
@@ -161,15 +167,11 @@ func SummarizeApps(st *api.SiteStatus, apps []wire.AppStatus) (settled bool) {
 			st.Apps.Pending++
 		}
 		settled = settled && a.Bundle == a.Wanted && (works || a.State == wire.StateDegraded)
-		if text := a.Warning(); text != "" {
-			st.Apps.Warned++
-			warning = cmp.Or(warning, a.Name+": warning: "+text)
-			a = a.WithoutWarning()
-		}
 		if a.Text == "" || a.State == wire.StateHealthy {
 			continue
 		}
-		if n := slices.Index(wire.States(), a.State); n > worst {
+		// A removal with a stuck object explains the removals that wait for it.
+		if n := slices.Index(wire.States(), a.State); n > worst || n == worst && a.Wanted == "" && text != "" {
 			worst = n
 			st.Message = a.Name + ": " + a.Text
 		}

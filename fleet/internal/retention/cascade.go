@@ -30,6 +30,9 @@ func ofOperator(o wire.Object) bool {
 	return strings.Contains(o.Group, ".") && !strings.HasSuffix(group, ".k8s.io") && !strings.HasSuffix(group, ".atoll.dev")
 }
 
+// IsCustom reports whether an object is the custom resource of an operator.
+func IsCustom(o wire.Manifest) bool { return ofOperator(idOf(o)) }
+
 // NeedsByName reports whether Needed guesses what o needs from the names in its spec, which sites below
 // wire.CapabilityVerdict do not.
 func NeedsByName(o wire.Manifest) bool {

@@ -10,8 +10,6 @@ import (
 
 	"github.com/fluxcd/pkg/ssa"
 	ssautils "github.com/fluxcd/pkg/ssa/utils"
-	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -96,22 +94,6 @@ func applyAll(ctx context.Context, c *cluster.Cluster, objects []*unstructured.U
 		}
 	}
 	return nil
-}
-
-// Delete removes what an app has left behind, if it is still that app's. Kinds that are gone are gone.
-func Delete(ctx context.Context, c *cluster.Cluster, app string, refs []cluster.Ref) error {
-	objects := make([]*unstructured.Unstructured, 0, len(refs))
-	for _, r := range refs {
-		if _, err := c.Mapper.RESTMapping(r.GVK().GroupKind(), r.Version); meta.IsNoMatchError(err) {
-			continue
-		}
-		objects = append(objects, r.Object())
-	}
-	_, err := c.Manager.DeleteAll(ctx, objects, ssa.DeleteOptions{
-		PropagationPolicy: metav1.DeletePropagationBackground, Inclusions: map[string]string{takeover.LabelApp: app},
-		Exclusions: map[string]string{takeover.LabelPrune: "never", wire.ResourcePolicyAnnotation: "keep", cluster.AnnotationDrift: "ignore"},
-	})
-	return err
 }
 
 // Namespace creates an app's namespace and sets its labels. labelled names the namespace that had the app's labels before.

@@ -31,6 +31,8 @@ type Inventory struct {
 	Held bool `json:"held,omitempty"`
 	// Suspended is set while a search has removed the app tentatively.
 	Suspended bool `json:"suspended,omitempty"`
+	// Terminating are those of Objects that are deleted, and wait for a finalizer.
+	Terminating []cluster.Ref `json:"terminating,omitempty"`
 }
 
 // PassTo notes the team of a new bundle. Names of apps are free once they are unused, so a team does not inherit objects

@@ -149,7 +149,7 @@ func (m *Monitor) declared(ctx context.Context, app string) (objects []preflight
 		return nil, "", err
 	}
 	for _, r := range inventory.Objects {
-		if preflight.Missed(r.Kind) {
+		if preflight.Missed(r.Kind) && !slices.Contains(inventory.Terminating, r) {
 			objects = append(objects, preflight.ObjectOf(r.Kind, r.Namespace, r.Name))
 		}
 	}

@@ -141,7 +141,8 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		return err
 	}
 	if write {
-		inv = records.Inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.keep, later), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
+		inv = records.Inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.remaining(), later), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
+		inv.Terminating = cluster.RefsOf(p.terminating)
 		if p.held != "" {
 			inv.Objects, inv.Held = cluster.Union(old.Objects, now), true
 		}

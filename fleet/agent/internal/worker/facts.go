@@ -102,6 +102,10 @@ func (w *Worker) publishFacts(ctx context.Context, app, key string, s *appState)
 	w.states.SetTentative(app, s.tentative())
 	st, known := w.states.Of(app)
 	phase := s.phase(key, st, !known || st.Kept())
+	// A change with deferred deletions has not had its full effect, and its wait is no excuse for an outage.
+	if s.teardown.waits != "" && (key == "" || phase == probation.Started) {
+		phase = probation.Blocked
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.facts[app] = appFacts{key, phase, phase == probation.Starting && (key == "" || s.startup.interrupts)}
@@ -136,6 +140,7 @@ func (w *Worker) noteStartup(ctx context.Context, starting []cluster.Ref, refuse
 	if up.done || w.Verdict == nil {
 		return
 	}
+	up.stalled = up.stalled || w.onlyFinalizersLeft(ctx, starting)
 	up.interrupts = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Interrupts(ctx, w.c, r) })
 	if (s.undoes != nil || s.putBack()) && !up.crashed {
 		up.crashed = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Crashes(ctx, w.c, r) })

@@ -38,6 +38,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		guards.AllowDelete, guards.MaxDeletePercent = nil, 100
 	}
 	p = plan(mine, now, guards, removed)
+	p.removed, p.had, p.steps = s.teardown.key == "", old, map[cluster.Ref]apply.DeletionStep{}
 	left := slices.Concat(p.keep, p.delete)
 	live := make([]*unstructured.Unstructured, len(left))
 	for i, r := range left {
@@ -72,6 +73,8 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		}
 		switch {
 		case !exists[i]:
+		case live[i].GetDeletionTimestamp() != nil:
+			p.terminating = append(p.terminating, live[i])
 		case s.tentative() && !s.redoesJobs && runsOnce(live[i]):
 			later, kept = append(later, r), append(kept, live[i].Object)
 		case stays:
@@ -80,6 +83,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
 		default:
 			candidates, leaving = append(candidates, r), append(leaving, live[i].Object)
+			p.steps[r] = apply.StepOf(live[i])
 		}
 	}
 	needed := retention.Needed(append(kept, users...), leaving, removed)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
@@ -17,11 +19,12 @@ import (
 // push, nobody expects a namespace to go because its StatefulSet has gone.
 
 // storeLeftovers reduces the inventory of a removed app to the objects that stay. There is at least one.
-func (w *Worker) storeLeftovers(ctx context.Context, inv records.Inventory, revision int64, kept []cluster.Ref) error {
+func (w *Worker) storeLeftovers(ctx context.Context, inv records.Inventory, revision int64, kept, terminating []cluster.Ref) error {
 	if inv.Removed && inv.Guards.KeepOnRemoval && len(kept) == len(inv.Objects) {
 		return nil
 	}
 	inv = records.Inventory{App: inv.App, Objects: kept, Guards: wire.Guards{KeepOnRemoval: true}, Epoch: w.epoch, Removed: true, Team: inv.Team}
+	inv.Terminating = terminating
 	_, err := records.WriteInventory(ctx, w.cfg.KV, inv, revision)
 	return err
 }
@@ -35,8 +38,18 @@ func (w *Worker) forgetTrial(ctx context.Context, app string) error {
 }
 
 // reportLeftovers tells the hub what stays of a removed app, and schedules the next look.
-func (w *Worker) reportLeftovers(ctx context.Context, app string, kept []cluster.Ref) {
-	text := "removed; kept: " + listRefs(kept)
+func (w *Worker) reportLeftovers(ctx context.Context, app string, all []cluster.Ref, terminating []*unstructured.Unstructured) {
+	text, deleted, interval := "removed", cluster.RefsOf(terminating), w.leftoversInterval(len(all))
+	kept := slices.DeleteFunc(slices.Clone(all), func(r cluster.Ref) bool { return slices.ContainsFunc(deleted, r.Is) })
+	if len(kept) > 0 {
+		text += "; kept: " + listRefs(kept)
+	}
+	if len(deleted) > 0 {
+		text += "; terminating: " + listRefs(deleted)
+	}
+	if slices.ContainsFunc(terminating, func(o *unstructured.Unstructured) bool { return !w.overdue(o) }) {
+		interval /= 10 // most are gone within seconds
+	}
 	for _, r := range kept {
 		if !r.HasPods() {
 			continue
@@ -46,12 +59,12 @@ func (w *Worker) reportLeftovers(ctx context.Context, app string, kept []cluster
 			break
 		}
 	}
-	w.states.Set(wire.AppStatus{Name: app, State: wire.StateHeld, Objects: len(kept), Text: text})
+	w.states.Set(wire.AppStatus{Name: app, State: wire.StateHeld, Objects: len(all), Text: text})
 	w.mu.Lock()
-	w.apps[app] = &appState{fresh: true, verified: time.Now(), dirty: map[cluster.Ref]bool{}} // an app that returns starts afresh
+	w.apps[app] = &appState{fresh: true, leftoversDue: time.Now().Add(interval), dirty: map[cluster.Ref]bool{}} // an app that returns starts afresh
 	w.mu.Unlock()
 	w.queue.Forget(app)
-	w.queue.AddAfter(app, w.leftoversInterval(len(kept)))
+	w.queue.AddAfter(app, interval)
 }
 
 // leftoversInterval grows with the number of objects, because each look reads them all.

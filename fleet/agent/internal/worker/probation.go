@@ -23,7 +23,7 @@ func (w *Worker) ScaledDown() (apps []string) {
 	return apps
 }
 
-// stateOf returns what the worker remembers of an app. Only the reconcile of that app may ask.
+// stateOf returns what the worker remembers of an app. The reconcile of another app may read only atomic fields.
 func (w *Worker) stateOf(app string) *appState {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
 	"github.com/atollhq/atoll/fleet/agent/internal/apply"
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
@@ -16,33 +18,15 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 )
 
-// prune deletes what the plan says, but for what another app has taken over meanwhile.
-func (w *Worker) prune(ctx context.Context, app string, p *pruning, s *appState) error {
-	s.held, s.note = p.held != "", p.held
-	if p.held != "" {
-		return nil
-	}
-	if len(p.keep) > 0 {
-		s.note = "kept, because guards do not allow to delete: " + listRefs(p.keep)
-	}
-	if len(p.delete) == 0 {
-		return nil
-	}
-	if err := apply.Delete(ctx, w.c, app, p.delete); err != nil {
-		return fmt.Errorf("delete what left the app: %w", err)
-	}
-	if p.guardOf == "" {
-		return nil
-	}
-	defer w.reapplyOthers(app)
-	return w.releaseNamespaces(ctx, p.guardOf, p.delete)
-}
-
 // remove takes away an app that the site should no longer have.
 func (w *Worker) remove(ctx context.Context, name string, s *appState) {
+	if s.warnings != nil { // those of the last release
+		s.warnings = nil
+		w.states.SetWarning(name, "")
+	}
 	s.done = "" // should it be wanted again before it is gone, it is applied in full
 	was, _ := w.states.Of(name)
-	if rest := time.Until(s.verified.Add(w.leftoversInterval(was.Objects))); was.Kept() && rest > 0 {
+	if rest := time.Until(s.leftoversDue); was.Kept() && rest > 0 {
 		w.queue.AddAfter(name, rest) // the watches of other apps see these objects too, and some change all the time
 		return
 	}
@@ -72,35 +56,51 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		w.suspend(ctx, inv, revision, s)
 		return
 	}
-	var uninstall *hookRun
-	if err == nil {
-		s.run = nil
-		uninstall, err = w.beginUninstall(ctx, inv, s)
+	switch {
+	case err != nil:
+		w.notRemoved(ctx, name, err)
+	case w.awaitsDependents(ctx, inv, s):
+		w.reportDeferred(ctx, name, s)
+	default:
+		w.uninstall(ctx, inv, revision, s)
 	}
-	var kept []cluster.Ref
+}
+
+// uninstall takes a removal as far as it can go now: pre-delete hooks, objects, post-delete hooks, records.
+func (w *Worker) uninstall(ctx context.Context, inv records.Inventory, revision int64, s *appState) {
+	name := inv.App
+	s.run = nil
+	uninstall, err := w.beginUninstall(ctx, inv, s)
+	var p pruning
+	var later, kept []cluster.Ref
 	if err == nil {
-		var p pruning
-		var later []cluster.Ref
-		if p, later, err = w.planPruning(ctx, name, inv.Objects, nil, inv.Guards, true); err == nil {
-			err = w.prune(ctx, name, &p, s)
-			if err == nil && len(later) > 0 && !inv.Removed { // and this is where they are remembered until then
-				w.states.Set(wire.AppStatus{Name: name, State: wire.StateWaiting, Text: "removed as soon as another app has taken over " + later[0].String()})
-				w.queue.AddRateLimited(name)
-				return
-			}
-			if kept = slices.Concat(p.keep, later); err == nil && !inv.Removed {
-				w.log.Info("app removed", "app", name, "deleted", len(p.delete), "kept", len(p.keep))
-			}
-		}
+		p, later, err = w.planPruning(ctx, name, cluster.Union(uninstall.operands(), inv.Objects), nil, inv.Guards, true)
 	}
 	if err == nil {
-		kept, err = w.finishUninstall(ctx, uninstall, kept, s)
+		err = w.prune(ctx, name, &p, s)
+	}
+	switch {
+	case err != nil, inv.Removed:
+	case len(p.deferred) > 0:
+		w.reportDeferred(ctx, name, s)
+		return
+	case len(later) > 0: // and this is where they are remembered until then
+		w.states.Set(wire.AppStatus{Name: name, State: wire.StateWaiting, Text: "removed as soon as another app has taken over " + later[0].String()})
+		w.queue.AddRateLimited(name)
+		return
+	default:
+		w.log.Info("app removed", "app", name, "deleted", len(p.delete), "kept", len(p.keep))
+	}
+	if err == nil {
+		p.keep = append(p.keep, later...)
+		err = w.finishUninstall(ctx, uninstall, &p, s)
+		kept = cluster.Union(nil, p.remaining())
 	}
 	if w.awaitsHook(name, err) {
 		return
 	}
 	if err == nil && len(kept) > 0 {
-		err = w.storeLeftovers(ctx, inv, revision, kept)
+		err = w.storeLeftovers(ctx, inv, revision, kept, cluster.RefsOf(p.terminating))
 	}
 	if err == nil && uninstall != nil {
 		err = w.cfg.KV.Delete(ctx, records.KeyLifecycle+name)
@@ -119,8 +119,9 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		return
 	}
 	w.watch.Follow(name, nil)
+	w.states.SetWarning(name, w.terminationWarning(ctx, p.terminating))
 	if len(kept) > 0 {
-		w.reportLeftovers(ctx, name, kept)
+		w.reportLeftovers(ctx, name, kept, p.terminating)
 		return
 	}
 	w.states.Forget(name)
@@ -215,6 +216,13 @@ type pruning struct {
 	delete, keep []cluster.Ref
 	held         string // why nothing is deleted
 	guardOf      string // the team, if the app is its guard
+
+	removed     bool                               // the app as a whole goes
+	had         []cluster.Ref                      // all objects of the app
+	steps       map[cluster.Ref]apply.DeletionStep // of those in delete
+	deferred    []cluster.Ref                      // those in delete that have to wait
+	spared      []cluster.Ref                      // those in delete that contain a terminating object
+	terminating []*unstructured.Unstructured
 }
 
 // plan decides about pruning. It is pure. removed tells that the app as a whole goes, which somebody has decided on.

@@ -47,6 +47,9 @@ func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) str
 		s.warnings[i] = found
 	}
 	all := append(slices.Concat(s.warnings...), s.metricWarnings...)
+	if stuck := w.terminationWarning(ctx, s.teardown.last.terminating); stuck != "" {
+		all = append(all, stuck)
+	}
 	text := secrets.Redact(message.Join(all...), s.hidden)
 	if len(all) > 1 {
 		text = fmt.Sprintf("%d problems: %s", len(all), text)
@@ -57,6 +60,9 @@ func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) str
 // remark is what there is to say of an app that is well.
 func (s *appState) remark() string {
 	note := message.Join(append([]string{s.note}, s.remarks...)...)
+	if t := &s.teardown; t.waits != "" {
+		note = message.Join(note, "not deleted yet: "+listRefs(t.last.deferred), t.waits)
+	}
 	if len(s.alone) == 0 {
 		return note
 	}

@@ -66,6 +66,15 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	return r, err
 }
 
+// operands lists the custom resources that hooks have created, which have to go before the chart's operator. r may be
+// nil.
+func (r *hookRun) operands() []cluster.Ref {
+	if r == nil || r.Phase != records.PhaseObjects { // later ones are those of post-delete hooks
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(r.Created), func(o cluster.Ref) bool { return apply.StepOf(o.Object()) != apply.Operands })
+}
+
 // holdsData reports whether one of the objects is a claim, a snapshot or a StatefulSet, or would take one along.
 func (w *Worker) holdsData(ctx context.Context, objects []cluster.Ref) (bool, error) {
 	cascade := w.c.Cascade(wire.Guards{})
@@ -82,35 +91,36 @@ func (w *Worker) holdsData(ctx context.Context, objects []cluster.Ref) (bool, er
 
 // finishUninstall runs the post-delete hooks, and removes what the app's hooks and releases have left. The namespace and the
 // generated values stay: a volume that a guard has kept needs its password.
-// It returns kept together with the hooks' objects that stay.
-func (w *Worker) finishUninstall(ctx context.Context, r *hookRun, kept []cluster.Ref, s *appState) ([]cluster.Ref, error) {
+// It adds to done the hooks' objects that stay or are terminating.
+func (w *Worker) finishUninstall(ctx context.Context, r *hookRun, done *pruning, s *appState) error {
 	if r == nil {
-		return kept, nil
+		return nil
 	}
 	if r.Phase == records.PhaseObjects {
 		r.Advance()
 	}
 	if r.Phase == records.PhasePost {
 		if err := w.runPhase(ctx, r, s); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	// Charts often create in a hook the Secret that their StatefulSet reads.
-	p, _, err := w.planPruning(ctx, r.app, cluster.Union(kept, r.Created), nil, r.guards, true)
+	p, _, err := w.planPruning(ctx, r.app, cluster.Union(slices.Concat(done.keep, cluster.RefsOf(done.terminating)), r.Created), nil, r.guards, true)
 	if err == nil {
-		err = apply.Delete(ctx, w.c, r.app, p.delete)
+		done.terminating, err = apply.Delete(ctx, w.c, r.app, p.delete)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("delete the objects of its hooks: %w", err)
+		return fmt.Errorf("delete the objects of its hooks: %w", err)
 	}
 	// A failed app's Pod Security level would go on refusing the pods of others. A kept workload may need that level.
-	if s.undoes != nil && r.Labelled != "" && !slices.ContainsFunc(kept, cluster.Ref.Rolls) {
+	if s.undoes != nil && r.Labelled != "" && !slices.ContainsFunc(done.keep, cluster.Ref.Rolls) {
 		if err := w.labelNamespace(ctx, r, nil); err != nil {
-			return nil, err
+			return err
 		}
 		w.reapplyOthers(r.app) // whose labels the app may have replaced
 	}
-	return cluster.Union(p.keep, kept), releases.Drop(ctx, w.c, r.app, nil)
+	done.keep, done.terminating = cluster.Union(p.keep, done.keep), slices.Concat(p.terminating, done.terminating)
+	return releases.Drop(ctx, w.c, r.app, nil)
 }
 
 // awaitsHook reports a removal that waits for a hook, and comes back to it.

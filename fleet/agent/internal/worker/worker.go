@@ -113,6 +113,9 @@ type appState struct {
 
 	logs logState
 
+	teardown     teardown
+	leftoversDue time.Time // when the objects that stay of a removed app are read again
+
 	trialExpired atomic.Bool // ForgetFailure has changed the record since the last reconcile began
 
 	c         *cluster.Cluster // for the content of the release that is applied; see Worker.actFor
@@ -326,6 +329,7 @@ func (w *Worker) look(ctx context.Context, name string) {
 	if s != nil {
 		key := keyIn(want, name)
 		s.dropExpiredTrial()
+		s.teardown.follow(key)
 		w.resetFacts(ctx, want, name, key)
 		defer w.publishFacts(ctx, name, key, s)
 	}
@@ -334,7 +338,6 @@ func (w *Worker) look(ctx context.Context, name string) {
 		return
 	}
 	if i < 0 {
-		w.states.SetWarning(name, "")
 		w.remove(ctx, name, s)
 		return
 	}
@@ -374,6 +377,9 @@ func (w *Worker) look(ctx context.Context, name string) {
 		if w.serves(name) {
 			w.wakeOthers(want, name)
 		}
+	}
+	if s.teardown.waits != "" {
+		again = min(again, w.cfg.Pace.Health)
 	}
 	w.queue.AddAfter(name, again)
 }
@@ -507,7 +513,8 @@ func rolledBack(v health.Verdict, reason string) (wire.State, string) {
 // bring applies what is to run, in full or what has changed of it. waits names an app that has to be healthy first.
 func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App, back bool, s *appState, st wire.AppStatus) (waits string, err error) {
 	key := run.Key()
-	if s.stale.Swap(false) || w.guardOutdated(ctx, s) {
+	moved := s.done == key && w.pruningMoved(ctx, a.Name, s)
+	if s.stale.Swap(false) || moved || w.guardOutdated(ctx, s) {
 		s.verified = time.Time{}
 	}
 	if s.done == key && time.Since(s.verified) <= w.cfg.Pace.Verify {

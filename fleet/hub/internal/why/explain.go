@@ -86,7 +86,7 @@ func (f *facts) warnings(app, answer string) (text string) {
 func (f *facts) kept(app string) (text string) {
 	for _, st := range f.reported {
 		if st.Kept() && (app == "" || app == st.Name) && f.assigned(st.Name) == "" {
-			text += "\n" + st.Name + ": " + st.Text
+			text += "\n" + st.Name + ": " + st.WithoutWarning().Text
 		}
 	}
 	return text
