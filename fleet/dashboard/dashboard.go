@@ -44,6 +44,8 @@ type Viewer struct {
 	Enrols, Audits bool
 	// Team is set for a viewer who is in a team and may not see all sites in full. Sees then covers the ordinary grants.
 	Team *TeamView
+	// Limited is set if the viewer steers, but is no operator of all sites.
+	Limited bool
 }
 
 // sees tells whether a viewer may know of a site.
@@ -133,6 +135,7 @@ func (d *Dashboard) routes() {
 	d.mux.HandleFunc("GET /ui/api/sites/{name}", d.forTeams((*Dashboard).site))
 	d.mux.HandleFunc("GET /ui/api/apps/{name}", d.forTeams((*Dashboard).app))
 	d.mux.HandleFunc("GET /ui/api/releases/{name}/changes", d.forTeams((*Dashboard).changes))
+	d.mux.HandleFunc("GET /ui/api/rollouts/{name}/refusals", d.forTeams((*Dashboard).refusals))
 	d.mux.HandleFunc("POST /ui/api/rollouts/{name}", d.forTeams((*Dashboard).steer))
 	d.mux.HandleFunc("GET /ui/events", d.forTeams((*Dashboard).events))
 }

@@ -183,10 +183,11 @@ type Me struct {
 	// Teams and TeamOnly are Names and Only of the viewer's TeamView.
 	Teams    string `json:"teams,omitempty"`
 	TeamOnly bool   `json:"teamOnly,omitempty"`
+	Limited  bool   `json:"limited,omitempty"`
 }
 
 func (d *Dashboard) me(v *Viewer, csrf string) Me {
-	me := Me{Name: v.Name, Role: v.Role, Part: v.Sees != nil, Steers: v.Steers, CSRF: csrf, Version: d.cfg.Version, Enrols: v.Enrols}
+	me := Me{Name: v.Name, Role: v.Role, Part: v.Sees != nil, Steers: v.Steers, CSRF: csrf, Version: d.cfg.Version, Enrols: v.Enrols, Limited: v.Limited}
 	if v.Team != nil {
 		me.Teams, me.TeamOnly = v.Team.Names, v.Team.Only
 	}

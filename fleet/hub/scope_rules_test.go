@@ -46,6 +46,7 @@ var scopeRules = map[scopeRule][]string{
 	},
 	catalogue: {
 		"GET /ui/api/board", "GET /v1/release-page > GET /v1/release-page?limit=1", "GET /v1/rollouts/{name}/images > GET /v1/rollouts/{release}/images",
+		"GET /ui/api/rollouts/{name}/refusals > GET /ui/api/rollouts/{release}/refusals",
 		// These need failed sites and images; see TestRolloutFailures.
 		"GET /v1/rollouts/{name}/failures > GET /v1/rollouts/{release}/failures", "GET /v1/rollouts/failures",
 		"GET /v1/site-images > GET /v1/site-images?image=till",

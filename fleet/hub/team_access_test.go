@@ -254,6 +254,8 @@ func TestATeamSteersItsOwnRollouts(t *testing.T) {
 	name := release + "-points"
 	awaitRollout(t, name, api.RolloutAwaitingApproval)
 	lea.await("/ui/api/board", `"steps":["hold","undo"]`)
+	lea.await("/ui/api/rollouts/"+name+"/refusals", `{"promote":"wave 1 has an approval`)
+	vic.await("/ui/api/rollouts/"+name+"/refusals", `"hold":"steering it takes the role operator`)
 
 	patch(vic, name, `{"spec":{"hold":true}}`, "forbidden")
 	patch(lea, release, `{"spec":{"hold":true}}`, "not found")

@@ -28,15 +28,16 @@ var teamRules = map[string]string{
 	"/sites/":                          "GET /sites/{site}/k8s/api/v1/namespaces/loyalty/pods",
 	"/v2/":                             "",
 
-	"GET /ui/api/session":                 "GET /ui/api/session",
-	"GET /ui/api/board":                   "GET /ui/api/board",
-	"GET /ui/api/alerts":                  "GET /ui/api/alerts",
-	"GET /ui/api/sites":                   "GET /ui/api/sites",
-	"GET /ui/api/sites/{name}":            "GET /ui/api/sites/{site}",
-	"GET /ui/api/apps/{name}":             "GET /ui/api/apps/points",
-	"GET /ui/api/releases/{name}/changes": "GET /ui/api/releases/{release}/changes",
-	"POST /ui/api/rollouts/{name}":        "", // see TestATeamSteersItsOwnRollouts
-	"GET /ui/events":                      "GET /ui/events?poll",
+	"GET /ui/api/session":                  "GET /ui/api/session",
+	"GET /ui/api/board":                    "GET /ui/api/board",
+	"GET /ui/api/alerts":                   "GET /ui/api/alerts",
+	"GET /ui/api/sites":                    "GET /ui/api/sites",
+	"GET /ui/api/sites/{name}":             "GET /ui/api/sites/{site}",
+	"GET /ui/api/apps/{name}":              "GET /ui/api/apps/points",
+	"GET /ui/api/releases/{name}/changes":  "GET /ui/api/releases/{release}/changes",
+	"POST /ui/api/rollouts/{name}":         "", // see TestATeamSteersItsOwnRollouts
+	"GET /ui/api/rollouts/{name}/refusals": "", // likewise
+	"GET /ui/events":                       "GET /ui/events?poll",
 
 	fleetAPI + "teams":                  fleetAPI + "teams",
 	fleetAPI + "sources":                fleetAPI + "sources",

@@ -12,8 +12,8 @@ import { poll } from "./poll.js";
  * @typedef {{site?: string, subject?: string, text: string, since?: string, recovering?: boolean}} Problem
  * @typedef {{id: string, type: string, severity: string, summary: string, remedy: string, since?: string, path: string,
  *   sites: number, count: number, problems: Problem[], acknowledged?: {by: string, at: string, reason: string}}} Alert
- * @typedef {{alerts: Alert[], receivers: number}} List
- * @typedef {{me: {steers?: boolean, part?: boolean, teamOnly?: boolean}, fleet: {index: Map<string, number>}, board: {alerts?: unknown} | null}} App
+ * @typedef {{alerts: Alert[], receivers: number, readOnly?: string[]}} List
+ * @typedef {{me: {steers?: boolean, limited?: boolean, teamOnly?: boolean}, fleet: {index: Map<string, number>}, board: {alerts?: unknown} | null}} App
  */
 
 // The event stream carries only the count of alerts.
@@ -46,8 +46,9 @@ export function alerts(root, app) {
   const summary = () => JSON.stringify(app.board?.alerts);
   let counted = summary();
   let typing = 0;
+  // Only /v1/alerts says which alerts a limited user may acknowledge.
   /** @type {import("./poll.js").Poll<List>} */
-  const list = poll(() => (asked ? `/v1/alerts${asked}` : "/ui/api/alerts"), draw, pollMilliseconds);
+  const list = poll(() => (asked || app.me.limited ? `/v1/alerts${asked}` : "/ui/api/alerts"), draw, pollMilliseconds);
 
   /** @param {Alert} a */
   function matches(a) {
@@ -100,7 +101,7 @@ const acknowledgedLast = (a, b) => Number(Boolean(a.acknowledged)) - Number(Bool
 /** @param {List} list @param {boolean} filtered @param {App["me"]} me */
 function body(list, filtered, me) {
   // An alert without sites is about a rollout or the hub, and takes an operator of all sites.
-  const mayAcknowledge = (/** @type {Alert} */ a) => Boolean(me.steers && !me.teamOnly && (a.sites || !me.part));
+  const mayAcknowledge = (/** @type {Alert} */ a) => Boolean(me.steers && !me.teamOnly && !list.readOnly?.includes(a.id));
   const owner = me.teamOnly ? "Your team" : "The hub";
   const critical = list.alerts.filter((a) => a.severity === "critical").length;
   const firing = list.alerts.length ? `${filtered ? "Matching: " : ""}${count(critical)} critical, ${plural(list.alerts.length - critical, "warning")}. ` : "";

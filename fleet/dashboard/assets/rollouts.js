@@ -6,6 +6,7 @@ import { ago, count, human, percent, plural, span, when } from "./format.js";
 import { ask, words } from "./dialog.js";
 import { rolloutFailures } from "./failures.js";
 import { appLink, bar, drawn, empty, errorBox, legend, loading, over, rolloutLink, rolloutStatus, share } from "./parts.js";
+import { rolloutRefusals } from "./refusals.js";
 import { byTeam } from "./teams.js";
 
 export function rollouts(root, app) {
@@ -49,6 +50,7 @@ export function rollout(root, app, { name }) {
   let asked = "";
   let failed = null;
   const failures = rolloutFailures(draw);
+  const refusals = rolloutRefusals(draw);
 
   async function fetchChanges(release) {
     if (!release || asked === release) return;
@@ -66,13 +68,14 @@ export function rollout(root, app, { name }) {
     const commit = board.releases.find((x) => x.name === r.release);
     fetchChanges(commit?.name);
     if (r.real) failures.follow(r);
-    const beyond = board.part && !r.team && r.totals.sites > board.totals.sites; // the hub would refuse every step
-    const allowed = app.me?.steers && !beyond;
+    const steers = app.me?.steers;
+    if (steers && r.steps?.length) refusals.follow(r);
+    const refusal = (step) => (steers ? refusals.of(step) : "Read-only access");
     morph(root,
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/rollouts" }, "Rollouts"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, r.name)),
       h("div", { class: "page-head" },
         h("div", null, h("h1", { class: "title" }, commit?.title || r.release), h("p", { class: "head-line" }, rolloutStatus(r), h("span", { class: "mono quiet" }, r.name), began(r, commit) ? h("span", { class: "quiet" }, `began ${ago(began(r, commit))}`) : null)),
-        r.steps?.length ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: !allowed, title: allowed ? null : app.me?.steers ? "The rollout reaches sites outside your grants" : "Read-only access" }, icon(words[step].icon), words[step].button))) : null),
+        r.steps?.length && (!steers || refusals.known()) ? h("div", { class: "tools" }, r.steps.map((step) => h("button", { type: "button", class: `button${words[step].danger ? " danger" : ""}${(step === "promote" && r.state === "AwaitingApproval") || (step === "resume" && r.state === "Held") ? " main" : ""}`, data: { step }, disabled: refusal(step) !== "", title: refusal(step) || null }, icon(words[step].icon), words[step].button))) : null),
       r.message ? h("p", { class: "message" }, human(r.message)) : null,
       Object.entries(r.replaced ?? {}).map(([one, by]) => h("p", { class: "quiet message" }, `${one} has changed again, and now belongs to `, rolloutLink(by))),
       r.override ? h("p", { class: "message" }, "This rollout overrides windows, freezes and sites' holds.") : null,
@@ -91,7 +94,7 @@ export function rollout(root, app, { name }) {
   };
   draw();
   const timer = setInterval(draw, 15000);
-  return { update: (what) => what !== "sites" && draw(), close: () => { clearInterval(timer); failures.close(); root.onclick = root.onchange = null; } };
+  return { update: (what) => what !== "sites" && draw(), close: () => { clearInterval(timer); failures.close(); refusals.close(); root.onclick = root.onchange = null; } };
 }
 
 function wave(w, i, r) {

@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
@@ -27,6 +28,22 @@ func dropStaleReason(old, updated *unstructured.Unstructured) {
 	if changesAny(old, updated, steeringFields...) && !changesAny(old, updated, "reason") {
 		unstructured.RemoveNestedField(updated.Object, "spec", "reason")
 	}
+}
+
+// MaySteer returns the error with which a user's grants would refuse to give a rollout the spec next.
+func (p *Plugin) MaySteer(ctx context.Context, scope access.Scope, r *api.Rollout, next api.RolloutSpec) error {
+	steered := *r
+	steered.Spec = next
+	old, err := runtime.DefaultUnstructuredConverter.ToUnstructured(r)
+	if err != nil {
+		return err
+	}
+	updated, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&steered)
+	if err != nil {
+		return err
+	}
+	_, err = p.authorizeSteering(ctx, scope, &unstructured.Unstructured{Object: old}, &unstructured.Unstructured{Object: updated})
+	return err
 }
 
 // maySteer returns an error if a user who is restricted to some sites would affect others by changing a rollout.

@@ -58,6 +58,26 @@ func (s server) serveAcknowledge(r *http.Request, who user.Info) (*alertapi.Aler
 	}
 }
 
+// readOnly returns the IDs of the alerts that have a problem which the user sees and does not operate.
+func (s *Service) readOnly(alerts []alertapi.Alert, sees alert.Filter, scope access.Scope) (ids []string) {
+	if scope.Everywhere(access.Operate) {
+		return nil
+	}
+	operated, _ := s.firing(alert.Filter{Site: sees.Site, Sites: func(set map[string]string) bool {
+		return scope.Allows(access.Operate, set) && (sees.Sites == nil || sees.Sites(set))
+	}}, 1)
+	problems := map[string]int{}
+	for i := range operated {
+		problems[operated[i].ID] = operated[i].Count
+	}
+	for i := range alerts {
+		if a := &alerts[i]; problems[a.ID] < a.Count {
+			ids = append(ids, a.ID)
+		}
+	}
+	return ids
+}
+
 // acknowledge returns the alert if it has been changed, even with an error.
 func (s *Service) acknowledge(ctx context.Context, id string, sees, operates alert.Filter, ack alertapi.Acknowledgement) (alertapi.Alert, error) {
 	s.writing.Lock()

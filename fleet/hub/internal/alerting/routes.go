@@ -68,6 +68,7 @@ func (s server) serveList(r *http.Request, who user.Info) (*alertapi.List, error
 		return nil, route.Fail(http.StatusServiceUnavailable, err)
 	}
 	list.Alerts = slices.DeleteFunc(list.Alerts, func(a alertapi.Alert) bool { return !query.Takes(&a) })
+	list.ReadOnly = s.readOnly(list.Alerts, filter, scope)
 	list.Filtered = len(query.Values()) > 0
 	return &list, nil
 }

@@ -73,6 +73,7 @@ func (b *Backend) Check(ctx context.Context, token string) (*dashboard.Viewer, e
 	if scope.OperatesTeam() && !v.Steers {
 		v.Role, v.Steers = access.Operator.String(), true
 	}
+	v.Limited = v.Steers && !scope.Everywhere(access.Operate)
 	return v, nil
 }
 

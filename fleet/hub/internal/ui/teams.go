@@ -108,8 +108,7 @@ func (b *Backend) teamBoard(scope access.Scope) (rollouts []dashboard.Rollout, r
 		if !scope.SeesTeam(r.Labels[api.LabelTeam]) {
 			continue
 		}
-		view, promoted, resumed := rolloutView(r), r.Spec, r.Spec
-		promoted.Promote, resumed.Hold, resumed.Undo = r.Status.Wave+1, false, ""
+		view, promoted, resumed := rolloutView(r), specAfter(r, dashboard.StepPromote), specAfter(r, dashboard.StepResume)
 		switch {
 		case scope.Anywhere(access.Operate): // the ordinary grant may allow more
 		case len(view.Owns) == 0 || admit.MayTeamSteer(scope, r, r.Spec) != nil:

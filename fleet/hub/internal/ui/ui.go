@@ -44,6 +44,8 @@ type Config struct {
 	Log     *slog.Logger
 
 	TeamAlerts func(access.Scope) TeamAlerts
+	// MaySteer is admit.Plugin.MaySteer.
+	MaySteer func(context.Context, access.Scope, *api.Rollout, api.RolloutSpec) error
 }
 
 // Backend implements dashboard.Backend.

@@ -104,4 +104,6 @@ type List struct {
 	Receivers int `json:"receivers"`
 	// Filtered confirms that a Query was applied. An older hub ignores one.
 	Filtered bool `json:"filtered,omitempty"`
+	// ReadOnly has the IDs of the alerts that the user may not acknowledge.
+	ReadOnly []string `json:"readOnly,omitempty"`
 }
