@@ -171,7 +171,14 @@ func TestTeardownInATradeRollback(t *testing.T) {
 	o.judgeTrade()
 	routes, signs := o.appOf("route", o.definition), o.appOf("signs")
 	o.applied(o.release(routes))
-	o.applied(o.release(routes, signs))
+	o.applied(o.release(routes, o.appOf("signs", o.queue, o.settings("1"))))
+	pruned := o.release(signs, routes)
+	if st := o.tells("signs", "not deleted yet: ConfigMap/"); st.State != wire.StateProgressing {
+		t.Errorf("a release passes before its last deletion: %+v", st)
+	}
+	o.finalize()
+	o.applied(pruned)
+
 	o.release(routes, signs, o.appOf("firewall", o.queue))
 	o.awaitTradeRollback("firewall")
 	o.tells("firewall", drainWait)

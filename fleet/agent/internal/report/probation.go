@@ -2,6 +2,7 @@ package report
 
 import (
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
@@ -66,6 +67,8 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 		st.State, st.Text = wire.StateProgressing, unexplained
 	case p.Failure == "" && p.Returned:
 		st.State, st.Text = wire.StateProgressing, "put back after an outage that may have had another cause; watched until its deadline"
+	case p.Failure == "" && strings.HasPrefix(st.Text, message.Deferred): // the proof begins only afterwards
+		st.State = wire.StateProgressing
 	case p.Failure == "":
 		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
 	case !p.RolledBack:

@@ -61,7 +61,7 @@ func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) str
 func (s *appState) remark() string {
 	note := message.Join(append([]string{s.note}, s.remarks...)...)
 	if t := &s.teardown; t.waits != "" {
-		note = message.Join(note, "not deleted yet: "+listRefs(t.last.deferred), t.waits)
+		note = message.Join(message.Deferred+listRefs(t.last.deferred), t.waits, note)
 	}
 	if len(s.alone) == 0 {
 		return note
