@@ -32,6 +32,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	get := what == "info/refs"
 	switch {
+	case strings.HasSuffix(r.URL.Path, "/info/lfs/objects/batch"):
+		refuseLFS(w)
+		return
 	case !ok || service != uploadPack && service != receivePack:
 		http.Error(w, "this is a git repository: use git clone or git push", http.StatusNotFound)
 		return
