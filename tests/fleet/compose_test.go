@@ -250,6 +250,9 @@ func (app importedApp) compareVolumes(t *testing.T, pod corev1.PodSpec, want *do
 			t.Errorf("%+v is not among %+v", v, mounts)
 			continue
 		}
+		if mounts[i].SubPath == "tree" { // a directory's placeholders, which the following mounts cover
+			i++
+		}
 		got := pod.Volumes[slices.IndexFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == mounts[i].Name })]
 		switch {
 		case v.Type == "bind" && got.Projected != nil:

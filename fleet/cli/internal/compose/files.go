@@ -15,6 +15,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 )
 
 // The limits of one mount keep its ConfigMap below Kubernetes' 1 MiB, also in base64.
@@ -146,6 +148,9 @@ func (t *translator) mountFiles(s *service, set fileSet, target string) {
 	secret := &corev1.Secret{StringData: map[string]string{}, Data: map[string][]byte{}}
 	var plainItems, secretItems []corev1.KeyToPath
 	for _, f := range set.files {
+		if textfile.Pointer(f.data) != nil {
+			t.refuse(set.at, f.path+" is a Git LFS pointer", "run `git lfs pull` in the project")
+		}
 		text, binary, items := plain.Data, plain.BinaryData, &plainItems
 		if t.isSecretFile(set, f) {
 			text, binary, items = secret.StringData, secret.Data, &secretItems

@@ -41,6 +41,7 @@ func (t *translator) mounts(s *service) {
 		t.fileObject(s, "secrets", types.FileReferenceConfig(c), types.FileObjectConfig(t.project.Secrets[c.Source]))
 	}
 	t.checkMountPoints(s)
+	t.mountPlainFiles(s)
 }
 
 // mount adds a volume to the pod. Mounts with the same owner share the volume.
