@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	kjson "k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/patch"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -20,7 +22,7 @@ import (
 
 // build runs a variant's engine, then the patches of app.yaml. It may be called again.
 func (w *work) build(ctx context.Context, v *variant) {
-	v.objects, v.hooks, v.warnings, v.helm = nil, nil, nil, helmResult{apis: v.helm.apis}
+	v.objects, v.hooks, v.warnings, v.objections, v.helm = nil, nil, nil, nil, helmResult{apis: v.helm.apis}
 	v.findings = w.renderer.progress.skipped(v, w.renderer.Accepted)
 	if len(v.findings) > 0 {
 		return
@@ -39,8 +41,8 @@ func (w *work) finishBuilds() {
 		if len(v.findings) > 0 && w.renderer.Accepted {
 			v.missing, w.incomplete = v.findings[0].Text, true
 		}
-		for _, f := range v.findings {
-			w.add(f)
+		for _, f := range slices.Concat(v.findings, v.objections) {
+			w.add(w.forSource(v, f))
 		}
 		if v.made != nil {
 			continue
@@ -50,6 +52,7 @@ func (w *work) finishBuilds() {
 		v.namespace = w.namespaceOf(v)
 		for _, o := range v.all() {
 			o.unchecked = allowed(v.app.Allow.Schema, o)
+			o.previewed, o.fetched = v.helm.siteOnly, v.app.Archive != nil || strings.Contains(o.file, fetch.MountDir)
 		}
 		keeps := slices.ContainsFunc(v.objects, func(o *object) bool { return o.annotation(wire.ResourcePolicyAnnotation) == "keep" })
 		if len(v.hooks) > 0 || v.helm.siteOnly || keeps || len(v.app.NamespaceLabels) > 0 {
@@ -87,7 +90,7 @@ func (w *work) finishBuilds() {
 		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
-			w.warn(f.String())
+			w.warnOf(w.forSource(v, f))
 		}
 	}
 }
@@ -96,11 +99,14 @@ func (w *work) finishBuilds() {
 func allowed(patterns []string, o *object) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		matches, _ := path.Match(pattern, o.allowKey()) // repo has checked the pattern
-		return matches
+		return matches || pattern == o.kind()+"/"+o.id().Name
 	})
 }
 
-func (o *object) allowKey() string { return o.kind() + "/" + o.id().Name }
+// allowKey names a hook with generateName by that prefix.
+func (o *object) allowKey() string {
+	return o.kind() + "/" + cmp.Or(o.prefix, o.id().Name, textAt(o.data, "metadata", "generateName"))
+}
 
 // allowKeys names the objects whose kind a patch mentions, or else all objects.
 func allowKeys(objects []*object, patch string) []string {
@@ -114,17 +120,6 @@ func allowKeys(objects []*object, patch string) []string {
 		return ofKind
 	}
 	return all
-}
-
-// allowHint ends the remedy of a finding in a file that the user may not be able to edit.
-func (o *object) allowHint(unknownKind bool) string {
-	switch {
-	case unknownKind && o.id().Group != "":
-		return fmt.Sprintf("; if sites have this kind from elsewhere, add `apiVersions: [%s/%s]` to app.yaml", textAt(o.data, "apiVersion"), o.kind())
-	case o.node == nil:
-		return fmt.Sprintf("; app.yaml can correct it with `patches`, or let it pass with `allow: {schema: [%s]}`", o.allowKey())
-	}
-	return ""
 }
 
 // definedElsewhere reports whether app.yaml's apiVersions vouch for an object's kind.

@@ -68,7 +68,7 @@ func (w *work) warnOfChartKubernetes(oldest skew.Minor) {
 		File: repo.FleetFile, Key: "kubernetes",
 		Text: fmt.Sprintf("%s, and charts that read .Capabilities (app %s) are rendered for Kubernetes %s",
 			problem, w.variants[i].app.Name, w.apis.kubernetes),
-		Try: fmt.Sprintf("name the oldest version that a site runs, as in `kubernetes: %q`", suggested),
+		Try: byPlatform(w.fleet.Owner, fmt.Sprintf("name the oldest version that a site runs, as in `kubernetes: %q`", suggested)),
 	})
 }
 

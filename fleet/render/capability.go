@@ -27,7 +27,7 @@ func (w *work) holdBack(s *place) {
 				reason = " for replicated volumes or backups"
 			}
 			a.refuse(fmt.Sprintf("the site needs an upgrade (the app needs capability level %d%s, the site has %d)",
-				level, reason, *s.level), upgradeRemedy)
+				level, reason, *s.level), byPlatform(a.v.app.Team, upgradeRemedy))
 		}
 	}
 	holdDependents(s, cause)
@@ -47,7 +47,7 @@ func holdDependents(s *place, cause map[string]string) {
 			i := slices.IndexFunc(app.DependsOn, func(on string) bool { return cause[on] != "" })
 			if i >= 0 && cause[app.Name] == "" {
 				cause[app.Name] = cause[app.DependsOn[i]]
-				a.refuse("the site needs an upgrade (the app depends on "+app.DependsOn[i]+", which is held back)", upgradeRemedy)
+				a.refuse("the site needs an upgrade (the app depends on "+app.DependsOn[i]+", which is held back)", byPlatform(app.Team, upgradeRemedy))
 			}
 		}
 	}

@@ -48,7 +48,11 @@ func takeDocuments(v *variant, out helmchart.Output) (findings repo.Findings) {
 				File: o.file, Text: "gives a document that is not a Kubernetes object",
 				Try: "begin each document with apiVersion, kind and metadata, or list the file in .helmignore",
 			})
-		} else if secrets.DropComments(o.data); d.Hook != nil {
+			continue
+		}
+		secrets.DropComments(o.data)
+		v.warnOfHelmsReading(o)
+		if d.Hook != nil {
 			v.hooks = append(v.hooks, hook{o, *d.Hook})
 		} else {
 			v.objects = append(v.objects, o)
@@ -72,7 +76,8 @@ func chartFinding(v *variant, err error, text string) (repo.Finding, bool) {
 	case errors.Is(err, helmchart.ErrMissingDependency):
 		f.Key, f.Try = "dependencies", "run `atoll fleet lock`, or run `helm dependency build` and commit charts/"
 	case errors.Is(err, helmchart.ErrKubeVersion):
-		f.Key, f.Try = "kubeVersion", "use a version of the chart that supports the fleet's Kubernetes, or correct `kubernetes:` in fleet.yaml"
+		f.Key, f.Try = "kubeVersion", "use a version of the chart that supports the fleet's Kubernetes, or "+
+			byPlatform(v.app.Team, "correct `kubernetes:` in fleet.yaml")
 	}
 	return f, true
 }

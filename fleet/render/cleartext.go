@@ -93,7 +93,7 @@ func (w *work) scanVariant(v *variant) {
 		if v.allowsClearText(o) {
 			continue
 		}
-		allow := fmt.Sprintf("; if it is no secret, add `allow: {clearText: [%s]}` to %s", o.allowKey(), v.app.File)
+		allow := fmt.Sprintf("; if it is no secret, add %s to %s", allowEntry("clearText", o.allowKey()), v.app.File)
 		for _, e := range exposures(o) {
 			switch {
 			case v.app.Engine == repo.Helm:

@@ -21,7 +21,7 @@ func (w *work) secretInFile(name string, data []byte, at []int, what string) {
 	}
 	before := data[:at[0]]
 	f := repo.Finding{File: name, Line: bytes.Count(before, []byte("\n")) + 1, Text: "holds " + what + " in clear text"}
-	allow := fmt.Sprintf("if it is no secret, add `allow: {clearText: [%s]}` to an app.yaml", "/"+name)
+	allow := fmt.Sprintf("if it is no secret, add %s to an app.yaml", allowEntry("clearText", "/"+name))
 	comment := bytes.HasPrefix(bytes.TrimSpace(before[bytes.LastIndexByte(before, '\n')+1:]), []byte("#"))
 	if comment || w.chartsOwn(name) {
 		f.Text += "; " + allow
@@ -34,7 +34,7 @@ func (w *work) secretInFile(name string, data []byte, at []int, what string) {
 
 // fileAllowed reports whether an app allows clear text in a file, or in a directory that holds it.
 func (w *work) fileAllowed(name string) bool {
-	for _, app := range w.fleet.Apps {
+	for _, app := range slices.Concat(w.fleet.Apps, w.fleet.Owner.Waiting()) {
 		for _, pattern := range app.Allow.ClearText {
 			if !path.IsAbs(pattern) {
 				pattern = path.Join("/", app.Dir, pattern)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -23,6 +24,7 @@ type variant struct {
 	namespace     *wire.Namespace // that the site creates
 	warnings      []repo.Finding
 	findings      repo.Findings // of its last build
+	objections    repo.Findings // of that build; unlike findings, these leave a released commit renderable
 	missing       string        // why it could not be built
 	made          []byte        // the bundle that it was before; nil when it is built now
 	madeVariables []string      // of that bundle
@@ -187,7 +189,11 @@ func (v *variant) readFolder(files fs.FS, dir string, skip ...string) ([]*object
 
 func isEmptyFile(files fs.FS, name string) bool {
 	info, err := fs.Stat(files, name)
-	return err == nil && info.Size() == 0
+	if err != nil || info.Size() > int64(len("\ufeff")) {
+		return false
+	}
+	data, err := fs.ReadFile(files, name)
+	return err == nil && len(textfile.Decode(data)) == 0
 }
 
 // engineFinding is about what an engine said that has no better place.

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/kustomize/api/krusty"
 
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/apart"
 )
 
@@ -85,6 +86,7 @@ func runKustomize(files fs.FS, folder string) ([]apart.Tree, error) {
 	var objects []apart.Tree
 	var bad []error
 	for _, res := range built.Resources() {
+		textfile.QuoteText(res.YNode()) // what patches inside a kustomization have added
 		m, err := res.Map()
 		bad = append(bad, err)
 		objects = append(objects, apart.Tree{Value: plainNumbers(m)})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -21,15 +21,20 @@ import (
 // buildHelm renders a chart as `helm install` would on a site of the fleet. A chart whose output differs by site gives a
 // preview here, and travels in the bundle.
 func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
-	var skip []string
-	if v.path == v.app.Dir && v.app.Archive == nil {
-		skip = append(skip, path.Base(v.app.File))
-	}
-	files, err := helmchart.ReadDir(v.files, v.path, skip...)
+	c, err := readChart(v)
 	if err != nil {
 		return repo.Findings{engineFinding(v.app, err)}
 	}
-	unreadable, overLimit := checkChartYAML(v, files)
+	findings := r.renderChart(ctx, fleet, v, c)
+	if len(findings) > 0 {
+		return c.explain(findings)
+	}
+	v.warnings = append(v.warnings, c.unreadable...)
+	return nil
+}
+
+func (r *Renderer) renderChart(ctx context.Context, fleet *repo.Fleet, v *variant, c chartSource) repo.Findings {
+	unreadable, overLimit := checkChartYAML(v, c.files)
 	if overLimit && !r.Accepted {
 		return unreadable
 	}
@@ -39,7 +44,7 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 	}
 	request := helmchart.Request{
 		Chart: wire.Chart{
-			Release: v.app.Release, Namespace: v.app.Namespace, Kubernetes: v.helm.apis.kubernetes, Files: files,
+			Release: v.app.Release, Namespace: v.app.Namespace, Kubernetes: v.helm.apis.kubernetes, Files: c.files,
 			APIVersions: slices.Concat(v.helm.apis.builtin, withGroupVersions(v.app.APIVersions)),
 		},
 		CustomAPIs: v.helm.apis.custom,
@@ -63,6 +68,7 @@ func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant)
 	v.helm.chart.APIVersions, v.helm.chart.Values = preview.APIVersions, asWritten(layers)
 	v.helm.siteOnly = preview.Generates || slices.ContainsFunc(layers, valuesLayer.encrypted)
 	v.helm.atSite = v.helm.siteOnly || preview.Varies
+	r.checkPointers(ctx, v, c, request, preview.Output)
 	return takeDocuments(v, preview.Output)
 }
 
@@ -98,7 +104,7 @@ func templateLines(v *variant, name string) []string {
 	if err != nil {
 		return nil
 	}
-	return strings.Split(string(data), "\n")
+	return strings.Split(string(textfile.Decode(data)), "\n")
 }
 
 var templatePlace = regexp.MustCompile(`\(?([\w.-]+/(?:[\w./-]+/)?[\w.-]+):(\d+)(?::\d+)?\)?`)

@@ -29,6 +29,7 @@ func (o *object) named() *object {
 		return o
 	}
 	named := *o
+	named.prefix = prefix
 	named.data, _ = deepCopy(o.data).(wire.Manifest)
 	named.metadata()["name"] = prefix + "xxxxx"
 	return &named

@@ -55,7 +55,7 @@ func (w *work) warnOfIngresses(s *place, objects []placed) {
 		case !known && (hasHoles(class) || hasHoles(fmt.Sprint(classes))):
 		case !known && !annotation.Adoptable(class):
 			w.warnOf(namedFinding(o.object, []string{"spec", "ingressClassName"}, fmt.Sprintf("no app of the site brings the IngressClass %q", class),
-				fmt.Sprintf("use one of %q, or add that controller as an app", classes)))
+				fmt.Sprintf("use one of %q, or %s", classes, byPlatform(w.fleet.Owner, "add that controller as an app"))))
 		case s.lacksIngress() && class != annotation.Class: // with that class, holdBack has spoken
 			w.warnOf(namedFinding(o.object, nil, "nothing serves it at sites whose atoll has no ingress controller yet",
 				"upgrade those sites first, or set ingressClassName: "+annotation.Class+" so that the app waits for their upgrade"))
@@ -82,7 +82,8 @@ func (w *work) warnOfAnnotations(s *place, ingress *object) {
 	}
 	_, findings := annotation.Parse(annotations)
 	if annotation.Authenticates(annotations) && s.level != nil && *s.level < wire.CapabilityTrade {
-		w.warnOf(namedFinding(ingress, nil, "is not served at sites whose atoll has no authentication for Ingresses yet", "upgrade those sites first"))
+		w.warnOf(namedFinding(ingress, nil, "is not served at sites whose atoll has no authentication for Ingresses yet",
+			byPlatform(w.fleet.Owner, "upgrade those sites first")))
 	}
 	for _, f := range findings {
 		if f.BadValue && varies[f.Key] && slices.Contains(annotation.Supported(), f.Key) {

@@ -74,16 +74,22 @@ func (r *Renderer) buildKustomize(ctx context.Context, fleet *repo.Fleet, v *var
 	if len(findings) > 0 {
 		return findings
 	}
+	for _, f := range scan.Objections {
+		v.objections = append(v.objections, withoutRootAlias(f))
+	}
+	for _, f := range scan.Warnings {
+		v.warnings = append(v.warnings, withoutRootAlias(f))
+	}
 	files, target := scan.Files, scan.Dir
 	built, err := r.kustomize(ctx, files, target)
 	if err != nil {
 		v.greedy = errors.Is(err, apart.ErrTooMuch)
 		return repo.Findings{withoutRootAlias(kustomizeFinding(v.app, target, scan, err))}
 	}
-	origins := originCache{files: files, docs: map[string][]*object{}}
+	origins := originCache{files: scan.Written, docs: map[string][]*object{}}
 	var patches []source
 	for _, p := range scan.Patches {
-		if data, err := repo.ReadFile(files, p); err == nil {
+		if data, err := repo.ReadFile(scan.Written, p); err == nil {
 			patches = append(patches, source{strings.TrimPrefix(p, rootAlias+"/"), strings.Split(string(data), "\n")})
 		}
 	}

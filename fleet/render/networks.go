@@ -5,7 +5,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -104,5 +107,20 @@ func (p *portCheck) reportUnplaced(s *place, o *object, why error, refuse bool) 
 		p.w.add(f)
 	} else {
 		p.w.warnOf(f)
+	}
+}
+
+// warnOfSubnets warns instead of refusing, because a site may use other ranges than the defaults.
+func (w *work) warnOfSubnets(o *object, filled wire.Manifest, g guesses) {
+	var spec settings.Spec
+	if !o.is(settings.Group, settings.Kind) || !convert(dryrun.At(filled, []string{"spec", "networks"}), &spec.Networks) {
+		return
+	}
+	defaults := config.Default()
+	for _, p := range spec.CheckNetworks(settings.Cluster{Pods: defaults.ClusterCIDR, Services: defaults.ServiceCIDR}, nil) {
+		if at := append([]string{"spec"}, p.Path...); !g.in(schema.Problem{Path: at}) {
+			w.warnOf(o.finding(at, p.Text+"; a site with these default ranges refuses the network",
+				p.Remedy+", unless the sites were installed with another cluster-cidr and service-cidr"))
+		}
 	}
 }

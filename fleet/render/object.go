@@ -29,6 +29,9 @@ type object struct {
 
 	rendered  string // the YAML that a template gave for it
 	unchecked bool   // app.yaml says that its kind is defined elsewhere, or allows what the checks find
+	previewed bool   // it may hold placeholders for values that only a site has
+	fetched   bool   // its file may be a third party's
+	prefix    string // the generateName from which named has made its name
 
 	opened  bool // what sops has encrypted in it could be read
 	secrets []secrets.Value

@@ -98,6 +98,7 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 		return problems
 	}
 	w.warnOfCoreDNS(o, filled, g)
+	w.warnOfSubnets(o, filled, g)
 	w.warnOfTradeChecks(o, filled, g)
 	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), w.deviceProblems(o, filled, g),
 		w.clusterVersionProblems(o, filled, g), w.confirmationProblems(o, filled, g))

@@ -12,15 +12,15 @@ import (
 // in which octal makes sense. Other kinds get a warning, except for file modes, because kubectl accepts the same
 // manifest.
 func (w *work) checkOctals(o *object) {
+	if o.kind() == "CustomResourceDefinition" {
+		return
+	}
 	own := o.is(settings.Group, settings.Kind) || o.is(settings.Group, device.Kind) || o.is(settings.Group, device.ModelKind)
 	node := o.node
-	if own && node == nil {
+	if node == nil && (own || strings.Contains(o.rendered, " 0")) {
 		if docs, _ := repo.ParseYAML(o.file, []byte(o.rendered)); len(docs) == 1 {
 			node = docs[0].Root
 		}
-	}
-	if o.kind() == "CustomResourceDefinition" {
-		return
 	}
 	for _, f := range repo.Octals(o.file, node) {
 		if o.node == nil {

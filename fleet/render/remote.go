@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/internal/chartdeps"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -44,8 +45,11 @@ func (r *Renderer) pinned(files fs.FS) *fetch.Session {
 func readLock(files fs.FS) (lockfile.Lock, error) {
 	var lock lockfile.Lock
 	data, err := repo.ReadFile(files, LockFile)
+	if p := textfile.Pointer(data); p != nil {
+		return lock, p.Err(LockFile)
+	}
 	if err == nil {
-		lock, err = lockfile.Parse(data)
+		lock, err = lockfile.Parse(textfile.Decode(data))
 	}
 	switch {
 	case err == nil, errors.Is(err, fs.ErrNotExist):
@@ -102,7 +106,13 @@ func (r *Renderer) LockTeam(ctx context.Context, files fs.FS, team string, updat
 	if len(findings) > 0 {
 		return nil, findings
 	}
-	return r.lock(ctx, fleet, files, update)
+	locked, findings := r.lock(ctx, fleet, files, update)
+	owner := &repo.Team{}
+	owner.Name = team
+	for i := range findings {
+		findings[i].Try = forTeam(owner, findings[i].Try)
+	}
+	return locked, findings
 }
 
 func (r *Renderer) lock(ctx context.Context, fleet *repo.Fleet, files fs.FS, update bool) (_ *Locked, findings repo.Findings) {

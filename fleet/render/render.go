@@ -274,6 +274,7 @@ type work struct {
 // add notes what is wrong with the commit, as long as it can be refused.
 func (w *work) add(f repo.Finding) {
 	if !w.renderer.Accepted {
+		f.Try = forTeam(w.fleet.Owner, f.Try)
 		w.findings = append(w.findings, f)
 	}
 }
@@ -393,6 +394,7 @@ func (w *work) checkObjects(v *variant) {
 		if v.made == nil {
 			w.setNamespace(v, o)
 			w.settleBooleans(v, o)
+			w.settleEnv(v, o)
 		}
 	}
 	for _, o := range v.objects {
@@ -475,6 +477,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 		return
 	}
 	if o.unchecked || o.annotation(SchemaAnnotation) == "off" || w.mayBeDefinedElsewhere(o) {
+		w.warnOfUnchecked(o, filled, guessesIn(o, values, guessed))
 		return
 	}
 	if secrets.IsEncrypted(filled) {
@@ -492,7 +495,7 @@ func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]
 		w.warnOfPulls(o, filled, g)
 	}
 	for _, p := range w.objections(o, filled, g) {
-		f := o.finding(p.Path, p.Text, remedyFor(p, filled)+o.allowHint(p.Key() == "kind"))
+		f := o.finding(p.Path, p.Text, w.objectRemedy(o, filled, p, g))
 		w.add(site.withVariables(f))
 	}
 }

@@ -117,9 +117,9 @@ func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtin
 		if d, declared := app.Variables[name]; declared {
 			if text, try := d.Check(g.Value); text != "" {
 				if w.authors(s) || g.File != s.file { // a value of a group is the author's, whoever declared the site
-					w.add(g.Finding(fmt.Sprintf("variable %s of app %s: %s", name, app.Name, text), try))
+					w.add(g.Finding(fmt.Sprintf("variable %s of app %s: %s", name, app.Name, text), byPlatform(app.Team, try)))
 				}
-				a.refuse(fmt.Sprintf("variable %s: %s", name, text), fmt.Sprintf("%s (%s)", try, s.whereToEdit()))
+				a.refuse(fmt.Sprintf("variable %s: %s", name, text), byPlatform(app.Team, fmt.Sprintf("%s (%s)", try, s.whereToEdit())))
 				delete(given, name)
 				wrong[name] = true
 				continue
@@ -137,7 +137,8 @@ func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtin
 			w.add(repo.Finding{File: s.file, Line: s.line, Key: "variables", Text: fmt.Sprintf("site %s has no value for %s, which app %s requires", s.name, name, app.Name),
 				Try: fmt.Sprintf("add `%s:` under variables of the site or of one of its groups", name)})
 		}
-		a.refuse("the site has no value for "+name, fmt.Sprintf("add `%s:` under variables of the site (%s), or of one of its groups in fleet.yaml", name, s.whereToEdit()))
+		a.refuse("the site has no value for "+name, byPlatform(app.Team,
+			fmt.Sprintf("add `%s:` under variables of the site (%s), or of one of its groups in fleet.yaml", name, s.whereToEdit())))
 	}
 }
 
@@ -244,7 +245,7 @@ func (w *work) blame(s *place, clashes []clash) {
 		}
 		for _, a := range s.apps {
 			if slices.Contains(c.apps, a.v.app.Name) {
-				a.refuse(c.why, f.Try+", or change the labels of the site ("+s.whereToEdit()+")")
+				a.refuse(c.why, f.Try+", or "+byPlatform(a.v.app.Team, "change the labels of the site ("+s.whereToEdit()+")"))
 			}
 		}
 	}

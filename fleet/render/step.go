@@ -27,6 +27,19 @@ type objectStep struct {
 	problems []dryrun.Problem // why the object cannot be changed in place
 	forced   bool             // the object asks to be deleted and created again in that case
 	keptBy   string           // the marker that forbids a site to delete the object
+	// takesClaims is set for a StatefulSet whose claims Kubernetes deletes with it.
+	takesClaims bool
+}
+
+// guardedKinds lists what guards.allowDelete lacks for a site to delete the object and create it again.
+func (s objectStep) guardedKinds(app *repo.App, i id) (kinds []string) {
+	if app.Guards.Keeps(wire.Object(i), false) != "" {
+		kinds = append(kinds, i.Kind)
+	}
+	if claim := (wire.Object{Kind: "PersistentVolumeClaim"}); s.takesClaims && app.Guards.Keeps(claim, false) != "" {
+		kinds = append(kinds, claim.Kind)
+	}
+	return kinds
 }
 
 // outcome returns the objects that cannot be changed in place, given the values of variables before and after.
@@ -76,6 +89,8 @@ func (s *step) compare(before, after *object, old, now map[string]any) objectSte
 		problems: s.server.Update(from, to),
 		forced:   before.marked(forceMarker, "enabled") || after.marked(forceMarker, "enabled"),
 		keptBy:   cmp.Or(before.keptBy(), after.keptBy()),
+		takesClaims: before.is("apps", "StatefulSet") &&
+			textAt(from, "spec", "persistentVolumeClaimRetentionPolicy", "whenDeleted") == "Delete",
 	}
 }
 

@@ -33,6 +33,9 @@ func checkStorage(w *work, c *comparison) {
 		return
 	}
 	classes := storageClassesOf(w.variants)
+	if w.fleet.Owner != nil {
+		delete(classes, localClass) // no remedy may offer a class that teams cannot use
+	}
 	for _, v := range w.variants {
 		for _, o := range v.objects {
 			if o.annotation(SchemaAnnotation) == "off" || allowed(v.app.Allow.Schema, o) {

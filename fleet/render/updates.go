@@ -176,7 +176,7 @@ func (u updateTally) addBlocked(o groupOutcome) {
 			u[key] = &blockedUpdate{}
 		}
 		b := u[key]
-		if step.forced && step.keptBy == "" && app.Guards.Keeps(wire.Object(i), false) == "" {
+		if step.forced && step.keptBy == "" && len(step.guardedKinds(app, i)) == 0 {
 			b.replaced += o.g.sites
 			continue
 		}
@@ -241,23 +241,28 @@ func (b *blockedUpdate) finding(i id, p dryrun.Problem) repo.Finding {
 	text := "cannot be changed at " + where + ": " + p.Text
 	try := fmt.Sprintf("keep the old value, or give the %s a new name, or annotate it with `%s: enabled` "+
 		"(directly or through patches in %s) to have it deleted and created again", i.Kind, forceMarker, app.File)
-	allow := fmt.Sprintf("`guards: {allowDelete: [%s]}` in %s", i.Kind, app.File)
+	guarded := b.guardedKinds(app, i)
+	// The app's list replaces the fleet's, so the line repeats what is allowed already.
+	allow := fmt.Sprintf("`guards: {allowDelete: [%s]}` in %s", strings.Join(slices.Concat(app.Guards.AllowDelete, guarded), ", "), app.File)
 	switch {
 	case b.keptBy != "":
 		try = fmt.Sprintf("keep the old value, or give the %s a new name; %s can replace it only after a release has removed `%s`",
 			i.Kind, forceMarker, b.keptBy)
 	case b.forced:
 		text = fmt.Sprintf("%s would delete the %s at %s, and guards.allowDelete does not name that kind: %s",
-			forceMarker, i.Kind, where, p.Text)
+			forceMarker, strings.Join(guarded, " and the "), where, p.Text)
 		try = "keep the old value, or allow the deletion with " + allow
-	case app.Guards.Keeps(wire.Object(i), false) != "":
+	case len(guarded) > 0:
 		try += "; that also needs " + allow
 	}
 	if i.Kind == "PersistentVolumeClaim" {
 		try += "; the data of a deleted claim is lost"
 	}
+	if b.takesClaims {
+		try += "; the claims and their data go with the StatefulSet, unless an earlier release sets whenDeleted to Retain"
+	}
 	if b.lowersRequest(i) {
-		try += fmt.Sprintf("; `allow: {schema: [%s/%s]}` lowers the request only where the claim failed to grow", i.Kind, i.Name)
+		try += "; " + allowEntry("schema", i.Kind+"/"+i.Name) + " lowers the request only where the claim failed to grow"
 	}
 	if i.Kind == "StatefulSet" && slices.Contains(p.Path, "volumeClaimTemplates") {
 		try += "; a new name starts on empty claims; to grow a claim, leave the template and add the claim itself as a manifest"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -62,6 +63,7 @@ func readLayer(fleet *repo.Fleet, app *repo.App, source repo.Values) (valuesLaye
 	switch {
 	case source.File != "":
 		text, err = repo.ReadFile(filesOf(fleet, app), source.File)
+		text = textfile.Decode(text)
 		layer = valuesLayer{file: source.File, lines: strings.Split(string(text), "\n")}
 		// This reading gives lines to syntax errors, and bounds aliases before Helm's parser sees them.
 		if _, bad := repo.ParseYAML(source.File, text); len(bad) > 0 {

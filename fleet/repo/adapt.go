@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 )
 
 // Adaptation holds the keys of app.yaml that fit a third party's files into the fleet without editing those files.
@@ -117,6 +118,7 @@ func (l *loader) readPatches(a *App, fields map[string]value) []Patch {
 			if d.Root == nil || d.Root.Tag == "!!null" {
 				continue
 			}
+			textfile.QuoteText(d.Root)
 			p := Patch{ObjectPatch: wire.ObjectPatch{Patch: yamlText(d.Root), Target: target}, File: file, Line: d.Root.Line}
 			if file == a.File {
 				p.Line = item.node.Line

@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/yamlfile"
 	"github.com/atollhq/atoll/pkg/config"
@@ -23,6 +24,10 @@ type Document struct {
 // ParseYAML splits a file into documents. Aliases are resolved (within limits), so that what follows never sees one.
 // The comments that sops encrypts as items of lists are dropped.
 func ParseYAML(file string, data []byte) ([]Document, Findings) {
+	data = textfile.Decode(data)
+	if p := textfile.Pointer(data); p != nil {
+		return nil, Findings{{File: file, Text: p.Text, Try: p.Try}}
+	}
 	var docs []Document
 	p := yamlfile.Each(data, func(root *yaml.Node) {
 		root = plain(root)

@@ -20,6 +20,9 @@ type Finding struct {
 
 const maxExampleBytes = 128 << 10
 
+// maxRemedyBytes leaves room for the line to paste, which comes last in a remedy.
+const maxRemedyBytes = 1500
+
 // String is the finding on one line, and its remedy on a second, above any example.
 func (f Finding) String() string {
 	var b strings.Builder
@@ -33,7 +36,7 @@ func (f Finding) String() string {
 	}
 	b.WriteString(printable(f.Text))
 	if f.Try != "" {
-		b.WriteString("\n  try: " + printable(f.Try))
+		b.WriteString("\n  try: " + printableUpTo(f.Try, maxRemedyBytes))
 	}
 	if len(f.Example) > maxExampleBytes { // a part of a file would be pasted as the whole
 		return b.String() + "\n    (too long to show: move large values into files)"
@@ -84,8 +87,9 @@ func (fs Findings) Error() string {
 func Printable(s string) string { return printable(s) }
 
 // printable keeps text of a repository from steering the terminal that shows it.
-func printable(s string) string {
-	const longest = 500
+func printable(s string) string { return printableUpTo(s, 500) }
+
+func printableUpTo(s string, longest int) string {
 	if len(s) > longest {
 		s = s[:longest] + "..."
 	}

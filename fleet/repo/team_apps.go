@@ -84,6 +84,14 @@ func (f *Fleet) AfterHandover(owner string) *Fleet {
 	return part
 }
 
+// Waiting returns the team's apps that wait for a handover. t may be nil.
+func (t *Team) Waiting() []*App {
+	if t == nil {
+		return nil
+	}
+	return t.waiting
+}
+
 // inherit takes from the platform what a team's repository does not say.
 func (l *loader) inherit() {
 	l.defaults.guards, l.fleet.Strategy = l.platform.guards, l.platform.Strategy

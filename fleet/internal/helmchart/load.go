@@ -22,6 +22,7 @@ import (
 	"helm.sh/helm/v4/pkg/ignore"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 )
 
 // Values are a chart's values as Helm parses them.
@@ -36,7 +37,7 @@ func ReadDir(files fs.FS, dir string, skip ...string) ([]wire.ChartFile, error) 
 	}
 	rules := ignore.Empty()
 	if text, err := readFile(root, ignore.HelmIgnore); err == nil {
-		if rules, err = ignore.Parse(bytes.NewReader(text)); err != nil {
+		if rules, err = ignore.Parse(bytes.NewReader(textfile.Decode(text))); err != nil {
 			return nil, fmt.Errorf("%s: %w", ignore.HelmIgnore, err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -63,7 +64,7 @@ func ReadDir(files fs.FS, dir string, skip ...string) ([]wire.ChartFile, error) 
 			return nil
 		}
 		data, err := readFile(root, name)
-		all = append(all, chartFile(name, bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))))
+		all = append(all, File(name, bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))))
 		return err
 	})
 	return all, err
@@ -82,7 +83,8 @@ func readFile(files fs.FS, name string) ([]byte, error) {
 	return fs.ReadFile(files, name)
 }
 
-func chartFile(name string, data []byte) wire.ChartFile {
+// File returns a file of a chart as a bundle carries it.
+func File(name string, data []byte) wire.ChartFile {
 	if utf8.Valid(data) {
 		return wire.ChartFile{Name: name, Text: string(data)}
 	}

@@ -187,7 +187,8 @@ func checkPod(t *api.Team, o *unstructured.Unstructured) []Problem {
 	}
 	return append(problems, Problem{append(path, "spec"), "breaks Pod Security restricted, which holds for teams: " + detail,
 		"give each container securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, " +
-			"seccompProfile: {type: RuntimeDefault}}, through the chart's values or a patch in app.yaml, and use nothing of the host"})
+			"seccompProfile: {type: RuntimeDefault}}, through the chart's values or a patch in app.yaml, and use nothing of the host; " +
+			"add a runAsUser such as 65532 unless the image has a numeric user other than root"})
 }
 
 // checkLimits finds the requests that exceed the limit which the LimitRange gives to a container without one.

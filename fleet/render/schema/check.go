@@ -60,7 +60,7 @@ func (k *Kinds) unknown(apiVersion, kind string) Problem {
 	if versions := k.Names("-", kind); len(versions) > 0 {
 		return Problem{[]string{"apiVersion"}, fmt.Sprintf("Kubernetes %s has no kind %s in %s", k.Version, kind, apiVersion), "use apiVersion " + strings.Join(versions, " or ")}
 	}
-	try := "add the CustomResourceDefinition to this repository, or the annotation fleet.atoll.dev/schema: \"off\" to the object when sites have it from elsewhere"
+	try := TryDefinition
 	if near := config.Nearest(kind, k.Names(apiVersion, "")); near != "" {
 		try = "did you mean " + near + "?"
 	}
@@ -189,7 +189,7 @@ func (c *checker) property(key string, v any, s *Schema) {
 		if near := config.Nearest(key, known); near != "" {
 			try = "did you mean " + near + "?"
 		}
-		c.add(try, "there is no such key")
+		c.add(try, noSuchKey)
 	}
 }
 
@@ -237,7 +237,7 @@ func (c *checker) twice(list []any, s *Schema) {
 		name := strings.Join(id, ", ")
 		if before, known := first[name]; known {
 			c.path = append(c.path, strconv.Itoa(i), s.Keys[0])
-			c.add("keep one of them", "item %d of the list has the same %s", before, name)
+			c.add(tryDuplicate, "item %d of the list has the same %s", before, name)
 			c.path = c.path[:len(c.path)-2]
 			continue
 		}

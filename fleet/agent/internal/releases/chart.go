@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
 	"github.com/atollhq/atoll/fleet/internal/patch"
+	"github.com/atollhq/atoll/fleet/internal/podenv"
 	"github.com/atollhq/atoll/fleet/internal/substitute"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
@@ -106,7 +107,8 @@ func (in *Input) hide(record helmchart.Record) {
 	}
 }
 
-// adapt does to a chart's output what the hub has done to its preview: patches, escapes and the default namespace.
+// adapt does to a chart's output what the hub has done to its preview: patches, escapes, duplicate environment
+// variables and the default namespace.
 func (in *Input) adapt(documents []helmchart.Document) (objects []wire.Manifest, hooks []wire.Hook, err error) {
 	chart := in.Bundle.Chart
 	texts := make([]json.RawMessage, len(documents))
@@ -130,6 +132,7 @@ func (in *Input) adapt(documents []helmchart.Document) (objects []wire.Manifest,
 			return nil, nil, errors.New(d.Source + " gives a document that is not a Kubernetes object")
 		}
 		rules.Protect(object)
+		podenv.Deduplicate(object)
 		if o := (unstructured.Unstructured{Object: object}); o.GetNamespace() == "" {
 			o.SetNamespace(chart.Namespace) // place takes it from kinds that have none
 		}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/internal/layerfs"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/yamlfile"
@@ -113,6 +114,11 @@ func (c *completer) local(ctx context.Context, trail []string, d *chart.Dependen
 	if slices.Contains(trail, dir) {
 		return "", nil, remedy.Wrap(fmt.Errorf("the dependencies form a cycle: %s -> %s", strings.Join(trail, " -> "), dir), "remove one of them")
 	}
+	file := path.Join(dir, "Chart.yaml")
+	text, _ := repo.ReadFile(c.files, file) // reported below
+	if p := textfile.Check(textfile.Decode(text)); p != nil {
+		return "", nil, p.Err(file)
+	}
 	m, ok := readManifest(c.files, dir)
 	switch {
 	case !ok:
@@ -135,6 +141,7 @@ type manifest struct {
 func readManifest(files fs.FS, dir string) (m manifest, ok bool) {
 	read := func(name string, into any) bool {
 		data, err := repo.ReadFile(files, path.Join(dir, name))
+		data = textfile.Decode(data)
 		return err == nil && yamlfile.Guard(data, func() error { return yaml.Unmarshal(data, into) }) == nil
 	}
 	if !read("Chart.yaml", &m.Metadata) {
@@ -211,6 +218,7 @@ func vendored(files fs.FS, dir string) map[string]bool {
 			chartYAML = packagedChartYAML(files, name)
 		}
 		var m chart.Metadata
+		chartYAML = textfile.Decode(chartYAML)
 		if yamlfile.Guard(chartYAML, func() error { return yaml.Unmarshal(chartYAML, &m) }) == nil && m.Name != "" {
 			names[m.Name] = true
 		}

@@ -1,7 +1,6 @@
 package kustomization
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -11,8 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -21,7 +18,7 @@ import (
 
 // secretEnv is file for an env file of a secretGenerator, which sops may have encrypted.
 func (p *preparer) secretEnv(ctx context.Context, d *document, at repo.Finding, name string) string {
-	return p.replaceEncrypted(d, p.file(ctx, d, at, name), p.encrypted.Env)
+	return p.decodeEnv(d, p.withStandIn(d, p.file(ctx, d, at, name), p.encrypted.Env))
 }
 
 // secretFile is keyedFile for a secretGenerator, whose files sops may have encrypted.
@@ -31,16 +28,16 @@ func (p *preparer) secretFile(ctx context.Context, d *document, at repo.Finding,
 	if !ok {
 		key, name = path.Base(source), source
 	}
-	local := p.replaceEncrypted(d, name, func(data []byte) ([]byte, error) { return p.encrypted.File(key, name, data), nil })
+	local := p.withStandIn(d, name, func(data []byte) ([]byte, error) { return p.encrypted.File(key, name, data), nil })
 	if local == name {
 		return source
 	}
 	return key + "=" + local
 }
 
-// replaceEncrypted returns the name of a stand-in if a file is encrypted. The file itself stays, because a
-// configMapGenerator may read it too.
-func (p *preparer) replaceEncrypted(d *document, name string, standIn func([]byte) ([]byte, error)) string {
+// withStandIn returns the name of a stand-in if standIn makes one of the file. The file itself stays, because
+// another generator may read it too.
+func (p *preparer) withStandIn(d *document, name string, standIn func([]byte) ([]byte, error)) string {
 	full := path.Join(d.dir, name)
 	inside := !path.IsAbs(name) && fs.ValidPath(full) && (d.dir == "." || strings.HasPrefix(full, d.dir+"/"))
 	if !inside {
@@ -79,27 +76,4 @@ func (p *preparer) checkIdentities(docs []repo.Document) {
 				"sops encrypt --encrypted-regex '%s' FILE", secrets.EncryptedKeys))
 		}
 	}
-}
-
-// dropEncryptedComments gives kustomize a manifest as repo.ParseYAML has read it. kustomize would take the comments
-// that sops writes into lists for items.
-func (p *preparer) dropEncryptedComments(file string, data []byte, docs []repo.Document) {
-	if !bytes.Contains(bytes.ReplaceAll(data, []byte{0}, nil), []byte(",type:comment]")) { // also finds UTF-16
-		return
-	}
-	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
-	for _, d := range docs {
-		if d.Root == nil {
-			continue
-		}
-		if err := encoder.Encode(d.Root); err != nil {
-			p.refuse(repo.Finding{File: file, Line: d.Root.Line}, err)
-			return
-		}
-	}
-	if err := encoder.Close(); err != nil {
-		p.refuse(repo.Finding{File: file}, err)
-	}
-	p.files.Add(file, out.Bytes())
 }

@@ -22,10 +22,10 @@ func (p *preparer) fileFields(ctx context.Context, d *document, k *types.Kustomi
 			names[i] = prepare(ctx, d, d.at(key, name), name)
 		}
 	}
-	each("crds", k.Crds, p.file)
-	each("configurations", k.Configurations, p.file)
+	each("crds", k.Crds, p.configuration)
+	each("configurations", k.Configurations, p.configuration)
 	if name, ok := k.OpenAPI["path"]; ok {
-		k.OpenAPI["path"] = p.file(ctx, d, d.at("openapi.path", name), name)
+		k.OpenAPI["path"] = p.configuration(ctx, d, d.at("openapi.path", name), name)
 	}
 	//lint:ignore SA1019 kustomize still reads the deprecated fields
 	merges, jsonPatches := k.PatchesStrategicMerge, k.PatchesJson6902
@@ -47,7 +47,7 @@ func (p *preparer) fileFields(ctx context.Context, d *document, k *types.Kustomi
 		sources.EnvSource = env(ctx, d, d.at(key+".env", sources.EnvSource), sources.EnvSource)
 	}
 	for i := range k.ConfigMapGenerator {
-		generator("configMapGenerator", &k.ConfigMapGenerator[i].KvPairSources, p.keyedFile, p.file)
+		generator("configMapGenerator", &k.ConfigMapGenerator[i].KvPairSources, p.keyedFile, p.env)
 	}
 	for i := range k.SecretGenerator {
 		generator("secretGenerator", &k.SecretGenerator[i].KvPairSources, p.secretFile, p.secretEnv)
@@ -73,10 +73,12 @@ func (p *preparer) keyedFile(ctx context.Context, d *document, at repo.Finding, 
 	if !ok {
 		key, name = path.Base(source), source
 	}
-	if !isURL(name) {
+	local := p.file(ctx, d, at, name)
+	p.checkData(path.Join(d.dir, local))
+	if local == name {
 		return source
 	}
-	return key + "=" + p.file(ctx, d, at, name)
+	return key + "=" + local
 }
 
 // patch is file for YAML that changes objects, and that findings about those objects may therefore point to.

@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/kustomize/api/provider"
 
 	"github.com/atollhq/atoll/fleet/internal/fetch"
+	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -101,7 +102,10 @@ func parseObjects(data []byte) ([]map[string]any, error) {
 }
 
 func holdsObjects(data []byte) error {
-	_, err := parseObjects(data)
+	if textfile.Pointer(data) != nil {
+		return nil // a file and no repository; reading the file names the cause
+	}
+	_, err := parseObjects(textfile.Decode(data))
 	return err
 }
 
@@ -128,7 +132,7 @@ func (p *preparer) localise(ctx context.Context, d *document, at repo.Finding, c
 		is := func(names ...string) bool {
 			return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, key) })
 		}
-		prepare := p.file
+		prepare := p.configuration
 		switch {
 		case key == "<<": // kustomize encodes the configuration once more, and could then merge unchecked keys in
 			return errors.New(`a plugin configuration cannot have the key "<<"`)
@@ -150,7 +154,9 @@ func (p *preparer) localise(ctx context.Context, d *document, at repo.Finding, c
 			prepare = p.secretEnv
 		case is("files"):
 			prepare = p.keyedFile
-		case !is("envs", "env", "targetFilePath"):
+		case is("envs", "env"):
+			prepare = p.env
+		case !is("targetFilePath"):
 			continue
 		}
 		switch value := config[key].(type) {

@@ -61,6 +61,10 @@ type Prepared struct {
 	Patches []string
 	// Encrypted must be attached to each object of the build.
 	Encrypted *secrets.GeneratorFiles
+	// Written is Files with the authors' line numbers in all manifests.
+	Written fs.FS
+	// Objections refuse a new commit, although kustomize can build it.
+	Objections, Warnings repo.Findings
 }
 
 // Prepare checks the kustomizations that in.Dir builds on, and makes all their references local.
@@ -69,13 +73,14 @@ func Prepare(ctx context.Context, in Input) (*Prepared, repo.Findings) {
 		in: in, files: layerfs.New(in.Files), visiting: map[string]bool{}, done: map[string]bool{},
 		mounts: map[lockfile.GitRef]string{},
 	}
+	p.written = layerfs.New(p.files)
 	p.directory(ctx, in.Dir, in.NamedAt)
-	return &Prepared{p.files, in.Dir, p.named, p.patches, &p.encrypted}, p.findings
+	return &Prepared{p.files, in.Dir, p.named, p.patches, &p.encrypted, p.written, p.objections, p.warnings}, p.findings
 }
 
 type preparer struct {
 	in             Input
-	files          *layerfs.FS
+	files, written *layerfs.FS
 	visiting, done map[string]bool // by path
 	mounts         map[lockfile.GitRef]string
 	fetched        int // files
@@ -83,6 +88,8 @@ type preparer struct {
 	named, patches []string
 	encrypted      secrets.GeneratorFiles
 	findings       repo.Findings
+	objections     repo.Findings
+	warnings       repo.Findings
 }
 
 // document is the kustomization that is being prepared.
@@ -150,6 +157,7 @@ func (p *preparer) read(file string) (data []byte, docs []repo.Document, ok bool
 		p.refuse(repo.Finding{File: file}, err)
 		return nil, nil, false
 	}
+	data = p.decode(file, data)
 	docs, findings := repo.ParseYAML(file, data)
 	p.findings = append(p.findings, findings...)
 	return data, docs, len(findings) == 0
@@ -160,7 +168,7 @@ func (p *preparer) checkManifest(file string) {
 		p.done[file] = true
 		if data, docs, ok := p.read(file); ok {
 			p.checkIdentities(docs)
-			p.dropEncryptedComments(file, data, docs)
+			p.reencode(file, data, docs)
 		}
 	}
 }
@@ -170,8 +178,13 @@ func (p *preparer) kustomization(ctx context.Context, d *document) {
 	if !ok {
 		return
 	}
-	if len(docs) > 0 {
-		d.root = docs[0].Root
+	for i, doc := range docs {
+		if i == 0 {
+			d.root = doc.Root
+		} else if len(doc.Root.Content) > 0 {
+			p.warnings = append(p.warnings, repo.Finding{File: d.file, Line: doc.Root.Line,
+				Text: "kustomize reads only the first document of a kustomization", Try: "move these keys above the ---"})
+		}
 	}
 	var k types.Kustomization
 	if err := k.Unmarshal(data); err != nil {
