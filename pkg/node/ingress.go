@@ -44,7 +44,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	cfg := controller.Config{
 		NodeName: n.cfg.NodeName, ClusterDomain: n.cfg.ClusterDomain, Proxy: proxy, Reader: n.asAgent,
 		Factory: n.informers, EndpointSlices: n.endpoints.EndpointSlices(),
-		Reserved: map[uint16]string{}, HoldsPorts: servicelb.HoldsPorts,
+		Reserved: map[uint16]string{}, HoldsPorts: servicelb.HoldsPorts, AwaitsPorts: servicelb.AwaitsIngressPorts,
 		LookupHost: controller.LookupLikePods(netip.AddrPortFrom(n.cfg.DNSAddress(), 53), n.cfg.Disabled(config.CoreDNS), net.DefaultResolver),
 	}
 	for _, port := range servicelb.Reserved(n.cfg.HTTPSPort) {

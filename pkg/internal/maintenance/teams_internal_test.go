@@ -9,12 +9,14 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/atollhq/atoll/internal/contract/owner"
 )
 
 func TestBudgetOfATeamDoesNotBlockADrain(t *testing.T) {
 	for team, want := range map[string]string{"": "a PodDisruptionBudget keeps pod shop/a", "loyalty": "pod shop/a is stopping"} {
 		d := site("a n1 ReplicaSet ready", "b n1 ReplicaSet ready")
-		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{teamLabel: team}}}
+		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{owner.TeamLabel: team}}}
 		api := fake.NewClientset(&corev1.PodList{Items: d.Pods}, namespace)
 		api.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, apierrors.NewTooManyRequests("the budget is used up", 0)

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 )
@@ -64,21 +65,27 @@ type Decision struct {
 
 // Assign decides for every Service of the main LAN that is ours. It depends on its arguments alone and not on their order.
 func Assign(services []*corev1.Service, nodes []*corev1.Node, endpoints []*discoveryv1.EndpointSlice, reserved []Port) map[Key]Decision {
+	return assign(services, nodes, endpoints, reserved, nil)
+}
+
+func assign(services []*corev1.Service, nodes []*corev1.Node, endpoints []*discoveryv1.EndpointSlice, reserved []Port, teams owner.Teams) map[Key]Decision {
 	nodes = usable(nodes)
-	claims := nodePorts(services)
+	claims := nodePorts(services, teams)
 	ingress := ingressPorts(nodes)
 	out := map[Key]Decision{}
-	for _, svc := range inOrder(services) {
+	for _, svc := range inOrder(services, teams) {
 		key := Key{svc.Namespace, svc.Name}
-		d := refuse(svc, claims, reserved)
-		if d.Reason == "" && !holds(svc) { // the ingress controller gives way to a Service that already has its ports
+		ofTeam := teams.Own(svc)
+		d := refuse(svc, ofTeam, claims, reserved)
+		// The ingress controller gives way to a Service that already has its ports, unless that is a team's.
+		if d.Reason == "" && (ofTeam || !holds(svc)) {
 			d = refuseIngressPorts(svc, ingress)
 		}
 		if d.Reason == "" {
 			d = place(svc, nodes, endpoints)
 			// A Service that waits for endpoints keeps its ports: it will be back.
 			for _, p := range svc.Spec.Ports {
-				claims[claim{protocol(p), p.Port}] = holder{key, false}
+				claims[claim{protocol(p), p.Port}] = holder{key, false, ofTeam}
 			}
 		}
 		out[key] = d
@@ -101,6 +108,7 @@ type claim struct {
 type holder struct {
 	key      Key
 	nodePort bool
+	ofTeam   bool
 }
 
 func (h holder) String() string {
@@ -111,13 +119,13 @@ func (h holder) String() string {
 }
 
 // nodePorts are claims too: a packet for a load balancer's address never comes to the node port of another Service.
-func nodePorts(services []*corev1.Service) map[claim]holder {
+func nodePorts(services []*corev1.Service, teams owner.Teams) map[claim]holder {
 	out := map[claim]holder{}
 	for _, svc := range services {
 		key := Key{svc.Namespace, svc.Name}
 		for _, p := range svc.Spec.Ports {
 			if p.NodePort != 0 {
-				out[claim{protocol(p), p.NodePort}] = holder{key, true}
+				out[claim{protocol(p), p.NodePort}] = holder{key, true, teams.Own(svc)}
 			}
 		}
 	}
@@ -133,8 +141,8 @@ func holds(svc *corev1.Service) bool {
 }
 
 // inOrder returns our Services in the order in which they choose: those that hold their ports first, so that nobody loses a port
-// to an older Service that becomes a load balancer later; then the older first.
-func inOrder(services []*corev1.Service) []*corev1.Service {
+// to an older Service that becomes a load balancer later; then the older first. Teams choose after the platform.
+func inOrder(services []*corev1.Service, teams owner.Teams) []*corev1.Service {
 	var out []*corev1.Service
 	for _, svc := range services {
 		if Ours(svc) && !settings.WantsNetwork(svc) {
@@ -148,14 +156,14 @@ func inOrder(services []*corev1.Service) []*corev1.Service {
 		return 1
 	}
 	slices.SortFunc(out, func(a, b *corev1.Service) int {
-		return cmp.Or(cmp.Compare(waits(a), waits(b)), a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+		return cmp.Or(teams.Compare(a, b), cmp.Compare(waits(a), waits(b)), a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
 			cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	return out
 }
 
 // refuse returns a Decision with a reason when a port of svc is not free.
-func refuse(svc *corev1.Service, claims map[claim]holder, reserved []Port) Decision {
+func refuse(svc *corev1.Service, ofTeam bool, claims map[claim]holder, reserved []Port) Decision {
 	for _, p := range svc.Spec.Ports {
 		for _, r := range reserved {
 			if r.Protocol == protocol(p) && r.Number == p.Port {
@@ -168,7 +176,8 @@ func refuse(svc *corev1.Service, claims map[claim]holder, reserved []Port) Decis
 			continue
 		}
 		// A node port that was given away after this Service got its port does not take it back.
-		if h.nodePort && holds(svc) {
+		// Between the platform and a team, the order does not count.
+		if rank := owner.PlatformFirst(ofTeam, h.ofTeam); h.nodePort && (rank < 0 || rank == 0 && holds(svc)) {
 			continue
 		}
 		return Decision{Reason: PortTaken, Message: fmt.Sprintf(

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -32,14 +33,14 @@ func OwnsNetworkPorts(svc *corev1.Service) bool {
 
 // assignNetworks decides for the Services that name a further network. Each virtual IP has its own ports, and none is
 // reserved, because the node itself does not answer there.
-func assignNetworks(services []*corev1.Service, nodes []*corev1.Node, networks settings.Networks) map[Key]Decision {
+func assignNetworks(services []*corev1.Service, nodes []*corev1.Node, networks settings.Networks, teams owner.Teams) map[Key]Decision {
 	type addressPort struct {
 		addr netip.Addr
 		claim
 	}
 	out, owners := map[Key]Decision{}, map[addressPort]Key{}
 services:
-	for _, svc := range onNetworksInOrder(services, networks) {
+	for _, svc := range onNetworksInOrder(services, networks, teams) {
 		key := Key{svc.Namespace, svc.Name}
 		network, addr, err := networks.Place(svc)
 		if err != nil {
@@ -47,9 +48,9 @@ services:
 			continue
 		}
 		for _, p := range svc.Spec.Ports {
-			if owner, taken := owners[addressPort{addr, claim{protocol(p), p.Port}}]; taken {
+			if holder, taken := owners[addressPort{addr, claim{protocol(p), p.Port}}]; taken {
 				out[key] = Decision{Reason: PortTaken, Message: fmt.Sprintf("port %d/%s at %s is held by service %s; give one of "+
-					"the two another port, or another virtual IP as its loadBalancerIP", p.Port, protocol(p), addr, owner)}
+					"the two another port, or another virtual IP as its loadBalancerIP", p.Port, protocol(p), addr, holder)}
 				continue services
 			}
 		}
@@ -66,8 +67,8 @@ services:
 }
 
 // onNetworksInOrder puts those first that have their address already, so that no Service loses a port to an older one
-// that moves there. A Service of another load balancer is left to that one.
-func onNetworksInOrder(services []*corev1.Service, networks settings.Networks) []*corev1.Service {
+// that moves there. Teams choose after the platform. A Service of another load balancer is left to that one.
+func onNetworksInOrder(services []*corev1.Service, networks settings.Networks, teams owner.Teams) []*corev1.Service {
 	var out []*corev1.Service
 	waits := map[*corev1.Service]int{}
 	for _, svc := range services {
@@ -82,7 +83,7 @@ func onNetworksInOrder(services []*corev1.Service, networks settings.Networks) [
 		}
 	}
 	slices.SortFunc(out, func(a, b *corev1.Service) int {
-		return cmp.Or(cmp.Compare(waits[a], waits[b]), a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+		return cmp.Or(teams.Compare(a, b), cmp.Compare(waits[a], waits[b]), a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
 			cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	return out

@@ -48,7 +48,7 @@ func TestServicesOnNetworks(t *testing.T) {
 	add("web", "main", "", "")
 
 	nodes := []*corev1.Node{newNode(corev1.ConditionTrue, serverLabel, attached)}
-	got := assignNetworks(services, nodes, networks)
+	got := assignNetworks(services, nodes, networks, nil)
 	for key, want := range map[Key]string{
 		{"pos", "a-moving"}:  "[] PortTaken port 443/TCP at 10.20.0.9 is held by service pos/b-owner",
 		{"pos", "b-owner"}:   "[10.20.0.9] OnNetwork",
@@ -72,7 +72,7 @@ func TestServicesOnNetworks(t *testing.T) {
 	nodes = []*corev1.Node{
 		newNode(corev1.ConditionTrue, serverLabel), newNode(corev1.ConditionUnknown, serverLabel, attached), newNode(corev1.ConditionTrue, attached),
 	}
-	if d := assignNetworks(services, nodes, networks)[Key{"pos", "second"}]; d.Reason != NoInterface || len(d.Addresses) > 0 {
+	if d := assignNetworks(services, nodes, networks, nil)[Key{"pos", "second"}]; d.Reason != NoInterface || len(d.Addresses) > 0 {
 		t.Errorf("only a dead server and an agent have the interface: %+v", d)
 	}
 }

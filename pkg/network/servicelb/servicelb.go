@@ -39,6 +39,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -53,7 +54,7 @@ const (
 // Config is what a Controller needs.
 type Config struct {
 	Client kubernetes.Interface
-	// Factory gives the informers, which are shared with the rest of the process. New asks it for Services, nodes and
+	// Factory gives the informers, which are shared with the rest of the process. New asks it for Services, namespaces, nodes and
 	// EndpointSlices; the caller starts it.
 	Factory informers.SharedInformerFactory
 	// Reserved are the ports that no Service may have.
@@ -75,6 +76,7 @@ type Controller struct {
 	services  corelisters.ServiceLister
 	nodes     corelisters.NodeLister
 	endpoints discoverylisters.EndpointSliceLister
+	teams     owner.Teams
 	wake      chan struct{}
 	// wrote holds the cached objects whose status was written. While the cache still has one of them, it is behind, and what
 	// it says has been dealt with. Belongs to Run.
@@ -89,9 +91,11 @@ func New(cfg Config) *Controller {
 	core, discovery := cfg.Factory.Core().V1(), cfg.Factory.Discovery().V1()
 	return &Controller{
 		cfg: cfg, log: cfg.Log.With("component", "service-lb"),
-		informers: []cache.SharedIndexInformer{core.Services().Informer(), core.Nodes().Informer(), discovery.EndpointSlices().Informer()},
-		services:  core.Services().Lister(), nodes: core.Nodes().Lister(), endpoints: discovery.EndpointSlices().Lister(),
-		wake: make(chan struct{}, 1),
+		informers: []cache.SharedIndexInformer{
+			core.Services().Informer(), core.Namespaces().Informer(), core.Nodes().Informer(), discovery.EndpointSlices().Informer(),
+		},
+		services: core.Services().Lister(), nodes: core.Nodes().Lister(), endpoints: discovery.EndpointSlices().Lister(),
+		teams: owner.TeamsIn(core.Namespaces().Lister()), wake: make(chan struct{}, 1),
 	}
 }
 
@@ -164,7 +168,7 @@ func (c *Controller) round(ctx context.Context, recorder record.EventRecorder) e
 	if err != nil {
 		return fmt.Errorf("list endpoint slices: %w", err)
 	}
-	decisions := Assign(services, nodes, endpoints, c.cfg.Reserved)
+	decisions := assign(services, nodes, endpoints, c.cfg.Reserved, c.teams)
 	if c.cfg.Former != nil {
 		for _, addr := range c.cfg.Former() {
 			Front(decisions, services, addr)
@@ -177,7 +181,7 @@ func (c *Controller) round(ctx context.Context, recorder record.EventRecorder) e
 	if c.cfg.Networks != nil {
 		networks = c.cfg.Networks()
 	}
-	maps.Copy(decisions, assignNetworks(services, nodes, networks))
+	maps.Copy(decisions, assignNetworks(services, nodes, networks, c.teams))
 	services = slices.Clone(services)
 	slices.SortFunc(services, func(a, b *corev1.Service) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))

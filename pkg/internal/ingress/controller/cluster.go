@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 )
 
@@ -22,13 +23,19 @@ type cluster struct {
 	reserved     map[uint16]string
 	servicePorts map[uint16]string            // the Service whose rules catch a port before the proxy can
 	podPorts     map[uint16]map[string]string // by port and node: the pod that has it as a host port
+
+	teams owner.Teams
+	// teamPorts adds to servicePorts for a frontend of teams: the ports that teams' Services hold, and those that the
+	// platform's Services wait for.
+	teamPorts map[uint16]string
 }
 
-func newCluster(cfg Config, services []*corev1.Service, nodes []*corev1.Node, pods []*corev1.Pod, endpoints []*discoveryv1.EndpointSlice) *cluster {
+func newCluster(cfg Config, teams owner.Teams, services []*corev1.Service, nodes []*corev1.Node, pods []*corev1.Pod, endpoints []*discoveryv1.EndpointSlice) *cluster {
 	c := &cluster{
 		services: map[types.NamespacedName]*corev1.Service{}, slices: map[types.NamespacedName][]*discoveryv1.EndpointSlice{},
 		nodes:    slices.SortedFunc(slices.Values(nodes), func(a, b *corev1.Node) int { return cmp.Compare(a.Name, b.Name) }),
 		reserved: cfg.Reserved, servicePorts: map[uint16]string{}, podPorts: map[uint16]map[string]string{},
+		teams: teams, teamPorts: map[uint16]string{},
 	}
 	for _, slice := range endpoints {
 		name := types.NamespacedName{Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName]}
@@ -39,9 +46,16 @@ func newCluster(cfg Config, services []*corev1.Service, nodes []*corev1.Node, po
 		name := types.NamespacedName{Namespace: service.Namespace, Name: service.Name}
 		c.services[name] = service
 		onNodes := cfg.HoldsPorts(service) || hasAddressOf(service, own)
+		ports := c.servicePorts
+		switch ofTeam := teams.Own(service); {
+		case ofTeam && cfg.HoldsPorts(service): // another load balancer would not take the port back
+			ports = c.teamPorts
+		case !ofTeam && !onNodes && cfg.AwaitsPorts != nil && cfg.AwaitsPorts(service):
+			ports, onNodes = c.teamPorts, true
+		}
 		for _, p := range service.Spec.Ports {
 			if isTCP(p.Protocol) && onNodes {
-				keepFirst(c.servicePorts, uint16(p.Port), "Service "+name.String())
+				keepFirst(ports, uint16(p.Port), "Service "+name.String())
 			}
 			if isTCP(p.Protocol) && p.NodePort != 0 {
 				keepFirst(c.servicePorts, uint16(p.NodePort), "Service "+name.String())
@@ -90,13 +104,23 @@ func hostPorts(pod *corev1.Pod) (ports []uint16) {
 }
 
 // PortUser implements that method of source.Resolver.
-func (c *cluster) PortUser(port uint16) string {
+func (c *cluster) PortUser(port uint16, withTeams bool) string {
 	var first string
 	for _, pod := range c.podPorts[port] {
 		first = min(cmp.Or(first, pod), pod)
 	}
-	return cmp.Or(c.servicePorts[port], first)
+	return cmp.Or(c.serviceOn(port, withTeams), first)
 }
+
+func (c *cluster) serviceOn(port uint16, withTeams bool) string {
+	if withTeams {
+		return cmp.Or(c.servicePorts[port], c.teamPorts[port])
+	}
+	return c.servicePorts[port]
+}
+
+// Teams implements that method of source.Resolver.
+func (c *cluster) Teams() owner.Teams { return c.teams }
 
 // Service implements that method of source.Resolver.
 func (c *cluster) Service(name types.NamespacedName) *corev1.Service { return c.services[name] }

@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
@@ -62,7 +63,7 @@ type Config struct {
 	// VIPs returns the site's virtual IPs, which the leader holds, the primary one first. It is nil on an agent.
 	VIPs func() []netip.Addr
 
-	// Factory supplies Services, nodes and pods. The caller starts it, and EndpointSlices too.
+	// Factory supplies Services, namespaces, nodes and pods. The caller starts it, and EndpointSlices too.
 	Factory        informers.SharedInformerFactory
 	EndpointSlices cache.SharedIndexInformer
 
@@ -70,6 +71,8 @@ type Config struct {
 	Reserved map[uint16]string
 	// HoldsPorts reports whether the site's load balancer has given a Service its ports on the nodes.
 	HoldsPorts func(*corev1.Service) bool
+	// AwaitsPorts reports whether the load balancer would do so if the proxy gave up the ports. It may be nil.
+	AwaitsPorts func(*corev1.Service) bool
 	// LookupHost resolves the target of an ExternalName Service. If it is nil, the host's resolver does.
 	LookupHost func(ctx context.Context, host string) ([]netip.Addr, error)
 }
@@ -79,6 +82,8 @@ type Controller struct {
 	cfg                   Config
 	log                   *slog.Logger
 	services, nodes, pods cache.SharedIndexInformer
+	namespaces            cache.SharedIndexInformer
+	teams                 owner.Teams
 	certs                 *certs.Store
 	names                 *externalNames
 
@@ -112,6 +117,7 @@ func New(cfg Config, log *slog.Logger) *Controller {
 	c := &Controller{
 		cfg: cfg, log: log.With("component", "ingress"),
 		services: core.Services().Informer(), nodes: core.Nodes().Informer(), pods: core.Pods().Informer(),
+		namespaces: core.Namespaces().Informer(), teams: owner.TeamsIn(core.Namespaces().Lister()),
 		translate: make(signal, 1), announce: make(signal, 1), lead: make(signal, 1),
 	}
 	c.certs = certs.New(certs.Config{Reader: cfg.Reader, Writer: cfg.Writer, Changed: c.translate.wake})
@@ -172,7 +178,7 @@ func (c *Controller) translateLoop(ctx context.Context) {
 
 // plan translates the cached objects. stored supplies the first addresses of external names.
 func (c *Controller) plan(stored route.Table) *plan {
-	state := newCluster(c.cfg, source.List[*corev1.Service](c.services.GetStore()), source.List[*corev1.Node](c.nodes.GetStore()),
+	state := newCluster(c.cfg, c.teams, source.List[*corev1.Service](c.services.GetStore()), source.List[*corev1.Node](c.nodes.GetStore()),
 		source.List[*corev1.Pod](c.pods.GetStore()), source.List[*discoveryv1.EndpointSlice](c.cfg.EndpointSlices.GetStore()))
 	p := &plan{cluster: state, certs: c.certs.View()}
 	r := &resolver{cluster: state, View: p.certs, domain: c.cfg.ClusterDomain, external: c.names.addresses(), wanted: map[string]string{}}
@@ -232,7 +238,7 @@ func (c *Controller) watch() (synced []cache.InformerSynced, stop func(), err er
 	}
 	always := source.OnChange(c.translate.wake)
 	for informer, handler := range map[cache.SharedIndexInformer]cache.ResourceEventHandler{
-		c.services: always, c.cfg.EndpointSlices: always,
+		c.services: always, c.namespaces: always, c.cfg.EndpointSlices: always,
 		c.pods: cache.FilteringResourceEventHandler{Handler: always, FilterFunc: func(object any) bool {
 			pod, ok := object.(*corev1.Pod)
 			return !ok || len(hostPorts(pod)) > 0

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/ingress/certs"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
@@ -29,7 +30,7 @@ func fallbackName(frontend string) types.NamespacedName {
 }
 
 // place gives each frontend all of its ports or none. A fallback Service records that a frontend has lost before. Such
-// frontends choose last, so that one in use does not lose its ports to an older one.
+// frontends choose last, so that one in use does not lose its ports to an older one. Teams choose after the platform.
 func place(frontends []source.Frontend, c *cluster) (placements []placement) {
 	for _, f := range frontends {
 		if len(f.Listeners) > 0 {
@@ -43,13 +44,14 @@ func place(frontends []source.Frontend, c *cluster) (placements []placement) {
 		return 0
 	}
 	slices.SortFunc(placements, func(a, b placement) int {
-		return cmp.Or(cmp.Compare(waits(a), waits(b)), a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(owner.PlatformFirst(a.OfTeams, b.OfTeams), cmp.Compare(waits(a), waits(b)),
+			a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name))
 	})
 	taken := map[uint16]string{}
 	for i := range placements {
 		p := &placements[i]
 		for _, l := range p.Listeners {
-			user := cmp.Or(c.reserved[l.Port], c.servicePorts[l.Port], taken[l.Port])
+			user := cmp.Or(c.reserved[l.Port], c.serviceOn(l.Port, p.OfTeams), taken[l.Port])
 			if l.Port >= firstLocalPort && l.Port <= lastLocalPort {
 				user = "the ingress proxy"
 			}

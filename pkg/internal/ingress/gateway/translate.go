@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
 )
@@ -72,6 +73,9 @@ func translate(in objects, resolver source.Resolver) model {
 		m.routes = append(m.routes, fromGRPCRoute(object))
 	}
 	m.routes = oldestFirst(m.routes)
+	// Of equal matches the first wins, and that must not be a team's.
+	teams := owner.Teams(func(namespace string) string { return in.namespaces[namespace][owner.TeamLabel] })
+	slices.SortStableFunc(m.routes, func(a, b *anyRoute) int { return teams.Compare(a, b) })
 	for _, r := range m.routes {
 		r.attach(gateways, in.namespaces[r.GetNamespace()], refs)
 	}

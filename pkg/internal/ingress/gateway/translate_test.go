@@ -43,7 +43,7 @@ func (r *resolver) Certificate(secret types.NamespacedName) (route.Certificate, 
 
 // parse reads objects of the form "Kind namespace/name spec", from the oldest on, and adds the class atoll.
 func parse(specs ...string) (objects, error) {
-	in := objects{namespaces: map[string]labels.Set{"team": {"tills": "yes"}}}
+	in := objects{namespaces: map[string]labels.Set{"team": {"tills": "yes"}, "vendor": {"fleet.atoll.dev/team": "vendor"}}}
 	for i, line := range append([]string{"GatewayClass /atoll {controllerName: atoll.dev/gateway}"}, specs...) {
 		words := strings.SplitN(line, " ", 3)
 		kinds := watchedKinds()
@@ -138,6 +138,11 @@ func TestTranslate(t *testing.T) {
 		objects []string
 		want    []string // parts of the description; with a leading "~", parts that must be absent
 	}{
+		"the platform's route before a team's older one": {
+			[]string{gatewayWith("{name: web, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}"),
+				routeTo("HTTPRoute vendor/till", toTill), routeTo("HTTPRoute shop/till", toTill)},
+			[]string{"/ -> 0 shop/till*1\n/ -> 0 vendor/till*1\n"},
+		},
 		"a canary by header and by weight": {
 			[]string{gatewayWith(web), routeTo("HTTPRoute shop/till", `rules: [
 				{backendRefs: [{name: v1, port: 80, weight: 90}, {name: v2, port: 80, weight: 10}, {name: v3, port: 80, weight: 0}]},

@@ -10,19 +10,25 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
 )
 
 // ownership decides which Ingresses the built-in controller serves.
 type ownership struct {
-	classes        map[string]*networkingv1.IngressClass
-	foreignClass   string // the first IngressClass of another controller
-	foreignDefault bool
-	portUser       string // what else takes port 80 or 443: possibly a controller without an IngressClass
+	classes          map[string]*networkingv1.IngressClass
+	foreignClass     string // the first IngressClass of another controller
+	foreignDefault   bool
+	portUser         string // what else takes port 80 or 443: possibly a controller without an IngressClass
+	platformPortUser string // the same without the Services of teams
+	teams            owner.Teams
 }
 
 func newOwnership(classes []*networkingv1.IngressClass, resolver source.Resolver) ownership {
-	o := ownership{classes: map[string]*networkingv1.IngressClass{}, portUser: cmp.Or(resolver.PortUser(httpPort), resolver.PortUser(httpsPort))}
+	user := func(withTeams bool) string {
+		return cmp.Or(resolver.PortUser(httpPort, withTeams), resolver.PortUser(httpsPort, withTeams))
+	}
+	o := ownership{classes: map[string]*networkingv1.IngressClass{}, portUser: user(true), platformPortUser: user(false), teams: resolver.Teams()}
 	for _, class := range classes {
 		o.classes[class.Name] = class
 		if class.Spec.Controller != annotation.Controller {
@@ -59,7 +65,7 @@ func (o ownership) decide(ing *networkingv1.Ingress) (ours bool, hint string) {
 		return true, ""
 	case name == "" && o.foreignClass != "":
 		return false, fmt.Sprintf("an Ingress without a class is left to the controller of IngressClass %s%s", o.foreignClass, remedy)
-	case o.portUser != "":
+	case o.platformPortUser != "", o.portUser != "" && o.teams.Own(ing):
 		return false, fmt.Sprintf("%s uses port 80 or 443, so the Ingress is left to it; free both ports to use the built-in controller", o.portUser)
 	}
 	return true, ""

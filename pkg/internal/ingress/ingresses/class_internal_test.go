@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
 )
 
@@ -15,7 +16,8 @@ type portUser struct {
 	name string
 }
 
-func (p portUser) PortUser(uint16) string { return p.name }
+func (p portUser) PortUser(uint16, bool) string { return p.name }
+func (portUser) Teams() owner.Teams             { return nil }
 
 func TestOwnership(t *testing.T) {
 	class := func(name, controller, isDefault string) *networkingv1.IngressClass {

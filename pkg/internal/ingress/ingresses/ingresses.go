@@ -1,8 +1,8 @@
 // Package ingresses translates Ingress objects into one frontend on ports 80 and 443, and writes their status.
 //
 // Translation is pure and does not depend on the order of its input, so all nodes agree: where two Ingresses claim the
-// same route or host, the older one wins. An Ingress has status addresses only while all of its routes are in force;
-// otherwise an event with the reason NotServed says why.
+// same route or host, the platform's wins over a team's, and then the older one. An Ingress has status addresses only
+// while all of its routes are in force; otherwise an event with the reason NotServed says why.
 package ingresses
 
 import (

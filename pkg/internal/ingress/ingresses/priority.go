@@ -49,7 +49,23 @@ func sortByPriority(entries []entry) {
 		return 2 * below
 	}
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(rank(b), rank(a)) })
+	restorePlatform(entries)
 	reportHidden(entries)
+}
+
+// restorePlatform moves each path of the platform back in front of a team's path that has overtaken it and would take
+// its requests.
+func restorePlatform(entries []entry) {
+	for i, e := range entries {
+		first := slices.IndexFunc(entries[:i], func(other entry) bool {
+			same := other.position > e.position && other.rule.Match.Path == e.rule.Match.Path
+			return other.owner.ofTeam && !e.owner.ofTeam && (same || other.hides(e))
+		})
+		if first >= 0 {
+			copy(entries[first+1:], entries[first:i])
+			entries[first] = e
+		}
+	}
 }
 
 // reportHidden warns of paths that get no request because of a priority. A path that restricts access moves back in

@@ -30,7 +30,7 @@ const (
 // result is the translation of all Ingresses.
 type result struct {
 	frontend     source.Frontend
-	reports      []*report // oldest first
+	reports      []*report // the platform's first, then the oldest
 	class        *networkingv1.IngressClass
 	mayBeDefault bool
 }
@@ -39,6 +39,7 @@ type result struct {
 type report struct {
 	ingress  *networkingv1.Ingress
 	ours     bool
+	ofTeam   bool
 	options  annotation.Options
 	auth     *route.Auth
 	blocked  bool      // its routes answer 503
@@ -99,9 +100,11 @@ func translate(all []*networkingv1.Ingress, classes []*networkingv1.IngressClass
 	t := &translator{resolver: resolver, paths: map[route.Host][]entry{route.AnyHost: nil}, defaults: map[route.Host]entry{}, tls: tlsHosts{}}
 	t.users = map[string]map[string]string{}
 	var served []*report
-	for _, ing := range slices.SortedFunc(slices.Values(all), oldestFirst) {
+	teams := resolver.Teams()
+	inOrder := func(a, b *networkingv1.Ingress) int { return cmp.Or(teams.Compare(a, b), oldestFirst(a, b)) }
+	for _, ing := range slices.SortedFunc(slices.Values(all), inOrder) {
 		ours, hint := owners.decide(ing)
-		rep := &report{ingress: ing, ours: ours}
+		rep := &report{ingress: ing, ours: ours, ofTeam: teams.Own(ing)}
 		r.reports = append(r.reports, rep)
 		if hint != "" {
 			rep.fail("%s", hint)
@@ -115,7 +118,7 @@ func translate(all []*networkingv1.Ingress, classes []*networkingv1.IngressClass
 		return r
 	}
 	t.bindOwnHosts()
-	r.frontend.Created = served[0].ingress.CreationTimestamp.Time
+	r.frontend.Created, r.frontend.OfTeams = served[0].ingress.CreationTimestamp.Time, served[0].ofTeam
 	r.frontend.Listeners = []route.Listener{
 		{Port: httpPort, Hosts: t.virtualHosts(false), Users: t.users},
 		{Port: httpsPort, Hosts: t.virtualHosts(true), Users: t.users, TLS: &route.TLS{Certificates: t.certificates(served)}},
@@ -198,7 +201,7 @@ func (t *translator) claim(host route.Host, e entry) {
 			continue
 		}
 		winner, loser := older.owner, e.owner
-		if (e.statesPriority() || older.statesPriority()) && e.priority > older.priority {
+		if (e.statesPriority() || older.statesPriority()) && e.priority > older.priority && winner.ofTeam == loser.ofTeam {
 			winner, loser = loser, winner
 		}
 		if winner == loser {

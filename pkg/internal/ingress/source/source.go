@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/ingress/htpasswd"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
@@ -49,6 +50,7 @@ type Translation struct {
 type Frontend struct {
 	Name    string    // unique in the site and fit for messages, for example "Gateway shop/main"
 	Created time.Time // when two new frontends want one port, the older gets it
+	OfTeams bool      // only teams have routes here, so the platform may take the ports
 	// Listeners have the port that clients connect to in Port, at most one listener for each port. The controller sets
 	// Name, Address and PublicPort, and changes Port if necessary.
 	Listeners []route.Listener
@@ -96,8 +98,12 @@ type Resolver interface {
 	// SiteCA returns the certificate of the site CA in PEM, or "" if there is none yet.
 	SiteCA() string
 
-	// PortUser names a Service or pod that takes a TCP port on a node, or returns "".
-	PortUser(port uint16) string
+	// PortUser names a Service or pod that takes a TCP port on a node, or returns "". The Services of teams count
+	// only withTeams, because they give way to the platform.
+	PortUser(port uint16, withTeams bool) string
+
+	// Teams tells the objects of teams from the platform's.
+	Teams() owner.Teams
 }
 
 // UserSecret names a Secret with the users of basic authentication.
