@@ -123,6 +123,9 @@ func Scheduler(args process.Args, userArgs []string) func(context.Context) error
 		if err != nil {
 			return unusable("kube-scheduler", userArgs, err)
 		}
+		if err := confineAntiAffinity(ctx, completed.InformerFactory); err != nil {
+			return fmt.Errorf("limit the teams' anti-affinity: %w", err)
+		}
 		err = schedulerapp.Run(ctx, completed, sched)
 		if ctx.Err() != nil {
 			return nil // without upstream's election, Run ends with an error even after a stop that was asked for

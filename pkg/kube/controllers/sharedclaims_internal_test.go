@@ -72,6 +72,7 @@ func schedule(t *testing.T, driver string, objects ...runtime.Object) *fake.Clie
 	sched, err := scheduler.New(t.Context(), client, factory, nil, func(string) events.EventRecorderLogger { return &events.FakeRecorder{} },
 		scheduler.WithProfiles(cfg.Profiles...), scheduler.WithFrameworkOutOfTreeRegistry(frameworkruntime.Registry{sharedClaimsName: newSharedClaims}))
 	must(t, err)
+	must(t, confineAntiAffinity(t.Context(), factory))
 	factory.Start(t.Context().Done())
 	synctest.Wait()
 	go sched.Run(t.Context())
