@@ -28,28 +28,7 @@ const volumeReportPath = "/v1-atoll/volumes"
 
 // addVolumes adds the replicated volumes. own is ready when the API knows their rights.
 func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *run.Handle) error {
-	bundle := n.bundle.Paths()
-	volumes := controller.New(controller.Config{
-		Node: n.cfg.NodeName, Address: n.addr.String(),
-		Dir: n.paths.Volumes, RunDir: filepath.Join(RunDir, "volumes"), KubeletDir: KubeletDir,
-		Replicator: filepath.Join(bundle.Bin, supervisor.BinaryName), ToolsDir: bundle.Aux, SecretFile: n.paths.ServerCA.Key,
-		Datastore: site.client, Confirm: site.store.Confirm, Leads: site.leads.Leads, Restored: exists(n.paths.Restored),
-		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
-		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
-		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
-		LocateVolume: storage.Locator(n.cfg.StoragePath()),
-	}, n.log)
-	n.mu.Lock()
-	n.volumes = volumes
-	n.mu.Unlock()
-	n.trouble(volumes.Problems)
-	n.advise(volumes.Notes)
-	g.Add(volumes, run.Needs(unpacked, store), run.Restartable())
-	if err := kubelet.ExportMetrics(metrics.Collector(n.cfg.NodeName, volumes.List)); err != nil {
-		n.log.Warn("the metrics of volumes are not exported", "err", err)
-	}
-
-	// As administrator, because it installs its CustomResourceDefinitions.
+	// As administrator, because the snapshot controller installs its CustomResourceDefinitions.
 	cfg, err := clientcmd.BuildConfigFromFlags("", n.paths.AdminKubeconfig)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", n.paths.AdminKubeconfig, err)
@@ -61,8 +40,30 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 	}
 	core := n.informers.Core().V1()
 	snapshotter := &snapshots.Controller{
-		Client: client, Claims: core.PersistentVolumeClaims().Lister(), Volumes: core.PersistentVolumes().Lister(), Site: volumes, Log: n.log,
+		Client: client, Claims: core.PersistentVolumeClaims().Lister(), Volumes: core.PersistentVolumes().Lister(), Log: n.log,
 	}
+	bundle := n.bundle.Paths()
+	volumes := controller.New(controller.Config{
+		Node: n.cfg.NodeName, Address: n.addr.String(),
+		Dir: n.paths.Volumes, RunDir: filepath.Join(RunDir, "volumes"), KubeletDir: KubeletDir,
+		Replicator: filepath.Join(bundle.Bin, supervisor.BinaryName), ToolsDir: bundle.Aux, SecretFile: n.paths.ServerCA.Key,
+		Datastore: site.client, Confirm: site.store.Confirm, Leads: site.leads.Leads, Restored: exists(n.paths.Restored),
+		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
+		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
+		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
+		LocateVolume: storage.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim,
+	}, n.log)
+	n.mu.Lock()
+	n.volumes = volumes
+	n.mu.Unlock()
+	n.trouble(volumes.Problems)
+	n.advise(volumes.Notes)
+	g.Add(volumes, run.Needs(unpacked, store), run.Restartable())
+	if err := kubelet.ExportMetrics(metrics.Collector(n.cfg.NodeName, volumes.List)); err != nil {
+		n.log.Warn("the metrics of volumes are not exported", "err", err)
+	}
+
+	snapshotter.Site = volumes
 	volumes.AddResolver(snapshotter.Resolve)
 	g.Add(election.Follow(election.FollowConfig{
 		Name: "volume-snapshots", Leads: func() bool { return volumes.Active() && site.leads.Settled() }, Confirm: site.leads.Confirm,

@@ -46,6 +46,16 @@ type Objects struct {
 	Nodes   listers.NodeLister
 }
 
+// Admission decides whether a claim may get a new or a larger volume, and refuses with api.ErrNoSpace. Nil admits all.
+type Admission func(context.Context, *corev1.PersistentVolumeClaim) error
+
+func (a Admission) check(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
+	if a == nil {
+		return nil
+	}
+	return a(ctx, claim)
+}
+
 // Reconciler holds what a pass needs. It is used by one goroutine.
 type Reconciler struct {
 	Objects
@@ -53,6 +63,7 @@ type Reconciler struct {
 	Events  record.EventRecorder
 	Site    Volumes
 	Resolve api.Resolver
+	Admit   Admission
 	Log     *slog.Logger
 
 	retries map[types.UID]failure

@@ -27,7 +27,11 @@ func (p *pass) resize(ctx context.Context, claim *corev1.PersistentVolumeClaim) 
 		return p.setRefusal(ctx, claim, nil)
 	}
 	if request.Cmp(*pv.Spec.Capacity.Storage()) > 0 {
-		size, err := p.Site.Grow(ctx, Handle(pv), requestOf(claim))
+		var size int64
+		err := p.Admit.check(ctx, claim)
+		if err == nil {
+			size, err = p.Site.Grow(ctx, Handle(pv), requestOf(claim))
+		}
 		if errors.Is(err, api.ErrNoSpace) || errors.Is(err, api.ErrSize) {
 			return cmp.Or(p.setRefusal(ctx, claim, err), err)
 		} else if err != nil {

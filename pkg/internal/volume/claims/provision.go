@@ -64,6 +64,12 @@ func (p *pass) provision(ctx context.Context, claim *corev1.PersistentVolumeClai
 		if spec.Source, err = p.source(ctx, claim, spec.SizeBytes); err != nil {
 			return err
 		}
+		// A team that is over its quota must still be able to restore a backup.
+		if spec.Source == nil || spec.Source.Volume != "" {
+			if err := p.Admit.check(ctx, claim); err != nil {
+				return err
+			}
+		}
 		volume, err = p.Site.Provision(ctx, spec, claim.Annotations[selectedNode])
 	}
 	if err != nil {

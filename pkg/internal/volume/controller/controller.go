@@ -88,6 +88,8 @@ type Config struct {
 	// CopyTree and LocateVolume are described at migrate.Migrator.
 	CopyTree     func(ctx context.Context, from, to string) error
 	LocateVolume func(*corev1.PersistentVolume) string
+	// Admit may keep a claim from a new or a larger volume.
+	Admit claims.Admission
 }
 
 // Controller is a run.Component.
@@ -261,7 +263,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 	broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: c.cfg.Client.CoreV1().Events("")})
 	recorder := broadcaster.NewRecorder(scheme.Scheme, corev1.EventSource{Component: api.DriverName, Host: c.cfg.Node})
 
-	provisioner := &claims.Reconciler{Objects: c.objects, Client: c.cfg.Client, Events: recorder, Site: c, Resolve: c.resolve, Log: c.log}
+	provisioner := &claims.Reconciler{Objects: c.objects, Client: c.cfg.Client, Events: recorder, Site: c, Resolve: c.resolve, Admit: c.cfg.Admit, Log: c.log}
 	migrator := &migrate.Migrator{
 		Objects: c.objects, Node: c.cfg.Node, Client: c.cfg.Client, Events: recorder, Site: c,
 		Copy: c.cfg.CopyTree, LocateVolume: c.cfg.LocateVolume, Log: c.log,

@@ -127,6 +127,15 @@ func (p *pass) createContent(ctx context.Context, snapshot *snapshotv1.VolumeSna
 	if err != nil {
 		return nil, err
 	}
+	claim, err := p.Claims.PersistentVolumeClaims(snapshot.Namespace).Get(*snapshot.Spec.Source.PersistentVolumeClaimName)
+	if err == nil {
+		err = p.checkQuota(ctx, claim, chargeOfClaim(claim))
+	}
+	if errors.Is(err, api.ErrNoSpace) {
+		return nil, refusal{err, true}
+	} else if err != nil {
+		return nil, err
+	}
 	snapshots := p.snapshots(snapshot.Namespace)
 	if snapshot.Spec.VolumeSnapshotClassName == nil {
 		if err := snapshots.set(ctx, snapshot, "/spec/volumeSnapshotClassName", class.Name); err != nil {
@@ -137,8 +146,10 @@ func (p *pass) createContent(ctx context.Context, snapshot *snapshotv1.VolumeSna
 		return nil, err
 	}
 	return p.contents().create(ctx, &snapshotv1.VolumeSnapshotContent{
-		TypeMeta:   typeOf("VolumeSnapshotContent"),
-		ObjectMeta: metav1.ObjectMeta{Name: contentNameOf(snapshot), Finalizers: []string{contentFinalizer}},
+		TypeMeta: typeOf("VolumeSnapshotContent"),
+		ObjectMeta: metav1.ObjectMeta{
+			Name: contentNameOf(snapshot), Finalizers: []string{contentFinalizer}, Annotations: chargeOfClaim(claim).annotations(),
+		},
 		Spec: snapshotv1.VolumeSnapshotContentSpec{
 			VolumeSnapshotRef: corev1.ObjectReference{
 				APIVersion: snapshot.APIVersion, Kind: snapshot.Kind, Namespace: snapshot.Namespace, Name: snapshot.Name, UID: snapshot.UID,
