@@ -21,11 +21,14 @@ func servicePorts(service *unstructured.Unstructured) (ports []map[string]any) {
 	return ports
 }
 
-// allocations lists what the API server gives to only one Service at a time: node ports and the cluster IP.
-func allocations(service *unstructured.Unstructured) (all []string) {
+// statedNodePorts returns nothing for other kinds than Service.
+func statedNodePorts(service *unstructured.Unstructured) (all []int32) {
+	if cluster.RefOf(service).GroupKind() != "/Service" {
+		return nil
+	}
 	add := func(n int64) {
 		if n != 0 {
-			all = append(all, fmt.Sprint("port ", n))
+			all = append(all, int32(n))
 		}
 	}
 	for _, port := range servicePorts(service) {
@@ -34,6 +37,14 @@ func allocations(service *unstructured.Unstructured) (all []string) {
 	}
 	n, _, _ := unstructured.NestedInt64(service.Object, "spec", "healthCheckNodePort")
 	add(n)
+	return all
+}
+
+// allocations lists what the API server gives to only one Service at a time: node ports and the cluster IP.
+func allocations(service *unstructured.Unstructured) (all []string) {
+	for _, port := range statedNodePorts(service) {
+		all = append(all, fmt.Sprint("port ", port))
+	}
 	if ip, _, _ := unstructured.NestedString(service.Object, "spec", "clusterIP"); ip != "" && ip != "None" {
 		all = append(all, ip)
 	}

@@ -137,8 +137,10 @@ func applyStep(ctx context.Context, c *cluster.Cluster, objects []*unstructured.
 		}
 	}
 	if len(wanted[recreatedFirst]) > 0 {
-		err := EachObject(ctx, wanted[inPlace], func(ctx context.Context, _ int, o *unstructured.Unstructured) error {
-			return validate(ctx, c, o)
+		err := overTeams(ctx, c, wanted[inPlace], did, func() error {
+			return EachObject(ctx, wanted[inPlace], func(ctx context.Context, _ int, o *unstructured.Unstructured) error {
+				return validate(ctx, c, o)
+			})
 		})
 		if err != nil {
 			return err
@@ -147,11 +149,11 @@ func applyStep(ctx context.Context, c *cluster.Cluster, objects []*unstructured.
 			return err
 		}
 	}
-	if err := applyAll(ctx, c, slices.Concat(wanted[recreatedFirst], wanted[inPlace]), did); err != nil {
+	if err := applyOverTeams(ctx, c, slices.Concat(wanted[recreatedFirst], wanted[inPlace]), did); err != nil {
 		return err
 	}
 	if err := displace(ctx, c, displaced[appliedLast]); err != nil {
 		return err
 	}
-	return applyAll(ctx, c, wanted[appliedLast], did)
+	return applyOverTeams(ctx, c, wanted[appliedLast], did)
 }
