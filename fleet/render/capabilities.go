@@ -105,6 +105,9 @@ func (w *work) offerCustomAPIs(ctx context.Context) {
 				custom = append(custom, apis...)
 			}
 		}
+		if v.app.Team != nil {
+			custom = w.grantedAPIs(v.app.Team)
+		}
 		custom = withGroupVersions(custom)
 		if len(helmchart.Mentioned(custom, v.helm.words)) > 0 || len(custom) > 0 && len(v.findings) > 0 {
 			v.helm.apis.custom = custom

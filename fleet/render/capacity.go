@@ -103,6 +103,13 @@ func (w *work) warnOfCapacity() {
 	if w.renderer.Accepted {
 		return
 	}
+	w.shortfalls = w.findShortfalls()
+	for _, s := range w.shortfalls {
+		w.warn(s.warning("app "+s.app, s.example))
+	}
+}
+
+func (w *work) findShortfalls() (found []shortfallAt) {
 	demands, dims := newDemands(w), dimensions()
 	sites, examples := map[shortfall][]string{}, map[shortfall]string{}
 	var order []shortfall
@@ -134,13 +141,25 @@ func (w *work) warnOfCapacity() {
 		}
 	}
 	for _, key := range order {
-		names, when := sites[key], "even with all nodes"
-		if key.afterLoss {
-			when = "after the loss of a node"
-		}
-		w.warn(fmt.Sprintf("app %s would not fit %s on %s (%s): at %s, %s\n  try: %s",
-			key.app, when, prose.Count(len(names), "site"), someOf(names), names[0], examples[key], capacityRemedy))
+		found = append(found, shortfallAt{key, sites[key], examples[key]})
 	}
+	return found
+}
+
+// shortfallAt is a shortfall with its sites, and the figures of the first.
+type shortfallAt struct {
+	shortfall
+	sites   []string
+	example string
+}
+
+func (s shortfallAt) warning(subject, cause string) string {
+	when := "even with all nodes"
+	if s.afterLoss {
+		when = "after the loss of a node"
+	}
+	return fmt.Sprintf("%s would not fit %s on %s (%s): at %s, %s\n  try: %s",
+		subject, when, prose.Count(len(s.sites), "site"), someOf(s.sites), s.sites[0], cause, capacityRemedy)
 }
 
 // demands computes the demand once for all sites with the same variants and the same values in requests and replicas.

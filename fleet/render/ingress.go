@@ -26,6 +26,10 @@ func ingressClass(o *object) string {
 	return cmp.Or(textAt(o.data, "spec", "ingressClassName"), o.annotation(annotation.LegacyClass))
 }
 
+func namesOtherClass(o placed) bool {
+	return o.is("networking.k8s.io", "Ingress") && cmp.Or(ingressClass(o.object), annotation.Class) != annotation.Class
+}
+
 // lacksIngress reports whether a site's atoll has no ingress controller.
 func (s *place) lacksIngress() bool { return s.level != nil && *s.level < wire.CapabilityTraffic }
 
@@ -34,6 +38,11 @@ func (s *place) lacksIngress() bool { return s.level != nil && *s.level < wire.C
 func (w *work) warnOfIngresses(s *place, objects []placed) {
 	controllers := map[string]string{annotation.Class: annotation.Controller} // by class
 	foreign := false
+	if w.platform != nil && slices.ContainsFunc(objects, namesOtherClass) {
+		for _, class := range w.platformObjects("networking.k8s.io", "IngressClass") {
+			controllers[class.id().Name] = textAt(class.data, "spec", "controller")
+		}
+	}
 	for _, o := range objects {
 		if o.is("networking.k8s.io", "IngressClass") {
 			controller := textAt(o.data, "spec", "controller")

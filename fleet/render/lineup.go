@@ -40,7 +40,7 @@ func (w *work) checkLineups() {
 				objects = append(objects, placed{o, a})
 			}
 		}
-		w.warnOfReplicas(objects)
+		w.warnOfReplicas(objects, func(_, _ *repo.App) bool { return true })
 		if s.adopted { // the other warnings are about atoll's own defaults and components
 			continue
 		}
@@ -81,8 +81,9 @@ func (w *work) warnOf(f repo.Finding) { w.warn(f.String()) }
 
 func (o *object) is(group, kind string) bool { return o.kind() == kind && o.id().Group == group }
 
-// warnOfReplicas finds workloads whose number of replicas both the repository and an autoscaler set.
-func (w *work) warnOfReplicas(objects []placed) {
+// warnOfReplicas finds workloads whose number of replicas both the repository and an autoscaler set. counts chooses
+// among the pairs of apps.
+func (w *work) warnOfReplicas(objects []placed, counts func(a, b *repo.App) bool) {
 	for _, scaler := range objects {
 		if !scaler.is("autoscaling", "HorizontalPodAutoscaler") && !scaler.is("keda.sh", "ScaledObject") {
 			continue
@@ -91,7 +92,7 @@ func (w *work) warnOfReplicas(objects []placed) {
 		name := textAt(scaler.data, "spec", "scaleTargetRef", "name")
 		at := []string{"spec", "replicas"}
 		for _, o := range objects {
-			if o.kind() != kind || dryrun.At(o.data, at) == nil {
+			if o.kind() != kind || dryrun.At(o.data, at) == nil || !counts(scaler.at.v.app, o.at.v.app) {
 				continue
 			}
 			if i := o.id(); i.Name == name && i.Namespace == scaler.id().Namespace {

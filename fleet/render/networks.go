@@ -68,12 +68,13 @@ func (p *portCheck) placeOnNetworks(s *place) map[*object]string {
 			// A chart may put one annotation on all its Services, and a ClusterIP is published nowhere anyway.
 			refuse := cmp.Or(svc.Spec.Type, corev1.ServiceTypeClusterIP) != corev1.ServiceTypeClusterIP &&
 				(s.declared || !networks.variable && len(portVariables(o)) == 0)
+			told := p.onlyWarnsOf == nil || p.onlyWarnsOf(a.v.app)
 			if err == nil {
 				_, addr, placeErr := networks.all.Place(&svc)
 				switch {
 				case !networks.declared || networks.unknown:
 					addresses[o] = cmp.Or(svc.Spec.LoadBalancerIP, "network "+svc.Annotations[settings.NetworkAnnotation])
-					if !networks.declared {
+					if !networks.declared && told && p.w.fleet.Owner == nil { // a team's commit lacks the platform's settings
 						p.w.warnOf(namedFinding(o, networkPath(), "is published only if the site has that network, and no app of the site "+
 							"has SiteSettings", "add SiteSettings with spec.networks"))
 					}
@@ -83,8 +84,8 @@ func (p *portCheck) placeOnNetworks(s *place) map[*object]string {
 					err = placeErr
 				}
 			}
-			if err != nil {
-				p.reportUnplaced(s, o, err, refuse)
+			if err != nil && told {
+				p.reportUnplaced(s, o, err, refuse && p.onlyWarnsOf == nil)
 			}
 		}
 	}

@@ -1,134 +1,151 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/podneeds"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
-// quotaCheck compares one team's quota with the workloads in the team's namespaces.
+// quotaCheck compares one team's quota with the workloads, claims and snapshots in the team's namespaces.
 type quotaCheck struct {
 	*comparison
 	team    *repo.Team
-	sizings map[wire.Digest][]sizing
+	charged map[wire.Digest]*charged
 }
 
-// quotaWarnings covers the sites where the commit changes a team's bounds, or an app in the team's namespaces.
-func (c *comparison) quotaWarnings(fleet *repo.Fleet, t *repo.Team) []string {
-	q := quotaCheck{c, t, map[wire.Digest][]sizing{}}
+// charged is what counts against a quota in one bundle.
+type charged struct {
+	workloads []sizing
+	storage   []*object
+	variables []string // on which the amounts depend
+}
+
+// excess is one way in which a quota is too small.
+type excess struct {
+	text, try string
+	snapshots bool // the quota would do if snapshots did not count
+}
+
+// warnOfQuota covers the sites where the commit changes a team's bounds, or an app in the team's namespaces.
+func (c *ownersCheck) warnOfQuota(t *repo.Team) {
+	q := quotaCheck{c.step, t, map[wire.Digest]*charged{}}
 	counts := map[string]bool{}
-	for _, app := range fleet.Apps {
-		counts[app.Name] = app.TeamName() == t.Name || app.GuardOf == t || slices.Contains(t.Spec.Namespaces, app.Namespace)
+	for _, app := range c.fleet.Apps {
+		counts[app.Name] = app.Team == t || app.GuardOf == t || slices.Contains(t.Spec.Namespaces, app.Namespace)
 	}
-	warnings, known := siteWarnings{}, map[string][]siteWarning{}
-	for site, all := range c.r.Sites {
-		if !slices.ContainsFunc(all, func(a AppAt) bool { return counts[a.App] && a.Digest != c.previous.Sites[site][a.App] }) {
+	sites, known := map[excess][]*place{}, map[string][]excess{}
+	for _, s := range c.sites {
+		all := q.r.Sites[s.name]
+		if !slices.ContainsFunc(all, func(a AppAt) bool { return counts[a.App] && c.changes(s.name, a) }) {
 			continue
 		}
 		apps := slices.DeleteFunc(slices.Clone(all), func(a AppAt) bool { return !counts[a.App] })
-		key := q.caseOf(site, apps)
+		key := q.caseOf(s, apps)
 		if _, done := known[key]; !done {
-			known[key] = q.check(site, apps)
+			known[key] = q.check(s, apps)
 		}
-		for _, w := range known[key] {
-			warnings[w]++
+		for _, e := range known[key] {
+			sites[e] = append(sites[e], s)
 		}
 	}
-	return warnings.texts()
+	for _, e := range slices.SortedFunc(maps.Keys(sites), func(a, b excess) int { return cmp.Compare(a.text, b.text) }) {
+		text := onSites(sites[e]) + ", " + e.text
+		if older := atUnranked(sites[e]); older != "" && e.snapshots {
+			text += "; snapshots do not count " + older
+		}
+		c.warn(fmt.Sprintf("%s\n  try: %s, or raise teams.%s.quota in the platform's %s", text, e.try, t.Name, repo.FleetFile))
+	}
 }
 
-// caseOf is equal for sites with the same bundles, and the same values in resources and replicas.
-func (q quotaCheck) caseOf(site string, apps []AppAt) string {
-	var key []byte
+// caseOf is equal for sites with the same bundles, number of nodes, and values in what counts.
+func (q quotaCheck) caseOf(s *place, apps []AppAt) string {
+	key := fmt.Append(nil, s.nodes)
 	for _, a := range apps {
-		digest := q.bundleAt(site, a)
-		key = fmt.Append(key, q.previous.Sites[site][a.App], ">", digest, ";")
-		for _, s := range q.sizingsIn(digest) {
-			for _, name := range s.variables {
-				key = fmt.Appendf(key, "%v\x00", a.Variables[name])
+		for _, at := range []AppAt{q.before(s, a), q.after(s, a)} {
+			key = fmt.Append(key, ";", at.Digest)
+			for _, name := range q.chargedIn(at.Digest).variables {
+				key = fmt.Appendf(key, "%v\x00", at.Variables[name])
 			}
 		}
 	}
 	return string(key)
 }
 
-func (q quotaCheck) sizingsIn(digest wire.Digest) []sizing {
-	if _, known := q.sizings[digest]; !known {
-		q.sizings[digest] = sizingsOf(&variant{objects: slices.Collect(maps.Values(q.contents(digest).objects))})
+// before returns an app as the site was assigned it before the commit.
+func (q quotaCheck) before(s *place, a AppAt) AppAt {
+	a.Digest = q.previous.Sites[s.name][a.App]
+	if old, known := q.previous.valuesAt(s.name, a.App); known {
+		a.Variables = old
 	}
-	return q.sizings[digest]
+	return a
 }
 
-// podShares are what each pod of a workload counts against a quota: as the pod runs, and once it is replaced.
-type podShares struct {
-	replicas          int64
-	running, replaced corev1.ResourceList
+func (q quotaCheck) after(s *place, a AppAt) AppAt {
+	if a.Unfit != "" {
+		return q.before(s, a)
+	}
+	return a
 }
 
-func (q quotaCheck) check(site string, apps []AppAt) (warnings []siteWarning) {
+func (q quotaCheck) filled(a AppAt) map[string]any {
+	return valuesIn(q.contents(a.Digest).bundle, a.Variables)
+}
+
+func (q quotaCheck) chargedIn(digest wire.Digest) *charged {
+	if known := q.charged[digest]; known != nil {
+		return known
+	}
+	c, v := &charged{}, &variant{}
+	if b := q.contents(digest).bundle; b != nil {
+		for _, data := range b.Objects {
+			v.objects = append(v.objects, &object{data: data})
+		}
+		for _, h := range b.Hooks {
+			v.hooks = append(v.hooks, hook{&object{data: h.Object}, h})
+		}
+	}
+	for i, o := range v.all() {
+		if s, ok := sizingOf(v, o); ok {
+			s.brief = s.brief || i >= len(v.objects)
+			c.workloads = append(c.workloads, s)
+			c.variables = slices.Concat(c.variables, s.variables, variablesAt(o, "spec", "strategy"), variablesAt(o, "spec", "updateStrategy"),
+				variablesAt(o, "spec", "volumeClaimTemplates"))
+		} else if o.is("", "PersistentVolumeClaim") || wire.Object(o.id()).IsSnapshot() {
+			c.storage, c.variables = append(c.storage, o), append(c.variables, variablesAt(o, "spec")...)
+		}
+	}
+	q.charged[digest] = c
+	return c
+}
+
+func (q quotaCheck) check(s *place, apps []AppAt) (all []excess) {
 	guard := slices.IndexFunc(apps, func(a AppAt) bool { return a.App == team.GuardApp(q.team.Name) })
 	if guard < 0 {
 		return nil
 	}
 	for _, namespace := range q.team.Spec.Namespaces {
-		hard, defaults := q.bounds(q.bundleAt(site, apps[guard]), namespace)
-		_, earlier := q.bounds(q.previous.Sites[site][apps[guard].App], namespace)
+		hard, defaults := q.bounds(q.after(s, apps[guard]).Digest, namespace)
+		_, earlier := q.bounds(q.before(s, apps[guard]).Digest, namespace)
 		var pods []podShares
 		for _, a := range apps {
-			digest, started := q.bundleAt(site, a), defaults
-			if digest == q.previous.Sites[site][a.App] {
-				started = earlier
-			}
-			for _, s := range q.sizingsIn(digest) {
-				replicas, spec := s.read(valuesIn(q.contents(digest).bundle, a.Variables))
-				if replicas > 0 && s.id().Namespace == namespace {
-					pods = append(pods, podShares{replicas, podneeds.Share(spec, started...), podneeds.Share(spec, defaults...)})
-				}
-			}
+			pods = append(pods, q.podsOf(s, a, namespace, earlier, defaults)...)
 		}
+		stored := q.storageOf(s, apps, namespace)
 		for name, limit := range hard {
-			text := fmt.Sprintf("team %s has a quota of %s for %s, and the pods in namespace %s ", q.team.Name, &limit, name, namespace)
-			try := fmt.Sprintf("raise teams.%s.quota in the platform's %s, or first ", q.team.Name, repo.FleetFile)
-			switch all, one := afterReplacing(pods, name); {
-			case all.Cmp(limit) > 0:
-				warnings = append(warnings, siteWarning{text + "need " + all.String(), try + "lower resources or replicas"})
-			case one.Cmp(limit) > 0:
-				warnings = append(warnings, siteWarning{
-					text + "run with the former quota's defaults, so that replacing one needs " + one.String(),
-					try + "release the workloads with resources of their own",
-				})
+			for _, e := range append(podExcesses(pods, namespace, name, limit), stored.excesses(namespace, name, limit)...) {
+				e.text = fmt.Sprintf("team %s has a quota of %s for %s, and %s", q.team.Name, &limit, name, e.text)
+				all = append(all, e)
 			}
 		}
 	}
-	return warnings
-}
-
-// afterReplacing returns the use of a resource once all pods are replaced, and the highest use once a single one is.
-func afterReplacing(pods []podShares, name corev1.ResourceName) (all, one resource.Quantity) {
-	var running resource.Quantity
-	for _, p := range pods {
-		for range p.replicas {
-			all.Add(p.replaced[name])
-			running.Add(p.running[name])
-		}
-	}
-	for _, p := range pods {
-		use := running.DeepCopy()
-		use.Sub(p.running[name])
-		use.Add(p.replaced[name])
-		if use.Cmp(one) > 0 {
-			one = use
-		}
-	}
-	return all, one
+	return all
 }
 
 // bounds returns what a guard sets for a namespace, which is nothing if the team does not have the namespace.

@@ -75,8 +75,9 @@ func TestPlanOfTeamBounds(t *testing.T) {
 	released = push("", memory("2Gi")).Index()
 
 	expectText(t, "a lower quota", push("", memory("200Mi")).Plan.String(), "quota of 200Mi for limits.memory", "replacing one needs 281Mi")
-	if got := push("", memory("400Mi")).Plan.Warnings; len(got) > 0 {
-		t.Errorf("a quota with room for a replaced pod: %q", got)
+	expectText(t, "no room to surge", push("", memory("400Mi")).Plan.String(), "an update of Deployment pos/till cannot finish", "562Mi")
+	if got := push("", memory("600Mi")).Plan.Warnings; len(got) > 0 {
+		t.Errorf("a quota with room for a further pod: %q", got)
 	}
 	expectText(t, "a further namespace", push("", "pos: {namespaces: [pos, office]}").Plan.String(),
 		"take office out of teams.pos.namespaces", "team-pos deletes:\n  - LimitRange pos/atoll-team on 1 site\n")

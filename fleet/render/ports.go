@@ -3,6 +3,7 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -25,6 +27,8 @@ type portCheck struct {
 	checked  map[string]bool // by lineup and the values that ports depend on
 	reported map[[2]portClaim]bool
 	unplaced map[*object]bool // Services that are reported as published nowhere, and whether that refuses the commit
+	// onlyWarnsOf, if set, limits those reports to warnings about some apps.
+	onlyWarnsOf func(*repo.App) bool
 }
 
 type variantServices struct {
@@ -44,8 +48,10 @@ type portClaim struct {
 	address  string // empty for the nodes' addresses
 }
 
+func (c portClaim) path() []string { return []string{"spec", "ports", strconv.Itoa(c.index), c.key} }
+
 func newPortCheck(w *work) *portCheck {
-	return &portCheck{w, map[*variant]*variantServices{}, map[string]bool{}, map[[2]portClaim]bool{}, map[*object]bool{}}
+	return &portCheck{w, map[*variant]*variantServices{}, map[string]bool{}, map[[2]portClaim]bool{}, map[*object]bool{}, nil}
 }
 
 func (p *portCheck) servicesOf(v *variant) *variantServices {
@@ -96,13 +102,19 @@ func (a *onSite) lacks(variables []string) bool {
 	})
 }
 
-func (p *portCheck) check(s *place) {
+// keysAt returns, for each app of a site, the values on which its ports depend.
+func (p *portCheck) keysAt(s *place) []string {
 	keys := make([]string, len(s.apps))
 	for i, a := range s.apps {
 		for _, name := range p.servicesOf(a.v).variables {
 			keys[i] += fmt.Sprint(a.values[name], "\x00")
 		}
 	}
+	return keys
+}
+
+func (p *portCheck) check(s *place) {
+	keys := p.keysAt(s)
 	all := s.lineup + strings.Join(keys, "")
 	if s.declared { // the outcome differs: see report
 		all += "declared"
@@ -112,18 +124,29 @@ func (p *portCheck) check(s *place) {
 	}
 	p.checked[all] = true
 	taken := map[int32][]portClaim{}
+	for _, c := range p.claimsAt(s, keys) {
+		if n := slices.IndexFunc(taken[c.number], c.collides); n >= 0 {
+			p.report(s, c, taken[c.number][n])
+		}
+		taken[c.number] = append(taken[c.number], c)
+	}
+}
+
+// claimsAt yields the ports that a site opens, each with its app.
+func (p *portCheck) claimsAt(s *place, keys []string) iter.Seq2[*onSite, portClaim] {
 	addresses := p.placeOnNetworks(s)
-	for i, a := range s.apps {
-		for _, c := range p.claims(a, keys[i]) {
-			if c.key == "port" && wantsNetwork(c.service) {
-				if c.address = addresses[c.service]; c.address == "" {
-					continue
+	return func(yield func(*onSite, portClaim) bool) {
+		for i, a := range s.apps {
+			for _, c := range p.claims(a, keys[i]) {
+				if c.key == "port" && wantsNetwork(c.service) {
+					if c.address = addresses[c.service]; c.address == "" {
+						continue
+					}
+				}
+				if !yield(a, c) {
+					return
 				}
 			}
-			if n := slices.IndexFunc(taken[c.number], c.collides); n >= 0 {
-				p.report(s, c, taken[c.number][n])
-			}
-			taken[c.number] = append(taken[c.number], c)
 		}
 	}
 }
@@ -142,23 +165,31 @@ func (p *portCheck) claims(a *onSite, key string) []portClaim {
 	values := p.w.valuesAt(a)
 	var all []portClaim
 	for _, o := range s.objects {
-		var spec corev1.ServiceSpec
-		if a.lacks(portVariables(o)) || !convert(withValues(o.data, values)["spec"], &spec) {
-			continue
-		}
-		class := spec.LoadBalancerClass
-		builtin := spec.Type == corev1.ServiceTypeLoadBalancer && (class == nil || *class == builtinLoadBalancer)
-		for i, port := range spec.Ports {
-			protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
-			if builtin {
-				all = append(all, portClaim{o, i, "port", protocol, port.Port, ""})
-			}
-			if port.NodePort != 0 {
-				all = append(all, portClaim{o, i, "nodePort", protocol, port.NodePort, ""})
-			}
+		if !a.lacks(portVariables(o)) {
+			all = append(all, claimsOf(o, withValues(o.data, values))...)
 		}
 	}
 	s.claims[key] = all
+	return all
+}
+
+// claimsOf returns the ports of a Service. filled has the site's values.
+func claimsOf(o *object, filled map[string]any) (all []portClaim) {
+	var spec corev1.ServiceSpec
+	if !convert(filled["spec"], &spec) {
+		return nil
+	}
+	class := spec.LoadBalancerClass
+	builtin := spec.Type == corev1.ServiceTypeLoadBalancer && (class == nil || *class == builtinLoadBalancer)
+	for i, port := range spec.Ports {
+		protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
+		if builtin {
+			all = append(all, portClaim{o, i, "port", protocol, port.Port, ""})
+		}
+		if port.NodePort != 0 {
+			all = append(all, portClaim{o, i, "nodePort", protocol, port.NodePort, ""})
+		}
+	}
 	return all
 }
 
@@ -179,7 +210,7 @@ func (p *portCheck) report(s *place, c, other portClaim) {
 	if s.name != "" {
 		text += ", and site " + s.name + " has both"
 	}
-	f := namedFinding(c.service, []string{"spec", "ports", strconv.Itoa(c.index), c.key}, text, try)
+	f := namedFinding(c.service, c.path(), text, try)
 	if !s.declared && len(portVariables(c.service))+len(portVariables(other.service)) > 0 {
 		p.w.warnOf(f)
 		return

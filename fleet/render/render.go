@@ -146,6 +146,11 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if r.Workers != nil {
 		return r.Workers.render(ctx, r, fleet, nil, sites, previous)
 	}
+	return newWork(r, fleet).render(ctx, sites, previous)
+}
+
+func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Result, repo.Findings) {
+	r, fleet := w.renderer, w.fleet
 	version := fleet.Kubernetes
 	if !r.Accepted {
 		version = oldest(fleet, sites)
@@ -154,7 +159,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	if err != nil {
 		return nil, repo.Findings{{File: repo.FleetFile, Key: "kubernetes", Text: err.Error()}}
 	}
-	w := &work{renderer: r, fleet: fleet, oldest: kinds, kinds: kinds.With(), server: newServer(), offline: map[string]bool{}}
+	w.oldest, w.kinds, w.server = kinds, kinds.With(), newServer()
 	if err := w.addOwnKind(); err != nil {
 		return nil, repo.Findings{{File: repo.FleetFile, Text: err.Error()}}
 	}
@@ -177,6 +182,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 	w.explainLeftovers(ctx)
 	w.finishBuilds()
 	w.addCustomKinds()
+	w.addGrantedKinds()
 	w.addBuiltinKinds()
 	w.findClusterVersions(sites)
 	if !r.Accepted {
@@ -249,35 +255,6 @@ type onSite struct {
 
 // refusal is why a site cannot run an app.
 type refusal struct{ why, remedy string }
-
-type work struct {
-	renderer *Renderer
-	fleet    *repo.Fleet
-	kinds    *schema.Kinds
-	apis     chartAPIs
-	server   server
-	sites    []*place
-	offline  map[string]bool
-	variants []*variant // in order of apps
-	findings repo.Findings
-	warnings []string
-	// incomplete tells that some variant could not be built, and with it, perhaps, definitions of kinds that others use.
-	incomplete bool
-	imageSets  []*imageSet
-	// unconverted is set if Flux's objects refuse the commit. Their charts may define the kinds that others use.
-	unconverted bool
-
-	oldest, newest *schema.Kinds         // without custom kinds; newest is nil if it is the same
-	kubernetesOf   map[string]skew.Minor // by version of atoll
-}
-
-// add notes what is wrong with the commit, as long as it can be refused.
-func (w *work) add(f repo.Finding) {
-	if !w.renderer.Accepted {
-		f.Try = forTeam(w.fleet.Owner, f.Try)
-		w.findings = append(w.findings, f)
-	}
-}
 
 // allSites joins what the hub knows with what the repository declares.
 func (w *work) allSites(given []Site) []*place {
@@ -392,6 +369,7 @@ func (w *work) checkObjects(v *variant) {
 	}
 	for _, o := range v.all() {
 		if v.made == nil {
+			w.skipUnknownKind(v, o)
 			w.setNamespace(v, o)
 			w.settleBooleans(v, o)
 			w.settleEnv(v, o)

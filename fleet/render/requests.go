@@ -19,12 +19,14 @@ const (
 	maxReplicas = 1 << 10
 )
 
-// sizing is a long-running workload, reduced to what decides its requests. Other variables, such as a shop's name in
+// sizing is a workload, reduced to what decides its requests. Other variables, such as a shop's name in
 // its environment, would make every site's pods a case of their own.
 type sizing struct {
 	*object
 	tree      map[string]any // replicas and spec
 	variables []string       // that tree uses
+	brief     bool           // the pods end by themselves, as those of a Job or a hook
+	someNodes bool           // a DaemonSet that is not for all nodes
 }
 
 // podGroup is the pods of one workload.
@@ -35,33 +37,41 @@ type podGroup struct {
 	each          NodeSize
 }
 
+// sizingsOf returns the workloads that are certain to need room on the nodes.
 func sizingsOf(v *variant) (all []sizing) {
 	for _, o := range v.objects {
-		at, ok := podTemplateAt(o.id())
-		pod, _ := dryrun.At(o.data, append(at, "spec")).(map[string]any)
-		if !ok || pod == nil || o.id().Group == "batch" || o.kind() == "DaemonSet" && selectsNodes(pod) {
-			continue
+		if s, ok := sizingOf(v, o); ok && !s.brief && !s.someNodes {
+			all = append(all, s)
 		}
-		spec := map[string]any{"resources": pod["resources"]}
-		for _, key := range []string{"containers", "initContainers"} {
-			containers, _ := pod[key].([]any)
-			var reduced []any
-			for _, c := range containers {
-				reduced = append(reduced, map[string]any{
-					"resources": dryrun.At(c, []string{"resources"}), "restartPolicy": dryrun.At(c, []string{"restartPolicy"}),
-				})
-			}
-			spec[key] = reduced
-		}
-		s := sizing{object: o, tree: map[string]any{"replicas": replicasOf(v, o), "spec": spec}}
-		for _, r := range substitute.References(s.tree) {
-			if !r.Escaped && !wire.Untouched(o.data) {
-				s.variables = append(s.variables, r.Name)
-			}
-		}
-		all = append(all, s)
 	}
 	return all
+}
+
+func sizingOf(v *variant, o *object) (sizing, bool) {
+	at, ok := podTemplateAt(o.id())
+	pod, _ := dryrun.At(o.data, append(at, "spec")).(map[string]any)
+	if !ok || pod == nil {
+		return sizing{}, false
+	}
+	spec := map[string]any{"resources": pod["resources"]}
+	for _, key := range []string{"containers", "initContainers"} {
+		containers, _ := pod[key].([]any)
+		var reduced []any
+		for _, c := range containers {
+			reduced = append(reduced, map[string]any{
+				"resources": dryrun.At(c, []string{"resources"}), "restartPolicy": dryrun.At(c, []string{"restartPolicy"}),
+			})
+		}
+		spec[key] = reduced
+	}
+	s := sizing{object: o, tree: map[string]any{"replicas": replicasOf(v, o), "spec": spec}}
+	for _, r := range substitute.References(s.tree) {
+		if !r.Escaped && !wire.Untouched(o.data) {
+			s.variables = append(s.variables, r.Name)
+		}
+	}
+	s.brief, s.someNodes = o.id().Group == "batch", o.kind() == "DaemonSet" && selectsNodes(pod)
+	return s, true
 }
 
 // selectsNodes reports whether a pod is for some nodes only. Sites do not report the labels of their nodes.

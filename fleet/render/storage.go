@@ -33,6 +33,10 @@ func checkStorage(w *work, c *comparison) {
 		return
 	}
 	classes := storageClassesOf(w.variants)
+	doubted := func(o *object) bool { return len(classes.problems(o)) > 0 }
+	if w.platform != nil && slices.ContainsFunc(w.variants, func(v *variant) bool { return slices.ContainsFunc(v.objects, doubted) }) {
+		classes = storageClassesOf(w.withPlatform())
+	}
 	if w.fleet.Owner != nil {
 		delete(classes, localClass) // no remedy may offer a class that teams cannot use
 	}

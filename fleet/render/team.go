@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
@@ -31,8 +32,8 @@ type Change struct {
 	TrialImages Images
 }
 
-// RenderChange is Render for a fleet with teams. It checks and plans only the apps of the commit's owner, so that no
-// other owner's app can refuse the commit or appear in its plan. The result has the apps of all owners.
+// RenderChange is Render for a fleet with teams. It checks and plans the apps of the commit's owner, and then checks
+// those against the other owners' apps: see ownersCheck. The result has the apps of all owners.
 func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change, sites []Site, previous Index) (*Result, repo.Findings) {
 	if len(fleet.Teams) == 0 {
 		return r.Render(ctx, fleet, sites, previous)
@@ -48,10 +49,14 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 		owner, exists := owners[app]
 		return exists && owner == c.Team || !exists && (c.Team == "" || slices.Contains(c.Had, app))
 	}
-	if findings := r.checkHandover(ctx, fleet, c, sites, previous); len(findings) > 0 {
+	ownWork, ownPrevious := newWork(r, fleet.Of(c.Team)), previous.only(owned)
+	if c.Team != "" {
+		ownWork.platform = sync.OnceValue(func() []*variant { return platformVariants(ctx, &c.Rest, fleet, sites) })
+	}
+	if findings := ownWork.checkHandover(ctx, fleet, c, sites, previous); len(findings) > 0 {
 		return nil, findings
 	}
-	own, findings := r.Render(team.With(ctx, c.Team), fleet.Of(c.Team), sites, previous.only(owned))
+	own, findings := ownWork.render(team.With(ctx, c.Team), sites, ownPrevious)
 	if len(findings) > 0 {
 		return nil, findings
 	}
@@ -65,7 +70,8 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 		}
 		return nil, nil
 	}
-	all, findings := rest.Render(ctx, fleet, sites, Index{unplanned: true})
+	allWork := newWork(&rest, fleet)
+	all, findings := allWork.render(ctx, sites, Index{unplanned: true})
 	if len(findings) > 0 {
 		return nil, findings
 	}
@@ -81,7 +87,12 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 			own.Plan.Warnings = append(own.Plan.Warnings, describeHandover(app, owners[app], previous, all))
 		}
 	}
-	across := slices.DeleteFunc(warningsAcrossOwners(fleet, c.Team, all, previous), func(text string) bool {
+	joint := newOwnersCheck(ownWork, allWork, all, previous)
+	joint.run(ownWork, ownPrevious)
+	if len(joint.findings) > 0 {
+		return nil, joint.findings.Sorted()
+	}
+	across := slices.DeleteFunc(joint.warnings, func(text string) bool {
 		return slices.Contains(own.Plan.Warnings, text)
 	})
 	own.Plan.Warnings = append(across, own.Plan.Warnings...)
@@ -89,31 +100,18 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 	return all, nil
 }
 
-// warningsAcrossOwners finds pods that could not start because of another owner's objects. A team learns only of its
-// own quota, and never the names of others' workloads.
-func warningsAcrossOwners(fleet *repo.Fleet, pusher string, all *Result, previous Index) (warnings []string) {
-	c := &comparison{r: all, previous: previous, decoded: map[wire.Digest]*contents{}}
-	if pusher == "" {
-		warnings = c.referenceWarnings()
-	}
-	for _, app := range fleet.Apps {
-		if t := app.GuardOf; t != nil && len(t.Spec.Quota) > 0 && (pusher == "" || pusher == t.Name) {
-			warnings = append(warnings, c.quotaWarnings(fleet, t)...)
-		}
-	}
-	return warnings
-}
-
 // checkHandover checks a team's copies of the platform's apps, as updates of what the sites run. No later check would:
 // the push that releases the copies is the platform's, which checks only the platform's apps.
-func (r *Renderer) checkHandover(ctx context.Context, fleet *repo.Fleet, c Change, sites []Site, previous Index) repo.Findings {
+func (w *work) checkHandover(ctx context.Context, fleet *repo.Fleet, c Change, sites []Site, previous Index) repo.Findings {
 	after := fleet.AfterHandover(c.Team)
 	if after == nil {
 		return nil
 	}
-	trial := *r
-	trial.Images = c.TrialImages
-	_, findings := trial.Render(team.With(ctx, c.Team), after, sites, previous.only(func(app string) bool {
+	renderer := *w.renderer
+	renderer.Images = c.TrialImages
+	trial := newWork(&renderer, after)
+	trial.platform = w.platform
+	_, findings := trial.render(team.With(ctx, c.Team), sites, previous.only(func(app string) bool {
 		return slices.ContainsFunc(after.Apps, func(a *repo.App) bool { return a.Name == app })
 	}))
 	return findings
@@ -180,8 +178,16 @@ func (w *work) checkTeam(v *variant) {
 		return
 	}
 	for _, o := range v.all() {
-		for _, p := range team.Check(&v.app.Team.Team, &unstructured.Unstructured{Object: o.data}) {
+		t, u := v.app.Team, &unstructured.Unstructured{Object: o.data}
+		problems := w.customKindProblems(t, o)
+		if len(problems) == 0 {
+			problems = team.Check(&t.Team, u)
+		}
+		for _, p := range problems {
 			w.add(o.finding(p.Path, p.Text, p.Try))
+		}
+		for _, p := range team.Advise(&t.Team, u) {
+			w.warnOf(o.finding(p.Path, p.Text, p.Try))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/internal/quantity"
 )
 
@@ -88,7 +89,7 @@ func (r teamReader) readTeam(name string, v value) {
 			"use at most %d lower case letters, digits and dashes; fleet is the platform's repository", maxTeamName)
 		return
 	}
-	fields := v.fields("namespaces", "sites", "quota", "hosts", "ports", "variables")
+	fields := v.fields("namespaces", "sites", "quota", "hosts", "ports", "variables", "kinds")
 	for _, item := range shortList(fields["namespaces"]) {
 		r.readNamespace(t, item)
 	}
@@ -117,7 +118,24 @@ func (r teamReader) readTeam(name string, v value) {
 		}
 		t.Spec.Variables = append(t.Spec.Variables, variable)
 	}
+	for _, item := range shortList(fields["kinds"]) {
+		readKind(t, item)
+	}
 	r.fleet.Teams = append(r.fleet.Teams, t)
+}
+
+func readKind(t *Team, item value) {
+	name := item.text()
+	switch _, group, _ := strings.Cut(name, "."); {
+	case len(validation.IsDNS1123Subdomain(name)) > 0 || !strings.Contains(group, "."):
+		item.finding(fmt.Sprintf("%q is not the name of a CustomResourceDefinition", name),
+			"write PLURAL.GROUP as `kubectl get crd` lists it, such as servicemonitors.monitoring.coreos.com")
+	case !team.Grantable(group):
+		item.finding(name+" belongs to Kubernetes or atoll, and only other custom kinds can be granted",
+			"remove it: teams already have those built-in kinds that stay within their bounds")
+	case !slices.Contains(t.Spec.Kinds, name):
+		t.Spec.Kinds = append(t.Spec.Kinds, name)
+	}
 }
 
 func shortList(v value) []value {

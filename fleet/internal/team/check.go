@@ -31,14 +31,21 @@ type Problem struct {
 // Check returns what a site would refuse of an object. Its namespace is set if its kind has one. Values that still hold
 // a ${variable} or ciphertext are left to the site.
 func Check(t *api.Team, o *unstructured.Unstructured) []Problem {
-	kind := o.GetKind()
-	if !Allows(o.GroupVersionKind().GroupKind()) {
-		return []Problem{{[]string{"kind"}, kind + " " + notForTeams, kindRemedy(kind)}}
+	kind := o.GroupVersionKind().GroupKind()
+	switch {
+	case MayUse(t, kind):
+	case Grantable(kind.Group):
+		return []Problem{NotGranted(t, kind, "")}
+	default:
+		return []Problem{{[]string{"kind"}, kind.Kind + " " + notForTeams, kindRemedy(kind.Kind)}}
 	}
 	if namespace := o.GetNamespace(); !slices.Contains(t.Spec.Namespaces, namespace) && !open(namespace) {
 		return []Problem{{[]string{"metadata", "namespace"}, "is not a namespace of team " + t.Name + has(t.Spec.Namespaces), "use one of those"}}
 	}
-	return slices.Concat(checkRules(rulesOf(t), o), checkRole(o), checkPod(t, o))
+	if !Allows(kind) { // a custom kind may share its name with a built-in one, as Knative's Service does
+		return checkRules(slices.DeleteFunc(rulesOf(t), func(r rule) bool { return r.kinds != "" }), o)
+	}
+	return slices.Concat(checkRules(rulesOf(t), o), checkRole(t, o), checkPod(t, o))
 }
 
 // MayPublish reports whether an Ingress, a route or a Service keeps to the team's hosts and ports.
@@ -150,13 +157,13 @@ func matches(pattern, text string) bool {
 }
 
 // checkRole predicts RBAC's refusal to let anybody grant more than they hold.
-func checkRole(o *unstructured.Unstructured) (problems []Problem) {
+func checkRole(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
 	var role rbacv1.Role
 	if o.GetKind() != "Role" || !convert(o.Object, &role) {
 		return nil
 	}
 	for i, wanted := range role.Rules {
-		covered, missing := validation.Covers(rights(), []rbacv1.PolicyRule{wanted})
+		covered, missing := validation.Covers(rights(t), []rbacv1.PolicyRule{wanted})
 		if !covered && len(missing[0].Resources) > 0 && !open(fmt.Sprint(missing[0])) {
 			text := fmt.Sprintf("grants %s on %s, which the team itself may not do", missing[0].Verbs[0], missing[0].Resources[0])
 			problems = append(problems, Problem{[]string{"rules", strconv.Itoa(i)}, text, askPlatform})

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,20 +20,21 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
 const (
 	// ObjectName is the name of the quota, the LimitRange and the NetworkPolicy in each of a team's namespaces.
-	ObjectName = "atoll-team"
+	ObjectName = owner.QuotaName
 	// AnnotationBounds, on a team's admission policy, holds what the guard was made of. The agent reads the team's
 	// namespaces from the annotation, and makes a guest's guard from it.
 	AnnotationBounds = api.GroupName + "/team-bounds"
 
 	boundsFormat versioned.Format = 1
 
-	labelApp   = api.GroupName + "/app"
+	labelApp   = owner.AppLabel
 	localClass = "local-path"
 )
 
@@ -118,8 +118,8 @@ func confine(t *api.Team, namespace string, hard corev1.ResourceList) []any {
 		return rbacv1.Subject{APIGroup: rbacv1.GroupName, Kind: kind, Name: name}
 	}
 	return slices.Concat(objects,
-		role(namespace, RoleViewer, viewerRights(), subject(rbacv1.GroupKind, Group(t.Name, RoleViewer))),
-		role(namespace, RoleOperator, rights(), subject(rbacv1.GroupKind, Group(t.Name, RoleOperator)), subject(rbacv1.UserKind, User(t.Name))))
+		role(namespace, RoleViewer, viewerRights(t), subject(rbacv1.GroupKind, Group(t.Name, RoleViewer))),
+		role(namespace, RoleOperator, rights(t), subject(rbacv1.GroupKind, Group(t.Name, RoleOperator)), subject(rbacv1.UserKind, User(t.Name))))
 }
 
 func role(namespace, name string, rules []rbacv1.PolicyRule, subjects ...rbacv1.Subject) []any {
@@ -216,6 +216,5 @@ func Guarded(objects ...wire.Manifest) (*api.Team, error) {
 
 // HasHost reports whether a team may serve a host name.
 func HasHost(t *api.Team, host string) bool {
-	matched, _ := regexp.MatchString(whole(hostPattern(t.Spec.Hosts)), host) // the hosts are quoted
-	return matched
+	return matches(hostPattern(t.Spec.Hosts), host)
 }

@@ -81,11 +81,25 @@ func FuzzCheck(f *testing.F) {
 		if yaml.Unmarshal([]byte(text), &o.Object) != nil {
 			return
 		}
-		for _, p := range team.Check(loyalty(), o) {
+		for _, p := range append(team.Check(loyalty(), o), team.Advise(loyalty(), o)...) {
 			if len(p.Path) == 0 || p.Text == "" || p.Try == "" {
 				t.Errorf("incomplete: %+v", p)
 			}
 		}
 		_, _ = team.Guarded(o.Object) // must not panic
 	})
+}
+
+// A site of 0.4 reads the bounds without their kinds, and waits for the answer that it computes from those.
+func TestKindsKeepTheProbeOfOlderSites(t *testing.T) {
+	granted := loyalty()
+	granted.Spec.Kinds = []string{"monitors.example.com"}
+	objects, err := team.Objects(granted)
+	if err != nil || !strings.Contains(fmt.Sprint(objects), team.ProbeAnswer(loyalty())) {
+		t.Errorf("the policy has another answer: %v", err)
+	}
+	got, err := team.Guarded(objects...)
+	if err != nil || !reflect.DeepEqual(got, granted) {
+		t.Errorf("the guard is of %+v: %v", got, err)
+	}
 }

@@ -16,8 +16,11 @@ import (
 // to load a policy and does not report when it has, so the agent asks with a dry run.
 const ProbeName = "atoll-team-probe"
 
-// ProbeAnswer differs for each version of a team's bounds.
+// ProbeAnswer differs for each version of a team's bounds. Kinds are left out, because a site of 0.4 does not read
+// them and must expect the same answer.
 func ProbeAnswer(t *api.Team) string {
+	t = t.DeepCopy()
+	t.Spec.Kinds = nil
 	return "the policy " + wire.DigestOf([]byte(encode(t))).Short() + " is in force"
 }
 
@@ -69,7 +72,7 @@ func policy(t *api.Team) *admissionv1.ValidatingAdmissionPolicy {
 			},
 			MatchConditions: []admissionv1.MatchCondition{{Name: "team", Expression: ofTeam + " || " + isProbe}},
 			Variables: []admissionv1.Variable{
-				{Name: "kind", Expression: `object == null ? '' : request.kind.kind`},
+				{Name: "kind", Expression: kindExpression(t)},
 				{Name: "old", Expression: `oldObject == null ? dyn({}) : oldObject`},
 				{Name: "oldLabels", Expression: `variables.old[?'metadata'][?'labels'].orValue(dyn({}))`},
 				{Name: "pod", Expression: `variables.kind == 'Pod' ? object : ` +
@@ -79,6 +82,16 @@ func policy(t *api.Team) *admissionv1.ValidatingAdmissionPolicy {
 			Validations: validations,
 		},
 	}
+}
+
+// kindExpression keeps the rules for a built-in kind from a custom kind of the same name.
+func kindExpression(t *api.Team) string {
+	custom := ""
+	if groups := grantedGroups(t); len(groups) > 0 {
+		list, _ := json.Marshal(groups) // strings always encode
+		custom = fmt.Sprintf(`request.kind.group in %s ? 'custom' : `, list)
+	}
+	return `object == null ? '' : ` + custom + `request.kind.kind`
 }
 
 // keyName returns the name of the one label or annotation that a rule selects, or "".

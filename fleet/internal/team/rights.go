@@ -6,6 +6,8 @@ import (
 
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/atollhq/atoll/fleet/api"
 )
 
 // kinds lists what a team may create, by API group, as Kind=resource. The list is explicit, because many namespaced
@@ -24,7 +26,7 @@ var kinds = []struct{ group, list string }{
 	{"snapshot.storage.k8s.io", "VolumeSnapshot=volumesnapshots"},
 }
 
-// Allows reports whether a team may create objects of a kind in its namespaces.
+// Allows reports whether every team may create objects of a kind in its namespaces.
 func Allows(kind schema.GroupKind) bool {
 	for _, k := range kinds {
 		if k.group == kind.Group && strings.Contains(" "+k.list, " "+kind.Kind+"=") {
@@ -52,11 +54,12 @@ func resourcesOf(list string) (resources []string) {
 }
 
 // viewerRights leave out Secrets, as Kubernetes' own role view does.
-func viewerRights() (rules []rbacv1.PolicyRule) {
+func viewerRights(t *api.Team) (rules []rbacv1.PolicyRule) {
 	for _, k := range kinds {
 		resources := slices.DeleteFunc(resourcesOf(k.list), func(r string) bool { return r == "secrets" })
 		rules = append(rules, grant(readVerbs, k.group, resources...))
 	}
+	rules = append(rules, grantedRights(t, readVerbs)...)
 	return append(rules,
 		grant(readVerbs, "", "endpoints", "events", "limitranges", "namespaces", "pods/log", "pods/status", "resourcequotas"),
 		grant(readVerbs, "apps", "controllerrevisions"),
@@ -67,8 +70,8 @@ func viewerRights() (rules []rbacv1.PolicyRule) {
 }
 
 // rights are those of the team's apps and operators, and so the most that a Role of the team can hold.
-func rights() []rbacv1.PolicyRule {
-	rules := viewerRights()
+func rights(t *api.Team) []rbacv1.PolicyRule {
+	rules := append(viewerRights(t), grantedRights(t, "*")...)
 	for _, k := range kinds {
 		if k.group == rbacv1.GroupName { // "*" would include escalate and bind
 			rules = append(rules, grant(writeVerbs, k.group, resourcesOf(k.list)...))

@@ -2,7 +2,6 @@ package team
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -53,10 +52,7 @@ func rulesOf(t *api.Team) []rule {
 }
 
 func serviceRules(t *api.Team) []rule {
-	var ports []string
-	for _, port := range t.Spec.Ports {
-		ports = append(ports, fmt.Sprint(port))
-	}
+	ports := portsOf(t)
 	text := "is not a port of team " + t.Name + has(ports)
 	const try = "use a Service of type ClusterIP, or ask the platform team for the port"
 	return []rule{

@@ -89,7 +89,7 @@ func (s *Sets) confine(rel *releases.Release, name string) (dropped bool) {
 	refused := func(object wire.Manifest) bool {
 		o := unstructured.Unstructured{Object: object}
 		same := func(namespace string) bool { return guest.Namespace(namespace) == guest.Namespace(o.GetNamespace()) }
-		ok := t != nil && team.Allows(o.GroupVersionKind().GroupKind()) && slices.ContainsFunc(t.Spec.Namespaces, same)
+		ok := t != nil && team.MayUse(t, o.GroupVersionKind().GroupKind()) && slices.ContainsFunc(t.Spec.Namespaces, same)
 		dropped = dropped || !ok
 		return !ok
 	}

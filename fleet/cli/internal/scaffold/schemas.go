@@ -36,6 +36,7 @@ func team() schema {
 		"hosts":      list("Names that the team's Ingresses and routes may serve. *.example.com allows all names below.", text("")),
 		"ports":      list("Ports that the team's Services may publish.", integer("", 1, 65535)),
 		"variables":  list("Variables of sites and groups that the team's apps may read.", text("")),
+		"kinds":      list("Namespaced custom kinds that the team may use, such as servicemonitors.monitoring.coreos.com.", text("")),
 	}, "namespaces")
 }
 

@@ -195,7 +195,7 @@ func (p *Publisher) checkGuardApproved(ctx context.Context, name string) error {
 		"push again once the platform's rollout of %s is done", guard)
 }
 
-// revocations names the hosts and ports that teams lose, because the platform's plan lists no team's objects.
+// revocations names the hosts, ports and kinds that teams lose, because the platform's plan lists no team's objects.
 func revocations(before, after *repo.Fleet) (warnings []string) {
 	for _, was := range before.Teams {
 		t := after.Team(was.Name)
@@ -210,6 +210,11 @@ func revocations(before, after *repo.Fleet) (warnings []string) {
 		}
 		if len(lost) > 0 {
 			warnings = append(warnings, fmt.Sprintf("team %s loses %s: sites delete the team's Ingresses, routes and Services there",
+				t.Name, prose.List(lost)))
+		}
+		lost = slices.DeleteFunc(slices.Clone(was.Spec.Kinds), func(kind string) bool { return slices.Contains(t.Spec.Kinds, kind) })
+		if len(lost) > 0 {
+			warnings = append(warnings, fmt.Sprintf("team %s loses %s: such objects stay, and their apps fail until the team removes them",
 				t.Name, prose.List(lost)))
 		}
 	}

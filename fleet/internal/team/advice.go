@@ -1,0 +1,76 @@
+package team
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/atollhq/atoll/fleet/api"
+)
+
+// Advise returns what a site accepts of an object, but does not honour against other owners. These are no rules of the
+// admission policy, because released apps must go on working.
+func Advise(t *api.Team, o *unstructured.Unstructured) []Problem {
+	if !Allows(o.GroupVersionKind().GroupKind()) {
+		return nil
+	}
+	nodePorts := rule{
+		kinds: "Service", path: "spec.ports.*.nodePort", serviceType: "LoadBalancer", allow: "|0|" + oneOf(portsOf(t)),
+		text: "is not a port of team " + t.Name + has(portsOf(t)) + ", so another owner may take it",
+		try:  "remove nodePort, or ask the platform team for the port",
+	}
+	return append(checkRules([]rule{nodePorts}, o), WideAntiAffinity(t, o)...)
+}
+
+func portsOf(t *api.Team) (ports []string) {
+	for _, port := range t.Spec.Ports {
+		ports = append(ports, fmt.Sprint(port))
+	}
+	return ports
+}
+
+// WideAntiAffinity finds the required anti-affinity terms that may match pods outside the team's namespaces.
+func WideAntiAffinity(t *api.Team, o *unstructured.Unstructured) (problems []Problem) {
+	path := append(podPath(o.GetKind()), "spec", "affinity", "podAntiAffinity", "requiredDuringSchedulingIgnoredDuringExecution")
+	field, found, _ := unstructured.NestedFieldNoCopy(o.Object, path...)
+	var terms []corev1.PodAffinityTerm
+	if !found || !convert(field, &terms) { // the schema check reports a malformed list
+		return nil
+	}
+	for i, term := range terms {
+		var key string
+		switch {
+		case !subset(term.Namespaces, t.Spec.Namespaces):
+			key = "namespaces"
+		case term.NamespaceSelector != nil && !selectsOnly(t, term.NamespaceSelector):
+			key = "namespaceSelector"
+		default:
+			continue
+		}
+		problems = append(problems, Problem{slices.Concat(path, []string{strconv.Itoa(i), key}),
+			"reaches beyond the namespaces of team " + t.Name + ", and sites apply the rule only to the team's pods",
+			"remove " + key + ", or make the rule preferredDuringSchedulingIgnoredDuringExecution"})
+	}
+	return problems
+}
+
+// selectsOnly reports whether a selector can match no other namespaces than the team's.
+func selectsOnly(t *api.Team, s *metav1.LabelSelector) bool {
+	own := map[string][]string{corev1.LabelMetadataName: t.Spec.Namespaces, api.LabelTeam: {t.Name}}
+	for key, value := range s.MatchLabels {
+		if slices.Contains(own[key], value) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.MatchExpressions, func(r metav1.LabelSelectorRequirement) bool {
+		return r.Operator == metav1.LabelSelectorOpIn && subset(r.Values, own[r.Key])
+	})
+}
+
+func subset(some, all []string) bool {
+	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
+}

@@ -1,0 +1,101 @@
+package render
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/utils/ptr"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/pkg/kube/dryrun"
+)
+
+// storageUse is what the apps of a site store in one namespace.
+type storageUse struct {
+	claims    map[string]corev1.PersistentVolumeClaimSpec // by name
+	snapshots map[string]string                           // by name: the source claim
+}
+
+// storageOf also counts what the commit removes and guards keep. Only the site knows what earlier commits have left.
+func (q quotaCheck) storageOf(s *place, apps []AppAt, namespace string) storageUse {
+	u := storageUse{map[string]corev1.PersistentVolumeClaimSpec{}, map[string]string{}}
+	for _, a := range apps {
+		before, after := q.before(s, a), q.after(s, a)
+		bundle := q.contents(after.Digest).bundle
+		if bundle == nil {
+			continue
+		}
+		for _, o := range q.chargedIn(before.Digest).storage {
+			if o.id().Namespace == namespace && removalOf(o, bundle.Guards, false, false).Held != "" {
+				u.add(&object{data: withValues(o.data, q.filled(before))})
+			}
+		}
+		values := q.filled(after)
+		for _, o := range q.chargedIn(after.Digest).storage {
+			if o.id().Namespace == namespace {
+				u.add(&object{data: withValues(o.data, values)})
+			}
+		}
+		for _, w := range q.chargedIn(after.Digest).workloads {
+			if w.kind() == "StatefulSet" && w.id().Namespace == namespace {
+				replicas, _ := w.read(values)
+				u.addTemplates(&object{data: withValues(w.data, values)}, replicas)
+			}
+		}
+	}
+	return u
+}
+
+func (u storageUse) add(o *object) {
+	var spec corev1.PersistentVolumeClaimSpec
+	if i := o.id(); wire.Object(i).IsSnapshot() {
+		u.snapshots[i.Name] = textAt(o.data, "spec", "source", "persistentVolumeClaimName")
+	} else if convert(o.data["spec"], &spec) {
+		u.claims[i.Name] = spec
+	}
+}
+
+func (u storageUse) addTemplates(set *object, replicas int64) {
+	var templates []corev1.PersistentVolumeClaim
+	if !convert(dryrun.At(set.data, []string{"spec", "volumeClaimTemplates"}), &templates) {
+		return // the check of the object says why
+	}
+	for _, t := range templates {
+		for ordinal := range replicas {
+			u.claims[fmt.Sprintf("%s-%s-%d", t.Name, set.id().Name, ordinal)] = t.Spec
+		}
+	}
+}
+
+// countsAs reports whether a quota's entry is the given one, for all classes or for that of a claim.
+func countsAs(name, entry corev1.ResourceName, claim corev1.PersistentVolumeClaimSpec) bool {
+	return name == entry || name == corev1.ResourceName(ptr.Deref(claim.StorageClassName, ""))+".storageclass.storage.k8s.io/"+entry
+}
+
+func (u storageUse) excesses(namespace string, name corev1.ResourceName, limit resource.Quantity) []excess {
+	var claims, snapshots resource.Quantity
+	for _, claim := range u.claims {
+		if countsAs(name, corev1.ResourceRequestsStorage, claim) {
+			claims.Add(*claim.Resources.Requests.Storage())
+		} else if countsAs(name, corev1.ResourcePersistentVolumeClaims, claim) {
+			claims.Add(resource.MustParse("1"))
+		}
+	}
+	for _, source := range u.snapshots {
+		if claim := u.claims[source]; countsAs(name, corev1.ResourceRequestsStorage, claim) {
+			snapshots.Add(*claim.Resources.Requests.Storage())
+		}
+	}
+	claims.Format = limit.Format // else the order of the map would choose between Gi and G
+	switch all := plus(claims, 1, snapshots); {
+	case claims.Cmp(limit) > 0:
+		return []excess{{text: fmt.Sprintf("the claims in namespace %s need %s", namespace, &claims), try: "use fewer or smaller claims"}}
+	case all.Cmp(limit) > 0:
+		return []excess{{
+			text: fmt.Sprintf("the claims and snapshots in namespace %s need %s, so a new snapshot or volume has to wait", namespace, &all),
+			try:  "remove a snapshot and set `guards: {allowDelete: [VolumeSnapshot/NAME]}`", snapshots: true,
+		}}
+	}
+	return nil
+}
