@@ -943,11 +943,14 @@ clean_network() {
             case $cn_table in
             kube-proxy | atoll | atoll-*) "$nft" delete table "$cn_family" "$cn_table" ;;
             cni_hostport) clean_hostports "$cn_family" ;;
+            *) clean_accept_rules "$cn_family" "$cn_table" ;;
             esac
         done
     else
         say "no nft found: packet rules stay until the next boot"
     fi
+    clean_iptables iptables-nft
+    ! grep -qsx filter /proc/net/ip_tables_names || clean_iptables iptables-legacy
     if command -v ip >/dev/null 2>&1; then
         for cn_link in /sys/class/net/flannel.1 /sys/class/net/flannel-v6.1 /sys/class/net/flannel-wg /sys/class/net/atoll*; do
             [ ! -e "$cn_link" ] || ip link delete "${cn_link##*/}"
@@ -962,6 +965,20 @@ clean_network() {
 # clean_groups takes away the slices of pods, which systemd keeps when they are empty. One with processes serves another kubelet.
 clean_groups() {
     ! grep -qs 'populated 0' /sys/fs/cgroup/kubepods.slice/cgroup.events || systemctl stop kubepods.slice
+}
+
+# clean_accept_rules FAMILY TABLE removes the rules that the node has added to the host's firewall.
+clean_accept_rules() {
+    "$nft" -a list table "$1" "$2" 2>/dev/null | awk '/^[ \t]*chain/ { chain = $2 } /comment "atoll pods:/ { print chain, $NF }' | while read -r ca_chain ca_handle; do
+        "$nft" delete rule "$1" "$2" "$ca_chain" handle "$ca_handle"
+    done
+}
+
+# clean_iptables COMMAND does the same for rules whose comments nft does not show.
+clean_iptables() {
+    "$1" -S 2>/dev/null | sed -n '/"atoll pods:/s/^-A/-D/p' | while read -r ci_rule; do
+        echo "$ci_rule" | xargs "$1" -w
+    done
 }
 
 # clean_hostports FAMILY removes the forwarded ports of this node's pods; the table may serve other runtimes too.

@@ -54,6 +54,9 @@ type Config struct {
 	// For the commands that open a firewall; zero selects the default.
 	APIPort  int
 	PodRange netip.Prefix
+	// Firewall returns the chains that drop a node's traffic, with remedies. If it is nil or fails, as it does without
+	// root, the check only looks for ufw and firewalld.
+	Firewall func() (blocks []error, err error)
 
 	Files  fs.FS  // the machine's files, rooted at /; the real ones when nil
 	System System // the real one when nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/ports"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Modules that the kernel would load by itself where its helper program is the one of the machine.
@@ -183,6 +184,11 @@ func usable(servers []string) bool {
 }
 
 func checkFirewall(_ context.Context, m *machine) finding {
+	if m.Firewall != nil {
+		if blocks, err := m.Firewall(); err == nil {
+			return firewallFinding(blocks)
+		}
+	}
 	const open = "turn it off, or allow the ports of your Gateways and run as root: "
 	defaults := config.Default()
 	firewall := ports.Firewall{APIPort: cmp.Or(m.APIPort, defaults.HTTPSPort), PodRange: cmp.Or(m.PodRange, defaults.ClusterCIDR)}
@@ -193,6 +199,17 @@ func checkFirewall(_ context.Context, m *machine) finding {
 		return warn(open+firewall.Firewalld(), "firewalld is on, and may drop traffic to and from pods")
 	}
 	return ok("none that is known to stop pods")
+}
+
+func firewallFinding(blocks []error) finding {
+	if len(blocks) == 0 {
+		return ok("no chain is known to drop a running node's traffic")
+	}
+	var details, remedies []string
+	for _, block := range blocks {
+		details, remedies = append(details, block.Error()), append(remedies, remedy.Of(block))
+	}
+	return warn(strings.Join(remedies, "\n"), "%s", strings.Join(details, "; "))
 }
 
 func checkPorts(_ context.Context, m *machine) finding {

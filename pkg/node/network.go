@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
+	"github.com/atollhq/atoll/pkg/internal/hostnet"
 	"github.com/atollhq/atoll/pkg/internal/oom"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
@@ -45,15 +46,24 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	n.addEndpoints(g, network)
 	addressed := g.Add(network, run.Needs(api), run.RestartableAfter(func(err error) bool { return !errors.Is(err, errAgain) }))
 	n.addOverlay(g, site, addressed)
-	g.Add(masquerade.New(masquerade.Config{
+	n.hostnet.Links[hostnet.Gateway] = network.RepairGateway
+	nat := masquerade.New(masquerade.Config{
 		PodCIDRs: []netip.Prefix{n.cfg.ClusterCIDR}, ServiceCIDRs: []netip.Prefix{n.cfg.ServiceCIDR}, Log: n.log,
-	}), run.Needs(unpacked), run.Restartable())
+	})
+	n.hostnet.Tables[hostnet.MasqueradeTable] = hostnet.Table{
+		Name: hostnet.Inet(masquerade.TableName), Chain: "postrouting", Component: nat.Name(), Rewrite: nat.Rewrite,
+	}
+	g.Add(nat, run.Needs(unpacked), run.Restartable())
 	if policySocket != "" {
 		policies := policy.New(policy.Config{
 			NodeName: n.cfg.NodeName, Factory: n.informers, Builtins: []policy.Builtin{policy.DNS(n.cfg.DNSAddress())}, Socket: policySocket, Log: n.log,
 			Addresses: n.endpoints.Addresses,
 		})
 		n.endpoints.OnAddresses(policies.AddressesChanged)
+		n.hostnet.Tables[hostnet.PolicyTable] = hostnet.Table{
+			Name: hostnet.Inet(policy.TableName), Chain: "forward", Component: policies.Name(),
+			Wanted: policies.Enforces, Rewrite: policies.Rewrite,
+		}
 		g.Add(policies, run.Needs(site, unpacked), run.Restartable())
 	} else {
 		g.Add(noPolicy(), run.Needs(unpacked), run.Restartable())

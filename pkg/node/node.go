@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/deploy"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
+	"github.com/atollhq/atoll/pkg/internal/hostnet"
 	"github.com/atollhq/atoll/pkg/internal/kubeminor"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/settings/store"
@@ -104,6 +105,7 @@ type Node struct {
 	endpoints *endpoints.View  // set under mu by addNetwork
 	networks  *networks.Filter // set by addWorkload
 	probe     *netprobe.Probe  // set by addNetwork
+	hostnet   hostnet.Config
 
 	kubeLog  process.Logging
 	health   health.Registry
@@ -138,8 +140,10 @@ type Node struct {
 func New(cfg config.Config, built time.Time, log *slog.Logger) *Node {
 	paths := layout.New(cfg.DataDir)
 	n := &Node{cfg: cfg, log: log, paths: paths, environ: os.Environ(), clock: pki.NewClock(cfg.DataDir, built), vip: virtualip.Load(cfg, paths.VIP)}
+	n.hostnet = hostnet.NewConfig(log)
 	n.ip = nodeip.New(nodeip.Config{
 		Fixed: cfg.NodeIP, VIPs: n.vip.All, Networks: n.furtherNetworks, AddressFile: paths.Address, HomeFile: paths.HomeUplink,
+		Report: n.hostnet.Ledger.Reporter(hostnet.FallbackLink),
 	}, log)
 	n.settings = store.New(paths.SiteSettings, log)
 	n.subnet = sync.OnceValue(func() netip.Prefix { return nodeip.Subnet(n.addr) })

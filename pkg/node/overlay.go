@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/atollhq/atoll/pkg/internal/hostnet"
 	"github.com/atollhq/atoll/pkg/internal/wireguard"
 	"github.com/atollhq/atoll/pkg/network/overlay"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
@@ -24,10 +25,13 @@ func (n *Node) addOverlay(g *run.Group, site, addressed *run.Handle) {
 	if n.cfg.FlannelBackend != wireguard.Backend {
 		n.note(wireguard.Remove())
 		n.trouble(func() []error { return wireguard.Mismatches(nodes(), n.cfg.NodeName) })
-		g.Add(overlay.New(overlay.Config{
+		flannel := overlay.New(overlay.Config{
 			Kubeconfig: n.paths.AgentKubeconfig, NodeName: n.cfg.NodeName, NodeIP: n.addr, Interface: n.cfg.FlannelIface,
 			ClusterCIDR: n.cfg.ClusterCIDR, Backend: n.cfg.FlannelBackend, ConfFile: n.paths.FlannelConf,
-		}, n.log), run.Needs(site, addressed), run.Restartable())
+		}, n.log)
+		flannel.ReportRoutes(n.hostnet.Ledger.Reporter(hostnet.NodeRoutes))
+		n.hostnet.Links[hostnet.VXLAN] = flannel.RepairTunnel
+		g.Add(flannel, run.Needs(site, addressed), run.Restartable())
 		return
 	}
 	if n.cfg.FlannelIface != "" {
@@ -35,7 +39,7 @@ func (n *Node) addOverlay(g *run.Group, site, addressed *run.Handle) {
 	}
 	mesh := wireguard.New(wireguard.Config{
 		NodeName: n.cfg.NodeName, NodeIP: n.addr, ClusterCIDR: n.cfg.ClusterCIDR, MTU: n.podMTU(),
-		KeyFile: n.paths.WireGuardKey, Nodes: nodes,
+		KeyFile: n.paths.WireGuardKey, Nodes: nodes, Report: n.hostnet.Ledger.Reporter(hostnet.WireGuard),
 		Patch: func(ctx context.Context, patch []byte) error {
 			_, err := n.asAgent.CoreV1().Nodes().PatchStatus(ctx, n.cfg.NodeName, patch)
 			return err

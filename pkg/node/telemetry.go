@@ -23,7 +23,7 @@ func (n *Node) addTelemetry(g *run.Group, guardKills func() int) {
 	collector := collect.New(collect.Config{
 		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods",
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,
-		Host: n.overflows.WithMetrics(n.devices.WithMetrics(host.Metrics)),
+		Host: n.overflows.WithMetrics(n.devices.WithMetrics(nodetelemetry.WithRepairs(n.hostnet.Ledger, host.Metrics))),
 	})
 	// Notes, because a receiver that is down must not make every site of a fleet look degraded.
 	n.advise(collector.Problems, ifAny(n.telemetryWithoutHub))

@@ -50,6 +50,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	g.Add(n.kubelet(), run.Needs(api, loader, configured, images, devices), run.Lingers())
 	n.addKubeProxy(g, api, unpacked)
+	n.addHostNetwork(g, unpacked)
 	return n.devices.Add(g, site, n.paths, n.settings.Current, &n.health, n.log)
 }
 

@@ -70,6 +70,7 @@ type View struct {
 	nodeFeed               *feed.Feed
 	informer               cache.SharedIndexInformer // of sliceFeed
 	local                  localReports
+	own                    ownNode
 
 	mu          sync.Mutex
 	heartbeat   heartbeat

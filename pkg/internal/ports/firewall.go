@@ -49,3 +49,22 @@ func (f Firewall) Firewalld() string {
 	}
 	return line.String() + "firewall-cmd --reload"
 }
+
+// IPTables returns one line of shell for a chain of iptables. An input chain also gets the node's ports.
+func (f Firewall) IPTables(command, chain string, input bool) string {
+	line := fmt.Sprintf("for d in -s -d; do %s -I %s $d %s -j ACCEPT; done", command, chain, f.PodRange)
+	if input {
+		line += fmt.Sprintf("; for p in %s; do %s -I %s -p ${p#*/} --dport ${p%%/*} -j ACCEPT; done",
+			strings.ReplaceAll(strings.Join(f.open(), " "), "-", ":"), command, chain)
+	}
+	return line
+}
+
+// NFT is IPTables for a chain of nftables, such as "inet filter input".
+func (f Firewall) NFT(chain string, input bool) string {
+	line := fmt.Sprintf("for d in saddr daddr; do nft insert rule %s ip $d %s accept; done", chain, f.PodRange)
+	if input {
+		line += fmt.Sprintf("; for p in %s; do nft insert rule %s ${p#*/} dport ${p%%/*} accept; done", strings.Join(f.open(), " "), chain)
+	}
+	return line
+}

@@ -15,13 +15,18 @@ import (
 	"testing"
 	"time"
 
+	"golang.zx2c4.com/wireguard/wgctrl"
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/network/netnstest"
+	"github.com/vishvananda/netlink"
 )
 
 // testSite stands in for the API of a site whose nodes are network namespaces.
 type testSite struct {
+	repairs  atomic.Int32
 	t        *testing.T
 	keys     string
 	nodes    [3]atomic.Pointer[corev1.Node] // by number
@@ -42,6 +47,7 @@ func (s *testSite) run(ns *netnstest.Namespace, i byte) (m *Mesh, stop func()) {
 	m = New(Config{
 		NodeName: ns.Name, NodeIP: lanAddress(i), ClusterCIDR: netip.MustParsePrefix("10.42.0.0/16"), MTU: 1400,
 		KeyFile: filepath.Join(s.keys, ns.Name), Nodes: s.list,
+		Report: func(repaired []string, _ error) { s.repairs.Add(int32(len(repaired))) },
 		Patch: func(_ context.Context, patch []byte) error {
 			if s.noQuorum.Load() {
 				return errors.New("no quorum")
@@ -62,6 +68,25 @@ func (s *testSite) run(ns *netnstest.Namespace, i byte) (m *Mesh, stop func()) {
 	}
 	s.t.Cleanup(stop)
 	return m, stop
+}
+
+func damages() map[string]func(netlink.Link) error {
+	configure := func(cfg wgtypes.Config) func(netlink.Link) error {
+		return func(netlink.Link) error {
+			kernel := checktest.Must(wgctrl.New())
+			return errors.Join(kernel.ConfigureDevice(linkName, cfg), kernel.Close())
+		}
+	}
+	return map[string]func(netlink.Link) error{
+		"link":  netlink.LinkDel,
+		"state": netlink.LinkSetDown,
+		"MTU":   func(l netlink.Link) error { return netlink.LinkSetMTU(l, 600) },
+		"address and route": func(l netlink.Link) error {
+			return netlink.AddrDel(l, checktest.Must(netlink.ParseAddr("10.42.1.0/32")))
+		},
+		"port":  configure(wgtypes.Config{ListenPort: new(9)}),
+		"peers": configure(wgtypes.Config{ReplacePeers: true}),
+	}
 }
 
 func TestKernel(t *testing.T) {
@@ -101,6 +126,14 @@ func TestKernel(t *testing.T) {
 	_, stop := s.run(n2, 2)
 	await("the nodes connect", connected)
 	await("the report ends", reports(first, "[]"))
+	if s.repairs.Load() != 0 {
+		t.Error("the setup was recorded as a repair")
+	}
+	for what, damage := range damages() {
+		before := s.repairs.Load()
+		must(t, n1.Do(func() error { return damage(checktest.Must(netlink.LinkByName(linkName))) }))
+		await("the repair of the "+what, func() bool { return s.repairs.Load() > before && connected() })
+	}
 	stop()
 	await("the tunnel outlives the process", connected)
 

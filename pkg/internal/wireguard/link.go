@@ -29,23 +29,31 @@ func removeLink(name string) error {
 	return nil
 }
 
+// changed lists what one reconcile has set.
+type changed []string
+
+func (c *changed) add(what string) { *c = append(*c, what+" of "+linkName) }
+
 // ensureLink makes the interface the only way to the pods of other nodes.
-func ensureLink(cluster netip.Prefix, mtu int) (netlink.Link, error) {
+func (c *changed) ensureLink(cluster netip.Prefix, mtu int) (netlink.Link, error) {
 	link, err := netlink.LinkByName(linkName)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
+		c.add("the link")
 		link = &netlink.Wireguard{LinkAttrs: netlink.LinkAttrs{Name: linkName, TxQLen: -1}}
 		if err = netlink.LinkAdd(link); errors.Is(err, unix.EOPNOTSUPP) {
 			return nil, remedy.Wrap(ErrUnsupported, "run `modprobe wireguard`, or boot a kernel with CONFIG_WIREGUARD")
 		}
 	}
 	if err == nil && mtu > 0 && link.Attrs().MTU != mtu {
+		c.add("the MTU")
 		err = netlink.LinkSetMTU(link, mtu)
 	}
 	if err == nil && link.Attrs().Flags&net.FlagUp == 0 {
+		c.add("the state")
 		err = netlink.LinkSetUp(link)
 	}
 	if err == nil {
-		err = ensureRoutes(link, cluster)
+		err = c.ensureRoutes(link, cluster)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("set up %s: %w", linkName, err)
@@ -53,7 +61,7 @@ func ensureLink(cluster netip.Prefix, mtu int) (netlink.Link, error) {
 	return link, removeLink("flannel.1") // VXLAN would go on accepting clear text
 }
 
-func ensureRoutes(link netlink.Link, cluster netip.Prefix) error {
+func (c *changed) ensureRoutes(link netlink.Link, cluster netip.Prefix) error {
 	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) { // the next pass sees the rest
 		return err
@@ -68,6 +76,9 @@ func ensureRoutes(link netlink.Link, cluster netip.Prefix) error {
 		case r.Gw != nil && to.Bits() > cluster.Bits() && cluster.Contains(to.Addr()):
 			bypasses = append(bypasses, netlink.Route{Dst: r.Dst, Gw: r.Gw})
 		}
+	}
+	if err == nil && (!present || len(bypasses) > 0) {
+		c.add("the routes")
 	}
 	if !present {
 		route := netlink.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(cluster.Masked()), Scope: netlink.SCOPE_LINK}
@@ -85,11 +96,14 @@ func ensureRoutes(link netlink.Link, cluster netip.Prefix) error {
 
 // ensureAddress sets the source of the node's own and of masqueraded traffic. Peers accept only sources in the node's
 // pod range. The new address comes first, because the kernel drops an interface's routes with its last address.
-func ensureAddress(link netlink.Link, addr netip.Addr) error {
+func (c *changed) ensureAddress(link netlink.Link, addr netip.Addr) error {
 	want := netlink.Addr{IPNet: ipNet(netip.PrefixFrom(addr, addr.BitLen()))}
 	have, err := netlink.AddrList(link, netlink.FAMILY_V4)
 	if err == nil && len(have) == 1 && have[0].Equal(want) {
 		return nil
+	}
+	if err == nil {
+		c.add("the address")
 	}
 	err = netlink.AddrReplace(link, &want)
 	for _, old := range have {

@@ -53,6 +53,8 @@ type Config struct {
 	Nodes func() []*corev1.Node
 	// Patch applies a merge patch to this node's Node.
 	Patch func(ctx context.Context, patch []byte) error
+	// Report learns what was set again after the interface had been complete. It may be nil.
+	Report func(repaired []string, fault error)
 }
 
 // Mesh is the component that connects this node to all others.
@@ -61,6 +63,8 @@ type Mesh struct {
 	log *slog.Logger
 
 	sessions   sessions
+	complete   bool // the interface has been set up
+	peers      int  // as last configured
 	published  time.Time
 	publishErr error
 
@@ -84,7 +88,7 @@ func (m *Mesh) Problems() []error {
 // Run implements run.Component. It returns ErrUnsupported on a kernel without WireGuard.
 func (m *Mesh) Run(ctx context.Context, ready func()) error {
 	// The first interface loads the kernel module, which wgctrl looks for only once.
-	if _, err := ensureLink(m.cfg.ClusterCIDR, m.cfg.MTU); err != nil {
+	if _, err := new(changed).ensureLink(m.cfg.ClusterCIDR, m.cfg.MTU); err != nil {
 		return err
 	}
 	key, err := loadKey(m.cfg.KeyFile, m.log)
@@ -108,7 +112,8 @@ func (m *Mesh) Run(ctx context.Context, ready func()) error {
 }
 
 func (m *Mesh) reconcile(ctx context.Context, kernel *wgctrl.Client, key wgtypes.Key, ready func()) error {
-	link, err := ensureLink(m.cfg.ClusterCIDR, m.cfg.MTU)
+	var set changed
+	link, err := set.ensureLink(m.cfg.ClusterCIDR, m.cfg.MTU)
 	if err != nil {
 		return err
 	}
@@ -121,6 +126,7 @@ func (m *Mesh) reconcile(ctx context.Context, kernel *wgctrl.Client, key wgtypes
 		return fmt.Errorf("read %s: %w", linkName, err)
 	}
 	if device.PublicKey != key.PublicKey() || device.ListenPort != port {
+		set.add("the key and port")
 		if err := kernel.ConfigureDevice(linkName, wgtypes.Config{PrivateKey: &key, ListenPort: new(port)}); err != nil {
 			return remedy.Wrap(fmt.Errorf("listen for WireGuard on UDP port %d: %w", port, err),
 				"move the VPN or program that holds the port (`wg show`, `ss -lunp`) to another one")
@@ -134,11 +140,19 @@ func (m *Mesh) reconcile(ctx context.Context, kernel *wgctrl.Client, key wgtypes
 		}
 		m.log.Info("wireguard peers changed", "peers", len(peers))
 	}
+	if len(device.Peers) != m.peers {
+		set.add("the peers")
+	}
+	m.peers = len(peers)
 	if i := slices.IndexFunc(nodes, func(n *corev1.Node) bool { return n.Name == m.cfg.NodeName }); i >= 0 {
 		if pods, err := netip.ParsePrefix(nodes[i].Spec.PodCIDR); err == nil {
-			if err := ensureAddress(link, pods.Masked().Addr()); err != nil {
+			if err := set.ensureAddress(link, pods.Masked().Addr()); err != nil {
 				return err
 			}
+			if m.complete && m.cfg.Report != nil {
+				m.cfg.Report(set, nil) // a fault ends Run, which the status shows
+			}
+			m.complete = true
 			ready()
 		}
 		if err := m.publish(ctx, nodes[i], key.PublicKey()); err != nil {

@@ -17,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -52,6 +53,9 @@ type Network struct {
 	cidr  netip.Prefix
 
 	hooks *RangeHooks // nil: there are none
+
+	mu      sync.Mutex
+	gateway netip.Addr // zero until it is assigned, and while the range changes
 }
 
 // Name implements run.Component.
@@ -104,7 +108,11 @@ func (n *Network) apply(cidr netip.Prefix) error {
 	if _, err := atomicfile.WriteIfChanged(n.cfg.ConfFile, conf, 0o600); err != nil {
 		return err
 	}
-	return addLocalAddress(Gateway(cidr))
+	if err := addLocalAddress(Gateway(cidr)); err != nil {
+		return err
+	}
+	n.setGateway(Gateway(cidr))
+	return nil
 }
 
 // assigned waits for the node object to say which addresses it has.

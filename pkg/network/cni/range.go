@@ -38,11 +38,37 @@ func (n *Network) move(from, to netip.Prefix) error {
 	if err != nil {
 		return fmt.Errorf("find loopback interface: %w", err)
 	}
+	n.setGateway(netip.Addr{})
 	err = netlink.AddrDel(lo, &netlink.Addr{IPNet: &net.IPNet{IP: Gateway(from).AsSlice(), Mask: net.CIDRMask(32, 32)}})
 	if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
 		return fmt.Errorf("remove %s from the loopback interface: %w", Gateway(from), err)
 	}
 	return n.apply(to)
+}
+
+func (n *Network) setGateway(addr netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.gateway = addr
+}
+
+// RepairGateway assigns the node's address in its pod range again if it is missing, and returns what it has changed.
+func (n *Network) RepairGateway() (repaired []string, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.gateway.IsValid() {
+		return nil, nil
+	}
+	lo, err := netlink.LinkByName("lo")
+	if err == nil {
+		err = netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(n.gateway.AsSlice()), Scope: unix.RT_SCOPE_HOST})
+	}
+	if errors.Is(err, unix.EEXIST) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("assign %s to the loopback interface: %w", n.gateway, err)
+	}
+	return []string{"address " + n.gateway.String()}, nil
 }
 
 // endStrandedPods only logs a failure, because new pods need the network in any case.

@@ -18,6 +18,7 @@ import (
 
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -46,9 +47,10 @@ type Config struct {
 
 // Masquerade keeps the rules in place. It is a run.Component that may run again after a failure.
 type Masquerade struct {
-	cfg   Config
-	log   *slog.Logger
-	rules []string
+	cfg     Config
+	log     *slog.Logger
+	rules   []string
+	rewrite chan struct{}
 }
 
 // New makes a Masquerade. It runs nothing.
@@ -59,7 +61,7 @@ func New(cfg Config) *Masquerade {
 	if cfg.NFT == nil {
 		cfg.NFT = openTable
 	}
-	return &Masquerade{cfg: cfg, log: cfg.Log.With("component", "masquerade"), rules: Rules(cfg)}
+	return &Masquerade{cfg: cfg, log: cfg.Log.With("component", "masquerade"), rules: Rules(cfg), rewrite: make(chan struct{}, 1)}
 }
 
 func openTable() (knftables.Interface, error) {
@@ -100,9 +102,16 @@ func (m *Masquerade) Run(ctx context.Context, ready func()) error {
 			return nil
 		case <-tick.C:
 			m.check(ctx, nft)
+		case <-m.rewrite:
+			if err := m.write(ctx, nft); err != nil && ctx.Err() == nil {
+				m.log.Warn("masquerading rules cannot be written", "err", err)
+			}
 		}
 	}
 }
+
+// Rewrite makes Run write the rules again. It does not wait.
+func (m *Masquerade) Rewrite() { loop.Wake(m.rewrite) }
 
 // check writes the rules again if they are not as they should be.
 func (m *Masquerade) check(ctx context.Context, nft knftables.Interface) {

@@ -14,8 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// lookEvery is how often the routes are looked at. When a network card vanishes, the tunnel's interface does, too; flannel v0.28.4 looks after a second
-// whether it can make that anew, and panics where there is no IPv6. It has to be stopped before.
+// lookEvery is how often the routes are looked at.
 const lookEvery = 500 * time.Millisecond
 
 // claimEvery bounds how often this node writes again where it is, when another machine of its name does the same.
@@ -31,6 +30,8 @@ type keeper struct {
 	link    net.Interface // for traffic between nodes
 	gone    func(error)
 	log     *slog.Logger
+	report  func(repaired []string, fault error) // may be nil
+	routed  map[ip.IP4Net]bool                   // whether a route that has existed is there now
 
 	attrs   *lease.LeaseAttrs // what flannel says of this node
 	pods    ip.IP4Net         // of this node
@@ -68,6 +69,7 @@ func (k *keeper) WatchLeases(ctx context.Context, out chan []lease.LeaseWatchRes
 		}
 	}()
 	nodes := map[ip.IP4Net]lease.Lease{}
+	k.routed = map[ip.IP4Net]bool{}
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for {
@@ -84,7 +86,7 @@ func (k *keeper) WatchLeases(ctx context.Context, out chan []lease.LeaseWatchRes
 			}
 			k.claim(ctx)
 			if lost := k.lost(nodes); len(lost) > 0 {
-				k.log.Info("routes to other nodes were gone, and are written again", "nodes", len(lost))
+				k.log.Debug("routes to other nodes were gone, and are written again", "nodes", len(lost))
 				news = []lease.LeaseWatchResult{{Events: lost}}
 			}
 		}
@@ -108,6 +110,7 @@ func (k *keeper) note(nodes map[ip.IP4Net]lease.Lease, news []lease.LeaseWatchRe
 				continue
 			}
 			delete(nodes, e.Lease.Subnet)
+			delete(k.routed, e.Lease.Subnet)
 			if e.Type == lease.EventAdded && e.Lease.Attrs.BackendType == k.backend {
 				nodes[e.Lease.Subnet] = e.Lease
 			}
@@ -127,18 +130,33 @@ func (k *keeper) lost(nodes map[ip.IP4Net]lease.Lease) (events []lease.Event) {
 			via[r.Dst.String()] = r.Gw
 		}
 	}
+	var repaired []string
+	var fault error
 	for pods, node := range nodes {
 		want := node.Attrs.PublicIP.ToIP()
 		direct, err := ip.DirectRouting(want)
 		if err != nil { // no way there at all: the network is away
 			continue
 		}
-		if !direct && k.backend == "vxlan" {
+		tunnelled := !direct && k.backend == "vxlan"
+		if tunnelled {
 			want = pods.IP.ToIP()
 		}
-		if !want.Equal(via[pods.ToIPNet().String()]) {
+		sound := want.Equal(via[pods.ToIPNet().String()]) && (!tunnelled || tunnelLeadsTo(node))
+		was, existed := k.routed[pods]
+		if sound || existed {
+			k.routed[pods] = sound
+		}
+		if sound && existed && !was {
+			repaired = append(repaired, "the route to "+pods.String())
+		}
+		if !sound {
+			fault = fmt.Errorf("the route to %s on the node at %s is missing", pods, node.Attrs.PublicIP)
 			events = append(events, lease.Event{Type: lease.EventAdded, Lease: node})
 		}
+	}
+	if k.report != nil {
+		k.report(repaired, fault)
 	}
 	return events
 }

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/flannel-io/flannel/pkg/backend"
 	_ "github.com/flannel-io/flannel/pkg/backend/hostgw" // registers the backend "host-gw"
@@ -46,6 +47,9 @@ func New(cfg Config, log *slog.Logger) *Overlay { return &Overlay{cfg: cfg, log:
 type Overlay struct {
 	cfg Config
 	log *slog.Logger
+
+	report *func(repaired []string, fault error) // a pointer keeps the type comparable
+	tunnel atomic.Pointer[tunnel]
 }
 
 // Name implements run.Component.
@@ -87,6 +91,10 @@ func (o *Overlay) Run(ctx context.Context, ready func()) error {
 		return remedy.Wrap(fmt.Errorf("find the interface for traffic between nodes: %w", err), "set --flannel-iface or --node-ip")
 	}
 	kept := &keeper{Manager: manager, backend: o.cfg.Backend, link: *iface.Iface, gone: cancel, log: o.log}
+	if o.report != nil {
+		kept.report = *o.report
+		defer kept.report(nil, nil)
+	}
 	be, err := backend.NewManager(ctx, kept, iface).GetBackend(settings.BackendType)
 	if err != nil {
 		return fmt.Errorf("backend %s: %w", settings.BackendType, err)
@@ -99,6 +107,10 @@ func (o *Overlay) Run(ctx context.Context, ready func()) error {
 	if err := manager.CompleteLease(ctx, network.Lease(), &wg); err != nil {
 		return fmt.Errorf("publish this node's part of the network: %w", err)
 	}
+	if err := o.rememberTunnel(network.Lease()); err != nil {
+		return err
+	}
+	defer o.tunnel.Store(nil)
 	ready()
 	network.Run(ctx)
 	cancel(nil)

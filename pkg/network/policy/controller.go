@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +22,7 @@ import (
 	"sigs.k8s.io/knftables"
 
 	"github.com/atollhq/atoll/internal/contract/podprobe"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -67,6 +69,8 @@ type Controller struct {
 
 	wake   chan struct{} // something may have changed
 	urgent chan struct{} // and somebody waits for it
+
+	rewrite, enforces atomic.Bool
 
 	mu       sync.Mutex
 	attached map[PodKey]attachment
@@ -248,10 +252,15 @@ func (c *Controller) sync(ctx context.Context, table *Table) error {
 	if err != nil {
 		return err
 	}
-	operations, err := table.Sync(ctx, Render(rules))
+	if c.rewrite.Swap(false) {
+		table.known = false
+	}
+	want := Render(rules)
+	operations, err := table.Sync(ctx, want)
 	if err != nil {
 		return err
 	}
+	c.enforces.Store(want != nil)
 	c.mu.Lock()
 	c.done, c.inForce = asked, true
 	close(c.round)
@@ -299,6 +308,15 @@ func (c *Controller) compute() (Rules, error) {
 	}
 	return rules, nil
 }
+
+// Rewrite makes Run write the whole table again. It does not wait.
+func (c *Controller) Rewrite() {
+	c.rewrite.Store(true)
+	loop.Wake(c.urgent)
+}
+
+// Enforces reports whether the table should exist.
+func (c *Controller) Enforces() bool { return c.enforces.Load() }
 
 // AddressesChanged makes the controller call Config.Addresses again.
 func (c *Controller) AddressesChanged() { c.poke() }

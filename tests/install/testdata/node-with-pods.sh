@@ -33,6 +33,8 @@ add table ip kube-proxy
 add table ip6 kube-proxy
 add table inet atoll-policy
 add table inet neighbour
+add chain inet neighbour forward
+add rule inet neighbour forward accept comment "atoll pods: from 10.42.0.0/16"
 add table ip cni_hostport
 add chain ip cni_hostport hostports
 add rule ip cni_hostport hostports tcp dport 80 dnat to 10.42.0.5:80 comment "$pod"
@@ -59,5 +61,5 @@ sed 's/^/x /' /proc/self/mounts | cut -d' ' -f3 | grep -E '^/(run/|var/lib/)' | 
 for l in /sys/class/net/*; do [ "${l##*/}" = lo ] || echo "link ${l##*/}"; done
 ip route | grep ^10 | cut -d' ' -f1 | sed 's/^/route /'
 nft list tables
-nft list table ip cni_hostport | sed -n 's/.*comment "\(.*\)".*/rule \1/p'
+nft list ruleset | sed -n 's/.*comment "\(.*\)".*/rule \1/p'
 rmdir /cgroups/atoll-install-test/$pod /cgroups/atoll-install-test

@@ -25,6 +25,7 @@ const (
 	Databases
 	Devices
 	Etcd
+	Firewalls
 	Kubernetes
 	Mosquitto
 	NUT

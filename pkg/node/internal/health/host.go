@@ -11,8 +11,10 @@ import (
 
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/hostcheck"
+	"github.com/atollhq/atoll/pkg/internal/hostnet/firewall"
 	"github.com/atollhq/atoll/pkg/kube/metrics"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
 	"github.com/atollhq/atoll/pkg/status"
@@ -21,6 +23,14 @@ import (
 // CheckMachine runs all host checks. atoll need not be installed, and nothing is left behind.
 func CheckMachine(ctx context.Context, cfg config.Config, built time.Time, log *slog.Logger) []hostcheck.Result {
 	check := HostCheck(cfg, built)
+	check.Firewall = func() ([]error, error) {
+		tracker := nodeip.New(nodeip.Config{
+			Fixed: cfg.NodeIP, VIPs: func() []netip.Addr { return nil }, HomeFile: layout.New(cfg.DataDir).HomeUplink,
+		}, log)
+		addr, _ := tracker.Candidate() // without an address, rules for a named interface do not match
+		blocks, err := Firewall(cfg, addr).Inspect()
+		return firewall.Explain(blocks), err
+	}
 	nft, remove, err := bundledNFT(cfg.DataDir, log)
 	defer remove()
 	if err != nil {
@@ -29,6 +39,11 @@ func CheckMachine(ctx context.Context, cfg config.Config, built time.Time, log *
 		check.NFT = nft
 	}
 	return hostcheck.Run(ctx, check)
+}
+
+// Firewall describes a node to the check of the host's firewall.
+func Firewall(cfg config.Config, nodeIP netip.Addr) firewall.Config {
+	return firewall.Config{PodRange: cfg.ClusterCIDR.Masked(), NodeIP: nodeIP, APIPort: cfg.HTTPSPort, Server: cfg.Role != config.Agent}
 }
 
 // bundledNFT returns the nft that a node would use: the unpacked one, or one in a temporary directory that remove
@@ -83,6 +98,9 @@ func CheckAtStart(ctx context.Context, cfg hostcheck.Config, nft string, log *sl
 		return nil, remedy.Wrap(fmt.Errorf("this machine cannot run a node: %w", err), "`atoll check-config` shows all checks")
 	}
 	for _, r := range results {
+		if r.Name == "firewall" { // package hostnet follows the rules themselves
+			continue
+		}
 		if r.Level == hostcheck.Warn || r.Level == hostcheck.Fail {
 			log.Warn("host check", "check", r.Name, "finding", r.Detail, "try", r.Remedy)
 			if r.Name == "clock" { // usually corrected a moment later, and the status page has its own clock check

@@ -1,7 +1,7 @@
 // Package networks keeps a node's further LANs apart from its main one, and keeps the node from routing between LANs.
 //
 // The package owns the nftables table inet atoll-networks, which exists only while there is something to enforce. The
-// rules outlive the process, and are back within half a minute if somebody removes them. Each node labels itself with
+// rules outlive the process, and package hostnet has them rewritten after any damage. Each node labels itself with
 // the networks in which it has a working interface. Package servicelb gives Services their addresses by those labels,
 // and package virtualip holds the addresses.
 package networks
@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -60,6 +61,9 @@ type Filter struct {
 	cfg       Config
 	informers []cache.SharedIndexInformer
 	table     table
+	changed   chan struct{}
+
+	rewrite, enforces atomic.Bool
 
 	mu       sync.Mutex
 	attached []attachment
@@ -70,7 +74,10 @@ type Filter struct {
 // New returns the component. It runs nothing.
 func New(cfg Config) *Filter {
 	cfg.Log = cfg.Log.With("component", "networks")
-	return &Filter{cfg: cfg, informers: []cache.SharedIndexInformer{cfg.Core.Services().Informer(), cfg.Core.Pods().Informer()}}
+	return &Filter{
+		cfg: cfg, changed: make(chan struct{}, 1),
+		informers: []cache.SharedIndexInformer{cfg.Core.Services().Informer(), cfg.Core.Pods().Informer()},
+	}
 }
 
 // Close shuts the further networks after a boot, before a server opens its ports. It leaves existing rules alone.
@@ -98,7 +105,7 @@ func (*Filter) Name() string { return "networks" }
 func (f *Filter) Run(ctx context.Context, ready func()) error {
 	var labelling sync.WaitGroup
 	defer labelling.Wait()
-	changed, relabel := make(chan struct{}, 1), make(chan struct{}, 1)
+	changed, relabel := f.changed, make(chan struct{}, 1)
 	labelling.Go(func() { // apart from the rules, which must not wait for a write without quorum
 		for loop.Wait(ctx, relabel) {
 			f.label(ctx)
@@ -117,6 +124,9 @@ func (f *Filter) Run(ctx context.Context, ready func()) error {
 	var verified time.Time
 	var last mode
 	for {
+		if f.rewrite.Swap(false) {
+			f.table.written, verified = "damaged", time.Time{}
+		}
 		spec := f.cfg.Settings().Accepted.Spec
 		now, verify := f.modeOf(spec), time.Since(verified) >= verifyEvery
 		if now.networks {
@@ -138,6 +148,15 @@ func (f *Filter) Run(ctx context.Context, ready func()) error {
 		}
 	}
 }
+
+// Rewrite makes Run write the whole table again. It does not wait.
+func (f *Filter) Rewrite() {
+	f.rewrite.Store(true)
+	loop.Wake(f.changed)
+}
+
+// Enforces reports whether the table should exist.
+func (f *Filter) Enforces() bool { return f.enforces.Load() }
 
 // mode is what the settings ask of this node, without the details of the networks.
 type mode struct{ networks, routes, chosen bool }
@@ -183,6 +202,7 @@ func (f *Filter) reconcile(ctx context.Context, networks settings.Networks, m mo
 	} else {
 		err = f.table.write(ctx, p.chains(), verify)
 	}
+	f.enforces.Store(len(p.networks) > 0 || p.noTransit)
 	if err != nil && ctx.Err() == nil {
 		problems = append(problems, remedy.Wrap(fmt.Errorf("this node's networks may not be kept apart: %w", err),
 			"run `atoll check-config`, which tests the kernel's nftables"))

@@ -100,7 +100,7 @@ func (s *shop) restart(factory informers.SharedInformerFactory) {
 		NodeName: "n1", NodeIP: netip.MustParseAddr("192.0.2.1"), Server: true, PodRange: netip.MustParsePrefix("10.42.0.0/16"),
 		Core: factory.Core().V1(), MovedPods: func() map[types.UID]netip.Addr { return nil }, Log: slog.New(slog.DiscardHandler),
 	})
-	s.filter.table.nft = s.node.Table(knftables.InetFamily, tableName)
+	s.filter.table.nft = s.node.Table(knftables.InetFamily, TableName)
 }
 
 func (s *shop) reconcile(spec settings.Spec) {
@@ -158,14 +158,14 @@ func TestAFurtherNetworkStaysApart(t *testing.T) {
 		t.Error("a connection to the node from before the setting still works")
 	}
 
-	s.node.NFT("flush table inet " + tableName)
+	s.node.NFT("flush table inet " + TableName)
 	s.reconcile(spec)
 	s.expect("!terminal 10.20.0.1:80", "terminal 10.20.0.9:80")
 
 	s.restart(informers.NewSharedInformerFactory(fake.NewClientset(), 0)) // never synced
 	s.reconcile(spec)
 	s.expect("terminal 10.20.0.9:80", "pos 10.20.0.7:80")
-	s.node.NFT("delete table inet " + tableName) // a reboot
+	s.node.NFT("delete table inet " + TableName) // a reboot
 	s.restart(informers.NewSharedInformerFactory(fake.NewClientset(), 0))
 	s.reconcile(spec)
 	s.expect("!terminal 10.20.0.1:80", "!web 10.20.0.7:80")
@@ -182,7 +182,7 @@ func TestTransit(t *testing.T) {
 
 	s.reconcile(settings.Spec{RouteBetweenNetworks: new(true)})
 	s.expect("till 10.30.0.7:80")
-	if tables := s.node.NFT("list tables"); strings.Contains(tables, tableName) || len(s.filter.Notes()) > 0 {
+	if tables := s.node.NFT("list tables"); strings.Contains(tables, TableName) || len(s.filter.Notes()) > 0 {
 		t.Errorf("a node that routes on purpose has %v and %s", s.filter.Notes(), tables)
 	}
 

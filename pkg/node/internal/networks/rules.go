@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	tableName = "atoll-networks"
+	// TableName is the table of family inet that this package owns.
+	TableName = "atoll-networks"
 	// podLink matches the node's end of a pod's link.
 	podLink = `"veth*"`
 	// proxyUser runs the ingress proxy.

@@ -17,7 +17,7 @@ type table struct {
 
 func (t *table) open() (err error) {
 	if t.nft == nil {
-		if t.nft, err = knftables.New(knftables.InetFamily, tableName); err != nil {
+		if t.nft, err = knftables.New(knftables.InetFamily, TableName); err != nil {
 			t.nft = nil
 			return fmt.Errorf("open nftables: %w", err)
 		}
@@ -42,7 +42,7 @@ func (t *table) write(ctx context.Context, chains []chain, verify bool) error {
 	tx := t.nft.NewTransaction()
 	replace(tx, chains)
 	if err := t.nft.Run(ctx, tx); err != nil {
-		return fmt.Errorf("write nftables table %s: %w", tableName, err)
+		return fmt.Errorf("write nftables table %s: %w", TableName, err)
 	}
 	t.written = want
 	return nil
@@ -73,7 +73,7 @@ func (t *table) writeIfMissing(ctx context.Context, chains []chain) error {
 	defer cancel()
 	rules, err := t.nft.ListRules(listing, string(knftables.PreroutingHook))
 	if err != nil && !knftables.IsNotFound(err) {
-		return fmt.Errorf("read nftables table %s: %w", tableName, err)
+		return fmt.Errorf("read nftables table %s: %w", TableName, err)
 	}
 	if t.found = len(rules) > 0; t.found {
 		return nil

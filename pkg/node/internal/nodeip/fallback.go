@@ -61,6 +61,21 @@ func addFallback(addr netip.Addr) error {
 	return netlink.LinkSetUp(created)
 }
 
+func (t *Tracker) repairFallback(inUse bool) (repaired []string, err error) {
+	if !inUse {
+		return nil, nil
+	}
+	if link, err := netlink.LinkByName(fallbackLink); err == nil && link.Attrs().Flags&net.FlagUp != 0 {
+		if _, assigned := firstAddress(link, func(a netip.Addr) bool { return a != t.addr }); assigned {
+			return nil, nil
+		}
+	}
+	if err := addFallback(t.addr); err != nil {
+		return nil, err
+	}
+	return []string{"link " + fallbackLink}, nil
+}
+
 func removeFallback() error {
 	link, err := netlink.LinkByName(fallbackLink)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {

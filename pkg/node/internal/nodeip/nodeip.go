@@ -22,6 +22,8 @@ type Config struct {
 	Networks    func() settings.Networks // the site's further LANs; may be nil
 	AddressFile string                   // stores the node IP between starts
 	HomeFile    string                   // stores the home uplink between starts
+	// Report takes the result of each check of the fallback interface. It may be nil.
+	Report func(repaired []string, fault error)
 }
 
 // Tracker chooses the node IP. Resolve and Commit must have returned before Watch or Problems is called.

@@ -113,6 +113,10 @@ func (t *Tracker) Watch(ctx context.Context) error {
 		if err := t.poll(&w); err != nil {
 			return err
 		}
+		repaired, fault := t.repairFallback(t.onFallback || w.onFallback)
+		if t.cfg.Report != nil {
+			t.cfg.Report(repaired, fault)
+		}
 	}
 	return nil
 }

@@ -88,6 +88,21 @@ func (a *Address) networkStatuses(visit func(network string, s vip.Status)) {
 	}
 }
 
+// Held returns the virtual IPs of all networks that this server holds, and since when.
+func (a *Address) Held() map[netip.Addr]time.Time {
+	held := map[netip.Addr]time.Time{}
+	add := func(_ string, s vip.Status) {
+		if s.Holding {
+			held[s.Address] = s.Since
+		}
+	}
+	for _, holder := range a.running() {
+		add("", holder.Status())
+	}
+	a.networkStatuses(add)
+	return held
+}
+
 func (a *Address) holdsOnNetworks() (holds bool) {
 	a.networkStatuses(func(_ string, s vip.Status) { holds = holds || s.Holding })
 	return holds

@@ -1,0 +1,40 @@
+package node
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/atollhq/atoll/pkg/internal/hostnet"
+	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/node/internal/networks"
+	"github.com/atollhq/atoll/pkg/run"
+)
+
+// addHostNetwork adds the repair of the host's network. It must follow the components that fill n.hostnet.
+func (n *Node) addHostNetwork(g *run.Group, unpacked *run.Handle) {
+	cfg := n.hostnet
+	cfg.Tables[hostnet.ServiceTable] = hostnet.Table{
+		Name: hostnet.IP("kube-proxy"), Chain: "services", Component: "kube-proxy", Rewrite: n.endpoints.ResyncKubeProxy,
+	}
+	cfg.Tables[hostnet.NetworksTable] = hostnet.Table{
+		Name: hostnet.Inet(networks.TableName), Chain: "forward", Component: n.networks.Name(),
+		Wanted: n.networks.Enforces, Rewrite: n.networks.Rewrite,
+	}
+	cfg.Firewall, cfg.Needs = health.Firewall(n.cfg, n.addr), hostnet.SiteNeeds(n.informers.Core().V1())
+	cfg.Pods = hostnet.Pods{AddressDir: n.paths.CNIAddresses, PluginDir: n.bundle.Paths().CNI, RuntimeSocket: ContainerdSocket}
+	cfg.VirtualIPs, cfg.KubeProxyArgs = n.vip.Held, n.cfg.KubeProxyArgs
+	cfg.Ready = func(name string) bool {
+		return slices.ContainsFunc(g.Status(), func(c run.Status) bool { return c.Name == name && c.State == run.Ready })
+	}
+	cfg.FurtherAddresses = func() (own []netip.Addr) {
+		for _, network := range n.furtherNetworks() {
+			own = append(own, n.networks.Own(network.Name))
+		}
+		return own
+	}
+	keeper := hostnet.New(cfg)
+	n.trouble(cfg.Ledger.Problems, keeper.Problems)
+	n.advise(cfg.Ledger.Notes, keeper.Notes)
+	g.Add(cfg.Ledger.Events(n.asKubelet.CoreV1().Events(""), n.cfg.NodeName))
+	g.Add(keeper, run.Needs(unpacked), run.Restartable())
+}
