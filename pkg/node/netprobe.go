@@ -7,6 +7,7 @@ import (
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
 	"github.com/atollhq/atoll/internal/contract/podprobe"
+	"github.com/atollhq/atoll/pkg/internal/hostnet"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
@@ -22,6 +23,7 @@ func (n *Node) addProbe(g *run.Group, network *cni.Network) {
 		AwaitRules: func(ctx context.Context) { proxy.AwaitRules(ctx, kubeargs.ProxyHealthz, time.Time{}) },
 		Slices:     discoverylisters.NewEndpointSliceLister(n.endpoints.EndpointSlices().GetIndexer()),
 		Core:       n.informers.Core().V1(), Client: n.asKubelet, Log: n.log.With("component", "pod-probe"),
+		Report: n.hostnet.Ledger.Reporter(hostnet.ProbeLink),
 	})
 	n.trouble(n.probe.Problems) // never Failing, which would roll an upgrade back because of the host's firewall
 	n.advise(n.probe.Notes)

@@ -170,6 +170,7 @@ func damages() map[string][]string {
 			"ip route del $web", "ip link set $veth down", "ip addr flush dev $veth", "ip link set $veth mtu 600",
 			"echo 0 >$conf/$veth/forwarding", "echo 0 >$conf/$veth/route_localnet", "ip link del $veth",
 		},
+		"probe-link": {"ip link del veth-atoll", "ip addr flush dev veth-atoll"},
 		"node-routes": {
 			"ip route del ${far%.*}.0/24", "ip route replace blackhole ${far%.*}.0/24",
 			"ip route add $agent via $agent", // from here on the server reaches the agent's pods through VXLAN

@@ -22,6 +22,7 @@ const (
 	Loopback        ID = "loopback"
 	Gateway         ID = "gateway"
 	PodLinks        ID = "pod-links"
+	ProbeLink       ID = "probe-link"
 	NodeRoutes      ID = "node-routes"
 	VXLAN           ID = "vxlan"
 	WireGuard       ID = "wireguard"
@@ -55,6 +56,7 @@ func List() []Entry {
 		{Gateway, "The first address of the node's pod range, on `lo`", "atoll", set},
 		{PodLinks, "Each pod's `veth` link with its MTU, address, route, `forwarding` and, for hostPorts, `route_localnet`", "CNI `ptp`, `portmap`",
 			"Set or created again. The pod restarts only if a deleted link cannot be created"},
+		{ProbeLink, "Link `veth-atoll` of the node's packet test, with its address and route", "atoll", "Created again"},
 		{NodeRoutes, "A route to each other node's pod range; through VXLAN also a neighbour and an FDB entry", "flannel", set},
 		{VXLAN, "Link `flannel.1` with its MTU, MAC and address", "flannel", "Set or created again"},
 		{WireGuard, "Link `flannel-wg` with its MTU, address, route, key, port and peers", "atoll", "Set or created again"},

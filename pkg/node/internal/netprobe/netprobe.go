@@ -52,6 +52,7 @@ type Config struct {
 	Slices     discoverylisters.EndpointSliceLister // the node's view
 	Client     kubernetes.Interface                 // may annotate the Node
 	Log        *slog.Logger
+	Report     func(repaired []string, fault error) // learns of repairs of the probe's link
 }
 
 // Probe is the component. It is ready at once, so that a fault delays neither a start nor an upgrade.
@@ -81,7 +82,11 @@ func (p *Probe) Run(ctx context.Context, ready func()) error {
 	s := &sandbox{addr: podprobe.Address(podRange), gateway: cni.Gateway(podRange)}
 	defer s.detach()
 	for {
+		attached := s.namespace != nil
 		fault, err := s.test(ctx, p.targets(s.gateway))
+		if attached && s.namespace == nil && s.attach() == nil {
+			p.cfg.Report([]string{"link " + hostLink}, nil)
+		}
 		if ctx.Err() != nil {
 			return nil
 		}
