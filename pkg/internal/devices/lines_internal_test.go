@@ -40,7 +40,7 @@ func TestADeviceGetsThePauseThatItNeeds(t *testing.T) {
 		"100 ms, many values":  works(100*time.Millisecond, 30),
 		"450 ms":               works(450*time.Millisecond, 2),
 		"only before a write":  works(450*time.Millisecond, 0),
-		"more than is learned": {only: polled, props: numbered(2, ""), react: needs(time.Second), want: []string{"~pauseMilliseconds"}},
+		"more than is learned": {only: polled, props: numbered(6, ""), react: needs(time.Second), want: []string{"~pauseMilliseconds"}},
 	})
 }
 
@@ -53,15 +53,15 @@ func TestOtherMissesLeaveNoPause(t *testing.T) {
 			var c pacer
 			for cycle := range 30 {
 				time.Sleep(5 * time.Second)
-				_ = c.read(1, "first", 0, func(time.Duration) error { return nil })
-				_ = c.read(1, "second", 0, func(pause time.Duration) error {
+				_ = c.read(1, "first", 0, func(time.Duration) (time.Time, error) { return time.Now(), nil })
+				_ = c.read(1, "second", 0, func(pause time.Duration) (time.Time, error) {
 					if cycle > 5 && pause > 0 {
 						t.Fatalf("%s: cycle %d pauses for %s", name, cycle, pause)
 					}
 					if misses(cycle) {
-						return errors.New("timeout")
+						return time.Time{}, errors.New("timeout")
 					}
-					return nil
+					return time.Now(), nil
 				})
 			}
 		})

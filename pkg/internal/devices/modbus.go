@@ -71,13 +71,13 @@ func (d *modbusDriver) read(ctx context.Context, p *plan, property device.Proper
 	a, known := d.answers[asked]
 	if !known {
 		u := modbusUnit(p)
-		a.silence = d.pacer.read(u.ID, property.Name, u.Pause, func(pause time.Duration) error {
+		a.silence = d.pacer.read(u.ID, property.Name, u.Pause, func(pause time.Duration) (time.Time, error) {
 			u.Pause = pause
 			a.data, a.err = d.client.Read(ctx, u, asked)
 			if code, refused := errors.AsType[modbus.Exception](a.err); refused && code != modbus.NoPath && code != modbus.TargetSilent {
-				return nil
+				return d.client.HeardAt(), nil
 			}
-			return withoutLocalPort(a.err)
+			return d.client.HeardAt(), withoutLocalPort(a.err)
 		})
 		a.at = time.Now()
 		d.answers[asked] = a

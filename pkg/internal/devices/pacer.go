@@ -49,15 +49,15 @@ func (c *pacer) paceOf(unit byte) *pace {
 	return c.paces[key]
 }
 
-// read calls ask with the pause to make first. ask fails if the unit does not answer. A configured pause wins.
-func (c *pacer) read(unit byte, property string, configured time.Duration, ask func(pause time.Duration) error) error {
+// read calls ask with the pause to make first. ask returns when the unit answered, or fails. A configured pause wins.
+func (c *pacer) read(unit byte, property string, configured time.Duration, ask func(pause time.Duration) (time.Time, error)) error {
 	p, follows := c.paceOf(unit), time.Since(c.answeredAt) < backToBack
-	err := ask(cmp.Or(configured, p.pause))
+	answeredAt, err := ask(cmp.Or(configured, p.pause))
 	if err == nil {
 		if follows {
 			p.answer(property)
 		}
-		c.lastUnit, c.answeredAt = unit, time.Now()
+		c.lastUnit, c.answeredAt = unit, answeredAt
 		return nil
 	}
 	c.answeredAt = time.Time{}

@@ -137,9 +137,9 @@ func (*snmpDriver) endCycle(*plan) {}
 func oidOf(p device.Property) string { return "." + strings.TrimPrefix(p.SNMP.OID, ".") }
 
 func (d *snmpDriver) read(ctx context.Context, p *plan, property device.Property) (s sample, err error) {
-	err = d.pacer.read(0, property.Name, p.spec.Pause(), func(pause time.Duration) (err error) {
+	err = d.pacer.read(0, property.Name, p.spec.Pause(), func(pause time.Duration) (_ time.Time, err error) {
 		s, err = d.get(ctx, p, property, pause)
-		return err
+		return time.Now(), err
 	})
 	return s, err
 }

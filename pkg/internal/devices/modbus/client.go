@@ -69,6 +69,7 @@ type Client struct {
 	id       uint16
 	timeouts int
 	settled  bool
+	heardAt  time.Time
 	echo     echo
 	overdue  map[[2]byte]time.Time // by unit and function: when the oldest unanswered request was sent
 }
@@ -85,6 +86,9 @@ func (c *Client) Close() {
 		c.port, c.timeouts = nil, 0
 	}
 }
+
+// HeardAt returns when bytes last arrived. A Read that waits for a quiet line returns seconds later.
+func (c *Client) HeardAt() time.Time { return c.heardAt }
 
 // Read returns two bytes for each register, or one for every eight bits. A device's refusal is an Exception.
 func (c *Client) Read(ctx context.Context, u Unit, r Range) ([]byte, error) {
@@ -291,5 +295,6 @@ func (c *Client) receive(ctx context.Context, deadline time.Time) ([]byte, error
 		c.Close()
 		return nil, fmt.Errorf("the connection was lost: %w", err)
 	}
+	c.heardAt = time.Now()
 	return buffer[:n], nil
 }
