@@ -32,9 +32,9 @@ func (n *Node) addHostNetwork(g *run.Group, unpacked *run.Handle) {
 		}
 		return own
 	}
-	keeper := hostnet.New(cfg)
-	n.trouble(cfg.Ledger.Problems, keeper.Problems)
-	n.advise(cfg.Ledger.Notes, keeper.Notes)
+	n.repairs = hostnet.New(cfg)
+	n.trouble(cfg.Ledger.Problems, n.repairs.Problems)
+	n.advise(cfg.Ledger.Notes, n.repairs.Notes)
 	g.Add(cfg.Ledger.Events(n.asKubelet.CoreV1().Events(""), n.cfg.NodeName))
-	g.Add(keeper, run.Needs(unpacked), run.Restartable())
+	g.Add(n.repairs, run.Needs(unpacked), run.Restartable())
 }

@@ -23,7 +23,7 @@ func (n *Node) addProbe(g *run.Group, network *cni.Network) {
 		AwaitRules: func(ctx context.Context) { proxy.AwaitRules(ctx, kubeargs.ProxyHealthz, time.Time{}) },
 		Slices:     discoverylisters.NewEndpointSliceLister(n.endpoints.EndpointSlices().GetIndexer()),
 		Core:       n.informers.Core().V1(), Client: n.asKubelet, Log: n.log.With("component", "pod-probe"),
-		Report: n.hostnet.Ledger.Reporter(hostnet.ProbeLink),
+		Report: n.hostnet.Ledger.Reporter(hostnet.ProbeLink), LANBlocked: func() bool { return n.repairs.BlocksServices() },
 	})
 	n.trouble(n.probe.Problems) // never Failing, which would roll an upgrade back because of the host's firewall
 	n.advise(n.probe.Notes)

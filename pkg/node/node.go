@@ -106,6 +106,7 @@ type Node struct {
 	networks  *networks.Filter // set by addWorkload
 	probe     *netprobe.Probe  // set by addNetwork
 	hostnet   hostnet.Config
+	repairs   *hostnet.Keeper // set by addWorkload
 
 	kubeLog  process.Logging
 	health   health.Registry

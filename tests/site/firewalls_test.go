@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -72,6 +73,9 @@ func TestHostFirewalls(t *testing.T) {
 			if row.chain != "" {
 				remedy := s.wantBlock(t, row.chain)
 				wantClosed(t, s.till, s.server.Address().String()+row.closed)
+				if row.closed == ":8001" {
+					wantVerdict(t, s.server, status.AtRisk, "firewall on n1 keeps the LAN from Services")
+				}
 				run(remedy)
 			}
 			eventually(t, 10*time.Second, "sales", s.sells)
@@ -89,10 +93,10 @@ func TestHostFirewalls(t *testing.T) {
 // wantBlock returns the commands that the status and check-config give for a chain.
 func (s touchedShop) wantBlock(t *testing.T, chain string) string {
 	wantStatus(t, 10*time.Second, s.server, chain)
-	status, check := try(t, s.server, "atoll", "status"), try(t, s.server, "atoll", "check-config")
-	t.Log(status)
-	commands := regexp.MustCompile(`run as root: (.*)`).FindStringSubmatch(status)
-	if strings.HasPrefix(status, "OK: ") || commands == nil || !strings.Contains(check, chain) || !strings.Contains(check, commands[1]) {
+	text, check := try(t, s.server, "atoll", "status"), try(t, s.server, "atoll", "check-config")
+	t.Log(text)
+	commands := regexp.MustCompile(`run as root: (.*)`).FindStringSubmatch(text)
+	if strings.HasPrefix(text, "OK: ") || commands == nil || !strings.Contains(check, chain) || !strings.Contains(check, commands[1]) {
 		t.Fatalf("check-config says:\n%s", check)
 	}
 	return commands[1]

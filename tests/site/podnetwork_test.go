@@ -156,7 +156,7 @@ func (s probedShop) noFault(t *testing.T) {
 
 func (s probedShop) holderYields(t *testing.T) {
 	failing := s.awaitHolder(t, s.servers...)
-	defer ownerRule(t, "forward", "drop", failing)()
+	defer ownerRule(t, "forward", "ip daddr 10.42.0.0/16 drop", failing)()
 	began, text := time.Now(), "pods on "+failing.Hostname()+" cannot reach Services"
 	wantStatus(t, 30*time.Second, failing, text+": test packets")
 	t.Logf("after %s:\n%s", time.Since(began).Round(time.Second), try(t, failing, "atoll", "status"))
@@ -170,7 +170,7 @@ func (s probedShop) holderYields(t *testing.T) {
 func (s probedShop) allFail(t *testing.T) {
 	holder := s.awaitHolder(t, s.servers...)
 	wantVerdict(t, holder, status.CanTrade, "")
-	defer ownerRule(t, "forward", "drop", s.servers...)()
+	defer ownerRule(t, "forward", "ip daddr 10.42.0.0/16 drop", s.servers...)()
 	s.never(t, "asking for the leadership", func() { wantVerdict(t, holder, status.CannotTrade, "n1, n2 and n3 cannot reach Services") })
 	must(t, answers(t.Context(), s.till, s.address))
 }

@@ -37,6 +37,8 @@ func ServiceIP(serviceRange netip.Prefix) netip.Addr { return serviceRange.Maske
 type Fault struct {
 	Services bool `json:"services,omitempty"`
 	DNS      bool `json:"dns,omitempty"`
+	// Firewall means that the probe's packets pass, but the host's firewall drops those from the LAN to Services.
+	Firewall bool `json:"firewall,omitempty"`
 }
 
 // Failing reports whether there is a fault.
@@ -45,6 +47,8 @@ func (f Fault) Failing() bool { return f != Fault{} }
 // Text describes the fault of the named nodes.
 func (f Fault) Text(nodes string) string {
 	switch {
+	case f.Firewall:
+		return "the host's firewall on " + nodes + " keeps the LAN from Services"
 	case !f.DNS:
 		return "pods on " + nodes + " cannot reach Services"
 	case !f.Services:

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	coreinformers "k8s.io/client-go/informers/core/v1"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/internal/hostnet/firewall"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -40,6 +41,14 @@ func (k *Keeper) Problems() []error { return k.blocked(true) }
 // Notes returns the other traffic that the host's firewall drops.
 func (k *Keeper) Notes() []error { return k.blocked(false) }
 
+// BlocksServices reports whether the site publishes ports on the LAN, and the host's firewall drops all their traffic.
+func (k *Keeper) BlocksServices() bool {
+	k.mu.Lock()
+	blocked := slices.ContainsFunc(k.blocks[Firewall], func(b firewall.Block) bool { return b.Need == firewall.Published })
+	k.mu.Unlock()
+	return blocked && k.cfg.Needs(firewall.Published)
+}
+
 func (k *Keeper) blocked(needed bool) (errs []error) {
 	k.mu.Lock()
 	blocks := slices.Concat(k.blocks[Firewall], k.blocks[LegacyFirewall])
@@ -63,7 +72,8 @@ func SiteNeeds(core coreinformers.Interface) func(firewall.Need) bool {
 			allServices, _ := services.List(labels.Everything())
 			allPods, _ := pods.List(labels.Everything())
 			return slices.ContainsFunc(allPods, hasHostPort) || slices.ContainsFunc(allServices, func(s *corev1.Service) bool {
-				return s.Spec.Type == corev1.ServiceTypeLoadBalancer || s.Spec.Type == corev1.ServiceTypeNodePort
+				onMainLAN := s.Annotations[settings.NetworkAnnotation] == ""
+				return onMainLAN && (s.Spec.Type == corev1.ServiceTypeLoadBalancer || s.Spec.Type == corev1.ServiceTypeNodePort)
 			})
 		case firewall.Ingress:
 			return listens("80") || listens("443")

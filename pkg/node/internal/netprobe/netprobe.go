@@ -53,6 +53,8 @@ type Config struct {
 	Client     kubernetes.Interface                 // may annotate the Node
 	Log        *slog.Logger
 	Report     func(repaired []string, fault error) // learns of repairs of the probe's link
+	// LANBlocked reports what no packet from inside the node can show: that the host's firewall shuts out the LAN.
+	LANBlocked func() bool
 }
 
 // Probe is the component. It is ready at once, so that a fault delays neither a start nor an upgrade.
@@ -90,6 +92,7 @@ func (p *Probe) Run(ctx context.Context, ready func()) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		fault.Firewall = !fault.Failing() && p.cfg.LANBlocked()
 		h := p.record(fault, err)
 		// A restart does not withdraw a fault before a round has passed.
 		if h.failures == 0 || h.fault.Failing() {
@@ -154,7 +157,7 @@ func (p *Probe) record(fault podprobe.Fault, err error) history {
 		p.history = history{}
 	case now == before:
 	case now.Failing():
-		p.cfg.Log.Warn("the pod network probe fails", "services", now.Services, "dns", now.DNS)
+		p.cfg.Log.Warn("the pod network probe fails", "services", now.Services, "dns", now.DNS, "firewall", now.Firewall)
 	default:
 		p.cfg.Log.Info("the pod network probe passes again")
 	}
@@ -188,7 +191,7 @@ func (p *Probe) Fault() podprobe.Fault { return p.current().fault }
 // Problems reports a fault some seconds before the site acts on it.
 func (p *Probe) Problems() []error {
 	fault := p.current().shown()
-	if !fault.Failing() {
+	if !fault.Failing() || fault.Firewall { // package hostnet names the chain
 		return nil
 	}
 	return []error{remedy.Wrap(fmt.Errorf("%s: test packets get no answer", fault.Text(p.cfg.NodeName)),
