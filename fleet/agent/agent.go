@@ -337,7 +337,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	}
 	talk.judge = a.cfg.newJudge(work, restarts, epoch, time.Since(a.began))
 	if talk.judge != nil {
-		work.Verdict = talk.verdict.Now
+		work.Verdict, work.NodeTransition = talk.verdict.Now, talk.boxes.LastTransition
 	}
 	recovery := newRecovery(a.cfg, work, talk)
 	talk.activator = activator.New(activator.Config{

@@ -173,6 +173,18 @@ func (b *Nodes) Down() (names []string) {
 	return names
 }
 
+// LastTransition returns when a node has last become ready or ceased to be.
+func (b *Nodes) LastTransition() (last time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, node := range b.nodes {
+		if node.Since.After(last) {
+			last = node.Since
+		}
+	}
+	return last
+}
+
 // NodeOf is what a Node says about readiness and size.
 func NodeOf(n *corev1.Node) wire.Node {
 	box := wire.Node{

@@ -36,3 +36,10 @@ func (s *appState) excuse(v health.Verdict) health.Verdict {
 	}
 	return health.Verdict{State: wire.StateProgressing, Text: message.Join(v.Text, "not judged during "+s.disturbance)}
 }
+
+// failsOver reports whether the loss or return of a node explains unready pods of a release that has been healthy. The
+// excuse ends, or a release that keeps bringing nodes down would stay.
+func failsOver(released, transition, now time.Time, deadline time.Duration) bool {
+	const failover, longest = 3 * time.Minute, 10 * time.Minute
+	return transition.After(released) && now.Sub(transition) < failover && now.Sub(released) < deadline+longest
+}

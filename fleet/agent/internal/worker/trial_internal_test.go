@@ -75,3 +75,21 @@ func TestSteady(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeFailureExtendsTheWatch(t *testing.T) {
+	released := time.Now()
+	for name, row := range map[string]struct {
+		transition, now time.Duration
+		excused         bool
+	}{
+		"just before the deadline": {292 * time.Second, 301 * time.Second, true},
+		"before the release":       {-time.Second, time.Minute, false},
+		"pods have had their time": {time.Minute, 301 * time.Second, false},
+		"nodes keep failing":       {15 * time.Minute, 16 * time.Minute, false},
+	} {
+		got := failsOver(released, released.Add(row.transition), released.Add(row.now), 5*time.Minute)
+		if got != row.excused {
+			t.Errorf("%s: excused is %t", name, got)
+		}
+	}
+}

@@ -71,6 +71,8 @@ type Worker struct {
 	Guest  *guest.Map    // nil for the site's own apps
 	// Verdict returns the site's last verdict. It is nil at a site without one, and for a guest's worker.
 	Verdict func() wire.Trade
+	// NodeTransition returns when the site has last lost or regained a node. It is nil if Verdict is.
+	NodeTransition func() time.Time
 	// releasesChanged is poked when other releases may be assigned, running or good than before.
 	releasesChanged chan struct{}
 
@@ -481,7 +483,11 @@ func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verd
 	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
 	}
-	v := s.excuse(f.Verdict(most, s.late(key)))
+	late := s.late(key)
+	if s.trial.Watched(key) && w.NodeTransition != nil && failsOver(s.trial.Since, w.NodeTransition(), time.Now(), most) {
+		late = func(time.Duration) bool { return false }
+	}
+	v := s.excuse(f.Verdict(most, late))
 	if trying := s.trial.Trying == key; trying || s.trial.Watched(key) {
 		v = s.steady(v, time.Now(), trying, w.cfg.Pace.Steady)
 	}
