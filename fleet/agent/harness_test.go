@@ -174,6 +174,7 @@ func openShop(t *testing.T, servers int) *shop {
 func openShopAt(t *testing.T, servers int, hub *agenttest.Hub, roots []byte) *shop {
 	t.Helper()
 	s := &shop{t: t, api: useAPI(t), hub: hub, roots: roots, name: strings.ToLower(strings.TrimPrefix(t.Name(), "Test"))}
+	s.name = strings.ReplaceAll(s.name, "/", "-") // of a subtest
 	s.prefix = "/atoll/fleet-" + s.name
 	s.token = s.hub.Token(t, s.name)
 	for i := range servers {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
@@ -27,7 +29,7 @@ func (a *author) plan(app, manifest string) (said string, result *render.Result)
 	write := func(name, text string) { files[name] = &fstest.MapFile{Data: []byte(text)} }
 	write("fleet.yaml", "fleet: 1")
 	if a.team != "" {
-		write("fleet.yaml", fmt.Sprintf("fleet: 1\nteams: {%s: {namespaces: [%s]}}", a.team, a.name))
+		write("fleet.yaml", fmt.Sprintf("fleet: 1\nteams: {%s: {namespaces: [%s], kinds: [scales.%[2]s.example]}}", a.team, a.name))
 		dir = ".teams/" + a.team + "/pos/"
 	}
 	write(dir+"app.yaml", "namespace: "+a.name+"\n"+app)
@@ -35,7 +37,7 @@ func (a *author) plan(app, manifest string) (said string, result *render.Result)
 	switch a.engine {
 	case "kustomize":
 		write(dir+"kustomization.yaml", "resources: [templates/m.yaml]")
-	case "helm at the site":
+	case "helm-site": // lookup makes the site render the chart
 		write(dir+"templates/lookup.yaml", `{{ $_ := lookup "v1" "ConfigMap" .Release.Namespace "none" }}`)
 		fallthrough
 	case "helm":
@@ -99,7 +101,7 @@ func forcedSet(spec, container string) string {
 }
 
 func TestRemediesReachTheSite(t *testing.T) {
-	for _, engine := range []string{"raw", "kustomize", "helm", "helm at the site"} {
+	for _, engine := range []string{"raw", "kustomize", "helm", "helm-site"} {
 		for _, owner := range []string{"platform", "team"} {
 			t.Run(engine+"/"+owner, func(t *testing.T) {
 				a := &author{shop: openShop(t, 1), engine: engine}
@@ -108,6 +110,7 @@ func TestRemediesReachTheSite(t *testing.T) {
 				}
 				a.followAllow()
 				a.followGuards()
+				a.followAPIVersions()
 			})
 		}
 	}
@@ -155,4 +158,28 @@ func (a *author) followGuards() {
 	})
 	a.applied(a.push("guards: {maxDeletePercent: 100}", third))
 	a.exists(false, a.object("v1 ConfigMap", "a", ""))
+}
+
+func (a *author) followAPIVersions() {
+	definition := a.manifest(`{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: scales.%s.example},
+  spec: {group: %[1]s.example, scope: Namespaced, names: {kind: Scale, plural: scales},
+    versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}`, a.name)
+	a.create(definition)
+	const app = "guards: {allowDelete: [StatefulSet]}"
+	scale := "apiVersion: " + a.name + ".example/v1\nkind: Scale\nmetadata: {name: deli}\n"
+	if a.team == "" {
+		a.follow("apiVersions", app, scale)
+	} else {
+		a.applied(a.push(app, scale)) // the team's grant vouches for the kind
+	}
+	a.exists(true, a.object(a.name+".example/v1 Scale", "deli", ""))
+
+	a.release()
+	a.eventually("the apps are gone", func() bool {
+		_, app := a.hub.State(a.name, "pos")
+		_, guard := a.hub.State(a.name, "team-"+a.name)
+		return !app && !guard
+	})
+	client, name := a.resource(definition)
+	checktest.NoError(a.t, client.Delete(a.t.Context(), name, metav1.DeleteOptions{}))
 }
