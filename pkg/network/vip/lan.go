@@ -49,7 +49,7 @@ func (i *Interface) Put(addr netip.Addr, lifetime time.Duration) error {
 		a.Flags = unix.IFA_F_NODAD // we have probed ourselves, and faster
 		a.PreferedLft = 0          // deprecated: the kernel does not choose it as a source
 	}
-	if err := netlink.AddrReplace(link, a); err != nil {
+	if err := i.assign(link, a); err != nil {
 		i.forget()
 		return fmt.Errorf("put %s on %s: %w", addr, link.Attrs().Name, err)
 	}
