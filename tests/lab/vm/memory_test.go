@@ -133,7 +133,7 @@ func (s leakSite) survivesLeak(t *testing.T, pod, wantEnd string) {
 		s.await(t, "timeout 30 wget -q -O - http://"+address+":8080/", "hello from "+pod)
 		s.await(t, "n=0; while timeout 30 wget -q -O /dev/null 'http://"+address+":8080/alloc?mb=16&for=100ms'; do n=$((n+16)); done; "+
 			"echo leaked $n MiB", "leaked [1-9]")
-		awaitOn(t, s.server, time.Minute, "atoll kubectl get pod "+pod+
+		awaitOn(t, s.server, 45*time.Second, "atoll kubectl get pod "+pod+
 			" -o jsonpath='{.status.phase} {.status.reason} {..terminated.exitCode} {..terminated.reason}'", wantEnd)
 	})
 }

@@ -1,0 +1,183 @@
+package vm_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/atollhq/atoll/tests/images"
+	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
+	"github.com/atollhq/atoll/tests/lab/vm"
+)
+
+// sellingApp takes a name, a node and a Service type.
+const sellingApp = `
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: %[1]s, labels: {app: %[1]s}}
+spec:
+  nodeName: %[2]s
+  containers: [{name: hello, image: ` + images.Hello + `}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: %[1]s}
+spec: {type: %[3]s, selector: {app: %[1]s}, ports: [{port: 8080}]}
+`
+
+const (
+	hasLease = "ip -4 addr show eth0 | grep '/24 .*dynamic' && ip route show default | grep dhcp"
+	// NetworkManager stops renewing the lease of an interface that it regards as "connected (externally)".
+	managerHasLease  = hasLease + " && nmcli -t -f DEVICE,STATE device | grep -x eth0:connected"
+	networkdHasLease = hasLease + " && networkctl list eth0 | grep 'routable *configured'"
+
+	// pullCable is the action of a step that takes the carrier away until NetworkManager has given up the lease.
+	pullCable = "while ip -4 addr show eth0 | grep -q /24; do sleep 1; done; sleep 2"
+
+	networkState = `ip -br addr; ip route; nmcli device; networkctl list; atoll status
+journalctl --since -90s -n 80 -u atoll -u NetworkManager -u systemd-networkd`
+)
+
+// managerStep is an administrator's action, and a script that succeeds once the host's own network is back.
+type managerStep struct{ name, action, settled string }
+
+func managerSteps() []managerStep {
+	match := func(what string) string {
+		return `printf '[Match]\n` + what + `\n[Network]\nDHCP=ipv4\nIPv6AcceptRA=no\n[DHCPv4]\nClientIdentifier=mac\n' ` +
+			">/etc/systemd/network/lan.network; "
+	}
+	const restartNetworkd = "systemctl restart systemd-networkd"
+	return []managerStep{
+		{"NetworkManager restarts", "systemctl restart NetworkManager", managerHasLease},
+		{"NetworkManager reconnects", "nmcli networking off; sleep 2; nmcli networking on", managerHasLease},
+		{"the switch reboots under NetworkManager", pullCable, managerHasLease},
+		{"NetworkManager restarts without a lease", "systemctl stop NetworkManager; ip -4 addr flush eth0; " +
+			"rm -r /run/NetworkManager/devices/*; sleep 3; systemctl start NetworkManager", managerHasLease},
+		{"networkd takes over", "systemctl stop NetworkManager; " + match("Name=eth0") + restartNetworkd, networkdHasLease},
+		{"networkd restarts", restartNetworkd, networkdHasLease},
+		{"networkd reconfigures", "networkctl reconfigure eth0", networkdHasLease},
+		// This common rule also matches the interfaces of pods and of the overlay.
+		{"networkd claims every Ethernet interface", match("Type=ether") + restartNetworkd, networkdHasLease},
+		{"networkd restarts with that claim", restartNetworkd, networkdHasLease},
+	}
+}
+
+// TestNetworkManagers disturbs Debian's NetworkManager and systemd-networkd on a server that has its address from DHCP.
+// Each sale crosses the virtual IP, a pod on that server, cluster DNS, a Service and a pod on another node.
+func TestNetworkManagers(t *testing.T) {
+	tier.Soak(t, 20*time.Minute, tier.VM)
+	l := lab.New(t, lab.Options{Nodes: 3, Servers: 1})
+	monitor := filepath.Join(t.TempDir(), "monitor")
+	server := startWithNetworkManager(t, l, monitor)
+	agent, till, vip := l.Site(1).Node(2), l.Site(1).Node(3), l.Site(1).Node(3).Address().Next()
+	config, err := l.Site(1).Node(1).Configured()
+	must(t, err)
+	expect(t, server, fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=900 "+
+		"sh /opt/install.sh server --disable metrics-server --vip %s %s", vip, strings.Join(config.Args, " ")), "")
+	must(t, agent.Start(t.Context()))
+	must(t, till.PowerOn(t.Context()))
+	expect(t, server, "atoll kubectl get node n2", "") // pods of an unknown node are deleted
+	expect(t, server, "atoll kubectl apply --validate=false -f - <<END"+fmt.Sprintf(sellingApp, "pos", "n1", "LoadBalancer")+
+		fmt.Sprintf(sellingApp, "ledger", "n2", "ClusterIP")+"END", "")
+	awaitSales(t, till, vip, 5*time.Minute)
+
+	const processes = "systemctl show --value -p MainPID atoll; pidof hello"
+	for _, step := range managerSteps() {
+		passed := t.Run(step.name, func(t *testing.T) {
+			before := expect(t, server, processes, "")
+			step.run(t, server, monitor)
+			awaitSales(t, till, vip, 30*time.Second)
+			t.Log(expect(t, server, "atoll status", "OK"))
+			if after := expect(t, server, processes, ""); after != before {
+				t.Errorf("atoll and the pod had the PIDs %q and now have %q", before, after)
+			}
+		})
+		if !passed {
+			t.Log(expect(t, server, networkState, ""))
+		}
+	}
+}
+
+func (s managerStep) run(t *testing.T, g *vm.Guest, monitor string) {
+	if s.action == pullCable {
+		_, err := vm.Monitor(t.Context(), monitor, "set_link eth0 off")
+		must(t, err)
+	}
+	expect(t, g, s.action, "")
+	_, err := vm.Monitor(t.Context(), monitor, "set_link eth0 on")
+	must(t, err)
+	out, err := g.Exec(t.Context(), "for i in $(seq 30); do "+s.settled+" && exit; sleep 1; done; exit 1")
+	if err != nil {
+		t.Fatalf("the host's network did not come back: %v\n%s", err, out)
+	}
+}
+
+// startWithNetworkManager boots a machine in the place of the first node, and serves DHCP to the machine.
+func startWithNetworkManager(t *testing.T, l *lab.Lab, monitor string) *vm.Guest {
+	h, root := prepare(t)
+	m := helloMachine(t, l, root, 1)
+	debian, err := vm.DebianWith(t.Context(), filepath.Join(root, "out", "vm"), "network-manager")
+	must(t, err)
+	m.Root, m.Files["/opt/install.sh"] = debian, filepath.Join(root, "scripts", "install.sh")
+	m.Monitor = monitor
+	for _, masked := range []string{"network/eth0.network", "system/systemd-networkd-wait-online.service"} {
+		m.Files["/etc/systemd/"+masked] = os.DevNull
+	}
+	file := filepath.Join(t.TempDir(), "udhcpd")
+	must(t, os.WriteFile(file, fmt.Appendf(nil, "interface lan\nstart %s\nend %[1]s\nlease_file %s.leases\npidfile %[2]s.pid\n"+
+		"opt subnet 255.255.255.0\nopt router %s\nopt dns %[3]s\n",
+		m.NIC.Address, file, netip.PrefixFrom(m.NIC.Address, 24).Masked().Addr().Next()), 0o600))
+	dhcp := exec.CommandContext(t.Context(), "nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", m.NIC.RouterPID), h.Busybox, "udhcpd", "-f", file)
+	dhcp.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a test that times out runs no cleanup
+	must(t, dhcp.Start())
+	t.Cleanup(func() { _ = dhcp.Wait() }) // killed by the context
+	g := start(t, h, m)
+	expect(t, g, managerHasLease, "")
+	return g
+}
+
+// awaitSales waits for an unbroken run of sales, because a manager goes on changing interfaces after its restart.
+func awaitSales(t *testing.T, till *lab.Node, vip netip.Addr, limit time.Duration) {
+	t.Helper()
+	var outage time.Duration
+	for began, sold := time.Now(), 0; sold < 10; time.Sleep(500 * time.Millisecond) {
+		sold++
+		err := sell(t.Context(), till, vip)
+		if err != nil {
+			sold, outage = 0, time.Since(began)
+		}
+		if outage > limit {
+			t.Fatalf("sales still fail after %s: %v", limit, err)
+		}
+	}
+	t.Logf("sales failed for %.1f s", outage.Seconds())
+}
+
+func sell(ctx context.Context, till *lab.Node, vip netip.Addr) error {
+	client := http.Client{Transport: &http.Transport{DialContext: till.Dial, DisableKeepAlives: true}, Timeout: 3 * time.Second}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:8080/connect?to=ledger:8080", vip), nil)
+	if err != nil {
+		return err
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = response.Body.Close() }()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && string(body) != "ok\n" {
+		return fmt.Errorf("%s: %s", response.Status, body)
+	}
+	return err
+}
