@@ -69,7 +69,10 @@ func (s touchedShop) fromPod(ctx context.Context, path string) error {
 
 // podsWork checks the traffic inside the cluster.
 func (s touchedShop) podsWork(ctx context.Context) error {
-	for _, to := range []string{s.podIP["near"] + ":8080", "far.shop.svc.cluster.local.:8002", "kubernetes.default.svc.cluster.local.:443"} {
+	dns := s.podIP["web"][:strings.LastIndex(s.podIP["web"], ".")] + ".1:53"
+	for _, to := range []string{
+		s.podIP["near"] + ":8080", dns, "far.shop.svc.cluster.local.:8002", "kubernetes.default.svc.cluster.local.:443",
+	} {
 		if err := s.fromPod(ctx, "/connect?to="+to); err != nil {
 			return err
 		}

@@ -107,6 +107,7 @@ func TestReconcile(t *testing.T) {
 			"pods dns till", "drops traffic from other nodes to the API]"},
 		{"sets and maps", []string{nft("input", "ct state vmap { established : accept, invalid : drop }; iif lo accept; tcp dport { 80, 6000-7000 } accept; reject")},
 			"pods dns till", "drops traffic from other nodes to the kubelet]"},
+		{"only translated packets", []string{nft("input", "ct status dnat accept; reject")}, "pods dns till", "to the kubelet"},
 		{"a default in another chain", []string{nft("forward", "jump deny")}, "pods dns host", "chain deny of table inet fw drops traffic from other"},
 		{"a rule against pods", []string{nft("forward", "ip saddr 10.0.0.0/8 jump deny")}, "dns host", "drops traffic between pods"},
 		{"an undecidable rule", []string{nft("forward", "policy drop; meta mark 0 accept")}, all, ""},

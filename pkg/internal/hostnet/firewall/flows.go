@@ -66,7 +66,7 @@ func (c Config) flows(lan link) []flow {
 			p.protocol = unix.IPPROTO_UDP
 		}
 		if port.Address == ports.PodNetwork {
-			p.to = pods
+			p.to, p.dnat = pods, false // another node may have translated the address
 		}
 		f := flow{packets: []packet{p}, grant: &grant{pods, p.to, p.protocol, p.port, uint16(port.Last)}}
 		if api || port.First == 53 {
