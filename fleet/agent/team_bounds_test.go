@@ -196,3 +196,31 @@ func TestTeamBounds(t *testing.T) {
 		}
 	}
 }
+
+func TestThePlatformTakesATeamsNodePort(t *testing.T) {
+	s := openShop(t, 1)
+	s.create(agenttest.Namespace(s.name))
+	const spec = "spec: {type: LoadBalancer, ports: [{port: 8443, nodePort: 30077}]}"
+	points, till := s.object("v1 Service", "points", spec), s.object("v1 Service", "till", spec)
+	guard, app := s.guard(s.team()), s.teamApp("points", points)
+	s.applied(s.release(guard, app))
+	uid := s.live(points).GetUID()
+
+	platform := wire.Bundle{App: "till", Objects: []wire.Manifest{till}}
+	s.release(guard, app, platform)
+	s.await("till", wire.StateHealthy)
+	if ports := s.field(points, "spec", "ports"); s.live(points).GetUID() != uid || strings.Contains(ports, "30077") {
+		t.Errorf("the team's Service was replaced, or has the ports %s", ports)
+	}
+
+	rival := wire.Bundle{App: "rival", Objects: []wire.Manifest{s.object("v1 Service", "rival", spec)}}
+	s.release(guard, app, platform, rival)
+	if st := s.await("rival", wire.StateFailed); !strings.Contains(st.Text, "already allocated") {
+		t.Errorf("another app of the platform: %s", st.Text)
+	}
+
+	s.release(guard, app)
+	s.eventually("the team has its port again", func() bool { return strings.Contains(s.field(points, "spec", "ports"), "30077") })
+	s.release(guard)
+	s.exists(false, points)
+}
