@@ -48,6 +48,6 @@ func NotGranted(t *api.Team, kind schema.GroupKind, definition string) Problem {
 		guess, _ := meta.UnsafeGuessKindToResource(kind.WithVersion(""))
 		definition = guess.GroupResource().String()
 	}
-	return Problem{[]string{"kind"}, kind.Kind + " is not a kind of team " + t.Name + has(t.Spec.Kinds),
+	return Problem{[]string{"kind"}, kind.Kind + " is not granted to team " + t.Name,
 		"ask the platform team to add " + definition + " to teams." + t.Name + ".kinds in fleet.yaml"}
 }
