@@ -9,8 +9,8 @@ import (
 const (
 	// backToBack is the gap after an answer within which a request says something about the need for a pause.
 	backToBack = 50 * time.Millisecond
-	// A trial adds pauseStep at each miss, up to longestPause.
-	pauseStep    = 125 * time.Millisecond
+	// A trial has only two steps, because a property rests for a minute after ignoredAfter misses.
+	shortPause   = 125 * time.Millisecond
 	longestPause = 500 * time.Millisecond
 	// toleratedMisses in a row count as lost packets, at a pause that has worked.
 	toleratedMisses = 2
@@ -89,8 +89,10 @@ func (p *pace) miss(property string, now time.Time) {
 	case now.Sub(p.gaveUpAt[property]) < retrialAfter:
 	case p.tolerance > 0:
 		p.tolerance--
+	case p.pause == 0:
+		p.pause, p.missed = shortPause, property
 	case p.pause < longestPause:
-		p.pause, p.missed = p.pause+pauseStep, property
+		p.pause, p.missed = longestPause, property
 	default:
 		p.pause, p.missed, p.gaveUpAt[property] = p.kept, "", now
 	}
