@@ -132,6 +132,7 @@ func TestPodNetworkProbe(t *testing.T) {
 	t.Run("boot, policies and a starved process are no fault", s.noFault)
 	t.Run("a holder that does not forward yields", s.holderYields)
 	t.Run("the holder stays when all fail", s.allFail)
+	t.Run("a holder that shuts out the LAN yields, also with only an Ingress", s.closedHolderYields)
 	t.Run("a survivor without quorum tests only itself", s.survivorTestsItself)
 }
 
@@ -173,6 +174,18 @@ func (s probedShop) allFail(t *testing.T) {
 	defer ownerRule(t, "forward", "ip daddr 10.42.0.0/16 drop", s.servers...)()
 	s.never(t, "asking for the leadership", func() { wantVerdict(t, holder, status.CannotTrade, "n1, n2 and n3 cannot reach Services") })
 	must(t, answers(t.Context(), s.till, s.address))
+}
+
+// The node admits traffic between pods before an unconditional drop, so the probe's own packets pass here.
+func (s probedShop) closedHolderYields(t *testing.T) {
+	failing := s.awaitHolder(t, s.servers...)
+	wantVerdict(t, failing, status.CanTrade, "")
+	on(t, failing, "atoll", "kubectl", "delete", "service", "main")
+	defer apply(t, failing, balancer("default", "main", "web", "", 8001, ""))
+	defer ownerRule(t, "forward", "drop", failing)()
+	next := s.awaitHolder(t, without(s.servers, failing)...)
+	wantVerdict(t, next, status.AtRisk, "firewall on "+failing.Hostname())
+	s.awaitSales(t, 80)
 }
 
 func (s probedShop) survivorTestsItself(t *testing.T) {

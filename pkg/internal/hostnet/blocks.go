@@ -42,11 +42,12 @@ func (k *Keeper) Problems() []error { return k.blocked(true) }
 func (k *Keeper) Notes() []error { return k.blocked(false) }
 
 // BlocksServices reports whether the site publishes ports on the LAN, and the host's firewall drops all their traffic.
+// Ingresses count if there are other nodes, whose proxies reach this node's pods from the LAN.
 func (k *Keeper) BlocksServices() bool {
 	k.mu.Lock()
 	blocked := slices.ContainsFunc(k.blocks[Firewall], func(b firewall.Block) bool { return b.Need == firewall.Published })
 	k.mu.Unlock()
-	return blocked && k.cfg.Needs(firewall.Published)
+	return blocked && (k.cfg.Needs(firewall.Published) || k.cfg.Needs(firewall.Peers) && k.cfg.Needs(firewall.Ingress))
 }
 
 func (k *Keeper) blocked(needed bool) (errs []error) {

@@ -32,7 +32,7 @@ func (p *Probe) OutdoesLeader(ctx context.Context, leaderName func(context.Conte
 	if selfErr != nil || err != nil || self.Spec.Unschedulable || leader.Name == self.Name {
 		return false
 	}
-	if fault := podprobe.Of(leader); !fault.Services {
+	if fault := podprobe.Of(leader); !fault.Services && !fault.Firewall {
 		return fault.DNS
 	}
 	ingresses, err := client.NetworkingV1().Ingresses("").List(ctx, metav1.ListOptions{ResourceVersion: "0"})
