@@ -207,9 +207,20 @@ func listedEntries(t *testing.T) (entries []string) {
 	return entries
 }
 
+// installLegacyIPTables copies this machine's program, which a host with such rules has and a lab node lacks.
+func installLegacyIPTables(t *testing.T, n *lab.Node) {
+	const pack = `p=/usr/sbin/iptables-legacy x=/usr/lib/*/xtables
+tar -ch $p $(ldd $p | grep -o '/[^ ]*') $x/libxt_comment.so $x/libxt_standard.so`
+	archive, err := exec.CommandContext(t.Context(), "sh", "-c", pack).Output()
+	must(t, err)
+	_, err = n.ExecInput(t.Context(), archive, "tar", "-x", "-C", "/")
+	must(t, err)
+}
+
 func TestHostNetwork(t *testing.T) {
 	tier.Soak(t, 6*time.Minute, tier.Firewalls)
 	entries, s := listedEntries(t), newTouchedShop(t)
+	installLegacyIPTables(t, s.server)
 	t.Run("starts and pod churn are no damage", s.churn)
 	for _, entry := range entries {
 		for _, script := range damages()[entry] {

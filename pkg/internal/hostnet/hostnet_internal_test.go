@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/hostnet/firewall"
+	"github.com/atollhq/atoll/pkg/internal/hostnet/ruleset"
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 )
 
@@ -108,4 +109,29 @@ func FuzzParseSandbox(f *testing.F) {
 			t.Errorf("accepted %s with %s and %s", s, s.addr, s.gateway)
 		}
 	})
+}
+
+// BenchmarkIdleMinute runs the polls and the sweep of one minute, on a node without pods or a host firewall.
+func BenchmarkIdleMinute(b *testing.B) {
+	cfg := NewConfig(slog.New(slog.DiscardHandler))
+	cfg.Ready, cfg.Pods.AddressDir = func(string) bool { return true }, b.TempDir()
+	cfg.VirtualIPs, cfg.FurtherAddresses = func() map[netip.Addr]time.Time { return nil }, func() []netip.Addr { return nil }
+	checktest.NoError(b, netnstest.New(b, "node").Do(func() error {
+		rules := checktest.Must(ruleset.Open())
+		defer rules.Close()
+		checks := New(cfg).checks(rules)
+		for b.Loop() {
+			for pass := range sweepEvery / pollEvery {
+				for _, c := range checks {
+					if pass > 0 && c.on&onPoll == 0 {
+						continue
+					}
+					if _, err := c.run(b.Context()); err != nil {
+						return err
+					}
+				}
+			}
+		}
+		return nil
+	}))
 }
