@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -111,7 +110,7 @@ func (h *hub) cpuSeconds() float64 {
 	if h.cmd == nil {
 		return 0
 	}
-	return gauge.CPU([]int{h.cmd.Process.Pid})
+	return gauge.FamilyCPU(h.cmd.Process.Pid)
 }
 
 // awaitQuiet waits for the work that follows a start or a push in the background.
@@ -129,13 +128,16 @@ func (h *hub) awaitQuiet(ctx context.Context) error {
 	return errors.New("the hub is still busy after ten minutes")
 }
 
-// statusMiB reads a field of /proc/PID/status.
-func (h *hub) statusMiB(field string) float64 {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.cmd.Process.Pid)) // a hub that has ended fails the next step
-	_, rest, _ := strings.Cut(string(status), field+":")
-	number, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
-	kB, _ := strconv.ParseFloat(number, 64)
-	return kB / 1024
+// anonymousMiB and peakMiB include the hub's workers.
+func (h *hub) anonymousMiB() (sum float64) {
+	for _, pid := range append(gauge.Children(h.cmd.Process.Pid), h.cmd.Process.Pid) {
+		sum += gauge.StatusMiB(pid, "RssAnon")
+	}
+	return sum
+}
+
+func (h *hub) peakMiB() float64 {
+	return gauge.StatusMiB(h.cmd.Process.Pid, "VmHWM") + gauge.ChildrenPeakMiB(h.cmd.Process.Pid)
 }
 
 // saveProfiles begins to profile the hubs, unless dir is empty. wait returns when the profiles are written.

@@ -142,7 +142,7 @@ func measure(ctx context.Context, s settings, hubs []*hub) error {
 		return err
 	}
 	for _, h := range hubs {
-		h.cost.anonymousMiB, h.cost.peakMiB = h.statusMiB("RssAnon"), h.statusMiB("VmHWM")
+		h.cost.anonymousMiB, h.cost.peakMiB = h.anonymousMiB(), h.peakMiB()
 	}
 	fetch := func(h *hub, _ int) error { return h.git(ctx, "fetch", "-q", h.remote()) }
 	return each(func(f *figures) *float64 { return &f.fetch }, 10, fetch)

@@ -67,7 +67,7 @@ func compareFleets(ctx context.Context, s settings, apps int, fleets ...*fleetUn
 	row := func(name string, a, b float64) { fmt.Printf("| %s | %.2f | %.2f | %.2f |\n", name, a, b, b/a) }
 	row("Hub's CPU until all sites have the release, s", median(fleets[0].cpu), median(fleets[1].cpu))
 	row("`git push` returns, s", median(fleets[0].answers), median(fleets[1].answers))
-	row("Peak memory, MiB", fleets[0].statusMiB("VmHWM"), fleets[1].statusMiB("VmHWM"))
+	row("Peak memory, MiB", fleets[0].peakMiB(), fleets[1].peakMiB())
 	return profilePush(ctx, s.profiles, fleets)
 }
 

@@ -100,7 +100,7 @@ func (h *hub) stop() {
 	}
 }
 
-// peakMiB is the most that it ever had resident, its program's pages and the processes before it included.
+// peakMiB is the most that it ever had resident, its program's pages, its workers and the processes before it included.
 func (h *hub) peakMiB() (float64, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.cmd.Process.Pid))
 	if err != nil {
@@ -109,11 +109,11 @@ func (h *hub) peakMiB() (float64, error) {
 	_, rest, _ := strings.Cut(string(status), "VmHWM:")
 	var kB float64
 	_, err = fmt.Sscan(rest, &kB)
-	h.mostMiB = max(h.mostMiB, kB/1024)
+	h.mostMiB = max(h.mostMiB, kB/1024+gauge.ChildrenPeakMiB(h.cmd.Process.Pid))
 	return h.mostMiB, err
 }
 
-func (h *hub) cpuSeconds() float64 { return gauge.CPU([]int{h.cmd.Process.Pid}) }
+func (h *hub) cpuSeconds() float64 { return gauge.FamilyCPU(h.cmd.Process.Pid) }
 
 // client runs a program as the hub's administrator, and returns what it prints.
 func (h *hub) client(ctx context.Context, name string, args ...string) (string, error) {
