@@ -259,7 +259,8 @@ func TestATeamSteersItsOwnRollouts(t *testing.T) {
 
 	patch(vic, name, `{"spec":{"hold":true}}`, "forbidden")
 	patch(lea, release, `{"spec":{"hold":true}}`, "not found")
-	patch(lea, f.first+"-points", `{"spec":{"hold":true}}`, "") // superseded, so the hub only warns
+	patch(lea, f.first+"-points", `{"spec":{"hold":true}}`, "")  // superseded, so the hub only warns
+	patch(lea, f.first+"-points", `{"spec":{"hold":false}}`, "") // the hold has withdrawn the approval that the undo below needs
 	patch(lea, name, `{"spec":{"promote":1}}`, "has an approval or a bake time")
 	patch(lea, name, `{"spec":{"promote":2}}`, "only the current wave")
 	patch(lea, name, `{"spec":{"override":true,"reason":"hurry"}}`, "only the platform team overrides")
