@@ -45,7 +45,7 @@ func TestImportMatchesDockerOrSaysWhy(t *testing.T) {
 		"empty directory": {web: "volumes: [./c:/c:ro]", files: files{"c/a": "a", "c/d/.gitkeep": ""},
 			says: "yaml:4: c/d: an empty directory", edits: files{"c/d/README": ""}, want: "path: d/README"},
 		"plain files": {web: "volumes: [./m:/m:ro]", files: files{"m/1/up.sql": "a"},
-			want: "path: tree/1/up.sql .*mountPath: /m subPath: tree .*mountPath: /m/1/up.sql subPath: 1/up.sql"},
+			want: `path: tree/1/up.sql .*mountPath: /m subPath: tree .*mountPath: /m/1/up.sql subPath: "1/up.sql"`},
 		"Git LFS": {web: "volumes: [./a.png:/a:ro]", says: "a.png is a Git LFS pointer", edits: files{"a.png": "picture"}, want: "picture",
 			files: files{"a.png": fmt.Sprintf("version https://git-lfs.github.com/spec/v1\noid sha256:%064d\nsize 7\n", 0)}},
 		"image's files": {web: "volumes: [html:/www]", rest: "  a: {image: a:1, volumes: [html:/a:ro]}\nvolumes: {html: {}}",
