@@ -117,6 +117,7 @@ func TestWhatAnEngineWouldMisread(t *testing.T) {
 	kustomized := func(keys, manifest string, more ...string) fstest.MapFS {
 		return rawRepo("", manifest, append(more, "web/raw/kustomization.yaml", "resources: [m.yaml]\n"+keys)...)
 	}
+	const plain = "configMapGenerator: [{name: g, envs: [e]}]"
 	const env, pointer = "secretGenerator: [{name: g, envs: [e]}]", ": is a Git LFS pointer"
 	for name, row := range map[string]struct {
 		files fstest.MapFS
@@ -133,6 +134,11 @@ func TestWhatAnEngineWouldMisread(t *testing.T) {
 		"a Latin-1 password": {kustomized(env, greeting, "web/raw/e", "A=1\nB=hunter\xfc"), "refused: web/raw/e:2|!hunter"},
 		"a Latin-1 comment":  {chartRepo("", "{{/* \xfc */}}\n"+greeting), "warning: web/chart/templates/t.yaml:1: the byte 0xFC"},
 		"a long env line":    {kustomized(env, greeting, "web/raw/e", "A="+strings.Repeat("a", 1<<16)), "warning: web/raw/e:1"},
+		"a quoted env value": {kustomized(plain, greeting, "web/raw/e", "# A=1 \nB=a#b\nC='1'"), "warning: web/raw/e:3"},
+		"an env comment":     {kustomized(plain, greeting, "web/raw/e", "A=1 # one"), "warning: web/raw/e:1"},
+		"an env space":       {kustomized(plain, greeting, "web/raw/e", "A=1\r\nB=2 \r\n"), "warning: web/raw/e:2"},
+		"an empty resource":  {kustomized(plain, "", "web/raw/e", "A=1"), "warning: web/raw/m.yaml: is empty"},
+		"a tab in a chart":   {chartRepo("", configMap+"\ta: b"), "refused|line 5 is indented with a tab"},
 		"two kustomizations": {kustomized("---\nnamePrefix: a", greeting), "warning: web/raw/kustomization.yaml:3"},
 		"a directive":        {kustomized("", "%YAML 1.1\n---\n"+greeting), "accepted|Grüße"},
 		"an inline date":     {kustomized(fmt.Sprintf("patches: [{patch: %q}]", mapWith("greeting", "a: 2026-01-02")), greeting), `"a":"2026-01-02"`},

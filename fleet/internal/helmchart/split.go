@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
 // Document is one YAML document of a chart's output.
@@ -112,13 +114,23 @@ func (o *Output) parse(source, text string) (Document, bool) {
 	if strictErr != nil {
 		var err error
 		if data, err = yaml.YAMLToJSON([]byte(text)); err != nil {
-			o.Problems = append(o.Problems, Note{source, "not YAML: " + strings.TrimPrefix(err.Error(), "yaml: ")})
+			o.Problems = append(o.Problems, Note{source, syntaxError(text, err)})
 			return Document{}, false
 		}
 		_, cause, _ := strings.Cut(strictErr.Error(), "\n")
 		o.Warnings = append(o.Warnings, Note{source, "a key stands twice and the last one wins, as in Helm: " + wire.OneLine(cause)})
 	}
 	return Document{Source: source, Text: text, JSON: data}, string(data) != "null"
+}
+
+// syntaxError prefers a cause that an editor does not show, such as a tab, to the parser's message.
+func syntaxError(text string, err error) string {
+	if p := yamlfile.Check([]byte(text)); p != nil {
+		if cause, ok := strings.CutPrefix(p.Text, "not YAML: the line "); ok {
+			return fmt.Sprintf("not YAML: line %d %s", p.Line, cause)
+		}
+	}
+	return "not YAML: " + strings.TrimPrefix(err.Error(), "yaml: ")
 }
 
 // classify lets Helm say whether a document is a hook. It reports false for a document that is never installed.

@@ -167,6 +167,7 @@ func (p *preparer) checkManifest(file string) {
 	if !p.done[file] {
 		p.done[file] = true
 		if data, docs, ok := p.read(file); ok {
+			p.warnIfEmpty(file, data)
 			p.checkIdentities(docs)
 			p.reencode(file, data, docs)
 		}

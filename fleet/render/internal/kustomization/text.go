@@ -8,10 +8,12 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 	"sigs.k8s.io/kustomize/api/konfig"
 
+	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/yamlfile"
@@ -58,17 +60,39 @@ func (p *preparer) decodeEnv(d *document, name string) string {
 		if problem := textfile.Check(text); problem != nil { // kustomize would quote the line, which may be a password
 			p.findings = append(p.findings, findingOf(full, problem))
 		}
-		tooLong := func(line []byte) bool { return len(line) >= bufio.MaxScanTokenSize }
-		if i := slices.IndexFunc(bytes.Split(text, []byte("\n")), tooLong); i >= 0 {
-			p.warnings = append(p.warnings, repo.Finding{File: full, Line: i + 1,
-				Text: "kustomize ignores a line of 64 KiB or more, and all lines below",
-				Try:  "move the value into a file of its own, and list that under the generator's files"})
-		}
+		p.warnIfEmpty(full, text)
+		p.warnOfEnvLines(full, text)
 		if bytes.Equal(text, data) {
 			return nil, nil
 		}
 		return text, nil
 	})
+}
+
+// shellSyntax matches a line whose value a shell or Compose would read without its quotes, comment or last spaces.
+var shellSyntax = regexp.MustCompile(`^\s*[^#=\s]+=(".*"|'.*'|.*\s#.*|.*\s)$`)
+
+// warnOfEnvLines quotes no line, because a value may be a password.
+func (p *preparer) warnOfEnvLines(file string, text []byte) {
+	lines := bytes.Split(text, []byte("\n"))
+	if i := slices.IndexFunc(lines, func(line []byte) bool { return len(line) >= bufio.MaxScanTokenSize }); i >= 0 {
+		p.warnings = append(p.warnings, repo.Finding{File: file, Line: i + 1,
+			Text: "kustomize ignores a line of 64 KiB or more, and all lines below",
+			Try:  "move the value into a file of its own, and list that under the generator's files"})
+	}
+	if i := slices.IndexFunc(lines, shellSyntax.Match); i >= 0 {
+		p.warnings = append(p.warnings, repo.Finding{File: file, Line: i + 1,
+			Text: "kustomize takes quotes, a comment and trailing spaces for part of the value",
+			Try:  "remove them from this line and any below, unless they belong to the value"})
+	}
+}
+
+// warnIfEmpty names a file as a failed export leaves it. Sites would delete what the file held.
+func (p *preparer) warnIfEmpty(file string, text []byte) {
+	if len(text) == 0 && !strings.Contains(file, fetch.MountDir) {
+		p.warnings = append(p.warnings, repo.Finding{File: file, Text: "is empty",
+			Try: "restore its content, or remove the file from the kustomization"})
+	}
 }
 
 // checkData objects to a pointer among a generator's files.
