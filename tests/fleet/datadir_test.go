@@ -39,7 +39,7 @@ func TestMovedDataDirectory(t *testing.T) {
 	s.relocate("/srv/copy", "cp -a /var/lib/atoll /srv/copy; rm -f /srv/copy/storage/*_agent/sales")
 	s.sell("bread")
 	s.await(server, "grep bread /srv/copy/storage/*/sales && ! grep bread /var/lib/atoll/storage/*/sales")
-	s.await(agent, "atoll status | grep -A1 'outdated or incomplete'")
+	s.await(agent, "atoll status >/tmp/status; cat /tmp/status; grep -q 'stays in /var/lib/atoll/' /tmp/status")
 
 	s.relocate("/srv/moved", `mv /srv/copy /srv/moved
 if [ -d /srv/moved/server/db ]; then rm -r /var/lib/atoll; else cp -a /var/lib/atoll/storage/. /srv/moved/storage; fi`)
