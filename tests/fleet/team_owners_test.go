@@ -73,9 +73,9 @@ type sharedSite struct {
 // push replaces the manifests of an app. What Git prints must match the pattern.
 func (s sharedSite) push(t *testing.T, w *worktree, app, manifests, pattern string) {
 	t.Helper()
-	settings := "{}"
+	settings := "guards: {maxDeletePercent: 100}\n" // most pushes replace all objects of an app
 	if w == s.loyalty {
-		settings = "namespace: loyalty"
+		settings += "namespace: loyalty"
 	}
 	w.commit(app, map[string]string{app + "/app.yaml": settings, app + "/all.yaml": manifests})
 	out, err := w.try("push", "hub", "main")
