@@ -86,6 +86,7 @@ func TestLeakingPod(t *testing.T) {
 	expect(t, s.agent, fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=600 "+
 		"ATOLL_TOKEN='%s' sh /opt/install.sh agent --server https://%s:6443", strings.TrimSpace(string(token)), s.server.Address()), "")
 	s.await(t, "atoll kubectl get node n2", " Ready")
+	s.await(t, "atoll kubectl label namespace default pod-security.kubernetes.io/enforce=privileged", "labeled") // for hostPath
 	s.await(t, runOnAgent+"web --port 8080 --expose", "created")
 	s.await(t, "atoll kubectl create ingress web --class atoll --rule '/*=web:8080'", "created")
 
