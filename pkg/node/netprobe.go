@@ -6,8 +6,8 @@ import (
 
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/pkg/internal/hostnet"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"

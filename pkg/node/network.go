@@ -12,11 +12,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
 	"github.com/atollhq/atoll/pkg/internal/hostnet"
 	"github.com/atollhq/atoll/pkg/internal/oom"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/proxy"

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/status"
 )
 

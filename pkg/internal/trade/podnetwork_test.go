@@ -3,7 +3,7 @@ package trade_test
 import (
 	"testing"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/status"
 )

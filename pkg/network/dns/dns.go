@@ -41,7 +41,7 @@ import (
 	_ "github.com/coredns/coredns/plugin/template"
 
 	"github.com/atollhq/atoll/internal/contract/corefile"
-	"github.com/atollhq/atoll/internal/resolvconf"
+	"github.com/atollhq/atoll/pkg/internal/resolvconf"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 

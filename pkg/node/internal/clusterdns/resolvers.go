@@ -16,7 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
-	"github.com/atollhq/atoll/internal/resolvconf"
+	"github.com/atollhq/atoll/pkg/internal/resolvconf"
 	"github.com/atollhq/atoll/pkg/network/dns"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/remedy"

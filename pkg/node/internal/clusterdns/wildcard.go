@@ -12,7 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/atollhq/atoll/internal/loop"
-	"github.com/atollhq/atoll/internal/resolvconf"
+	"github.com/atollhq/atoll/pkg/internal/resolvconf"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 

@@ -1,6 +1,6 @@
 package netprobe
 
-import "github.com/atollhq/atoll/internal/contract/podprobe"
+import "github.com/atollhq/atoll/pkg/internal/podprobe"
 
 // These count rounds in a row. A failed round and its pause take at least three seconds.
 const (

@@ -22,8 +22,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/remedy"

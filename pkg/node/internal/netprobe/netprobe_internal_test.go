@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/internal/contract/podprobe"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/netnstest"
 )

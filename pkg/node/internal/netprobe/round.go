@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 )
 
 // A round counts attempts and has no deadline. A starved or paused process therefore takes longer, and then finds the

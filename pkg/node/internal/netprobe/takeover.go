@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/atollhq/atoll/internal/contract/podprobe"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 )
 
 // OutdoesLeader reports whether this server passes while the leader fails, so that the virtual IP should move here. A

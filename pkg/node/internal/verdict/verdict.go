@@ -18,11 +18,11 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/internal/contract/expiry"
-	"github.com/atollhq/atoll/internal/contract/podprobe"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/internal/ups"
 	"github.com/atollhq/atoll/pkg/run"

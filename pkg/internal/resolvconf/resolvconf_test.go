@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/internal/resolvconf"
+	"github.com/atollhq/atoll/pkg/internal/resolvconf"
 )
 
 const sample = `search old.test
