@@ -130,9 +130,9 @@ func (c *ownersCheck) report(found conflict, sites []*place) {
 		text = fmt.Sprintf("%s is also used by %s (%s) %s, and the team loses it", mine.what(), theirs.id(), theirs.file, where)
 		try = "use another one, or first let the team move"
 	case theirs.app.Team == nil:
-		text, try = fmt.Sprintf("%s is also used by the platform %s, and the platform wins", mine.what(), where), "use another one, or ask the platform team to free it"
+		text, try = fmt.Sprintf("%s is also used by the platform %s, and the platform wins", mine.what(), where), "use another one that the team is granted, or ask the platform team to free it"
 	default:
-		text, try = fmt.Sprintf("%s is also used by another team %s, and the first to arrive keeps it", mine.what(), where), "use another one, or ask the platform team to free it"
+		text, try = fmt.Sprintf("%s is also used by another team %s, and the first to arrive keeps it", mine.what(), where), "use another one that the team is granted, or ask the platform team to free it"
 	}
 	if c.refuses(found) {
 		c.addOnce(namedFinding(mine.object, mine.at, text, try))

@@ -139,7 +139,7 @@ func podExcesses(pods []podShares, namespace string, name corev1.ResourceName, l
 			}
 			found = append(found, excess{
 				text: fmt.Sprintf("an update of %s cannot finish: it starts a new pod before it stops an old one, which needs %s", p.workload, &need),
-				try:  try,
+				try:  try + " in the spec of the " + p.workload.Kind,
 			})
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
 
@@ -90,7 +92,10 @@ func (u storageUse) excesses(namespace string, name corev1.ResourceName, limit r
 	claims.Format = limit.Format // else the order of the map would choose between Gi and G
 	switch all := plus(claims, 1, snapshots); {
 	case claims.Cmp(limit) > 0:
-		return []excess{{text: fmt.Sprintf("the claims in namespace %s need %s", namespace, &claims), try: "use fewer or smaller claims"}}
+		return []excess{{
+			text: fmt.Sprintf("the claims in namespace %s need %s", namespace, &claims),
+			try:  "make the new claims smaller; a removed claim counts unless guards.allowDelete lets sites delete its data",
+		}}
 	case all.Cmp(limit) > 0:
 		return []excess{{
 			text: fmt.Sprintf("the claims and snapshots in namespace %s need %s, so a new snapshot or volume has to wait", namespace, &all),
@@ -98,4 +103,19 @@ func (u storageUse) excesses(namespace string, name corev1.ResourceName, limit r
 		}}
 	}
 	return nil
+}
+
+// claimExceedsQuota reports whether o is a claim that is larger than its team's whole quota. Both may be nil.
+func claimExceedsQuota(o *object, t *repo.Team) bool {
+	var spec corev1.PersistentVolumeClaimSpec
+	if o == nil || t == nil || o.kind() != "PersistentVolumeClaim" || !convert(o.data["spec"], &spec) {
+		return false
+	}
+	for name, text := range t.Spec.Quota {
+		limit, err := quantity.Parse(text)
+		if err == nil && countsAs(corev1.ResourceName(name), corev1.ResourceRequestsStorage, spec) && spec.Resources.Requests.Storage().Cmp(limit) > 0 {
+			return true
+		}
+	}
+	return false
 }

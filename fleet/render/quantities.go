@@ -16,7 +16,7 @@ func (w *work) hugeQuantities(o *object, filled map[string]any) (findings repo.F
 		if !w.kinds.IsQuantity(apiVersion, o.kind(), path) {
 			return
 		}
-		f := o.finding(path, quantity.ErrHuge.Error(), "write it as 500m, 2 or 128Mi")
+		f := o.finding(path, quantity.ErrHuge.Error(), "write a size as 128Mi, and CPU as 500m or 2")
 		if f.Line == 0 { // a template has the key in the middle of a line
 			f.Line = 1 + slices.IndexFunc(o.text, func(line string) bool { return strings.Contains(line, path[len(path)-1]+":") })
 		}

@@ -43,6 +43,8 @@ func TestTeamQuota(t *testing.T) {
 			"needs 2400Mi|updateStrategy"},
 		"a Job":                 {"", teamPods("StatefulSet", "", "1200Mi") + job, "Job a/till cannot start|2224Mi"},
 		"claim templates":       {"", set("3"), "the claims in namespace a need 12Gi"},
+		"a claim never fitted":  {strings.Replace(claim, "4Gi", "20Gi", 1), claim, "asks for less than before"},
+		"a claim shrinks":       {strings.Replace(claim, "4Gi", "8Gi", 1), claim, "refused|cannot be changed"},
 		"one snapshot":          {"", claim + snapshot("a", "data"), "silent"},
 		"two snapshots":         {"", claim + snapshot("a", "data") + snapshot("b", "data"), "snapshots in namespace a need 12Gi|do not count at 1 site|(old)"},
 		"a kept snapshot":       {claim + snapshot("a", "data"), claim + snapshot("b", "data"), "need 12Gi"},
@@ -130,4 +132,11 @@ func TestATeamsChartSeesOnlyGrantedKinds(t *testing.T) {
 		o.expect("the chart", o.pushFiles("a"), "")
 		expectText(t, kinds, string(o.released.Bundles[o.released.Sites["s"][0].Digest]), want)
 	}
+}
+
+func TestAGrantedKindFromElsewhere(t *testing.T) {
+	o := newOwners(t, "kinds: [probes.example.com]", render.Site{Name: "s"})
+	o.write("apps/probes/app.yaml", "apiVersions: [example.com/v1/Probe]")
+	o.write("apps/probes/m.yaml", configWith("a", "a"))
+	o.expect("the remedy", o.pushFiles(""), "silent")
 }

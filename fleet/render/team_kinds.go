@@ -85,9 +85,10 @@ func (w *work) checkGrantedKinds(t *repo.Team) {
 		definitions := w.platformDefinitions()
 		f := repo.Finding{File: repo.FleetFile, Line: t.Line, Key: "teams." + t.Name + ".kinds"}
 		switch d := namedAmong(definitions, name); {
+		case d == nil && w.declaresGroupOf(name):
 		case d == nil:
 			f.Text = "no app has the CustomResourceDefinition " + name + ", so only sites check the team's objects of that kind"
-			f.Try = "correct the name, or add the definition to an app, unless sites have it from elsewhere"
+			f.Try = "correct the name, or add the definition to an app; if sites have it from elsewhere, list its API in an app's apiVersions"
 			for _, other := range definitions {
 				if strings.EqualFold(definedKind(other).String(), name) {
 					f.Try = "write " + other.id().Name
@@ -152,4 +153,12 @@ func (w *work) customKindProblems(t *repo.Team, o *object) []team.Problem {
 		return []team.Problem{team.NotGranted(&t.Team, kind, definitions[i].id().Name)}
 	}
 	return nil
+}
+
+// declaresGroupOf reports whether the apiVersions of a platform's app say that sites have the API group of a definition.
+func (w *work) declaresGroupOf(definition string) bool {
+	_, group, _ := strings.Cut(definition, ".")
+	return slices.ContainsFunc(w.fleet.Apps, func(app *repo.App) bool {
+		return app.Team == nil && slices.ContainsFunc(app.APIVersions, func(api string) bool { return strings.HasPrefix(api, group+"/") })
+	})
 }

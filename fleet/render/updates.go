@@ -69,7 +69,7 @@ func checkUpdates(w *work, c *comparison) (replaced map[string][]Removal, warnin
 		if s := steps[pair]; s.before.bundle != nil && s.after.bundle != nil {
 			for _, g := range t.ordered {
 				o := groupOutcome{t, g, s.outcome(g.old, g.now)}
-				tally.addBlocked(o)
+				tally.addBlocked(c, o)
 				outcomes = append(outcomes, o)
 			}
 		}
@@ -168,7 +168,7 @@ type blockedUpdate struct {
 	unhealthy, beyondRequest bool
 }
 
-func (u updateTally) addBlocked(o groupOutcome) {
+func (u updateTally) addBlocked(c *comparison, o groupOutcome) {
 	app := o.t.v.app
 	for i, step := range o.blocked {
 		key := appObject{app.Name, i}
@@ -184,7 +184,8 @@ func (u updateTally) addBlocked(o groupOutcome) {
 			b.first, b.v, b.objectStep = o.g.first, o.t.v, step
 		}
 		b.sites += o.g.sites
-		b.unhealthy, b.beyondRequest = b.unhealthy || o.t.unhealthy, b.beyondRequest || !step.lowersRequest(i)
+		unhealthy := o.t.unhealthy || claimExceedsQuota(c.contents(o.t.from).objects[i], app.Team) // before sites say so
+		b.unhealthy, b.beyondRequest = b.unhealthy || unhealthy, b.beyondRequest || !step.lowersRequest(i)
 		if !o.t.assignedAgain {
 			b.failsBehind, b.failsCurrent = b.failsBehind || o.t.behind, b.failsCurrent || !o.t.behind
 		}

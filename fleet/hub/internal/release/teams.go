@@ -209,12 +209,12 @@ func revocations(before, after *repo.Fleet) (warnings []string) {
 			}
 		}
 		if len(lost) > 0 {
-			warnings = append(warnings, fmt.Sprintf("team %s loses %s: sites delete the team's Ingresses, routes and Services there",
+			warnings = append(warnings, fmt.Sprintf("team %s loses %s: sites delete any Ingress, route or Service that its remaining grants do not cover",
 				t.Name, prose.List(lost)))
 		}
 		lost = slices.DeleteFunc(slices.Clone(was.Spec.Kinds), func(kind string) bool { return slices.Contains(t.Spec.Kinds, kind) })
 		if len(lost) > 0 {
-			warnings = append(warnings, fmt.Sprintf("team %s loses %s: such objects stay, and their apps fail until the team removes them",
+			warnings = append(warnings, fmt.Sprintf("team %s loses %s: if the team has such objects, they stay, and their apps fail until it removes them",
 				t.Name, prose.List(lost)))
 		}
 	}
