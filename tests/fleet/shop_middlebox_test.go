@@ -201,7 +201,10 @@ func (s *obstructedShop) trustInspectingProxy() {
 		},
 	}
 	var webSockets atomic.Bool
-	ca := certtest.Issue(nil, "Mall Firewall", x509.Certificate{IsCA: true, BasicConstraintsValid: true})
+	ca := certtest.Issue(nil, "Mall Firewall", x509.Certificate{
+		IsCA: true, BasicConstraintsValid: true,
+		NotBefore: began.Add(-time.Hour), NotAfter: began.AddDate(5, 0, 0), // the status reports a CA that expires soon
+	})
 	certificate := certtest.Issue(ca, "hub", x509.Certificate{IPAddresses: []net.IP{s.hubIP().AsSlice()}})
 	s.intercept(certificate, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !webSockets.Load() {
