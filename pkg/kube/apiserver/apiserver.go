@@ -66,7 +66,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if _, err := process.Parse(s.Name(), s.cfg.Args.With(s.cfg.UserArgs), opts.Flags()); err != nil {
 		return err
 	}
-	opts.SecureServing.Listener = patient(s.cfg.Listener)
+	opts.SecureServing.Listener = patient(boot.WithIPv4Loopback(s.cfg.Listener))
 	globals := opts.GenericServerRunOptions.ComponentGlobalsRegistry
 	if err := globals.Set(); err != nil {
 		return fmt.Errorf("set feature gates: %w", err)

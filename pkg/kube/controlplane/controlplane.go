@@ -100,7 +100,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if _, err := process.Parse(s.Name(), s.cfg.Args, flags); err != nil {
 		return err
 	}
-	opts.SecureServing.Listener = s.cfg.Listener
+	opts.SecureServing.Listener = boot.WithIPv4Loopback(s.cfg.Listener)
 	globals := opts.GenericServerRunOptions.ComponentGlobalsRegistry
 	if err := globals.Set(); err != nil {
 		return fmt.Errorf("set feature gates: %w", err)
