@@ -46,7 +46,7 @@ const (
 	pullCable = "while ip -4 addr show eth0 | grep -q /24; do sleep 1; done; sleep 2"
 
 	networkState = `ip -br addr; ip route; nmcli device; networkctl list; atoll status
-journalctl --since -90s -n 80 -u atoll -u NetworkManager -u systemd-networkd`
+journalctl --since -90s -n 80 -u 'atoll*' -u NetworkManager -u systemd-networkd`
 )
 
 // managerStep is an administrator's action, and a script that succeeds once the host's own network is back.
@@ -73,38 +73,69 @@ func managerSteps() []managerStep {
 	}
 }
 
-// TestNetworkManagers disturbs Debian's NetworkManager and systemd-networkd on a server that has its address from DHCP.
-// Each sale crosses the virtual IP, a pod on that server, cluster DNS, a Service and a pod on another node.
+// TestNetworkManagers disturbs Debian's NetworkManager and systemd-networkd on an agent that has its address from DHCP.
+// Each sale crosses that address, a pod on the agent, cluster DNS, a Service and a pod on another node.
 func TestNetworkManagers(t *testing.T) {
+	tier.Soak(t, 15*time.Minute, tier.VM)
+	l := lab.New(t, lab.Options{Nodes: 3, Servers: 1})
+	monitor, server := filepath.Join(t.TempDir(), "monitor"), l.Site(1).Node(1)
+	must(t, server.Start(t.Context()))
+	agent := startWithNetworkManager(t, l, 2, monitor)
+	install(t, agent, l.Site(1).Node(2), "")
+	awaitOn(t, server, 5*time.Minute, deployShop("n2", "n1"), "")
+	disturbManagers(t, agent, monitor, l.Site(1).Node(3), l.Site(1).Node(2).Address())
+}
+
+// TestNetworkManagersWithVirtualIP does the same to a server. An emulated server starts only on an idle host.
+func TestNetworkManagersWithVirtualIP(t *testing.T) {
 	tier.Soak(t, 20*time.Minute, tier.VM)
 	l := lab.New(t, lab.Options{Nodes: 3, Servers: 1})
-	monitor := filepath.Join(t.TempDir(), "monitor")
-	server := startWithNetworkManager(t, l, monitor)
-	agent, till, vip := l.Site(1).Node(2), l.Site(1).Node(3), l.Site(1).Node(3).Address().Next()
-	config, err := l.Site(1).Node(1).Configured()
-	must(t, err)
-	expect(t, server, fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=900 "+
-		"sh /opt/install.sh server --disable metrics-server --vip %s %s", vip, strings.Join(config.Args, " ")), "")
-	must(t, agent.Start(t.Context()))
-	must(t, till.PowerOn(t.Context()))
-	expect(t, server, "atoll kubectl get node n2", "") // pods of an unknown node are deleted
-	expect(t, server, "atoll kubectl apply --validate=false -f - <<END"+fmt.Sprintf(sellingApp, "pos", "n1", "LoadBalancer")+
-		fmt.Sprintf(sellingApp, "ledger", "n2", "ClusterIP")+"END", "")
-	awaitSales(t, till, vip, 5*time.Minute)
+	monitor, till := filepath.Join(t.TempDir(), "monitor"), l.Site(1).Node(3)
+	server, vip := startWithNetworkManager(t, l, 1, monitor), till.Address().Next()
+	install(t, server, l.Site(1).Node(1), "--disable metrics-server --vip "+vip.String())
+	must(t, l.Site(1).Node(2).Start(t.Context()))
+	expect(t, server, deployShop("n1", "n2"), "")
+	disturbManagers(t, server, monitor, till, vip)
+}
 
-	const processes = "systemctl show --value -p MainPID atoll; pidof hello"
+// install gives the machine the role and arguments of the lab node that the machine replaces.
+func install(t *testing.T, g *vm.Guest, replaced *lab.Node, flags string) {
+	config, err := replaced.Configured()
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			t.Log(g.Exec(ctx, "journalctl -u 'atoll*' -o cat | grep -v level=INFO | tail -n 60"))
+		}
+	})
+	expect(t, g, fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=900 "+
+		"sh /opt/install.sh %s %s %s", config.Role, flags, strings.Join(config.Args, " ")), "")
+}
+
+// deployShop returns a script that fails until both nodes exist, because the pods of an unknown node are deleted.
+func deployShop(posNode, ledgerNode string) string {
+	return "atoll kubectl get node n1 n2 && atoll kubectl apply --validate=false -f - <<END" +
+		fmt.Sprintf(sellingApp, "pos", posNode, "LoadBalancer") + fmt.Sprintf(sellingApp, "ledger", ledgerNode, "ClusterIP") + "END"
+}
+
+func disturbManagers(t *testing.T, g *vm.Guest, monitor string, till *lab.Node, shop netip.Addr) {
+	must(t, till.PowerOn(t.Context()))
+	awaitSales(t, till, shop, 5*time.Minute)
+	const processes = "systemctl show --value -p MainPID atoll atoll-agent; pidof hello"
 	for _, step := range managerSteps() {
 		passed := t.Run(step.name, func(t *testing.T) {
-			before := expect(t, server, processes, "")
-			step.run(t, server, monitor)
-			awaitSales(t, till, vip, 30*time.Second)
-			t.Log(expect(t, server, "atoll status", "OK"))
-			if after := expect(t, server, processes, ""); after != before {
+			before := expect(t, g, processes, "")
+			step.run(t, g, monitor)
+			awaitSales(t, till, shop, 30*time.Second)
+			t.Log(expect(t, g, "atoll status", "OK"))
+			after := expect(t, g, processes, "")
+			if after != before {
 				t.Errorf("atoll and the pod had the PIDs %q and now have %q", before, after)
 			}
 		})
 		if !passed {
-			t.Log(expect(t, server, networkState, ""))
+			t.Log(expect(t, g, networkState, ""))
 		}
 	}
 }
@@ -123,10 +154,10 @@ func (s managerStep) run(t *testing.T, g *vm.Guest, monitor string) {
 	}
 }
 
-// startWithNetworkManager boots a machine in the place of the first node, and serves DHCP to the machine.
-func startWithNetworkManager(t *testing.T, l *lab.Lab, monitor string) *vm.Guest {
+// startWithNetworkManager boots a machine in the place of a lab node, and serves DHCP to the machine.
+func startWithNetworkManager(t *testing.T, l *lab.Lab, node int, monitor string) *vm.Guest {
 	h, root := prepare(t)
-	m := helloMachine(t, l, root, 1)
+	m := helloMachine(t, l, root, node)
 	debian, err := vm.DebianWith(t.Context(), filepath.Join(root, "out", "vm"), "network-manager")
 	must(t, err)
 	m.Root, m.Files["/opt/install.sh"] = debian, filepath.Join(root, "scripts", "install.sh")
@@ -148,12 +179,12 @@ func startWithNetworkManager(t *testing.T, l *lab.Lab, monitor string) *vm.Guest
 }
 
 // awaitSales waits for an unbroken run of sales, because a manager goes on changing interfaces after its restart.
-func awaitSales(t *testing.T, till *lab.Node, vip netip.Addr, limit time.Duration) {
+func awaitSales(t *testing.T, till *lab.Node, shop netip.Addr, limit time.Duration) {
 	t.Helper()
 	var outage time.Duration
 	for began, sold := time.Now(), 0; sold < 10; time.Sleep(500 * time.Millisecond) {
 		sold++
-		err := sell(t.Context(), till, vip)
+		err := sell(t.Context(), till, shop)
 		if err != nil {
 			sold, outage = 0, time.Since(began)
 		}
@@ -164,9 +195,9 @@ func awaitSales(t *testing.T, till *lab.Node, vip netip.Addr, limit time.Duratio
 	t.Logf("sales failed for %.1f s", outage.Seconds())
 }
 
-func sell(ctx context.Context, till *lab.Node, vip netip.Addr) error {
+func sell(ctx context.Context, till *lab.Node, shop netip.Addr) error {
 	client := http.Client{Transport: &http.Transport{DialContext: till.Dial, DisableKeepAlives: true}, Timeout: 3 * time.Second}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:8080/connect?to=ledger:8080", vip), nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:8080/connect?to=ledger:8080", shop), nil)
 	if err != nil {
 		return err
 	}
