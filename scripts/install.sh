@@ -957,6 +957,7 @@ clean_network() {
         done
         cn_pods=$(sed -n 's/^FLANNEL_NETWORK=//p' /run/flannel/subnet.env /run/atoll/flannel/subnet.env 2>/dev/null | head -n 1)
         ip route flush root "${cn_pods:-10.42.0.0/16}" 2>/dev/null
+        ip addr flush dev lo to "${cn_pods:-10.42.0.0/16}" 2>/dev/null
     elif [ -e /sys/class/net/flannel.1 ]; then
         say "no ip command found: the link flannel.1 stays until the next boot"
     fi
