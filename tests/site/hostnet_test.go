@@ -236,6 +236,7 @@ func TestHostNetwork(t *testing.T) {
 		wantField(t, s.server, "shop", "pods", "[{.items[*].status.containerStatuses[0].restartCount}]", "[0 0 0 0]")
 		wantStatus(t, 30*time.Second, s.server, "OK: this node works")
 	})
+	t.Run("a hardened host starts pods", s.hardened)
 	t.Run("a table that cannot be repaired is in the status", s.lockedTable)
 	t.Run("a flush while atoll is stopped", func(t *testing.T) {
 		must(t, s.server.Stop(within(t, time.Minute, "stop")))
@@ -270,6 +271,21 @@ func (s touchedShop) churn(t *testing.T) {
 			t.Error(record)
 		}
 	}
+}
+
+// hardened uses a new namespace, for which the API server's admission has to call the API server.
+func (s touchedShop) hardened(t *testing.T) {
+	s.shell(t, s.server, "sysctl -e net.ipv6.conf.all.disable_ipv6=1 net.ipv4.conf.all.arp_ignore=2 net.ipv4.conf.default.arp_ignore=2")
+	s.kubectl(t, "create", "namespace", "late")
+	wantField(t, s.server, "late", "serviceaccount/default", "{.metadata.name}", "default")
+	apply(t, s.server, strings.Replace(pinnedPod("late", "n1", 0), "namespace: shop", "namespace: late", 1),
+		balancer("late", "late", "late", "", 8004, ""))
+	eventually(t, time.Minute, "the new pod", func(ctx context.Context) error {
+		_, err := get(ctx, s.till, s.vip+":8004")
+		return err
+	})
+	eventually(t, 10*time.Second, "sales", s.sells)
+	wantStatus(t, 30*time.Second, s.server, "OK: this node works")
 }
 
 // lockedTable replaces kube-proxy's table by one that only the creating process may change.

@@ -69,7 +69,7 @@ func SiteNeeds(core coreinformers.Interface) func(firewall.Need) bool {
 		case firewall.Peers:
 			all, _ := nodes.List(labels.Everything()) // listers do not fail
 			return len(all) != 1                      // an empty cache may be the firewall's doing
-		case firewall.Published:
+		case firewall.Published, firewall.PublishedNearby:
 			allServices, _ := services.List(labels.Everything())
 			allPods, _ := pods.List(labels.Everything())
 			return slices.ContainsFunc(allPods, hasHostPort) || slices.ContainsFunc(allServices, func(s *corev1.Service) bool {

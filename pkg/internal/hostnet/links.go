@@ -106,6 +106,11 @@ func (s sysctl) differs(value string) bool {
 	return !errors.Is(err, fs.ErrNotExist) && strings.TrimSpace(string(have)) != value
 }
 
+func (s sysctl) is(value string) bool {
+	have, _ := os.ReadFile("/proc/sys/" + string(s)) // a missing key has no value
+	return strings.TrimSpace(string(have)) == value
+}
+
 func (r *result) ensure(key sysctl, value string) {
 	if key.differs(value) {
 		r.add(fmt.Sprintf("sysctl %s=%s", key, value), os.WriteFile("/proc/sys/"+string(key), []byte(value), 0o644))

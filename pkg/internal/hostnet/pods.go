@@ -18,6 +18,10 @@ import (
 // followUp is how long the pods are checked after a change. A sandbox that was starting then can be judged only later.
 const followUp = 30 * time.Second
 
+// Values of arp_ignore. Hardening guides set the first, under which no pod finds its gateway, a /32. The kernel uses
+// the higher of the host's value and the link's, so the second exempts a pod's link and leaves the LAN as it is.
+const arpSameSubnet, arpAnyButHostScope = "2", "3"
+
 // podKeeper repairs what the CNI plugins have set up for running pods.
 type podKeeper struct {
 	Pods
@@ -25,10 +29,11 @@ type podKeeper struct {
 	rules    *ruleset.Conn
 	writes   func(ruleset.Table) writes
 
-	changes  uint64
-	changed  time.Time
-	localnet []sysctl // of the pods with hostPorts; the kernel does not announce this setting
-	tampered bool     // another program has written the table of hostPorts
+	changes   uint64
+	strictARP bool
+	changed   time.Time
+	localnet  []sysctl // of the pods with hostPorts; the kernel does not announce this setting
+	tampered  bool     // another program has written the table of hostPorts
 }
 
 // hostLinks is a snapshot of the host's ends of the pods' links.
@@ -76,8 +81,10 @@ func (h hostLinks) fixes(s *sandbox) (steps []func() error, found bool) {
 
 // repairLinks takes the number of notifications about links so far, and reads next to nothing while that is constant.
 func (p *podKeeper) repairLinks(ctx context.Context, changes uint64) (_ []string, fault error) {
-	if changes != p.changes || p.changed.IsZero() || slices.ContainsFunc(p.localnet, func(s sysctl) bool { return s.differs("1") }) {
-		p.changes, p.changed = changes, time.Now()
+	strictARP := linkSysctl("all", "arp_ignore").is(arpSameSubnet)
+	unannounced := strictARP != p.strictARP || slices.ContainsFunc(p.localnet, func(s sysctl) bool { return s.differs("1") })
+	if changes != p.changes || p.changed.IsZero() || unannounced {
+		p.changes, p.strictARP, p.changed = changes, strictARP, time.Now()
 	}
 	if time.Since(p.changed) > followUp {
 		return nil, nil
@@ -103,6 +110,9 @@ func (p *podKeeper) repairLinks(ctx context.Context, changes uint64) (_ []string
 		}
 		p.repairLink(ctx, host, s, &r)
 		r.ensure(linkSysctl(s.link, "forwarding"), "1")
+		if key := linkSysctl(s.link, "arp_ignore"); strictARP || key.is(arpSameSubnet) {
+			r.ensure(key, arpAnyButHostScope)
+		}
 		if key := linkSysctl(s.link, "route_localnet"); s.hostPorts() {
 			r.ensure(key, "1")
 			p.localnet = append(p.localnet, key)

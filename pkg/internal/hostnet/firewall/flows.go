@@ -22,9 +22,14 @@ const (
 	Published      // the site has a LoadBalancer, a NodePort or a hostPort
 	Ingress        // the node serves an Ingress
 	Optional       // owners block such traffic on purpose
+	// PublishedNearby is Published for clients in the node's subnet. The tills may be in another subnet that is admitted.
+	PublishedNearby
 )
 
 const podLinkPrefix = "veth"
+
+// narrowestLAN leaves a node with a /32 address some neighbours.
+const narrowestLAN = 24
 
 // flow is a kind of traffic. It is blocked if all its packets are.
 type flow struct {
@@ -35,7 +40,7 @@ type flow struct {
 }
 
 func (c Config) flows(lan link) []flow {
-	pod, pods := link{podLinkPrefix + "00000000", math.MaxInt32}, c.PodRange
+	pod, pods := link{name: podLinkPrefix + "00000000", index: math.MaxInt32}, c.PodRange
 	forward := func(in, out link, from, to netip.Prefix, dnat bool) []packet {
 		return []packet{{hook: unix.NF_INET_FORWARD, in: in, out: out, from: from, to: to, protocol: unix.IPPROTO_TCP, dnat: dnat}}
 	}
@@ -45,8 +50,9 @@ func (c Config) flows(lan link) []flow {
 		{"between pods", Always, forward(pod, pod, pods, pods, false), between},
 		{"to the pods of other nodes", Peers, forward(pod, lan, pods, pods, false), between},
 		{"from the pods of other nodes", Peers, forward(lan, pod, pods, pods, false), between},
-		{"from other nodes to pods", Peers, forward(lan, pod, anywhere, pods, false), nil},
+		{"from other nodes to pods", Peers, forward(lan, pod, lan.subnet, pods, false), nil},
 		{"from the LAN to LoadBalancers, NodePorts and hostPorts", Published, forward(lan, pod, anywhere, pods, true), nil},
+		{"from the node's own subnet to Services", PublishedNearby, forward(lan, pod, lan.subnet, pods, true), nil},
 		{"from pods to the LAN and the internet", Optional, forward(pod, lan, pods, anywhere, false), nil},
 		{"from the node to pods", Always, []packet{{hook: unix.NF_INET_LOCAL_OUT, out: pod, to: pods, protocol: unix.IPPROTO_TCP}}, nil},
 		{"from the LAN to Ingresses", Ingress, []packet{inbound(lan, 80), inbound(lan, 443)}, nil},
@@ -87,9 +93,10 @@ func (c Config) lanLink() link {
 	for _, a := range addrs {
 		if a.IP.Equal(c.NodeIP.AsSlice()) {
 			if found, err := net.InterfaceByIndex(a.LinkIndex); err == nil {
-				return link{found.Name, uint32(found.Index)}
+				bits, _ := a.Mask.Size()
+				return link{found.Name, uint32(found.Index), netip.PrefixFrom(c.NodeIP, min(bits, narrowestLAN)).Masked()}
 			}
 		}
 	}
-	return link{"?", math.MaxInt32 - 1}
+	return link{name: "?", index: math.MaxInt32 - 1}
 }

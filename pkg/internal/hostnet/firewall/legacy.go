@@ -23,13 +23,17 @@ const legacyCommand = "iptables-legacy"
 
 // legacyTable is what matters of the filter table of legacy iptables, which nftables does not show.
 type legacyTable struct {
-	inputDrops, forwardDrops bool     // by policy
-	ownerRules               bool     // rules of the owner mention the pod range
-	comments                 []string // of atoll's rules
+	inputDrops     bool     // by policy, or by a rule without conditions
+	forwardDrops   bool     // by policy
+	forwardRejects bool     // by a rule without conditions
+	ownerRules     bool     // rules of the owner mention the pod range
+	comments       []string // of atoll's rules
 }
 
 // dockerOnly has the meaning that the package comment gives.
-func (l legacyTable) dockerOnly() bool { return l.forwardDrops && !l.inputDrops && !l.ownerRules }
+func (l legacyTable) dockerOnly() bool {
+	return l.forwardDrops && !l.forwardRejects && !l.inputDrops && !l.ownerRules
+}
 
 func legacyChain(name string) string { return "chain " + name + " of " + legacyCommand }
 
@@ -38,11 +42,13 @@ func (c Config) legacyRemedy(chain string) string {
 }
 
 func (c Config) legacyBlocks(l legacyTable) (blocks []Block) {
-	if !l.inputDrops || l.ownerRules {
+	if l.dockerOnly() || l.ownerRules {
 		return nil
 	}
-	blocks = []Block{{legacyChain("INPUT"), "from pods to the node", c.legacyRemedy("INPUT"), Always}}
-	if l.forwardDrops {
+	if l.inputDrops {
+		blocks = []Block{{legacyChain("INPUT"), "from pods to the node", c.legacyRemedy("INPUT"), Always}}
+	}
+	if l.forwardDrops || l.forwardRejects {
 		blocks = append(blocks, Block{legacyChain("FORWARD"), "from and to pods", c.legacyRemedy("FORWARD"), Always})
 	}
 	return blocks
@@ -78,6 +84,8 @@ const (
 	infoBytes, policiesAt, sizeAt = 84, 56, 80   // struct ipt_getinfo
 	nameBytes, entriesAt          = 32, 40       // struct ipt_get_entries
 	entryBytes, nextAt, verdictAt = 112, 90, 144 // struct ipt_entry and its standard target
+	chainsAt                      = 36           // struct ipt_getinfo
+	conditionBytes, targetAt      = 84, 88       // struct ipt_entry
 	legacyDrop                    = 0xffffffff
 )
 
@@ -121,8 +129,12 @@ func parseLegacy(info [infoBytes]byte, entries []byte, pods netip.Prefix) legacy
 		at := int(binary.NativeEndian.Uint32(info[policiesAt+4*hook:])) + verdictAt
 		return at+4 <= len(entries) && binary.NativeEndian.Uint32(entries[at:]) == legacyDrop
 	}
+	inChain := func(hook, position int) bool {
+		first, policy := binary.NativeEndian.Uint32(info[chainsAt+4*hook:]), binary.NativeEndian.Uint32(info[policiesAt+4*hook:])
+		return int(first) <= position && position < int(policy)
+	}
 	l := legacyTable{inputDrops: drops(unix.NF_INET_LOCAL_IN), forwardDrops: drops(unix.NF_INET_FORWARD)}
-	for len(entries) >= entryBytes {
+	for position := 0; len(entries) >= entryBytes; {
 		size := min(max(entryBytes, int(binary.NativeEndian.Uint16(entries[nextAt:]))), len(entries))
 		if at := bytes.Index(entries[:size], []byte(commentPrefix)); at >= 0 {
 			l.comments = append(l.comments, unix.ByteSliceToString(entries[at:size]))
@@ -133,7 +145,21 @@ func parseLegacy(info [infoBytes]byte, entries []byte, pods netip.Prefix) legacy
 				l.ownerRules = l.ownerRules || bits > 0 && subnet.Overlaps(pods)
 			}
 		}
-		entries = entries[size:]
+		if dropsAll(entries[:size]) {
+			l.inputDrops = l.inputDrops || inChain(unix.NF_INET_LOCAL_IN, position)
+			l.forwardRejects = l.forwardRejects || inChain(unix.NF_INET_FORWARD, position)
+		}
+		entries, position = entries[size:], position+size
 	}
 	return l
+}
+
+// dropsAll reports whether an entry is a DROP or REJECT without conditions.
+func dropsAll(entry []byte) bool {
+	if len(entry) < verdictAt+4 || binary.NativeEndian.Uint16(entry[targetAt:]) != entryBytes ||
+		!bytes.Equal(entry[:conditionBytes], make([]byte, conditionBytes)) {
+		return false
+	}
+	target := unix.ByteSliceToString(entry[entryBytes+2 : verdictAt])
+	return target == "REJECT" || target == "" && binary.NativeEndian.Uint32(entry[verdictAt:]) == legacyDrop
 }

@@ -55,6 +55,14 @@ func (v value) bytes() (data []byte, ok bool) {
 	return data, !slices.Contains(v, -1)
 }
 
+// bounds returns the lowest and the highest bytes that v stands for.
+func (v value) bounds() (lowest, highest []byte) {
+	for _, b := range v {
+		lowest, highest = append(lowest, byte(max(b, 0))), append(highest, byte(b))
+	}
+	return lowest, highest
+}
+
 // slice is unknown beyond the end of v.
 func (v value) slice(offset uint32, length int) value {
 	out := unknown(min(length, registerBytes))
@@ -76,8 +84,9 @@ func (v value) equals(data []byte) answer {
 
 // link is a network interface. The zero value is none.
 type link struct {
-	name  string
-	index uint32
+	name   string
+	index  uint32
+	subnet netip.Prefix // zero if unknown
 }
 
 // packet stands for the first packets of a class of connections. A zero prefix or port means any.
@@ -231,10 +240,12 @@ func (r registers) lookup(register uint32, elements []ruleset.Attrs) (answer, ru
 	ends := func(e ruleset.Attrs) bool {
 		return e.Number(unix.NFTA_SET_ELEM_FLAGS)&unix.NFT_SET_ELEM_INTERVAL_END != 0
 	}
-	key, ok := r.load(register, len(keyOf(elements[0]))).bytes()
+	key, highest := r.load(register, len(keyOf(elements[0]))).bounds()
+	exact := bytes.Equal(key, highest)
 	var below ruleset.Attrs
 	for _, e := range elements {
-		if !ok || e[keyEnd] != nil || keyOf(e) == nil {
+		splitsClass := !exact && bytes.Compare(key, keyOf(e)) <= 0 && bytes.Compare(keyOf(e), highest) <= 0
+		if splitsClass || e[keyEnd] != nil || keyOf(e) == nil {
 			return maybe, nil
 		}
 		order := bytes.Compare(keyOf(e), keyOf(below))
