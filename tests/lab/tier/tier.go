@@ -25,7 +25,6 @@ const (
 	Databases
 	Devices
 	Etcd
-	Firewalls
 	Kubernetes
 	Mosquitto
 	NUT
@@ -43,6 +42,7 @@ const (
 	FourthRelease
 
 	OpenAPI // new needs go last, so that released values stay the same
+	Firewalls
 )
 
 // Smoke declares a test of `make test`.
