@@ -10,6 +10,10 @@ import (
 	"strings"
 )
 
+// ownPipe's unexported messages pass only between a process and its child from /proc/self/exe. They are never stored,
+// and never reach another version.
+const ownPipe = "fleet/render/apart"
+
 // brokenJSON compares what encoding/json makes of the structs that have JSON tags. An exported type is compared with
 // the type of the same name. Other structs are free to move and to be renamed, so some struct must have all their fields.
 func brokenJSON(old, now *tree) []string {
@@ -36,7 +40,7 @@ func brokenJSON(old, now *tree) []string {
 			}
 		}
 		for s, at := range unnamed {
-			if !tagged(s) {
+			if !tagged(s) || short(was.Path()) == ownPipe {
 				continue
 			}
 			want := shapeOf(s)
