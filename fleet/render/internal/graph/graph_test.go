@@ -20,7 +20,7 @@ type sample struct {
 
 func newSample() *sample {
 	values := map[string]any{"whole": int64(-3), "real": 3.0, "list": []any{nil, true, "\xff", "\xff"}}
-	s := &sample{zero: new(0), empty: []byte{}, a: values, b: values, pattern: regexp.MustCompile("^a+$"), pair: [2]int8{-1, 1}}
+	s := &sample{zero: new(0), empty: []byte{}, none: nil, a: values, b: values, pattern: regexp.MustCompile("^a+$"), pair: [2]int8{-1, 1}}
 	s.self = s
 	return s
 }
