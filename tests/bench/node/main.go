@@ -39,7 +39,8 @@ type rest struct {
 
 // options are what the caller chose.
 type options struct {
-	only         string // "starts", "idle", "table", or empty for all
+	only         string // "starts", "idle", "pods", "table", or empty for all
+	baseline     string // the binary beside which pods are measured; empty for no such measurement
 	subject      string // a subject's name, or all
 	runs         int
 	settle, idle time.Duration
@@ -52,8 +53,9 @@ func main() {
 	peer := flag.String("peer", "out/bench/peer", "the program that starts the separate processes")
 	programs := flag.String("programs", "out/bench/programs", "their folder")
 	features := flag.Bool("features", false, "measure an idle atoll that has an Ingress, a Gateway and site settings")
-	flag.StringVar(&o.only, "only", "", "measure `starts` or idle alone, or write the table again; it keeps the rest of an earlier run")
+	flag.StringVar(&o.only, "only", "", "measure `starts`, idle or pods alone, or write the table again; it keeps the rest of an earlier run")
 	flag.StringVar(&o.subject, "subject", "", "measure `atoll` or peer alone")
+	flag.StringVar(&o.baseline, "baseline", "", "another atoll `binary`, beside which 32 and 100 pods are measured")
 	flag.IntVar(&o.runs, "runs", 5, "starts of each, alternating")
 	flag.DurationVar(&o.settle, "settle", 5*time.Minute, "time between Ready and the reading of memory")
 	flag.DurationVar(&o.idle, "idle", 2*time.Minute, "time over which CPU and disk are read after that")
@@ -73,6 +75,12 @@ func run(ctx context.Context, subjects []subject, o options) error {
 	}
 	if err := lab.BuildCommand(ctx, root, commandPath(root)); err != nil {
 		return err
+	}
+	if o.only == "pods" || o.only == "" && o.baseline != "" {
+		err := comparePods(ctx, root, subjects[0].binary, o)
+		if err != nil || o.only == "pods" {
+			return err
+		}
 	}
 	r, err := load(o.record)
 	if err != nil {
