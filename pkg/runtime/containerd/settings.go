@@ -63,6 +63,9 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.image-verifier.v1
 
 [plugins."io.containerd.cri.v1.runtime"]
   restrict_oom_score_adj = {{.RestrictOOM}}
+  # The background collector would wake every shim once a second, and has no switch. With a period above its retention
+  # of two minutes, containerd computes CPU rates from the kubelet's own requests, which come every ten seconds.
+  stats_collect_period = "24h"
   enable_unprivileged_ports = true
   enable_unprivileged_icmp = true
   device_ownership_from_security_context = false
