@@ -48,8 +48,9 @@ build_runc() {
 build_shim() {
 	local version
 	version=$(module_version go.mod github.com/containerd/containerd/v2)
-	CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -ldflags "-s -w -X github.com/containerd/containerd/v2/version.Version=$version" \
-		-o "$STAGE/bin/containerd-shim-runc-v2" github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2
+	# no_grpc, as in upstream's Makefile: the shim speaks only ttrpc.
+	CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -tags "$GO_TAGS,no_grpc" -ldflags "-s -w -X github.com/containerd/containerd/v2/version.Version=$version" \
+		-o "$STAGE/bin/containerd-shim-runc-v2" ./shim
 }
 
 build_cni() {

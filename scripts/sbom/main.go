@@ -91,7 +91,7 @@ func (all inventory) add(kind, name, version string) {
 
 func (all inventory) addModules(info *debug.BuildInfo) {
 	all.add("golang", "stdlib", strings.TrimPrefix(info.GoVersion, "go"))
-	// For runc and the shim, the main module is the upstream project.
+	// For runc, the main module is the upstream project.
 	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
 		if m.Replace != nil {
 			m = m.Replace
