@@ -69,7 +69,7 @@ func TestMemoryReservation(t *testing.T) {
 	apply(t, server, deployment("web", 1), fmt.Sprintf(tillService, "ClusterIP"), ingressFor("till", "till.shop.test"))
 	s.awaitOutput(t, "Running", "get", "pods", "-l", "app=web")
 	s.start(t, agent)
-	wantAllocatable(agent, unreservedKiB-384<<10)
+	wantAllocatable(agent, unreservedKiB-640<<10) // the lab needs a machine above 3 GiB
 	wantAllocatable(server, unreservedKiB)
 	s.awaitOutput(t, "Running", "get", "pod", "large")
 	s.kubectl(t, "delete", "pod", "large")
