@@ -113,6 +113,22 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "atoll:dns-endp
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "atoll:agents"}
 ---
+# The scheduler reads which workloads are needed to trade.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: atoll:scheduler
+rules:
+  - {apiGroups: [apps], resources: [deployments, statefulsets, daemonsets], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: atoll:scheduler
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "atoll:scheduler"}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: User, name: "system:kube-scheduler"}
+---
 # Controllers of ours that run on one server at a time.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -9,11 +9,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/internal/contract/operation"
 )
 
 // NeedLabel, on a workload or its pod template, says whether the shop can trade without the app.
-const NeedLabel = "atoll.dev/needed-to-trade"
+const NeedLabel = need.Label
 
 // Need says whether the shop can trade without an app.
 type Need int
@@ -64,7 +65,7 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 		if err != nil {
 			selector = labels.Nothing()
 		}
-		app := newApp(w.Kind, w.Meta.Namespace, w.Meta.Name, cmp.Or(w.Meta.Labels[NeedLabel], w.Template.Labels[NeedLabel]))
+		app := newApp(w.Kind, w.Meta.Namespace, w.Meta.Name, need.Of(w.Meta.Labels[NeedLabel], w.Template.Labels[NeedLabel]))
 		hasPods := false
 		for _, pod := range byNamespace[w.Meta.Namespace] {
 			if selector.Matches(labels.Set(pod.Labels)) {
@@ -91,7 +92,7 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 		if claimed[pod] || kind == "Job" || pod.DeletionTimestamp != nil || !slices.Contains(byNamespace[pod.Namespace], pod) {
 			continue
 		}
-		app := newApp(kind, pod.Namespace, name, pod.Labels[NeedLabel])
+		app := newApp(kind, pod.Namespace, name, need.Of("", pod.Labels[NeedLabel]))
 		at := slices.IndexFunc(apps, func(a App) bool { return a.Namespace == app.Namespace && a.Object == app.Object })
 		if at < 0 {
 			at, apps = len(apps), append(apps, app)
@@ -102,12 +103,11 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 }
 
 // MarkGuests marks the apps that a failover has brought from another site. They neither stop nor prove this site's
-// trade. The fleet agent gives each guest a namespace kube-system--SITE, and the same suffix to its other namespaces.
+// trade.
 func MarkGuests(apps []App, namespaces []corev1.Namespace) {
 	for _, namespace := range namespaces {
-		site, found := strings.CutPrefix(namespace.Name, metav1.NamespaceSystem+"--")
 		for i, app := range apps {
-			if found && app.mayTrade() && strings.HasSuffix(app.Namespace, "--"+site) {
+			if app.mayTrade() && need.MarksGuest(namespace.Name, app.Namespace) {
 				apps[i].Need = Guest
 			}
 		}
@@ -116,13 +116,12 @@ func MarkGuests(apps []App, namespaces []corev1.Namespace) {
 
 func (a *App) mayTrade() bool { return a.Need == Unstated || a.Need == Needed }
 
-func newApp(kind, namespace, name, need string) App {
+func newApp(kind, namespace, name string, label need.Value) App {
 	app := App{Name: name, Namespace: namespace, Object: strings.ToLower(kind) + "/" + name}
-	// Other spellings have one meaning too, and an ignored label would call a dead shop healthy.
-	switch strings.ToLower(need) {
-	case "true", "yes":
+	switch label {
+	case need.Needed:
 		app.Need = Needed
-	case "false", "no":
+	case need.NotNeeded:
 		app.Need = NotNeeded
 	}
 	return app

@@ -112,14 +112,16 @@ func awaitAPI(ctx context.Context, client rest.Interface) error {
 // Scheduler returns a function that runs kube-scheduler with these arguments until its context ends.
 func Scheduler(args process.Args, userArgs []string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		ctx = process.Context(ctx, "kube-scheduler")
+		ctx, cancel := context.WithCancel(process.Context(ctx, "kube-scheduler"))
+		defer cancel() // ends the plugins' goroutines after a failed start too
 		process.ForgetConfigz("componentconfig")
 		opts := scheduleroptions.NewOptions()
 		if _, err := process.Parse("kube-scheduler", args.With(userArgs), *opts.Flags); err != nil {
 			return err
 		}
-		enableSharedClaims()
-		completed, sched, err := schedulerapp.Setup(ctx, opts, schedulerapp.WithPlugin(sharedClaimsName, newSharedClaims))
+		enablePlugins()
+		completed, sched, err := schedulerapp.Setup(ctx, opts,
+			schedulerapp.WithPlugin(sharedClaimsName, newSharedClaims), schedulerapp.WithPlugin(tradeFirstName, newTradeFirst))
 		if err != nil {
 			return unusable("kube-scheduler", userArgs, err)
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -13,10 +12,7 @@ import (
 	storagelisters "k8s.io/client-go/listers/storage/v1"
 	volumehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/klog/v2"
-	configv1 "k8s.io/kube-scheduler/config/v1"
 	fwk "k8s.io/kube-scheduler/framework"
-	"k8s.io/kubernetes/pkg/scheduler/apis/config/scheme"
-	configdefaults "k8s.io/kubernetes/pkg/scheduler/apis/config/v1"
 
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
@@ -41,24 +37,6 @@ var _ interface {
 	fwk.EnqueueExtensions
 	fwk.SignPlugin
 } = sharedClaims{}
-
-// enableSharedClaims adds the plugin to upstream's defaults. A configuration file of our own would make the scheduler
-// ignore several flags, and a user's file would replace it.
-var enableSharedClaims = sync.OnceFunc(func() {
-	scheme.Scheme.AddTypeDefaultingFunc(&configv1.KubeSchedulerConfiguration{}, func(object any) {
-		cfg, ok := object.(*configv1.KubeSchedulerConfiguration)
-		if !ok {
-			return
-		}
-		configdefaults.SetObjectDefaults_KubeSchedulerConfiguration(cfg)
-		decided := func(p configv1.Plugin) bool { return p.Name == sharedClaimsName || p.Name == "*" }
-		for _, profile := range cfg.Profiles {
-			if set := &profile.Plugins.MultiPoint; !slices.ContainsFunc(slices.Concat(set.Enabled, set.Disabled), decided) {
-				set.Enabled = append(set.Enabled, configv1.Plugin{Name: sharedClaimsName})
-			}
-		}
-	})
-})
 
 func newSharedClaims(_ context.Context, _ runtime.Object, handle fwk.Handle) (fwk.Plugin, error) {
 	informers := handle.SharedInformerFactory()

@@ -58,6 +58,10 @@ func testPod(name, node string, phase corev1.PodPhase) *corev1.Pod {
 // on a binding, so only the scheduler's own cache knows where a pod went.
 func schedule(t *testing.T, driver string, objects ...runtime.Object) *fake.Clientset {
 	t.Helper()
+	return startScheduler(t, fakeSite(driver, objects...))
+}
+
+func fakeSite(driver string, objects ...runtime.Object) *fake.Clientset {
 	pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
 	pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: driver, VolumeHandle: "pv"}
 	client := fake.NewClientset(append(objects, testNode("n2"), testNode("n3"), pv, &corev1.PersistentVolumeClaim{
@@ -65,12 +69,19 @@ func schedule(t *testing.T, driver string, objects ...runtime.Object) *fake.Clie
 		Spec:       corev1.PersistentVolumeClaimSpec{VolumeName: "pv"},
 	})...)
 	client.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, nil })
-	enableSharedClaims()
+	return client
+}
+
+func startScheduler(t *testing.T, client *fake.Clientset) *fake.Clientset {
+	t.Helper()
+	enablePlugins()
 	cfg, err := latest.Default()
 	must(t, err)
 	factory := informers.NewSharedInformerFactory(client, 0)
 	sched, err := scheduler.New(t.Context(), client, factory, nil, func(string) events.EventRecorderLogger { return &events.FakeRecorder{} },
-		scheduler.WithProfiles(cfg.Profiles...), scheduler.WithFrameworkOutOfTreeRegistry(frameworkruntime.Registry{sharedClaimsName: newSharedClaims}))
+		scheduler.WithProfiles(cfg.Profiles...), scheduler.WithFrameworkOutOfTreeRegistry(frameworkruntime.Registry{
+			sharedClaimsName: newSharedClaims, tradeFirstName: newTradeFirst,
+		}))
 	must(t, err)
 	must(t, confineAntiAffinity(t.Context(), factory))
 	factory.Start(t.Context().Done())

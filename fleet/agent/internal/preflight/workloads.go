@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/internal/contract/operation"
 )
 
@@ -31,12 +32,11 @@ func (w *workload) running() bool {
 }
 
 func (w *workload) unneeded() bool {
-	const label = "atoll.dev/needed-to-trade"
-	need := w.meta.Labels[label]
+	ofPods := ""
 	if w.template != nil {
-		need = cmp.Or(need, w.template.Labels[label])
+		ofPods = w.template.Labels[need.Label]
 	}
-	return strings.EqualFold(need, "false") || strings.EqualFold(need, "no")
+	return need.Of(w.meta.Labels[need.Label], ofPods) == need.NotNeeded
 }
 
 func (s *scan) readWorkloads(ctx context.Context) error {

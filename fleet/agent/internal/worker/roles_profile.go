@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -13,9 +12,8 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/need"
 )
-
-const labelNeeded = "atoll.dev/needed-to-trade"
 
 // profile is what a release's manifests say about the app's part in a sale.
 type profile struct {
@@ -79,13 +77,12 @@ func specOf[T any](o *unstructured.Unstructured) (spec T) {
 	return spec
 }
 
-// labelledRole accepts the same spellings as the site's verdict.
 func labelledRole(workload *unstructured.Unstructured) probation.Role {
-	ofPods, _, _ := unstructured.NestedString(workload.Object, "spec", "template", "metadata", "labels", labelNeeded)
-	switch strings.ToLower(cmp.Or(workload.GetLabels()[labelNeeded], ofPods)) {
-	case "true", "yes":
+	ofPods, _, _ := unstructured.NestedString(workload.Object, "spec", "template", "metadata", "labels", need.Label)
+	switch need.Of(workload.GetLabels()[need.Label], ofPods) {
+	case need.Needed:
 		return probation.Needed
-	case "false", "no":
+	case need.NotNeeded:
 		return probation.Unneeded
 	}
 	return probation.Unknown
