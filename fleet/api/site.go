@@ -192,6 +192,8 @@ type SiteNode struct {
 	Kernel string `json:"kernel,omitempty"`
 	// RebootPending is set while an update of the host waits for a reboot.
 	RebootPending bool `json:"rebootPending,omitempty"`
+	// Taints lists the taints that keep pods off the node, as key=value:effect with commas. Kubernetes' own are left out.
+	Taints string `json:"taints,omitempty"`
 }
 
 // ReadyNodes counts the boxes that are ready.

@@ -5,11 +5,16 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
 // NodeSize is what the pods of a node may request together.
-type NodeSize struct{ MilliCPU, MemoryBytes int64 }
+type NodeSize struct {
+	MilliCPU, MemoryBytes int64
+	// Taints keep other pods off the node, as "key=value:effect,key:effect".
+	Taints string
+}
 
 // dimension is a resource that the estimate covers.
 type dimension struct {
@@ -39,6 +44,7 @@ const (
 	tooLarge                     // a pod fits no node
 	tooMuch                      // the sum of all pods
 	tooMany                      // the sum fits, but the nodes cannot be divided into pods of that size
+	noNode                       // taints keep a pod off all nodes
 )
 
 // shortageOn tests only conditions that every placement must meet, so it needs no search, and no better packing can
@@ -95,8 +101,8 @@ type shortfall struct {
 	dimension int
 }
 
-const capacityRemedy = "lower requests or replicas, or add nodes; the estimate leaves out Jobs, pods from outside the repository, " +
-	"affinity, taints and local volumes"
+const capacityRemedy = "lower requests or replicas, or add nodes; label the workloads that must get the room " + need.Label + "=true; " +
+	"the estimate leaves out Jobs, pods from outside the repository, affinity and local volumes"
 
 // warnOfCapacity finds the sites whose apps do not fit their nodes, or would not after the loss of the largest node.
 func (w *work) warnOfCapacity() {
@@ -110,32 +116,22 @@ func (w *work) warnOfCapacity() {
 }
 
 func (w *work) findShortfalls() (found []shortfallAt) {
-	demands, dims := newDemands(w), dimensions()
+	demands := newDemands(w)
 	sites, examples := map[shortfall][]string{}, map[shortfall]string{}
 	var order []shortfall
-	var nodes []int64
 	for _, s := range w.sites {
 		if len(s.nodeSizes) == 0 || slices.ContainsFunc(s.nodeSizes, func(n NodeSize) bool { return n.MilliCPU <= 0 || n.MemoryBytes <= 0 }) {
 			continue
 		}
-		all := demands.at(s)
-		for i, dim := range dims {
-			nodes = nodes[:0]
-			for _, n := range s.nodeSizes {
-				nodes = append(nodes, min(dim.of(n), maxRequest))
-			}
-			slices.Sort(nodes)
-			left, short := nodes, all[i].shortageOn(nodes)
-			if short.kind == 0 && len(nodes) > 1 {
-				left = nodes[:len(nodes)-1]
-				short = all[i].shortageOn(left)
-			}
+		pools := demands.at(s)
+		for i := range dimensions() {
+			short := demands.firstShortage(pools, s.nodeSizes, i)
 			if short.kind == 0 {
 				continue
 			}
-			key := shortfall{short.app, len(left) < len(nodes), i}
+			key := shortfall{short.app, short.afterLoss, i}
 			if sites[key] == nil {
-				order, examples[key] = append(order, key), all[i].explain(short, left, dim)
+				order, examples[key] = append(order, key), short.explain(i)+short.pool.exclusions(s.nodeSizes)
 			}
 			sites[key] = append(sites[key], s.name)
 		}
@@ -144,6 +140,41 @@ func (w *work) findShortfalls() (found []shortfallAt) {
 		found = append(found, shortfallAt{key, sites[key], examples[key]})
 	}
 	return found
+}
+
+// poolShortage is a shortage with the nodes that were left.
+type poolShortage struct {
+	shortage
+	pool      *pool
+	sizes     []int64 // valid until the next call of firstShortage
+	afterLoss bool
+}
+
+// firstShortage tests each pool with all its nodes, and then without its largest.
+func (d *demands) firstShortage(pools []pool, nodes []NodeSize, dimension int) poolShortage {
+	for lost := range min(2, len(nodes)) {
+		for i := range pools {
+			p := &pools[i]
+			d.sizes = p.appendSizes(d.sizes[:0], nodes, dimensions()[dimension])
+			s := poolShortage{pool: p, sizes: d.sizes[:max(0, len(d.sizes)-lost)], afterLoss: lost > 0}
+			if len(s.sizes) > 0 {
+				s.shortage = p.demand[dimension].shortageOn(s.sizes)
+			} else if p.first != nil && dimension == 0 { // one warning is enough
+				s.shortage = shortage{kind: noNode, app: p.first.app}
+			}
+			if s.kind != 0 {
+				return s
+			}
+		}
+	}
+	return poolShortage{}
+}
+
+func (s poolShortage) explain(dimension int) string {
+	if s.kind == noNode {
+		return "no node is left for " + s.pool.first.workload
+	}
+	return s.pool.demand[dimension].explain(s.shortage, s.sizes, dimensions()[dimension])
 }
 
 // shortfallAt is a shortfall with its sites, and the figures of the first.
@@ -162,13 +193,17 @@ func (s shortfallAt) warning(subject, cause string) string {
 		subject, when, prose.Count(len(s.sites), "site"), someOf(s.sites), s.sites[0], cause, capacityRemedy)
 }
 
-// demands computes the demand once for all sites with the same variants and the same values in requests and replicas.
+// demands computes the demand once for all sites with the same variants, taints, and values in requests and replicas.
 type demands struct {
 	w       *work
 	sizings map[*variant][]sizing
 	groups  map[variantValues][]podGroup
-	known   map[string]*[2]demand
-	key     []byte
+	known   map[string][]pool
+
+	// Buffers that all sites reuse.
+	key    []byte
+	taints []string
+	sizes  []int64
 }
 
 type variantValues struct {
@@ -177,7 +212,7 @@ type variantValues struct {
 }
 
 func newDemands(w *work) *demands {
-	return &demands{w: w, sizings: map[*variant][]sizing{}, groups: map[variantValues][]podGroup{}, known: map[string]*[2]demand{}}
+	return &demands{w: w, sizings: map[*variant][]sizing{}, groups: map[variantValues][]podGroup{}, known: map[string][]pool{}}
 }
 
 // appendValues appends what tells an app's requests at one site from those at another.
@@ -198,10 +233,16 @@ func (d *demands) appendValues(key []byte, a *onSite) []byte {
 	return append(key, ';')
 }
 
-func (d *demands) at(s *place) *[2]demand {
+func (d *demands) at(s *place) []pool {
 	d.key = append(d.key[:0], s.lineup...)
 	for _, a := range s.apps {
 		d.key = d.appendValues(d.key, a)
+	}
+	d.taints = d.taints[:0]
+	for _, n := range s.nodeSizes {
+		if !slices.Contains(d.taints, n.Taints) {
+			d.taints, d.key = append(d.taints, n.Taints), append(append(d.key, n.Taints...), 0)
+		}
 	}
 	if known := d.known[string(d.key)]; known != nil {
 		return known
@@ -212,10 +253,7 @@ func (d *demands) at(s *place) *[2]demand {
 			groups = append(groups, d.groupsOf(a)...)
 		}
 	}
-	all := new([2]demand)
-	for i, dim := range dimensions() {
-		all[i] = demandOf(groups, dim.of)
-	}
+	all := poolsOf(groups, slices.Clone(d.taints))
 	d.known[string(d.key)] = all
 	return all
 }

@@ -70,6 +70,33 @@ func TestCapacity(t *testing.T) {
 	}
 }
 
+func TestCapacityHonoursTaints(t *testing.T) {
+	const small, tolerant, fits = "small=yes:NoSchedule", "tolerations: [{key: small, value: 'yes'}],", "!(s)"
+	till := func(pod string) string { return sized("Deployment", "till", "replicas: 2,", pod, memory("3Gi")) }
+	daemon := func(pod string) string { return sized("DaemonSet", "logs", "", pod, memory("2Gi")) }
+	for _, row := range []struct {
+		name, manifest string
+		taints         []string
+		want           string
+	}{
+		{"not tolerated", till(""), []string{small}, "(s): at s, all apps request 6Gi of memory, this one the most, and there is 4Gi on 1 node"},
+		{"tolerated", till(tolerant), []string{small}, fits},
+		{"one of two tolerated", till(tolerant), []string{small + ",gpu:NoExecute"}, "nodes tainted " + small + ",gpu:NoExecute"},
+		{"both kinds of pods share the rest", till(tolerant) + sized("StatefulSet", "db", "", "", memory("3Gi")), []string{small}, "2 sites (plain, s)"},
+		{"one untainted node", sized("Deployment", "till", "", "", ""), []string{small, small}, "loss of a node on 1 site (s): at s, no node is left for Deployment default/till"},
+		{"no untainted node", till(""), []string{small, small, small}, "even with all nodes on 1 site (s)"},
+		{"a DaemonSet that stays away", till(tolerant) + daemon(""), []string{small, small, small}, "1 site (plain)"},
+		{"a DaemonSet that comes along", till(tolerant) + daemon(tolerant), []string{small, small, small}, "2 sites (plain, s)"},
+	} {
+		site := siteOfNodes("s", 4, 4, 4)
+		for i, taints := range row.taints {
+			site.NodeSizes[i].Taints = taints
+		}
+		got := outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", row.manifest), []render.Site{siteOfNodes("plain", 4, 4, 4), site}, render.Index{})
+		expectText(t, row.name, got, "!refused", row.want)
+	}
+}
+
 const lanesApp = "variables: {lanes: {type: int, default: 1}}"
 
 func TestCapacityFollowsEachSitesVariablesAndApps(t *testing.T) {

@@ -35,6 +35,7 @@ type podGroup struct {
 	daemon        bool
 	replicas      int64
 	each          NodeSize
+	tolerations   []corev1.Toleration
 }
 
 // sizingsOf returns the workloads that are certain to need room on the nodes.
@@ -53,7 +54,7 @@ func sizingOf(v *variant, o *object) (sizing, bool) {
 	if !ok || pod == nil {
 		return sizing{}, false
 	}
-	spec := map[string]any{"resources": pod["resources"]}
+	spec := map[string]any{"resources": pod["resources"], "tolerations": pod["tolerations"]}
 	for _, key := range []string{"containers", "initContainers"} {
 		containers, _ := pod[key].([]any)
 		var reduced []any
@@ -120,7 +121,7 @@ func (s sizing) pods(app string, values map[string]any) (podGroup, bool) {
 	}
 	requests := podneeds.Share(spec)
 	return podGroup{
-		app: app, workload: s.id().String(), daemon: s.kind() == "DaemonSet", replicas: replicas,
+		app: app, workload: s.id().String(), daemon: s.kind() == "DaemonSet", replicas: replicas, tolerations: spec.Tolerations,
 		each: NodeSize{MilliCPU: capped(requests.Cpu(), resource.Milli), MemoryBytes: capped(requests.Memory(), 0)},
 	}, true
 }

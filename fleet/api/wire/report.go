@@ -108,6 +108,7 @@ type Node struct {
 	DiskID        string `json:"diskID,omitempty"`
 	Kernel        string `json:"kernel,omitempty"`
 	RebootPending bool   `json:"rebootPending,omitempty"`
+	Taints        string `json:"taints,omitempty"`
 }
 
 // Received is the answer to a Report.
@@ -175,7 +176,7 @@ func checkNodes(nodes []Node) error {
 		n.Kubelet, n.Atoll = clip(OneLine(n.Kubelet)), clip(OneLine(n.Atoll))
 		n.Arch, n.DiskPercent = clip(OneLine(n.Arch)), min(max(n.DiskPercent, 0), 100)
 		n.RootPercent, n.BootPercent = min(max(n.RootPercent, 0), 100), min(max(n.BootPercent, 0), 100)
-		n.DiskFault = OneLine(n.DiskFault)
+		n.DiskFault, n.Taints = OneLine(n.DiskFault), OneLine(n.Taints)
 		n.Encryption, n.DiskID, n.Kernel = clip(OneLine(n.Encryption)), OneLine(n.DiskID), clip(OneLine(n.Kernel))
 		negative := slices.Min([]int64{n.CPU, n.Memory, n.UsedCPU, n.UsedMemory, int64(n.Pods)}) < 0
 		if !ValidName(n.Name) || negative || (n.Role != "server" && n.Role != "agent") {

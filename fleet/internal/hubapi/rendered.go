@@ -33,7 +33,7 @@ func TargetOf(s *api.Site) render.Site {
 		t.VirtualIP, t.ServerVIP = settings.VirtualIP, settings.Flags["vip"]
 	}
 	for _, node := range s.Status.Nodes {
-		t.NodeSizes = append(t.NodeSizes, render.NodeSize{MilliCPU: node.CPU, MemoryBytes: node.Memory})
+		t.NodeSizes = append(t.NodeSizes, render.NodeSize{MilliCPU: node.CPU, MemoryBytes: node.Memory, Taints: node.Taints})
 		if node.Arch != "" && !slices.Contains(t.Architectures, node.Arch) {
 			t.Architectures = append(t.Architectures, node.Arch)
 		}

@@ -874,6 +874,13 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 							Format:      "",
 						},
 					},
+					"taints": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Taints lists the taints that keep pods off the node, as key=value:effect with commas. Kubernetes' own are left out.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
 				},
 				Required: []string{"name", "ready"},
 			},

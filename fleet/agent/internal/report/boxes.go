@@ -193,6 +193,7 @@ func NodeOf(n *corev1.Node) wire.Node {
 		Encryption: n.Annotations[diskkey.ModeAnnotation], DiskID: n.Annotations[diskkey.IDAnnotation], Kernel: n.Status.NodeInfo.KernelVersion,
 	}
 	box.RebootPending = n.Annotations[hosts.RebootAnnotation] != ""
+	box.Taints = lastingTaints(n)
 	takeDisks(&box, n)
 	box.DiskFault = wire.OneLine(n.Annotations[fault.Disk])
 	if _, server := n.Labels["node-role.kubernetes.io/control-plane"]; server {
@@ -204,6 +205,18 @@ func NodeOf(n *corev1.Node) wire.Node {
 		}
 	}
 	return box
+}
+
+// lastingTaints leaves out the taints of a node that is down or cordoned, because the capacity plan counts such a node.
+func lastingTaints(n *corev1.Node) string {
+	var taints []string
+	for _, t := range n.Spec.Taints {
+		if t.Effect != corev1.TaintEffectPreferNoSchedule && !strings.HasPrefix(t.Key, "node.kubernetes.io/") {
+			taints = append(taints, t.ToString())
+		}
+	}
+	slices.Sort(taints)
+	return strings.Join(taints, ",")
 }
 
 // usage is what the metrics API says of one node.
