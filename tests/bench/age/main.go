@@ -2,6 +2,7 @@
 // restart, and memory. Both hubs run at the same time and get the same pushes in turn. scripts/bench-age runs it.
 // With -teams it compares a hub with teams and one without in the same way; scripts/bench-teams runs that.
 // With -rollouts it compares a hub with rollouts in flight and one at rest; scripts/bench-rollouts runs that.
+// -variables compares sites with variables and identical ones, and -consecutive a late real push and an early one.
 package main
 
 import (
@@ -23,6 +24,8 @@ type settings struct {
 	atoll, keep, profiles  string
 	releases, apps, pushes int
 	teams, sites, rollouts int
+	consecutive            int
+	variables              bool
 }
 
 // figures are what one hub has cost.
@@ -41,7 +44,9 @@ func main() {
 	flag.IntVar(&s.pushes, "pushes", 40, "pushes that are measured; within 40, each hub joins its packs once")
 	flag.IntVar(&s.teams, "teams", 0, "compare a hub with so many teams, instead of an aged one; each has one of the apps")
 	flag.IntVar(&s.rollouts, "rollouts", 0, "compare a hub with so many rollouts in flight, instead of an aged one")
-	flag.IntVar(&s.sites, "sites", 2000, "with -teams or -rollouts: simulated sites of each hub")
+	flag.IntVar(&s.consecutive, "consecutive", 0, "compare a hub that has had so many real pushes, instead of an aged one")
+	flag.BoolVar(&s.variables, "variables", false, "compare a hub whose sites have variables and secrets, instead of an aged one")
+	flag.IntVar(&s.sites, "sites", 2000, "with -teams, -rollouts or -variables: simulated sites of each hub")
 	flag.Parse()
 	if err := run(s); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
@@ -62,6 +67,12 @@ func run(s settings) error {
 	defer func() { _ = os.RemoveAll(dir) }()
 	if max(s.teams, s.rollouts) >= s.apps {
 		return errors.New("-apps must be more than -teams and -rollouts")
+	}
+	if s.consecutive > 0 {
+		return compareConsecutive(ctx, s, dir)
+	}
+	if s.variables {
+		return compareVariables(ctx, s, dir)
 	}
 	if s.rollouts > 0 {
 		return compareRollouts(ctx, s, dir)

@@ -39,7 +39,9 @@ func prepare(ctx context.Context, s settings, dir string) error {
 	if err := errors.Join(os.RemoveAll(partial), os.MkdirAll(young.workDir(), 0o700)); err != nil {
 		return err
 	}
-	if err := young.pushFirst(ctx, s.apps); err != nil {
+	err := young.pushFirst(ctx, s.apps)
+	young.stop()
+	if err != nil {
 		return err
 	}
 	if err := copyDir(ctx, young.dir, aged.dir); err != nil {
@@ -56,7 +58,6 @@ func prepare(ctx context.Context, s settings, dir string) error {
 }
 
 func (h *hub) pushFirst(ctx context.Context, apps int) error {
-	defer h.stop()
 	if err := h.start(ctx); err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ type fleetUnderTest struct {
 	title           string
 	teams, releases int
 	inFlight        int // rollouts of the last apps that bake meanwhile
+	variables       bool
 	sites           *sim.Sim
 	cpu, answers    []float64 // seconds, for each push
 }
@@ -58,6 +59,7 @@ func compareFleets(ctx context.Context, s settings, apps int, fleets ...*fleetUn
 				return err
 			}
 			f.cpu, f.answers = append(f.cpu, f.cpuSeconds()-before), append(f.answers, answered.Seconds())
+			fmt.Fprintf(os.Stderr, "%s, push %d: %.2f CPU s\n", f.title, i+1, f.cpu[i])
 		}
 	}
 	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
@@ -111,7 +113,10 @@ func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync
 	}
 	errs := []error{err, os.WriteFile(f.tokenFile(), []byte(token), 0o600), f.write("fleet.yaml", file)}
 	for app := f.teams; app < s.apps; app++ {
-		errs = append(errs, writeApp(f.hub, app, "v1"))
+		errs = append(errs, f.writeApp(f.hub, app, "v1"))
+	}
+	if f.variables {
+		errs = append(errs, f.writeVariables(ctx, s))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -154,10 +159,14 @@ func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync
 }
 
 // writeApp adds to the usual app what the Pod Security level of a team's namespace demands.
-func writeApp(to *hub, app int, version string) error {
+func (f *fleetUnderTest) writeApp(to *hub, app int, version string) error {
 	const restricted = "        securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}\n"
 	objects := strings.Replace(gauge.App(appName(app), version, 2), "        ports:", restricted+"        ports:", 1)
 	settings := "namespace: " + appName(app) + "\n"
+	if f.variables {
+		declared, _ := gauge.AppVariables(app, appName(app))
+		settings += declared
+	}
 	if version == bakingVersion {
 		settings += "strategy: {waves: [{percent: 1, bake: 24h}]}\n"
 	}
@@ -170,7 +179,7 @@ func (f *fleetUnderTest) pushApp(ctx context.Context, app int, version string) (
 	if app < f.teams {
 		work, remote = &hub{dir: filepath.Join(f.dir, appName(app))}, strings.TrimSuffix(remote, "fleet")+appName(app)
 	}
-	err = errors.Join(writeApp(work, app, version), os.WriteFile(work.tokenFile(), []byte(f.token()), 0o600), work.git(ctx, "init", "-q", "-b", "main"),
+	err = errors.Join(f.writeApp(work, app, version), os.WriteFile(work.tokenFile(), []byte(f.token()), 0o600), work.git(ctx, "init", "-q", "-b", "main"),
 		work.git(ctx, "add", "-A"), work.git(ctx, "commit", "-q", "-m", version), work.git(ctx, "push", "-q", remote, "main"))
 	f.releases++
 	if rollout = fmt.Sprintf("r-%06d", f.releases); app < f.teams {

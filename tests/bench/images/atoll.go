@@ -20,18 +20,7 @@ import (
 func (b *bench) measureAtoll(ctx context.Context) error {
 	b.results.Atoll, b.results.HubMiB = traffic{}, map[string]float64{}
 	return b.inLab(ctx, "atoll", b.siteOptions(3), func(l *lab.Lab) error {
-		h, err := b.startHub(ctx, l)
-		if err != nil {
-			return err
-		}
-		token, err := h.run(ctx, h.binary, "fleet", "site", "add", "--servers", "0", "shop")
-		for _, n := range l.Site(1).Nodes() {
-			err = errors.Join(err, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.URL, "--hub-token", token) }))
-		}
-		if err != nil {
-			return err
-		}
-		s, err := startSite(ctx, l)
+		h, s, err := b.startEnrolled(ctx, l)
 		if err != nil {
 			return err
 		}
@@ -55,11 +44,32 @@ func (b *bench) measureAtoll(ctx context.Context) error {
 	})
 }
 
+// startEnrolled starts a hub, and the lab's nodes as its site "shop".
+func (b *bench) startEnrolled(ctx context.Context, l *lab.Lab) (*hub, *site, error) {
+	h, err := b.startHub(ctx, l)
+	if err != nil {
+		return nil, nil, err
+	}
+	token, err := h.run(ctx, h.binary, "fleet", "site", "add", "--servers", "0", "shop")
+	for _, n := range l.Site(1).Nodes() {
+		err = errors.Join(err, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--hub", h.URL, "--hub-token", token) }))
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	s, err := startSite(ctx, l)
+	return h, s, err
+}
+
 // awaitActive waits until the app answers from the image, and every node's containerd has the image.
 func (s *site) awaitActive(ctx context.Context, i *image) error {
 	if err := awaitVersion(ctx, s.Node(1), i); err != nil {
 		return err
 	}
+	return s.awaitImage(ctx, i)
+}
+
+func (s *site) awaitImage(ctx context.Context, i *image) error {
 	for _, n := range s.Nodes() {
 		err := await(ctx, i.String()+" on "+n.Name(), time.Second, func(ctx context.Context) error {
 			out, err := n.Exec(ctx, "atoll", "ctr", "images", "list", "-q")

@@ -23,8 +23,8 @@ import (
 )
 
 type options struct {
-	atoll, registry, pairs, parts, doc string
-	sizeMB, sites, fleetMB             int
+	atoll, baseline, registry, pairs, parts, doc string
+	sizeMB, sites, fleetMB                       int
 }
 
 // bench holds the images and the results of one run.
@@ -39,9 +39,10 @@ type bench struct {
 func main() {
 	var o options
 	flag.StringVar(&o.atoll, "atoll", "bin/atoll", "the atoll to measure")
+	flag.StringVar(&o.baseline, "baseline", "", "an older atoll, which the part speed measures too")
 	flag.StringVar(&o.registry, "registry", "docker-registry", "the registry for plain pulls")
 	flag.StringVar(&o.pairs, "pairs", "", "directory with real version pairs, NAME.old.tar and NAME.new.tar")
-	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet", "what to measure; empty to print the last figures")
+	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet,speed", "what to measure; empty to print the last figures")
 	flag.StringVar(&o.doc, "doc", "", "the page that the table is written into")
 	flag.IntVar(&o.sizeMB, "size", 500, "of the large image, in MB")
 	flag.IntVar(&o.sites, "sites", 1000, "simulated sites")
@@ -61,10 +62,10 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	b := &bench{options: o, out: filepath.Join(root, "out")}
-	parts := map[string]func(context.Context) error{"atoll": b.measureAtoll, "plain": b.measurePlain, "fleet": b.measureFleet}
+	parts := map[string]func(context.Context) error{"atoll": b.measureAtoll, "plain": b.measurePlain, "fleet": b.measureFleet, "speed": b.measureSpeed}
 	chosen := strings.FieldsFunc(o.parts, func(r rune) bool { return r == ',' })
 	if o.sizeMB < 1 || o.sites < 1 || o.fleetMB < 1 || slices.ContainsFunc(chosen, func(p string) bool { return parts[p] == nil }) {
-		return errors.New("sizes and -sites must be 1 or more, and -parts a list of atoll, plain and fleet")
+		return errors.New("sizes and -sites must be 1 or more, and -parts a list of atoll, plain, fleet and speed")
 	}
 	if b.work, err = os.MkdirTemp("", "bench-images"); err != nil {
 		return err

@@ -17,6 +17,7 @@ type results struct {
 	HubMiB       map[string]float64 `json:",omitzero"` // by image: the peak from its push until the site runs it
 	Sites        int                `json:",omitzero"`
 	ConnectedMiB float64            `json:",omitzero"`
+	Speeds       []speed            `json:",omitzero"`
 	Rounds       []round            `json:",omitzero"`
 }
 
@@ -120,5 +121,6 @@ func (r results) String() string {
 			fmt.Sprintf("%.0f MiB", round.PeakMiB), "", goal)
 		t.row("the same, until all have it", fmt.Sprintf("%.0f s", round.Took.Seconds()), "", "")
 	}
+	t.speedRows()
 	return t.Builder.String()
 }
