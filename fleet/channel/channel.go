@@ -25,7 +25,7 @@ import (
 const (
 	frameBytes     = 16 << 10  // of one write to the connection, so that others get their turn
 	pieceBytes     = 1 << 10   // of one write to yamux, which keeps a buffer as long as the longest for the life of the session
-	windowBytes    = 256 << 10 // of a stream; the least that yamux takes
+	windowBytes    = 256 << 10 // of a stream, unless window.go widens it; the least that yamux takes
 	backlog        = 32        // streams that wait to be accepted
 	streamsOfSite  = 16        // at once, that a site has open to the hub
 	streamsOfHub   = 192       // at once, that the hub has open to a site: those of people, and control

@@ -69,6 +69,7 @@ type Client struct {
 	coding    atomic.Bool // the hub reads compressed requests
 	transport *http.Transport
 	uploads   *http.Transport // its frames yield to all others
+	downloads *http.Transport // its windows grow with the uplink
 
 	handshakes chan struct{}
 
@@ -115,6 +116,13 @@ func NewClient(cfg ClientConfig) *Client {
 		}
 		return st, err
 	})
+	c.downloads = transport(func(string) (*stream, error) {
+		st, err := c.open()
+		if err == nil {
+			st.grant(st.window.startDownload(&c.budgets.in, time.Now()))
+		}
+		return st, err
+	})
 	return c
 }
 
@@ -125,7 +133,11 @@ func (c *Client) open() (*stream, error) {
 	if mux == nil {
 		return nil, ErrOffline
 	}
-	return openStream(mux, conn)
+	st, err := openStream(mux, conn)
+	if err == nil {
+		st.window.opened = time.Now()
+	}
+	return st, err
 }
 
 // Name implements run.Component.
@@ -273,6 +285,7 @@ func reason(err error) string {
 
 // session opens a connection and stays with it until it ends. held tells that it had come about.
 func (c *Client) session(ctx context.Context, server *Server) (held bool, err error) {
+	dialed := time.Now()
 	ws, err := c.dial(ctx)
 	if err != nil {
 		return false, err
@@ -280,7 +293,7 @@ func (c *Client) session(ctx context.Context, server *Server) (held bool, err er
 	c.coding.Store(ws.Subprotocol() == callsProtocol) // the replies to calls have no header that could announce it
 	conn := server.newConn(ws, c.cfg.Hello().Site, c.cfg.Handler, streamsOfHub)
 	conn.budgets = &c.budgets
-	mux, err := yamux.Client(conn, muxConfig(c.cfg.Log))
+	mux, err := newSiteMux(conn, time.Since(dialed), c.cfg.Log)
 	if err != nil {
 		_ = conn.Close()
 		return false, err
@@ -393,9 +406,11 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 		return c.transfers.run(c.uploads, r)
 	case class.transfer == background:
 		return c.transfers.runBehind(c.uploads, r)
+	case class.transfer != download:
+		return c.transport.RoundTrip(r)
 	}
-	answer, err := c.transport.RoundTrip(r)
-	if err == nil && class.transfer == download {
+	answer, err := c.downloads.RoundTrip(r)
+	if err == nil {
 		answer.Body = c.transfers.watch(c.budgets.in.Reader(r.Context(), answer.Body))
 	}
 	return answer, err

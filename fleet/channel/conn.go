@@ -29,7 +29,8 @@ type wsConn struct {
 	failed  atomic.Pointer[error]
 	message io.Reader // that is being read; nil between two
 	order   order
-	budgets *budgets // nil on the hub
+	budgets *budgets    // nil on the hub
+	credit  *creditConn // likewise
 
 	upgraded atomic.Int32 // streams, opened by either side
 
@@ -269,6 +270,7 @@ func (o *order) yield() {
 type stream struct {
 	*yamux.Stream
 	conn   *wsConn
+	window *window     // nil on the hub
 	last   atomic.Bool // Close follows the next writes at once
 	bulk   atomic.Bool // a blob goes out
 	closed func()      // once

@@ -15,6 +15,7 @@ const (
 	flagSYN = 1
 	flagACK = 2
 	flagFIN = 4
+	anyFlag = 0xffff
 )
 
 func (h frameHeader) is(frameType byte, anyOf uint16) bool {
@@ -23,6 +24,9 @@ func (h frameHeader) is(frameType byte, anyOf uint16) bool {
 
 func (h frameHeader) stream() uint32      { return binary.BigEndian.Uint32(h[4:]) }
 func (h frameHeader) setStream(id uint32) { binary.BigEndian.PutUint32(h[4:], id) }
+
+// setCredit sets the bytes that a window update adds.
+func (h frameHeader) setCredit(n uint32) { binary.BigEndian.PutUint32(h[8:], n) }
 
 // openedByHub reports whether the frame belongs to a stream that the hub has opened. Stream 0 is the session.
 func (h frameHeader) openedByHub() bool { return h.stream() != 0 && h.stream()%2 == 0 }

@@ -143,7 +143,8 @@ func (s *Server) accept(mux *yamux.Session, p *peer) error {
 			}
 			continue
 		}
-		conn := &servedStream{peer: p, stream: &stream{Stream: st, conn: p.conn, closed: p.put}}
+		conn := &servedStream{peer: p, stream: newStream(st, p.conn)}
+		conn.closed = p.put
 		select {
 		case s.streams <- conn:
 		case <-s.closed:
@@ -202,5 +203,5 @@ func openStream(mux *yamux.Session, conn *wsConn) (*stream, error) {
 	if err != nil {
 		return nil, errors.Join(ErrOffline, err)
 	}
-	return &stream{Stream: st, conn: conn}, nil
+	return newStream(st, conn), nil
 }

@@ -107,9 +107,9 @@ func (s *stream) endUpgrade(u *upgrade) {
 func (s *stream) Read(p []byte) (int, error) {
 	u := s.upgrade.Load()
 	if u == nil || u.budgets == nil {
-		return s.Stream.Read(p)
+		return s.receive(p)
 	}
-	return u.pace(&u.budgets.in, &u.readAt, p[:min(len(p), pacedBytes)], s.Stream.Read)
+	return u.pace(&u.budgets.in, &u.readAt, p[:min(len(p), pacedBytes)], s.receive)
 }
 
 func (s *stream) sendPaced(p []byte) (int, error) {

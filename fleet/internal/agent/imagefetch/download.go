@@ -10,14 +10,24 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/download"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 )
 
-// rangeBytes is the size of one request. The round trip between two requests costs 3 % of the time on a distant site.
-const rangeBytes = 8 << 20
+// The uplink idles for a round trip between two requests, so a fast one gets longer ranges.
+const (
+	minRangeBytes = 8 << 20
+	maxRangeBytes = 64 << 20
+	rangeTime     = 4 * time.Second
+)
+
+// nextRangeBytes returns what would take rangeTime at the speed of the last range.
+func nextRangeBytes(lastBytes int64, took time.Duration) int64 {
+	return min(max(lastBytes*int64(rangeTime)/int64(max(took, 1)), minRangeBytes), maxRangeBytes)
+}
 
 const (
 	partialSuffix = ".partial"
@@ -77,10 +87,13 @@ func (c *Client) download(ctx context.Context, d transfer) error {
 	}
 	file.Progress = func(done int64) { d.progress(done, d.size) }
 	file.Progress(file.Size())
-	for file.Size() < d.size {
-		if err := c.downloadRange(ctx, d, file); err != nil {
+	for rangeBytes := int64(minRangeBytes); file.Size() < d.size; {
+		began := time.Now()
+		err := c.downloadRange(ctx, d, file, rangeBytes)
+		if err != nil {
 			return errors.Join(err, file.CloseAs(d.file+pausedSuffix))
 		}
+		rangeBytes = nextRangeBytes(rangeBytes, time.Since(began))
 	}
 	if sum, err := file.SHA256(); err != nil || sum != d.digest.Hex() {
 		return errors.Join(cmp.Or(err, errMismatch), file.Discard())
@@ -88,7 +101,7 @@ func (c *Client) download(ctx context.Context, d transfer) error {
 	return file.CloseAs(d.file)
 }
 
-func (c *Client) downloadRange(ctx context.Context, d transfer, file *download.File) error {
+func (c *Client) downloadRange(ctx context.Context, d transfer, file *download.File, rangeBytes int64) error {
 	end := min(file.Size()+rangeBytes, d.size)
 	return c.get(ctx, d.path, fmt.Sprintf("bytes=%d-%d", file.Size(), end-1), func(answer *http.Response) error {
 		err := file.Append(answer, end)

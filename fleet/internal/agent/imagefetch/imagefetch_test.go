@@ -103,3 +103,11 @@ func TestOnlyDigestsBecomeFileNames(t *testing.T) {
 		t.Errorf("files: %v, %v", left, err)
 	}
 }
+
+func TestRangesFollowTheSpeed(t *testing.T) {
+	for took, want := range map[time.Duration]int64{0: maxRangeBytes, 8 * time.Second: 32 << 20, time.Hour: minRangeBytes} {
+		if got := nextRangeBytes(maxRangeBytes, took); got != want {
+			t.Errorf("after a range of %s: %d bytes, want %d", took, got, want)
+		}
+	}
+}
