@@ -238,10 +238,13 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 	if p.elector != nil {
 		fetched.Shared = ha.NewArchives(h.sites)
 	}
+	versions := func(ctx context.Context) (map[string]string, error) {
+		return objects.Versions(ctx, h.paths.socket, objects.Rollouts)
+	}
 	return release.Config{
 		Objects: p.objects, Sites: h.sites, Blobs: p.blobs, Repositories: repositories, Catalog: releases,
 		Desired:  desired.NewWriter(h.sites, releases, h.log),
-		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has},
+		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has, Versions: versions},
 		Strict:   strict, Accepted: accepted, Keys: p.pushKeys, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
 		CheckReplicas: p.elector.CheckUpgraded,
 		Pins:          images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 	"github.com/atollhq/atoll/pkg/pki"
@@ -71,7 +72,7 @@ func (h *Hub) apiArgs(etcd string) controlplane.Args {
 	issuer := "https://hub.atoll"
 	return controlplane.Args{
 		"etcd-servers":      etcd,
-		"etcd-prefix":       "/hub",
+		"etcd-prefix":       objects.KeyPrefix,
 		"bind-address":      "0.0.0.0",
 		"secure-port":       h.port(),
 		"advertise-address": "127.0.0.1", // nobody is told: there are no Services

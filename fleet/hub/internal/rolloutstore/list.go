@@ -12,8 +12,8 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 )
 
-// listObjects decodes the API's answer straight into its Go type. Every push lists the hundred rollouts three times,
-// and the dynamic client's detour through unstructured objects would cost as much as rendering the commit.
+// listObjects decodes the API's answer straight into its Go type. For a hundred rollouts, the dynamic client's detour
+// through unstructured objects would cost as much as rendering a commit.
 func (s *Store) listObjects(ctx context.Context) ([]api.Rollout, error) {
 	client, err := rest.UnversionedRESTClientFor(dynamic.ConfigFor(s.Objects.Config())) // shares the cached transport
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -28,20 +29,24 @@ type Store struct {
 	Objects       *objects.Client
 	Sites         *sites.Store
 	ReleaseExists func(name string) bool
+	// Versions is objects.Versions for rollouts. If it is nil, every List reads all objects.
+	Versions func(context.Context) (map[string]string, error)
+
+	last atomic.Pointer[snapshot]
 }
 
 // List returns the hub's rollouts as history.Arrange orders them, without their members.
 func (s *Store) List(ctx context.Context) ([]*history.Rollout, error) {
-	list, err := s.listObjects(ctx)
+	list, err := s.currentObjects(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var rollouts []*history.Rollout
 	for _, o := range list {
-		if err := history.CheckFormat(&o); err != nil {
+		if err := history.CheckFormat(o); err != nil {
 			return nil, err
 		}
-		if r := history.FromObject(&o, s.ReleaseExists); r != nil {
+		if r := history.FromObject(o, s.ReleaseExists); r != nil {
 			rollouts = append(rollouts, r)
 		}
 	}
