@@ -190,23 +190,8 @@ func (w *work) warnOfUnfit() {
 
 // checkWithValues checks the objects once more with the values of a site in place.
 func (w *work) checkWithValues(s *place, a *onSite) {
-	values := map[string]any{}
-	for name, d := range w.declared(a.v.app) {
-		value, ok := a.values[name]
-		if !ok {
-			values[name] = sampleValue(d)
-			continue
-		}
-		typed, err := wire.Typed(d.Type, value)
-		if err != nil {
-			return // said by resolve
-		}
-		values[name] = typed
-	}
 	before := len(w.findings)
-	for _, o := range a.v.all() {
-		w.checkFilled(o, values, nil, s)
-	}
+	w.checkOnce(s, a)
 	// What is wrong whatever the values are was found before.
 	known := map[string]bool{}
 	for _, f := range w.findings[:before] {
@@ -224,6 +209,26 @@ func (w *work) checkWithValues(s *place, a *onSite) {
 			w.warn(fmt.Sprintf("%s: %s: %s", f.File, f.Key, f.Text))
 		}
 		w.findings = kept[:before]
+	}
+}
+
+// checkFilledAll is cached: sumVariant must cover whatever the checks of built-in kinds read.
+func (w *work) checkFilledAll(s *place, a *onSite) {
+	values := map[string]any{}
+	for name, d := range w.declared(a.v.app) {
+		value, ok := a.values[name]
+		if !ok {
+			values[name] = sampleValue(d)
+			continue
+		}
+		typed, err := wire.Typed(d.Type, value)
+		if err != nil {
+			return // said by resolve
+		}
+		values[name] = typed
+	}
+	for _, o := range a.v.all() {
+		w.checkFilled(o, values, nil, s)
 	}
 }
 
@@ -296,6 +301,7 @@ func (w *work) clashesOf(s *place) (all []clash) {
 }
 
 func (w *work) warn(text string) {
+	w.warned++
 	if !slices.Contains(w.warnings, text) {
 		w.warnings = append(w.warnings, text)
 	}

@@ -18,6 +18,7 @@ type work struct {
 	variants []*variant // in order of apps
 	findings repo.Findings
 	warnings []string
+	warned   int // counts repeated warnings too
 	// incomplete tells that some variant could not be built, and with it, perhaps, definitions of kinds that others use.
 	incomplete bool
 	imageSets  []*imageSet
@@ -29,10 +30,12 @@ type work struct {
 
 	platform   func() []*variant // the platform's apps, while a team's commit is checked; else nil
 	shortfalls []shortfallAt
+
+	variantSums map[*variant]checksum
 }
 
 func newWork(r *Renderer, fleet *repo.Fleet) *work {
-	return &work{renderer: r, fleet: fleet, offline: map[string]bool{}}
+	return &work{renderer: r, fleet: fleet, offline: map[string]bool{}, variantSums: map[*variant]checksum{}}
 }
 
 // add notes what is wrong with the commit, as long as it can be refused.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/render/internal/worker"
@@ -15,12 +16,13 @@ import (
 
 // Serve is the process behind Renderer.Workers and Renderer.Apart. It ends with in.
 func Serve(in io.Reader, out io.Writer) error {
+	sites, passed := new(repo.SiteCache), lru.New(maxPassedChecks)
 	return worker.Serve(in, out, copiedTypes(), func(job any, s *worker.Session) (any, error) {
 		switch j := job.(type) {
 		case loadJob:
-			return j.run(s), nil
+			return j.run(s, sites), nil
 		case *renderJob:
-			return j.run(s), nil
+			return j.run(s, passed), nil
 		}
 		return job.(worker.JSONJob).Run(runEngine)
 	})
@@ -46,11 +48,11 @@ type loadJob struct {
 	filesOf func(team string) fs.FS
 }
 
-func (j loadJob) run(s *worker.Session) (result jobResult) {
+func (j loadJob) run(s *worker.Session, sites *repo.SiteCache) (result jobResult) {
 	s.OnRead = func(name string) {
 		s.SmallStep(activity{Finding: repo.Finding{File: name, Text: "reading the file", Try: "simplify its expressions, patterns and YAML aliases"}})
 	}
-	result.fleet, result.findings = repo.LoadWithTeams(j.files, j.filesOf)
+	result.fleet, result.findings = sites.Load(j.files, j.filesOf)
 	return result
 }
 
@@ -85,8 +87,8 @@ func newRenderJob(ctx context.Context, r *Renderer, fleet *repo.Fleet, c *Change
 	return j
 }
 
-func (j *renderJob) run(s *worker.Session) (result jobResult) {
-	ctx, p := team.With(context.Background(), j.team), &progress{s, j.skip}
+func (j *renderJob) run(s *worker.Session, passed *lru.Cache) (result jobResult) {
+	ctx, p := team.With(context.Background(), j.team), &progress{s, j.skip, passed}
 	r, previous := j.renderer.restore(p), j.previous.restore()
 	if j.change == nil {
 		result.rendered, result.findings = r.Render(ctx, j.fleet, j.sites, previous)

@@ -1,6 +1,8 @@
 package render
 
 import (
+	"k8s.io/utils/lru"
+
 	"github.com/atollhq/atoll/fleet/render/internal/worker"
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -16,6 +18,7 @@ type activity struct {
 type progress struct {
 	session *worker.Session
 	skip    []activity // variants that have exceeded a limit
+	passed  *lru.Cache // of passedCheck; outlives the job
 }
 
 // skipped returns the finding of a released variant that is not to be built again. Two runaway variants stand for all

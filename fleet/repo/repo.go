@@ -130,7 +130,8 @@ func (l *loader) load() (*Fleet, Findings) {
 
 // readAll reads the files that the walk has found. others are definitions of apps that are not named exactly app.yaml.
 func (l *loader) readAll(others []string) *loader {
-	l = &loader{files: l.files, layout: l.layout, platform: l.platform, team: l.team, fleet: &Fleet{Files: l.files, NestedFleetFiles: l.layout.nested}}
+	l = &loader{files: l.files, layout: l.layout, platform: l.platform, team: l.team, siteCache: l.siteCache,
+		fleet: &Fleet{Files: l.files, NestedFleetFiles: l.layout.nested}}
 	strays := l.findApps(l.layout.namedApp, others)
 	if len(l.appFiles) > MaxApps {
 		l.add(l.appFiles[MaxApps], 0, "", fmt.Sprintf("more than %d apps", MaxApps), "join small apps that always go together")
@@ -160,6 +161,8 @@ type loader struct {
 	defaults defaults
 	appFiles []string
 	findings Findings
+
+	siteCache *SiteCache // may be nil
 
 	// Both are set for a team's repository.
 	platform *Fleet

@@ -34,9 +34,16 @@ type Network struct {
 // readSites reads a file of sites: one document each.
 func (l *loader) readSites(name string) {
 	data, ok := l.read(name)
-	if !ok {
-		return
+	switch {
+	case !ok:
+	case l.siteCache != nil:
+		l.parseSitesOnce(name, data)
+	default:
+		l.parseSites(name, data)
 	}
+}
+
+func (l *loader) parseSites(name string, data []byte) {
 	docs, findings := ParseYAML(name, data)
 	l.findings = append(l.findings, findings...)
 	if len(bytes.TrimSpace(data)) == 0 {

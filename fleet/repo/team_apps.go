@@ -33,7 +33,11 @@ func TeamFiles(composed fs.FS, name string) fs.FS {
 
 // LoadWithTeams is Load with the teams' repositories from elsewhere. filesOf returns nil for a team that has none yet.
 func LoadWithTeams(files fs.FS, filesOf func(team string) fs.FS) (*Fleet, Findings) {
-	f, findings := (&loader{files: files}).load()
+	return (&loader{files: files}).loadWithTeams(filesOf)
+}
+
+func (l *loader) loadWithTeams(filesOf func(team string) fs.FS) (*Fleet, Findings) {
+	f, findings := l.load()
 	if f == nil || len(f.Teams) == 0 {
 		return f, findings
 	}
