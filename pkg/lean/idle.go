@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"runtime/debug"
+	"runtime/metrics"
 	"time"
 
 	"github.com/atollhq/atoll/internal/loop"
@@ -14,6 +15,9 @@ const (
 	// idlePercent replaces percent on an idle node. Such a node allocates so little that collecting twice as often
 	// costs less CPU than the 25 MiB of garbage are worth.
 	idlePercent = 15
+	// idleCollections is how often a minute an idle node may collect at idlePercent. With dozens of pods, their probes
+	// and statistics make so much garbage that collecting would take half of the node's CPU time.
+	idleCollections = 5
 	// idleWindow is long enough for a single collection not to count as work.
 	idleWindow = 10 * time.Second
 	// idleWindows is how many quiet windows in a row make a node idle.
@@ -25,11 +29,19 @@ func NewIdle(log *slog.Logger) run.Component {
 	return run.Func("idle-memory", func(ctx context.Context, ready func()) error {
 		ready()
 		var state idleState
+		var before heap
 		used, at, window := cpuTime(), time.Now(), 0
 		for range loop.Every(ctx, idleWindow) {
 			window++
 			next := state.after(float64(cpuTime()-used) / float64(time.Since(at)))
 			var err error
+			if window%idleWindows == 0 {
+				now := readHeap()
+				if state.idle() {
+					debug.SetGCPercent(percentFor(now.allocated-before.allocated, now.live))
+				}
+				before = now
+			}
 			switch {
 			case next.idle() && !state.idle():
 				debug.SetGCPercent(idlePercent)
@@ -46,6 +58,20 @@ func NewIdle(log *slog.Logger) run.Component {
 		}
 		return nil
 	})
+}
+
+// heap is in bytes. allocated counts from the start, and live includes the stacks, as the collector's goal does.
+type heap struct{ allocated, live uint64 }
+
+func readHeap() heap {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+	metrics.Read(samples)
+	return heap{samples[0].Value.Uint64(), samples[1].Value.Uint64() + samples[2].Value.Uint64()}
+}
+
+// percentFor returns the collector's setting for an idle node that allocates so many bytes a minute.
+func percentFor(allocated, live uint64) int {
+	return int(min(max(100*allocated/idleCollections/max(live, 1), idlePercent), percent))
 }
 
 // idleState counts consecutive quiet windows, up to idleWindows.

@@ -28,3 +28,11 @@ func TestIdleState(t *testing.T) {
 		}
 	}
 }
+
+func TestCollectorFollowsAllocation(t *testing.T) {
+	for allocatedMiB, want := range map[uint64]int{0: idlePercent, 60: idlePercent, 120: 24, 500: percent} {
+		if got := percentFor(allocatedMiB<<20, 100<<20); got != want {
+			t.Errorf("%d MiB a minute: %d %%, want %d", allocatedMiB, got, want)
+		}
+	}
+}

@@ -120,15 +120,16 @@ func (k *keeper) note(nodes map[ip.IP4Net]lease.Lease, news []lease.LeaseWatchRe
 
 // lost returns the nodes to which there is no route, or another than flannel would write now.
 func (k *keeper) lost(nodes map[ip.IP4Net]lease.Lease) (events []lease.Event) {
-	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
-	if err != nil { // such as routes that changed meanwhile: the next look tells
-		return nil
-	}
 	via := map[string]net.IP{}
-	for _, r := range routes {
+	// Each local pod has a route too, so a list of all would be much garbage.
+	err := netlink.RouteListFilteredIter(netlink.FAMILY_V4, &netlink.Route{}, 0, func(r netlink.Route) bool {
 		if r.Dst != nil {
 			via[r.Dst.String()] = r.Gw
 		}
+		return true
+	})
+	if err != nil { // such as routes that changed meanwhile: the next look tells
+		return nil
 	}
 	var repaired []string
 	var fault error
