@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/oom"
@@ -13,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
+	"github.com/atollhq/atoll/pkg/node/internal/shimgroups"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/storage"
 )
@@ -58,6 +61,7 @@ func (n *Node) kubelet() run.Component {
 	if err := machine.EnsureHosts("/etc/hosts"); err != nil {
 		n.log.Warn("this host has no /etc/hosts, without which no pod starts", "err", err)
 	}
+	shims := shimgroups.New(ContainerdSocket, n.informers.Core().V1())
 	return run.Func("kubelet", func(ctx context.Context, ready func()) error {
 		reserved, err := kubelet.MemoryToReserve(n.paths.KubeletConfig, n.cfg.Role == config.Server, machine.MemoryBytes())
 		if err != nil {
@@ -83,6 +87,12 @@ func (n *Node) kubelet() run.Component {
 		return kubelet.New(kubelet.Config{
 			ConfigFile: n.paths.KubeletConfig, Args: kubeargs.Kubelet(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
 			AwaitStart: n.ups.AwaitStart, LocateVolume: storage.Locator(n.cfg.StoragePath()),
+			BeforeSandbox: func(pod types.UID) {
+				err := shims.Assign(ctx, pod)
+				if err != nil {
+					n.log.Warn("a pod cannot share a shim, and takes more memory", "pod", pod, "err", err)
+				}
+			},
 		}, n.log).Run(ctx, ready)
 	})
 }

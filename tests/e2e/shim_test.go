@@ -21,7 +21,7 @@ import (
 
 // TestShims covers what depends on the shims and on the runtime's statistics, on a node that was upgraded from 0.4.
 func TestShims(t *testing.T) {
-	tier.Soak(t, 4*time.Minute, tier.FourthRelease)
+	tier.Soak(t, 6*time.Minute, tier.FourthRelease)
 	l := newLab(t, lab.Options{})
 	b := &box{site: &site{lab: l, n1: l.Site(1).Node(1)}, app: "shop"}
 	must(t, b.n1.SetBinary(released.FourthBinary(t)))
@@ -29,9 +29,11 @@ func TestShims(t *testing.T) {
 		{"0.4 runs two replicas and a pod with a claim", firstStart},
 		{"an upgrade keeps the containers and the allocatable memory", upgradeKeepsPods},
 		{"killing a shim of 0.4 restarts only its pod", killEachShim},
-		{"killing a current shim restarts only its pod", killEachShim},
-		{"a restart of atoll restarts no container", stopLeavesPods},
-		{"logs and OOM events arrive", logsAndOOM},
+		{"killing a shared shim spares the other replicas and the pod with a claim", killSharedShims},
+		{"a shim outlives its first pods and a restart of atoll", shimsOutliveTheirPods},
+		{"exec, logs and OOM events work beside a frozen pod", frozenNeighbour},
+		{"pods share shims again after a power cut", shimsAfterPowerCut},
+		{"a shim ends with its last pod", emptyShimsEnd},
 		{"statistics drive top, autoscaling and eviction", statistics},
 		{"the node logged no crash", func(t *testing.T, b *box) { noCrash(t, b.n1) }},
 	})
@@ -104,16 +106,6 @@ func (b *box) awaitPod(t *testing.T, name, what string, done func(*corev1.Pod) b
 	})
 }
 
-func logsAndOOM(t *testing.T, b *box) {
-	b.start(t, b.app, hello("small", limit(corev1.ResourceMemory, "48Mi")))
-	wantContains(t, "the log", b.kubectl(t, "", "logs", "-n", b.app, "small"), "ready as small")
-	_, _ = getOn(t.Context(), b.n1, "http://"+b.waitReady(t, b.app, "small").Status.PodIP+":8080/alloc?mb=96") // dies
-	b.awaitPod(t, "small", "being OOMKilled", func(p *corev1.Pod) bool {
-		last := p.Status.ContainerStatuses[0].LastTerminationState.Terminated
-		return last != nil && last.Reason == "OOMKilled"
-	})
-}
-
 func statistics(t *testing.T, b *box) {
 	b.start(t, b.app, tool("filler", limit(corev1.ResourceEphemeralStorage, "4Mi")))
 	b.inPod(t, b.app, "filler", "tool", "fill", "/tmp/large", "8")
@@ -134,5 +126,6 @@ func statistics(t *testing.T, b *box) {
 	b.readyPods(t, b.app, "hello", 3)
 	wantContains(t, "top", b.kubectl(t, "", "top", "pod", "-n", b.app, busy.Name), busy.Name, "Mi")
 	wantContains(t, "top", b.kubectl(t, "", "top", "node", "n1"), "Mi")
+	wantContains(t, "cAdvisor", b.kubectl(t, "", "get", "--raw", "/api/v1/nodes/n1/proxy/metrics/cadvisor"), `pod="`+busy.Name+`"`)
 	b.awaitPod(t, "filler", "being evicted", func(p *corev1.Pod) bool { return p.Status.Reason == "Evicted" })
 }

@@ -3,11 +3,9 @@ package controllers
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -18,21 +16,15 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/internal/contract/owner"
+	"github.com/atollhq/atoll/pkg/internal/podowner"
 )
 
 // workload names the owner of a pod, or a bare pod.
 type workload struct{ kind, namespace, name string }
 
 func workloadOf(pod *corev1.Pod) workload {
-	controller := metav1.GetControllerOfNoCopy(pod)
-	if controller == nil {
-		return workload{"Pod", pod.Namespace, pod.Name}
-	}
-	name, hashed := strings.CutSuffix(controller.Name, "-"+pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey])
-	if controller.Kind == "ReplicaSet" && hashed {
-		return workload{"Deployment", pod.Namespace, name}
-	}
-	return workload{controller.Kind, pod.Namespace, controller.Name}
+	kind, name := podowner.Of(pod)
+	return workload{kind, pod.Namespace, name}
 }
 
 // workloadCaches holds the labels of workloads, by kind.

@@ -6,8 +6,10 @@ package kubelet
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"github.com/spf13/pflag"
 	corev1 "k8s.io/api/core/v1"
@@ -36,6 +38,8 @@ type Config struct {
 	AwaitStart func(ctx context.Context, pod types.UID)
 	// LocateVolume, if set, returns the directory to mount for a local PersistentVolume.
 	LocateVolume func(*corev1.PersistentVolume) string
+	// BeforeSandbox, if set, is called before each start of a pod's sandbox.
+	BeforeSandbox func(pod types.UID)
 }
 
 // New returns the component. It is ready when its health endpoint answers.
@@ -66,6 +70,14 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 			k.cfg.AwaitStart(ctx, pod)
 			return ctx.Err()
 		}}
+	}
+	if k.cfg.BeforeSandbox != nil {
+		deps.OSInterface = sandboxHook{deps.OSInterface, server.PodLogsDir, k.cfg.BeforeSandbox}
+	}
+	// cAdvisor has its own setting for the socket. Without it, container metrics name no pod.
+	err = flag.Set("containerd", strings.TrimPrefix(server.ContainerRuntimeEndpoint, "unix://"))
+	if err != nil {
+		return fmt.Errorf("prepare cAdvisor: %w", err)
 	}
 	if k.cfg.LocateVolume != nil {
 		if err := relocateLocalVolumes(deps.VolumePlugins, k.cfg.LocateVolume); err != nil {

@@ -1,7 +1,4 @@
-// Command shim is containerd's runc shim with a Go runtime that is tuned for size, because every pod has its own.
-//
-// Pods could share a shim, but then one crash would restart them all, and one stuck container would delay the exit
-// events of the others.
+// Command shim is containerd's runc shim, tuned for size: several pods can share one, and its Go runtime stays small.
 package main
 
 import (
@@ -21,9 +18,10 @@ func main() {
 	// Upstream asks for four processors, each of which caches its own spans and stacks. A shim mostly waits in system
 	// calls, which need none.
 	runtime.GOMAXPROCS(1)
+	runtime.MemProfileRate = 0
 	// RunShim sets its own percentage, and initializes plugins afterwards.
 	registry.Register(&plugin.Registration{Type: plugins.InternalPlugin, ID: "small-heap", InitFn: shrinkHeap})
-	shim.RunShim(context.Background(), manager.NewShimManager("io.containerd.runc.v2"))
+	shim.RunShim(context.Background(), grouping{manager.NewShimManager("io.containerd.runc.v2")})
 }
 
 func shrinkHeap(*plugin.InitContext) (any, error) {

@@ -15,14 +15,16 @@ import (
 	"github.com/atollhq/atoll/tests/lab"
 )
 
-const idlePods = `apiVersion: apps/v1
+// idleApp has two replicas, which never share a shim.
+const idleApp = `---
+apiVersion: apps/v1
 kind: Deployment
-metadata: {name: idle}
+metadata: {name: idle-%[1]d}
 spec:
-  replicas: %d
-  selector: {matchLabels: {app: idle}}
+  replicas: 2
+  selector: {matchLabels: {app: idle-%[1]d}}
   template:
-    metadata: {labels: {app: idle}}
+    metadata: {labels: {app: idle-%[1]d}}
     spec:
       containers:
       - name: main
@@ -107,8 +109,15 @@ func installCopy(n *lab.Node, binary, dir string) (err error) {
 }
 
 func scale(ctx context.Context, nodes []*lab.Node, pods int) error {
+	if pods == 0 {
+		return nil
+	}
+	var apps []byte
+	for i := range pods / 2 {
+		apps = fmt.Appendf(apps, idleApp, i)
+	}
 	for _, n := range nodes {
-		if err := n.WriteFile("/etc/pods.yaml", fmt.Appendf(nil, idlePods, pods), 0o600); err != nil {
+		if err := n.WriteFile("/etc/pods.yaml", apps, 0o600); err != nil {
 			return err
 		}
 		if _, err := n.Exec(ctx, "atoll", "kubectl", "apply", "-f", "/etc/pods.yaml"); err != nil {
@@ -116,7 +125,7 @@ func scale(ctx context.Context, nodes []*lab.Node, pods int) error {
 		}
 	}
 	for _, n := range nodes {
-		if _, err := n.Exec(ctx, "atoll", "kubectl", "rollout", "status", "deployment/idle", "--timeout=10m"); err != nil {
+		if _, err := n.Exec(ctx, "atoll", "kubectl", "rollout", "status", "deployment", "--timeout=10m"); err != nil {
 			return err
 		}
 	}

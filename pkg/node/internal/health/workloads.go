@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/atollhq/atoll/internal/contract/fault"
+	"github.com/atollhq/atoll/pkg/internal/podowner"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -83,16 +83,9 @@ func workloadsDown(pods []corev1.Pod, nodeOnly bool, now time.Time) []status.Wor
 	return down[:min(len(down), maxDown)]
 }
 
-// ownerOf names the object that a person manages, which for the pod of a ReplicaSet is usually a Deployment.
 func ownerOf(pod *corev1.Pod) status.Workload {
-	w := status.Workload{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}
-	if owner := metav1.GetControllerOf(pod); owner != nil {
-		w.Kind, w.Name = owner.Kind, owner.Name
-	}
-	if hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]; w.Kind == "ReplicaSet" && hash != "" {
-		w.Kind, w.Name = "Deployment", strings.TrimSuffix(w.Name, "-"+hash)
-	}
-	return w
+	kind, name := podowner.Of(pod)
+	return status.Workload{Kind: kind, Namespace: pod.Namespace, Name: name}
 }
 
 // KnownFault returns why an unready pod does not become ready, if the kubelet or the scheduler has said so. Unlike a
