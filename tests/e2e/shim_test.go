@@ -127,5 +127,6 @@ func statistics(t *testing.T, b *box) {
 	wantContains(t, "top", b.kubectl(t, "", "top", "pod", "-n", b.app, busy.Name), busy.Name, "Mi")
 	wantContains(t, "top", b.kubectl(t, "", "top", "node", "n1"), "Mi")
 	wantContains(t, "cAdvisor", b.kubectl(t, "", "get", "--raw", "/api/v1/nodes/n1/proxy/metrics/cadvisor"), `pod="`+busy.Name+`"`)
-	b.awaitPod(t, "filler", "being evicted", func(p *corev1.Pod) bool { return p.Status.Reason == "Evicted" })
+	b.awaitPod(t, "filler", "being evicted", func(p *corev1.Pod) bool { return p.Status.Phase != corev1.PodRunning })
+	wantContains(t, "the events", b.kubectl(t, "", "get", "events", "-n", b.app, "--field-selector=reason=Evicted"), "pod/filler")
 }
