@@ -393,7 +393,7 @@ fetch() {
     done
     fe_try="check INSTALL_ATOLL_URL and this machine's way there (http_proxy, https_proxy), then run this again; or bring the file here and set INSTALL_ATOLL_LOCAL_FILE"
     case $fe_rc:$url in
-    2:"$default_url") fe_try="give the hub the binary for this processor: start it with --binaries and a directory that has atoll-linux-$arch" ;;
+    2:"$default_url") fe_try="give the hub the binary for this processor: start it with --binaries and a directory that has atoll-linux-$arch, as 'make dist' builds it" ;;
     esac
     fatal "download $1: ${fetch_err:-refused, or ended early}" "$fe_try"
 }

@@ -108,7 +108,7 @@ func hubCommand(s Streams) *cli.Command {
 			}
 			log.Info("starting", "role", "hub", "version", version.Version, "dataDir", c.String("data-dir"))
 			if c.String("binaries") == "" {
-				log.Warn("--binaries is not set: new nodes download the hub's own binary, which is three times as large as a release download, and nodes of another architecture cannot install")
+				warnOfOwnBinary(log)
 			}
 			if err := h.Run(c.Context); err != nil {
 				return fmt.Errorf("run hub: %w", err)

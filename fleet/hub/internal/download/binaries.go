@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -34,6 +35,7 @@ type checksum struct {
 	size     int64
 	modified int64
 	hex      string
+	unfit    error // why the file cannot run a node
 }
 
 // NewBinaries offers the binaries in dir and its subdirectories. If dir is empty, it offers the running binary.
@@ -54,32 +56,41 @@ func (b *Binaries) path(arch string) (string, error) {
 	return os.Executable()
 }
 
-// sha256 returns a file's checksum, cached until its size or modification time changes.
 func (b *Binaries) sha256(path string) (string, error) {
+	s, err := b.inspect(path)
+	return s.hex, err
+}
+
+// inspect reads a file. The result is cached until the file's size or modification time changes.
+func (b *Binaries) inspect(path string) (checksum, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", err
+		return checksum{}, err
 	}
 	defer func() { _ = f.Close() }()
 	info, err := f.Stat()
 	if err != nil {
-		return "", err
+		return checksum{}, err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if s, ok := b.sums[path]; ok && s.size == info.Size() && s.modified == info.ModTime().UnixNano() {
-		return s.hex, nil
+		return s, nil
 	}
 	hash := sha256.New()
 	if _, err := io.Copy(hash, f); err != nil {
-		return "", err
+		return checksum{}, err
 	}
-	s := checksum{info.Size(), info.ModTime().UnixNano(), hex.EncodeToString(hash.Sum(nil))}
+	var arch string // any, unless the file's name promises one
+	if name := binaryName.FindStringSubmatch(filepath.Base(path)); name != nil {
+		arch = name[1]
+	}
+	s := checksum{info.Size(), info.ModTime().UnixNano(), hex.EncodeToString(hash.Sum(nil)), checkRunnable(f, arch)}
 	b.sums[path] = s
-	return s.hex, nil
+	return s, nil
 }
 
-// ByChecksum returns the path of the binary with a SHA-256, given in hex.
+// ByChecksum returns the path of the binary with a SHA-256, given in hex, unless that binary cannot run a node.
 func (b *Binaries) ByChecksum(checksum string) (string, bool) {
 	files := []string{}
 	if b.dir == "" {
@@ -93,8 +104,8 @@ func (b *Binaries) ByChecksum(checksum string) (string, bool) {
 		}
 	}
 	i := slices.IndexFunc(files, func(file string) bool {
-		has, err := b.sha256(file)
-		return err == nil && has == checksum
+		has, err := b.inspect(file)
+		return err == nil && has.hex == checksum && (has.unfit == nil || errors.Is(has.unfit, errForeign))
 	})
 	if i < 0 {
 		return "", false
@@ -130,7 +141,7 @@ func (b *Binaries) Check(rendered *render.Result, assigned map[string]map[string
 				checksum, _ := one["sha256"].(string)
 				if _, here := b.ByChecksum(checksum); one["url"] == nil && !here && !strings.Contains(checksum, "${") {
 					return remedy.Wrap(fmt.Errorf("app %s: the ClusterVersion names no url, and this hub has no binary for %s with the SHA-256 %s", bundle.App, arch, checksum),
-						"put that atoll-linux-%s into the directory of the hub's --binaries, or a subdirectory", arch)
+						"put that atoll-linux-%s into the directory of the hub's --binaries, or a subdirectory; it must come from `make dist` or `make build`", arch)
 				}
 			}
 		}

@@ -71,17 +71,23 @@ func (b *Binaries) serveBinary(w http.ResponseWriter, r *http.Request) {
 		httpjson.WriteProblem(w, http.StatusNotFound, err)
 		return
 	}
-	hash, err := b.sha256(path)
+	file, err := b.inspect(path)
 	if err != nil {
 		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		return
 	}
+	if file.unfit != nil {
+		httpjson.WriteProblem(w, http.StatusNotFound, remedy.Wrap(
+			fmt.Errorf("this hub's binary for %s cannot run a node: %w", name[1], file.unfit),
+			"build atoll-linux-%s with `make dist`, and put it into the directory of the hub's --binaries", name[1]))
+		return
+	}
 	if wantsChecksum {
-		fmt.Fprintf(w, "%s  atoll-linux-%s\n", hash, name[1])
+		fmt.Fprintf(w, "%s  atoll-linux-%s\n", file.hex, name[1])
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("ETag", `"`+hash+`"`)
+	w.Header().Set("ETag", `"`+file.hex+`"`)
 	http.ServeFile(w, r, path)
 }
 
