@@ -22,7 +22,7 @@ func fetchFlag() cli.Flag {
 }
 
 // localRenderer renders a working copy for a command that has fetchFlag.
-func localRenderer(c *cli.Context) *render.Renderer { return render.ForWorkstation(!c.Bool("fetch")) }
+func localRenderer(c *cli.Context) *render.Renderer { return workstationRenderer(c, !c.Bool("fetch")) }
 
 func fleetLock(s Streams) *cli.Command {
 	return &cli.Command{
@@ -36,6 +36,7 @@ func fleetLock(s Streams) *cli.Command {
 			outputFlag(allFormats),
 			&cli.StringFlag{Name: "team", Usage: "the directory is the repository of this `TEAM`, which has no fleet.yaml"},
 			&cli.BoolFlag{Name: "update", Usage: "resolve all version ranges, branches and tags again"},
+			hubKubeconfigFlag(),
 		},
 		Action: func(c *cli.Context) error {
 			if c.Args().Len() > 1 {
@@ -72,7 +73,7 @@ func fleetLock(s Streams) *cli.Command {
 }
 
 func lockDirectory(c *cli.Context, dir string) (*render.Locked, repo.Findings) {
-	renderer := render.ForWorkstation(false)
+	renderer := workstationRenderer(c, false)
 	if team := c.String("team"); team != "" {
 		return renderer.LockTeam(c.Context, os.DirFS(dir), team, c.Bool("update"))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
 	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
 	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
+	"github.com/atollhq/atoll/fleet/hub/internal/region"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/objects"
@@ -74,6 +75,14 @@ func (h *Hub) wireImages(p *parts) {
 		ReadBundle: p.blobs.Read, Images: p.images, Derived: p.images, Scratch: p.images.Scratch,
 		Log: h.log.With("component", "image-transfer"),
 	})
+}
+
+// ownRegistry includes the parent's registry in a region.
+func (p *parts) ownRegistry() imagestore.Reader {
+	if p.region == nil {
+		return p.images
+	}
+	return region.Images{Reader: p.images, Region: p.region}
 }
 
 func (h *Hub) registryRoutes() []route.Route {

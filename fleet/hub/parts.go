@@ -254,7 +254,7 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 func (h *Hub) openSources(p *parts) (*source.Sources, error) {
 	cfg := source.Config{
 		GitDir: h.paths.git, ArchiveDir: h.paths.archives, Objects: p.objects, Gate: p.gate, Audit: p.audit.Record, Log: h.log,
-		Parent: h.cfg.Parent.URL,
+		Parent: h.cfg.Parent.URL, Charts: source.Charts(p.ownRegistry),
 	}
 	if p.elector != nil {
 		cfg.StoreRepository, cfg.SharedArchives = p.elector.StoreRepository, ha.NewArchives(h.sites)

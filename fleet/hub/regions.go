@@ -87,7 +87,7 @@ func (h *Hub) wireRegions(p *parts, releases *release.Config) error {
 	})
 	releases.Regions.Own, releases.Regions.Prepare = settings.Token.Region, p.region.Prepare
 	releases.Regions.ParentRollouts = p.region.ParentRollouts
-	releases.Pins.Store = region.Images{Reader: p.images, Region: p.region}
+	releases.Pins.Store = p.ownRegistry()
 	return err
 }
 

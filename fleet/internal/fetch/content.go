@@ -31,16 +31,7 @@ func (f *Fetcher) content(ctx context.Context, w wanted) ([]byte, error) {
 	case f.proxied != nil:
 		return f.proxied(ctx, w)
 	case w.chart != nil:
-		return f.blob(ctx, w.chart.Digest, func(ctx context.Context) ([]byte, error) {
-			if !strings.HasPrefix(w.chart.URL, ociScheme) {
-				return f.download(ctx, w.chart.URL, maxChartBytes)
-			}
-			repository, err := f.openOCI(ctx, w.chart.URL)
-			if err != nil {
-				return nil, err
-			}
-			return repository.blob(ctx, w.chart.Digest)
-		})
+		return f.chart(ctx, *w.chart)
 	case w.file != nil:
 		return f.blob(ctx, w.file.Digest, func(ctx context.Context) ([]byte, error) {
 			return f.download(ctx, w.address, maxFileBytes)
@@ -58,5 +49,18 @@ func (f *Fetcher) content(ctx context.Context, w wanted) ([]byte, error) {
 			return err == nil
 		},
 		download: func(ctx context.Context) ([]byte, error) { return f.downloadCommit(ctx, w.address, w.git.Commit) },
+	})
+}
+
+func (f *Fetcher) remoteChart(ctx context.Context, pin lockfile.Chart) ([]byte, error) {
+	return f.blob(ctx, pin.Digest, func(ctx context.Context) ([]byte, error) {
+		if !strings.HasPrefix(pin.URL, ociScheme) {
+			return f.download(ctx, pin.URL, maxChartBytes)
+		}
+		repository, err := f.openOCI(ctx, pin.URL)
+		if err != nil {
+			return nil, err
+		}
+		return repository.blob(ctx, pin.Digest)
 	})
 }

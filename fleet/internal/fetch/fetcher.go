@@ -64,6 +64,8 @@ type Config struct {
 	HostsHint string
 	// RegistryLogin is asked for a registry that Hosts has no password for. It may be nil.
 	RegistryLogin auth.CredentialFunc
+	// HubCharts is set in a hub.
+	HubCharts HubCharts
 	// SSHAgent lets SSH use the user's agent and known_hosts file for a host that has no key in Hosts.
 	SSHAgent bool
 	// Personal means that Hosts are the user's own, so they serve any team's files.
@@ -80,6 +82,8 @@ type Fetcher struct {
 	backoff *backoff // nil: every call tries the origin
 
 	downloaded *atomic.Int64 // bytes; nil unless the Fetcher is anonymous
+
+	hubLogin HubLogin // set by WithHubLogin
 
 	proxied func(context.Context, wanted) ([]byte, error) // set by Proxy
 }
@@ -109,6 +113,9 @@ func blobName(digest string) string { return "blob-" + strings.TrimPrefix(digest
 func StoredNames(lock lockfile.Lock) (names []string) {
 	for _, pin := range lock.Charts {
 		names = append(names, blobName(pin.Digest))
+		if strings.HasPrefix(pin.URL, ociScheme) {
+			names = append(names, hubChartName(pin))
+		}
 	}
 	for _, pin := range lock.Files {
 		names = append(names, blobName(pin.Digest))

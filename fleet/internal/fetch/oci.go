@@ -44,13 +44,20 @@ func (f *Fetcher) openOCI(ctx context.Context, address string) (ociRepository, e
 		return ociRepository{}, remedy.Wrap(err, "write the repository as oci://host/path, without the chart's name or a tag")
 	}
 	name := repository.Reference.Host()
-	host, err := f.host(ctx, name)
+	host, configured, err := f.lookUp(ctx, name)
 	if err != nil {
 		return ociRepository{}, err
 	}
 	login := host.registryLogin(name)
 	if login == nil {
 		login = f.cfg.RegistryLogin
+	}
+	if !configured {
+		client, err := f.hubClient(ctx, name, login)
+		if client != nil || err != nil {
+			repository.Client = client
+			return ociRepository{f, repository}, err
+		}
 	}
 	repository.PlainHTTP = host.PlainHTTP
 	repository.Client = &auth.Client{

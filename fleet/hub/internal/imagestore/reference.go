@@ -30,16 +30,22 @@ func (s *Store) Repository(name string) (Repository, error) {
 		return Repository{}, remedy.Wrap(fmt.Errorf("%w repository name %.100q", ErrInvalid, name),
 			"use up to %d lower-case letters and digits, separated by single dots, dashes, underscores or slashes", MaxNameLength)
 	}
-	first, rest, nested := strings.Cut(name, "/")
-	host := portSuffix.ReplaceAllString(first, ":$1")
-	if hostname, _, _ := strings.Cut(host, ":"); !nested || !strings.Contains(hostname, ".") && hostname != "localhost" {
+	if !IsCache(name) {
 		return Repository{store: s, path: name}, nil
 	}
-	named, err := parseReference(host + "/" + rest)
+	first, rest, _ := strings.Cut(name, "/")
+	named, err := parseReference(portSuffix.ReplaceAllString(first, ":$1") + "/" + rest)
 	if err != nil {
 		return Repository{}, err
 	}
 	return Repository{s, canonicalHost(reference.Domain(named)), reference.Path(named)}, nil
+}
+
+// IsCache reports whether a path below /v2/ names a repository of an upstream.
+func IsCache(name string) bool {
+	first, _, nested := strings.Cut(name, "/")
+	hostname := portSuffix.ReplaceAllString(first, "")
+	return nested && (strings.Contains(hostname, ".") || hostname == "localhost")
 }
 
 func parseReference(text string) (reference.Named, error) {

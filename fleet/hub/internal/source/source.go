@@ -48,6 +48,8 @@ type Config struct {
 	// With several replicas, StoreRepository and SharedArchives copy content to the database. Both are nil otherwise.
 	StoreRepository func(ctx context.Context, repo, dir string, oldRefs, newRefs []byte) error
 	SharedArchives  archive.Behind
+	// Charts reads the hub's own registry. It may be nil.
+	Charts fetch.HubCharts
 	// Parent is the URL of the hub that supplies the default source, if this hub is a region.
 	Parent string
 	Log    *slog.Logger
