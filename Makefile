@@ -1,10 +1,13 @@
 # Each target is one script in scripts/; read those for what happens.
-.PHONY: build dist release up down check test soak lint vet conformance docs clean
+.PHONY: build client dist release demo up down check test soak lint vet conformance docs clean
 
 build:            ## bin/atoll with all that it carries, and the agent for adopted clusters; GOARCH=arm64 builds bin/atoll-arm64
 	scripts/deps build $(GOARCH)
 	scripts/build
 	scripts/build --agent
+
+client:           ## bin/client/<os>-<arch>/atoll, the `atoll fleet` commands for a laptop; needs only Go
+	scripts/build --client
 
 dist:             ## dist/atoll-linux-<arch>, the file that users download, and its checksum
 	scripts/deps build $(GOARCH)
@@ -14,8 +17,11 @@ dist:             ## dist/atoll-linux-<arch>, the file that users download, and 
 release:          ## dist/release: downloads, packages, hub images, clients, SBOMs, checksums; TARGETS=amd64 builds less
 	scripts/release $(TARGETS)
 
-up: build         ## a hub and a site of three boxes on this machine, with a sample fleet
-	scripts/up
+demo:             ## a real hub with simulated sites, until Ctrl-C; needs only Go and git, and no root
+	scripts/demo
+
+up:               ## a hub and a site of three nodes on this machine; the demo where real nodes cannot run
+	scripts/up --build
 
 down:             ## takes away what `make up` made
 	scripts/down

@@ -81,6 +81,25 @@ need() {
 	fi
 }
 
+# why_no_nodes prints why this machine cannot build and run real nodes, or nothing if it can. It compiles nothing.
+why_no_nodes() {
+	if [ "$(uname -s)" != Linux ]; then
+		echo "they need Linux"
+	elif ! command -v apt-get >/dev/null; then
+		echo "their build needs Debian or Ubuntu"
+	elif [ "$(id -u)" != 0 ]; then
+		echo "they need root (use sudo)"
+	elif ! unshare --mount --net --pid --fork --mount-proc true 2>/dev/null; then
+		echo "root may not create namespaces and mounts, which takes CAP_SYS_ADMIN (use a VM or a privileged container)"
+	elif ! grep -q ' 4294967295$' /proc/self/uid_map 2>/dev/null && [ -e /proc/self/uid_map ]; then
+		echo "root is confined to a user namespace (use a VM or a privileged container of the real root)"
+	elif ! ((0x$(awk '$1 == "CapEff:" { print $2 }' /proc/self/status) >> 12 & 1)); then
+		echo "root lacks CAP_NET_ADMIN (use a VM or a privileged container)"
+	elif ! grep -qE ' cgroup2? rw' /proc/self/mounts; then
+		echo "no cgroup file system is writable (use a VM or a privileged container)"
+	fi
+}
+
 # module_version FILE MODULE prints the version that go.mod FILE requires of MODULE.
 module_version() { awk -v m="$2" '$1 == m && $2 ~ /^v/ { print $2; exit } $1 == "require" && $2 == m { print $3; exit }' "$1"; }
 
@@ -97,19 +116,19 @@ triplet() {
 E2E_PACKAGES=(./tests/fleet ./tests/site ./tests/e2e)
 
 # test_packages unit|built lists the other packages. "built" are those whose tests need what scripts/build makes, or
-# drive the installer or the lab.
+# drive the installer, the demo or the lab.
 test_packages() {
 	local invert=-v
 	[ "$1" = unit ] || invert=
 	go list -e "${GO_FLAGS[@]}" ./... | sed 's|^github.com/atollhq/atoll|.|' | grep -vxFf <(printf '%s\n' "${E2E_PACKAGES[@]}") |
-		grep -E $invert '^\./(pkg/runtime/(bundle|images|registries)|pkg/internal/siteimages|tests/(install|images|lab(/.*)?))$'
+		grep -E $invert '^\./(pkg/runtime/(bundle|images|registries)|pkg/internal/siteimages|tests/(install|images|demo|lab(/.*)?))$'
 }
 
 # link_test DIRECTORY FILE links the tests of a package, which may be in a module of its own.
 link_test() { CGO_ENABLED=0 go test -C "$ROOT/$1" "${GO_FLAGS[@]}" -vet=off -ldflags '-s -w' -c -o "$2" .; }
 
 # size_of FILE prints its size in MiB with one decimal.
-size_of() { awk -v b="$(stat -c %s "$1")" 'BEGIN { printf "%.1f MiB", b / 1048576 }'; }
+size_of() { awk -v b="$(wc -c <"$1")" 'BEGIN { printf "%.1f MiB", b / 1048576 }'; }
 
 # host_go is go for tools that run during a build for another architecture.
 host_go() { env GOARCH= CGO_ENABLED=0 go "$@"; }
