@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 // keyHolder is a user with a role in some teams.
@@ -73,6 +74,7 @@ func imageDir(t *testing.T, author string) (source string, config digest.Digest)
 }
 
 func TestTeamsHaveTheirOwnKeysImagesAndCredentials(t *testing.T) {
+	needtest.Tools(t, "skopeo")
 	platform := fleetClone(t, "keys-platform")
 	shop := joinShop(t, "keyed", "north")
 	platform.commit("teams", map[string]string{"fleet.yaml": "fleet: 1\nteams: {cards: {namespaces: [cards]}, signs: {namespaces: [signs]}}\n"})

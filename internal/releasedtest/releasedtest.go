@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 // Site is the shop's name.
@@ -75,6 +77,7 @@ func fileOf(t testing.TB, release, name string) string {
 
 func (f Fixture) untar(archive string, members ...string) {
 	f.t.Helper()
+	needtest.Tools(f.t, "zstd")
 	args := append([]string{"xf", archive, "-C", f.dir}, members...)
 	if out, err := exec.CommandContext(f.t.Context(), "tar", args...).CombinedOutput(); err != nil {
 		f.t.Fatalf("unpack %s: %v\n%s", archive, err, out)

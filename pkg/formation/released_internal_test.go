@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
@@ -41,6 +42,7 @@ func TestReleasedVectors(t *testing.T) {
 
 func TestReleasedClusterFile(t *testing.T) {
 	a := &Agent{AgentConfig: AgentConfig{DataDir: t.TempDir()}}
+	needtest.Tools(t, "zstd")
 	tar := exec.Command("tar", "xf", "../../tests/compat/testdata/fixtures.tar.zst", "-C", a.DataDir, "--strip-components=2", "./agent")
 	if out, err := tar.CombinedOutput(); err != nil {
 		t.Fatalf("unpack the fixtures: %v\n%s", err, out)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/hostcheck"
 )
 
@@ -47,9 +48,7 @@ func TestThisMachine(t *testing.T) {
 	if p := found["ports"]; p.Level != hostcheck.Fail || !strings.Contains(p.Detail, strings.TrimSpace(string(name))) {
 		t.Errorf("a port that this test holds: %+v", p)
 	}
-	if os.Geteuid() != 0 {
-		t.Skip("the rest needs root")
-	}
+	needtest.Mounts(t)
 	for _, name := range []string{"root", "kernel", "namespaces", "data-folder", "veth"} {
 		if found[name].Level != hostcheck.OK {
 			t.Errorf("%s: %+v", name, found[name])
@@ -59,9 +58,7 @@ func TestThisMachine(t *testing.T) {
 
 // TestTrialsThatFail makes sure that a trial can fail, and that a kernel that lacks something is told from one that refuses it.
 func TestTrialsThatFail(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	needtest.Mounts(t)
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, row := range []struct {

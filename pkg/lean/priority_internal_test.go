@@ -2,7 +2,6 @@ package lean
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -10,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 // newThread starts a thread with the given nice value, which lives until the test ends.
@@ -40,9 +41,7 @@ func TestPriority(t *testing.T) {
 	if attr, err := unix.SchedGetAttr(0, 0); err != nil || !hasDefaultPriority(attr) {
 		t.Skipf("the test itself runs with another priority: %+v, %v", attr, err)
 	}
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, to raise a priority")
-	}
+	needtest.Priorities(t)
 	first, chosen := newThread(t, 0), newThread(t, 5)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

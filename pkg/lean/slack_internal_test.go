@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 func TestLook(t *testing.T) {
@@ -74,9 +76,7 @@ func TestCPUTimeCountsWork(t *testing.T) {
 
 // The monitor of Go's scheduler keeps its times; all others may wait while the process is idle, not while it works, and not at the end.
 func TestSlackFollowsWhatTheProcessDoes(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("other threads' slack can be set by root alone")
-	}
+	needtest.Priorities(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	// Work is simulated, because on a loaded machine even a busy loop gets less than busyShare of a core.
@@ -107,9 +107,7 @@ func TestSlackFollowsWhatTheProcessDoes(t *testing.T) {
 
 // A node must not end because files ran out for a moment: nothing starts this component again.
 func TestSlackOutlivesErrors(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("other threads' slack can be set by root alone")
-	}
+	needtest.Priorities(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	said, log := io.Pipe()
 	ended := make(chan error, 1)

@@ -13,15 +13,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
 // TestNewAddressOnAFullDisk: after a power cut the router gives a server whose disk is full another address, for which it needs certificates before its datastore.
 func TestNewAddressOnAFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to mount a disk of its own")
-	}
+	needtest.Mounts(t)
 	disk := t.TempDir()
 	must(t, unix.Mount("tmpfs", disk, "tmpfs", 0, "size=40m"))
 	t.Cleanup(func() { must(t, unix.Unmount(disk, unix.MNT_DETACH)) })

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/pki"
 )
 
@@ -386,9 +387,7 @@ func TestKeeperSaysWhatFails(t *testing.T) {
 
 // TestRenewalOnAFullDisk: a server starts with the certificates that it has, while they are valid, and gets the others when there is room again.
 func TestRenewalOnAFullDisk(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to mount a disk of its own")
-	}
+	needtest.Mounts(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
 		t.Fatal(err)

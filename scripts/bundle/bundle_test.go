@@ -108,12 +108,22 @@ func TestImageIsWholeAndTheSameEachTime(t *testing.T) {
 	}
 }
 
+// need skips the test unless a command works. This module cannot import internal/needtest.
+func need(t *testing.T, what string, command ...string) {
+	t.Helper()
+	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+	if err != nil {
+		t.Skipf("needs %s: %v: %s", what, err, out)
+	}
+}
+
 // ownNamespaces starts this test once more as root of new user, mount, pid and network namespaces, where it can mount what it likes.
 func ownNamespaces(t *testing.T) (inside bool) {
 	t.Helper()
 	if os.Getenv("BUNDLE_TEST_INSIDE") == t.Name() {
 		return true
 	}
+	need(t, "user namespaces", "unshare", "--map-root-user", "--mount", "true")
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "BUNDLE_TEST_INSIDE="+t.Name())
 	cmd.SysProcAttr = &syscall.SysProcAttr{
@@ -235,6 +245,8 @@ func mustNotShow(t *testing.T, path, word string) {
 
 // TestPause starts pause as process 1 of a pid namespace, hands it orphans and asks it to end.
 func TestPause(t *testing.T) {
+	need(t, "user namespaces", "unshare", "--map-root-user", "--mount", "true")
+	need(t, "gcc", "gcc", "--version")
 	program := filepath.Join(t.TempDir(), "pause")
 	run(t, "gcc", "-Os", "-ffreestanding", "-nostdlib", "-static", "-fno-stack-protector", "-fno-asynchronous-unwind-tables", "-o", program, "pause/pause.c")
 	for _, signal := range []os.Signal{syscall.SIGTERM, syscall.SIGINT} {
@@ -251,7 +263,7 @@ func TestPause(t *testing.T) {
 		pid := fmt.Sprint(cmd.Process.Pid)
 		// The shells' children outlive them and become children of process 1.
 		for range 5 {
-			run(t, "nsenter", "-t", pid, "-U", "-p", "sh", "-c", "true & true &")
+			run(t, "nsenter", "-t", pid, "-U", "--preserve-credentials", "-p", "sh", "-c", "true & true &")
 		}
 		children := filepath.Join("/proc", pid, "task", pid, "children")
 		eventually(t, func() error {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
 	"github.com/atollhq/atoll/scripts/selfextract/internal/branch"
 )
@@ -191,6 +192,7 @@ func TestFullDisk(t *testing.T) {
 // inMountNamespace runs the calling test once more where it may mount and nobody else sees it, with more environment.
 func inMountNamespace(t *testing.T, env ...string) {
 	t.Helper()
+	needtest.UserNamespaces(t)
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,

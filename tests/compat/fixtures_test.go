@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/state"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -32,6 +33,7 @@ type fixtures struct {
 
 func unpack(t *testing.T) fixtures {
 	t.Helper()
+	needtest.Tools(t, "zstd")
 	f := fixtures{t, t.TempDir()}
 	if out, err := exec.Command("tar", "xf", "testdata/fixtures.tar.zst", "-C", f.dir).CombinedOutput(); err != nil {
 		t.Fatalf("unpack the fixtures: %v\n%s", err, out)

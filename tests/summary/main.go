@@ -7,6 +7,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -94,7 +95,7 @@ func (t *tally) add(e event, w io.Writer) {
 		}
 		fmt.Fprintf(w, "--- FAIL: %s %s (%.1f s)\n%s", e.Package, e.Test, e.Elapsed, strings.Join(t.output[key], ""))
 	case "skip":
-		t.skip(e, reason(t.output[key]), w)
+		t.skip(e, cmp.Or(e.Output, reason(t.output[key])), w) // scripts/test puts its reason into the event
 	}
 	delete(t.output, key)
 }

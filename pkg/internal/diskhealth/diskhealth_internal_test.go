@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 func shell(t *testing.T, dir, script string) {
@@ -21,6 +23,7 @@ func shell(t *testing.T, dir, script string) {
 }
 
 func TestExt4ErrorsLastUntilRepaired(t *testing.T) {
+	needtest.Mounts(t)
 	if _, err := os.Stat("/dev/loop-control"); err != nil || os.Getuid() != 0 {
 		t.Skip("needs root to mount a disk of its own")
 	}

@@ -35,6 +35,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/imagetest"
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/holder"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
@@ -94,9 +95,7 @@ func background(t *testing.T, work func(context.Context) error) {
 }
 
 func newSite(t *testing.T) *site {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to unpack images")
-	}
+	needtest.Mounts(t)
 	binary, err := filepath.Abs("../../../bin/atoll")
 	must(t, err)
 	if _, err := os.Stat(binary); err != nil {

@@ -16,6 +16,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 )
@@ -23,7 +24,7 @@ import (
 // TestMain runs the tests in a mount namespace of their own, so that no mount outlives them.
 func TestMain(m *testing.M) {
 	const inside = "UNLOCK_TEST_NAMESPACE"
-	if os.Geteuid() != 0 || os.Getenv(inside) != "" {
+	if os.Getenv(inside) != "" || needtest.CheckMounts() != nil {
 		os.Exit(m.Run())
 	}
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
@@ -55,9 +56,7 @@ type machine struct {
 
 func newMachine(t *testing.T, number byte, features string) *machine {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	needtest.Mounts(t)
 	_, noTPM := exec.LookPath("swtpm")
 	if (noTPM != nil || !exists("/sys/fs/ext4/features/encryption")) && os.Getenv("ATOLL_SOAK") == "" {
 		t.Skip("needs swtpm and a kernel with fscrypt; with ATOLL_SOAK their absence is a failure")

@@ -21,6 +21,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
 )
@@ -396,6 +397,7 @@ func TestBadDisks(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
+			needtest.UserNamespaces(t)
 			cmd := exec.Command(os.Args[0], "-test.run=^TestBadDisks$")
 			cmd.Env = append(os.Environ(), "BUNDLE_TEST_MOUNT="+t.TempDir()+"="+test.options)
 			cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
@@ -449,6 +451,7 @@ func TestReadOnlyDiskWithAGoodFolderWillDo(t *testing.T) {
 		mustHoldFiles(t, unpack(t, b).Root)
 		return
 	}
+	needtest.Mounts(t)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestReadOnlyDiskWithAGoodFolderWillDo$")
 	cmd.Env = append(os.Environ(), "BUNDLE_TEST_READONLY="+t.TempDir())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}

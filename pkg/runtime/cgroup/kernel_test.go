@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/runtime/cgroup"
 )
 
@@ -53,9 +54,7 @@ func TestReadsThisMachine(t *testing.T) {
 
 // TestContainer plays a container on version 2: a group of its own whose root holds the process, as a runtime leaves it.
 func TestContainer(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	needtest.Mounts(t)
 	top := unified()
 	handed, err := os.ReadFile(filepath.Join(top, "cgroup.subtree_control"))
 	if top == "" || err != nil || len(strings.Fields(string(handed))) == 0 {

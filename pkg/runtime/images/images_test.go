@@ -21,6 +21,7 @@ import (
 
 	containerd "github.com/containerd/containerd/v2/client"
 
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/runtime/images"
 )
 
@@ -36,9 +37,7 @@ func runLoader(t *testing.T, before ...string) (dir string, loader *images.Loade
 
 func runContainerd(t *testing.T, before ...string) (dir string, stop, start func()) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to unpack an image")
-	}
+	needtest.Mounts(t)
 	binary, err := filepath.Abs("../../../bin/atoll")
 	must(t, err)
 	if _, err := os.Stat(binary); err != nil {

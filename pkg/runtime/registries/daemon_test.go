@@ -13,13 +13,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 // TestDaemonPulls has the built containerd pull through a mirror with a private authority and a password, as the kubelet asks it to.
 func TestDaemonPulls(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to unpack an image")
-	}
+	needtest.Mounts(t)
 	binary, err := filepath.Abs("../../../bin/atoll")
 	must(t, err)
 	if _, err := os.Stat(binary); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/agent/internal/records/recordstest"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/datastore/state"
 )
@@ -27,6 +28,7 @@ var mustSucceed = checktest.NoError
 // releasedAgent returns the directory and the datastore values of an agent of the first release; see tests/compat.
 func releasedAgent(t *testing.T) (dir string, kv *recordstest.KV) {
 	t.Helper()
+	needtest.Tools(t, "zstd")
 	dir, kv = t.TempDir(), recordstest.NewKV()
 	if out, err := exec.Command("tar", "xf", "../../../../tests/compat/testdata/fixtures.tar.zst", "-C", dir).CombinedOutput(); err != nil {
 		t.Fatalf("unpack the fixtures: %v\n%s", err, out)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/needtest"
 )
 
 // Home is a directory for keys, with a gpg agent of its own.
@@ -22,6 +23,7 @@ type Home struct {
 // New also sets GNUPGHOME for the test, so that git finds the keys.
 func New(t testing.TB) *Home {
 	t.Helper()
+	needtest.Tools(t, "gpg", "gpg-agent", "gpgconf", "ssh-keygen")
 	h := &Home{t, checktest.Must(os.MkdirTemp("", "keys"))} // t.TempDir may be too long for the agent's socket
 	t.Setenv("GNUPGHOME", h.Dir)
 	t.Cleanup(func() {

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/internal/volume/device"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 )
@@ -70,6 +71,7 @@ var check = checktest.NoError
 
 func attach(t *testing.T) *rig {
 	t.Helper()
+	needtest.Mounts(t)
 	if err := loop.CheckHost(); err != nil {
 		t.Skipf("needs root, FUSE and loop devices: %v", err)
 	}

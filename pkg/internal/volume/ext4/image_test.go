@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
 )
@@ -21,6 +22,7 @@ var must = checktest.NoError
 
 func newImage(t testing.TB) *os.File {
 	t.Helper()
+	needtest.Tools(t, "/sbin/mke2fs")
 	image, err := os.Create(filepath.Join(t.TempDir(), "image"))
 	must(t, err)
 	t.Cleanup(func() { must(t, image.Close()) })
@@ -30,6 +32,7 @@ func newImage(t testing.TB) *os.File {
 }
 
 func TestStatImageAgreesWithTheKernel(t *testing.T) {
+	needtest.Mounts(t)
 	if err := loop.CheckHost(); err != nil || os.Geteuid() != 0 {
 		t.Skipf("needs root, FUSE and loop devices: %v", err)
 	}

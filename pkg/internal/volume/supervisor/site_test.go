@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/device/loop"
 	"github.com/atollhq/atoll/pkg/internal/volume/ext4"
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(binVariable) != "" {
 		os.Exit(m.Run())
 	}
-	if err := loop.CheckHost(); err != nil {
+	if needtest.CheckMounts() != nil || loop.CheckHost() != nil {
 		os.Exit(m.Run()) // each test says why it is skipped
 	}
 	if err := runInNamespace(); err != nil {
@@ -92,6 +93,7 @@ type node struct {
 
 func newSite(t *testing.T, nodes int) *site {
 	t.Helper()
+	needtest.Mounts(t)
 	if os.Getenv(binVariable) == "" {
 		t.Skipf("needs root, FUSE and loop devices: %v", loop.CheckHost())
 	}
