@@ -50,6 +50,10 @@ func fleetKubectl(s Streams) *cli.Command {
 			if err := writeSiteKubeconfig(c, kubeconfig); err != nil {
 				return err
 			}
+			args, err = prepareDebug(c, s.Err, args)
+			if err != nil {
+				return err
+			}
 			return runKubectl(c, s, kubeconfig, args)
 		},
 	}

@@ -8,10 +8,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/atollhq/atoll/internal/loop"
@@ -105,7 +107,7 @@ func (s *imageService) PullImage(ctx context.Context, r *cri.PullImageRequest) (
 			_, err = s.place(ctx, p)
 		}
 		if err != nil {
-			return s.next.PullImage(ctx, r)
+			return s.pullUnknown(ctx, r)
 		}
 	} else if !known.Pinned && !staged {
 		return s.next.PullImage(ctx, r)
@@ -134,6 +136,18 @@ func (s *imageService) PullImage(ctx context.Context, r *cri.PullImageRequest) (
 		}
 	}
 	return &cri.PullImageResponse{ImageRef: known.ID}, nil
+}
+
+// pullUnknown pulls an image that no node has. A node has neither the CA of the hub's registry nor a login there, and
+// containerd's error would send the user looking for those.
+func (s *imageService) pullUnknown(ctx context.Context, r *cri.PullImageRequest) (*cri.PullImageResponse, error) {
+	resp, err := s.next.PullImage(ctx, r)
+	cause := status.Convert(err)
+	if strings.Contains(cause.Message(), "unknown authority") || strings.Contains(cause.Message(), "no basic auth credentials") {
+		return nil, status.Errorf(cause.Code(), "%s; if this registry is the hub, no release of this site names the image: "+
+			"list it under `images` in an app.yaml", cause.Message())
+	}
+	return resp, err
 }
 
 // pullWithin pulls, but returns early if the registry has not answered within patience.
