@@ -325,6 +325,9 @@ func TestManyAtOnce(t *testing.T) {
 }
 
 func TestOldVersionsGoUnlessInUse(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to see which binaries all processes run")
+	}
 	dir := t.TempDir()
 	old := func(digit string, age time.Duration) string {
 		path := filepath.Join(dir, "data", strings.Repeat(digit, 64))
