@@ -29,6 +29,7 @@ type Source struct {
 // +kubebuilder:validation:XValidation:rule="self.type == 'Hosted' || (has(self.url) && size(self.url) > 0)",message="a source that is pulled needs a url"
 // +kubebuilder:validation:XValidation:rule="self.type != 'Hosted' || !has(self.url) || size(self.url) == 0",message="a hosted source has no url: it is pushed to"
 // +kubebuilder:validation:XValidation:rule="self.type != 'Archive' || !has(self.verify)",message="an archive has no commit signature: remove verify"
+// +kubebuilder:validation:XValidation:rule="self.type == 'Git' || !has(self.commitStatus)",message="only a source of type Git has a host for commit statuses: remove commitStatus"
 type SourceSpec struct {
 	// Type is Hosted (pushed to the hub), Git (pulled) or Archive (fetched, with a checksum).
 	// +kubebuilder:validation:Enum=Hosted;Git;Archive
@@ -64,6 +65,8 @@ type SourceSpec struct {
 	// UnblockedAt accepts the loss of releases after a restore of the hub. This source's next commit may then revert
 	// any owner's changes that reached sites between the backup and this time. `atoll fleet source unblock` sets it.
 	UnblockedAt *metav1.Time `json:"unblockedAt,omitempty"`
+	// CommitStatus makes the hub post the outcome of each pulled commit to the Git host.
+	CommitStatus *CommitStatusSpec `json:"commitStatus,omitempty"`
 }
 
 // SourceVerify lists the keys that may sign a source's commits.
@@ -90,6 +93,8 @@ type SourceStatus struct {
 	SignedBy string `json:"signedBy,omitempty"`
 	// Refused is the last pushed or pulled commit, if the hub did not accept it.
 	Refused *RefusedCommit `json:"refused,omitempty"`
+	// CommitStatus records the statuses for the Git host.
+	CommitStatus *CommitStatusReport `json:"commitStatus,omitempty"`
 }
 
 // RefusedCommit is a commit that did not become a release.

@@ -6,18 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"os"
 	"regexp"
-	"slices"
-	"strings"
 
-	"github.com/pmezard/go-difflib/difflib"
 	"github.com/urfave/cli/v2"
-	"sigs.k8s.io/yaml"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -30,21 +26,22 @@ func fleetDiff(s Streams) *cli.Command {
 		ArgsUsage: "[DIR | RELEASE [RELEASE]]",
 		Description: "A directory is compared with the newest release of the hub, or with the directory that --against names; a release with the one before it, or the first with the second.\n" +
 			"Without --site, variants are compared, with names of variables in place of values; with it, the objects of that site. What is encrypted stays so.\n\n" +
-			"Examples:\n\n   atoll fleet diff .\n   atoll fleet diff --site store-0421 --app pos .\n   atoll fleet diff r-000012\n   atoll fleet diff r-000010 r-000012\n   atoll fleet diff --against ../fleet-before .",
-		Flags: hubFlags(
+			"Examples:\n\n   atoll fleet diff .\n   atoll fleet diff --site store-0421 --app pos .\n   atoll fleet diff r-000012\n   atoll fleet diff r-000010 r-000012\n   atoll fleet diff --against ../fleet-before .\n" +
+			"   atoll fleet diff --team loyalty .",
+		Flags: hubFlags(append(teamCopyFlags(),
 			outputFlag(allFormats),
 			&cli.StringFlag{Name: "site", Usage: "for one site, with its variables"},
 			&cli.StringFlag{Name: "app", Usage: "of one app"},
 			&cli.StringFlag{Name: "against", Usage: "directory with an earlier state of the repository, in place of the newest release"},
 			fetchFlag(),
-		),
+		)...),
 		Action: func(c *cli.Context) error {
 			d := differ{c: c, s: s, site: c.String("site"), app: c.String("app")}
 			before, after, err := d.sides(c.Context)
 			if err != nil {
 				return err
 			}
-			changes := compare(before, after, d.site == "")
+			changes := manifest.Compare(before, after, manifest.Options{ByVariant: d.site == ""})
 			return printAs(s, c.String("output"), changes, func(w io.Writer) error {
 				for _, one := range changes {
 					if _, err := io.WriteString(w, one.Diff); err != nil {
@@ -74,12 +71,18 @@ type differ struct {
 	images    render.Images // the digests of the release that a directory is compared with
 	limited   bool          // the hub rendered only for the sites of the user's grants
 	rendered  string        // the release that the hub rendered last
+
+	heldBack map[string]string // why the site cannot get an app, in the last rendering
+	noSite   bool              // the last local rendering did not know the site
 }
 
 var releasePattern = regexp.MustCompile(`^r-\d+$`)
 
 func (d *differ) sides(ctx context.Context) (before, after []render.View, err error) {
 	args := d.c.Args().Slice()
+	if err := checkTeamCopyFlags(d.c, releasePattern.MatchString(d.c.Args().First())); err != nil {
+		return nil, nil, argument.Wrong(err)
+	}
 	switch {
 	case len(args) > 2 || len(args) == 2 && !(releasePattern.MatchString(args[0]) && releasePattern.MatchString(args[1])):
 		return nil, nil, argument.Wrong(remedy.Wrap(errors.New("that cannot be compared"), "name one folder, or one release, or two releases, after the flags"))
@@ -99,6 +102,9 @@ func (d *differ) sides(ctx context.Context) (before, after []render.View, err er
 	if len(args) == 1 {
 		folder = args[0]
 	}
+	if d.c.String("team") != "" {
+		return d.teamSides(folder, d.c.String("against"))
+	}
 	if against := d.c.String("against"); against != "" {
 		if before, err = d.folder(ctx, against, nil); err == nil {
 			after, err = d.folder(ctx, folder, nil)
@@ -114,6 +120,9 @@ func (d *differ) sides(ctx context.Context) (before, after []render.View, err er
 	}
 	d.images = render.ImagesOf(before)
 	after, err = d.folder(ctx, folder, to)
+	if apierrors.IsForbidden(err) {
+		err = cmp.Or(checkPlatformCopy(folder), err)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -134,7 +143,7 @@ func (d *differ) release(ctx context.Context, name string) (apps []render.View, 
 		return nil, "", err
 	}
 	out, err := d.hub.Rendered(ctx, name, d.site, d.app)
-	d.limited, d.rendered = out.Limited, out.Release
+	d.limited, d.rendered, d.heldBack = out.Limited, out.Release, out.HeldBack
 	return out.Apps, out.Before, err
 }
 
@@ -167,83 +176,7 @@ func (d *differ) folder(ctx context.Context, folder string, to []render.Site) ([
 	if err != nil {
 		return nil, err
 	}
+	_, known := result.Sites[d.site]
+	d.heldBack, d.noSite = result.HeldBack(d.site), !known
 	return result.Views(d.site, d.app)
-}
-
-// change is one object that differs.
-type change struct {
-	App     string `json:"app"`
-	Variant string `json:"variant,omitempty"`
-	Object  string `json:"object"`
-	What    string `json:"what"` // added, removed or changed
-	Diff    string `json:"diff"`
-}
-
-// compare lists the objects that differ, by app, variant and name. Variants are those of groups when no site is named.
-func compare(before, after []render.View, byVariant bool) []change {
-	old, now := byName(before, byVariant), byName(after, byVariant)
-	both := maps.Clone(old)
-	maps.Copy(both, now)
-	out := []change{}
-	for _, k := range slices.SortedFunc(maps.Keys(both), func(a, b place) int {
-		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.variant, b.variant), cmp.Compare(a.object, b.object))
-	}) {
-		a, b := old[k], now[k]
-		if a == b {
-			continue
-		}
-		c := change{App: k.app, Variant: k.variant, Object: k.object, What: "changed"}
-		name := strings.Join(slices.DeleteFunc([]string{k.app, k.variant, k.object}, func(s string) bool { return s == "" }), "/")
-		from, to := "a/"+name, "b/"+name
-		if a == "" {
-			c.What, from = "added", os.DevNull
-		}
-		if b == "" {
-			c.What, to = "removed", os.DevNull
-		}
-		// Written to memory, so it cannot fail.
-		c.Diff, _ = difflib.GetUnifiedDiffString(difflib.UnifiedDiff{A: lines(a), B: lines(b), FromFile: from, ToFile: to, Context: 3})
-		out = append(out, c)
-	}
-	return out
-}
-
-// place names an object among the views.
-type place struct{ app, variant, object string }
-
-func byName(views []render.View, byVariant bool) map[place]string {
-	out := map[place]string{}
-	for _, v := range views {
-		objects := slices.Clone(v.Objects)
-		for _, h := range v.Hooks {
-			objects = append(objects, h.Object)
-		}
-		for i, o := range objects {
-			metadata, _ := o["metadata"].(map[string]any)
-			name := fmt.Sprint(o["kind"])
-			if ns, _ := metadata["namespace"].(string); ns != "" {
-				name += "." + ns
-			}
-			k := place{app: v.App, object: name + "." + fmt.Sprint(metadata["name"])}
-			if i >= len(v.Objects) {
-				k.object += fmt.Sprintf(" (hook %v)", v.Hooks[i-len(v.Objects)].Events)
-			}
-			if byVariant {
-				k.variant = v.Variant
-			}
-			text, err := yaml.Marshal(o)
-			if err != nil {
-				text = []byte(fmt.Sprintf("# cannot be shown: %v\n", err))
-			}
-			out[k] = string(text)
-		}
-	}
-	return out
-}
-
-func lines(text string) []string {
-	if text == "" {
-		return nil
-	}
-	return slices.Collect(strings.Lines(strings.TrimSuffix(text, "\n") + "\n"))
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/prose"
@@ -23,7 +25,7 @@ import (
 
 // repositoryCommands are the commands that render a working copy of the fleet repository.
 func repositoryCommands(s Streams) []*cli.Command {
-	return []*cli.Command{fleetPlan(s), fleetDiff(s), fleetLock(s)}
+	return []*cli.Command{fleetPlan(s), fleetDiff(s), fleetRender(s), fleetLock(s)}
 }
 
 func fleetPlan(s Streams) *cli.Command {
@@ -78,6 +80,7 @@ const localNote = "This plan was made without the hub. It knows only the declare
 
 func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folder, against, output string) error {
 	previous := render.Index{}
+	var base *render.Result
 	if against != "" {
 		before, findings, err := checkFolder(ctx, renderer, against, nil, render.Index{})
 		switch {
@@ -88,7 +91,7 @@ func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folde
 		case len(findings) > 0:
 			return printFindings(s, "table", against, findings)
 		}
-		previous = before.Index()
+		base, previous = before, before.Index()
 	}
 	result, findings, err := checkFolder(ctx, renderer, folder, nil, previous)
 	switch {
@@ -97,8 +100,7 @@ func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folde
 	case len(findings) > 0:
 		return printRefusal(s, output, "the commit", folder, findings)
 	case output == "markdown":
-		_, err := fmt.Fprint(s.Out, result.Plan.Markdown("", localNote))
-		return err
+		return printLocalMarkdown(ctx, s, base, result)
 	}
 	return printAs(s, output, result.Plan, func(w io.Writer) error {
 		text := result.Plan.String()
@@ -108,6 +110,34 @@ func planFolder(ctx context.Context, s Streams, renderer *render.Renderer, folde
 		_, err := fmt.Fprint(w, text)
 		return err
 	})
+}
+
+// printLocalMarkdown prints a plan, with the rendered diff unless base is nil.
+func printLocalMarkdown(ctx context.Context, s Streams, base, result *render.Result) error {
+	var sides hubapi.PlanManifests
+	if base != nil {
+		var beforeErr, afterErr error
+		sides.Before, beforeErr = base.Views("", "")
+		sides.After, afterErr = result.Views("", "")
+		if err := errors.Join(beforeErr, afterErr); err != nil {
+			return err
+		}
+	}
+	return printWithDiff(ctx, s, result.Plan.Markdown("", localNote), &sides)
+}
+
+// printWithDiff compares here and not at the hub, because the diff of an untrusted branch can take quadratic time.
+func printWithDiff(ctx context.Context, s Streams, markdown string, sides *hubapi.PlanManifests) error {
+	var diff string
+	err := interruptible(ctx, func() { diff = manifest.Summary(sides.Before, sides.After) })
+	if err != nil {
+		return err
+	}
+	if diff != "" && sides.Release != "" {
+		diff = "# compared with " + sides.Release + "\n" + diff
+	}
+	_, err = fmt.Fprint(s.Out, render.WithDiff(markdown, diff))
+	return err
 }
 
 // printRefusal is printFindings with Markdown too.

@@ -9,40 +9,21 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/workcopy"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const untrustedNote = "Encrypted values were not decrypted, and new images in other registries were not looked up. A push checks both."
 
+const regionsNote = "The diff covers only the variants of this hub's own sites, and not those of its regions."
+
 // planAtHub renders nothing itself, so an untrusted branch cannot use this machine's credentials either.
 func planAtHub(c *cli.Context, s Streams, dir string) error {
 	output := c.String("output")
-	files, err := openFolder(dir)
-	if err != nil {
-		return err
+	var manifests *hubapi.ManifestQuery
+	if output == "markdown" {
+		manifests = &hubapi.ManifestQuery{Diff: true}
 	}
-	hub, err := connectHub(c)
-	if err != nil {
-		return err
-	}
-	var fleet *repo.Fleet
-	var findings repo.Findings
-	err = interruptible(c.Context, func() {
-		fleet, findings = repo.Load(files) // for its view of symbolic links; the hub reports all other findings
-		if team := c.String("team"); team != "" {
-			fleet, findings = repo.LoadTeam(files, team)
-		}
-	})
-	if err != nil {
-		return err
-	}
-	if fleet == nil {
-		return printRefusal(s, output, "the commit", dir, findings)
-	}
-	packed, err := workcopy.Pack(fleet.Files)
-	if err != nil {
-		return err
-	}
-	plan, err := hub.Plan(c.Context, c.String("team"), hubapi.NewPlan{Files: packed, Trusted: c.Bool("trusted")})
+	plan, err := requestPlan(c, dir, manifests)
 	if err != nil {
 		return err
 	}
@@ -54,8 +35,13 @@ func planAtHub(c *cli.Context, s Streams, dir string) error {
 		note = ""
 	}
 	if output == "markdown" {
-		_, err := fmt.Fprint(s.Out, plan.Markdown(plan.Rollout, note))
-		return err
+		if err := plan.Manifests.Err(); err != nil {
+			note += fmt.Sprintf("\nThere is no rendered diff: %v; %s.", err, remedy.Of(err))
+			plan.Manifests = &hubapi.PlanManifests{}
+		} else if plan.Manifests.Regions {
+			note += "\n" + regionsNote
+		}
+		return printWithDiff(c.Context, s, plan.Markdown(plan.Rollout, note), plan.Manifests)
 	}
 	return printAs(s, output, plan, func(w io.Writer) error {
 		_, err := fmt.Fprint(w, plan.String(), plan.Rollout)
@@ -64,4 +50,35 @@ func planAtHub(c *cli.Context, s Streams, dir string) error {
 		}
 		return err
 	})
+}
+
+// requestPlan sends a working copy to the hub, as the flags --team and --trusted say.
+func requestPlan(c *cli.Context, dir string, manifests *hubapi.ManifestQuery) (hubapi.Plan, error) {
+	files, err := openFolder(dir)
+	if err != nil {
+		return hubapi.Plan{}, err
+	}
+	hub, err := connectHub(c)
+	if err != nil {
+		return hubapi.Plan{}, err
+	}
+	var fleet *repo.Fleet
+	var findings repo.Findings
+	err = interruptible(c.Context, func() {
+		fleet, findings = repo.Load(files) // for its view of symbolic links; the hub reports all other findings
+		if team := c.String("team"); team != "" {
+			fleet, findings = repo.LoadTeam(files, team)
+		}
+	})
+	if err != nil {
+		return hubapi.Plan{}, err
+	}
+	if fleet == nil {
+		return hubapi.Plan{Findings: findings}, nil
+	}
+	packed, err := workcopy.Pack(fleet.Files)
+	if err != nil {
+		return hubapi.Plan{}, err
+	}
+	return hub.Plan(c.Context, c.String("team"), hubapi.NewPlan{Files: packed, Trusted: c.Bool("trusted"), Manifests: manifests})
 }

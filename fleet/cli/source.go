@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/signers"
+	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -72,7 +73,11 @@ func sourceRow(source api.Source) []any {
 	if source.Spec.Verify != nil {
 		signer = cmp.Or(source.Status.SignedBy, "no listed key")
 	}
-	return []any{source.Name, source.Spec.Type, cmp.Or(source.Status.State, "-"), signer, wire.OneLine(source.Status.Message)}
+	message := wire.OneLine(source.Status.Message)
+	if report := source.Status.CommitStatus; report != nil && report.Message != "" {
+		message = strings.TrimPrefix(message+"; commit statuses are not posted: "+repo.Printable(report.Message), "; ")
+	}
+	return []any{source.Name, source.Spec.Type, cmp.Or(source.Status.State, "-"), signer, message}
 }
 
 func verifySource(c *cli.Context, s Streams) error {

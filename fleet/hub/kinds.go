@@ -139,6 +139,7 @@ func roles() []*unstructured.Unstructured {
 	nodes, nodeMetrics := rule("", look, "nodes"), rule("metrics.k8s.io", look, "nodes") // sites are served as nodes too
 	return []*unstructured.Unstructured{
 		role("atoll-fleet-planner", nil, rule(api.GroupName, []any{"create"}, "sources/plan")),
+		role("atoll-fleet-reviewer", nil, rule(api.GroupName, []any{"create"}, "sources/plan"), rule(api.GroupName, []any{"get"}, "releases")),
 		role("atoll-fleet-viewer", aggregate("view"), rule(api.GroupName, look, kinds...), rule(inventory, look, "sites", "sites/apps", "appreports"), nodes, nodeMetrics),
 		role("atoll-fleet-editor", aggregate("edit"), rule(api.GroupName, change, append(kinds, "enroltokens")...), rule(inventory, change, "sites", "sites/apps", "sites/enrolment"), rule(inventory, look, "appreports"), nodes, nodeMetrics),
 		role("atoll-fleet-admin", aggregate("admin"), rule(api.GroupName, []any{"*"}, "*"), rule(inventory, []any{"*"}, "*"), nodes, nodeMetrics),

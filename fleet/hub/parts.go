@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/alerting"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
+	"github.com/atollhq/atoll/fleet/hub/internal/commitstatus"
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
 	"github.com/atollhq/atoll/fleet/hub/internal/download"
 	"github.com/atollhq/atoll/fleet/hub/internal/failures"
@@ -314,6 +315,7 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 	// First, so that it stops last and stores what the others record while they stop.
 	h.group.Add(run.Func("audit-trail", p.trail.Run), run.Needs(kinds), run.Restartable())
 	h.group.Add(run.Func("history", p.history.Run), run.Needs(kinds), run.Restartable())
+	statuses := &commitstatus.Reporter{Objects: p.objects, Rollouts: p.dashboard.Rollouts, HubURL: h.URL(), Log: h.log}
 	leaders := []ha.Task{
 		{Name: "releases", Run: func(ctx context.Context, ready func()) error {
 			if p.sharedBlobs != nil {
@@ -325,6 +327,7 @@ func (h *Hub) addFleet(kinds *run.Handle) (caches []*run.Handle) {
 		{Name: "host-updates", Run: p.hosts.Run},
 		{Name: "runs", Run: p.runs.Run},
 		{Name: "sources", Run: p.sources.Run},
+		{Name: "commit-statuses", Run: statuses.Run},
 		{Name: "cohorts", Run: p.releases.RunCohorts},
 		{Name: "counts", Run: p.counts.Run},
 		{Name: "alerts", Run: p.alerts.Lead},

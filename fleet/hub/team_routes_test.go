@@ -28,6 +28,8 @@ var teamRules = map[string]string{
 	"/sites/":                          "GET /sites/{site}/k8s/api/v1/namespaces/loyalty/pods",
 	"/v2/":                             "",
 
+	"GET /v1/releases/{release}/rendered": "GET /v1/releases/{release}/rendered",
+
 	"GET /ui/api/session":                  "GET /ui/api/session",
 	"GET /ui/api/board":                    "GET /ui/api/board",
 	"GET /ui/api/alerts":                   "GET /ui/api/alerts",

@@ -52,6 +52,18 @@ func (p Plan) Markdown(rollout, note string) string {
 	return b.String()
 }
 
+// WithDiff appends a unified diff to a plan's Markdown, in the room that the plan has left.
+func WithDiff(markdown, diff string) string {
+	const frameBytes = 200 // the heading, and the note about omitted lines
+	var b strings.Builder
+	b.WriteString(markdown)
+	more := writeBlock(&b, "Rendered diff", "diff", diff, MaxMarkdownBytes-len(markdown)-frameBytes)
+	if more > 0 {
+		fmt.Fprintf(&b, "\nNot shown: %s. `atoll fleet diff` prints everything.\n", prose.Count(more, "more line"))
+	}
+	return b.String()
+}
+
 // RefusalMarkdown is the comment for a repository with findings. subject is a constant, such as "the commit".
 func RefusalMarkdown(subject string, findings repo.Findings) string {
 	var b, list strings.Builder
@@ -84,10 +96,18 @@ func writeAppTable(b *strings.Builder, apps []AppPlan) {
 	}
 }
 
-// writeSection writes text as a code block of at most budget bytes, in whole lines. Without text it writes nothing.
 func writeSection(b *strings.Builder, title, text string, budget int) {
-	if text = strings.Trim(text, "\n"); text == "" {
-		return
+	more := writeBlock(b, title, "text", text, budget)
+	if more > 0 {
+		fmt.Fprintf(b, "\nNot shown: %s. `-o json` prints everything.\n", prose.Count(more, "more line"))
+	}
+}
+
+// writeBlock writes text as a code block of at most budget bytes, in whole lines. Without text it writes nothing.
+func writeBlock(b *strings.Builder, title, language, text string, budget int) (omittedLines int) {
+	text = strings.Trim(text, "\n")
+	if text == "" {
+		return 0
 	}
 	var block strings.Builder
 	lines, fence, shown := strings.Split(text, "\n"), "```", 0
@@ -107,8 +127,6 @@ func writeSection(b *strings.Builder, title, text string, budget int) {
 		fence, shown = longer, shown+1
 		block.WriteString(line + "\n")
 	}
-	fmt.Fprintf(b, "\n#### %s\n\n%stext\n%s%[2]s\n", title, fence, block.String())
-	if more := len(lines) - shown; more > 0 {
-		fmt.Fprintf(b, "\nNot shown: %s. `-o json` prints everything.\n", prose.Count(more, "more line"))
-	}
+	fmt.Fprintf(b, "\n#### %s\n\n%s%s\n%s%[2]s\n", title, fence, language, block.String())
+	return len(lines) - shown
 }

@@ -21,7 +21,7 @@ func outsideCode(t *testing.T, markdown string) string {
 	for line := range strings.SplitSeq(markdown, "\n") {
 		switch start := strings.TrimSpace(line); {
 		case fence == "" && strings.HasPrefix(line, "```"):
-			fence = strings.TrimSuffix(line, "text")
+			fence = strings.TrimSuffix(strings.TrimSuffix(line, "text"), "diff")
 		case fence == "":
 			outside = append(outside, line)
 		case line == fence:
@@ -57,7 +57,7 @@ func FuzzMarkdown(f *testing.F) {
 		plan := planWith(text, 2)
 		plan.Apps[0].Name = text
 		refusal := render.RefusalMarkdown("the commit", repo.Findings{{File: text, Key: text, Text: text, Try: text}})
-		for _, markdown := range []string{plan.Markdown(text, text), refusal} {
+		for _, markdown := range []string{plan.Markdown(text, text), refusal, render.WithDiff("", text)} {
 			if outside := outsideCode(t, markdown); strings.Contains(outside, "MARK") || !strings.Contains(markdown, "MARK") {
 				t.Errorf("the text is lost, or outside a code block:\n%s", markdown)
 			}
@@ -68,8 +68,8 @@ func FuzzMarkdown(f *testing.F) {
 func TestMarkdownFitsAComment(t *testing.T) {
 	for _, text := range []string{"short", strings.Repeat("é", 400), strings.Repeat("`", 499), strings.Repeat("\n", 99) + "a"} {
 		long := strings.Repeat(text+"\n", 2000)
-		expectText(t, "plan", outsideCode(t, planWith(text, repo.MaxApps).Markdown(long, long)),
-			"no problems, 500 warnings", "Not shown: 420 more changed apps", "#### Deletions", "#### Warnings", "#### Images", "more lines")
+		expectText(t, "plan", outsideCode(t, render.WithDiff(planWith(text, repo.MaxApps).Markdown(long, long), long)),
+			"#### Rendered diff", "no problems, 500 warnings", "Not shown: 420 more changed apps", "#### Deletions", "#### Warnings", "#### Images", "more lines")
 		var findings repo.Findings
 		for i := range 9000 {
 			findings = append(findings, repo.Finding{File: "a.yaml", Line: i, Text: text})

@@ -16,6 +16,10 @@ type View struct {
 	Objects []map[string]any `json:"objects"`
 	Hooks   []wire.Hook      `json:"hooks,omitempty"`  // of a chart, in the order in which they run
 	Images  []wire.Image     `json:"images,omitempty"` // that the hub serves, or app.yaml lists
+	// Namespace, if set, is created before the objects.
+	Namespace *wire.Namespace `json:"namespace,omitempty"`
+	// AtSite reports that each site renders the chart, so that Objects and Hooks are a preview.
+	AtSite bool `json:"atSite,omitempty"`
 }
 
 // Views shows what was rendered. With a site: its apps, with its variables in place of their names. Without: every variant that some site has, with
@@ -48,6 +52,17 @@ func (r *Result) Views(site, app string) ([]View, error) {
 	return out, nil
 }
 
+// HeldBack returns the apps that target a site but that the site cannot get, each with cause and remedy.
+func (r *Result) HeldBack(site string) map[string]string {
+	held := map[string]string{}
+	for _, at := range r.Sites[site] {
+		if at.Unfit != "" {
+			held[at.App] = at.Unfit
+		}
+	}
+	return held
+}
+
 func (r *Result) variantOf(at AppAt) string {
 	i := slices.IndexFunc(r.Variants, func(v Variant) bool { return v.App == at.App && v.Digest == at.Digest })
 	if i < 0 {
@@ -62,6 +77,7 @@ func (r *Result) fillView(v *View, given map[string]any, fill bool) error {
 		return err
 	}
 	v.Objects, v.Hooks, v.Images = b.Objects, b.Hooks, b.Images
+	v.Namespace, v.AtSite = b.Namespace, b.Chart != nil
 	if !fill {
 		return nil
 	}

@@ -70,6 +70,40 @@ spec:
                 description: Checksum of an archive, sha256:HEX.
                 pattern: ^$|^sha256:[0-9a-f]{64}$
                 type: string
+              commitStatus:
+                description: CommitStatus makes the hub post the outcome of each pulled
+                  commit to the Git host.
+                properties:
+                  apiURL:
+                    description: APIURL is the root of the host's API, such as https://example.com/gitlab/api/v4.
+                      By default it follows from url.
+                    maxLength: 2048
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write an http or https URL without a login or a query
+                      rule: self.matches('^https?://[^/@?# ]+(/[^?# ]*)?$')
+                  context:
+                    description: Context is the name of the status at the Git host;
+                      atoll/SOURCE by default.
+                    maxLength: 100
+                    type: string
+                  provider:
+                    description: Provider is the software of the Git host.
+                    enum:
+                    - GitHub
+                    - GitLab
+                    - Gitea
+                    - Forgejo
+                    type: string
+                  secretRef:
+                    description: |-
+                      SecretRef names a Secret of namespace atoll-fleet with an API token as `password`, and optionally `ca.crt`. The
+                      default is the source's secretRef.
+                    maxLength: 253
+                    type: string
+                required:
+                - provider
+                type: object
               interval:
                 description: Interval between fetches; the hub adds jitter. A webhook
                   makes the next one happen at once.
@@ -144,12 +178,69 @@ spec:
               rule: self.type != 'Hosted' || !has(self.url) || size(self.url) == 0
             - message: 'an archive has no commit signature: remove verify'
               rule: self.type != 'Archive' || !has(self.verify)
+            - message: 'only a source of type Git has a host for commit statuses:
+                remove commitStatus'
+              rule: self.type == 'Git' || !has(self.commitStatus)
           status:
             description: Status is what it gave last.
             properties:
               commit:
                 description: Commit is the newest one that was accepted.
                 type: string
+              commitStatus:
+                description: CommitStatus records the statuses for the Git host.
+                properties:
+                  commits:
+                    description: Commits are the recent and the unfinished ones, newest
+                      first.
+                    items:
+                      description: ReportedCommit is the status of one commit.
+                      properties:
+                        commit:
+                          description: Commit is the hash.
+                          type: string
+                        delivery:
+                          description: Delivery is Pending, Posted, or Rejected if
+                            the host has refused this commit but accepted a newer
+                            one.
+                          type: string
+                        description:
+                          description: Description is the text of the status.
+                          type: string
+                        final:
+                          description: Final is set when the state can no longer change.
+                          type: boolean
+                        release:
+                          description: Release was made of the commit.
+                          type: string
+                        rollout:
+                          description: Rollout decides the state. The status links
+                            to this rollout.
+                          type: string
+                        state:
+                          description: State is Refused, RollingOut, Halted, Failed,
+                            Undone, Replaced or Done.
+                          type: string
+                      required:
+                      - commit
+                      - delivery
+                      - description
+                      - state
+                      type: object
+                    type: array
+                  lastRelease:
+                    description: LastRelease is the number of the source's newest
+                      release that the report has taken in.
+                    format: int64
+                    type: integer
+                  message:
+                    description: Message says why posting fails.
+                    type: string
+                  target:
+                    description: Target is the URL and the context of the statuses.
+                      A new target starts a new report.
+                    type: string
+                type: object
               fetchedAt:
                 description: FetchedAt is when the hub looked last; sources that are
                   pushed to have none.

@@ -19,6 +19,8 @@ type Rendered struct {
 	Apps    []render.View `json:"apps"`
 	// Limited reports that Apps covers only the sites of the user's grants.
 	Limited bool `json:"limited,omitempty"`
+	// HeldBack says why the site cannot get an app, by app.
+	HeldBack map[string]string `json:"heldBack,omitempty"`
 }
 
 // TargetOf converts a site to the renderer's input. The hub and `atoll fleet diff` must render for the same input.

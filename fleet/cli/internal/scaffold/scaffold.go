@@ -6,7 +6,6 @@ package scaffold
 import (
 	"embed"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -26,7 +25,7 @@ var starter embed.FS
 
 // Init writes a minimal repository into dir and returns the files' names. If one of them exists, it writes nothing.
 func Init(dir string) ([]string, error) {
-	files, err := schemaFiles()
+	files, err := schemaFiles("")
 	if err != nil {
 		return nil, err
 	}
@@ -43,32 +42,59 @@ func Init(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range append([]string{repo.FleetFile}, slices.Sorted(maps.Keys(files))...) {
-		path := filepath.Join(dir, name)
-		if _, err := os.Lstat(path); err == nil {
-			return nil, remedy.Wrap(fmt.Errorf("%s already exists", path),
-				"name a new directory, or refresh the schemas of an existing repository with `atoll fleet init --schemas %s`", dir)
-		}
+	return writeNew(dir, "--schemas", files)
+}
+
+// writeNew refuses a directory that has a fleet or one of the files. refresh are the flags that the remedy names.
+func writeNew(dir, refresh string, files map[string][]byte) ([]string, error) {
+	if path := firstExisting(dir, append([]string{repo.FleetFile}, slices.Sorted(maps.Keys(files))...)...); path != "" {
+		return nil, remedy.Wrap(fmt.Errorf("%s already exists", path),
+			"name a new directory, or refresh the schemas of an existing repository with `atoll fleet init %s %s`", refresh, dir)
 	}
 	return write(dir, files)
 }
 
-// WriteSchemas adds or replaces the schemas of the repository in dir and returns the files' names.
-func WriteSchemas(dir string) ([]string, error) {
-	if _, err := os.Stat(filepath.Join(dir, repo.FleetFile)); errors.Is(err, fs.ErrNotExist) {
-		return nil, remedy.Wrap(fmt.Errorf("%s has no %s", dir, repo.FleetFile),
-			"name the root of a fleet repository, or omit --schemas to create one")
+// firstExisting returns the path of the first of some files that dir has, or "".
+func firstExisting(dir string, names ...string) string {
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		if _, err := os.Lstat(path); err == nil {
+			return path
+		}
 	}
-	files, err := schemaFiles()
+	return ""
+}
+
+// checkRepository catches a mistyped directory. No file marks a team's repository.
+func checkRepository(dir, team string) error {
+	switch {
+	case team == "" && firstExisting(dir, repo.FleetFile) == "":
+		return remedy.Wrap(fmt.Errorf("%s has no %s", dir, repo.FleetFile),
+			"name the root of a fleet repository, add --team for a team's, or create one with `atoll fleet init %s`", dir)
+	case firstExisting(dir, ".") == "":
+		return remedy.Wrap(fmt.Errorf("%s does not exist", dir), "create the repository with `atoll fleet init --team %s %s`", team, dir)
+	}
+	return nil
+}
+
+// WriteSchemas adds or replaces the schemas in the repository of a team, or of the platform for "".
+func WriteSchemas(dir, team string) ([]string, error) {
+	if err := checkRepository(dir, team); err != nil {
+		return nil, err
+	}
+	files, err := schemaFiles(team)
 	if err != nil {
 		return nil, err
 	}
 	return write(dir, files)
 }
 
-func schemaFiles() (map[string][]byte, error) {
+func schemaFiles(team string) (map[string][]byte, error) {
 	files := map[string][]byte{}
 	for name, s := range schemas() {
+		if team != "" && name != "app" {
+			continue
+		}
 		s.Dialect = "http://json-schema.org/draft-07/schema#" // the draft that every editor supports
 		text, err := json.MarshalIndent(s, "", "  ")
 		if err != nil {

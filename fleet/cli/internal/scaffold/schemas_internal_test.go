@@ -88,7 +88,7 @@ func TestSchemasMatchTheLoader(t *testing.T) {
 // validate checks every document of a file with the JSON Schema validator that Helm uses.
 func validate(t *testing.T, kind string, data []byte) error {
 	t.Helper()
-	files, err := schemaFiles()
+	files, err := schemaFiles("")
 	checktest.NoError(t, err)
 	docs, findings := repo.ParseYAML(kind, data)
 	if len(findings) > 0 {

@@ -66,6 +66,12 @@ func (c *Change) Encode() string {
 	return string(text)
 }
 
+// EditsSite reports whether a Rollout object assesses the edit of one site.
+func EditsSite(o *api.Rollout) bool {
+	c := changeOf(o)
+	return c != nil && c.Site != ""
+}
+
 // changeOf returns nil for an object without a readable Change.
 func changeOf(o *api.Rollout) *Change {
 	var c Change

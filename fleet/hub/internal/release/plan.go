@@ -74,7 +74,8 @@ func (p *planner) answer(ctx context.Context, w http.ResponseWriter, r *http.Req
 			"leave out --trusted")
 	}
 	digest := wire.DigestOf(request.Files)
-	if plan, err = p.planFiles(ctx, from, digest.Hex(), files, request.Trusted); err != nil {
+	plan, err = p.planFiles(ctx, who, from, request, files)
+	if err != nil {
 		return plan, http.StatusInternalServerError, err
 	}
 	p.cfg.Audit("plan", who.GetName(), "source", from, "files", digest.Short(), "trusted", request.Trusted, "findings", len(plan.Findings))
@@ -113,7 +114,8 @@ func readPlanRequest(w http.ResponseWriter, r *http.Request) (request hubapi.New
 
 // planFiles checks files as a push would. For untrusted files the renderer is built from nothing, and not by taking
 // fields out of the strict one, so that a power that pushes gain later does not reach it by default.
-func (p *planner) planFiles(ctx context.Context, from, seed string, files fs.FS, trusted bool) (hubapi.Plan, error) {
+func (p *planner) planFiles(ctx context.Context, who user.Info, from string, request hubapi.NewPlan, files fs.FS) (hubapi.Plan, error) {
+	seed, trusted := wire.DigestOf(request.Files).Hex(), request.Trusted
 	renderer, lookups := p.cfg.Strict, p.cfg.Pins
 	if !trusted {
 		fetchers, err := p.anonymous()
@@ -135,8 +137,13 @@ func (p *planner) planFiles(ctx context.Context, from, seed string, files fs.FS,
 	if try := remedy.Of(err); try != "" { // a refusal that belongs to no file, such as a clash of windows
 		return hubapi.Plan{Findings: repo.Findings{{File: ".", Text: err.Error(), Try: try}}}, nil
 	}
-	if err == nil {
-		p.coverRegions(ctx, &r, trusted, regionsWaitPlan)
+	if err != nil {
+		return hubapi.Plan{}, err
 	}
-	return hubapi.Plan{Plan: r.summary, Rollout: r.rollout}, err
+	p.coverRegions(ctx, &r, trusted, regionsWaitPlan)
+	plan := hubapi.Plan{Plan: r.summary, Rollout: r.rollout}
+	if request.Manifests != nil {
+		plan.Manifests = p.manifests(ctx, who, &r, *request.Manifests)
+	}
+	return plan, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -25,7 +26,7 @@ func (p server) serveRendered(w http.ResponseWriter, r *http.Request, who user.I
 		return
 	}
 	if site != "" && !adopts { // the response then includes the site's variables
-		if err := p.gate.MaySite(who, access.View, site); err != nil {
+		if err := p.gate.MaySeeSite(who, site); err != nil {
 			httpjson.WriteProblem(w, http.StatusForbidden, err)
 			return
 		}
@@ -34,37 +35,41 @@ func (p server) serveRendered(w http.ResponseWriter, r *http.Request, who user.I
 		p.serveAdoption(w, r, site)
 		return
 	}
-	var only map[string]bool
-	if site == "" && !mayViewAll(p.gate, who) {
-		only = p.sitesWhere(p.gate.VisibleSites(who))
+	scope := access.Everything()
+	if !mayViewAll(p.gate, who) {
+		scope = p.gate.Scope(who)
 	}
-	out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"), only)
+	out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"), scope)
 	switch {
 	case errors.Is(err, sites.ErrNotFound):
 		httpjson.WriteProblem(w, http.StatusNotFound, err)
+	case errors.Is(err, auth.ErrForbidden):
+		httpjson.WriteProblem(w, http.StatusForbidden, err)
+	case err != nil && len(scope.Teams()) > 0: // the text may be about another owner's apps
+		route.WriteError(w, route.Conceal(err, p.cfg.Log, "a release is not rendered for a team"))
 	case err != nil:
 		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 	default:
-		out.Limited = only != nil
+		out.Limited = site == "" && scope.Bounded()
 		httpjson.Write(w, http.StatusOK, out)
 	}
 }
 
-// sitesWhere never returns nil, which would mean all sites.
-func (p *Publisher) sitesWhere(visible func(site string) bool) map[string]bool {
+// sitesOf never returns nil, which would mean all sites.
+func (p *Publisher) sitesOf(scope access.Scope) map[string]bool {
 	names := map[string]bool{}
 	all, _ := p.cfg.Sites.AllRemembered()
 	for _, site := range all {
-		if visible(site.Name) {
+		if scope.SeesSite(site.Labels) {
 			names[site.Name] = true
 		}
 	}
 	return names
 }
 
-// preview renders a release without storing anything. An empty app means all apps, and an empty site the sites in only
-// (nil: all).
-func (p *Publisher) preview(ctx context.Context, name, site, app string, only map[string]bool) (*hubapi.Rendered, error) {
+// preview renders a release without storing anything. An empty app means all apps, and an empty site all sites of the
+// scope.
+func (p *Publisher) preview(ctx context.Context, name, site, app string, scope access.Scope) (*hubapi.Rendered, error) {
 	if name == hubapi.Newest {
 		name = p.Newest()
 	}
@@ -76,13 +81,19 @@ func (p *Publisher) preview(ctx context.Context, name, site, app string, only ma
 	if entry.Name == "" {
 		return nil, fmt.Errorf("release %s: %w", name, sites.ErrNotFound)
 	}
+	var only map[string]bool
 	if site != "" {
 		if _, err := p.cfg.Sites.Get(ctx, site); err != nil {
 			return nil, fmt.Errorf("site %s: %w", site, err)
 		}
 		only = map[string]bool{site: true}
+	} else if scope.Bounded() {
+		only = p.sitesOf(scope)
 	}
 	rendered, err := p.cfg.Catalog.Preview(ctx, entry, only)
+	if err == nil && len(scope.Teams()) > 0 {
+		rendered, err = p.forTeams(ctx, scope, name, site, rendered)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +101,7 @@ func (p *Publisher) preview(ctx context.Context, name, site, app string, only ma
 		return nil, fmt.Errorf("render %s for sites as they are now: %w", name, err)
 	}
 	out := &hubapi.Rendered{Release: name, Commit: entry.Commit, Before: p.cfg.Catalog.Before(entry.Number)}
+	out.HeldBack = rendered.HeldBack(site)
 	out.Apps, err = rendered.Views(site, app)
 	return out, err
 }

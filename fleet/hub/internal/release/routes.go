@@ -26,7 +26,7 @@ func (p *Publisher) Routes(gate *auth.Gate, anonymous func() (*source.Anonymous,
 			{Name: "app", Summary: "Only those of this app"},
 			{Name: hubapi.QueryAdopt, Summary: "For `atoll fleet adopt`: a Site in JSON", Private: true, AllSites: true},
 		},
-		Caller: route.RBAC("get", "releases"), Scope: route.Filtered, Leader: true, Region: route.Relay,
+		Caller: route.RBACOrTeam("get", "releases"), Scope: route.Filtered, Leader: true, Region: route.Relay,
 		Handler: route.Writes[hubapi.Rendered](http.StatusOK, s.serveRendered),
 	}, {
 		Pattern: "POST /v1/plan", Name: "createPlan", Summary: "Show what a push of some files would change",
