@@ -109,7 +109,10 @@ func (m *member) run(ctx context.Context, listeners []net.Listener, ready func()
 			m.log.Warn("close datastore", "err", err) // the log has everything
 		}
 	}()
-	clients := etcdapi.NewServer()
+	// A worker keeps the stack that a new goroutine would grow for each request. The API server's watches occupy about
+	// 65 workers; when none is free, gRPC starts a goroutine.
+	clients := etcdapi.NewServer(grpc.NumStreamWorkers(128))
+	defer clients.Stop() // ends the workers of a server that has never served
 	m.api.Register(clients)
 	// They all start at once, and stop in the reverse order: clients first, the connections to the others last.
 	var parts run.Group

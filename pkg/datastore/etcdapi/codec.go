@@ -10,9 +10,12 @@ import (
 )
 
 // codec is gRPC's own, with a limit on the depth of transactions.
-type codec struct{ encoding.CodecV2 }
+type codec struct {
+	encoding.CodecV2
+	lists *dirtyPool
+}
 
-func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
+func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name), &dirtyPool{}} }
 
 // Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {

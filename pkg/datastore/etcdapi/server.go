@@ -30,6 +30,7 @@ func NewServer(options ...grpc.ServerOption) *grpc.Server {
 		// With fixed windows gRPC does not estimate the bandwidth, which takes a ping and its answer for most requests.
 		grpc.StaticStreamWindowSize(maxMessageBytes),
 		grpc.StaticConnWindowSize(4 * maxMessageBytes),
+		grpc.WriteBufferSize(128 << 10), // a quarter of the system calls for a list; connections share these buffers
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing}),

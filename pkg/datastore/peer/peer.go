@@ -193,7 +193,7 @@ func (t *Transport) Send(messages []raftpb.Message) {
 			continue
 		}
 		r := t.peer(m.GetTo())
-		if r == nil || !r.put(*m) {
+		if r == nil || !r.put(m) {
 			t.handler.ReportUnreachable(m.GetTo())
 		}
 	}

@@ -43,14 +43,14 @@ func newRemote(m *etcdserverpb.Member) *remote {
 }
 
 // put queues a message; false if it was dropped.
-func (r *remote) put(m raftpb.Message) bool {
-	size := proto.Size(&m)
+func (r *remote) put(m *raftpb.Message) bool {
+	size := proto.Size(m)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed || len(r.queue) >= maxQueuedCount || r.bytes+size > maxQueued {
 		return false
 	}
-	r.queue = append(r.queue, m)
+	r.queue = append(r.queue, *m)
 	r.bytes += size
 	select {
 	case r.wake <- struct{}{}:

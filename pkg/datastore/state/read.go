@@ -118,6 +118,9 @@ func newQuery(d *data, r *pb.RangeRequest, current int64) *query {
 	if r.CountOnly || q.limited {
 		q.resp.Count, q.counted = d.count(q.span, q.at)
 	}
+	if q.counted && !r.CountOnly {
+		q.refs = make([]ref, 0, min(q.resp.Count, r.Limit)+1)
+	}
 	return q
 }
 
