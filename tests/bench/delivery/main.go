@@ -19,9 +19,10 @@ import (
 
 // options are what the caller chose.
 type options struct {
-	atoll, flux, doc string
-	bumps, polls     int
-	busy             bool
+	atoll, flux, doc       string
+	baseline, server, only string
+	bumps, polls, rounds   int
+	busy                   bool
 }
 
 func main() {
@@ -31,6 +32,10 @@ func main() {
 	flag.StringVar(&o.doc, "doc", "docs/project/benchmarks-fleet.md", "the page that the table is written into; empty for none")
 	flag.IntVar(&o.bumps, "bumps", 5, "pushes that change one image")
 	flag.IntVar(&o.polls, "polls", 2, "idle bytes are counted for as long as Flux takes to ask so often")
+	flag.IntVar(&o.rounds, "rounds", 5, "first deliveries with pods")
+	flag.StringVar(&o.only, "only", "", "measure one table: objects or pods")
+	flag.StringVar(&o.baseline, "baseline", "", "another atoll binary to deliver pods with")
+	flag.StringVar(&o.server, "server", "out/bench/hello", "the binary that the pods run")
 	flag.BoolVar(&o.busy, "busy", false, "measure although the machine does other work")
 	flag.Parse()
 	if err := run(context.Background(), o); err != nil {
@@ -39,48 +44,76 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, o options) (err error) {
-	if o.bumps < 1 || o.polls < 1 {
-		return errors.New("-bumps and -polls must be 1 or more")
+func run(ctx context.Context, o options) error {
+	if o.bumps < 1 || o.polls < 1 || o.rounds < 1 {
+		return errors.New("-bumps, -polls and -rounds must be 1 or more")
 	}
-	root, err := lab.Repository()
-	if err != nil {
-		return err
+	if o.only != "" && o.only != "objects" && o.only != "pods" {
+		return errors.New("-only must be objects or pods")
 	}
 	if !o.busy {
 		if err := gauge.AwaitQuiet(ctx); err != nil {
 			return err
 		}
 	}
+	for _, part := range []struct {
+		name, begins, ends string
+		measure            func(context.Context, options) (string, error)
+	}{{"objects", tableBegins, tableEnds, measureObjects}, {"pods", podsBegins, podsEnds, measurePods}} {
+		if o.only != "" && o.only != part.name {
+			continue
+		}
+		table, err := part.measure(ctx, o)
+		fmt.Print(table)
+		if err == nil && o.doc != "" {
+			err = gauge.ReplaceTable(o.doc, part.begins, part.ends, table)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inLab calls use with a new lab and a temporary directory, and keeps only the lab's logs.
+func inLab(ctx context.Context, name, binary string, sites int, use func(l *lab.Lab, work string) error) (err error) {
+	root, err := lab.Repository()
+	if err != nil {
+		return err
+	}
 	out := filepath.Join(root, "out")
 	l, err := lab.Create(ctx, lab.Options{
-		Dir: filepath.Join(out, "bench", "delivery-lab"), ID: lab.AnyID, Binary: o.atoll, Command: filepath.Join(out, "bin", "lab"),
-		Sites: 3, DiskMB: 2048, Bound: true, Log: os.Stderr,
+		Dir: filepath.Join(out, "bench", "delivery-lab"), ID: lab.AnyID, Binary: binary, Command: filepath.Join(out, "bin", "lab"),
+		Sites: sites, DiskMB: 2048, Bound: true, Log: os.Stderr,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() {
-		err = errors.Join(err, l.CopyLogs(filepath.Join(out, "lab-logs", "bench-delivery")), l.Down(ctx))
+		err = errors.Join(err, l.CopyLogs(filepath.Join(out, "lab-logs", "bench-"+name)), l.Down(ctx))
 	}()
 	work, err := os.MkdirTemp("", "bench-delivery")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
-	b, err := prepare(ctx, l, work, o)
+	return use(l, work)
+}
+
+// measureObjects delivers apps without replicas.
+func measureObjects(ctx context.Context, o options) (table string, err error) {
+	var b *bench
+	err = inLab(ctx, "delivery", o.atoll, 3, func(l *lab.Lab, work string) (err error) {
+		b, err = prepare(ctx, l, work, o)
+		if err != nil {
+			return err
+		}
+		return withFlux(ctx, b.flux.site.node, b.measure)
+	})
 	if err != nil {
-		return err
+		return "", err
 	}
-	if err := b.measureWithFlux(ctx); err != nil {
-		return err
-	}
-	table := b.table()
-	fmt.Print(table)
-	if o.doc == "" {
-		return nil
-	}
-	return gauge.ReplaceTable(o.doc, tableBegins, tableEnds, table)
+	return b.table(), nil
 }
 
 // prepare starts the hub and three sites, of which only atoll's knows of the hub. The working copies go to the folder work.
@@ -114,17 +147,17 @@ func prepare(ctx context.Context, l *lab.Lab, work string, o options) (*bench, e
 	return b, installFlux(ctx, b.flux.site, h, o.flux)
 }
 
-// measureWithFlux runs Flux's controllers for as long as the measurement takes. One that ends sooner fails it.
-func (b *bench) measureWithFlux(ctx context.Context) error {
+// withFlux runs Flux's controllers for as long as the measurement takes. One that ends sooner fails it.
+func withFlux(ctx context.Context, n *lab.Node, measure func(context.Context) error) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	for _, argv := range controllers() {
-		g.Go(func() error { return runController(ctx, b.flux.site.node, argv) })
+		g.Go(func() error { return runController(ctx, n, argv) })
 	}
 	g.Go(func() error {
 		defer stop()
-		return b.measure(ctx)
+		return measure(ctx)
 	})
 	return g.Wait()
 }

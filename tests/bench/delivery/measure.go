@@ -99,7 +99,7 @@ func (b *bench) round(ctx context.Context, c change) error {
 
 // deliver returns the time from the start of git push until the site's API has shown the whole change.
 func (s *subject) deliver(ctx context.Context, c change) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	if err := s.repo.commit(ctx, c); err != nil {
 		return 0, err

@@ -14,6 +14,8 @@ import (
 const (
 	fleetBranch = "main"
 	fluxBranch  = "flux" // the hub keeps it, and neither checks nor renders it
+
+	firstVersion = "1.0.0"
 )
 
 // change is one commit, and how a site shows that it has it.
@@ -21,6 +23,7 @@ type change struct {
 	apps  map[string]string // objects by the name of their app, which is theirs too
 	kinds []kind            // each app has one object of each that changes
 	text  string            // which contains this afterwards, if it was there before
+	ready bool              // each Deployment has a ready pod afterwards
 }
 
 // greeting comes before anything is measured: when it has arrived, the way is open.
@@ -31,7 +34,7 @@ func greeting() change {
 func allApps() change {
 	c := change{apps: map[string]string{}, kinds: []kind{deployments, services, configMaps}}
 	for i := range apps {
-		c.add(i, "1.0.0")
+		c.add(i, firstVersion)
 	}
 	return c
 }
@@ -46,7 +49,7 @@ func bump(round int) change {
 
 func (c change) add(app int, version string) {
 	name := fmt.Sprintf("app%02d", app)
-	c.apps[name] = gauge.App(name, version, 0) // no pods: to start them is the same work whoever delivers
+	c.apps[name] = gauge.App(name, version, 0) // pods and images would hide the bytes and the memory of the delivery
 }
 
 // repo is somebody's working copy of one branch.

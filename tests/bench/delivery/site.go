@@ -102,12 +102,15 @@ func awaitChange(watch io.Reader, c change) error {
 			Object struct {
 				Metadata struct{ Name string }
 				Spec     json.RawMessage
+				Kind     string
+				Status   struct{ ReadyReplicas int }
 			}
 		}
 		if err := events.Decode(&event); err != nil {
 			return fmt.Errorf("wait for %d more objects: %w", len(missing), err)
 		}
-		if strings.Contains(string(event.Object.Spec), c.text) {
+		starting := c.ready && event.Object.Kind == "Deployment" && event.Object.Status.ReadyReplicas == 0
+		if !starting && strings.Contains(string(event.Object.Spec), c.text) {
 			delete(missing, event.Object.Metadata.Name)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 const (
 	tableBegins = "<!-- scripts/bench-delivery writes from here -->"
 	tableEnds   = "<!-- bench-delivery: to here -->"
+	podsBegins  = "<!-- scripts/bench-delivery -only pods writes from here -->"
+	podsEnds    = "<!-- bench-delivery -only pods: to here -->"
 )
 
 func (b *bench) table() string {
@@ -36,6 +38,17 @@ func (b *bench) table() string {
 	row(fmt.Sprintf("anonymous memory, beyond the %.0f of a node without delivery, MiB", plain), "%.0f", a.memory.anonymous-plain, f.memory.anonymous-plain)
 	row("processes of its own: Pss, MiB", "%s", "none", fmt.Sprintf("%.0f", f.memory.fluxPSS))
 	row("of that anonymous, MiB", "%s", "none", fmt.Sprintf("%.0f", f.memory.fluxAnonymous))
+	return t.String()
+}
+
+func podsTable(subjects []*podsSubject, c gauge.Conditions) string {
+	var t strings.Builder
+	fmt.Fprintf(&t, "Measured on %s: %s, %s. Machine load: %s. Median of %d (min to max).\n\n",
+		checkout.Name(c.Commit), time.Now().UTC().Format(time.DateOnly), gauge.Machine(), c, len(subjects[0].seconds))
+	fmt.Fprintf(&t, "| | %d new apps: push to all pods ready, s |\n|---|---|\n", apps)
+	for _, s := range subjects {
+		fmt.Fprintf(&t, "| %s | %s |\n", s.name, spread(s.seconds, 1))
+	}
 	return t.String()
 }
 
