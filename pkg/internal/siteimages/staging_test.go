@@ -36,6 +36,7 @@ func TestSite(t *testing.T) {
 		{"a corrupt layer is replaced", corruptLayer},
 		{"images that cannot be staged", unusable},
 		{"too little disk space", diskSpace},
+		{"many small images with one base, beside one that fills the disk", manyImages},
 		{"only members may read, and only servers assign", strangers},
 	} {
 		t.Run(step.name, func(t *testing.T) {
@@ -310,6 +311,28 @@ func unusable(t *testing.T, s *site) {
 		}
 		return nil
 	})
+}
+
+func manyImages(t *testing.T, s *site) {
+	base := imagetest.Layer{"shared": imagetest.Noise(20, mib/8)}
+	var images []staging.Image
+	for i := range byte(12) {
+		img := imagetest.Build([]imagetest.Layer{base, {"own": imagetest.Noise(21+i, 1000)}})
+		images = append(images, s.hub.add(fmt.Sprintf("app%d:1", i), img))
+	}
+	huge := s.hub.add("huge:1", imagetest.Build([]imagetest.Layer{{"huge": make([]byte, diskMiB*mib)}}))
+	huge.Pod = &corev1.PodSpec{NodeName: s.nodes[1].name}
+	s.stager.Want([]staging.Set{setOf("huge", staging.Staging, huge), setOf("small", staging.Staging, images...)})
+	s.await(t, "huge", func(p staging.Progress) bool { return errors.Is(p.Problem, store.ErrNoSpace) })
+	s.await(t, "small", complete)
+	for _, img := range images {
+		wantPinned(t, img.Reference, s.nodes...)
+	}
+	for _, n := range s.nodes {
+		if shared, own := len(n.unpacked(t, "shared")), len(n.unpacked(t, "own")); shared != 1 || own != len(images) {
+			t.Errorf("%s has unpacked %d bases and %d top layers, want 1 and %d", n.name, shared, own, len(images))
+		}
+	}
 }
 
 func diskSpace(t *testing.T, s *site) {

@@ -32,10 +32,11 @@ type Cluster struct {
 	Manager  *ssa.ResourceManager
 	metadata metadata.Interface
 	HTTP     *http.Client
-	Guest    *guest.Map // nil for the site's own apps
-	Adopted  bool       // see wire.Versions.Adopted
-	Team     string     // that the clients impersonate; see As
-	site     *Cluster   // nil unless Team is set
+	Guest    *guest.Map                         // nil for the site's own apps
+	Adopted  bool                               // see wire.Versions.Adopted
+	Team     string                             // that the clients impersonate; see As
+	site     *Cluster                           // nil unless Team is set
+	cache    map[Ref]*unstructured.Unstructured // see Cached
 }
 
 const (
@@ -112,13 +113,28 @@ func PlainNumbers(node any) any {
 	return node
 }
 
+// Cached returns a client whose Get reads each object once, for the checks of one health verdict. The client is for one
+// goroutine, which must not modify the objects.
+func (c *Cluster) Cached() *Cluster {
+	cached := *c
+	cached.cache = map[Ref]*unstructured.Unstructured{}
+	return &cached
+}
+
 // Get reads an object; nil when there is none.
 func (c *Cluster) Get(ctx context.Context, gvk schema.GroupVersionKind, namespace, name string) (*unstructured.Unstructured, error) {
+	ref := Ref{gvk.Group, gvk.Version, gvk.Kind, namespace, name}
+	if o := c.cache[ref]; o != nil {
+		return o, nil
+	}
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(gvk)
 	err := c.Client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o)
 	if apierrors.IsNotFound(err) || meta.IsNoMatchError(err) {
 		return nil, nil
+	}
+	if err == nil && c.cache != nil {
+		c.cache[ref] = o
 	}
 	return o, err
 }

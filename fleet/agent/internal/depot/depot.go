@@ -201,7 +201,14 @@ func (d *Depot) publish(ctx context.Context, rec record, want *wire.Desired) err
 	if err != nil {
 		return err
 	}
+	published, err := d.KV.List(ctx, keyBlob)
+	if err != nil {
+		return err
+	}
 	for _, digest := range blobs {
+		if slices.Contains(published, keyBlob+digest.Hex()) {
+			continue
+		}
 		if err := d.PublishBlob(ctx, digest); err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -85,6 +86,7 @@ func (s *Sets) Run(ctx context.Context, source imagesource.Source, changed func(
 	wg.Go(func() { s.cfg.Stager.Run(ctx, source, changed) })
 	loop.Wait(ctx, s.worker.Begun())
 	for ctx.Err() == nil {
+		began := time.Now()
 		sets, err := s.Wanted(ctx)
 		if err == nil {
 			var more []staging.Set
@@ -106,6 +108,8 @@ func (s *Sets) Run(ctx context.Context, source imagesource.Source, changed func(
 		s.mu.Unlock()
 		changed()
 		timer := time.NewTimer(pause)
+		// Each app's change of state asks for a round, and each round reads the records of all apps.
+		retry.Sleep(ctx, min(10*time.Since(began), s.cfg.Pace.Report))
 		loop.WaitUntil(ctx, s.worker.ReleasesChanged(), timer.C)
 		timer.Stop()
 	}

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -66,6 +70,25 @@ func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.Ap
 		st.Text += "; meanwhile: " + v.Text
 	}
 	return st, w.cfg.Pace.Probe, nil
+}
+
+// unaffected returns the apps that need no extra reconcile, because an activation has only added further apps of the
+// same assignment. That happens each time that some more images are staged.
+func (w *Worker) unaffected(before *wire.Desired) sets.Set[string] {
+	now := w.depot.Current()
+	if before == nil || before.Generation != now.Generation || len(now.Apps) <= len(before.Apps) {
+		return nil
+	}
+	names, active := sets.New[string](), depot.ByName(now)
+	for _, a := range before.Apps {
+		if !reflect.DeepEqual(a, active[a.Name]) {
+			return nil
+		}
+		if st, _ := w.states.Of(a.Name); st.State == wire.StateHealthy || st.State == wire.StateProgressing {
+			names.Insert(a.Name)
+		}
+	}
+	return names
 }
 
 // wakeOthers looks at once at the apps that may have missed the one that is healthy now: those that wait for it, or do so within a moment, being

@@ -132,7 +132,7 @@ func (s *appState) phase(key string, st wire.AppStatus, absent bool) probation.P
 }
 
 // noteStartup takes the objects that are not healthy yet, with the workloads of other apps that the release has rolled.
-func (w *Worker) noteStartup(ctx context.Context, starting []cluster.Ref, refused bool, s *appState) {
+func (w *Worker) noteStartup(ctx context.Context, site *cluster.Cluster, starting []cluster.Ref, refused bool, s *appState) {
 	up := &s.startup
 	hooks := s.run != nil && len(wire.HooksAt(s.run.hooks, s.run.Event())) > 0
 	up.done = up.done || len(starting) == 0 && !hooks
@@ -141,7 +141,7 @@ func (w *Worker) noteStartup(ctx context.Context, starting []cluster.Ref, refuse
 		return
 	}
 	up.stalled = up.stalled || w.onlyFinalizersLeft(ctx, starting)
-	up.interrupts = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Interrupts(ctx, w.c, r) })
+	up.interrupts = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Interrupts(ctx, site, r) })
 	if (s.undoes != nil || s.putBack()) && !up.crashed {
 		up.crashed = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Crashes(ctx, w.c, r) })
 	}

@@ -189,7 +189,7 @@ func (w *Worker) Accepted(before *wire.Desired) {
 		}
 	}
 	w.mu.Unlock()
-	w.Wake()
+	w.wakeExcept(w.unaffected(before))
 	pace.Poke(w.releasesChanged)
 }
 
@@ -205,7 +205,9 @@ func (w *Worker) say(a wire.App, st wire.AppStatus) bool {
 }
 
 // Wake looks at all apps: another release was accepted.
-func (w *Worker) Wake() {
+func (w *Worker) Wake() { w.wakeExcept(nil) }
+
+func (w *Worker) wakeExcept(skipped sets.Set[string]) {
 	want := w.depot.Current()
 	if want == nil {
 		w.states.Expect(nil)
@@ -219,7 +221,7 @@ func (w *Worker) Wake() {
 	w.mu.Lock()
 	all := slices.AppendSeq(names, maps.Keys(w.apps)) // those that are wanted, and those that were
 	w.mu.Unlock()
-	for _, name := range all {
+	for _, name := range slices.DeleteFunc(all, skipped.Has) {
 		w.queue.Forget(name)
 		w.queue.Add(name)
 	}
@@ -470,15 +472,16 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 // judge says how the app is that runs. key is of what is wanted.
 func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verdict {
 	most := health.Deadline(s.progress)
-	f := health.Check(ctx, s.c, s.objects, s.rules, most)
-	scaled := health.ScaledToZero(ctx, s.c, s.objects, s.sources)
+	c := s.c.Cached()
+	f := health.Check(ctx, c, s.objects, s.rules, most)
+	scaled := health.ScaledToZero(ctx, c, s.objects, s.sources)
 	s.scaledDown.Store(len(scaled) > 0)
 	f.Objects = append(scaled, f.Objects...) // first: it is why the others fail
 	if s.trial.Trying == key || s.trial.Watched(key) {
 		readers, rolled := w.readersHealth(ctx, s)
 		f.Objects, f.Starting = append(f.Objects, readers...), append(f.Starting, rolled...)
 	}
-	w.noteStartup(ctx, f.Starting, f.Refused, s)
+	w.noteStartup(ctx, c.Site(), f.Starting, f.Refused, s)
 	s.waitForImages(f.Pulls, time.Now())
 	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0

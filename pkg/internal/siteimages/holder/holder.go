@@ -19,6 +19,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
@@ -39,6 +40,11 @@ const (
 	checkEvery   = time.Minute      // while nothing is missing
 	// Pauses after a failure that may have written much.
 	pauseFirst, pauseMost = 2 * time.Second, 10 * time.Minute
+
+	batchWithin    = 10 * time.Second
+	smallAtOnce    = 8
+	smallBytes     = 16 << 20 // still to copy and unpack
+	smallExpansion = 8        // how much larger than its manifest says an unpacked layer may be
 )
 
 // Neighbours are the other nodes. The methods return a *peer.Miss when no neighbour delivers.
@@ -66,11 +72,16 @@ type Holder struct {
 	unsaved    error            // why File does not hold assignment
 	attempts   map[store.Name]attempt
 	nextPass   chan struct{} // closed when the next pass ends
+	changedAt  time.Time     // when a blob was last dropped, or a tag may have moved
+	batchAt    time.Time     // when the running batch of small images began
 }
 
 // attempt is the outcome of the last attempt at an image.
 type attempt struct {
 	peer.State
+	began     time.Time
+	tags      []store.Name
+	placedAt  time.Time // when the image became ready
 	failures  int
 	notBefore time.Time
 	// tooFew is a number of spare bytes that has proved too small, although the estimate fitted.
@@ -175,6 +186,10 @@ func (h *Holder) Assign(ctx context.Context, a peer.Assignment) (peer.States, er
 	states := peer.States{}
 	for name, at := range h.attempts {
 		states[name] = at.State
+		// A batch is reported whole. Each activation scans the site, and the pods that start slow down the other images.
+		if at.placedAt.After(h.batchAt) && time.Since(h.batchAt) < batchWithin {
+			states[name] = peer.State{}
+		}
 	}
 	return states, nil
 }
@@ -204,10 +219,8 @@ func (h *Holder) pass(ctx context.Context) time.Duration {
 	if released != nil {
 		h.cfg.Log.Debug("images not released", "err", released)
 	}
-	for _, img := range a.Images {
-		if _, still := h.assigned(img.Name); still && ctx.Err() == nil {
-			h.try(ctx, img)
-		}
+	for _, needed := range []bool{true, false} { // a waiting release must not take the disk space of a running one
+		h.tryAll(ctx, h.due(a.Images, needed))
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -218,6 +231,54 @@ func (h *Holder) pass(ctx context.Context) time.Duration {
 		return 0
 	}
 	return checkEvery
+}
+
+// due leaves out the images that were found whole a moment ago. The leader causes a pass every second while any image
+// is missing, and each check takes some twenty calls to containerd.
+func (h *Holder) due(images []peer.Image, needed bool) []peer.Image {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(images), func(img peer.Image) bool {
+		last := h.attempts[img.Name]
+		fresh := last.began.After(h.changedAt) && time.Since(last.began) < checkEvery/2
+		return img.Needed != needed || fresh && last.State == peer.State{Ready: true} && slices.Equal(last.tags, img.Tags)
+	})
+}
+
+// recheck starts a pass that checks every image.
+func (h *Holder) recheck() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.changedAt = time.Now()
+	loop.Wake(h.wake)
+}
+
+// tryAll places the images with little to write concurrently, since those mostly wait for containerd. The others
+// follow one at a time and in order.
+func (h *Holder) tryAll(ctx context.Context, images []peer.Image) {
+	deferred := make([]bool, len(images))
+	h.setBatch(time.Now())
+	var g errgroup.Group
+	g.SetLimit(smallAtOnce)
+	for i, img := range images {
+		g.Go(func() error {
+			deferred[i] = h.try(ctx, img, len(images) > 1)
+			return nil
+		})
+	}
+	_ = g.Wait() // errors are in the attempts
+	h.setBatch(time.Time{})
+	for i, img := range images {
+		if deferred[i] {
+			h.try(ctx, img, false)
+		}
+	}
+}
+
+func (h *Holder) setBatch(began time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.batchAt = began
 }
 
 // assigned returns the assigned image that has the given name or tag.
@@ -234,19 +295,25 @@ func (h *Holder) assigned(name store.Name) (peer.Image, bool) {
 	return peer.Image{}, false
 }
 
-// try makes one attempt at an assigned image, unless the last one has failed a moment ago.
-func (h *Holder) try(ctx context.Context, want peer.Image) {
+// try makes one attempt at an assigned image, unless the last one has failed a moment ago. A concurrent attempt
+// is deferred if the image needs the disk to itself.
+func (h *Holder) try(ctx context.Context, want peer.Image, concurrent bool) (deferred bool) {
 	h.mu.Lock()
-	last := h.attempts[want.Name]
+	last, assigned := h.attempts[want.Name]
 	h.mu.Unlock()
-	if time.Now().Before(last.notBefore) {
-		return
+	began := time.Now()
+	if !assigned || began.Before(last.notBefore) || ctx.Err() != nil {
+		return false
 	}
-	got, err := h.place(ctx, placement{Image: want, pin: true, publish: true, tooFew: last.tooFew})
-	if ctx.Err() != nil {
-		return
+	got, err := h.place(ctx, placement{Image: want, pin: true, publish: true, concurrent: concurrent, tooFew: last.tooFew})
+	if ctx.Err() != nil || errors.Is(err, errNotSmall) {
+		return true
 	}
 	next := attempt{State: peer.State{Ready: got.id != "", Missing: errors.Is(err, store.ErrMissing)}, tooFew: got.tooFew}
+	next.began, next.tags = began, want.Tags
+	if next.Ready && !last.Ready && !want.Needed {
+		next.placedAt = time.Now()
+	}
 	// That no neighbour has an image is no problem of this node: the leader fetches the image.
 	if miss := new(peer.Miss); err != nil && (!errors.As(err, &miss) || miss.Cause != nil) {
 		next.Problem = peers.ProblemOf(err)
@@ -263,6 +330,7 @@ func (h *Holder) try(ctx context.Context, want peer.Image) {
 	if _, still := h.attempts[want.Name]; still {
 		h.attempts[want.Name] = next
 	}
+	return false
 }
 
 // Problems returns the images of the current and the last good release from which no pod could start on this node.

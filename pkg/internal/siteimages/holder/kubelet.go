@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
@@ -121,7 +120,7 @@ func (s *imageService) PullImage(ctx context.Context, r *cri.PullImageRequest) (
 		}
 		resp, err := s.pullWithin(ctx, r, patience)
 		if err == nil && staged {
-			loop.Wake(s.wake) // the tag may have moved
+			s.recheck() // the tag may have moved
 		}
 		if err == nil || ctx.Err() != nil || !pinned && errors.Is(store.Explain(err), store.ErrRefused) {
 			return resp, err

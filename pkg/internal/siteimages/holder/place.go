@@ -19,7 +19,11 @@ type placement struct {
 	pin     bool
 	publish bool  // under Name and Tags
 	tooFew  int64 // see attempt
+	// concurrent is set if other placements run beside this one, which then may end with errNotSmall.
+	concurrent bool
 }
+
+var errNotSmall = errors.New("the image has to be placed alone")
 
 // placed is the outcome of a placement.
 type placed struct {
@@ -54,6 +58,13 @@ func (h *Holder) place(ctx context.Context, p placement) (placed, error) {
 	var hold store.Hold
 	var incomplete error // a blob is missing, but its snapshot is there
 	fill := func(ctx context.Context) error {
+		if p.concurrent && !unpacked {
+			unlock, err := h.lockNextLayer(ctx, img)
+			if err != nil {
+				return err
+			}
+			defer unlock()
+		}
 		copied, err := h.copyLayers(ctx, key, img)
 		if err != nil && !errors.Is(err, store.ErrMissing) {
 			return err
@@ -78,7 +89,7 @@ func (h *Holder) place(ctx context.Context, p placement) (placed, error) {
 		}
 		return err
 	}
-	tooFew, err := h.withinSpace(ctx, store.Demand{Unpack: img.Layers}, p.tooFew, fill)
+	tooFew, err := h.withinSpace(ctx, store.Demand{Unpack: img.Layers}, p, fill)
 	if err != nil {
 		return placed{id: h.published(ctx, img, p), tooFew: tooFew}, err
 	}
@@ -92,6 +103,21 @@ func (h *Holder) place(ctx context.Context, p placement) (placed, error) {
 		h.cfg.Log.Info("image placed", "image", p.Name)
 	}
 	return placed{id: img.Config.Digest.String()}, incomplete
+}
+
+// lockNextLayer locks the lowest layer that is not unpacked, so that images with one base copy and unpack it once.
+func (h *Holder) lockNextLayer(ctx context.Context, img store.Image) (unlock func(), err error) {
+	for _, l := range img.Layers {
+		if h.cfg.Store.Unpacked(ctx, l) {
+			continue
+		}
+		unlock, err = h.cfg.Store.Lock(ctx, "snapshot "+l.ChainID.String())
+		if err != nil || !h.cfg.Store.Unpacked(ctx, l) {
+			return unlock, err
+		}
+		unlock()
+	}
+	return func() {}, nil
 }
 
 // rootOf returns the digest that a name stands for. A tag means what it last meant on this node.
@@ -163,14 +189,17 @@ func (h *Holder) whole(ctx context.Context, hold store.Hold) bool {
 
 // withinSpace runs write if d fits on the disk, and stops write if d turns out larger. It returns the spare bytes that
 // have proved too few, so that the next attempt does not fill the disk again for nothing.
-func (h *Holder) withinSpace(ctx context.Context, d store.Demand, tooFew int64, write func(context.Context) error) (int64, error) {
-	s := h.cfg.Store
+func (h *Holder) withinSpace(ctx context.Context, d store.Demand, p placement, write func(context.Context) error) (int64, error) {
+	s, tooFew := h.cfg.Store, p.tooFew
 	need, err := s.Need(ctx, d)
 	if err != nil {
 		return tooFew, err
 	}
 	if need == 0 {
 		return 0, write(ctx)
+	}
+	if p.concurrent && (tooFew > 0 || need > min(smallBytes, s.Spare()/smallAtOnce/smallExpansion)) {
+		return tooFew, errNotSmall
 	}
 	if err := s.MakeRoom(ctx, max(need, tooFew+tooFew/4)); err != nil {
 		return tooFew, err
@@ -179,6 +208,9 @@ func (h *Holder) withinSpace(ctx context.Context, d store.Demand, tooFew int64, 
 	if err = s.Guard(ctx, write); !errors.Is(err, store.ErrNoSpace) {
 		return 0, err
 	}
+	if p.concurrent { // another image may have filled the disk
+		return tooFew, errNotSmall
+	}
 	// What was copied stays, and what was unpacked is gone again.
 	tooFew = max(1, min(before, s.Spare()))
 	return tooFew, fmt.Errorf("unpacked, the image is larger than its manifest says: %w", s.NoSpace(tooFew+tooFew/4))
@@ -186,6 +218,9 @@ func (h *Holder) withinSpace(ctx context.Context, d store.Demand, tooFew int64, 
 
 // MakeRoom implements peer.Worker.
 func (h *Holder) MakeRoom(ctx context.Context, d store.Demand) error {
+	if d.MostBytes() <= h.cfg.Store.Spare() { // d has the layers of all running downloads, and Need looks up each
+		return nil
+	}
 	need, err := h.cfg.Store.Need(ctx, d)
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ func (h *Holder) Pull(ctx context.Context, p peer.Pull, progress func(doneBytes,
 		return fmt.Errorf("image %s is not assigned to this node", p.Name)
 	}
 	// The leader may have decided on an old state, and a neighbour may have the image by now.
-	h.try(ctx, want)
+	h.try(ctx, want, false)
 	h.mu.Lock()
 	last := h.attempts[want.Name]
 	h.mu.Unlock()
@@ -40,7 +40,7 @@ func (h *Holder) Pull(ctx context.Context, p peer.Pull, progress func(doneBytes,
 		}
 	}
 	if err == nil {
-		h.try(ctx, want)
+		h.try(ctx, want, false)
 	}
 	return err
 }

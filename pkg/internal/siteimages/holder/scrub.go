@@ -8,7 +8,6 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
 )
@@ -50,7 +49,7 @@ func (h *Holder) Scrub(ctx context.Context) {
 			}
 		}
 		if want, ok := h.assigned(hold.Name); ok && damaged {
-			h.try(ctx, want) // the files are compared with the blobs
+			h.try(ctx, want, false) // the files are compared with the blobs
 		}
 		img, _ := s.Resolve(ctx, hold.Root, hold.Arch, nil) // a missing blob is the business of pass
 		for _, l := range img.Layers {
@@ -80,7 +79,7 @@ func (h *Holder) Read(ctx context.Context, d digest.Digest, offset int64, w io.W
 	err := h.cfg.Store.Read(ctx, d, offset, w)
 	if errors.Is(err, store.ErrCorrupt) {
 		h.cfg.Log.Warn("corrupt blob removed; it is copied again", "err", err)
-		loop.Wake(h.wake)
+		h.recheck()
 	}
 	return err
 }

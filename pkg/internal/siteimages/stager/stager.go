@@ -111,6 +111,7 @@ func (s *Stager) Run(ctx context.Context, source imagesource.Source, changed fun
 	var last string
 	var lastChange time.Time
 	for {
+		began := time.Now()
 		s.assign(ctx)
 		s.startFetches(ctx, source, &fetching)
 		summary, settled := s.summarize()
@@ -122,7 +123,7 @@ func (s *Stager) Run(ctx context.Context, source imagesource.Source, changed fun
 		if settled {
 			pause = idleEvery
 		} else if time.Since(lastChange) < busyFor {
-			pause = busyEvery
+			pause = busyEvery - time.Since(began) // a busy node has kept assign waiting
 		}
 		if !loop.WaitUntil(ctx, s.wake, time.After(pause)) {
 			return

@@ -82,6 +82,14 @@ type Demand struct {
 	Download bool `json:"download,omitempty"`
 }
 
+// MostBytes is an upper bound of Need, whatever the node has already.
+func (d Demand) MostBytes() (sum int64) {
+	for _, l := range slices.Concat(d.Fetch, d.Unpack) {
+		sum += 2 * l.Size
+	}
+	return sum
+}
+
 // Need returns the least number of bytes that d takes. Manifests do not say how large a layer is when unpacked, and a
 // guess would refuse model files, which do not shrink. Guard stops the rest.
 func (s *Store) Need(ctx context.Context, d Demand) (int64, error) {
