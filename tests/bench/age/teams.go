@@ -101,7 +101,7 @@ func (f *fleetUnderTest) cli(ctx context.Context, args ...string) (string, error
 	return strings.TrimSpace(string(out)), nil
 }
 
-// open releases all apps, and then enrols the sites.
+// open releases all apps, and enrols the sites.
 func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync.WaitGroup) error {
 	if err := errors.Join(os.MkdirAll(f.dir, 0o700), f.start(ctx)); err != nil {
 		return err
@@ -118,6 +118,9 @@ func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync
 	if f.variables {
 		errs = append(errs, f.writeVariables(ctx, s))
 	}
+	if s.variables { // a site that is already declared could not enrol with a group's token
+		errs = append(errs, f.enrol(ctx, s, simulations))
+	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -128,8 +131,23 @@ func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync
 	for app := 0; app < f.teams && err == nil; app++ {
 		rollout, err = f.pushApp(ctx, app, "v1")
 	}
-	roots, readErr := os.ReadFile(filepath.Join(f.dataDir(), "server", "tls", "server-ca.crt"))
-	if err = errors.Join(err, readErr); err != nil {
+	if err == nil && f.sites == nil {
+		err = f.enrol(ctx, s, simulations)
+	}
+	if err != nil {
+		return err
+	}
+	err = f.awaitRollout(ctx, rollout)
+	if err != nil {
+		return err
+	}
+	return f.startRollouts(ctx, s)
+}
+
+// enrol returns when all simulated sites are connected.
+func (f *fleetUnderTest) enrol(ctx context.Context, s settings, simulations *sync.WaitGroup) error {
+	roots, err := os.ReadFile(filepath.Join(f.dataDir(), "server", "tls", "server-ca.crt"))
+	if err != nil {
 		return err
 	}
 	f.sites, err = sim.New(sim.Config{
@@ -151,11 +169,7 @@ func (f *fleetUnderTest) open(ctx context.Context, s settings, simulations *sync
 			return errors.Join(fmt.Errorf("the sites do not connect: %+v", figures), ctx.Err())
 		}
 	}
-	err = f.awaitRollout(ctx, rollout)
-	if err != nil {
-		return err
-	}
-	return f.startRollouts(ctx, s)
+	return nil
 }
 
 // writeApp adds to the usual app what the Pod Security level of a team's namespace demands.

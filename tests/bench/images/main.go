@@ -39,7 +39,7 @@ type bench struct {
 func main() {
 	var o options
 	flag.StringVar(&o.atoll, "atoll", "bin/atoll", "the atoll to measure")
-	flag.StringVar(&o.baseline, "baseline", "", "an older atoll, which the part speed measures too")
+	flag.StringVar(&o.baseline, "baseline", "", "an older atoll, whose server the part speed measures too")
 	flag.StringVar(&o.registry, "registry", "docker-registry", "the registry for plain pulls")
 	flag.StringVar(&o.pairs, "pairs", "", "directory with real version pairs, NAME.old.tar and NAME.new.tar")
 	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet,speed", "what to measure; empty to print the last figures")

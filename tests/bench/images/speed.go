@@ -5,15 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -32,34 +28,31 @@ func (u uplink) shape() lab.Shape {
 }
 
 var uplinks = []uplink{
-	{name: "100 Mbit/s", megabits: 100, layerBytes: 150 * mb},
+	{name: "100 Mbit/s", megabits: 100, layerBytes: 120 * mb},
 	{name: "2 Mbit/s", megabits: 2, layerBytes: 4 * mb},
 	{name: "100 Mbit/s, budget of 0.5 MB/s", megabits: 100, budgetBytes: mb / 2, layerBytes: 8 * mb},
 }
 
-// speed is one download, and the kubectl requests that ran beside it.
+// speed is one download, and the probes that ran beside it.
 type speed struct {
 	Uplink, Client  string
 	BytesPerSecond  float64
-	Median, Longest time.Duration
+	Kubectl, Report latency
 }
 
-// measureSpeed sends images to one server over distant uplinks, beside curl and the baseline's hub and server.
+// measureSpeed sends images to one server over distant uplinks, beside curl and a server of the baseline.
 func (b *bench) measureSpeed(ctx context.Context) error {
-	err := b.speedOf(ctx, "atoll")
+	err := b.speedOf(ctx, "atoll", b.atoll)
 	if err != nil || b.baseline == "" {
 		return err
 	}
-	older := *b
-	older.atoll = b.baseline
-	err = older.speedOf(ctx, "baseline")
-	b.results = older.results
-	return err
+	return b.speedOf(ctx, "baseline", b.baseline)
 }
 
-func (b *bench) speedOf(ctx context.Context, client string) error {
+func (b *bench) speedOf(ctx context.Context, client, server string) error {
 	return b.inLab(ctx, "speed-"+client, lab.Options{Nodes: 1, Servers: 1}, func(l *lab.Lab) error {
 		err := l.Site(1).ShapeWAN(uplinks[0].shape()) // a connection remembers its shortest round trip
+		err = errors.Join(err, l.Site(1).Node(1).SetBinary(server))
 		if err != nil {
 			return err
 		}
@@ -78,10 +71,13 @@ func (b *bench) speedOf(ctx context.Context, client string) error {
 			}
 			measure := func(client string, start deliverFunc) error {
 				got, err := s.timeDownload(ctx, h, i, start)
+				if err != nil {
+					return err
+				}
 				got.Uplink, got.Client = u.name, client
 				step("%+v", got)
 				b.results.Speeds = append(b.results.Speeds, got)
-				return errors.Join(err, s.awaitImage(ctx, i))
+				return s.awaitImage(ctx, i)
 			}
 			err = measure(client, h.release)
 			if err == nil && client == "atoll" && u.budgetBytes == 0 {
@@ -96,8 +92,7 @@ func (b *bench) speedOf(ctx context.Context, client string) error {
 }
 
 func (s *site) setUplink(ctx context.Context, h *hub, u uplink) error {
-	_, err := h.run(ctx, h.binary, "kubectl", "--kubeconfig", h.Kubeconfig(), "--cache-dir", h.checkout+"-cache", "patch", "site", "shop",
-		"--type", "merge", "-p", fmt.Sprintf(`{"spec":{"network":{"bytesPerSecond":%d}}}`, u.budgetBytes))
+	err := h.patchNetwork(ctx, fmt.Sprintf(`{"bytesPerSecond":%d}`, u.budgetBytes))
 	err = errors.Join(err, s.ShapeWAN(u.shape()))
 	if err != nil {
 		return err
@@ -109,17 +104,6 @@ func (s *site) setUplink(ctx context.Context, h *hub, u uplink) error {
 func (s *site) curl(ctx context.Context, h *hub, i *image) error {
 	_, err := h.run(ctx, "nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", s.routerPID), "curl", "-fsS", "--http1.1", "-o", os.DevNull,
 		"--cacert", h.CAFile(), "-u", user+":"+h.password, fmt.Sprintf("%s/v2/%s/blobs/%s", h.URL, i.name, i.Layer.Digest))
-	return err
-}
-
-// askSite sends the request of `kubectl version` through the hub.
-func (h *hub) askSite(ctx context.Context) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, h.URL+"/sites/shop/k8s/version", nil)
-	if err != nil {
-		return err
-	}
-	r.Header.Set("Authorization", "Bearer "+h.password)
-	_, err = checktest.Body(h.client.Do(r))
 	return err
 }
 
@@ -136,18 +120,10 @@ func (s *site) timeDownload(ctx context.Context, h *hub, i *image, start deliver
 	began := time.Now()
 	downloading, done := context.WithCancel(ctx)
 	g.Go(func() error {
-		var waits []time.Duration
-		for retry.Sleep(downloading, 200*time.Millisecond) {
-			asked := time.Now()
-			err := h.askSite(ctx)
-			if err != nil {
-				return err
-			}
-			waits = append(waits, time.Since(asked))
-			slices.Sort(waits)
-			got.Median, got.Longest = waits[len(waits)/2], waits[len(waits)-1]
-		}
-		return nil
+		return got.Kubectl.measure(downloading, 200*time.Millisecond, func() error { return h.askSite(ctx) })
+	})
+	g.Go(func() error {
+		return got.Report.measure(downloading, 2*time.Second, func() error { return h.causeReport(ctx) })
 	})
 	err = errors.Join(err, s.awaitBytes(ctx, before+i.Layer.Size))
 	got.BytesPerSecond = float64(i.Layer.Size-leadBytes) / time.Since(began).Seconds()
@@ -168,12 +144,12 @@ func (s *site) awaitBytes(ctx context.Context, total int64) error {
 
 func (t *table) speedRows() {
 	if len(t.Speeds) > 0 {
-		fmt.Fprintf(t, "\n| uplink, %d ms round trip | client | MB/s | kubectl meanwhile: median, longest |\n|---|---|---|---|\n", roundTrip.Milliseconds())
+		fmt.Fprintf(t, "\n| uplink, %d ms round trip | client | MB/s | kubectl, ms | report, ms |\n|---|---|---|---|---|\n", roundTrip.Milliseconds())
 	}
 	for _, u := range uplinks {
 		for _, s := range t.Speeds {
 			if s.Uplink == u.name {
-				t.row(u.name, s.Client, fmt.Sprintf("%.2f", s.BytesPerSecond/mb), fmt.Sprintf("%d ms, %d ms", s.Median.Milliseconds(), s.Longest.Milliseconds()))
+				fmt.Fprintf(t, "| %s | %s | %.2f | %s | %s |\n", u.name, s.Client, s.BytesPerSecond/mb, s.Kubectl, s.Report)
 			}
 		}
 	}
