@@ -19,7 +19,7 @@ type CommitStatusSpec struct {
 	SecretRef string `json:"secretRef,omitempty"`
 	// APIURL is the root of the host's API, such as https://example.com/gitlab/api/v4. By default it follows from url.
 	// +kubebuilder:validation:MaxLength=2048
-	// +kubebuilder:validation:XValidation:rule="self.matches('^https?://[^/@?# ]+(/[^?# ]*)?$')",message="write an http or https URL without a login or a query"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^https://[^/@?# ]+(/[^?# ]*)?$')",message="write an https URL without a login or a query"
 	APIURL string `json:"apiURL,omitempty"`
 	// Context is the name of the status at the Git host; atoll/SOURCE by default.
 	// +kubebuilder:validation:MaxLength=100

@@ -2,6 +2,7 @@ package hub_test
 
 import (
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -22,7 +23,7 @@ func TestCommitStatusesOfATeam(t *testing.T) {
 	defer f.dissolve()
 	var posted buffer
 	answer := make(chan struct{})
-	github := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	github := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var status struct{ State, Context, Description string }
 		_ = json.NewDecoder(r.Body).Decode(&status) // a bad body matches no expectation
 		fmt.Fprintln(&posted, r.URL.Path, status)
@@ -33,6 +34,7 @@ func TestCommitStatusesOfATeam(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 	}))
 	defer github.Close()
+	roots := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: github.Certificate().Raw}), shared.config.CAData...)
 	awaitPost := func(want string) {
 		t.Helper()
 		eventually(t, want, func() string {
@@ -47,7 +49,7 @@ func TestCommitStatusesOfATeam(t *testing.T) {
 	host := newClone(t)
 	host.git("remote", "add", "hub", userURL(t, "told-ci", "atoll-fleet-editor", "told-host"))
 	checktest.Must(shared.kube.CoreV1().Secrets("atoll-fleet").Create(t.Context(), &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: "told-host"}, Data: map[string][]byte{"password": []byte(host.token()), "ca.crt": shared.config.CAData},
+		ObjectMeta: metav1.ObjectMeta{Name: "told-host"}, Data: map[string][]byte{"password": []byte(host.token()), "ca.crt": roots},
 	}, metav1.CreateOptions{}))
 	hours := 0
 	merge := func(files map[string]string) string {
@@ -74,7 +76,7 @@ func TestCommitStatusesOfATeam(t *testing.T) {
 		t.Errorf("another team's release is posted:\n%s", &posted)
 	}
 
-	expectPatterns(t, fmt.Sprint(patchSourceSpec("told-a", `{"commitStatus":{"apiURL":"127.0.0.1/api"}}`)), "write an http or https URL")
+	expectPatterns(t, fmt.Sprint(patchSourceSpec("told-a", `{"commitStatus":{"apiURL":"http://127.0.0.1/api"}}`)), "write an https URL")
 	checktest.NoError(t, patchSourceSpec("told-a", `{"commitStatus":null}`))
 	eventually(t, "the end of the report", func() string {
 		if report := checktest.Must(kinds.Get[api.Source](t.Context(), shared.objects, "told-a")).Status.CommitStatus; report != nil {

@@ -80,8 +80,8 @@ spec:
                     maxLength: 2048
                     type: string
                     x-kubernetes-validations:
-                    - message: write an http or https URL without a login or a query
-                      rule: self.matches('^https?://[^/@?# ]+(/[^?# ]*)?$')
+                    - message: write an https URL without a login or a query
+                      rule: self.matches('^https://[^/@?# ]+(/[^?# ]*)?$')
                   context:
                     description: Context is the name of the status at the Git host;
                       atoll/SOURCE by default.

@@ -43,6 +43,8 @@ const (
 
 	OpenAPI // new needs go last, so that released values stay the same
 	Firewalls
+	Gitea
+	Renovate
 )
 
 // Smoke declares a test of `make test`.

@@ -27,7 +27,7 @@ func TestTargetOf(t *testing.T) {
 		{"GitLab", "ssh://git@git.test:2222/acme/it/shops.git", "", "https://git.test/api/v4/projects/acme%2Fit%2Fshops"},
 		{"GitLab", "https://git.test/lab/acme/shops.git", "https://git.test/lab/api/v4/", "https://git.test/lab/api/v4/projects/acme%2Fshops"},
 		{"Gitea", "https://git.test:3000/tea/acme/shops.git", "", "https://git.test:3000/tea/api/v1/repos/acme/shops"},
-		{"Forgejo", "http://[::1]:3000/acme/shops", "", "http://[::1]:3000/api/v1/repos/acme/shops"},
+		{"Forgejo", "https://[::1]:3000/acme/shops", "", "https://[::1]:3000/api/v1/repos/acme/shops"},
 		{"Gitea", "https://git.test/shops.git", "", ""},
 		{"Gitea", "/srv/acme/shops", "", ""},
 	} {

@@ -41,9 +41,8 @@ func targetOf(source *api.Source) (target, error) {
 		return t, unusable
 	}
 	web := url.URL{Scheme: "https", Host: strings.ToLower(remote.Host)}
-	overHTTP := strings.HasPrefix(remote.Protocol, "http")
-	if overHTTP {
-		web.Scheme = remote.Protocol
+	overHTTPS := remote.Protocol == "https"
+	if overHTTPS {
 		if remote.Port != 0 {
 			web.Host = net.JoinHostPort(strings.Trim(web.Host, "[]"), strconv.Itoa(remote.Port))
 		}
@@ -56,7 +55,7 @@ func targetOf(source *api.Source) (target, error) {
 		t.url = root + "/repos/" + url.PathEscape(parts[len(parts)-2]) + "/" + url.PathEscape(parts[len(parts)-1]) + "/statuses/"
 		return t, nil
 	}
-	if parsed, err := url.Parse(root); err == nil && overHTTP {
+	if parsed, err := url.Parse(root); err == nil && overHTTPS {
 		project = strings.TrimPrefix(project, strings.TrimPrefix(strings.TrimSuffix(parsed.Path, "api/v4"), "/"))
 	}
 	t.url = root + "/projects/" + url.PathEscape(project) + "/statuses/"
