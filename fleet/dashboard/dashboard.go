@@ -121,6 +121,7 @@ func (d *Dashboard) routes() {
 	for _, page := range []string{
 		"rollouts", "rollouts/{name}", "sites/{name}", "apps", "apps/{name}", "alerts", "audit", "enrolment",
 		"runs", "runs/{name}", "host-updates", "host-updates/{name}", "regions", "regions/{name}", "availability",
+		"sources", "sites/{name}/apps/{app}",
 	} {
 		d.mux.HandleFunc("GET /ui/"+page, d.page)
 	}
@@ -133,6 +134,8 @@ func (d *Dashboard) routes() {
 	d.mux.HandleFunc("GET /ui/api/audit", d.signedIn(d.audit))
 	d.mux.HandleFunc("GET /ui/api/sites", d.forTeams((*Dashboard).sites))
 	d.mux.HandleFunc("GET /ui/api/sites/{name}", d.forTeams((*Dashboard).site))
+	d.mux.HandleFunc("GET /ui/api/sites/{name}/apps/{app}", d.forTeams((*Dashboard).objects))
+	d.mux.HandleFunc("GET /ui/api/sources", d.forTeams((*Dashboard).sources))
 	d.mux.HandleFunc("GET /ui/api/apps/{name}", d.forTeams((*Dashboard).app))
 	d.mux.HandleFunc("GET /ui/api/releases/{name}/changes", d.forTeams((*Dashboard).changes))
 	d.mux.HandleFunc("GET /ui/api/rollouts/{name}/refusals", d.forTeams((*Dashboard).refusals))

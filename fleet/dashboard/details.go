@@ -52,6 +52,8 @@ type SiteDetail struct {
 	Stopped  bool   `json:"stopped,omitempty"`
 	// Namespaces are set if the viewer sees the site only through teams: those of the teams.
 	Namespaces []string `json:"namespaces,omitempty"`
+	// Simulated is set for a site that runs no Kubernetes.
+	Simulated bool `json:"simulated,omitempty"`
 }
 
 // AppImages are the images of an app at a site.

@@ -19,7 +19,7 @@ func (h *Hub) routeGroups(ready http.HandlerFunc) []route.Group {
 		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
 		Apps: p.dashboard.Apps, Objects: p.objects,
 	}
-	siteAPIs := p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online)
+	siteAPIs := p.siteAPIs()
 	group := func(title string, rows ...[]route.Route) route.Group {
 		return route.Group{Title: title, Routes: slices.Concat(rows...)}
 	}
@@ -45,6 +45,11 @@ func (h *Hub) routeGroups(ready http.HandlerFunc) []route.Group {
 
 func (p *parts) mount(groups ...route.Group) *route.Table {
 	return route.Mount(route.Config{Gate: p.gate.Admit, ToLeader: p.forward.ToLeader}, groups...)
+}
+
+// siteAPIs serves kubectl for this hub's sites, whichever replica holds the channel.
+func (p *parts) siteAPIs() http.Handler {
+	return p.forward.ToSiteOwner(p.gateway.Reach(), p.gateway.Channel().Online)
 }
 
 // proxyRoutes lead into a site. Their handlers find the replica that holds the site's channel.

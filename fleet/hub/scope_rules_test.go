@@ -39,7 +39,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /ui/terminal", "GET /ui/sso/callback", "GET /ui/api/sso", "POST /ui/sso/begin", "POST /ui/sso/finish",
 		"POST /ui/api/terminal", "POST /ui/login", "POST /ui/logout", "GET /ui/api/session",
 		"GET /ui/runs", "GET /ui/runs/{name}", "GET /ui/host-updates", "GET /ui/host-updates/{name}", "GET /ui/regions", "GET /ui/regions/{name}",
-		"GET /ui/availability",
+		"GET /ui/availability", "GET /ui/sources", "GET /ui/sites/{name}/apps/{app}",
 		"GET /v1/host-updates", "GET /v1/host-updates/{name}", "POST /v1/alerts/{id}/acknowledge", // see TestAHaltedHostUpdateKeepsToGrants
 		podsAPI + " > PUT " + podsAPI, podsAPI + "/ > PUT " + podsAPI + "/x",
 		"POST /v1/runs", "POST " + podsAPI, // the body names the sites; see TestRunsKeepToGrants
@@ -81,6 +81,7 @@ var scopeRules = map[scopeRule][]string{
 		"PUT /v1/sites/{site}/recovery/key", "POST /v1/sites/{site}/revoke", "GET /v1/sites/{site}/rekey", "POST /v1/sites/{site}/rekey",
 		"GET /v1/site-backups/{site}", "DELETE /v1/site-backups/{site}", "DELETE /v1/site-backups/{site}/{id}", "POST /v1/site-backups/{site}/check",
 		"/sites/ > GET /sites/{site}/k8s/api/v1/pods", "GET /v1/streams/services/ > GET /v1/streams/services/{site}/default/till/80",
+		"GET /ui/api/sites/{name}/apps/{app} > GET /ui/api/sites/{site}/apps/till",
 		"GET /ui/api/sites/{name} > GET /ui/api/sites/{site}", "GET /ui/api/audit > GET /ui/api/audit?site={site}",
 		sitesAPI + "sites > " + sitesAPI + "sites/{site}", sitesAPI + "appreports > " + sitesAPI + "appreports/{site}",
 		sitesAPI + "sites > DELETE /apis/inventory.atoll.dev/v1alpha1/sites/{site}",
@@ -108,7 +109,7 @@ var scopeRules = map[scopeRule][]string{
 	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants", fleetAPI + "teamgrants"},
 	opensAll: {
 		"/git/ > GET /git/fleet/info/refs?service=git-upload-pack", "/git/ > POST /git/fleet/git-upload-pack",
-		"GET /ui/api/releases/{name}/changes > GET /ui/api/releases/{release}/changes",
+		"GET /ui/api/releases/{name}/changes > GET /ui/api/releases/{release}/changes", "GET /ui/api/sources",
 		fleetAPI + "sources", fleetAPI + "sources/{name}/status", fleetAPI + "hostupdates", fleetAPI + "hostupdates/{name}/status",
 		"GET /v1/images", "/v2/ > GET /v2/_catalog", "/v2/ > GET /v2/till/tags/list", "/v2/ > GET /v2/till/manifests/1",
 	},

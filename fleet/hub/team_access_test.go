@@ -200,6 +200,7 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 	mix.await("/v1/sites/"+otherSite+"/apps", "hush, the till")
 	checkNothingForeign(t, "the team's site", mix.await("/v1/sites/"+ownSite+"/apps", "points")+mix.await("/ui/api/sites/"+ownSite, "points"))
 	mix.await("/ui/api/sites/"+otherSite, "hush-1")
+	checkNothingForeign(t, "the Sources page", mix.await("/ui/api/sources", `[{"name":"loyalty"`))
 	teamMember(t, "reads-both", "viewer", "", "hushsigns", "loyalty").await(fleetPath+"apps", "hush-screen")
 
 	// The site sees the team's group alone.
@@ -212,6 +213,7 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 		return true, nil
 	}))
 	lea.await("/sites/"+ownSite+"/k8s/api", "upgrade the site")
+	lea.await("/ui/api/sites/"+ownSite+"/apps/points", "upgrade the site")
 
 	// A watch brings the team's changes, and ends with the grant.
 	watch := bufio.NewReader(ask(t, lea.token.Token, http.MethodGet, fleetPath+"rollouts?watch=true", nil).Body)

@@ -35,6 +35,8 @@ var teamRules = map[string]string{
 	"GET /ui/api/alerts":                   "GET /ui/api/alerts",
 	"GET /ui/api/sites":                    "GET /ui/api/sites",
 	"GET /ui/api/sites/{name}":             "GET /ui/api/sites/{site}",
+	"GET /ui/api/sites/{name}/apps/{app}":  "GET /ui/api/sites/{site}/apps/points",
+	"GET /ui/api/sources":                  "GET /ui/api/sources",
 	"GET /ui/api/apps/{name}":              "GET /ui/api/apps/points",
 	"GET /ui/api/releases/{name}/changes":  "GET /ui/api/releases/{release}/changes",
 	"POST /ui/api/rollouts/{name}":         "", // see TestATeamSteersItsOwnRollouts

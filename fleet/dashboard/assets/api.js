@@ -23,9 +23,9 @@ async function problem(answer) {
 }
 
 // call asks for JSON. signal ends it early.
-export async function call(path, { method = "GET", body, signal } = {}) {
+export async function call(path, { method = "GET", body, signal, type = "application/json" } = {}) {
   const headers = { "Atoll-Csrf": csrf };
-  if (body !== undefined) headers["Content-Type"] = "application/json";
+  if (body !== undefined) headers["Content-Type"] = type;
   let answer;
   try {
     answer = await fetch(path, { method, headers, signal, body: body === undefined ? undefined : JSON.stringify(body), credentials: "same-origin", cache: "no-store", redirect: "error" });
@@ -46,8 +46,8 @@ export async function call(path, { method = "GET", body, signal } = {}) {
 }
 
 // lines asks for a text that goes on and calls back when it begins, and with each piece, whole lines at a time.
-export async function lines(path, { signal, onOpen, onLines }) {
-  const answer = await fetch(path, { headers: { "Atoll-Csrf": csrf }, signal, credentials: "same-origin", cache: "no-store", redirect: "error" });
+export async function lines(path, { signal, onOpen, onLines, accept = "*/*" }) {
+  const answer = await fetch(path, { headers: { "Atoll-Csrf": csrf, Accept: accept }, signal, credentials: "same-origin", cache: "no-store", redirect: "error" });
   if (!answer.ok) throw await problem(answer);
   onOpen();
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();

@@ -4,7 +4,7 @@ import { call } from "./api.js";
 import { h, morph } from "./dom.js";
 import { imageTags } from "./failures.js";
 import { count, plural, short } from "./format.js";
-import { appLink, appStatus, drawn, empty, errorBox, loading, rolloutLink, share, siteLink, bar } from "./parts.js";
+import { appLink, appStatus, drawn, empty, errorBox, loading, objectsLink, rolloutLink, share, siteLink, bar } from "./parts.js";
 import { byTeam } from "./teams.js";
 
 const step = 200;
@@ -62,8 +62,9 @@ export function oneApp(root, app, { name }) {
             h("span", { class: "version-count" }, count(v.sites)), bar({ healthy: v.states.healthy ?? 0, rolledBack: v.states.rolledBack ?? 0, failed: (v.states.failed ?? 0) + (v.states.degraded ?? 0), changing: v.sites - (v.states.healthy ?? 0) - (v.states.failed ?? 0) - (v.states.degraded ?? 0) - (v.states.rolledBack ?? 0) }, { thin: true }))))) 
           : empty("Not running yet", "No site reports running this app."), none ? h("p", { class: "inside small quiet" }, `Assigned to ${plural(none, "more site")}, but not applied there yet.`) : null),
         h("section", { class: "panel", "aria-label": "Where it is" }, h("header", null, h("h2", null, version === -2 ? "Sites" : `Sites at ${d.versions[version]?.releases[0] ?? short(d.versions[version]?.bundle)}`), h("input", { class: "field narrow", id: "filter", type: "search", placeholder: "Name", "aria-label": "Filter sites by name", value: text })),
-          rows.length ? h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Site", "State", "Version", "Why"].map((t) => h("th", { scope: "col" }, t)))), h("tbody", null, rows.slice(0, shown).map((i) => h("tr", { data: { key: d.sites[i] } },
-            h("td", null, siteLink(d.sites[i])), h("td", null, appStatus(value(d.state, i))), h("td", { class: "nowrap" }, d.version[i] >= 0 ? d.versions[d.version[i]].releases[0] ?? short(d.versions[d.version[i]].bundle) : "–"), h("td", { class: "why" }, value(d.text, i)))))),
+          rows.length ? h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Site", "State", "Version", "Why"].map((t) => h("th", { scope: "col" }, t)), h("th", { scope: "col" }, h("span", { class: "unseen" }, "Objects")))), h("tbody", null, rows.slice(0, shown).map((i) => h("tr", { data: { key: d.sites[i] } },
+            h("td", null, siteLink(d.sites[i])), h("td", null, appStatus(value(d.state, i))), h("td", { class: "nowrap" }, d.version[i] >= 0 ? d.versions[d.version[i]].releases[0] ?? short(d.versions[d.version[i]].bundle) : "–"), h("td", { class: "why" }, value(d.text, i)),
+            h("td", { class: "nowrap num" }, objectsLink(d.sites[i], name)))))),
           rows.length > shown ? h("p", { class: "inside" }, h("button", { type: "button", class: "button", data: { act: "more" } }, `Show ${Math.min(step, rows.length - shown)} more of ${count(rows.length - shown)}`)) : null) : h("div", { class: "inside quiet" }, "No site matches."))),
       h("div", { class: "side" }, h("section", { class: "panel", "aria-label": "Problems" }, h("header", null, h("h2", null, "What sites report")), d.problems?.length ? h("ol", { class: "causes" }, d.problems.map((p) => h("li", null, h("div", { class: "cause" }, h("span", { class: "cause-text" }, p.message), h("span", { class: "cause-count c-failing" }, count(p.sites)), p.example ? h("span", { class: "small quiet" }, "such as ", siteLink(p.example)) : null)))) : h("div", { class: "inside quiet" }, "No site reports a problem.")))));
   }

@@ -22,7 +22,7 @@ export function devices(all, connected) {
   const omitted = all.total - all.items.length;
   return h("section", { class: "panel", "aria-label": "Devices" },
     h("header", null, h("h2", null, "Devices"), h("span", { class: "small quiet" }, `${connected ? "readings from" : "last known,"} ${ago(all.reportedAt)}`)),
-    h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, headings)), h("tbody", null, all.items.map((d) => row(d, connected))))),
+    h("div", { class: "scroll" }, h("table", { class: "rows cards" }, h("thead", null, h("tr", null, headings)), h("tbody", null, all.items.map((d) => row(d, connected))))),
     omitted > 0 ? h("div", { class: "inside quiet" }, `${plural(omitted, "more device")} not shown. The worst are listed first.`) : null);
 }
 
@@ -33,7 +33,7 @@ export function devices(all, connected) {
 function row(d, connected) {
   const word = d.state === "OK" ? d.state : d.state.toLowerCase();
   return h("tr", { data: { key: d.name } },
-    h("td", { class: "nowrap" }, d.name, h("div", { class: "small quiet" }, d.model ?? "")),
+    h("td", { class: "name" }, d.name, h("div", { class: "small quiet" }, d.model ?? "")),
     h("td", { class: "nowrap" }, connected ? status(colours[d.state] ?? "new", word) : status("new", `was ${word}`)),
     h("td", null, d.readings ?? "", [d.alarm, d.problem].filter(Boolean).map((text) => h("div", { class: "small quiet" }, text))));
 }

@@ -2,7 +2,7 @@
 // The page calls the same routes as `atoll fleet site waiting` and `atoll fleet token`, so the same permissions apply.
 
 import { call } from "./api.js";
-import { toast } from "./dialog.js";
+import { ask } from "./confirm.js";
 import { h, morph } from "./dom.js";
 import { ago, count, lasting, when } from "./format.js";
 import { drawn, errorBox, loading, status } from "./parts.js";
@@ -121,23 +121,4 @@ function approve(w, changed) {
 function remove(t, changed) {
   ask("Delete this token?", "Delete", "main danger", changed, () => send(`/v1/enrol-tokens/${encodeURIComponent(t.id)}`, { method: "DELETE" }),
     h("p", { class: "quiet" }, "No further site can enrol with ", h("b", { class: "mono" }, t.id), ". Sites that have enrolled stay enrolled."));
-}
-
-/**
- * Shows a dialog that stays open with the error if the action fails.
- * @param {string} title @param {string} verb @param {string} style @param {() => void} done
- * @param {() => Promise<unknown>} action @param {...unknown} children
- */
-function ask(title, verb, style, done, action, ...children) {
-  const problem = h("div", null);
-  const submit = (/** @type {Event} */ e) => {
-    e.preventDefault();
-    action().then(() => { dialog.close(); toast(`${verb}: accepted by the hub.`); done(); }, (err) => problem.replaceChildren(errorBox(err)));
-  };
-  const dialog = /** @type {HTMLDialogElement} */ (h("dialog", { "aria-labelledby": "dialog-title" }, h("form", { novalidate: true, on: { submit, input: () => problem.replaceChildren() } },
-    h("h2", { id: "dialog-title" }, title), children, problem,
-    h("div", { class: "actions" }, h("button", { class: "button", type: "button", on: { click: () => dialog.close() } }, "Cancel"), h("button", { class: `button ${style}`, type: "submit" }, verb)))));
-  dialog.addEventListener("close", () => dialog.remove());
-  document.body.append(dialog);
-  dialog.showModal();
 }

@@ -10,6 +10,7 @@ import { h, icon, ring } from "./dom.js";
 import { enrolment } from "./enrolment.js";
 import { hostUpdate, hostUpdates } from "./hostupdates.js";
 import { navigation, showAlertCount, wallAlerts } from "./navigation.js";
+import { objects } from "./objects.js";
 import { overview } from "./overview.js";
 import { errorBox } from "./parts.js";
 import { region, regions } from "./regions.js";
@@ -17,6 +18,7 @@ import { rollout, rollouts } from "./rollouts.js";
 import { run, runs } from "./runs.js";
 import { signin } from "./signin.js";
 import { site } from "./site.js";
+import { sources } from "./sources.js";
 import { callbackPath, finishSSO, terminal } from "./sso.js";
 import { Fleet } from "./store.js";
 
@@ -29,7 +31,8 @@ const routes = [
   [/^\/ui\/runs$/, runs, "runs"], [/^\/ui\/runs\/([^/]+)$/, run, "runs"],
   [/^\/ui\/host-updates$/, hostUpdates, "host-updates"], [/^\/ui\/host-updates\/([^/]+)$/, hostUpdate, "host-updates"],
   [/^\/ui\/regions$/, regions, "regions"], [/^\/ui\/regions\/([^/]+)$/, region, "regions"],
-  [/^\/ui\/availability$/, availability, "availability"],
+  [/^\/ui\/availability$/, availability, "availability"], [/^\/ui\/sources$/, sources, "sources"],
+  [/^\/ui\/sites\/([^/]+)\/apps\/([^/]+)$/, objects, "fleet"],
 ];
 
 const app = { fleet: new Fleet(), board: null, me: null, go };
@@ -57,8 +60,9 @@ function route(fresh) {
   main.replaceChildren();
   if (!found) { main.replaceChildren(h("p", null, "There is no such page.")); return; }
   const [pattern, show, section] = found;
-  if (app.me.teamOnly && !["fleet", "rollouts", "apps", "alerts", ""].includes(section)) { main.replaceChildren(h("p", null, "This page is for the platform team.")); return; }
-  page = show(main, app, { name: decodeURIComponent(pattern.exec(path)[1] ?? "") });
+  if (app.me.teamOnly && !["fleet", "rollouts", "apps", "alerts", "sources", ""].includes(section)) { main.replaceChildren(h("p", null, "This page is for the platform team.")); return; }
+  const [name = "", child = ""] = pattern.exec(path).slice(1).map(decodeURIComponent);
+  page = show(main, app, { name, child });
   if (fresh) { scrollTo(0, 0); main.focus({ preventScroll: true }); }
 }
 

@@ -10,7 +10,7 @@ import { count, plural } from "./format.js";
 
 const first = [["fleet", "Fleet", "fleet"], ["alerts", "Alerts", "bell"], ["rollouts", "Rollouts", "rollout"], ["apps", "Apps", "apps"]];
 // These move into a menu where the header lacks the room.
-const others = [["availability", "Availability"], ["runs", "Runs"], ["host-updates", "Host updates"], ["regions", "Regions"], ["enrolment", "Enrolment"], ["audit", "Audit"]];
+const others = [["sources", "Sources"], ["availability", "Availability"], ["runs", "Runs"], ["host-updates", "Host updates"], ["regions", "Regions"], ["enrolment", "Enrolment"], ["audit", "Audit"]];
 
 /** @param {string} id @param {...unknown} children */
 const link = (id, ...children) => h("a", { href: id === "fleet" ? "/ui/" : `/ui/${id}`, data: { page: id } }, children);
@@ -20,7 +20,7 @@ export function navigation(me) {
   const dots = h("svg", { viewBox: "0 0 24 24", fill: "currentColor", "aria-hidden": "true" }, [5, 12, 19].map((cx) => h("circle", { cx, cy: 12, r: 1.8 })));
   return h("nav", { class: "pages", "aria-label": "Pages" },
     first.map(([id, text, picture]) => link(id, icon(picture), text, id === "alerts" ? h("span", { class: "alert-count", hidden: true }) : null)),
-    me.teamOnly ? null : h("div", { class: "more" }, h("button", { type: "button", class: "more-button", "aria-expanded": "false", "aria-controls": "more-pages" }, dots, "More"),
+    me.teamOnly ? link("sources", icon("branch"), "Sources") : h("div", { class: "more" }, h("button", { type: "button", class: "more-button", "aria-expanded": "false", "aria-controls": "more-pages" }, dots, "More"),
       h("div", { id: "more-pages" }, others.filter(([id]) => (id !== "enrolment" || me.enrols) && (id !== "regions" || !me.part)).map(([id, text]) => link(id, text)))));
 }
 

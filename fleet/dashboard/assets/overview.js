@@ -160,9 +160,9 @@ export function overview(root, app) {
     const chosen = orderOf("Site");
     let order = [...rows].sort((a, b) => rank[fleet.health[a]] - rank[fleet.health[b]] || a - b);
     if (columns.has(chosen?.column)) order = sorted(order, order.map(columns.get(chosen.column)), chosen.descending);
-    morph(table, h("table", { class: "rows", data: { paged: "" } }, h("caption", { class: "unseen" }, "Sites"), h("thead", null, h("tr", null, ["Site", "Status", "Release", ...keys, "Since", "Cause"].map((t) => h("th", { scope: "col" }, t)))),
+    morph(table, h("table", { class: "rows cards site-table", data: { paged: "" } }, h("caption", { class: "unseen" }, "Sites"), h("thead", null, h("tr", null, ["Site", "Status", "Release", ...keys, "Since", "Cause"].map((t) => h("th", { scope: "col" }, t)))),
       h("tbody", null, order.slice(0, view.shown).map((i) => h("tr", { data: { key: fleet.names[i] } },
-        h("td", null, siteLink(fleet.names[i])), h("td", null, status(healths[fleet.health[i]])), h("td", { class: "mono" }, release(fleet, i)),
+        h("td", null, siteLink(fleet.names[i])), h("td", null, status(healths[fleet.health[i]])), h("td", { class: "mono nowrap" }, release(fleet, i)),
         keys.map((k) => h("td", null, fleet.label(k, i))), h("td", { class: "nowrap" }, fleet.since[i] > 0 ? ago(fleet.since[i] * 1000) : "never"), h("td", null, fleet.value("cause", i)))))),
     order.length > view.shown ? h("p", { class: "inside" }, h("button", { type: "button", class: "button", data: { act: "more" } }, `Show ${Math.min(tableStep, order.length - view.shown)} more of ${count(order.length - view.shown)}`)) : null);
   }
@@ -269,7 +269,7 @@ function lane(r, board) {
   const done = percent(r.totals.healthy, r.totals.sites);
   return h("li", { data: { key: r.name } },
     h("div", { class: "lane-head" }, rolloutLink(r.name, r.name), rolloutStatus(r)),
-    commit ? h("p", { class: "lane-title" }, commit.title || commit.commit.slice(0, 12)) : null,
+    commit ? h("p", { class: "lane-title", title: commit.title }, commit.title || commit.commit.slice(0, 12)) : null,
     bar(r.totals),
     h("p", { class: "lane-foot" }, h("span", null, r.waves.length > 1 ? `wave ${Math.min(r.wave + 1, r.waves.length)} of ${r.waves.length}` : plural(r.totals.sites, "site")), h("span", null, `${done}%`)));
 }

@@ -1,7 +1,7 @@
 // Pieces that several pages show.
 
 import { h, ring, icon } from "./dom.js";
-import { count, healthWords } from "./format.js";
+import { count, healthWords, plural } from "./format.js";
 
 export const status = (health, text) => h("span", { class: `status c-${health}` }, h("span", { class: `mark ${health}`, "aria-hidden": "true" }), text ?? healthWords[health] ?? health);
 
@@ -17,9 +17,13 @@ export const over = (r) => ["Done", "Superseded", "Undone"].includes(r.state);
 // bar is one line of sites by how far they are. What it shows is in words for who cannot see it.
 export const steps = [["healthy", "healthy"], ["changing", "changing"], ["rolledBack", "rolled back"], ["failed", "failing"], ["staged", "staged and waiting"], ["staging", "staging"], ["postponed", "postponed"], ["unreachable", "offline"], ["waiting", "waiting"]];
 export function bar(counts, { thin = false } = {}) {
-  const said = steps.filter(([k]) => counts[k]).map(([k, word]) => `${count(counts[k])} ${word}`).join(", ") || "no sites";
+  // A superseded rollout counts only the sites that it reached. The others keep their share of the bar.
+  const rest = steps.reduce((n, [k]) => n - (counts[k] ?? 0), counts.sites ?? 0);
+  const parts = steps.filter(([k]) => counts[k]).map(([k, word]) => `${count(counts[k])} ${word}`).join(", ");
+  const said = rest > 0 ? `${parts || "none"} of ${plural(counts.sites, "site")}` : parts || "no sites";
   return h("div", { class: `wave-bar${thin ? " thin" : ""}`, role: "img", "aria-label": said, title: said },
-    steps.map(([k]) => (counts[k] ? h("span", { class: `step ${k}`, vars: { "flex-grow": String(counts[k]) } }) : null)));
+    steps.map(([k]) => (counts[k] ? h("span", { class: `step ${k}`, vars: { "flex-grow": String(counts[k]) } }) : null)),
+    rest > 0 ? h("span", { class: "step waiting", vars: { "flex-grow": String(rest) } }) : null);
 }
 
 // share is a bar with its numbers, for rows of tables.
@@ -40,4 +44,5 @@ export function drawn() { if (!performance.getEntriesByName("atoll:drawn").lengt
 export const siteLink = (name) => h("a", { href: `/ui/sites/${encodeURIComponent(name)}` }, name);
 export const rolloutLink = (name, text) => h("a", { href: `/ui/rollouts/${encodeURIComponent(name)}` }, text ?? name);
 export const appLink = (name) => h("a", { href: `/ui/apps/${encodeURIComponent(name)}` }, name);
+export const objectsLink = (site, app) => h("a", { href: `/ui/sites/${encodeURIComponent(site)}/apps/${encodeURIComponent(app)}`, "aria-label": `Objects of ${app} at ${site}` }, "Objects");
 export { icon };

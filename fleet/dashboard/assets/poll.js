@@ -14,9 +14,10 @@ import { call } from "./api.js";
  * @param {() => string} path
  * @param {() => void} draw
  * @param {number} [milliseconds]
+ * @param {(path: string, options: any) => Promise<any>} [send]
  * @returns {Poll<T>}
  */
-export function poll(path, draw, milliseconds = 2000) {
+export function poll(path, draw, milliseconds = 2000, send = call) {
   let request = new AbortController();
   let timer = 0;
   let closed = false;
@@ -30,7 +31,7 @@ export function poll(path, draw, milliseconds = 2000) {
     const { signal } = (request = new AbortController());
     const began = performance.now();
     try {
-      const value = await call(path(), /** @type {any} */ ({ signal }));
+      const value = await send(path(), { signal });
       if (!signal.aborted) Object.assign(state, { value, failure: null });
     } catch (/** @type {any} */ err) {
       if (!signal.aborted) Object.assign(state, { value: err.status >= 400 && err.status < 500 ? null : state.value, failure: err });

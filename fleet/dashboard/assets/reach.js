@@ -8,6 +8,7 @@ import { inTurn, streamIfFree } from "./slots.js";
 
 const again = 5000;
 const mostLines = 5000;
+const firstEvents = 8;
 const mostEvents = 40;
 
 export function inside(root, site) {
@@ -18,6 +19,8 @@ export function inside(root, site) {
   const logs = h("section", { class: "panel logs", "aria-label": "Logs", hidden: true });
   root.replaceChildren(pods, logs, events);
   let timer = 0;
+  let shownEvents = firstEvents;
+  let lastEvents = null;
   let reading = null; // an AbortController
   let connected = site.phase === "Connected";
 
@@ -25,6 +28,10 @@ export function inside(root, site) {
 
   async function look() {
     clearTimeout(timer);
+    if (site.simulated) {
+      morph(pods, h("header", null, h("h2", null, "Pods")), h("div", { class: "inside quiet" }, "This site is simulated, so it has no pods."));
+      return;
+    }
     if (connected && !document.hidden) {
       const ask = (path) => inTurn(stop.signal, (signal) => call(`${base}${path}`, { signal })).catch((err) => err);
       // A team may list only its own namespaces.
@@ -49,20 +56,22 @@ export function inside(root, site) {
     const rows = list.items.map(podRow).sort((a, b) => a.rank - b.rank || a.key.localeCompare(b.key));
     morph(pods, head, rows.length
       ? h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["Pod", "State", "Ready", "Restarts", "Node", "Age", ""].map((t) => h("th", { scope: "col", class: t === "Ready" || t === "Restarts" ? "num" : null }, t || h("span", { class: "unseen" }, "Logs"))))), h("tbody", null, rows.map((p) => h("tr", { data: { key: p.key } },
-        h("td", null, h("span", { class: "quiet" }, `${p.namespace}/`), p.name), h("td", null, status(p.health, p.state)), h("td", { class: "num" }, p.ready), h("td", { class: "num" }, p.restarts), h("td", null, p.node), h("td", { class: "nowrap" }, p.age),
-        h("td", { class: "nowrap num" }, p.containers.map((c) => h("button", { type: "button", class: "button tiny", data: { pod: p.name, namespace: p.namespace, container: c, of: p.containers.length } }, p.containers.length > 1 ? `Logs ${c}` : "Logs"))))))))
+        h("td", { class: "name" }, h("span", { class: "quiet" }, `${p.namespace}/`), p.name), h("td", null, status(p.health, p.state)), h("td", { class: "num" }, p.ready), h("td", { class: "num" }, p.restarts), h("td", { class: "node" }, p.node), h("td", { class: "nowrap" }, p.age),
+        h("td", { class: "num log-buttons" }, p.containers.map((c) => h("button", { type: "button", class: "button tiny", data: { pod: p.name, namespace: p.namespace, container: c, of: p.containers.length } }, p.containers.length > 1 ? `Logs ${c}` : "Logs"))))))))
       : empty("No pods", "Nothing runs at this site."));
   }
 
   function drawEvents(list) {
+    lastEvents = list;
     events.hidden = false;
     const head = h("header", null, h("h2", null, "Events"));
     if (list instanceof Error) { events.hidden = true; return; }
-    const rows = list.items.map((e) => ({ at: e.lastTimestamp ?? e.eventTime ?? e.metadata.creationTimestamp, e })).sort((a, b) => new Date(b.at) - new Date(a.at)).slice(0, mostEvents);
+    const rows = list.items.map((e) => ({ at: e.lastTimestamp ?? e.eventTime ?? e.metadata.creationTimestamp, e })).sort((a, b) => new Date(b.at) - new Date(a.at)).slice(0, shownEvents);
     morph(events, head, rows.length
       ? h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, ["When", "Reason", "Message", "Object"].map((t) => h("th", { scope: "col" }, t)))), h("tbody", null, rows.map(({ at, e }) => h("tr", { data: { key: e.metadata.uid } },
         h("td", { class: "nowrap" }, ago(at)), h("td", null, status(e.type === "Warning" ? "failing" : "new", e.reason)), h("td", { class: "why" }, e.message, e.count > 1 ? h("span", { class: "quiet" }, ` ×${e.count}`) : null), h("td", { class: "quiet about" }, `${e.involvedObject?.kind ?? ""} ${e.involvedObject?.name ?? ""}`))))))
-      : h("div", { class: "inside quiet" }, "No recent events."));
+      : h("div", { class: "inside quiet" }, "No recent events."),
+    rows.length < Math.min(list.items.length, mostEvents) ? h("p", { class: "inside" }, h("button", { type: "button", class: "button", data: { act: "more-events" } }, "Show more events")) : null);
   }
 
   // openLogs follows one container until another is chosen. When the line breaks, it begins again.
@@ -122,6 +131,7 @@ export function inside(root, site) {
 
   root.onclick = (e) => {
     const b = e.target.closest("button");
+    if (b?.dataset.act === "more-events") { shownEvents = mostEvents; drawEvents(lastEvents); }
     if (b?.dataset.pod) openLogs(b.dataset);
     if (b?.dataset.act === "close-log") { reading?.abort(); logs.hidden = true; logs.replaceChildren(); }
   };

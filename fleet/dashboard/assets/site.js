@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { h, morph, icon } from "./dom.js";
 import { ago, healthWords, human, lasting, plural, short, when } from "./format.js";
-import { appLink, appStatus, empty, errorBox, loading, rolloutLink, status } from "./parts.js";
+import { appLink, appStatus, empty, errorBox, loading, objectsLink, rolloutLink, status } from "./parts.js";
 import { imageTags } from "./failures.js";
 import { inside } from "./reach.js";
 import { devices } from "./devices.js";
@@ -50,9 +50,10 @@ export function site(root, app, { name }) {
     morph(content,
       h("nav", { class: "crumbs", "aria-label": "Where" }, h("a", { href: "/ui/" }, "Fleet"), h("span", { "aria-hidden": "true" }, "/"), h("span", null, s.name)),
       h("div", { class: "page-head" }, h("div", null, h("h1", { class: "title" }, s.name), h("p", { class: "head-line" }, status(s.health, healthWords[s.health]), word(s), Object.entries(s.labels ?? {}).map(([k, v]) => h("a", { class: "chip", href: `/ui/?q=${encodeURIComponent(`${k}=${/\s/.test(v) ? `"${v}"` : v}`)}` }, `${k}=${v}`))))),
-      h("div", { class: "board" },
-        h("div", { class: "stack" }, s.namespaces ? null : trade(s), apps(s), devices(s.devices, s.phase === "Connected"), volumes(s.storage, s.phase === "Connected"), h("div", { data: { keep: "", key: "history" } }), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
-        h("div", { class: "side" }, s.namespaces ? null : boxes(s), facts(s))));
+      h("div", { class: "board site-board" },
+        h("div", { class: "stack" }, s.namespaces ? null : trade(s), apps(s), devices(s.devices, s.phase === "Connected"), volumes(s.storage, s.phase === "Connected"), h("div", { class: "stack", data: { keep: "", key: "inside" } })),
+        h("div", { class: "side" }, s.namespaces ? null : boxes(s), facts(s)),
+        h("div", { data: { keep: "", key: "history" } })));
     if (s.reach && !reach) reach = inside(content.querySelector("[data-key=inside]"), s);
     reach?.update(s);
     if (past) past.update(); else if (!s.namespaces) past = timeline(content.querySelector("[data-key=history]"), name);
@@ -88,11 +89,16 @@ function apps(s) {
   const why = s.apps?.some((a) => a.why || a.text);
   return h("section", { class: "panel", "aria-label": "Apps" }, h("header", null, h("h2", null, "Apps"), h("span", { class: "small quiet" }, s.desired ? ["Running: ", s.current ? rolloutLink(s.current) : "no release", moving ? [" · Assigned: ", rolloutLink(s.desired)] : null] : "No release assigned")),
     s.apps?.length
-      ? h("div", { class: "scroll" }, h("table", { class: "rows site-apps" }, h("thead", null, h("tr", null, ["App", "State", "Running", "Assigned", "Since", ...(why ? ["Why"] : [])].map((t) => h("th", { scope: "col" }, t)))),
+      ? h("div", { class: "scroll" }, h("table", { class: "rows site-apps" }, h("thead", null, h("tr", null, ["App", "State", "Running", "Assigned", "Since", ...(why ? ["Why"] : [])].map((t) => h("th", { scope: "col" }, t)), h("th", { scope: "col" }, h("span", { class: "unseen" }, "Objects")))),
         h("tbody", null, s.apps.map((a) => {
           const want = a.desired || a.wanted;
           const images = s.images?.find((i) => i.app === a.name) ?? {};
-          return h("tr", { data: { key: a.name } }, h("td", null, appLink(a.name)), h("td", null, appStatus(a.stage || a.state), h("span", { class: "phone-images" }, imageTags(images.running))), h("td", { class: "mono" }, imageTags(images.running), h("span", { class: "quiet" }, short(a.actual) || "–")), want === a.actual && String(images.running) === String(images.assigned) ? h("td", { class: "quiet" }, "the same") : h("td", { class: "mono" }, imageTags(images.assigned), h("span", { class: "quiet" }, short(want) || "–")), h("td", { class: "nowrap" }, a.since ? ago(a.since) : ""), why ? h("td", { class: "why" }, human(a.why || a.text)) : null);
+          return h("tr", { data: { key: a.name } },
+            h("td", null, appLink(a.name)), h("td", null, appStatus(a.stage || a.state), h("span", { class: "phone-images" }, imageTags(images.running))),
+            h("td", { class: "mono" }, imageTags(images.running), h("span", { class: "quiet" }, short(a.actual) || "–")),
+            want === a.actual && String(images.running) === String(images.assigned) ? h("td", { class: "quiet" }, "the same") : h("td", { class: "mono" }, imageTags(images.assigned), h("span", { class: "quiet" }, short(want) || "–")),
+            h("td", { class: "nowrap" }, a.since ? ago(a.since) : ""), why ? h("td", { class: "why" }, human(a.why || a.text)) : null,
+            h("td", { class: "nowrap num" }, objectsLink(s.name, a.name)));
         }))))
       : empty("No apps here", (s.namespaces && s.message) || "No app targets this site, or the site has not reported yet."));
 }

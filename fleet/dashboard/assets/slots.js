@@ -1,6 +1,8 @@
 // A browser has six HTTP/1.1 connections to the hub for all its tabs. Requests to sites can hold one for long, so the
 // tabs share four of them through Web Locks, which the browser releases when a tab ends. Two stay free for the hub.
 
+import { call } from "./api.js";
+
 const streams = ["atoll-stream-1", "atoll-stream-2"];
 const requests = ["atoll-request-1", "atoll-request-2"];
 const timeoutSeconds = 30;
@@ -26,3 +28,6 @@ export function inTurn(signal, send) {
     });
   });
 }
+
+/** callInTurn is call for a path that makes the hub ask a site. @param {string} path @param {any} options */
+export const callInTurn = (path, options) => inTurn(options.signal, (signal) => call(path, { ...options, signal }));

@@ -12,7 +12,7 @@ const filters = [["", "All events"], ["release,rollback,app", "Releases and apps
 /** @type {Record<string, string>} */
 const colours = { CanTrade: "healthy", AtRisk: "short", CannotTrade: "failing", rollback: "back", release: "changing", alert: "away", device: "away" };
 const clock = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
-const pageSize = 25;
+const pageSize = 10;
 const mostShown = 1000;
 
 /** @param {Element} root @param {string} site */

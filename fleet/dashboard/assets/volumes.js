@@ -24,16 +24,16 @@ export function volumes(storage, connected) {
   return h("section", { class: "panel", "aria-label": "Volumes" },
     h("header", null, h("h2", null, "Volumes"), h("span", { class: "small quiet" }, connected ? schedule : `last known; ${schedule}`)),
     storage.problem ? h("div", { class: "inside" }, h("p", { role: "status" }, `At risk: ${human(storage.problem)}`)) : null,
-    h("div", { class: "scroll" }, h("table", { class: "rows" }, h("thead", null, h("tr", null, headings)), h("tbody", null, storage.volumes.map(row)))),
+    h("div", { class: "scroll" }, h("table", { class: "rows cards" }, h("thead", null, h("tr", null, headings)), h("tbody", null, storage.volumes.map(row)))),
     storage.omitted ? h("div", { class: "inside quiet" }, `${plural(storage.omitted, "more volume")} not shown. The worst are listed first.`) : null);
 }
 
 /** @param {Volume} v */
 function row(v) {
   return h("tr", { data: { key: v.claim } },
-    h("td", null, v.claim),
+    h("td", { class: "name" }, v.claim),
     h("td", null, status(colours[v.state] ?? "new", v.state)),
-    h("td", { class: "nowrap" }, v.used ? `${v.used} of ${v.size}` : v.size),
-    h("td", null, (v.copies ?? []).map((c) => h("div", { class: "nowrap" }, status(colours[c.state] ?? "new", `${c.node} ${c.state}`)))),
-    h("td", { class: "nowrap" }, ago(v.lastBackup)));
+    h("td", { class: "nowrap", data: { label: "Used" } }, v.used ? `${v.used} of ${v.size}` : v.size),
+    h("td", null, (v.copies ?? []).map((c) => h("div", { class: "copy" }, status(colours[c.state] ?? "new", `${c.node} ${c.state}`)))),
+    h("td", { class: "nowrap", data: { label: "Last backup" } }, ago(v.lastBackup)));
 }

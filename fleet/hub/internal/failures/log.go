@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -18,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
+	"github.com/atollhq/atoll/fleet/hub/internal/sitecall"
 	"github.com/atollhq/atoll/fleet/internal/failurelog"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -55,40 +55,17 @@ func (s *Service) logHandler(sites http.Handler) route.Func[*failurelog.Excerpt]
 	}
 }
 
-// response is an http.ResponseWriter that keeps the beginning of a body.
-type response struct {
-	header http.Header
-	status int
-	body   bytes.Buffer
-}
-
-func (r *response) Header() http.Header    { return r.header }
-func (r *response) WriteHeader(status int) { r.status = status }
-
-func (r *response) Write(p []byte) (int, error) {
-	if r.body.Len()+len(p) > maxAnswerBytes {
-		return 0, errors.New("the answer is too long")
-	}
-	return r.body.Write(p)
-}
-
 // askSite returns a status of 0 if the site's answer is late, cut off or too long.
 func askSite(sites http.Handler, r *http.Request, site string) (status int, body []byte) {
 	ctx, cancel := context.WithTimeout(r.Context(), siteTimeout)
 	defer cancel()
-	request, answer := r.Clone(ctx), &response{header: http.Header{}}
+	request := r.Clone(ctx)
 	request.URL, request.RequestURI = &url.URL{Path: reach.URL("", site) + failurelog.HubPath, RawQuery: r.URL.RawQuery}, ""
 	request.Header.Del("Accept-Encoding")
 	request.Header.Del("Upgrade")
 	request.Header.Set("Accept", "application/json")
-	defer func() {
-		p := recover() // a reverse proxy aborts its handler if a body breaks off
-		if err, _ := p.(error); p != nil && !errors.Is(err, http.ErrAbortHandler) {
-			panic(p)
-		}
-	}()
-	sites.ServeHTTP(answer, request)
-	return answer.status, answer.body.Bytes()
+	status, _, body = sitecall.Do(sites, request, maxAnswerBytes)
+	return status, body
 }
 
 // excerptIn interprets a site's answer. An older site passes the request to its API server, which has no such path.

@@ -32,6 +32,7 @@ func (b *Backend) Site(ctx context.Context, name string) (*dashboard.SiteDetail,
 // site returns the page of a site that a scope includes.
 func (b *Backend) site(ctx context.Context, name string, scope access.Scope) (*dashboard.SiteDetail, error) {
 	o, err := b.cfg.Sites.Get(ctx, name)
+	simulated := err == nil && o.Status.Agent == simulatedAgent // a team's view has no version
 	if err == nil {
 		o, err = teamview.Site(ctx, b.cfg.Sites, scope, o)
 	}
@@ -59,7 +60,7 @@ func (b *Backend) site(ctx context.Context, name string, scope access.Scope) (*d
 		Node: st.Node, Servers: st.Servers, Pin: o.Spec.Pin, Suspend: o.Spec.Suspend, Variables: variablesOf(o), Apps: siteApps(reported, desired),
 		Uplink: st.Uplink, Reach: true, Hold: holdView(st.Hold), Windows: windowsView(desired),
 		Storage: storageView(st.Storage), Recovery: recoveryView(st.Recovery), Stopped: st.Recovery.AppsStopped(), Verdict: verdictView(o, time.Now()),
-		Devices: devicesView(st.Devices),
+		Devices: devicesView(st.Devices), Simulated: simulated,
 	}
 	if forTeam {
 		d.Apps = slices.DeleteFunc(d.Apps, func(a dashboard.SiteApp) bool { return !scope.SeesApp(o.Labels, a.Name) })

@@ -43,6 +43,10 @@ type Config struct {
 	Regions Regions
 	Log     *slog.Logger
 
+	// SiteAPIs serves kubectl for all sites, including those of other replicas and of regions.
+	SiteAPIs http.Handler
+	Bundle   func(wire.Digest) ([]byte, error)
+
 	TeamAlerts func(access.Scope) TeamAlerts
 	// MaySteer is admit.Plugin.MaySteer.
 	MaySteer func(context.Context, access.Scope, *api.Rollout, api.RolloutSpec) error
