@@ -29,6 +29,7 @@ var changingVariablesKnown = exceptions{
 	"pkg/cli: os.Args":                                                  "kubectl reads its arguments from there",
 	"cmd/atoll: os.Args":                                                "the original shows secrets to all users of the machine, and is written over",
 	"pkg/datastore: wal.SegmentSizeBytes":                               "etcd's log has no other way to be told",
+	"scripts/bundle/shim: runtime.MemProfileRate":                       "the runtime has no function that sets it",
 	"pkg/datastore/group: wal.SegmentSizeBytes":                         "as above, in a test",
 	"pkg/network/dns: caddy.Quiet":                                      "CoreDNS has no other way to be told",
 	"pkg/network/dns: dnsserver.Quiet":                                  "as above",

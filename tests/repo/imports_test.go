@@ -28,6 +28,7 @@ var leaves = []string{
 	"pkg/internal/maintenance",
 	"pkg/internal/oom",
 	"pkg/internal/peers",
+	"pkg/internal/podowner",
 	"pkg/internal/podprobe",
 	"pkg/internal/ports",
 	"pkg/internal/resolvconf",
