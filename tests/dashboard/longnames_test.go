@@ -69,7 +69,7 @@ func TestLongNames(t *testing.T) {
 		{"availability", "availability", "6 sites"}, {"runs", "runs", longRun}, {"run", "runs/" + longRun, longSite},
 		{"updates", "host-updates", longUpdate}, {"update", "host-updates/" + longUpdate, longSite},
 		{"regions", "regions", longRegion}, {"region", "regions/" + longRegion, "never connected"},
-		{"enrolment", "enrolment", "backoffice"}, {"audit", "audit?site=" + longSite, longUser}, {"terminal", "terminal", ""},
+		{"enrolment", "enrolment", "backoffice"}, {"audit", "audit?site=" + longSite, longUser},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			p := &page{t, o.Browser, o.base}
@@ -80,7 +80,7 @@ func TestLongNames(t *testing.T) {
 		path, _, _ := strings.Cut(row.path, "?")
 		visited = append(visited, "/ui/"+path)
 	}
-	o.wantEveryPage(visited)
+	o.wantEveryPage(append(visited, "/ui/terminal")) // exists only with single sign-on
 
 	o.visit("/ui/rollouts", says(`tr[data-key^="r-000002"]`, "1 of 6"))
 	o.await(`((step) => step.offsetWidth < step.parentElement.offsetWidth / 5)(document.querySelector('tr[data-key^="r-000002"] .step.healthy'))`)
