@@ -88,6 +88,7 @@ func TestObjects(t *testing.T) {
 	p.must(err)
 	wantAbsent(t, string(log), "store-payments/secrets")
 
+	p.Expect("/loyalty/deployments/points") // the open page refreshes its YAML while the node stops
 	p.must(l.Site(1).Node(1).Stop(ctx))
 	h.atoll("kubectl", "wait", "site/"+longSite, "--for=jsonpath={.status.phase}="+string(api.PhaseAway), "--timeout=170s")
 	p.visit("/ui/"+siteApps+"points", says(".empty", "The site is offline"))
