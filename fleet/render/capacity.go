@@ -23,8 +23,8 @@ type dimension struct {
 	format func(int64) string
 }
 
-func dimensions() [2]dimension {
-	return [2]dimension{
+func dimensions() []dimension {
+	return []dimension{
 		{"memory", func(n NodeSize) int64 { return n.MemoryBytes }, prose.Bytes},
 		{"CPU", func(n NodeSize) int64 { return n.MilliCPU }, func(milli int64) string { return strconv.FormatInt(milli, 10) + "m" }},
 	}
