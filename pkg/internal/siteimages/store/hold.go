@@ -205,6 +205,8 @@ func (s *Store) Unpack(ctx context.Context, h Hold) error {
 	if _, err := s.client.LeasesService().Create(ctx, leases.WithID(id), leases.WithExpiration(24*time.Hour)); err != nil {
 		return fmt.Errorf("create a lease in containerd: %w", err)
 	}
+	stopSyncing := s.keepSyncing(ctx)
+	defer stopSyncing()
 	err := containerd.NewImage(s.client, h.record).Unpack(leases.WithLease(ctx, id), s.cfg.Snapshotter,
 		containerd.WithUnpackApplyOpts(diff.WithSyncFs(true)))
 	if err != nil {

@@ -27,6 +27,7 @@ const (
 	// The margin above that is the larger of these. It covers what a fast disk writes between two checks.
 	marginPercent = 2
 	marginBytes   = 128 << 20
+	syncEvery     = 250 * time.Millisecond
 	checkEvery    = 50 * time.Millisecond
 )
 
@@ -44,6 +45,22 @@ func statDisk(dir string) (disk, error) {
 func (s *Store) syncDisk() {
 	if fd, err := unix.Open(s.cfg.Root, unix.O_RDONLY|unix.O_CLOEXEC, 0); err == nil {
 		_, _ = unix.Syncfs(fd), unix.Close(fd)
+	}
+}
+
+// keepSyncing paces what containerd writes, until stop is called. containerd syncs a layer only at its end, and
+// flushing gigabytes at once stalls the datastore's log on the same disk.
+func (s *Store) keepSyncing(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var syncing sync.WaitGroup
+	syncing.Go(func() {
+		for range loop.Every(ctx, syncEvery) {
+			s.syncDisk()
+		}
+	})
+	return func() {
+		cancel()
+		syncing.Wait()
 	}
 }
 
