@@ -17,8 +17,8 @@ import (
 func fleetRegistry(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "registry",
-		Usage:       "list and delete the images that were pushed to the hub",
-		Subcommands: []*cli.Command{registryList(s), registryDelete(s)},
+		Usage:       "pack data into images at the hub, and list and delete its images",
+		Subcommands: []*cli.Command{registryList(s), registryPack(s), registryDelete(s)},
 	}
 }
 
