@@ -206,6 +206,9 @@ func (d *decider) resolve(ctx context.Context, q pinning.Request, out *decision)
 	if err == nil && !wire.Digest(found.Digest).Valid() {
 		err = remedy.Wrap(fmt.Errorf("digest %s is not SHA-256", found.Digest), "push the image with a SHA-256 digest")
 	}
+	if err == nil {
+		err = d.refuseArtifact(ctx, q.Reference, found.Digest)
+	}
 	signedBy := ""
 	if err == nil && d.policy.Requires(q.Reference) {
 		if signedBy, err = d.policy.Verify(ctx, d.Store, q.Reference, found.Digest); errors.Is(err, signature.ErrUnsigned) {

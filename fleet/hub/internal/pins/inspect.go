@@ -51,16 +51,17 @@ func (s *Service) platforms(ctx context.Context, image wire.Image) ([]pinning.Pl
 		return nil, err
 	}
 	if top.Config != nil {
-		return []pinning.Platform{{Arch: s.architecture(ctx, image, *top.Config), Blobs: sizes(top)}}, nil
+		config, _ := s.readConfig(ctx, image.Reference, *top.Config)
+		return []pinning.Platform{{Arch: config.Architecture, Blobs: sizes(top)}}, nil
 	}
 	var platforms []pinning.Platform
 	for _, child := range top.Manifests {
+		if !forNodes(child.Platform) { // each further manifest would count against an upstream's rate limit
+			continue
+		}
 		arch := ""
-		if p := child.Platform; p != nil {
-			// Nodes have one of these, and each further manifest would count against an upstream's rate limit.
-			if arch = p.Architecture; p.OS != "linux" || arch != "amd64" && arch != "arm64" && arch != "arm" {
-				continue
-			}
+		if child.Platform != nil {
+			arch = child.Platform.Architecture
 		}
 		if len(platforms) == maxPlatforms {
 			break
@@ -87,19 +88,27 @@ func sizes(m imagestore.Manifest) map[wire.Digest]int64 {
 	return blobs
 }
 
-// architecture returns "" if the config cannot be read or names none; the site then finds out.
-func (s *Service) architecture(ctx context.Context, image wire.Image, config ocispec.Descriptor) string {
-	if config.Size > maxConfig {
-		return ""
+// forNodes reports whether some node could choose an entry of an index.
+func forNodes(p *ocispec.Platform) bool {
+	return p == nil || p.OS == "linux" && (p.Architecture == "amd64" || p.Architecture == "arm64" || p.Architecture == "arm")
+}
+
+// imageConfig is the part of an image's configuration that a push checks.
+type imageConfig struct {
+	Architecture string
+	RootFS       ocispec.RootFS
+}
+
+// readConfig reports false if the config cannot be read; the site then finds out.
+func (s *Service) readConfig(ctx context.Context, reference string, d ocispec.Descriptor) (config imageConfig, ok bool) {
+	if d.Size > maxConfig {
+		return config, false
 	}
-	blob, err := s.Store.OpenBlob(ctx, image.Reference, config.Digest)
+	blob, err := s.Store.OpenBlob(ctx, reference, d.Digest)
 	if err != nil {
-		return ""
+		return config, false
 	}
 	defer blob.Close()
-	var platform ocispec.Platform
-	if json.NewDecoder(io.LimitReader(blob, maxConfig)).Decode(&platform) != nil {
-		return ""
-	}
-	return platform.Architecture
+	err = json.NewDecoder(io.LimitReader(blob, maxConfig)).Decode(&config)
+	return config, err == nil || d.Size == 0
 }

@@ -74,7 +74,7 @@ func TestPlanCountsOnlyNewLayers(t *testing.T) {
 	}
 	index("1", w.image(w.origin, "till", "x", "amd64", "base", "a"), w.image(w.origin, "till", "x", "arm64", "armbase", "b"))
 	w.app("till", "", "UPSTREAM/till:1")
-	contains(t, w.push(), "at most 801 KB to fetch for a site, 1302 KB for all")
+	contains(t, w.push(), "at most 801 KB to fetch for a site, 1303 KB for all")
 
 	index("2", w.image(w.origin, "till", "x", "amd64", "base", "cc"), w.image(w.origin, "till", "x", "arm", "e"))
 	w.app("till", "", "UPSTREAM/till:2")
@@ -83,7 +83,7 @@ func TestPlanCountsOnlyNewLayers(t *testing.T) {
 	w.image(w.hub, "pos", "1", "amd64", "base", "d")
 	w.app("pos", "targets: [{sites: '!none'}]", "hub.test/pos:1")
 	w.sites = w.sites[:1]
-	contains(t, w.push(), "at most 100 KB to fetch for a site")
+	contains(t, w.push(), "at most 101 KB to fetch for a site")
 }
 
 func TestMovedTagWaitsForRepin(t *testing.T) {

@@ -140,11 +140,13 @@ func (w *world) image(store *imagestore.Store, name, tag, arch string, layers ..
 	platform := ocispec.Platform{OS: "linux", Architecture: arch}
 	m := ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest,
-		Config: put(ocispec.MediaTypeImageConfig, checktest.Must(json.Marshal(platform))),
 	}
+	config := ocispec.Image{Platform: platform}
 	for _, text := range layers {
 		m.Layers = append(m.Layers, put(ocispec.MediaTypeImageLayer, bytes.Repeat([]byte(text), 100_000)))
+		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, m.Layers[len(m.Layers)-1].Digest)
 	}
+	m.Config = put(ocispec.MediaTypeImageConfig, checktest.Must(json.Marshal(config)))
 	stored := checktest.Must(store.PutManifest(w.t.Context(), name, tag, m.MediaType, checktest.Must(json.Marshal(m)))).Descriptor
 	stored.Platform = &platform
 	return stored
