@@ -337,6 +337,13 @@ type WindowSpec struct {
 	// The shortest among a site's rules applies; without any, it is 168h.
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('2160h')",message="approvalTTL is a time from 1m to 2160h"
 	ApprovalTTL *metav1.Duration `json:"approvalTTL,omitempty"`
+	// Apps limits the rule to these apps. A team's app is written `TEAM/APP`, and all of a team's apps `TEAM/*`.
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:MaxItems=50
+	Apps []string `json:"apps,omitempty"`
+	// ExceptApps exempts these apps from the rule. The names are written as in Apps.
+	// +kubebuilder:validation:MaxItems=50
+	ExceptApps []string `json:"exceptApps,omitempty"`
 }
 
 // WindowList is a list of windows.

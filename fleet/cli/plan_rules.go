@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/rulecheck"
@@ -17,7 +18,7 @@ func windowWarnings(fleet *repo.Fleet, now time.Time) (warnings []string) {
 		if len(sites) == 0 { // only the hub knows this fleet's sites
 			w.Spec.Selector = nil
 		}
-		warnings = append(warnings, rulecheck.Window(&w, sites, now)...)
+		warnings = slices.Concat(warnings, rulecheck.Window(&w, sites, now), rulecheck.Apps(&w, fleet, false))
 	}
 	return append(warnings, rulecheck.AlwaysFrozen(fleet.Windows, sites, now)...)
 }

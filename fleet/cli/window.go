@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -73,6 +74,13 @@ func printWindows(out io.Writer, windows []api.Window, sites []api.Site) error {
 		}
 		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", w.Name, w.Spec.Kind, cmp.Or(strings.Join(w.Spec.Days, ","), "all"),
 			span(w.Spec.From, w.Spec.To), span(w.Spec.FirstDay, w.Spec.LastDay), cmp.Or(selector.String(), "all"), selected, origin)
+	}
+	separator := "\n" // scripts rely on the table's columns, so the apps follow the table
+	for i := range windows {
+		if rule := repo.WindowRule(&windows[i]); window.SelectsApps(rule) {
+			fmt.Fprintf(tw, "%s%s applies to %s\n", separator, rule.Name, window.DescribeApps(rule))
+			separator = ""
+		}
 	}
 	if err := tw.Flush(); err != nil || len(noZone) == 0 {
 		return err

@@ -3,6 +3,7 @@ package repo
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -41,7 +42,7 @@ func (l *loader) readWindow(name, kind string, v value) {
 	if v.null() { // most likely its keys are indented wrongly
 		v.finding("is empty, and as a freeze would last for ever at all sites", "add its times or dates, indented below its name")
 	}
-	fields := v.fields("sites", "group", "days", "from", "to", "firstDay", "lastDay", "approvalTTL")
+	fields := v.fields("sites", "group", "days", "from", "to", "firstDay", "lastDay", "approvalTTL", "apps", "exceptApps")
 	w := api.Window{Spec: api.WindowSpec{Kind: kind}}
 	w.Name = name
 	_, bySites := fields["sites"]
@@ -57,6 +58,15 @@ func (l *loader) readWindow(name, kind string, v value) {
 		if w.Spec.Days = f.days(); len(w.Spec.Days) == 0 {
 			f.finding("names no day", "list days such as [Mon, Tue], or remove the key for every day")
 		}
+	}
+	if f, ok := fields["apps"]; ok {
+		w.Spec.Apps = f.appNames()
+		if len(w.Spec.Apps) == 0 {
+			f.finding("names no app", "list apps such as [prices], or remove the key for all apps")
+		}
+	}
+	if f, ok := fields["exceptApps"]; ok {
+		w.Spec.ExceptApps = f.appNames()
 	}
 	for key, to := range map[string]*string{"from": &w.Spec.From, "to": &w.Spec.To, "firstDay": &w.Spec.FirstDay, "lastDay": &w.Spec.LastDay} {
 		if f, ok := fields[key]; ok {
@@ -89,6 +99,14 @@ func (v value) days() (days []string) {
 	return days
 }
 
+// appNames reads a list of names, or one text with commas.
+func (v value) appNames() []string {
+	if !v.null() && v.node.Kind == yaml.ScalarNode {
+		return strings.Fields(strings.ReplaceAll(v.text(), ",", " "))
+	}
+	return v.texts()
+}
+
 // asWritten reads a time or a date, which YAML may take for something other than text.
 func (v value) asWritten() string {
 	if v.null() || v.node.Kind != yaml.ScalarNode || v.node.Value == "" {
@@ -103,6 +121,7 @@ func WindowRule(w *api.Window) wire.Window {
 	s := &w.Spec
 	return wire.Window{
 		Name: w.Name, Freeze: s.Kind == api.KindFreeze, Days: s.Days, From: s.From, To: s.To, FirstDay: s.FirstDay, LastDay: s.LastDay,
+		Apps: s.Apps, ExceptApps: s.ExceptApps,
 	}
 }
 

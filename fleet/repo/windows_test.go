@@ -56,6 +56,10 @@ func TestBadWindows(t *testing.T) {
 		`freezes: {a: {lastDay: }}`:                                           "remove the key",
 		`freezes: {a: {sites: lanes>3}}`:                                      "compares numbers",
 		`freezes: {a: {approvalTTL: 1s}}`:                                     "must be a time from 1m",
+		`freezes: {a: {apps: []}}`:                                            "names no app",
+		`freezes: {a: {apps: }}`:                                              "names no app",
+		`freezes: {a: {exceptApps: [price*]}}`:                                "write APP, TEAM/APP or TEAM/*",
+		`freezes: {a: {apps: "till, a/b", exceptApps: a/*}}`:                  "both apps and exceptApps cover a/b",
 		`freezes: {a: }`:                                                      "would last for ever",
 		"windows: {a: {from: 02:00, to: 05:00}}\nfreezes: {a: {days: [Sat]}}": "same name",
 	} {

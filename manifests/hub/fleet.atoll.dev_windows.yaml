@@ -75,6 +75,14 @@ spec:
                 x-kubernetes-validations:
                 - message: approvalTTL is a time from 1m to 2160h
                   rule: duration(self) >= duration('1m') && duration(self) <= duration('2160h')
+              apps:
+                description: Apps limits the rule to these apps. A team's app is written
+                  `TEAM/APP`, and all of a team's apps `TEAM/*`.
+                items:
+                  type: string
+                maxItems: 50
+                minItems: 1
+                type: array
               days:
                 description: Days of the week on which the window opens; every day
                   when empty.
@@ -89,6 +97,13 @@ spec:
                   - Sun
                   type: string
                 maxItems: 7
+                type: array
+              exceptApps:
+                description: ExceptApps exempts these apps from the rule. The names
+                  are written as in Apps.
+                items:
+                  type: string
+                maxItems: 50
                 type: array
               firstDay:
                 description: FirstDay is the first date for which the rule holds,

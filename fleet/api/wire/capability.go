@@ -40,6 +40,8 @@ const (
 	// CapabilityOwners gives the platform a port or a path that a team also wants, counts a team's snapshots as storage,
 	// and limits a team's anti-affinity to the team's pods. No bundle requires it.
 	CapabilityOwners = CapabilitySearch
+	// CapabilityAppWindows adds Schedule.ByApp. No bundle requires it.
+	CapabilityAppWindows = CapabilitySearch
 
 	// Capability is the level of this binary.
 	Capability = CapabilitySearch

@@ -22,6 +22,20 @@ type Schedule struct {
 	// ApprovalSeconds is how long the site may still activate after the hub last confirmed the assignment. Every
 	// Welcome that names the Desired's generation is such a confirmation, so renewing costs the hub no write.
 	ApprovalSeconds int64 `json:"approvalSeconds,omitempty"`
+	// ByApp has all rules if some rule selects apps. Windows then holds stricter rules without apps, which a binary
+	// below CapabilityAppWindows follows after a downgrade or during a rolling upgrade.
+	ByApp []Window `json:"byApp,omitempty"`
+}
+
+// SelectsApps reports whether the site's apps differ in their rules. s may be nil.
+func (s *Schedule) SelectsApps() bool { return s != nil && len(s.ByApp) > 0 }
+
+// Rules returns the windows and freezes that this binary follows.
+func (s *Schedule) Rules() []Window {
+	if s.SelectsApps() {
+		return s.ByApp
+	}
+	return s.Windows
 }
 
 // Approval returns how long a confirmation lasts. s may be nil.
@@ -42,6 +56,9 @@ type Window struct {
 	To       string   `json:"to,omitempty"`       // HH:MM, exclusive; on the next day unless it is after From
 	FirstDay string   `json:"firstDay,omitempty"` // YYYY-MM-DD, the first day on which it begins
 	LastDay  string   `json:"lastDay,omitempty"`  // YYYY-MM-DD, the last day on which it begins
+
+	Apps       []string `json:"apps,omitempty"` // APP, TEAM/APP or TEAM/*; empty is all
+	ExceptApps []string `json:"exceptApps,omitempty"`
 }
 
 // Activation says when a site activates an app that it has staged. A site treats an unknown value as ActivateWithheld.
@@ -108,8 +125,8 @@ func (h *Hold) Active(now time.Time) bool {
 
 // check bounds the schedule. Its content is left to the evaluator: a site that cannot read a rule must still accept an undo.
 func (s *Schedule) check() error {
-	if s != nil && len(s.Windows) > MaxWindows {
-		return fmt.Errorf("desired state: %d windows and freezes, and at most %d are allowed", len(s.Windows), MaxWindows)
+	if s != nil && len(s.Rules()) > MaxWindows {
+		return fmt.Errorf("desired state: %d windows and freezes, and at most %d are allowed", len(s.Rules()), MaxWindows)
 	}
 	return nil
 }

@@ -82,6 +82,8 @@ func opens(rules []wire.Window, now time.Time) bool {
 	if err != nil {
 		return true // validation reports that
 	}
-	_, ok := calendar.NextOpen(now)
-	return ok
+	return !slices.ContainsFunc(window.Cases(rules), func(app string) bool {
+		_, ok := calendar.For(app).NextOpen(now)
+		return !ok
+	})
 }

@@ -13,14 +13,14 @@ const day = 24 * 60 * 60 // seconds on a wall clock
 
 // rule is a parsed wire.Window. Dates count days since 1970-01-01, times count seconds since midnight.
 type rule struct {
-	name        string
+	source      wire.Window
 	weekdays    [7]bool
 	from, to    int64
 	first, last int64
 }
 
 func parse(w wire.Window) (r rule, err error) {
-	r.name = w.Name
+	r.source = w
 	for _, name := range w.Days {
 		i := slices.Index([]string{"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"}, name)
 		if i < 0 {
@@ -46,7 +46,7 @@ func parse(w wire.Window) (r rule, err error) {
 	if r.last < r.first {
 		return r, fmt.Errorf("lastDay %s is before firstDay %s", w.LastDay, w.FirstDay)
 	}
-	return r, nil
+	return r, checkApps(w)
 }
 
 func parseTime(field, text string) (int64, error) {

@@ -20,7 +20,8 @@ const Horizon = 2 * 366 * 24 * time.Hour
 // Calendar is a parsed wire.Schedule. It is immutable. A nil Calendar is always open.
 type Calendar struct {
 	zone             *time.Location
-	windows, freezes []rule
+	all              []rule
+	windows, freezes []rule  // those of one app
 	edges            []int64 // seconds of the day at which the answer can change, ascending; the last is midnight
 }
 
@@ -34,21 +35,35 @@ func New(s *wire.Schedule) (*Calendar, error) {
 		return nil, fmt.Errorf("unknown time zone %q: use an IANA name such as Europe/Berlin", s.TimeZone)
 	}
 	c := &Calendar{zone: zone, edges: []int64{day}}
-	for _, w := range s.Windows {
+	for _, w := range s.Rules() {
 		r, err := parse(w)
 		if err != nil {
 			return nil, fmt.Errorf("window %s: %w", w.Name, err)
 		}
-		if w.Freeze {
-			c.freezes = append(c.freezes, r)
-		} else {
-			c.windows = append(c.windows, r)
-		}
+		c.all = append(c.all, r)
 		c.edges = append(c.edges, r.from, r.to)
 	}
 	slices.Sort(c.edges)
 	c.edges = slices.Compact(c.edges)
-	return c, nil
+	return c.For(""), nil
+}
+
+// For returns the calendar of an app, by its AppName. New returns the calendar of the apps that no rule names.
+func (c *Calendar) For(app string) *Calendar {
+	if c == nil {
+		return nil
+	}
+	own := &Calendar{zone: c.zone, all: c.all, edges: c.edges}
+	for _, r := range c.all {
+		switch {
+		case !AppliesTo(r.source, app):
+		case r.source.Freeze:
+			own.freezes = append(own.freezes, r)
+		default:
+			own.windows = append(own.windows, r)
+		}
+	}
+	return own
 }
 
 // Check returns what is wrong with one rule.
@@ -74,12 +89,12 @@ func (c *Calendar) At(t time.Time) State {
 	wall := c.wall(t)
 	for _, r := range c.freezes {
 		if r.covers(wall) {
-			return State{Reason: wire.WaitFreeze, Rule: r.name}
+			return State{Reason: wire.WaitFreeze, Rule: r.source.Name}
 		}
 	}
 	for _, r := range c.windows {
 		if r.covers(wall) {
-			return State{Open: true, Rule: r.name}
+			return State{Open: true, Rule: r.source.Name}
 		}
 	}
 	if len(c.windows) > 0 {

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/staging"
@@ -264,6 +265,7 @@ func (a *Activator) changes(ctx context.Context, assigned *wire.Desired, first m
 			}
 		}
 		c.Name, c.New, c.Mark, c.First = app.Name, !runs, app.Activation, !runs && first[app.Name] != ""
+		c.RuleName = window.AppName(a.facts(app.Bundle).team, app.Name)
 		c.DependsOn, c.RunningDependsOn = a.facts(app.Bundle).dependsOn, a.facts(running.Bundle).dependsOn
 		c.Harmless = runs && t.Bad == running.Key() && t.Good != nil && t.Good.Key() == key
 		if !runs && t.Restored {
@@ -278,6 +280,7 @@ func (a *Activator) changes(ctx context.Context, assigned *wire.Desired, first m
 	for _, name := range slices.Sorted(maps.Keys(active)) {
 		c := pendingChange{running: active[name].Bundle}
 		c.Name, c.Removal, c.Staged, c.Mark = name, true, true, assigned.Removals[name]
+		c.RuleName = window.AppName(a.facts(c.running).team, name)
 		changes = append(changes, c)
 	}
 	return changes, nil

@@ -108,5 +108,7 @@ func UpgradeDecision(ctx context.Context, now func() time.Time, d *depot.Depot, 
 		}
 		first = record.First[app] == key
 	}
-	return activation.Permit(record.site(now(), d.Assigned(), &calendarCache{}, hold), first), nil
+	site := record.site(now(), d.Assigned(), &calendarCache{}, hold)
+	site.Calendar = site.Calendar.For(app) // only the platform's apps can hold a ClusterVersion
+	return activation.Permit(site, first), nil
 }

@@ -100,8 +100,13 @@ func (a *Activator) Releasing(ctx context.Context, due bool) string {
 		return "the new leader has yet to review the site's releases"
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.waits)) {
-		switch a.waits[name].Wait.Reason {
-		case wire.WaitTurn, wire.WaitQueued, wire.WaitWindow, wire.WaitFreeze, wire.WaitHold:
+		switch wait := a.waits[name].Wait; wait.Reason {
+		case wire.WaitWindow, wire.WaitFreeze:
+			if a.calendar.schedule.SelectsApps() && (wait.Until.IsZero() || wait.Until.After(a.cfg.Now())) {
+				continue // the app's own rules keep it waiting, even if the other operation's window is open
+			}
+			fallthrough
+		case wire.WaitTurn, wire.WaitQueued, wire.WaitHold:
 			return "a release of app " + name + " is staged"
 		}
 	}

@@ -45,6 +45,8 @@ func windowRule(description string, required ...string) schema {
 	return object(description, properties{
 		"sites":       selector(),
 		"group":       text("A group from fleet.yaml. Without sites or group, the rule is for all sites."),
+		"apps":        list("Limits the rule to these apps: APP, TEAM/APP or TEAM/*. The default is all apps.", text("")),
+		"exceptApps":  list("Apps that the rule does not apply to: APP, TEAM/APP or TEAM/*.", text("")),
 		"days":        list("Days of the week on which it begins. The default is every day.", oneOf("", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")),
 		"from":        matching("When it begins, as 02:00.", clock),
 		"to":          matching("When it ends, as 05:00; on the next day unless that is after from.", clock),

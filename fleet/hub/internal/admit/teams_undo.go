@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -23,7 +24,7 @@ func (p *Plugin) mayUndoNow(ctx context.Context, r *api.Rollout, to string) erro
 		return fmt.Errorf("list the windows: %w", err)
 	}
 	schedules, now, guard := schedule.NewSet(windows), time.Now(), team.GuardApp(r.Labels[api.LabelTeam])
-	closed, ahead := 0, false
+	closed, ahead, apps := 0, false, history.OwnApps(r)
 	err = p.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
 		if !history.Eligible(s) {
 			return
@@ -31,7 +32,9 @@ func (p *Plugin) mayUndoNow(ctx context.Context, r *api.Rollout, to string) erro
 		ahead = ahead || history.Ahead(s)
 		// All the team's sites count, because the target may have the apps at other sites than today.
 		ofTeam := slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == guard })
-		if ofTeam && (s.Hold != nil || !schedules.For(s.Labels, s.TimeZone).Open(now)) {
+		site := schedules.For(s.Labels, s.TimeZone).AtLevel(s.Capability)
+		waits := func(app string) bool { return !site.ForApp(window.AppName(r.Labels[api.LabelTeam], app)).Open(now) }
+		if ofTeam && (s.Hold != nil || slices.ContainsFunc(apps, waits) || len(apps) == 0 && waits("*")) {
 			closed++
 		}
 	})

@@ -16,7 +16,8 @@ import (
 // siteDiff is what a release means for one site.
 type siteDiff struct {
 	rollout.Candidate
-	apps []appDiff
+	apps      []appDiff
+	postponed []string // the scopes whose apps the site cannot activate soon
 }
 
 // appDiff is one changed app at one site.
@@ -46,6 +47,7 @@ func (b *builder) diffSites(plan *Plan) error {
 		}
 	}
 	b.changedAt, b.kept, b.reverts = map[string][]string{}, map[string]bool{}, map[string]bool{}
+	b.timings = b.newTimings()
 	return b.State.EachSite(func(s *sites.Seat) {
 		rendered, ok := b.Rendered.Sites[s.Site]
 		if !ok || !history.Eligible(s) {
@@ -54,7 +56,7 @@ func (b *builder) diffSites(plan *Plan) error {
 		site := siteDiff{Candidate: b.candidate(s)}
 		site.apps = b.diffApps(s, rendered, apps, unfinished)
 		if len(site.apps) > 0 {
-			site.Postponed = slices.ContainsFunc(site.apps, func(a appDiff) bool { return a.changes }) && b.postponed(s)
+			site.postponed = b.postponedScopes(s, site.apps)
 			b.diffs = append(b.diffs, site)
 		}
 		switch {

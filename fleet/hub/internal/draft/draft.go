@@ -75,7 +75,7 @@ type Plan struct {
 	// cause must get in.
 	Warnings []error
 
-	timing      timing
+	timings     []*timing
 	notes       []note
 	untouched   []string // apps that differ at some sites only because of earlier rollouts
 	editedSites int
@@ -107,7 +107,7 @@ type builder struct {
 	previous      *repo.Fleet               // see previousFleet
 	renderings    map[string]*render.Result // see repeatsValues
 	warnings      []error
-	timing        timing
+	timings       []*timing
 
 	changed   map[string]bool     // apps
 	redefined map[string]bool     // those of changed that differ whatever the site files say
@@ -125,7 +125,7 @@ type builder struct {
 func Build(in Input) (*Plan, error) {
 	b := &builder{
 		Input: in, bundles: history.Bundles{}, after: define(in.Fleet, in.Rendered, in.Cohorts), renderings: map[string]*render.Result{},
-		timing: timing{openings: schedule.Openings{Now: in.Now}}, changed: map[string]bool{}, edited: map[string][]string{},
+		changed: map[string]bool{}, edited: map[string][]string{},
 	}
 	for _, v := range in.Rendered.Variants {
 		b.bundles[v.App] = append(b.bundles[v.App], string(v.Digest))
@@ -153,7 +153,7 @@ func Build(in Input) (*Plan, error) {
 		}
 	}
 	b.noteEarlier(plan)
-	plan.Warnings, plan.timing = b.warnings, b.timing
+	plan.Warnings, plan.timings = b.warnings, b.timings
 	return plan, nil
 }
 

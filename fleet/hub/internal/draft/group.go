@@ -15,13 +15,14 @@ type kin struct {
 	Behind  *history.Rollout // must finish first
 	owner   string           // the team whose apps these are
 	parent  string           // at a region, the parent's rollout
+	scope   string           // see schedule.Set.Scope; the waves of an exempt app must not wait for a frozen one
 }
 
 // group drafts a rollout for each set of changed apps that can move together. Removing an app is a change like any other.
 func (b *builder) group() (drafts []*Draft, err error) {
 	for _, app := range b.changedApps() {
 		name := app.Name
-		k := kin{owner: app.TeamName(), parent: b.Parent[name]}
+		k := kin{owner: app.TeamName(), parent: b.Parent[name], scope: b.Windows.Scope(ruleName(app))}
 		k.Repeats, err = b.stopOf(name)
 		if err != nil {
 			return nil, err
@@ -105,7 +106,7 @@ func (b *builder) addCandidates(d *Draft) {
 			}
 		}
 		if member {
-			candidate.Has = !changes
+			candidate.Has, candidate.Postponed = !changes, slices.Contains(site.postponed, d.scope)
 			d.candidates = append(d.candidates, candidate)
 		}
 	}

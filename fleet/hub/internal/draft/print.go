@@ -43,7 +43,9 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	if len(starting) > 0 {
 		printWaves(out, starting)
-		p.timing.print(out)
+		for _, t := range p.timings {
+			t.print(out, len(p.timings) > 1)
+		}
 	}
 }
 

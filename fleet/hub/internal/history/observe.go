@@ -53,6 +53,7 @@ type progress struct {
 	breached   bool
 	verdict    rollout.Verdict
 	staging    staging
+	schedule   *schedule.Site // of the rollout's apps; set only while the site waits or retries
 	retry      retryStage
 	suspects   string // the apps that do worst, with commas
 	givenAt    time.Time
@@ -79,6 +80,9 @@ func (h *History) Observe(s *sites.Seat) *Site {
 		var p progress
 		if !r.Queued() {
 			p = h.progressOf(s, r, slices.ContainsFunc(unsettled, r.Assesses))
+		}
+		if p.staging != (staging{}) || p.retry != noRetry {
+			p.schedule = h.scheduleIn(r, s, out.schedule)
 		}
 		if last == nil || *last != p {
 			last = new(p)

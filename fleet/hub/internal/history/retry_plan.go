@@ -78,8 +78,8 @@ func (all Sites) planRetries(r *Rollout, i int, step *Step, now time.Time) {
 	openings, current := schedule.Openings{Now: now}, map[int64]int{} // the first unfinished wave of each request
 	busy, waiting, stopped := step.Status.Totals.Changing+len(step.Assign), 0, 0
 	for _, s := range list {
-		due := s.rollouts[i].retry == retryDue
-		awaited := s.reachable && (r.overrides() || s.hold == nil && openings.OpensWithin(s.schedule, rollout.LongestWait))
+		due, windows := s.rollouts[i].retry == retryDue, s.rollouts[i].schedule
+		awaited := s.reachable && (r.overrides() || s.hold == nil && openings.OpensWithin(windows, rollout.LongestWait))
 		if _, found := current[s.request]; !found && awaited && (due || !s.Healthy(i) && !failed[s.name]) {
 			current[s.request] = s.wave
 		}
@@ -89,9 +89,9 @@ func (all Sites) planRetries(r *Rollout, i int, step *Step, now time.Time) {
 			stopped++
 		case !awaited, s.wave > current[s.request]:
 			waiting++
-		case !r.overrides() && !openings.OpensWithin(s.schedule, 0):
+		case !r.overrides() && !openings.OpensWithin(windows, 0):
 			waiting++
-			step.Next = Earlier(step.Next, openings.Next(s.schedule))
+			step.Next = Earlier(step.Next, openings.Next(windows))
 		case limit > 0 && busy >= limit && failed[s.name]: // a site that searches has its slot already
 			waiting++
 		default:

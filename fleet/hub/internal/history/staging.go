@@ -119,6 +119,8 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 	case downloads: // an override gives a paused site another turn, whose terms let it download
 		return staging{stage: rollout.Staging, queue: queue, stuck: true, untold: paused && r.overrides() && !s.Edited}
 	case waits:
+		// An exempt app that depends on a frozen one would ask for a turn each time that it is queued.
+		queue = queue && (!depends || !s.Terms.Schedule.SelectsApps())
 		return staging{stage: rollout.Staged, queue: queue, untold: r.overrides() && !s.Edited, wrongClock: wrongClock}
 	case depends:
 		return staging{stage: rollout.Staged, stuck: true}
@@ -143,11 +145,11 @@ func newWindowTimes(r *Rollout, now time.Time) *windowTimes {
 // missedWindow reports whether a site came back, or ended its hold, only after its first window in a wave had opened,
 // and has to wait for another. In a large fleet some site always does, so a wave that waited for them all would
 // never end.
-func (t *windowTimes) missedWindow(s *Site, wave int) bool {
-	if wave < 0 || wave >= len(t.waves) || t.waves[wave].Now.IsZero() || t.now.OpensWithin(s.schedule, 0) {
+func (t *windowTimes) missedWindow(s *Site, p *progress, wave int) bool {
+	if wave < 0 || wave >= len(t.waves) || t.waves[wave].Now.IsZero() || t.now.OpensWithin(p.schedule, 0) {
 		return false
 	}
-	return s.backAt().After(t.waves[wave].Next(s.schedule))
+	return s.backAt().After(t.waves[wave].Next(p.schedule))
 }
 
 // backAt is when the site last reconnected or stopped waiting.
@@ -166,7 +168,7 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	}
 	in.Told = in.Told && !st.untold
 	in.Stage, in.Queue = st.stage, st.queue
-	closed := st.needsWindow && !openings.OpensWithin(s.schedule, 0)
+	closed := st.needsWindow && !openings.OpensWithin(p.schedule, 0)
 	in.Blocked = closed || st.notReady || st.needsWindow && !s.reachable
 	switch {
 	case st.stuck && !p.givenAt.IsZero() && now.Sub(p.givenAt) > rollout.LongestWait:
@@ -174,17 +176,17 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	case r.overrides():
 	case st.stuck && s.paused:
 		in.Postponed = s.assignedAt
-	case !openings.OpensWithin(s.schedule, rollout.LongestWait):
+	case !openings.OpensWithin(p.schedule, rollout.LongestWait):
 		in.Postponed = now // however long a freeze lasts, no wave passes untried because of it
 	case s.hold != nil && s.hold.Since != nil:
 		in.Postponed = s.hold.Since.Time
 	case st.wrongClock:
 		in.Postponed = p.givenAt
-	case times.missedWindow(s, in.Wave):
+	case times.missedWindow(s, p, in.Wave):
 		in.Postponed = s.backAt()
 	}
 	if closed && !in.Told {
-		return openings.Next(s.schedule)
+		return openings.Next(p.schedule)
 	}
 	return time.Time{}
 }

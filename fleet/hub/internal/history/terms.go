@@ -28,7 +28,7 @@ func AcceptedApp(s *sites.Seat, app string) bool {
 
 // ScheduleOf returns a site's windows and freezes, or nil.
 func (h *History) ScheduleOf(s *sites.Seat) *schedule.Site {
-	return h.Windows.For(s.Labels, s.TimeZone)
+	return h.Windows.For(s.Labels, s.TimeZone).AtLevel(s.Capability)
 }
 
 // Terms returns the terms that a site's current assignment should have. The controller stores them if they differ.

@@ -134,7 +134,8 @@ func (f *fleetView) blocked(site *api.Site) (why string, long bool) {
 	if why := operation.Decide(operation.HostUpdate, busy, 0).Reason; why != "" {
 		return "the site " + why, false
 	}
-	if windows := f.windows.For(site.Labels, site.Spec.TimeZone); !f.OpensWithin(windows, 0) {
+	windows := f.windows.For(site.Labels, site.Spec.TimeZone).AtLevel(site.Status.AssumedCapability())
+	if !f.OpensWithin(windows, 0) {
 		return "the site " + windows.Describe(f.Now), !f.OpensWithin(windows, rollout.LongestWait)
 	}
 	return "", false

@@ -61,7 +61,11 @@ func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.
 	}
 	if total > 0 {
 		all := append(slices.DeleteFunc(stored, func(w api.Window) bool { return isDeclared(&w) }), fleet.Windows...)
-		for _, text := range rulecheck.AlwaysFrozen(all, places(), time.Now()) {
+		warnings := rulecheck.AlwaysFrozen(all, places(), time.Now())
+		for i := range all {
+			warnings = append(warnings, rulecheck.Apps(&all[i], fleet, true)...)
+		}
+		for _, text := range warnings {
 			fmt.Fprintf(out, "warning: %s\n", text)
 		}
 	}
@@ -70,16 +74,19 @@ func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.
 
 // places returns the sites as they are once a commit is released.
 func (p *Publisher) places(fleet *repo.Fleet) (places []rulecheck.Site) {
-	declared := map[string]bool{}
-	for _, s := range fleet.Sites {
-		declared[s.Name] = true
+	declared := map[string]int{}
+	for i, s := range fleet.Sites {
+		declared[s.Name] = i
 		places = append(places, rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.TimeZone})
 	}
 	all, _ := p.cfg.Sites.AllRemembered()
 	for _, s := range all {
-		if !declared[s.Name] {
+		i, found := declared[s.Name]
+		if !found {
+			i = len(places)
 			places = append(places, rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone})
 		}
+		places[i].NoAppWindows = s.Status.AssumedCapability() < wire.CapabilityAppWindows
 	}
 	return places
 }

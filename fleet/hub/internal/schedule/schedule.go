@@ -35,7 +35,11 @@ type rule struct {
 // Site is the schedule of all sites with the same rules and time zone. A nil Site is always open.
 type Site struct {
 	Wire     *wire.Schedule
-	Calendar *window.Calendar
+	Calendar *window.Calendar // of the apps that no rule names, and of host updates
+
+	// Both are nil unless a rule selects apps.
+	byApp map[string]*Site // by window.Cases
+	older *Site
 }
 
 // NewSet returns the set of some windows, or nil if there are none.
@@ -118,7 +122,11 @@ func newSite(schedule *wire.Schedule) *Site {
 	if err != nil { // NewSet has checked the rules
 		return newSite(&wire.Schedule{Windows: []wire.Window{unreadable("time zone")}})
 	}
-	return &Site{Wire: schedule, Calendar: calendar}
+	site := &Site{Wire: schedule, Calendar: calendar}
+	if slices.ContainsFunc(schedule.Windows, window.SelectsApps) {
+		site.splitByApp()
+	}
+	return site
 }
 
 // Open reports whether the site may change at a time.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/window"
 )
 
 // stageView returns dashboard.SiteApp.Stage.
@@ -37,7 +38,7 @@ func windowsView(desired *wire.Desired) (rules []string) {
 	if desired == nil || desired.Schedule == nil {
 		return nil
 	}
-	for _, w := range desired.Schedule.Windows {
+	for _, w := range desired.Schedule.Rules() {
 		kind, when := "window", cmp.Or(strings.Join(w.Days, ", "), "daily")
 		if w.Freeze {
 			kind = "freeze"
@@ -49,6 +50,9 @@ func windowsView(desired *wire.Desired) (rules []string) {
 		}
 		if desired.Schedule.TimeZone == "" {
 			when += " (UTC)"
+		}
+		if window.SelectsApps(w) {
+			when += ", for " + window.DescribeApps(w)
 		}
 		rules = append(rules, fmt.Sprintf("%s %s: %s", kind, w.Name, when))
 	}

@@ -16,12 +16,16 @@ import (
 // knows why it keeps an app back.
 func (a *answer) describeWait(st *wire.AppStatus) string {
 	text := st.Name + ": " + cmp.Or(st.Text, string(st.Wait.Reason))
+	closed := st.Wait.Reason == wire.WaitWindow || st.Wait.Reason == wire.WaitFreeze
+	if closed && a.history.ScheduleOf(a.site) != a.history.Windows.For(a.site.Labels, a.site.TimeZone) {
+		text += "; the site's atoll is too old for apps and exceptApps"
+	}
 	switch mark := a.site.Terms.Gates[st.Name].Activation; {
 	case mark == wire.ActivateWithheld && a.r.Policy.Hold:
 		return fmt.Sprintf("%s; it is not activated, because %s", text, a.stopped())
 	case mark == wire.ActivateQueued && st.Wait.Reason == wire.WaitQueued:
 		return st.Name + " is staged, and the site waits for its turn" + atOnce(a.r)
-	case (st.Wait.Reason == wire.WaitWindow || st.Wait.Reason == wire.WaitFreeze) && a.site.TimeZone == "":
+	case closed && a.site.TimeZone == "":
 		return text + " (the site has no time zone, so that is UTC)"
 	}
 	return text

@@ -44,8 +44,10 @@ type Site struct {
 
 // Change is a release of an app, or its removal, that differs from what the site has activated.
 type Change struct {
-	Mark   wire.Activation
-	Staged bool
+	// RuleName is the window.AppName by which windows and freezes select the app.
+	RuleName string
+	Mark     wire.Activation
+	Staged   bool
 	// Harmless changes touch nothing that runs, such as the return to a release that the site has rolled back to.
 	Harmless bool
 	// First is set for the apps of a site that ran nothing when they were assigned.
@@ -79,6 +81,7 @@ func Decide(s Site, c Change) Decision {
 	case c.Mark != wire.ActivateInWindow && c.Mark != wire.ActivateQueued:
 		return Decision{Reason: wire.WaitWithheld, Text: "the hub has paused the rollout"}
 	}
+	s.Calendar = s.Calendar.For(c.RuleName)
 	if d := Permit(s, c.First); !d.Activate() {
 		return d
 	}
