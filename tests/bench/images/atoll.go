@@ -87,8 +87,12 @@ func (s *site) awaitImage(ctx context.Context, i *image) error {
 
 // awaitVersion asks the app through a node's port, as a till would.
 func awaitVersion(ctx context.Context, n *lab.Node, i *image) error {
+	return awaitFile(ctx, n, "/version", i)
+}
+
+func awaitFile(ctx context.Context, n *lab.Node, path string, i *image) error {
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}
-	url := "http://" + net.JoinHostPort(n.Address().String(), nodePort) + "/read?path=/version"
+	url := "http://" + net.JoinHostPort(n.Address().String(), nodePort) + "/read?path=" + path
 	return await(ctx, "the app to answer with "+i.String(), 250*time.Millisecond, func(context.Context) error {
 		body, err := checktest.Body(client.Get(url))
 		if err == nil && body != i.String() {

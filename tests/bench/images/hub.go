@@ -80,10 +80,15 @@ func (b *bench) startHub(ctx context.Context, l *lab.Lab) (h *hub, err error) {
 	return h, err
 }
 
-// run runs a client of the hub and returns its output.
-func (h *hub) run(ctx context.Context, name string, args ...string) (string, error) {
+func (h *hub) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "ATOLL_FLEET_KUBECONFIG=" + h.Kubeconfig(), "GIT_SSL_CAINFO=" + h.CAFile()}
+	return cmd
+}
+
+// run runs a client of the hub and returns its output.
+func (h *hub) run(ctx context.Context, name string, args ...string) (string, error) {
+	cmd := h.command(ctx, name, args...)
 	var problems strings.Builder
 	cmd.Stderr = &problems
 	out, err := cmd.Output()
@@ -98,10 +103,14 @@ func (h *hub) release(ctx context.Context, i *image) error {
 	if err := h.push(ctx, i); err != nil {
 		return err
 	}
+	return h.pushApp(ctx, i.String(), fmt.Sprintf(appObjects, h.reference(i)))
+}
+
+func (h *hub) pushApp(ctx context.Context, message, objects string) error {
 	for name, text := range map[string]string{
 		"fleet.yaml":             "fleet: 1\nkubernetes: \"1.36\"\nnamespace: default\n",
 		"apps/till/app.yaml":     "description: till\n",
-		"apps/till/objects.yaml": fmt.Sprintf(appObjects, h.reference(i)),
+		"apps/till/objects.yaml": objects,
 	} {
 		file := filepath.Join(h.checkout, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
@@ -110,7 +119,7 @@ func (h *hub) release(ctx context.Context, i *image) error {
 	}
 	remote := "https://" + user + ":" + h.password + "@" + h.host + "/git/fleet"
 	git := []string{"-C", h.checkout, "-c", "user.name=" + user, "-c", "user.email=bench@example.com"}
-	for _, args := range [][]string{{"init", "-b", "main"}, {"add", "-A"}, {"commit", "-m", i.String()}, {"push", remote, "main"}} {
+	for _, args := range [][]string{{"init", "-b", "main"}, {"add", "-A"}, {"commit", "-m", message}, {"push", remote, "main"}} {
 		if _, err := h.run(ctx, "git", append(git, args...)...); err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ import (
 
 type options struct {
 	atoll, baseline, registry, pairs, parts, doc string
-	sizeMB, sites, fleetMB                       int
+	sizeMB, sites, fleetMB, dataMB               int
 }
 
 // bench holds the images and the results of one run.
@@ -42,11 +42,12 @@ func main() {
 	flag.StringVar(&o.baseline, "baseline", "", "an older atoll, whose server the part speed measures too")
 	flag.StringVar(&o.registry, "registry", "docker-registry", "the registry for plain pulls")
 	flag.StringVar(&o.pairs, "pairs", "", "directory with real version pairs, NAME.old.tar and NAME.new.tar")
-	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet,speed", "what to measure; empty to print the last figures")
+	flag.StringVar(&o.parts, "parts", "atoll,plain,fleet,speed,data", "what to measure; empty to print the last figures")
 	flag.StringVar(&o.doc, "doc", "", "the page that the table is written into")
 	flag.IntVar(&o.sizeMB, "size", 500, "of the large image, in MB")
 	flag.IntVar(&o.sites, "sites", 1000, "simulated sites")
 	flag.IntVar(&o.fleetMB, "fleet-size", 4, "of the larger image that simulated sites stage, in MB; the smaller has a quarter")
+	flag.IntVar(&o.dataMB, "data-size", 2000, "of the larger packed directory, in MB; the smaller has a tenth")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, o)
@@ -62,10 +63,15 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	b := &bench{options: o, out: filepath.Join(root, "out")}
-	parts := map[string]func(context.Context) error{"atoll": b.measureAtoll, "plain": b.measurePlain, "fleet": b.measureFleet, "speed": b.measureSpeed}
+	parts := map[string]func(context.Context) error{
+		"atoll": b.measureAtoll, "plain": b.measurePlain, "fleet": b.measureFleet, "speed": b.measureSpeed, "data": b.measureData,
+	}
 	chosen := strings.FieldsFunc(o.parts, func(r rune) bool { return r == ',' })
 	if o.sizeMB < 1 || o.sites < 1 || o.fleetMB < 1 || slices.ContainsFunc(chosen, func(p string) bool { return parts[p] == nil }) {
-		return errors.New("sizes and -sites must be 1 or more, and -parts a list of atoll, plain, fleet and speed")
+		return errors.New("sizes and -sites must be 1 or more, and -parts a list of atoll, plain, fleet, speed and data")
+	}
+	if o.dataMB < 100 {
+		return errors.New("-data-size must be 100 or more")
 	}
 	if b.work, err = os.MkdirTemp("", "bench-images"); err != nil {
 		return err

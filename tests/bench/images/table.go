@@ -18,6 +18,7 @@ type results struct {
 	Sites        int                `json:",omitzero"`
 	ConnectedMiB float64            `json:",omitzero"`
 	Speeds       []speed            `json:",omitzero"`
+	Data         []dataRun          `json:",omitzero"`
 	Rounds       []round            `json:",omitzero"`
 }
 
@@ -122,5 +123,6 @@ func (r results) String() string {
 		t.row("the same, until all have it", fmt.Sprintf("%.0f s", round.Took.Seconds()), "", "")
 	}
 	t.speedRows()
+	t.dataRows()
 	return t.Builder.String()
 }
