@@ -325,7 +325,7 @@ spec:
                     server: {description: "The host of NUT's upsd, which every node must reach, with an optional port. The default port is 3493.", type: string, maxLength: 260}
                     name: {description: The name of the UPS in ups.conf., type: string, maxLength: 64}
                 deviceClasses:
-                  description: USB devices, serial ports and GPUs that pods can claim. Each entry becomes a DeviceClass of the same name.
+                  description: USB devices, serial ports, GPUs and other character devices that pods can claim. Each entry becomes a DeviceClass of the same name.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-type: map
@@ -334,8 +334,8 @@ spec:
                     type: object
                     required: [name]
                     x-kubernetes-validations:
-                      - rule: "(has(self.usb) ? 1 : 0) + (has(self.serialPort) ? 1 : 0) + (has(self.gpu) ? 1 : 0) == 1"
-                        message: "needs exactly one of usb, serialPort and gpu; any GPU is gpu: {}"
+                      - rule: "(has(self.usb) ? 1 : 0) + (has(self.serialPort) ? 1 : 0) + (has(self.gpu) ? 1 : 0) + (has(self.characterDevice) ? 1 : 0) == 1"
+                        message: "needs exactly one of usb, serialPort, gpu and characterDevice; any GPU is gpu: {}"
                     properties:
                       name: {description: "The name in claims, and of the directory /dev/atoll/NAME in containers.", type: string, maxLength: 50, pattern: '^[a-z]([-a-z0-9]*[a-z0-9])?$'}
                       node: {description: Limits the class to the node of this name., type: string, maxLength: 253, pattern: '^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$'}
@@ -384,6 +384,19 @@ spec:
                             maxLength: 16
                             x-kubernetes-validations:
                               - {rule: "self.matches('^[0-9a-fA-F]{4}$')", message: 'must be four hexadecimal digits in quotes, such as "8086"'}
+                      characterDevice:
+                        description: Character devices by path. The node's memory, disks, terminals, watchdog and TPM are refused.
+                        type: object
+                        required: [path]
+                        properties:
+                          path:
+                            description: Such as /dev/kvm. With `*` at the end, each match is a device of the class.
+                            type: string
+                            maxLength: 64
+                            x-kubernetes-validations:
+                              - rule: "self.matches('^/dev(/[A-Za-z0-9][-A-Za-z0-9_.:]*)+(/?[*])?$')"
+                                message: must be a path such as /dev/kvm or /dev/accel/*, with * only at the end, and not all of /dev
+                          shared: {description: Lets any number of pods use a device at once. The default is one pod., type: boolean}
                 trade:
                   description: What the site needs in order to trade.
                   type: object

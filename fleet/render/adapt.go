@@ -79,6 +79,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsDevicesLevel) {
 			v.requires = max(v.requires, wire.CapabilityDevices)
 		}
+		if slices.ContainsFunc(v.objects, listsCharacterDevices) {
+			v.requires = max(v.requires, wire.CapabilityCharacterDevices)
+		}
 		if slices.ContainsFunc(v.objects, needsVerdictLevel) {
 			v.requires = max(v.requires, wire.CapabilityVerdict)
 		}

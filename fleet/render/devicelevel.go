@@ -20,6 +20,15 @@ func needsDevicesLevel(o *object) bool {
 	return o.is(settings.Group, settings.Kind) && slices.ContainsFunc([]string{"mqtt", "deviceClasses"}, sets)
 }
 
+// listsCharacterDevices reports whether a site below level wire.CapabilityCharacterDevices would refuse an object.
+func listsCharacterDevices(o *object) bool {
+	if !o.is(settings.Group, settings.Kind) {
+		return false
+	}
+	classes, _ := dryrun.At(o.data, []string{"spec", "deviceClasses"}).([]any)
+	return slices.ContainsFunc(classes, func(class any) bool { return setsAnyPath(class, "characterDevice") })
+}
+
 // usesDeviceOptions reports whether a site below level wire.CapabilityVerdict would refuse or misread a Device or a
 // DeviceModel. Such a site would, for one, write a setpoint without its offset.
 func usesDeviceOptions(o *object) bool {

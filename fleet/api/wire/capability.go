@@ -42,6 +42,8 @@ const (
 	CapabilityOwners = CapabilitySearch
 	// CapabilityAppWindows adds Schedule.ByApp. No bundle requires it.
 	CapabilityAppWindows = CapabilitySearch
+	// CapabilityCharacterDevices adds characterDevice to the device classes of SiteSettings.
+	CapabilityCharacterDevices = CapabilitySearch
 
 	// Capability is the level of this binary.
 	Capability = CapabilitySearch

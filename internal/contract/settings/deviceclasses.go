@@ -2,13 +2,15 @@ package settings
 
 import "strings"
 
-// DeviceClass names hardware that pods can claim. The schema allows exactly one of USB, SerialPort and GPU.
+// DeviceClass names hardware that pods can claim. The schema allows exactly one of the pointers.
 type DeviceClass struct {
 	Name       string      `json:"name"`
 	Node       string      `json:"node,omitempty"`
 	USB        *USBDevice  `json:"usb,omitempty"`
 	SerialPort *SerialPort `json:"serialPort,omitempty"`
 	GPU        *GPU        `json:"gpu,omitempty"`
+
+	CharacterDevice *CharacterDevice `json:"characterDevice,omitempty"`
 }
 
 // USBDevice selects USB devices. Vendor and Product are four hexadecimal digits in either case.
@@ -39,6 +41,8 @@ func (c DeviceClass) Hardware() (text string) {
 		text = "serial port " + c.SerialPort.Path
 	case c.GPU != nil:
 		text = strings.TrimSuffix("GPU of vendor "+strings.ToLower(c.GPU.Vendor), " of vendor ")
+	case c.CharacterDevice != nil:
+		text = c.CharacterDevice.Path
 	}
 	if c.Node != "" {
 		text += " on " + c.Node
@@ -46,7 +50,8 @@ func (c DeviceClass) Hardware() (text string) {
 	return text
 }
 
-// validateDeviceClasses refuses a class that could never get a device, because each device belongs to one class.
+// validateDeviceClasses refuses a class that could never get a device, because each device belongs to one class,
+// or because nodes refuse the path.
 func validateDeviceClasses(classes []DeviceClass, ps *problems) {
 	owners := map[string]string{}
 	for i, c := range classes {
@@ -54,5 +59,11 @@ func validateDeviceClasses(classes []DeviceClass, ps *problems) {
 			ps.add("selects the same devices as class "+owner, "use one class, or set serialNumber or node", "deviceClasses", i)
 		}
 		owners[c.Hardware()] = c.Name
+		if c.CharacterDevice == nil {
+			continue
+		}
+		if why, refused := RefuseDevice(c.CharacterDevice.Path); refused {
+			ps.add(c.CharacterDevice.Path+" "+why.Cause, why.Remedy, "deviceClasses", i, "characterDevice", "path")
+		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package passthrough gives unprivileged pods a node's USB devices, serial ports and GPUs, as a driver for Kubernetes'
-// dynamic resource allocation (DRA).
+// Package passthrough gives unprivileged pods a node's USB devices, serial ports, GPUs and listed character devices, as
+// a driver for Kubernetes' dynamic resource allocation (DRA).
 //
 // A Driver on every node scans sysfs for the device classes of the SiteSettings, and assigns each device to a slot such
 // as scanner-0. The scheduler allocates slots from the node's ResourceSlice. One CDI file tells containerd which device

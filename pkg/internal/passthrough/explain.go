@@ -107,7 +107,7 @@ func (site inventory) explain(pod *corev1.Pod) string {
 				if request.Exactly == nil || request.Exactly.DeviceClassName != class.Name {
 					continue
 				}
-				if cause := site.cause(&site.claims[at], request.Name, class.Name); cause != "" {
+				if cause := site.cause(&site.claims[at], request.Name, class); cause != "" {
 					return fmt.Sprintf("device %s (%s) %s", class.Name, class.Hardware(), cause)
 				}
 			}
@@ -117,7 +117,7 @@ func (site inventory) explain(pod *corev1.Pod) string {
 }
 
 // cause says why a request of a claim has no device, or returns "".
-func (site inventory) cause(claim *resourceapi.ResourceClaim, request, class string) string {
+func (site inventory) cause(claim *resourceapi.ResourceClaim, request string, class settings.DeviceClass) string {
 	if claim.Status.Allocation != nil {
 		for _, r := range allocated(claim) {
 			if r.Request == request && !slices.ContainsFunc(site.devices, func(o offer) bool { return o.is(r) }) {
@@ -129,7 +129,7 @@ func (site inventory) cause(claim *resourceapi.ResourceClaim, request, class str
 	var causes []string
 	for _, o := range site.devices {
 		switch holder := site.holder(o); {
-		case o.class != class:
+		case o.class != class.Name:
 		case !o.nodeReady:
 			causes = append(causes, "is plugged into "+o.node+", which is not ready")
 		case holder != "":
@@ -137,6 +137,9 @@ func (site inventory) cause(claim *resourceapi.ResourceClaim, request, class str
 		default:
 			return ""
 		}
+	}
+	if len(causes) == 0 && class.CharacterDevice != nil {
+		return "is not available on any node"
 	}
 	if len(causes) == 0 {
 		return "is not plugged into any node"

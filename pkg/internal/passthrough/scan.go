@@ -57,6 +57,8 @@ func scan(root, node string, classes []settings.DeviceClass) (devices []device, 
 			s.findSerialPort(c)
 		case c.GPU != nil:
 			s.findGPUs(c)
+		case c.CharacterDevice != nil:
+			s.findCharacterDevices(c)
 		}
 	}
 	return s.devices, s.refused, s.err
@@ -65,7 +67,8 @@ func scan(root, node string, classes []settings.DeviceClass) (devices []device, 
 // bySpecificity sorts narrow classes first, since a device belongs to the first class that selects the device.
 func bySpecificity(classes []settings.DeviceClass) []settings.DeviceClass {
 	rank := func(c settings.DeviceClass) (n int) {
-		if c.USB != nil && c.USB.SerialNumber != "" || c.GPU != nil && c.GPU.Vendor != "" {
+		if c.USB != nil && c.USB.SerialNumber != "" || c.GPU != nil && c.GPU.Vendor != "" ||
+			c.CharacterDevice != nil && !c.CharacterDevice.Wildcard() {
 			n += 2
 		}
 		if c.Node != "" {
@@ -130,7 +133,7 @@ func (s *scanner) findGPUs(c settings.DeviceClass) {
 	}
 }
 
-// nodeKinds are the only device nodes that pods get, by the start of their name below /dev.
+// nodeKinds are the only nodes of USB devices and GPUs that pods get, by the start of their name below /dev.
 var nodeKinds = []struct{ prefix, kind string }{
 	{"bus/usb/", "usb"}, {"tty", "tty"}, {"hidraw", "hidraw"}, {"input/event", "event"}, {"usb/lp", "lp"},
 	{"dri/renderD", "render"},
