@@ -64,7 +64,18 @@ func BuildImage(ctx context.Context, dir string) (string, error) {
 	return path, err
 }
 
-func collect(ctx context.Context) (images.Root, error) {
+// WithClients returns the files of an image that stands in for Docker's postgres: with psql, pg_ctl and the user 999.
+// Errors: ErrNotInstalled.
+func WithClients(ctx context.Context) (images.Root, error) {
+	root, err := collect(ctx, "psql", "pg_ctl")
+	if err != nil {
+		return nil, err
+	}
+	root["/etc/passwd"] = []byte("postgres:x:999:999::/tmp:/bin/sh\n")
+	return root, nil
+}
+
+func collect(ctx context.Context, clients ...string) (images.Root, error) {
 	const sqlite = "/usr/bin/sqlite3"
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	// Debian's static busybox runs its applets from the shell without links.
@@ -82,7 +93,7 @@ func collect(ctx context.Context) (images.Root, error) {
 		"/usr/share/zoneinfo/nothing": nil, // PostgreSQL wants the directory, and knows GMT without it
 	}
 	binaries := []string{sqlite, home + "/lib/plpgsql.so", home + "/lib/dict_snowball.so", home + "/lib/amcheck.so"}
-	for _, name := range []string{"postgres", "initdb", "pgbench"} {
+	for _, name := range append([]string{"postgres", "initdb", "pgbench"}, clients...) {
 		binaries = append(binaries, home+"/bin/"+name)
 	}
 	// PostgreSQL finds its other files relative to the real path of its binaries.

@@ -66,7 +66,7 @@ func (s *mqttShop) openOffice(h *hubProcess) {
 }
 
 // writeSecret puts an encrypted Secret into the working copy.
-func (s *mqttShop) writeSecret(file, namespace, name string, data map[string]string) {
+func (s *shop) writeSecret(file, namespace, name string, data map[string]string) {
 	text := fmt.Sprintf("apiVersion: v1\nkind: Secret\nmetadata: {name: %s, namespace: %s}\nstringData:\n", name, namespace)
 	for key, value := range data {
 		text += fmt.Sprintf("  %s: %q\n", key, value)
