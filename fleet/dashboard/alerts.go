@@ -89,7 +89,11 @@ func alertNews(s alertapi.Summary) (sentences [][]Part) {
 		sentences = append(sentences, []Part{{thousands(more) + " more halted", toneBad}, {Text: "."}})
 	}
 	if s.First != "" {
-		sentences = append(sentences, []Part{{Text: "Alert: " + strings.TrimSuffix(prose.Truncate(s.First, 160), ".") + "."}})
+		text, end := prose.Truncate(s.First, 160), "."
+		if len(text) < len(s.First) {
+			end = "…"
+		}
+		sentences = append(sentences, []Part{{Text: "Alert: " + strings.TrimSuffix(text, ".") + end}})
 	}
 	return sentences
 }
