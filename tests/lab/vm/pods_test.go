@@ -29,29 +29,32 @@ until atoll status >/tmp/status 2>&1; do
 done
 cat /tmp/status
 export KUBECONFIG=/etc/atoll/kubeconfig.yaml
-cat >/tmp/pod.yaml <<END
-apiVersion: v1
-kind: Pod
-metadata: {name: limited}
+for name in limited neighbour; do cat <<END
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: $name}
 spec:
-  containers:
-  - name: hello
-    image: ` + images.Hello + `
-    resources: {limits: {cpu: 200m, memory: 64Mi}}
+  selector: {matchLabels: {app: $name}}
+  template:
+    metadata: {labels: {app: $name}}
+    spec:
+      containers:
+      - name: hello
+        image: ` + images.Hello + `
+        resources: {limits: {cpu: 200m, memory: 64Mi}}
 END
-tries=0
-until atoll kubectl apply -f /tmp/pod.yaml; do # the namespace's service account may still be on its way
-	tries=$((tries+1))
-	[ $tries -lt 30 ] || exit 1
-	sleep 3
-done
-atoll kubectl wait --for=condition=Ready pod/limited --timeout=4m || {
+done >/tmp/pod.yaml
+atoll kubectl apply -f /tmp/pod.yaml
+atoll kubectl wait --for=condition=Available -f /tmp/pod.yaml --timeout=6m || {
 	atoll kubectl describe pod limited
 	tail -n 60 /var/atoll.log
 	exit 1
 }
-address=$(atoll kubectl get pod limited -o jsonpath='{.status.podIP}')
-container=$(atoll kubectl get pod limited -o jsonpath='{.status.containerStatuses[0].containerID}')
+pod=$(atoll kubectl get pod -l app=limited -o name)
+echo "shims: $(grep -l containerd-shim /proc/[0-9]*/comm | wc -l)"
+address=$(atoll kubectl get $pod -o jsonpath='{.status.podIP}')
+container=$(atoll kubectl get $pod -o jsonpath='{.status.containerStatuses[0].containerID}')
 group=$(find /sys/fs/cgroup -type d -name "*${container#containerd://}*")
 echo "memory.max $(cat $group/memory.max)"
 echo "cpu.max $(cat $group/cpu.max)"
@@ -59,11 +62,12 @@ wget -q -O /dev/null "http://$address:8080/burn?cpu=1&for=10s"
 grep nr_throttled $group/cpu.stat
 wget -q -O /dev/null "http://$address:8080/alloc?mb=200&for=5s" & # nobody answers: it is killed
 tries=0
-until atoll kubectl get pod limited -o jsonpath='ended by {.status.containerStatuses[0].lastState.terminated.reason}{"\n"}' | grep OOMKilled; do
+until atoll kubectl get $pod -o jsonpath='ended by {.status.containerStatuses[0].lastState.terminated.reason}{"\n"}' | grep OOMKilled; do
 	tries=$((tries+1))
 	[ $tries -lt 60 ] || exit 1
 	sleep 3
 done
+atoll kubectl get pod -l app=neighbour -o jsonpath='restarts: {.items[0].status.containerStatuses[0].restartCount}{"\n"}'
 `
 
 // TestPodsOnControlGroupsV2 runs real pods on the kernel interface that all newer distributions have. The lab's own nodes use that of the machine
@@ -88,7 +92,7 @@ func TestPodsOnControlGroupsV2(t *testing.T) {
 	if err != nil || code != 0 {
 		t.Fatalf("exit code %d, %v", code, err)
 	}
-	for _, want := range []string{"memory.max 67108864\n", "cpu.max 20000 100000\n", "ended by OOMKilled\n"} {
+	for _, want := range []string{"memory.max 67108864\n", "cpu.max 20000 100000\n", "ended by OOMKilled\n", "shims: 1\n", "restarts: 0\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in the output", want)
 		}
