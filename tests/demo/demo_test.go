@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"net/http/cookiejar"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -83,10 +84,13 @@ func checkHub(t *testing.T, printed, dir string) {
 	url, roots := find(t, printed, `Dashboard: (\S+)/`), x509.NewCertPool()
 	roots.AppendCertsFromPEM(checktest.Must(os.ReadFile(filepath.Join(dir, "hub/server/tls/server-ca.crt"))))
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+	client.Jar = checktest.Must(cookiejar.New(nil))
 	body := fmt.Sprintf(`{"token":%q}`, find(t, printed, `Token: +(\S+)`))
 	login := checktest.Must(http.NewRequest(http.MethodPost, url+"/ui/login", strings.NewReader(body)))
 	login.Header.Set("Origin", url)
 	_, err := checktest.Body(client.Do(login))
+	checktest.NoError(t, err)
+	_, err = checktest.Body(client.Get(url + "/ui/api/sources"))
 	checktest.NoError(t, err)
 	_, err = checktest.Body(client.Get(url + "/bin/atoll-linux-" + runtime.GOARCH))
 	find(t, fmt.Sprint(err), `404.*cannot run a node`)
