@@ -17,7 +17,8 @@ import (
 // repoCache shares between requests what takes longer to parse as a repository grows. Replicas write into the
 // directory too, so the files are compared on every use. Callers must not change what the cache returns.
 type repoCache struct {
-	dir string
+	dir   string
+	blobs smallBlobs
 
 	mu       sync.Mutex
 	refsText []byte
@@ -32,7 +33,7 @@ func (s *Server) cache(name string) *repoCache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.caches[name] == nil {
-		s.caches[name] = &repoCache{dir: s.dir(name)}
+		s.caches[name] = &repoCache{dir: s.dir(name), blobs: newSmallBlobs()}
 	}
 	return s.caches[name]
 }

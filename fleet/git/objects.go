@@ -23,12 +23,13 @@ type packedObjects struct {
 	files   billy.Filesystem
 	packs   func() ([]pack, error)
 	decoded cache.Object
+	blobs   smallBlobs
 }
 
 func (c *repoCache) objects() *packedObjects {
 	return &packedObjects{
 		EncodedObjectStorer: objectsIn(c.dir), dir: c.dir, files: osfs.New(c.dir),
-		packs: sync.OnceValues(c.packs), decoded: cache.NewObjectLRU(objectCacheBytes),
+		packs: sync.OnceValues(c.packs), decoded: cache.NewObjectLRU(objectCacheBytes), blobs: c.blobs,
 	}
 }
 
@@ -81,6 +82,10 @@ func (o *packedObjects) HasEncodedObject(hash plumbing.Hash) error {
 
 // EncodedObject implements storer.EncodedObjectStorer.
 func (o *packedObjects) EncodedObject(kind plumbing.ObjectType, hash plumbing.Hash) (object plumbing.EncodedObject, err error) {
+	object, kept := o.keptBlob(hash)
+	if kept && (kind == plumbing.AnyObject || kind == plumbing.BlobObject) {
+		return object, nil
+	}
 	object, cached := o.decoded.Get(hash)
 	if !cached {
 		err = o.inPack(hash, func(file *packfile.Packfile, _ int64) (err error) {
@@ -96,11 +101,21 @@ func (o *packedObjects) EncodedObject(kind plumbing.ObjectType, hash plumbing.Ha
 	case kind != plumbing.AnyObject && object.Type() != kind:
 		return nil, plumbing.ErrObjectNotFound
 	}
-	return object, nil
+	return o.blobs.keep(object)
+}
+
+// keptBlob returns a blob that an earlier request has read, unless the repository has dropped the blob since.
+func (o *packedObjects) keptBlob(hash plumbing.Hash) (plumbing.EncodedObject, bool) {
+	blob, found := o.blobs.get(hash)
+	return blob, found && o.HasEncodedObject(hash) == nil
 }
 
 // EncodedObjectSize implements storer.EncodedObjectStorer.
 func (o *packedObjects) EncodedObjectSize(hash plumbing.Hash) (size int64, err error) {
+	blob, kept := o.keptBlob(hash)
+	if kept {
+		return blob.Size(), nil
+	}
 	err = o.inPack(hash, func(file *packfile.Packfile, offset int64) (err error) {
 		size, err = file.GetSizeByOffset(offset)
 		return err
