@@ -71,10 +71,13 @@ func (x Index) Before(ctx context.Context, release string, n int) ([]string, err
 	return names, nil
 }
 
-// Origins returns the releases that introduced the bundles of a release, which may be among them. The result is empty
+// Origins returns the releases that introduced the bundles of a release, which may be among them. The result is nil
 // if the release is not indexed.
 func (x Index) Origins(ctx context.Context, release string) (map[string]bool, error) {
 	row, err := x.origins(ctx, release)
+	if row.Since == nil {
+		return nil, err
+	}
 	origins := map[string]bool{}
 	for _, name := range row.Since {
 		origins[name] = true

@@ -37,6 +37,8 @@ type board struct {
 	releases  shownReleases
 	dirty     atomic.Bool
 	informers atomic.Pointer[dynamicinformer.DynamicSharedInformerFactory] // nil until the cache has been filled
+
+	shown map[*api.Rollout]dashboard.Rollout // only rolloutViews uses this
 }
 
 func newBoard(fleet *dashboard.Fleet) *board {
@@ -135,9 +137,23 @@ func views[P metav1.Object, V any](b *board, view func(P) V) []V {
 	return all
 }
 
+// rolloutViews converts only the rollouts that the informer has replaced: a push changes few of the hundred.
+func (b *board) rolloutViews() []dashboard.Rollout {
+	before := b.shown
+	b.shown = make(map[*api.Rollout]dashboard.Rollout, len(before))
+	return views(b, func(r *api.Rollout) dashboard.Rollout {
+		view, known := before[r]
+		if !known {
+			view = rolloutView(r)
+		}
+		b.shown[r] = view
+		return view
+	})
+}
+
 // publish hands the whole cache to the dashboard.
 func (b *board) publish() {
-	b.fleet.SetBoard(views(b, rolloutView), b.releases.all(), views(b, appView))
+	b.fleet.SetBoard(b.rolloutViews(), b.releases.all(), views(b, appView))
 }
 
 // release returns a release and its predecessor from the same source.

@@ -95,7 +95,7 @@ func (s *shownReleases) wanted(ctx context.Context, rollouts map[string]*api.Rol
 	maps.DeleteFunc(named, func(name string, _ bool) bool { return !isReleaseName(name) }) // sites report any text
 	wanted, origins, before := maps.Clone(named), map[string]map[string]bool{}, map[string]string{}
 	for name := range named {
-		if origins[name] = s.origins[name]; len(origins[name]) == 0 {
+		if origins[name] = s.origins[name]; origins[name] == nil {
 			if origins[name], err = s.index().Origins(ctx, name); err != nil {
 				return nil, err
 			}
