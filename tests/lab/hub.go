@@ -103,7 +103,9 @@ func (l *Lab) awaitHub(ctx context.Context, h Hub) error {
 		if err != nil {
 			return &giveUp{err}
 		}
-		if !r.Hub.alive() {
+		// A zombie does not count as ended here: a process looks like one while its second thread calls exec.
+		gone := syscall.Kill(r.Hub.PID, 0) != nil
+		if gone {
 			return &giveUp{errors.New("it has ended")}
 		}
 		ca, err := os.ReadFile(h.CAFile())
