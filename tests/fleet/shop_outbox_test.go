@@ -56,6 +56,7 @@ func TestShopSalesRestore(t *testing.T) {
 	const login = `atoll kubectl -n shop exec ` + outboxPod + ` -- sh -c 'PGPASSWORD=%s psql "$INBOX" -c "TABLE inbox"'`
 	s.scriptSays(s.via, fmt.Sprintf(login, "$INBOX_PASSWORD"), "permission denied for table inbox")
 	s.scriptSays(s.via, fmt.Sprintf(login, "mistyped"), "password authentication failed")
+	s.lockShopsOut()
 	s.restoreHeadOffice()
 	s.restoreShop()
 	s.expireSentSales()
@@ -99,6 +100,7 @@ func (s *outboxShop) pushExample() {
 		s.writeSecret("apps/"+app+"/secret.yaml", "shop", app, map[string]string{"password": "it's for $hops"})
 		s.work.commit("The "+app, s.edited("apps/"+app+"/"+app+".yaml", "postgres:15", image))
 	}
+	s.work.commit("The CronJob's image", s.edited("apps/outbox/outbox.yaml", "image: postgres:15", "image: "+image))
 	s.work.commit("The shop's role", s.edited("sites/shop.yaml", "timeZone:",
 		"labels: {role: shop}\nvariables: {sendEverySeconds: 2}\ntimeZone:"))
 	const atShops = "targets: [{sites: role=shop}]\n"
@@ -189,6 +191,29 @@ func (s *outboxShop) interrupt(cut, heal func()) {
 	s.awaitDelivery()
 	s.wantNoOutageSince(began)
 	s.awaitApp("outbox", wire.StateHealthy, "")
+}
+
+// lockShopsOut stops the delivery while the import stays reachable, so only the CronJob can tell the hub.
+func (s *outboxShop) lockShopsOut() {
+	check := func(job string) {
+		s.on(s.via, "kubectl", "-n", "shop", "create", "job", job, "--from", "cronjob/unsent-sales")
+	}
+	s.sql(inboxPod, "ALTER ROLE shop NOLOGIN")
+	s.awaitTrue(outboxPod, "SELECT count(*) >= 25 FROM outbox WHERE sent_at IS NULL")
+	s.sql(outboxPod, "UPDATE outbox SET sold_at = sold_at - interval '61 minutes' WHERE sent_at IS NULL")
+	check("late")
+	s.awaitShown(shopName, "CronJob/shop/unsent-sales: its last run failed")
+	s.scriptSays(s.via, "atoll kubectl -n shop logs job/late", "sales have waited for more than 01:00:00")
+	s.sql(inboxPod, "ALTER ROLE shop LOGIN")
+	s.awaitDelivery()
+	check("delivered")
+	eventually(s.t, 2*time.Minute, "the end of the warning", func() error {
+		shown := s.hub.atoll("fleet", "site", "show", shopName)
+		if strings.Contains(shown, "its last run failed") {
+			return errors.New(shown)
+		}
+		return nil
+	})
 }
 
 // goOffline cuts the shop's uplink until the hub has noticed, and the backlog exceeds two batches.

@@ -6,3 +6,4 @@ dependsOn: [db]
 variables:
   sendEverySeconds: {type: int, default: 30, min: 1}
   keepSentDays: {type: int, default: 14, min: 1, description: must exceed the age of any backup that head office restores}
+  warnAfterMinutes: {type: int, default: 60, min: 1, description: how long a sale may wait before the app gets a warning}

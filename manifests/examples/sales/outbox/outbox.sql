@@ -47,3 +47,13 @@ BEGIN
     DELETE FROM outbox WHERE sent_at < now() - keep;
     RETURN EXISTS (SELECT FROM outbox WHERE sent_at IS NULL OFFSET 199);
 END $$;
+
+-- Fails the CronJob unsent-sales.
+CREATE OR REPLACE PROCEDURE outbox_check(allowed interval) LANGUAGE plpgsql AS $$
+DECLARE
+    late bigint := (SELECT count(*) FROM outbox WHERE sent_at IS NULL AND sold_at < now() - allowed);
+BEGIN
+    IF late > 0 THEN
+        RAISE '% sales have waited for more than %', late, allowed USING HINT = 'Read the log of deployment/outbox.';
+    END IF;
+END $$;

@@ -56,3 +56,37 @@ spec:
           configMap: {name: outbox}
         - name: tmp
           emptyDir: {medium: Memory}
+---
+# A failed run gives the app a warning and raises an alert, but fails no release.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: unsent-sales
+spec:
+  schedule: "*/15 * * * *"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      backoffLimit: 1 # the database may be failing over
+      activeDeadlineSeconds: 300
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext: {runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+          containers:
+            - name: check
+              image: postgres:15
+              command: [psql, --no-psqlrc, --command, "CALL outbox_check('${warnAfterMinutes} minutes')"]
+              env:
+                - {name: PGCONNECT_TIMEOUT, value: "30"}
+                - {name: PGHOST, value: db}
+                - {name: PGUSER, value: postgres}
+                - name: PGPASSWORD
+                  valueFrom: {secretKeyRef: {name: db, key: password}}
+              securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+              resources:
+                requests: {cpu: 10m, memory: 16Mi}
+                limits: {memory: 128Mi}
