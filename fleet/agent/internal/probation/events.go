@@ -81,9 +81,8 @@ func (s *state) overrule(p *suspect) {
 // acquit forgets a running suspect, and what preceded it in its apps.
 func (s *state) acquit(p *suspect) {
 	for _, c := range s.changesOf(p) {
-		chain := s.chain(c.App)
 		if !slices.Contains(s.undone(c.App), c) {
-			s.drop(chain[:slices.Index(chain, c)+1]...)
+			s.dropThrough(c)
 		}
 	}
 }

@@ -95,6 +95,12 @@ func TestTheSiteDoubtsItsBlame(t *testing.T) {
 			s.live(120)
 		}},
 		{"the app's own rollback works", "", "", func(s *shop) { s.good("till", 10); s.apps["till"].withdrawn = true; s.live(4); s.fails(99) }},
+		{"the app's own rollback returns to a suspect", "", "", func(s *shop) {
+			s.good("till", 20)
+			s.good("till", 10)
+			s.apps["till"].withdrawn = true
+			s.live(60)
+		}},
 		{"a person knows better", "till0", "", func(s *shop) {
 			s.good("till", 6)
 			s.fails(40)

@@ -158,7 +158,7 @@ func (s *state) conclude(v view) {
 	}
 	s.Search = nil
 	for _, p := range guilty {
-		s.drop(filter(s.changesOf(p), func(c *change) bool { return c.Progress.Hold })...) // the site trades with these
+		s.dropThrough(filter(s.changesOf(p), func(c *change) bool { return c.Progress.Hold })...) // the site trades with these
 		s.fail(p)
 	}
 }

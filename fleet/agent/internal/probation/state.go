@@ -133,6 +133,15 @@ func (s *state) drop(changes ...*change) {
 	}
 }
 
+// dropThrough forgets changes that stay active, with the earlier changes of their apps. An earlier one that remained
+// would become the app's target, and the judge would activate its release.
+func (s *state) dropThrough(changes ...*change) {
+	for _, c := range changes {
+		chain := s.chain(c.App)
+		s.drop(chain[:slices.Index(chain, c)+1]...)
+	}
+}
+
 // add appends a change to the suspect of that push and standing, which may be new.
 func (s *state) add(c *change, like suspect) {
 	joins := filter(s.those(like.Standing), func(p *suspect) bool { return p.Push == like.Push })

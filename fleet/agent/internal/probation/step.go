@@ -54,7 +54,7 @@ func (s *state) noteWithdrawn(v view) {
 		}
 		neverServed := last.withdrawn && !last.Passed && v.proven // the earlier pods have sold all along
 		if neverServed || last.tradedWithout >= v.times.Proof {
-			s.drop(last)
+			s.dropThrough(last)
 		}
 	}
 }
