@@ -43,6 +43,9 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	if len(starting) > 0 {
 		printWaves(out, starting)
+	}
+	// A rollout without waves waits for windows too.
+	if slices.ContainsFunc(p.Drafts, func(d *Draft) bool { return d.Repeats == nil && len(d.candidates) > 0 }) {
 		for _, t := range p.timings {
 			t.print(out, len(p.timings) > 1)
 		}
