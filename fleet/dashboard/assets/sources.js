@@ -11,7 +11,7 @@ import { poll } from "./poll.js";
  *   webhook?: boolean, verified?: boolean, suspended?: boolean, state?: string, message?: string, commit?: string,
  *   release?: string, signedBy?: string, fetchedAt?: string, refusedCommit?: string, refusedReason?: string}} Source
  * @typedef {{name: string, commit?: string, title: string, author?: string}} Release
- * @typedef {{releases: Release[], rollouts: {name: string, release: string}[]}} Board
+ * @typedef {{releases: Release[], rollouts: {name: string, release: string, team?: string}[]}} Board
  */
 
 /** @type {Record<string, string>} */
@@ -52,7 +52,9 @@ const hash = (commit) => h("code", { title: commit }, commit.slice(0, 12));
 /** @param {Source} s @param {Board | null} board @returns {[string, unknown][]} */
 function facts(s, board) {
   const release = board?.releases.find((r) => r.commit === s.commit);
-  const rollouts = board?.rollouts.filter((r) => r.release === s.release) ?? [];
+  // The fleet's Source names the newest release, even if a team has pushed that one.
+  const name = s.release && (release?.name ?? s.release);
+  const rollouts = board?.rollouts.filter((r) => r.release === name && (release || (r.team ?? "fleet") === s.name)) ?? [];
   const pulls = [ago(s.fetchedAt), s.interval && `every ${s.interval}`, s.webhook && "on a webhook"];
   return [
     ["Address", h("code", null, s.type === "Hosted" ? `${location.origin}/git/${s.name}` : s.url)],
@@ -62,7 +64,7 @@ function facts(s, board) {
     ["Accepted", s.commit && [hash(s.commit), " ", release?.title]],
     ["Author", s.commit && release?.author],
     ["Signature", s.verified && (s.signedBy ?? "required")],
-    ["Release", s.release],
+    ["Release", name],
     ["Rollouts", rollouts.length
       && rollouts.map((r) => h("div", { class: "head-line" }, rolloutLink(r.name, null), rolloutStatus(r)))],
   ];
