@@ -39,6 +39,7 @@ func TestBadDirectories(t *testing.T) {
 	defer func() { checktest.NoError(t, root.Close()) }()
 	for want, files := range map[string]fs.FS{
 		"has no files":               fstest.MapFS{"empty": {Mode: fs.ModeDir}, ".git/HEAD": {}},
+		"is not UTF-8":               fstest.MapFS{"l\xe6tin": {}},
 		"marks a deleted file":       fstest.MapFS{"a/.wh.b": {}},
 		"pipe is not a regular file": fstest.MapFS{"pipe": {Mode: fs.ModeNamedPipe}},
 		"link is a symbolic link":    root.FS(),

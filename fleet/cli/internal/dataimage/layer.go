@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -26,7 +27,8 @@ const maxBytes = 64 << 30
 type Directory struct {
 	Files     int
 	SizeBytes int64
-	// Skipped are the paths that Git or a file manager has added. They differ between copies of the same data.
+	// Skipped are the paths that Git or a file manager has added, which differ between copies of the same data, and
+	// .env files, which hold credentials.
 	Skipped []string
 
 	source  fs.FS
@@ -58,12 +60,14 @@ func (d *Directory) add(path string, e fs.DirEntry, err error) error {
 	switch {
 	case err != nil || path == ".":
 		return err
-	case slices.Contains([]string{".git", ".DS_Store", "Thumbs.db", "desktop.ini"}, e.Name()):
+	case slices.Contains([]string{".git", ".env", ".DS_Store", "Thumbs.db", "desktop.ini"}, e.Name()):
 		d.Skipped = append(d.Skipped, path)
 		if e.IsDir() {
 			return fs.SkipDir
 		}
 		return nil
+	case !utf8.ValidString(path):
+		return remedy.Wrap(fmt.Errorf("the name %q is not UTF-8", path), "rename the file, or convert all names with convmv")
 	case strings.HasPrefix(e.Name(), ".wh."):
 		return remedy.Wrap(fmt.Errorf("%s: in an image, the prefix .wh. marks a deleted file", path), "rename the file")
 	case e.IsDir():
