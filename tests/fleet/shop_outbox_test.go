@@ -60,6 +60,8 @@ func TestShopSalesRestore(t *testing.T) {
 	s.restoreHeadOffice()
 	s.restoreShop()
 	s.expireSentSales()
+	s.sql(outboxPod, "DROP TRIGGER outbox ON sales")
+	s.awaitTrue(outboxPod, "SELECT count(*) = 1 FROM pg_trigger WHERE tgname = 'outbox'")
 	s.awaitHubVerdict(wire.CanTrade, "", "passes")
 }
 

@@ -19,17 +19,23 @@ CREATE TABLE IF NOT EXISTS outbox_receipt AS SELECT NULL::uuid AS id;
 CREATE OR REPLACE FUNCTION outbox_add() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = public, pg_temp AS $$
 BEGIN
-    INSERT INTO outbox (sale) VALUES (to_jsonb(NEW));
+    -- Sale 0 is the trade check's. In the trigger's WHEN, this condition would block migrations of the column.
+    INSERT INTO outbox (sale) SELECT to_jsonb(NEW) WHERE to_jsonb(NEW)->>'n' IS DISTINCT FROM '0';
     RETURN NULL;
 END $$;
 
--- Name your till's table here and in the LOCK above. Sale 0 is the trade check's.
-CREATE OR REPLACE TRIGGER outbox AFTER INSERT ON sales FOR EACH ROW WHEN (NEW.n <> 0) EXECUTE FUNCTION outbox_add();
+-- Name your till's table here, in the LOCK above and in outbox_batch.
+CREATE OR REPLACE TRIGGER outbox AFTER INSERT ON sales FOR EACH ROW EXECUTE FUNCTION outbox_add();
 
-CREATE OR REPLACE FUNCTION outbox_batch() RETURNS jsonb LANGUAGE sql AS $$
-    SELECT jsonb_build_object('receipt', (SELECT id FROM outbox_receipt), 'sales', coalesce(jsonb_agg(oldest), '[]'))
-    FROM (SELECT id, sold_at, sale FROM outbox WHERE sent_at IS NULL ORDER BY sold_at LIMIT 200) oldest
-$$;
+CREATE OR REPLACE FUNCTION outbox_batch() RETURNS jsonb LANGUAGE plpgsql AS $$
+BEGIN
+    -- A migration that replaces the table drops the trigger. After this error, the sender installs the trigger again.
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'sales'::regclass AND tgname = 'outbox') THEN
+        RAISE 'the trigger is gone: sales since the last batch may be missing from the outbox';
+    END IF;
+    RETURN (SELECT jsonb_build_object('receipt', (SELECT id FROM outbox_receipt), 'sales', coalesce(jsonb_agg(oldest), '[]'))
+        FROM (SELECT id, sold_at, sale FROM outbox WHERE sent_at IS NULL ORDER BY sold_at LIMIT 200) oldest);
+END $$;
 
 -- Records head office's reply, and returns whether the next batch should follow at once.
 CREATE OR REPLACE FUNCTION outbox_settle(reply jsonb, keep interval) RETURNS boolean LANGUAGE plpgsql AS $$
