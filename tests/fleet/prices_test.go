@@ -212,16 +212,23 @@ func TestPricesChangeDuringAFreeze(t *testing.T) {
 	c.says("fleet window list", "christmas applies to all apps except prices, offers")
 	wantText(t, c.onServer("atoll status"), "app till has a change that is not active yet: staged; freeze christmas")
 
-	t.Log("The site rolls back an empty list.")
+	t.Log("The site rolls back an empty list once, although the list before is still a suspect.")
+	c.pushPrices("2b", "milk,2\n")
+	const deployment = " -n prices deployment/prices "
+	c.onServer("atoll kubectl wait" + deployment + "--timeout=2m --for=jsonpath={.metadata.generation}=3")
+	c.onServer("atoll kubectl rollout status" + deployment)
+	time.Sleep(12 * time.Second) // long enough to be healthy, and too short to pass the verdict
 	c.reaches(c.pushPrices("empty", ""), api.RolloutHalted)
-	c.says("fleet site show current", `prices +rolledBack`)
+	c.says("fleet site show current", `prices +rolledBack.*startup probe`)
+	time.Sleep(10 * time.Second)
+	wantText(t, c.onServer("atoll kubectl get"+deployment+"-o jsonpath=generation:{.metadata.generation}:"), "generation:5:")
 
 	t.Log("The shop's hold stops prices too.")
 	c.onServer("atoll hold --reason stocktaking")
 	held := c.watch(c.current, priceListURL)
 	third := c.pushPrices("3", "milk,3")
 	c.says("fleet why current --app prices", "staged; held at the site: stocktaking")
-	wantText(t, c.onServer("atoll kubectl -n prices get deployment prices -o jsonpath={..reference}"), "prices:2@")
+	wantText(t, c.onServer("atoll kubectl -n prices get deployment prices -o jsonpath={..reference}"), "prices:2")
 	held("milk,2")
 	c.onServer("atoll resume")
 	c.sees(c.current, priceListURL, "milk,3")
