@@ -26,7 +26,7 @@ func comparePods(ctx context.Context, root, atoll string, o options) error {
 	if err != nil {
 		return err
 	}
-	table := fmt.Sprintf("Measured on %s: %s, %s. Baseline: `%s`. Means over %s, %s after the pods were Ready.\n\n%s",
+	table := fmt.Sprintf("Measured on %s: %s, %s. Baseline: %s. Means over %s, %s after the pods were Ready.\n\n%s",
 		checkout.Name(rows[0].Commit), time.Now().UTC().Format(time.DateOnly), gauge.Machine(), version, o.idle, o.settle, podsTable(rows))
 	fmt.Print(table)
 	if o.doc == "" {
