@@ -11,7 +11,7 @@ GO_FLAGS=(-tags "$GO_TAGS" -trimpath -buildvcs=false)
 
 # The Go that this machine has is used as it is, and asks nobody for another, if it is the one of go.mod or newer. An older one, from 1.21 on, fetches
 # that one through the module proxy and keeps it among its modules.
-GO_WANTED=$(awk '$1 == "go" { print $2 }' "$ROOT/go.mod")
+GO_WANTED=$(awk '$1 == "go" || $1 == "toolchain" { v = $2 } END { sub(/^go/, "", v); print v }' "$ROOT/go.mod")
 go_env() { (cd / && GOTOOLCHAIN=local exec go env "$1") 2>/dev/null || true; } # outside of any module
 HOST_ARCH=$(go_env GOHOSTARCH)
 GO_HERE=$(go_env GOVERSION) # "go1.26.8"

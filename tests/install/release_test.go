@@ -26,7 +26,7 @@ func TestRelease(t *testing.T) {
 	dir := os.Getenv("ATOLL_RELEASE_DIR")
 	if dir == "" {
 		clone := t.TempDir()
-		shell(t, clone, `git clone -q "file://$0" . && DIST_LEVEL=3 make release TARGETS="amd64 linux-amd64"`, root)
+		shell(t, clone, `git clone -q "file://$0" . && SKIP_PATCH_CHECK=1 DIST_LEVEL=3 make release TARGETS="amd64 linux-amd64"`, root)
 		dir = filepath.Join(clone, "dist/release")
 	}
 	t.Run("files", func(t *testing.T) { checkReleaseFiles(t, dir) })

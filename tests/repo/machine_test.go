@@ -47,7 +47,7 @@ func (m machine) run(script string) (string, error) {
 
 // TestGoOfTheMachine: the right Go asks nobody for another, one that can fetch the right one does, and all others are told what to do.
 func TestGoOfTheMachine(t *testing.T) {
-	wanted := regexp.MustCompile(`(?m)^go (\S+)$`).FindStringSubmatch(listTree(t).read("go.mod"))[1]
+	wanted := regexp.MustCompile(`(?m)^toolchain go(\S+)$`).FindStringSubmatch(listTree(t).read("go.mod"))[1]
 	for _, row := range []struct{ version, want string }{
 		{"go" + wanted, "toolchain local"},
 		{"go9.1", "toolchain local"},

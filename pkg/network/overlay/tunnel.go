@@ -23,8 +23,8 @@ type tunnel struct {
 	addr net.IP
 }
 
-// GetNetworkConfig implements subnet.Manager. flannel calls it only to recreate a deleted tunnel, and v0.28.4 then
-// panics on a node without IPv6. The call therefore never succeeds, and RepairTunnel does the work.
+// GetNetworkConfig implements subnet.Manager. flannel calls it only to recreate a deleted tunnel, and v0.28.10 then
+// omits the routes to other nodes. The call therefore never succeeds, and RepairTunnel does the work.
 func (k *keeper) GetNetworkConfig(ctx context.Context) (*subnet.Config, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
