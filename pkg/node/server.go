@@ -24,6 +24,7 @@ import (
 	"github.com/atollhq/atoll/pkg/lean"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
 	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
+	"github.com/atollhq/atoll/pkg/node/internal/auditfilter"
 	"github.com/atollhq/atoll/pkg/node/internal/backup"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
@@ -192,7 +193,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	failoverMode := n.addFailoverMode(parts, site, store)
 	api := parts.Add(apiserver.New(apiserver.Config{
 		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
-		Stale: site.store.Degraded, IsOut: registration.IsRevoked,
+		Stale: site.store.Degraded, IsOut: registration.IsRevoked, WrapAudit: auditfilter.ForPolicy(n.paths.AuditPolicy, site.box.Servers),
 	}, n.log), run.Needs(store, minor, failoverMode), run.StopWithin(8*time.Second))
 	manifests, err := n.manifestsPart()
 	if err != nil {

@@ -80,6 +80,8 @@ func auditLog(t *testing.T, w *workloads) {
 				continue
 			}
 			switch {
+			case e.Verb == "get": // kubectl apply reads the Secret first
+				continue
 			case e.ObjectRef.Resource != "secrets" || (e.Verb != "patch" && e.Verb != "create"):
 				return errFinal{fmt.Errorf("unexpected event %s", lines.Bytes())}
 			case e.User.Username == "" || strings.HasPrefix(e.User.Username, "system:anonymous"):

@@ -15,6 +15,7 @@ import (
 
 	utilerrors "k8s.io/apimachinery/pkg/util/errors"
 	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/audit"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app"
@@ -38,6 +39,8 @@ type Config struct {
 	Stale func() error
 	// IsOut keeps nodes from registering; nil keeps none. It is given a client that may read from the first moment, also before anybody has rights.
 	IsOut IsOut
+	// WrapAudit, if set, may replace the audit backend and policy that the flags describe. Either may be nil.
+	WrapAudit func(policyFile string, backend audit.Backend, policy audit.PolicyRuleEvaluator) (audit.Backend, audit.PolicyRuleEvaluator)
 }
 
 // New returns the component. It is ready when the API is, its standard roles included.
@@ -93,8 +96,11 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		return err
 	}
 	own.AdmissionControl = admission.NewChainHandler(ownNode{s.cfg.IsOut, secrets}, own.AdmissionControl)
+	outer := config.Aggregator.GenericConfig // all requests come in by the aggregator
+	if wrap := s.cfg.WrapAudit; wrap != nil {
+		outer.AuditBackend, outer.AuditPolicyRuleEvaluator = wrap(opts.Audit.PolicyFile, outer.AuditBackend, outer.AuditPolicyRuleEvaluator)
+	}
 	if s.cfg.Stale != nil {
-		outer := config.Aggregator.GenericConfig // all requests come in by the aggregator
 		build := outer.BuildHandlerChainFunc
 		outer.BuildHandlerChainFunc = func(handler http.Handler, c *genericapiserver.Config) http.Handler {
 			return MarkStale(build(handler, c), s.cfg.Stale)

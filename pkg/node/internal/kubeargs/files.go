@@ -11,8 +11,9 @@ import (
 )
 
 // auditPolicy records who changed what and who entered pods (a "get" for current clients). Other reads, heartbeats and
-// the content of Secrets are left out, because every line wears the node's flash.
+// the content of Secrets are left out, because every line wears the node's flash. Package auditfilter adds to the rules.
 const auditPolicy = `# Written by atoll at each start; another one is named with --audit-policy-file.
+# With this file, atoll also records refused requests and people's reads of Secrets, which no rule can select.
 apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -27,8 +28,8 @@ rules:
       - {group: coordination.k8s.io, resources: [leases]}
       - {group: "", resources: [events]}
       - {group: events.k8s.io, resources: [events]}
-      - {group: authentication.k8s.io, resources: [tokenreviews]}
-      - {group: authorization.k8s.io, resources: [subjectaccessreviews, localsubjectaccessreviews, selfsubjectaccessreviews]}
+      - {group: authentication.k8s.io, resources: [tokenreviews, selfsubjectreviews]}
+      - {group: authorization.k8s.io, resources: [subjectaccessreviews, localsubjectaccessreviews, selfsubjectaccessreviews, selfsubjectrulesreviews]}
   - level: None
     userGroups: ["system:nodes"]
     resources:
