@@ -439,6 +439,9 @@ spec:
                   description: Turns on metrics and logs, which the site sends through its hub. An empty object takes the defaults.
                   type: object
                   properties:
+                    audit:
+                      description: Also sends the audit logs of the API servers and of shells, tunnels and reboots. Their spool takes up to a quarter of spoolBytes in addition.
+                      type: boolean
                     intervalSeconds:
                       description: The time between two scrapes. The default is 60.
                       type: integer

@@ -67,6 +67,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, needsTelemetryLevel) {
 			v.requires = max(v.requires, wire.CapabilityTelemetry)
 		}
+		if slices.ContainsFunc(v.objects, setsAudit) {
+			v.requires = max(v.requires, wire.CapabilitySearch)
+		}
 		if slices.ContainsFunc(v.objects, needsTradeLevel) || slices.ContainsFunc(v.objects, setsVirtualIP) || slices.ContainsFunc(v.objects, setsUPS) {
 			v.requires = max(v.requires, wire.CapabilityTrade)
 		}

@@ -17,6 +17,9 @@ func TestTelemetryInThePlan(t *testing.T) {
 		"an old site":       {"{}", wire.CapabilityVolumes, "the app needs capability level 5"},
 		"a value too small": {"{intervalSeconds: 0}", wire.Capability, "intervalSeconds"},
 		"a misspelt field":  {"{bytesPerDy: 1000000}", wire.Capability, "bytesPerDy"},
+		"audit":             {"{audit: true}", wire.Capability, "!refused"},
+		"audit at 0.4":      {"{audit: true}", wire.CapabilityVerdict, "the app needs capability level 13"},
+		"audit as a word":   {"{audit: all}", wire.Capability, "audit"},
 		"a unit":            {"{spoolBytes: 64Mi}", wire.Capability, "spoolBytes"},
 	} {
 		manifest := "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec: {telemetry: " + row.telemetry + "}\n"

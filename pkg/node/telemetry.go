@@ -21,7 +21,7 @@ import (
 func (n *Node) addTelemetry(g *run.Group, guardKills func() int) {
 	host := collect.Host{Version: version.Version, DataDir: n.cfg.DataDir, Address: n.addr, Started: time.Now(), GuardKills: guardKills}
 	collector := collect.New(collect.Config{
-		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods",
+		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods", AuditLogs: nodetelemetry.AuditLogs(n.cfg),
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,
 		Host: n.overflows.WithMetrics(n.devices.WithMetrics(nodetelemetry.WithRepairs(n.hostnet.Ledger, host.Metrics))),
 	})

@@ -71,16 +71,21 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: prometheus}]
 `
 )
 
-// receiversBesideHub starts a sink, and a Prometheus with the shipped configuration, in the network of a lab's hub.
-func receiversBesideHub(t *testing.T, h *hubProcess) (*telemetrytest.Prometheus, *telemetrytest.Sink) {
-	netns := strings.TrimPrefix(h.in[1], "--net=")
-	listener, err := netnstest.Open(netns, net.Listen, "tcp", labSink)
+// sinkBesideHub starts a sink at labSink in the network of a lab's hub.
+func sinkBesideHub(t *testing.T, h *hubProcess) *telemetrytest.Sink {
+	listener, err := netnstest.Open(strings.TrimPrefix(h.in[1], "--net="), net.Listen, "tcp", labSink)
 	noError(t, err)
 	sink := &telemetrytest.Sink{}
 	server := &http.Server{Handler: sink, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })
+	return sink
+}
 
+// receiversBesideHub starts a sink, and a Prometheus with the shipped configuration, in the network of a lab's hub.
+func receiversBesideHub(t *testing.T, h *hubProcess) (*telemetrytest.Prometheus, *telemetrytest.Sink) {
+	netns := strings.TrimPrefix(h.in[1], "--net=")
+	sink := sinkBesideHub(t, h)
 	token := h.atoll("fleet", "user", "create", "prometheus")
 	h.kubectl("create", "clusterrolebinding", "prometheus", "--clusterrole", "atoll-fleet-viewer", "--user", "prometheus")
 	h.kubectl("create", "clusterrolebinding", "prometheus-hub", "--clusterrole", "system:monitoring", "--user", "prometheus")

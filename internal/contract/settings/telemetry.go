@@ -10,6 +10,7 @@ type Telemetry struct {
 	IntervalSeconds int64 `json:"intervalSeconds,omitempty"`
 	SpoolBytes      int64 `json:"spoolBytes,omitempty"`
 	BytesPerDay     int64 `json:"bytesPerDay,omitempty"`
+	Audit           bool  `json:"audit,omitempty"`
 }
 
 // Interval returns the time between two scrapes.

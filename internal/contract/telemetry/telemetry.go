@@ -15,7 +15,7 @@ import (
 // Version is the first byte of a request. It covers the encoding of batches too.
 const Version = 1
 
-// Stream is one of a node's queues. A lower one is sent first, and none can push another out of the spool.
+// Stream is one of a node's queues. None can push another out of the spool.
 type Stream uint8
 
 // The streams.
@@ -27,11 +27,13 @@ const (
 )
 
 func (s Stream) String() string {
-	return [...]string{"node-metrics", "pod-metrics", "logs", "MQTT messages"}[s]
+	return [...]string{"node-metrics", "pod-metrics", "logs", "MQTT messages", "audit-logs"}[s]
 }
 
 // Unit names what the stream counts.
-func (s Stream) Unit() string { return [...]string{"samples", "samples", "log lines", "messages"}[s] }
+func (s Stream) Unit() string {
+	return [...]string{"samples", "samples", "log lines", "messages", "lines"}[s]
+}
 
 // Limits of a request.
 const (
@@ -77,6 +79,7 @@ type Receipt struct {
 type Settings struct {
 	Interval                time.Duration // between two scrapes
 	SpoolBytes, BytesPerDay int64
+	Audit                   bool // send the audit logs too
 }
 
 // ErrMalformed is returned for bytes that no encoder of this package has written.
@@ -102,7 +105,7 @@ func DecodeRequest(data []byte) (batches []Batch, err error) {
 	}
 	for r.more() {
 		b := Batch{Node: r.text(), Stream: Stream(r.byte()), Spool: r.uvarint(), Last: r.uvarint(), Data: r.bytes()}
-		if b.Stream > MQTT || b.Node == "" || len(b.Node) > 253 || len(batches) == MaxBatches {
+		if b.Stream > Audit || b.Node == "" || len(b.Node) > 253 || len(batches) == MaxBatches {
 			return nil, ErrMalformed
 		}
 		batches = append(batches, b)

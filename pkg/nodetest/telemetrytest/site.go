@@ -66,7 +66,8 @@ func (s *Site) Reboot() {
 		}
 		s.Nodes[node] = collect.New(collect.Config{
 			Node: node, Dir: filepath.Join(s.dir, node, "spool"), LogDir: filepath.Join(s.dir, node, "logs"), Settings: settings, Now: now,
-			Pods: func() ([]collect.Pod, bool) { return pods, true }, Host: func() []collect.Metric { return vary(s.host[node]) },
+			AuditLogs: []collect.AuditLog{{Name: "kubernetes.audit", Path: s.AuditFile(node)}},
+			Pods:      func() ([]collect.Pod, bool) { return pods, true }, Host: func() []collect.Metric { return vary(s.host[node]) },
 		})
 	}
 	s.Shipper = ship.New(ship.Config{
@@ -113,6 +114,7 @@ func (s *Site) Minute() {
 	s.Now = s.Now.Add(time.Minute)
 	for _, c := range s.Nodes {
 		c.Scrape(s.t.Context())
+		c.ReadAudit()
 		c.ReadLogs()
 	}
 	if s.Now.Sub(s.began)%ship.Period(s.Settings) == 0 {

@@ -11,7 +11,7 @@ import (
 
 const marksFormat versioned.Format = 1
 
-const maxMarks = 300 // three streams of a hundred nodes
+const maxMarks = 400 // four streams of a hundred nodes
 
 // MarkStore keeps a small document for each site, where all replicas of the hub see it.
 type MarkStore interface {

@@ -37,10 +37,10 @@ func (r *Relay) encodeLogs(site string, b telemetry.Batch, plain []byte) (payloa
 			scopes[key] = &logspb.ScopeLogs{}
 			request.ResourceLogs = append(request.ResourceLogs, &logspb.ResourceLogs{
 				ScopeLogs: []*logspb.ScopeLogs{scopes[key]},
-				Resource: &resourcepb.Resource{Attributes: []*commonpb.KeyValue{
+				Resource: &resourcepb.Resource{Attributes: append([]*commonpb.KeyValue{
 					attribute("k8s.cluster.name", site), attribute("k8s.node.name", b.Node), attribute("k8s.namespace.name", l.Namespace),
 					attribute("k8s.pod.name", l.Pod), attribute("k8s.container.name", l.Container), attribute("service.name", l.Container),
-				}},
+				}, auditAttributes(b)...)},
 			})
 		}
 		for _, line := range l.Lines {
@@ -54,6 +54,15 @@ func (r *Relay) encodeLogs(site string, b telemetry.Batch, plain []byte) (payloa
 	}
 	p.body, err = proto.Marshal(request)
 	return p, err
+}
+
+// auditAttributes depend on the stream alone, so that no name or output of a pod can produce them. The instance keeps
+// the nodes' backlogs apart in a store that wants each stream in order.
+func auditAttributes(b telemetry.Batch) []*commonpb.KeyValue {
+	if b.Stream != telemetry.Audit {
+		return nil
+	}
+	return []*commonpb.KeyValue{attribute("service.namespace", "atoll.audit"), attribute("service.instance.id", b.Node)}
 }
 
 func attribute(key, value string) *commonpb.KeyValue {

@@ -150,7 +150,7 @@ func (r *Relay) forwardAll(ctx context.Context, site string, state *siteState, b
 	for i, b := range batches {
 		s := &r.metrics
 		switch b.Stream {
-		case telemetry.PodLogs:
+		case telemetry.PodLogs, telemetry.Audit:
 			s = &r.logs
 		case telemetry.MQTT:
 			s = &r.mqtt

@@ -12,7 +12,7 @@ import (
 
 // limitsOf keeps a batch of metrics short, because Prometheus refuses a whole request for one sample that is too old.
 func limitsOf(stream telemetry.Stream) spool.Limits {
-	if stream == telemetry.PodLogs {
+	if stream.IsLog() {
 		return spool.Limits{Records: 1000, Items: telemetry.MaxItems, PlainBytes: 512 << 10}
 	}
 	return spool.Limits{Records: 30, Items: telemetry.MaxSeries, PlainBytes: maxNodeBytes}
@@ -28,7 +28,7 @@ func (c *Collector) Next(_ context.Context, stream telemetry.Stream) (*telemetry
 	var scrapes []telemetry.Series
 	for _, r := range offer.Records {
 		data, err := telemetry.Decompress(r.Data)
-		if stream == telemetry.PodLogs {
+		if stream.IsLog() {
 			plain = append(plain, data...)
 		} else if err == nil {
 			var series []telemetry.Series
@@ -39,7 +39,7 @@ func (c *Collector) Next(_ context.Context, stream telemetry.Stream) (*telemetry
 			return nil, fmt.Errorf("read the spool of %s: %w", stream, err)
 		}
 	}
-	if stream != telemetry.PodLogs {
+	if !stream.IsLog() {
 		plain = telemetry.EncodeSeries(merge(scrapes))
 	}
 	return &telemetry.Batch{
@@ -48,7 +48,7 @@ func (c *Collector) Next(_ context.Context, stream telemetry.Stream) (*telemetry
 }
 
 func (c *Collector) offer(stream telemetry.Stream) (spool.Offer, bool, error) {
-	if stream >= telemetry.Streams {
+	if int(stream) >= len(c.spools) {
 		return spool.Offer{}, false, nil // the leader is newer
 	}
 	c.mu.Lock()
@@ -81,7 +81,7 @@ func merge(scrapes []telemetry.Series) (merged []telemetry.Series) {
 func (c *Collector) Settle(_ context.Context, r telemetry.Receipt) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.Stream >= telemetry.Streams || c.spools[r.Stream] == nil || r.Outcome.Retry {
+	if int(r.Stream) >= len(c.spools) || c.spools[r.Stream] == nil || r.Outcome.Retry {
 		return nil
 	}
 	s := c.spools[r.Stream]

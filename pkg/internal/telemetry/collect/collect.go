@@ -8,7 +8,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +28,8 @@ type Config struct {
 	Node, Dir string
 	// LogDir is the kubelet's directory of pod logs.
 	LogDir string
+	// AuditLogs are read while the settings ask for them.
+	AuditLogs []AuditLog
 	// Settings returns false while telemetry is off.
 	Settings func() (telemetry.Settings, bool)
 	// Pods returns the node's pods, and false while they are not known.
@@ -39,9 +43,11 @@ type Config struct {
 type Collector struct {
 	cfg  Config
 	logs *podlogs.Follower // used by ReadLogs alone
+	// auditRead has the version at which ReadAudit last reached the end of each log.
+	auditRead map[string]fileVersion
 
 	mu        sync.Mutex
-	spools    [telemetry.Streams]*spool.Spool
+	spools    [telemetry.Audit + 1]*spool.Spool
 	unwritten [telemetry.Streams]int64 // samples that the disk did not take
 
 	// A lock of their own, because mu is held during writes, and `atoll status` must answer when the disk hangs.
@@ -50,7 +56,7 @@ type Collector struct {
 }
 
 // New returns a collector that does nothing until it runs.
-func New(cfg Config) *Collector { return &Collector{cfg: cfg} }
+func New(cfg Config) *Collector { return &Collector{cfg: cfg, auditRead: map[string]fileVersion{}} }
 
 // Name implements run.Component.
 func (c *Collector) Name() string { return "telemetry" }
@@ -68,6 +74,7 @@ func (c *Collector) Run(ctx context.Context, ready func()) error {
 				scraped = time.Now()
 				c.Scrape(ctx)
 			}
+			c.ReadAudit()
 			c.ReadLogs()
 		}
 	}
@@ -80,8 +87,9 @@ func (c *Collector) Close() {
 		c.logs.Close()
 		c.logs = nil
 	}
+	clear(c.auditRead)
 	c.mu.Lock()
-	c.spools = [telemetry.Streams]*spool.Spool{}
+	clear(c.spools[:])
 	c.mu.Unlock()
 	c.findingsMu.Lock()
 	c.findings = nil
@@ -104,7 +112,7 @@ func (c *Collector) open(stream telemetry.Stream) (*spool.Spool, error) {
 func (c *Collector) Scrape(ctx context.Context) {
 	millis := c.cfg.Now().Unix() * 1000 // whole seconds compress better
 	pods, known := c.cfg.Pods()
-	own := append(c.cfg.Host(), c.spoolMetrics()...)
+	own := slices.Concat(c.cfg.Host(), c.spoolMetrics(), c.auditMetrics())
 	if known {
 		own = append(own, podCounts(pods)...)
 	}
@@ -131,8 +139,11 @@ func (c *Collector) store(stream telemetry.Stream, plain []byte, items int, chec
 		return errOff
 	}
 	limit := settings.SpoolBytes / 4
-	if stream == telemetry.PodLogs {
+	switch stream {
+	case telemetry.PodLogs:
 		limit *= 2
+	case telemetry.Audit:
+		limit = math.MaxInt64 // followAudit keeps the limit
 	}
 	record := spool.Record{Data: telemetry.Compress(plain), Items: items, PlainBytes: len(plain), Checkpoint: checkpoint}
 	c.mu.Lock()

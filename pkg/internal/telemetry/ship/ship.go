@@ -22,7 +22,7 @@ const (
 	// requestBytes is where a request takes no further batch.
 	requestBytes = 128 << 10
 	nodeTimeout  = 20 * time.Second
-	allStreams   = telemetry.MQTT + 1
+	allStreams   = telemetry.Audit + 1
 )
 
 // Source is the spools of one node.
@@ -57,8 +57,16 @@ type Config struct {
 	MQTT bool
 }
 
-// carries reports whether the shipper sends a stream.
-func (c Config) carries(stream telemetry.Stream) bool { return c.MQTT == (stream == telemetry.MQTT) }
+// streams lists what the shipper sends, by priority. Nothing that a pod produces goes before the audit logs.
+func (c Config) streams(settings telemetry.Settings) []telemetry.Stream {
+	switch {
+	case c.MQTT:
+		return []telemetry.Stream{telemetry.MQTT}
+	case settings.Audit:
+		return []telemetry.Stream{telemetry.NodeMetrics, telemetry.Audit, telemetry.PodMetrics, telemetry.PodLogs}
+	}
+	return []telemetry.Stream{telemetry.NodeMetrics, telemetry.PodMetrics, telemetry.PodLogs}
+}
 
 // section names the part of SiteSettings that holds the shipper's budget.
 func (c Config) section() string {
@@ -142,10 +150,7 @@ func (s *Shipper) Send(ctx context.Context) {
 	nodes := s.cfg.Nodes()
 	// In a new order each time, so that one node cannot use up the budget of the others.
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	for stream := range allStreams {
-		if !s.cfg.carries(stream) {
-			continue
-		}
+	for _, stream := range s.cfg.streams(settings) {
 		if p := s.pauses[stream]; began.Before(p.until) {
 			r.problems = append(r.problems, p.err)
 			continue
@@ -155,10 +160,23 @@ func (s *Shipper) Send(ctx context.Context) {
 		}
 	}
 	for len(r.todo) > 0 && ctx.Err() == nil && s.cfg.Now().Sub(began) < Period(settings) {
-		if batches := s.gather(ctx, r); len(batches) > 0 {
+		for _, batches := range requestsOf(s.gather(ctx, r)) {
 			s.deliver(ctx, r, batches)
 		}
 	}
+}
+
+// requestsOf separates the audit logs, because a hub up to 0.4 refuses a whole request for one such batch.
+func requestsOf(batches []telemetry.Batch) [][]telemetry.Batch {
+	var audit, others []telemetry.Batch
+	for _, b := range batches {
+		if b.Stream == telemetry.Audit {
+			audit = append(audit, b)
+		} else {
+			others = append(others, b)
+		}
+	}
+	return slices.DeleteFunc([][]telemetry.Batch{audit, others}, func(request []telemetry.Batch) bool { return request == nil })
 }
 
 // gather takes the batches of one request from the front of the round.
@@ -181,7 +199,7 @@ func (s *Shipper) gather(ctx context.Context, r *round) (batches []telemetry.Bat
 		}
 		b.Node, b.Stream = q.node, q.stream // a node speaks only for itself
 		cost := len(b.Data) + len(b.Node) + batchOverheadBytes
-		if len(batches) == 0 {
+		if len(batches) == 0 || b.Stream == telemetry.Audit && batches[len(batches)-1].Stream != b.Stream {
 			cost += requestOverheadBytes
 		}
 		if !s.budget.take(int64(cost), r.settings.BytesPerDay, s.cfg.Now()) {
@@ -192,6 +210,9 @@ func (s *Shipper) gather(ctx context.Context, r *round) (batches []telemetry.Bat
 			break
 		}
 		batches, size = append(batches, *b), size+len(b.Data)
+		if b.Stream == telemetry.Audit && b.More {
+			break // pods get no share of the budget during a backlog
+		}
 	}
 	return batches
 }
@@ -237,7 +258,8 @@ func (s *Shipper) deliver(ctx context.Context, r *round, batches []telemetry.Bat
 			r.problems = append(r.problems, p.err)
 		}
 	}
-	slices.SortStableFunc(r.todo, func(a, b queue) int { return cmp.Compare(a.stream, b.stream) })
+	order := s.cfg.streams(r.settings)
+	slices.SortStableFunc(r.todo, func(a, b queue) int { return slices.Index(order, a.stream) - slices.Index(order, b.stream) })
 }
 
 func (s *Shipper) setProblems(problems []error) {

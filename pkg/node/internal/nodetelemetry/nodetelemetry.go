@@ -23,7 +23,7 @@ func Settings(spec settings.Spec) (telemetry.Settings, bool) {
 	if t == nil {
 		return telemetry.Settings{}, false
 	}
-	return telemetry.Settings{Interval: t.Interval(), SpoolBytes: t.SpoolLimit(), BytesPerDay: t.DailyBudget()}, true
+	return telemetry.Settings{Interval: t.Interval(), SpoolBytes: t.SpoolLimit(), BytesPerDay: t.DailyBudget(), Audit: t.Audit}, true
 }
 
 // Spools locates the spools of a site's nodes for the shipper.
