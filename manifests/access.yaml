@@ -145,6 +145,8 @@ rules:
   # Fail-over: nodes that are silent are marked so, pods of dead ones go.
   - {apiGroups: [""], resources: [nodes/status, pods/status], verbs: [patch]}
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
+  # The certificates of Services with the annotation atoll.dev/tls-secret.
+  - {apiGroups: [""], resources: [secrets], verbs: [get, list, create, update, delete]}
   # The device classes of the SiteSettings, and why a pod waits for a device.
   - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [list, create, update, delete]}
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims, resourceslices], verbs: [list]}

@@ -62,6 +62,16 @@ spec:
                   description: How soon the pods of a silent server move, quick (6 s) or patient (18 s). Without a value, sites founded below capability level 12 are patient, and others quick.
                   type: string
                   maxLength: 64
+                certificates:
+                  description: Certificates for Services with the annotation atoll.dev/tls-secret, and for Ingress hosts below SITE.atoll.internal.
+                  type: object
+                  properties:
+                    issuer: {description: "With hub, the site gets an intermediate CA from its hub. The default is none.", type: string, maxLength: 64}
+                    roots:
+                      description: The roots of other hubs, or of this hub after a rekey, in PEM. Apps trust them, and the site may change over to one of them.
+                      type: array
+                      maxItems: 32
+                      items: {type: string, maxLength: 4096}
                 registries:
                   description: Mirrors and credentials for image pulls, in the shape of registries.yaml.
                   type: object

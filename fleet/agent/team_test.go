@@ -307,7 +307,9 @@ func (s *shop) clients(config *rest.Config, m *guest.Map) (site, ofTeam *cluster
 
 func TestTeamOfGuest(t *testing.T) {
 	s := openShop(t, 1)
-	guard := s.guard(s.team())
+	bounds := s.team()
+	bounds.Spec.Hosts = append(bounds.Spec.Hosts, "*.atoll.internal", "*.internal")
+	guard := s.guard(bounds)
 	s.applied(s.release(guard)) // the host has the same team
 	m := &guest.Map{Site: "oslo", Hosts: map[string]string{"loyalty.example": "loyalty.oslo.example", "till.example": "till.oslo.example"}}
 	m.Add([]string{s.name})
@@ -330,6 +332,10 @@ func TestTeamOfGuest(t *testing.T) {
 		t.Error(err)
 	}
 	s.exists(true, s.object("networking.k8s.io/v1 Ingress", "web", "metadata: {namespace: NS--oslo}"))
+	if err := put(ofTeam, ingress("web.NS.oslo.atoll.internal")); err != nil {
+		t.Error(err)
+	}
+	wantError(t, put(ofTeam, ingress("web.NS.host.atoll.internal")), "must name a host of team")
 	wantError(t, put(ofTeam, ingress("till.example")), "must name a host of team")
 	_, err := ofTeam.Get(t.Context(), corev1.SchemeGroupVersion.WithKind("Secret"), s.name, "db")
 	wantError(t, err, "forbidden")

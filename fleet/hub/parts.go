@@ -2,6 +2,7 @@ package hub
 
 import (
 	"context"
+	"crypto/ed25519"
 	"net/http"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/admit"
 	"github.com/atollhq/atoll/fleet/hub/internal/alerting"
+	"github.com/atollhq/atoll/fleet/hub/internal/appca"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/commitstatus"
@@ -89,6 +91,7 @@ type parts struct {
 	failures  *failures.Service
 	counts    *status.Counter
 	gateway   *gateway.Gateway
+	appCA     *appca.Service
 	services  *services.Relay
 	recovery  *recovery.Service
 	runs      *runs.Service
@@ -280,9 +283,18 @@ func (h *Hub) newGateway(p *parts) (*gateway.Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.appCA, err = appca.New(appca.Config{
+		Sites: h.sites, SigningKeys: append([]ed25519.PrivateKey{p.signingKeys.Current()}, diskKeys...),
+		Audit: p.audit.Record, Now: time.Now,
+	})
+	if err != nil {
+		return nil, err
+	}
 	return gateway.New(gateway.Config{
 		Telemetry: relay.ServeSite, Replica: p.forward.Replica, Attribute: p.history.Attribute,
 		Streams: func(w http.ResponseWriter, r *http.Request, site string) { p.services.ServeSite(w, r, site) },
+
+		Intermediate: p.appCA.ServeSite,
 
 		HubID: h.id, HubURL: h.URL(), Sites: h.sites, Blobs: p.blobs, Binary: p.binaries.ByChecksum, Images: p.imageServer.Serve,
 		Backups: p.siteBackups.ServeSite, Recovery: func(w http.ResponseWriter, r *http.Request, site string) { p.recovery.ServeSite(w, r, site) },

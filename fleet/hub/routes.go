@@ -34,7 +34,7 @@ func (h *Hub) routeGroups(ready http.HandlerFunc) []route.Group {
 		group("Enrolment", p.gateway.EnrolmentRoutes()),
 		group("Users", p.users.Routes(p.gate, p.audit.Record, p.gateway.Reach().Recheck), p.logins.Routes()),
 		group("Access to sites", p.proxyRoutes(siteAPIs), p.gateway.SessionRoutes()),
-		group("Keys", p.gateway.KeyRoutes(), h.rekeyRoutes()),
+		group("Keys", p.gateway.KeyRoutes(), h.rekeyRoutes(), p.appCA.Routes(p.gate)),
 		group("Backups and recovery", p.siteBackupRoutes(), p.recovery.Routes(p.gate)),
 		group("Regions and moves", p.parent.Routes(), p.moves.Routes(p.mayMove)),
 		group("Downloads", p.binaries.Routes(download.Hub{URL: h.URL(), CAFile: h.paths.ServerCA.Cert, Roots: h.roots})),

@@ -31,7 +31,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v2/atoll/fleet-agent/manifests/{name}", "GET /v2/atoll/fleet-agent/blobs/{name}", "/v2/",
 		"/v1/enrol", "/v1/renew", "/v1/trust", "/v1/channel", "/v1/rescue", "POST /v1/vouch", "POST /v1/verdict", "POST /v1/rekey",
 		"GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
-		"POST /v1/move", "POST /v1/disk-petitions/{site}",
+		"GET /v1/app-ca/ca.crt", "GET /v1/app-ca/ca.crl", "POST /v1/move", "POST /v1/disk-petitions/{site}",
 		"/v1/region-channel", "GET /v1/address", "POST /v1/spares", "GET /v1/disk-shares/{site}", "POST /v1/disk-shares/{site}",
 		"/v1/webhooks/ > POST /v1/webhooks/fleet", "GET /v1/whoami", "POST /v1/sso/codes", "POST /v1/sso/token", "POST /v1/sso/logout",
 		"/ui/", "GET /ui", "GET /ui/{$} > GET /ui/", "GET /ui/assets/{name}", "GET /ui/rollouts", "GET /ui/rollouts/{name}",
@@ -93,7 +93,7 @@ var scopeRules = map[scopeRule][]string{
 		"PATCH " + podsAPI + "/{name} > PATCH " + podOfSite, "DELETE " + podsAPI + "/{name} > DELETE " + podOfSite,
 	},
 	refused: {
-		"GET /v1/releases/{release}/rendered > GET /v1/releases/newest/rendered?site=new&adopt=",
+		"GET /v1/releases/{release}/rendered > GET /v1/releases/newest/rendered?site=new&adopt=", "GET /v1/app-ca/all.crl",
 		"POST /v1/enrol-tokens", "DELETE /v1/enrol-tokens/{id}", "GET /v1/waiting", "POST /v1/waiting/{code}/approve", "GET /v1/spares",
 		"POST /v1/user-tokens", "DELETE /v1/user-tokens/{id}", "POST /v1/receivers/{name}/test", "GET /v1/replica/{channel}/{path...}",
 		"/git/ > GET /git/fleet/info/refs?service=git-receive-pack", "/v2/ > POST /v2/till/blobs/uploads/", "DELETE /v1/images/{image...}",

@@ -85,6 +85,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, listsCharacterDevices) {
 			v.requires = max(v.requires, wire.CapabilityCharacterDevices)
 		}
+		if slices.ContainsFunc(v.all(), usesCertificates) {
+			v.requires = max(v.requires, wire.CapabilityCertificates)
+		}
 		if slices.ContainsFunc(v.objects, needsVerdictLevel) {
 			v.requires = max(v.requires, wire.CapabilityVerdict)
 		}

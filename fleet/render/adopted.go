@@ -37,6 +37,8 @@ func missingComponent(o *object) string {
 		return "services between sites"
 	case wantsNetwork(o):
 		return "a further network"
+	case wantsCertificate(o):
+		return "a certificate from atoll"
 	}
 	return ""
 }

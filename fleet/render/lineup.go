@@ -24,11 +24,12 @@ func (w *work) checkLineups() {
 	if len(sites) == 0 {
 		sites = []*place{w.siteWithoutLabels()}
 	}
-	pods, ports := newPodSecurity(w), newPortCheck(w)
+	pods, ports, certificates := newPodSecurity(w), newPortCheck(w), newCertificateCheck(w)
 	w.warnOfExports(sites)
 	checked := map[string]bool{}
 	for _, s := range sites {
 		ports.check(s)
+		certificates.check(s)
 		key := fmt.Sprint(s.lineup, s.lacksIngress(), s.nodes == 1, s.adopted)
 		if checked[key] {
 			continue

@@ -101,7 +101,7 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 	w.warnOfSubnets(o, filled, g)
 	w.warnOfTradeChecks(o, filled, g)
 	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), w.deviceProblems(o, filled, g),
-		w.clusterVersionProblems(o, filled, g), w.confirmationProblems(o, filled, g))
+		w.clusterVersionProblems(o, filled, g), w.confirmationProblems(o, filled, g), w.certificateProblems(o, filled, g))
 }
 
 // refused is what an API server says of an object, without what is known of it already.

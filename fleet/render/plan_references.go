@@ -84,7 +84,7 @@ func (e configEntry) warning(app string, workloads []string) siteWarning {
 func (c *comparison) stranded(e configEntry, apps map[string]wire.Digest, readers map[wire.Digest]map[configEntry][]string) (workloads []string) {
 	for _, digest := range apps {
 		app := c.contents(digest)
-		if e.key == "" && (app.objects[e.object] != nil || app.hooks[e.object]) {
+		if e.key == "" && (app.objects[e.object] != nil || app.hooks[e.object] || app.issues(e.object)) {
 			return nil
 		}
 		if readers[digest] == nil {
@@ -103,6 +103,12 @@ func (c *comparison) lostEntries(step [2]wire.Digest) (lost []configEntry) {
 		deleted[r.Object] = r.Held == ""
 	}
 	for i, before := range c.contents(step[0]).objects {
+		if wantsCertificate(before) {
+			after := cmp.Or(c.contents(step[1]).objects[i], before)
+			if secret := certificateSecret(before); deleted[i.String()] || certificateSecret(after) != secret {
+				lost = append(lost, configEntry{object: secret})
+			}
+		}
 		if !before.is("", "Secret") && !before.is("", "ConfigMap") {
 			continue
 		}

@@ -120,6 +120,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		rekeyer.Keeper, rekeyer.NoOrders = keeper, most < access.Admin
 		started.Store(a)
 		failover.Link = a
+		host.OfferCertificateHub(certificateHub(a, keeper))
 		host.OfferNotes(a.Notes)
 		host.OfferBreaches(a.Breaches)
 		host.OfferRestartRisk(a.RestartRisk)

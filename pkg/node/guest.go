@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/pkg/internal/appcerts"
 	"github.com/atollhq/atoll/pkg/internal/devices"
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
@@ -57,6 +58,8 @@ type Host struct {
 	OfferUpgradeGate func(rolling.Gate)
 	// OfferTelemetryHub takes the hub as the destination of metrics and logs. Call it before the guest returns.
 	OfferTelemetryHub func(ship.Hub)
+	// OfferCertificateHub takes the hub as the issuer of the site's intermediate CA. Call it before the guest returns.
+	OfferCertificateHub func(appcerts.Hub)
 	// Sessions serves shells, tunnels and reboots that come from the hub.
 	Sessions http.Handler
 	// Audit writes to the node's log of connections between sites. Sessions have their own, which these would flood.
@@ -126,7 +129,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 				defer n.mu.Unlock()
 				n.upgradeGate = gate
 			},
-			OfferFailures: n.verdict.UseFailures,
+			OfferFailures: n.verdict.UseFailures, OfferCertificateHub: site.certificates.UseHub,
 			OfferPrograms: func(from func(sum string) rolling.Source, online func() bool) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

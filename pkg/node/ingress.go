@@ -57,7 +57,9 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 		}
 	}
 	cfg.Sources = []source.Source{ingresses.New(ingresses.Config{Reader: cfg.Reader, Writer: cfg.Writer}), gateways}
+	cfg.UsesHubCA = func() bool { return n.certificateSettings().FromHub() }
 	c := controller.New(cfg, n.log)
+	n.settings.OnChange(c.Reissue)
 	n.trouble(c.Problems)
 	n.advise(c.Notes)
 	g.Add(c, run.Needs(site), run.Restartable())

@@ -214,6 +214,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		return err
 	}
 	n.addServices(parts, own)
+	n.addAppCertificates(parts, site, own)
 	if err := n.addIngress(parts, unpacked, own, site); err != nil {
 		return err
 	}

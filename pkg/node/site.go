@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
+	"github.com/atollhq/atoll/pkg/internal/appcerts"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
 	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
@@ -45,6 +46,7 @@ type siteServer struct {
 	settingsUnusable func(error) // see Host.SettingsUnusable
 	shedConnections  func()      // of the ingress proxy
 	quickFailover    func() bool
+	certificates     *appcerts.Controller
 }
 
 // connect makes the client. It dials when it is used.

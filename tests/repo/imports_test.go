@@ -32,6 +32,7 @@ var leaves = []string{
 	"pkg/internal/podprobe",
 	"pkg/internal/ports",
 	"pkg/internal/resolvconf",
+	"pkg/internal/siteca",
 	"pkg/lean",
 	"pkg/remedy",
 	"pkg/run",

@@ -44,6 +44,8 @@ const (
 	CapabilityAppWindows = CapabilitySearch
 	// CapabilityCharacterDevices adds characterDevice to the device classes of SiteSettings.
 	CapabilityCharacterDevices = CapabilitySearch
+	// CapabilityCertificates adds spec.certificates in SiteSettings, and the annotation atoll.dev/tls-secret.
+	CapabilityCertificates = CapabilitySearch
 
 	// Capability is the level of this binary.
 	Capability = CapabilitySearch

@@ -216,5 +216,5 @@ func Guarded(objects ...wire.Manifest) (*api.Team, error) {
 
 // HasHost reports whether a team may serve a host name.
 func HasHost(t *api.Team, host string) bool {
-	return matches(hostPattern(t.Spec.Hosts), host)
+	return matches(hostPattern(t), host)
 }

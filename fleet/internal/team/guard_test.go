@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -101,5 +102,23 @@ func TestKindsKeepTheProbeOfOlderSites(t *testing.T) {
 	got, err := team.Guarded(objects...)
 	if err != nil || !reflect.DeepEqual(got, granted) {
 		t.Errorf("the guard is of %+v: %v", got, err)
+	}
+}
+
+func TestATeamHasOnlyItsOwnNamesInASitesZone(t *testing.T) {
+	const hosts = "a.loyalty.oslo.atoll.internal *.loyalty.oslo.atoll.internal db.shop.oslo.atoll.internal " +
+		"loyalty.oslo.atoll.internal a.loyalty.shop.oslo.atoll.internal a.loyalty.atoll.internal *.oslo.atoll.internal " +
+		"*.internal a.atolls.internal a.atoms.internal shops.internal"
+	for grant, want := range map[string]string{
+		team.OwnHosts: "a.loyalty.oslo.atoll.internal *.loyalty.oslo.atoll.internal",
+		"*.internal":  "*.internal a.atolls.internal a.atoms.internal shops.internal",
+		"*.example":   "",
+	} {
+		granted := loyalty()
+		granted.Spec.Hosts = []string{grant}
+		got := slices.DeleteFunc(strings.Fields(hosts), func(host string) bool { return !team.HasHost(granted, host) })
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s allows %v", grant, got)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/contract/appcert"
 )
 
 // rule limits the values at one path. The admission policy and Check both follow from the same rules, and all patterns
@@ -39,7 +40,7 @@ const (
 	// a new key stays closed to teams until it is listed here. A site's spec.networks decides which namespaces may use
 	// atoll.dev/network.
 	teamKeys = `telemetry\.atoll\.dev/(keep|logs|path|port)|` +
-		`atoll\.dev/(auto-renewed|migrate-to|needed-to-trade|network|overflow-above|overflow-service|when-cut-off)|` +
+		`atoll\.dev/(auto-renewed|migrate-to|needed-to-trade|network|overflow-above|overflow-service|tls-secret|when-cut-off)|` +
 		`fleet\.atoll\.dev/(app|changed-at|clear-text|config|drift|empty-volume|force|health|hook-run|local-data|prune|` +
 		`restart-on-config-change|schema|team|unpinned|variables)`
 
@@ -65,9 +66,12 @@ func serviceRules(t *api.Team) []rule {
 }
 
 func hostRules(t *api.Team) []rule {
-	host := hostPattern(t.Spec.Hosts)
+	host := hostPattern(t)
 	text := "must name a host of team " + t.Name + has(t.Spec.Hosts)
-	const try = "use one of those, or ask the platform team for the host"
+	try := "use one of those, or ask the platform team for the host"
+	if slices.Contains(t.Spec.Hosts, OwnHosts) {
+		try += "; " + OwnHosts + " allows NAME.NAMESPACE." + appcert.Zone("SITE") + " for the team's namespaces"
+	}
 	return []rule{
 		{kinds: "Ingress", path: "spec.defaultBackend", text: "would answer for every host", try: "use a rule with the path /"},
 		{kinds: "Ingress", path: "spec.rules.*.host", allow: host, required: true, text: text, try: try},
@@ -147,9 +151,28 @@ func objectRules() []rule {
 		text: "must name a Service in the same namespace", try: "give only its name"})
 }
 
+// OwnHosts, among a team's hosts, allows only the names of the team's namespaces in each site's zone. The ingress would
+// otherwise serve a team's pods with a valid certificate for another owner's Service.
+const OwnHosts = "*." + appcert.Domain
+
 // hostPattern matches the names that a team's hosts allow.
-func hostPattern(hosts []string) string {
-	return strings.ReplaceAll(oneOf(hosts), `\*\.`, `[-a-z0-9*.]+\.`)
+func hostPattern(t *api.Team) string {
+	const labels = `[-a-z0-9*.]+\.`
+	// RE2 has no negation, so this spells out every label but "atoll".
+	const otherLabel = `([-a-z0-9*]{1,4}|[-a-z0-9]{6,}|` +
+		`([-0-9b-z]|a[-0-9a-su-z]|at[-0-9a-np-z]|ato[-0-9a-km-z]|atol[-0-9a-km-z])[-a-z0-9]*)`
+	var patterns []string
+	for _, host := range t.Spec.Hosts {
+		pattern := strings.ReplaceAll(regexp.QuoteMeta(host), `\*\.`, labels)
+		switch host {
+		case OwnHosts:
+			pattern = labels + `(` + oneOf(t.Spec.Namespaces) + `)\.[-a-z0-9]+\.` + regexp.QuoteMeta(appcert.Domain)
+		case "*.internal": // may have been granted before the sites had zones
+			pattern = `(` + labels + `)?` + otherLabel + `\.internal`
+		}
+		patterns = append(patterns, pattern)
+	}
+	return cmp.Or(strings.Join(patterns, "|"), oneOf(nil))
 }
 
 // oneOf matches any of the texts, and nothing if there is none.

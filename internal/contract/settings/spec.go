@@ -44,7 +44,8 @@ type Spec struct {
 	Uplink                 *Uplink    `json:"uplink,omitempty"`
 	MQTT                   *MQTT      `json:"mqtt,omitempty"`
 
-	DeviceClasses []DeviceClass `json:"deviceClasses,omitempty"`
+	DeviceClasses []DeviceClass   `json:"deviceClasses,omitempty"`
+	Certificates  AppCertificates `json:"certificates,omitzero"`
 }
 
 // Registries has the shape of registries.yaml, with Secrets in place of passwords and files.

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/internal/contract/appcert"
 )
 
 // TeamOf returns a team's bounds from its assigned guard, or else from its active one. It is nil for a revoked team.
@@ -40,6 +41,9 @@ func guestGuard(c *cluster.Cluster, objects []wire.Manifest) ([]wire.Manifest, e
 	t.Name = c.TeamName(t.Name)
 	for i, namespace := range t.Spec.Namespaces {
 		t.Spec.Namespaces[i] = c.Guest.Namespace(namespace)
+		if slices.Contains(t.Spec.Hosts, team.OwnHosts) { // hosts keep the namespace's name from home
+			t.Spec.Hosts = append(t.Spec.Hosts, "*."+namespace+"."+appcert.Zone(c.Guest.Site))
+		}
 	}
 	hosts := slices.Clone(t.Spec.Hosts)
 	for old, renamed := range c.Guest.Hosts {

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/atollhq/atoll/fleet/internal/guest"
+	"github.com/atollhq/atoll/internal/contract/appcert"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
 
@@ -110,6 +111,9 @@ func belongs(o *unstructured.Unstructured, source Scope, toGuest bool) bool {
 		return namespace == source.StoreNamespace()
 	case is(o, "Namespace"):
 		return source.Has(o.GetName())
+	case is(o, "Secret") && o.GetLabels()[appcert.Label] != "" && !toGuest:
+		// The lost nodes' CA is revoked, so pods wait for a new certificate. A guest's host may issue none.
+		return false
 	case toGuest && !guest.Moves(o.Object):
 		return false
 	case o.GetKind() == "CustomResourceDefinition", o.GetKind() == "StorageClass":

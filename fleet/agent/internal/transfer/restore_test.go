@@ -36,6 +36,8 @@ const cluster = `
 {apiVersion: v1, kind: ConfigMap, metadata: {name: built-in, namespace: kube-system, managedFields: [{manager: atoll}]}}
 {apiVersion: v1, kind: Secret, metadata: {name: atoll-ingress-ca, namespace: kube-system, managedFields: [{manager: atoll-ingress}]}}
 {apiVersion: v1, kind: Secret, metadata: {name: atoll-ingress-ca, namespace: kube-system--oslo}}
+{apiVersion: v1, kind: Secret, metadata: {name: atoll-app-ca, namespace: kube-system, managedFields: [{manager: atoll-certificates}]}}
+{apiVersion: v1, kind: Secret, metadata: {name: tls, namespace: shop, labels: {atoll.dev/tls-service: till}}}
 {apiVersion: v1, kind: Secret, metadata: {name: site-ca, namespace: atoll-ingress}}
 {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: leader, namespace: atoll-ingress}}
 {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: "atoll:reach:operator", namespace: shop}}
@@ -57,7 +59,7 @@ func TestPlan(t *testing.T) {
 	}{
 		"restore": {nil, nil, "/shop /site atoll-ingress/site-ca kube-system/atoll-ingress-ca kube-system/chart kube-system/dns shop/cache shop/mine shop/password; fills [shop/data]; lacks [shop/cache]"},
 		"failover": {nil, &guest.Map{Site: "b"},
-			"/shop--b kube-system--b/atoll-ingress-ca kube-system--b/chart shop--b/cache shop--b/mine shop--b/password; fills [shop--b/data]; lacks [shop--b/cache]"},
+			"/shop--b kube-system--b/atoll-ingress-ca kube-system--b/chart shop--b/cache shop--b/mine shop--b/password shop--b/tls; fills [shop--b/data]; lacks [shop--b/cache]"},
 		"failback": {&guest.Map{Site: "oslo"}, nil, "/shop kube-system/atoll-ingress-ca kube-system/their-chart shop/theirs; fills [shop/sales]; lacks []"},
 	} {
 		archive := &Archive{Guests: []string{"oslo"}}

@@ -23,10 +23,11 @@ import (
 type warningCheck func() ([]string, error)
 
 // warningChecks are in order of urgency, because the end of a long status is cut off.
-func (w *Worker) warningChecks(ctx context.Context, app string, refs []cluster.Ref) []warningCheck {
-	c := w.clientOf(app)
+func (w *Worker) warningChecks(ctx context.Context, app string, s *appState) []warningCheck {
+	c, refs := w.clientOf(app), s.objects
 	return []warningCheck{
 		func() ([]string, error) { return health.ClaimWarnings(ctx, c, w.cfg.KV, w.cfg.Volumes, app, refs) },
+		func() ([]string, error) { return health.CertificateWarnings(ctx, c, refs, s.sources) },
 		func() ([]string, error) { return health.CronJobWarnings(ctx, c, refs) },
 	}
 }
@@ -34,7 +35,7 @@ func (w *Worker) warningChecks(ctx context.Context, app string, refs []cluster.R
 // checkWarnings returns an app's warnings as one text. A check that fails keeps its last result, so that an outage of
 // the API resolves no alert.
 func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) string {
-	checks := w.warningChecks(ctx, app, s.objects)
+	checks := w.warningChecks(ctx, app, s)
 	if s.warnings == nil {
 		s.warnings = make([][]string, len(checks))
 	}

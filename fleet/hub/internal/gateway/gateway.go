@@ -58,6 +58,7 @@ type Config struct {
 	Recovery      func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathRecovery
 	Telemetry     func(w http.ResponseWriter, r *http.Request, site string) // serves wire.PathTelemetry
 	Streams       func(w http.ResponseWriter, r *http.Request, site string) // serves the paths below wire.PathStreams
+	Intermediate  func(w http.ResponseWriter, r *http.Request, site string) // serves appcert.Path
 	Replica       ReplicaFunc
 	SigningKeys   *content.Keys
 	SecretKeys    *secrets.Keyring

@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/internal/contract/appcert"
 )
 
 // sessionChanged records that a site has connected or disconnected.
@@ -55,6 +56,8 @@ func (g *Gateway) sessionHandler(site string, _ wire.Hello) http.Handler {
 			g.cfg.Recovery(w, r, site)
 		case g.cfg.Telemetry != nil && route == "POST "+wire.PathTelemetry:
 			g.cfg.Telemetry(w, r, site)
+		case g.cfg.Intermediate != nil && route == "POST "+appcert.Path:
+			g.cfg.Intermediate(w, r, site)
 		case g.cfg.Streams != nil && strings.HasPrefix(r.URL.Path, wire.PathStreams):
 			g.cfg.Streams(w, r, site)
 		case strings.HasPrefix(r.URL.Path, wire.PathBlobs):

@@ -22,6 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
+	"github.com/atollhq/atoll/pkg/internal/siteca"
 )
 
 const (
@@ -43,6 +44,8 @@ type Config struct {
 	// Changed is called when a new View could differ from the last one.
 	Changed func()
 	Now     func() time.Time // nil means time.Now
+	// UsesHubCA reports whether hosts in the site's zone get their certificates from its intermediate. It may be nil.
+	UsesHubCA func() bool
 }
 
 // Store is one node's access to the certificates.
@@ -112,7 +115,7 @@ func (s *Store) snapshot() map[string]*corev1.Secret {
 
 // Certificate implements that method of source.Resolver. If a Secret becomes invalid, its last valid pair stays in use.
 func (v *View) Certificate(name types.NamespacedName) (route.Certificate, error) {
-	if name == caSecret() {
+	if name == caSecret() || name == intermediateSecret() {
 		return route.Certificate{}, fmt.Errorf("the Secret %s holds the site CA's key, which nodes must not get, and so %w", name, source.ErrInvalidSecret)
 	}
 	v.secrets[name] = true
@@ -147,7 +150,7 @@ func (v *View) SiteCA() string {
 }
 
 func certificate(name string, secret *corev1.Secret) route.Certificate {
-	certPEM, keyPEM := keyPair(secret.Data)
+	certPEM, keyPEM := siteca.KeyPair(secret.Data)
 	return route.Certificate{Name: name, CertPEM: string(certPEM), KeyPEM: string(keyPEM)}
 }
 

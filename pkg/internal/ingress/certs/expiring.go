@@ -63,6 +63,19 @@ func Expiring(ctx context.Context, client kubernetes.Interface, now time.Time) (
 	return append(due, source.Chain(chain, expiry.Renewed(ca.Annotations), now)...), nil
 }
 
+// ExpiringIntermediate returns the site's CA from the hub if that expires soon.
+func ExpiringIntermediate(ctx context.Context, client kubernetes.Interface, now time.Time) ([]expiry.Certificate, error) {
+	secret, err := cachedSecret(ctx, client, intermediateSecret())
+	if err != nil {
+		return nil, err
+	}
+	source := expiry.Source{
+		Name:   "Secret " + intermediateSecret().String(),
+		Remedy: "connect the site to its hub; `atoll status` on the leader says why the hub does not renew the CA",
+	}
+	return source.Chain(expiry.Parse(secret.Data[corev1.TLSCertKey]), false, now), nil
+}
+
 // cachedSecret returns an empty Secret for one that does not exist.
 func cachedSecret(ctx context.Context, client kubernetes.Interface, name types.NamespacedName) (*corev1.Secret, error) {
 	secret, err := client.CoreV1().Secrets(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{ResourceVersion: "0"})

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
+	"github.com/atollhq/atoll/pkg/internal/siteca"
 )
 
 const rekeyAnnotation = "atoll.dev/rekey"
@@ -27,11 +28,11 @@ func ReplaceCA(ctx context.Context, client kubernetes.Interface, rekey string) (
 	} else if err != nil {
 		return "", false, fmt.Errorf("read the ingress CA: %w", err)
 	}
-	if old, err := tls.X509KeyPair(keyPair(secret.Data)); err != nil || !strings.HasPrefix(old.Leaf.Issuer.CommonName, "atoll ingress CA ") {
+	if old, err := tls.X509KeyPair(siteca.KeyPair(secret.Data)); err != nil || !strings.HasPrefix(old.Leaf.Issuer.CommonName, "atoll ingress CA ") {
 		return "", true, nil //nolint:nilerr // atoll does not generate an unusable CA
 	}
 	if secret.Annotations[rekeyAnnotation] != rekey {
-		if secret.Data, err = newAuthority(time.Now()); err != nil {
+		if secret.Data, err = siteca.NewRoot(time.Now()); err != nil {
 			return "", false, err
 		}
 		metav1.SetMetaDataAnnotation(&secret.ObjectMeta, rekeyAnnotation, rekey)
@@ -39,7 +40,7 @@ func ReplaceCA(ctx context.Context, client kubernetes.Interface, rekey string) (
 			return "", false, fmt.Errorf("replace the ingress CA: %w", err)
 		}
 	}
-	pair, err := tls.X509KeyPair(keyPair(secret.Data))
+	pair, err := tls.X509KeyPair(siteca.KeyPair(secret.Data))
 	if err != nil {
 		return "", false, err
 	}

@@ -1,14 +1,15 @@
 package certs
 
 import (
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/atollhq/atoll/internal/certtest"
+	"github.com/atollhq/atoll/pkg/internal/siteca"
 )
 
 func TestReplaceCA(t *testing.T) {
@@ -25,11 +26,12 @@ func TestReplaceCA(t *testing.T) {
 		}
 		return fingerprint
 	}
-	site := siteWith(newAuthority(time.Now()))
+	site := siteWith(siteca.NewRoot(time.Now()))
 	if first := replace(site, "first", false); first != replace(site, "first", false) || first == replace(site, "second", false) {
 		t.Error("the CA is not replaced exactly once for each rekey")
 	}
-	owned := siteWith(sign(&x509.Certificate{Subject: pkix.Name{CommonName: "head office"}}, nil))
+	own := certtest.NewCA()
+	owned := siteWith(map[string][]byte{"tls.crt": own.CertPEM, "tls.key": own.KeyPEM}, nil)
 	if replace(owned, "first", true) != "" || replace(fake.NewClientset(), "first", false) != "" {
 		t.Error("an external or missing CA was replaced")
 	}

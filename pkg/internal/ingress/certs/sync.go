@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
+	"github.com/atollhq/atoll/pkg/internal/siteca"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -31,6 +31,9 @@ func (s *Store) Sync(ctx context.Context, v *View, addresses []netip.Addr) (prob
 	watched := maps.Clone(v.secrets)
 	if len(v.hosts) > 0 {
 		watched[caSecret()] = true
+	}
+	if s.needsIntermediate(v.hosts) {
+		watched[intermediateSecret()] = true
 	}
 	for ref := range v.users {
 		watched[ref.Name] = true
@@ -59,7 +62,8 @@ func (s *Store) Sync(ctx context.Context, v *View, addresses []netip.Addr) (prob
 			problems = append(problems, problem)
 		}
 		if ca != nil {
-			errs = append(errs, s.issue(ctx, ca, stored, v.hosts, addresses))
+			foreign, err := s.issue(ctx, ca, stored, v.hosts, addresses)
+			problems, errs = append(problems, foreign...), append(errs, err)
 		}
 	}
 	if err := errors.Join(errs...); err != nil || v.partial {
@@ -69,7 +73,7 @@ func (s *Store) Sync(ctx context.Context, v *View, addresses []netip.Addr) (prob
 }
 
 // authority returns the site CA, or nil while it is not known. It creates a missing CA and never replaces an unusable one.
-func (s *Store) authority(ctx context.Context) (ca *authority, problem, err error) {
+func (s *Store) authority(ctx context.Context) (ca *siteca.Authority, problem, err error) {
 	name := caSecret()
 	secret, err := s.original(name)
 	switch {
@@ -78,7 +82,7 @@ func (s *Store) authority(ctx context.Context) (ca *authority, problem, err erro
 	case errors.Is(err, source.ErrNoSecret):
 		return nil, nil, s.createAuthority(ctx)
 	}
-	if ca, err = parseAuthority(secret.Data, s.cfg.Now()); err != nil {
+	if ca, err = siteca.Parse(secret.Data, s.cfg.Now()); err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("the site CA in the Secret %s cannot issue certificates: %w", name, err),
 			"correct the Secret, or delete it to get a new CA, which clients then have to trust"), nil
 	}
@@ -86,7 +90,7 @@ func (s *Store) authority(ctx context.Context) (ca *authority, problem, err erro
 }
 
 func (s *Store) createAuthority(ctx context.Context) error {
-	data, err := newAuthority(s.cfg.Now())
+	data, err := siteca.NewRoot(s.cfg.Now())
 	if err != nil {
 		return err
 	}
@@ -97,26 +101,6 @@ func (s *Store) createAuthority(ctx context.Context) error {
 		return fmt.Errorf("create the site CA: %w", err)
 	}
 	return nil
-}
-
-func (s *Store) issue(ctx context.Context, ca *authority, stored map[string]*corev1.Secret, hosts map[route.Host]bool, addresses []netip.Addr) error {
-	errs := []error{s.put(ctx, stored[PublicCA], PublicCA, "the site CA", map[string][]byte{caKey: ca.root})}
-	for host := range hosts {
-		want, origin := subject{host: string(host)}, "host "+string(host)
-		if host == route.AnyHost {
-			want, origin = subject{addresses: addresses}, "the site's addresses"
-		}
-		old := stored[issuedName(host)]
-		if old != nil && ca.current(old.Data[corev1.TLSCertKey], want, s.cfg.Now()) {
-			continue
-		}
-		data, err := ca.issue(want, s.cfg.Now())
-		if err == nil {
-			err = s.put(ctx, old, issuedName(host), origin, data)
-		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
 }
 
 // put writes a Secret unless old has its data. A write based on a stale cache is refused, and the cache's next event

@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/pkg/internal/ingress/source"
+	"github.com/atollhq/atoll/pkg/internal/siteca"
 )
 
 // watch follows one Secret, as the kubelet does for those of its pods.
@@ -42,18 +42,11 @@ func (s *Store) original(name types.NamespacedName) (*corev1.Secret, error) {
 	}
 	if w.checked != secret {
 		w.checked, w.invalid = secret, nil
-		if _, err := tls.X509KeyPair(keyPair(secret.Data)); err != nil {
+		if _, err := tls.X509KeyPair(siteca.KeyPair(secret.Data)); err != nil {
 			w.invalid = fmt.Errorf("%w (%w)", source.ErrInvalidSecret, err)
 		}
 	}
 	return secret, w.invalid
-}
-
-// keyPair returns a TLS Secret's certificates and key without byte order marks. Windows tools begin files with one, and
-// the PEM decoder then skips the block that follows.
-func keyPair(data map[string][]byte) (certPEM, keyPEM []byte) {
-	mark := []byte("\uFEFF")
-	return bytes.ReplaceAll(data[corev1.TLSCertKey], mark, nil), bytes.ReplaceAll(data[corev1.TLSPrivateKeyKey], mark, nil)
 }
 
 // follow watches exactly the named Secrets.

@@ -62,6 +62,8 @@ type Config struct {
 	Leads func() bool
 	// VIPs returns the site's virtual IPs, which the leader holds, the primary one first. It is nil on an agent.
 	VIPs func() []netip.Addr
+	// UsesHubCA is that field of certs.Config. Call Reissue when its result may have changed.
+	UsesHubCA func() bool
 
 	// Factory supplies Services, namespaces, nodes and pods. The caller starts it, and EndpointSlices too.
 	Factory        informers.SharedInformerFactory
@@ -120,10 +122,13 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		namespaces: core.Namespaces().Informer(), teams: owner.TeamsIn(core.Namespaces().Lister()),
 		translate: make(signal, 1), announce: make(signal, 1), lead: make(signal, 1),
 	}
-	c.certs = certs.New(certs.Config{Reader: cfg.Reader, Writer: cfg.Writer, Changed: c.translate.wake})
+	c.certs = certs.New(certs.Config{Reader: cfg.Reader, Writer: cfg.Writer, Changed: c.translate.wake, UsesHubCA: cfg.UsesHubCA})
 	c.names = newExternalNames(cfg.LookupHost, c.translate.wake, c.log)
 	return c
 }
+
+// Reissue makes the leader check the hosts' certificates now.
+func (c *Controller) Reissue() { c.lead.wake() }
 
 // Name implements run.Component.
 func (c *Controller) Name() string { return "ingress" }

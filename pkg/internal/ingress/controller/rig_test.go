@@ -43,6 +43,7 @@ type rig struct {
 	controller *controller.Controller
 	proxy      *localProxy
 	leads      atomic.Bool
+	usesHubCA  atomic.Bool
 	created    int
 }
 
@@ -57,7 +58,7 @@ func newRig(t *testing.T, others ...source.Source) *rig {
 		`{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: atoll}, spec: {controller: atoll.dev/ingress}}`)
 	factory := informers.NewSharedInformerFactory(r.api, 0)
 	r.controller = controller.New(controller.Config{
-		NodeName: "n1", ClusterDomain: "cluster.local", Proxy: r.proxy, Reader: r.api, Writer: r.api,
+		NodeName: "n1", ClusterDomain: "cluster.local", Proxy: r.proxy, Reader: r.api, Writer: r.api, UsesHubCA: r.usesHubCA.Load,
 		Sources: append(others, ingresses.New(ingresses.Config{Reader: r.api, Writer: r.api})),
 		Leads:   r.leads.Load, VIPs: func() []netip.Addr { return []netip.Addr{netip.MustParseAddr("192.0.2.9")} },
 		Factory: factory, EndpointSlices: factory.Discovery().V1().EndpointSlices().Informer(),

@@ -48,7 +48,7 @@ type Store struct {
 	data    []byte // nil until settings were loaded or received
 	current settings.Document
 	err     error
-	changed func()
+	changed []func()
 }
 
 // New returns a Store that keeps its copy in file. It reads nothing until Load.
@@ -83,11 +83,11 @@ func (s *Store) Current() settings.Document {
 	return s.current
 }
 
-// OnChange sets the function that is called when other settings are in force. It must neither block nor call the Store.
+// OnChange adds a function that is called when other settings are in force. It must neither block nor call the Store.
 func (s *Store) OnChange(changed func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changed = changed
+	s.changed = append(s.changed, changed)
 }
 
 // Problems returns why the newest settings are not in force.
@@ -193,8 +193,8 @@ func (s *Store) accept(data []byte) error {
 	if valid && !bytes.Equal(s.data, data) {
 		s.data, s.current = data, d
 		s.log.Info("site settings changed", "refusals", len(d.Refused))
-		if s.changed != nil {
-			s.changed()
+		for _, changed := range s.changed {
+			changed()
 		}
 	}
 	return err

@@ -44,7 +44,7 @@ func (s *Service) Expiring(ctx context.Context) []expiry.Certificate {
 	if m.cachesSynced() {
 		ctx, cancel := context.WithTimeout(ctx, gatherWithin)
 		defer cancel()
-		if due, err := certs.Expiring(ctx, m.Admin, now); err != nil {
+		if due, err := m.expiringSecrets(ctx, now); err != nil {
 			m.Log.Debug("the expiry of the ingress certificates is not known", "err", err)
 		} else {
 			e.ingress = due
@@ -56,6 +56,15 @@ func (s *Service) Expiring(ctx context.Context) []expiry.Certificate {
 		return cmp.Or(a.NotAfter.Compare(b.NotAfter), cmp.Compare(a.Source, b.Source))
 	})
 	return e.all
+}
+
+func (m *member) expiringSecrets(ctx context.Context, now time.Time) ([]expiry.Certificate, error) {
+	due, err := certs.Expiring(ctx, m.Admin, now)
+	if err != nil || !m.Settings().Accepted.Spec.Certificates.FromHub() {
+		return due, err
+	}
+	intermediate, err := certs.ExpiringIntermediate(ctx, m.Admin, now)
+	return append(due, intermediate...), err
 }
 
 // expiringFiles covers the files that this server's settings name. The users of a file report if it is unreadable.

@@ -1,4 +1,4 @@
-package certs
+package siteca
 
 import (
 	"crypto/tls"
@@ -13,12 +13,12 @@ import (
 
 func TestRenewal(t *testing.T) {
 	now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	ca, other := checktest.Must(parseAuthority(checktest.Must(newAuthority(now)), now)), checktest.Must(parseAuthority(checktest.Must(newAuthority(now)), now))
-	one := subject{addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
-	cert := checktest.Must(ca.issue(one, now))["tls.crt"]
+	ca, other := checktest.Must(Parse(checktest.Must(NewRoot(now)), now)), checktest.Must(Parse(checktest.Must(NewRoot(now)), now))
+	one := Subject{Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
+	cert := checktest.Must(ca.Issue(one, now))["tls.crt"]
 	for name, row := range map[string]struct {
-		ca      *authority
-		subject subject
+		ca      *Authority
+		subject Subject
 		after   time.Duration
 		current bool
 	}{
@@ -26,10 +26,10 @@ func TestRenewal(t *testing.T) {
 		"after 100 days":                    {ca, one, 100 * day, false},
 		"issued by a clock that ran ahead":  {ca, one, -100 * day, false},
 		"the CA was replaced":               {other, one, 0, false},
-		"a node has a new address":          {ca, subject{addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}, 0, false},
-		"an address is unknown for a while": {ca, subject{}, 0, true},
+		"a node has a new address":          {ca, Subject{Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}, 0, false},
+		"an address is unknown for a while": {ca, Subject{}, 0, true},
 	} {
-		if got := row.ca.current(cert, row.subject, now.Add(row.after)); got != row.current {
+		if got := row.ca.Current(cert, row.subject, now.Add(row.after)); got != row.current {
 			t.Errorf("%s: current is %v", name, got)
 		}
 	}
@@ -42,33 +42,33 @@ func TestOwnersCA(t *testing.T) {
 		c.Subject.CommonName = name
 		return c
 	}
-	root := checktest.Must(parseAuthority(checktest.Must(sign(template("root"), nil)), now))
+	root := checktest.Must(Parse(checktest.Must(sign(template("root"), nil)), now))
 	data := checktest.Must(sign(template("shop"), root))
-	ca := checktest.Must(parseAuthority(data, now))
-	leaf := checktest.Must(ca.issue(subject{host: "*.shop.test"}, now))
+	ca := checktest.Must(Parse(data, now))
+	leaf := checktest.Must(ca.Issue(Subject{Host: "*.shop.test"}, now))
 	pair := checktest.Must(tls.X509KeyPair(leaf["tls.crt"], leaf["tls.key"]))
 
 	options := x509.VerifyOptions{DNSName: "till.shop.test", Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
 	options.Roots.AddCert(root.cert)
 	options.Intermediates.AppendCertsFromPEM(leaf["tls.crt"])
-	if _, err := pair.Leaf.Verify(options); err != nil || !ca.current(leaf["tls.crt"], subject{}, now) {
+	if _, err := pair.Leaf.Verify(options); err != nil || !ca.Current(leaf["tls.crt"], Subject{}, now) {
 		t.Errorf("a certificate from an intermediate CA does not verify with the root alone, or is due at once: %v", err)
 	}
-	if _, err := parseAuthority(leaf, now); err == nil || !strings.Contains(err.Error(), "not a CA") {
+	if _, err := Parse(leaf, now); err == nil || !strings.Contains(err.Error(), "not a CA") {
 		t.Errorf("a server's certificate as the CA: %v", err)
 	}
-	if _, err := parseAuthority(data, now.Add(2*day)); err == nil || !strings.Contains(err.Error(), "expired") {
+	if _, err := Parse(data, now.Add(2*day)); err == nil || !strings.Contains(err.Error(), "expired") {
 		t.Errorf("an expired CA: %v", err)
 	}
 }
 
 func TestByteOrderMarksAreIgnored(t *testing.T) {
 	now := time.Now()
-	data := checktest.Must(newAuthority(now))
+	data := checktest.Must(NewRoot(now))
 	for name, value := range data {
 		data[name] = append([]byte("\uFEFF"), value...)
 	}
-	if _, err := parseAuthority(data, now); err != nil {
+	if _, err := Parse(data, now); err != nil {
 		t.Error(err)
 	}
 }
