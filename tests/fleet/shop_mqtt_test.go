@@ -1,9 +1,7 @@
 package fleet_test
 
 import (
-	"bytes"
 	"context"
-	"crypto/x509"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,7 +14,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
 	"github.com/atollhq/atoll/tests/images"
@@ -34,7 +31,6 @@ const (
 type mqttShop struct {
 	*shop
 	lan, office  telemetrytest.Mosquitto
-	ca           *certtest.Pair
 	caFile       string
 	officeConfig string
 	officeBroker *telemetrytest.Process
@@ -45,8 +41,7 @@ type mqttShop struct {
 func TestShopMQTT(t *testing.T) {
 	tier.Soak(t, 10*time.Minute, tier.Mosquitto)
 	m := telemetrytest.FindMosquitto(t)
-	s := &mqttShop{lan: m, office: m, ca: certtest.NewCA()}
-	s.caFile = m.File(string(s.ca.CertPEM))
+	s := &mqttShop{lan: m, office: m}
 	s.shop = openShop(t, shopOptions{beforeHub: s.openOffice})
 	s.lan.Enter = []string{"nsenter", "--net=" + s.sales.netns}
 	s.installBroker()
@@ -77,29 +72,29 @@ func (s *shop) writeSecret(file, namespace, name string, data map[string]string)
 }
 
 func (s *mqttShop) pushLogin(password string) {
-	s.writeSecret("apps/settings/mqtt.yaml", "kube-system", "mqtt", map[string]string{"username": "atoll", "password": password, "ca.crt": string(s.ca.CertPEM)})
+	s.writeSecret("apps/settings/mqtt.yaml", "kube-system", "mqtt", map[string]string{"username": "atoll", "password": password, "ca.crt": s.appRoot()})
 	s.work.commit("The forwarder's login", map[string]string{"apps/settings/settings.yaml": s.settingsFile(shopOptions{}) + fmt.Sprintf(
-		"  mqtt: {url: 'mqtts://%s:8883', serverName: mqtt.shop, secretRef: {name: mqtt}, forward: {topics: ['devices/#']}}\n", s.vip)})
+		"  certificates: {issuer: hub}\n  mqtt: {url: 'mqtts://%s:8883', serverName: 'mosquitto.mqtt.${site}.atoll.internal', "+
+			"secretRef: {name: mqtt}, forward: {topics: ['devices/#']}}\n", s.vip)})
 	s.release = s.work.push()
 }
 
-// installBroker changes nothing in the example but the image.
-func (s *mqttShop) installBroker() {
-	root, archive := images.Root{}, &bytes.Buffer{}
-	noError(s.t, root.AddUnpacked(s.t.Context(), s.lan.Root, "/usr/sbin/mosquitto", s.lan.LibraryPath))
-	noError(s.t, root.Pack(archive, images.Image{Ref: "registry.atoll.test/mosquitto:1"}))
-	s.work.pushArchive("shop/mosquitto:1", s.lan.File(archive.String()))
+// addMosquittoExample commits the example, and changes nothing in it but the image.
+func (s *shop) addMosquittoExample(m telemetrytest.Mosquitto) {
+	root := images.Root{}
+	noError(s.t, root.AddLinked(s.t.Context(), "/bin/sh", "/bin/cat", "/bin/sleep"))
+	noError(s.t, root.AddUnpacked(s.t.Context(), m.Root, "/usr/sbin/mosquitto", m.LibraryPath))
+	image := s.pushRoot("shop/mosquitto:1", root)
 	noError(s.t, os.CopyFS(filepath.Join(s.work.dir, "apps", "mosquitto"), os.DirFS(mosquittoExample)))
-	manifest, err := os.ReadFile(filepath.Join(mosquittoExample, "mosquitto.yaml"))
-	noError(s.t, err)
-	certificate := certtest.Issue(s.ca, "mqtt.shop", x509.Certificate{DNSNames: []string{"mqtt.shop"}})
 	s.writeSecret("apps/mosquitto/secret.yaml", "mqtt", "mosquitto", map[string]string{
-		"passwords": s.lan.Passwords("atoll", "atoll-secret", "fridge", "fridge-secret"),
-		"tls.crt":   string(certificate.CertPEM), "tls.key": string(certificate.KeyPEM),
+		"passwords": m.Passwords("atoll", "atoll-secret", "fridge", "fridge-secret"),
 	})
-	s.work.commit("A broker", map[string]string{
-		"apps/mosquitto/mosquitto.yaml": strings.Replace(string(manifest), "eclipse-mosquitto:2.0", s.hub.address+"/shop/mosquitto:1", 1),
-	})
+	s.work.commit("A broker", s.edited("apps/mosquitto/mosquitto.yaml", "eclipse-mosquitto:2.0", image))
+}
+
+func (s *mqttShop) installBroker() {
+	s.caFile = s.lan.File(s.appRoot())
+	s.addMosquittoExample(s.lan)
 	s.pushLogin("mistyped")
 	s.awaitVerdict(s.nodes[1], wire.AtRisk, "ForwardingFailing", "refuses the login")
 	s.hubSays(`refuses the login of user "atoll"`, "fleet", "site", "show", shopName)

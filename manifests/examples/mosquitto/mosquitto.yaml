@@ -5,8 +5,8 @@ metadata:
 data:
   mosquitto.conf: |
     listener 8883
-    certfile /mosquitto/secret/tls.crt
-    keyfile /mosquitto/secret/tls.key
+    certfile /mosquitto/tls/tls.crt
+    keyfile /mosquitto/tls/tls.key
     allow_anonymous false
     password_file /mosquitto/secret/passwords
     acl_file /mosquitto/config/acl
@@ -42,6 +42,8 @@ apiVersion: v1
 kind: Service
 metadata:
   name: mosquitto
+  annotations:
+    atoll.dev/tls-secret: mosquitto-tls # each site issues its own, for mosquitto.mqtt.SITE.atoll.internal
 spec:
   type: LoadBalancer # answers at the site's virtual IP
   selector: {app: mosquitto}
@@ -72,7 +74,18 @@ spec:
       containers:
         - name: mosquitto
           image: eclipse-mosquitto:2.0
-          command: [/usr/sbin/mosquitto, -c, /mosquitto/config/mosquitto.conf]
+          command:
+            - /bin/sh
+            - -c
+            - |
+              # Mosquitto reads a renewed certificate only on SIGHUP, which keeps its connections.
+              loaded=$(cat /mosquitto/tls/tls.crt)
+              while sleep 10; do
+                current=$(cat /mosquitto/tls/tls.crt)
+                [ "$current" = "$loaded" ] || kill -HUP 1
+                loaded=$current
+              done &
+              exec /usr/sbin/mosquitto -c /mosquitto/config/mosquitto.conf
           ports:
             - {name: mqtts, containerPort: 8883}
           readinessProbe:
@@ -85,12 +98,15 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /mosquitto/config}
             - {name: secret, mountPath: /mosquitto/secret}
+            - {name: tls, mountPath: /mosquitto/tls}
             - {name: data, mountPath: /mosquitto/data}
       volumes:
         - name: config
           configMap: {name: mosquitto}
         - name: secret
           secret: {secretName: mosquitto, defaultMode: 288} # 0440
+        - name: tls
+          secret: {secretName: mosquitto-tls, defaultMode: 288}
   volumeClaimTemplates:
     - metadata:
         name: data
