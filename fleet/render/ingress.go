@@ -89,7 +89,11 @@ func (w *work) warnOfAnnotations(s *place, ingress *object) {
 			annotations[key] = strings.ReplaceAll(value, "$${", "${")
 		}
 	}
-	_, findings := annotation.Parse(annotations)
+	options, findings := annotation.Parse(annotations)
+	if options.ClientCert.Enabled() && s.level != nil && *s.level < wire.CapabilitySearch {
+		w.warnOf(namedFinding(ingress, nil, "is not served at sites whose atoll cannot check client certificates yet, "+
+			"and other Ingresses of its hosts stay open there", byPlatform(w.fleet.Owner, "upgrade those sites first")))
+	}
 	if annotation.Authenticates(annotations) && s.level != nil && *s.level < wire.CapabilityTrade {
 		w.warnOf(namedFinding(ingress, nil, "is not served at sites whose atoll has no authentication for Ingresses yet",
 			byPlatform(w.fleet.Owner, "upgrade those sites first")))

@@ -17,7 +17,8 @@ func TestBuiltInIngressController(t *testing.T) {
 			"spec: {%sdefaultBackend: {service: {name: portal, port: {number: 80}}}}\n", annotations, class)
 	}
 	const (
-		auth     = "nginx.ingress.kubernetes.io/auth-tls-secret: clients"
+		auth     = "nginx.ingress.kubernetes.io/auth-proxy-set-headers: extra"
+		mutual   = "nginx.ingress.kubernetes.io/auth-tls-secret: clients"
 		login    = "nginx.ingress.kubernetes.io/auth-url: 'https://$host/oauth2/auth'"
 		nothing  = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n"
 		nginx    = "apiVersion: networking.k8s.io/v1\nkind: IngressClass\nmetadata: {name: nginx}\nspec: {controller: k8s.io/ingress-nginx}\n"
@@ -38,6 +39,8 @@ func TestBuiltInIngressController(t *testing.T) {
 		"authentication":               {ingress("atoll", login), nothing, current, "!warning"},
 		"nginx's variable in braces":   {ingress("atoll", "nginx.ingress.kubernetes.io/auth-url: 'https://${host}/auth'"), nothing, current, "https://$host/oauth2/auth"},
 		"old site, authentication":     {ingress("atoll", login), nothing, wire.CapabilityCarry, "has no authentication for Ingresses yet"},
+		"client certificates":          {ingress("atoll", mutual), nothing, current, "!warning"},
+		"old site, certificates":       {ingress("atoll", mutual), nothing, wire.CapabilityVerdict, "cannot check client certificates yet"},
 		"half an authentication":       {ingress("", "nginx.ingress.kubernetes.io/auth-secret: '${site}'"), nothing, current, "protects nothing without"},
 		"capital letters":              {ingress("", "NGINX.ingress.kubernetes.io/whitelist-source-range: 10.0.0.0/8"), nothing, current, "is honoured, but"},
 		"port 80 is wanted twice":      {ingress("", ""), balancer, current, "wants port 80 too"},

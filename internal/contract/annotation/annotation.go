@@ -30,6 +30,7 @@ type Options struct {
 	Permanent     Redirect
 	Temporal      Redirect
 	Auth          Auth
+	ClientCert    ClientCert
 
 	RewriteTarget   string
 	ForwardedPrefix string
@@ -117,6 +118,7 @@ func Parse(annotations map[string]string) (Options, []Finding) {
 		options.Canary = options.Canary || key == nginx+"canary" && isTrue(first)
 	}
 	findings = append(findings, options.settleOverflow(groups)...)
+	findings = append(findings, options.ClientCert.incomplete(groups)...)
 	return options, append(findings, incompleteAuth(annotations, groups)...)
 }
 

@@ -64,6 +64,10 @@ func TestFindings(t *testing.T) {
 		"n/auth-snippet=return 200;":        true,
 		"n/auth-proxy-set-headers=a":        true,
 		"n/auth-tls-verify-client=on":       true,
+		"n/auth-tls-verify-client=yes":      true,
+		"n/auth-tls-secret=a/b/c":           true,
+		"n/auth-tls-match-cn=CN=till":       true,
+		"n/auth-tls-match-cn=till":          true,
 		"n/configuration-snippet=deny all;": true,
 		"n/ssl-passthrough=true":            true,
 		"n/canary=true":                     true,
@@ -79,6 +83,9 @@ func TestFindings(t *testing.T) {
 		"haproxy.org/allow-list=10.0.0.0/8": true,
 
 		"n/auth-url=":                             false,
+		"n/auth-tls-secret=":                      false,
+		"n/auth-tls-verify-depth=2":               false,
+		"n/auth-tls-verify-depth=-1":              false,
 		"n/auth-cache-key=$remote_user":           false,
 		"n/limit-rps=5":                           false,
 		"n/limit-whitelist=10.0.0.0/8":            false,
@@ -127,11 +134,11 @@ func FuzzParse(f *testing.F) {
 			o, findings := annotation.Parse(map[string]string{key: value})
 			texts := slices.Concat(o.Aliases, o.CORS.Origins, o.CORS.Methods, o.CORS.Headers, o.CORS.ExposeHeaders,
 				[]string{o.AppRoot, o.Permanent.URL, o.Temporal.URL, o.RewriteTarget, o.ForwardedPrefix, o.UpstreamHost, o.Affinity.Cookie, o.Affinity.Path,
-					o.Auth.Realm, o.Auth.URL.Host, o.Auth.URL.URI, o.Auth.SignIn, o.Auth.ReturnTo})
+					o.Auth.Realm, o.Auth.URL.Host, o.Auth.URL.URI, o.Auth.SignIn, o.Auth.ReturnTo, o.ClientCert.ErrorPage})
 			if strings.ContainsAny(strings.Join(texts, ""), "\r\n\x00") || o.MaxBodyBytes < 0 || o.ReadTimeout < 0 {
 				t.Errorf("%s: %q gives %+v", key, value, o)
 			}
-			if strings.Contains(key, "/auth-") && strings.TrimSpace(value) != "" && !o.Auth.Enabled() && !blocks(findings) {
+			if strings.Contains(key, "/auth-") && !strings.Contains(key, "/auth-tls-") && strings.TrimSpace(value) != "" && !o.Auth.Enabled() && !blocks(findings) {
 				t.Errorf("%s: %q authenticates nobody and does not block", key, value)
 			}
 			if strings.HasSuffix(key, "source-range") && len(o.AllowSources)+len(o.DenySources) == 0 && (len(findings) == 0 || !findings[0].Blocks) {

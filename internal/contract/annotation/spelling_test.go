@@ -15,7 +15,7 @@ func blocks(findings []annotation.Finding) bool {
 
 func TestLetterCaseDoesNotChangeTheMeaning(t *testing.T) {
 	keys := append(annotation.Supported(), "traefik.ingress.kubernetes.io/router.middlewares", "haproxy.org/allow-list",
-		"nginx.ingress.kubernetes.io/auth-tls-secret", "nginx.ingress.kubernetes.io/canary")
+		"nginx.ingress.kubernetes.io/auth-snippet", "nginx.ingress.kubernetes.io/canary")
 	for _, key := range keys {
 		prefix, name, _ := strings.Cut(key, "/")
 		for _, written := range []string{strings.ToUpper(prefix) + "/" + name, prefix + "/" + strings.ToUpper(name)} {
@@ -56,7 +56,7 @@ func TestStatedDefaultsDoNotBlock(t *testing.T) {
 		"n/auth-tls-pass-certificate-to-upstream=false": false,
 		"nginx.example.com/author=ann":                  false,
 		"n/proxy-ssl-verify=on":                         true,
-		"n/auth-tls-secret=off":                         true,
+		"n/proxy-ssl-secret=off":                        true,
 	} {
 		if _, found := annotation.Parse(expand(pair)); blocks(found) != want {
 			t.Errorf("%s: got %+v, want Blocks %v", pair, found, want)

@@ -25,7 +25,7 @@ type entry struct {
 
 // table is mirrored by docs/reference/ingress-annotations.md; a test compares the keys.
 func table() []entry {
-	return slices.Concat(basicEntries(), externalEntries(), overflowEntries(), []entry{
+	return slices.Concat(basicEntries(), externalEntries(), clientCertEntries(), overflowEntries(), []entry{
 		{nginx + "satisfy", optional, func(o *Options, v string) error {
 			o.Auth.Any = v == "any"
 			return oneOf(new(string), v, "all", "any")

@@ -93,12 +93,14 @@ type View struct {
 	users   map[source.UserSecret]bool
 	// partial is set if a Secret was not read yet, so that hosts may lack those that will fall back to the site CA.
 	partial bool
+
+	clientCAs map[types.NamespacedName]bool
 }
 
 // View returns the certificates as they are now.
 func (s *Store) View() *View {
 	return &View{
-		store: s, stored: s.snapshot(), users: map[source.UserSecret]bool{},
+		store: s, stored: s.snapshot(), users: map[source.UserSecret]bool{}, clientCAs: map[types.NamespacedName]bool{},
 		secrets: map[types.NamespacedName]bool{}, missing: map[types.NamespacedName]bool{}, hosts: map[route.Host]bool{},
 	}
 }

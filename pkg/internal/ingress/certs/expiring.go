@@ -24,6 +24,7 @@ func Expiring(ctx context.Context, client kubernetes.Interface, now time.Time) (
 	}
 	var issued []byte
 	for _, secret := range stored.Items {
+		due = append(due, expiringClientCAs(&secret, now)...)
 		origin, text := secret.Annotations[originAnnotation], secret.Data[corev1.TLSCertKey]
 		name, copied := strings.CutPrefix(origin, "Secret ")
 		if !copied {

@@ -38,10 +38,11 @@ func (s *Store) Sync(ctx context.Context, v *View, addresses []netip.Addr) (prob
 	for ref := range v.users {
 		watched[ref.Name] = true
 	}
+	maps.Copy(watched, v.clientCAs)
 	s.follow(ctx, watched)
 
 	stored, keep := s.snapshot(), map[string]bool{PublicCA: true}
-	errs := []error{s.syncUsers(ctx, v, stored, keep)}
+	errs := []error{s.syncUsers(ctx, v, stored, keep), s.syncClientCAs(ctx, v, stored, keep)}
 	for name := range v.secrets {
 		secret, err := s.original(name)
 		keep[copyName(name)] = !v.missing[name]

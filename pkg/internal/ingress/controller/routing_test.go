@@ -98,7 +98,7 @@ func TestBadIngressesFailClosed(t *testing.T) {
 	r.apply(
 		ingress("canary", `n/canary: "true", n/canary-weight: "5"`, "", "app.test Prefix / canary"),
 		ingress("good", `n/limit-rps: "5"`, "", "app.test Prefix / app"),
-		ingress("auth", "n/auth-tls-secret: clients", "", "app.test Prefix /admin app"),
+		ingress("auth", "n/auth-proxy-set-headers: extra", "", "app.test Prefix /admin app"),
 		ingress("middleware", "t/router.middlewares: shop-auth@kubernetescrd", "", "app.test Prefix /ops app"),
 		ingress("range", "n/whitelist-source-range: office", "", "app.test Prefix /office app"),
 		ingress("regex", `n/use-regex: "true"`, "", "app.test ImplementationSpecific /api/(?!public) app", "app.test ImplementationSpecific /(?!x) app"),
@@ -109,7 +109,7 @@ func TestBadIngressesFailClosed(t *testing.T) {
 	r.hasAddresses("good", nodeAndVIP)
 	r.hasEvent("good", "AnnotationIgnored", "limit-rps is not supported")
 	for name, text := range map[string]string{
-		"canary": "HTTPRoute", "auth": "auth-tls-secret may restrict access", "middleware": "router.middlewares", "range": `unusable value "office"`,
+		"canary": "HTTPRoute", "auth": "auth-proxy-set-headers may restrict access", "middleware": "router.middlewares", "range": `unusable value "office"`,
 		"regex": "not an RE2 expression", "typo": "the Service shop/nothing does not exist",
 	} {
 		r.hasEvent(name, "NotServed", text)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/annotation"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
@@ -114,6 +115,9 @@ func (t *translator) bindOwnHost(host route.Host, e *entry) {
 		}
 		// A catch-all path is not taken for the service: a single-page app answers 200 to any path, and would admit all.
 		if matches(rule.Match.Path, "/") || matches(rule.Match.Path, "/x") || o.Auth.Enabled() || rule.RewritePath != nil || len(rule.Backends) == 0 {
+			break
+		}
+		if rule.ClientCert != nil && !ptr.Equal(rule.ClientCert, e.rule.ClientCert) { // the request would avoid that check
 			break
 		}
 		auth, external := *e.rule.Auth, *e.rule.Auth.External

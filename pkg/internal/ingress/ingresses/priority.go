@@ -77,7 +77,7 @@ func reportHidden(entries []entry) {
 			continue
 		}
 		wider, o, outcome := entries[first], e.owner.options, "gets no request"
-		if e.owner.blocked || o.Auth.Enabled() || len(o.AllowSources)+len(o.DenySources) > 0 {
+		if e.owner.blocked || o.Auth.Enabled() || e.rule.ClientCert != nil || len(o.AllowSources)+len(o.DenySources) > 0 {
 			outcome = "is tried first only because it restricts access"
 			copy(entries[first+1:], entries[first:i])
 			entries[first] = e

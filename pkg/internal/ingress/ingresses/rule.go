@@ -63,6 +63,11 @@ func unavailable(r *report, match route.PathMatch) route.Rule {
 	return route.Rule{Name: r.name(), Match: route.Match{Path: match}, Status: http.StatusServiceUnavailable}
 }
 
+// isACME reports a path for ACME challenges, which need no credentials. An expression may match anything.
+func isACME(match route.PathMatch) bool {
+	return match.Type != route.PathRegex && strings.HasPrefix(match.Value, acmePath)
+}
+
 func (t *translator) rule(r *report, match route.PathMatch, backend networkingv1.IngressBackend) route.Rule {
 	if r.blocked {
 		return unavailable(r, match)
@@ -73,8 +78,8 @@ func (t *translator) rule(r *report, match route.PathMatch, backend networkingv1
 		CORS: cors(o.CORS), Redirect: redirect(o), MaxBodyBytes: o.MaxBodyBytes, RewriteHost: o.UpstreamHost, RewritePath: rewrite(match, o),
 		Timeouts: route.Timeouts{Connect: o.ConnectTimeout, Send: o.SendTimeout, Read: o.ReadTimeout},
 	}
-	if match.Type == route.PathRegex || !strings.HasPrefix(match.Value, acmePath) { // an expression may match anything
-		rule.Auth = r.auth
+	if !isACME(match) {
+		rule.Auth, rule.ClientCert = r.auth, r.clientCert
 	}
 	if o.ForwardedPrefix != "" {
 		rule.RequestHeaders.Set = []route.Header{{Name: "X-Forwarded-Prefix", Value: o.ForwardedPrefix}}

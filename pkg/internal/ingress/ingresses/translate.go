@@ -46,6 +46,8 @@ type report struct {
 	pending  bool      // a Secret or an answer from DNS is on its way, so the status waits
 	problems []string  // why it is not served in full
 	warnings []warning // what is different from what its author may expect
+
+	clientCert *route.ClientCert
 }
 
 type warning struct{ reason, message string }
@@ -92,6 +94,9 @@ type translator struct {
 	catchAll *entry
 	tls      tlsHosts
 	users    map[string]map[string]string // see route.Listener
+
+	clientCAs map[string]string        // see route.Listener
+	verifiers map[route.Host][]*report // the Ingresses that ask for client certificates
 }
 
 func translate(all []*networkingv1.Ingress, classes []*networkingv1.IngressClass, resolver source.Resolver) result {
@@ -99,6 +104,7 @@ func translate(all []*networkingv1.Ingress, classes []*networkingv1.IngressClass
 	r := result{frontend: source.Frontend{Name: frontendName}, class: owners.classes[annotation.Class], mayBeDefault: owners.mayBeDefault()}
 	t := &translator{resolver: resolver, paths: map[route.Host][]entry{route.AnyHost: nil}, defaults: map[route.Host]entry{}, tls: tlsHosts{}}
 	t.users = map[string]map[string]string{}
+	t.clientCAs, t.verifiers = map[string]string{}, map[route.Host][]*report{}
 	var served []*report
 	teams := resolver.Teams()
 	inOrder := func(a, b *networkingv1.Ingress) int { return cmp.Or(teams.Compare(a, b), oldestFirst(a, b)) }
@@ -117,11 +123,12 @@ func translate(all []*networkingv1.Ingress, classes []*networkingv1.IngressClass
 	if len(served) == 0 {
 		return r
 	}
+	t.shareClientCerts()
 	t.bindOwnHosts()
 	r.frontend.Created, r.frontend.OfTeams = served[0].ingress.CreationTimestamp.Time, served[0].ofTeam
 	r.frontend.Listeners = []route.Listener{
-		{Port: httpPort, Hosts: t.virtualHosts(false), Users: t.users},
-		{Port: httpsPort, Hosts: t.virtualHosts(true), Users: t.users, TLS: &route.TLS{Certificates: t.certificates(served)}},
+		{Port: httpPort, Hosts: t.virtualHosts(false), Users: t.users, ClientCAs: t.clientCAs},
+		{Port: httpsPort, Hosts: t.virtualHosts(true), Users: t.users, ClientCAs: t.clientCAs, TLS: &route.TLS{Certificates: t.certificates(served)}},
 	}
 	return r
 }
@@ -151,6 +158,7 @@ func (t *translator) add(r *report) {
 		r.fail("its annotations allow neither HTTP nor HTTPS; use the entrypoint websecure with router.tls")
 	}
 	t.addTLS(r)
+	t.addClientCert(r)
 	t.addAuth(r)
 	r.checkOverflow()
 	for _, rule := range r.ingress.Spec.Rules {
@@ -309,7 +317,8 @@ func (t *translator) rulesOn(secure bool, host route.Host, e entry) []route.Rule
 		return nil
 	case rule.Status != 0:
 		return []route.Rule{rule}
-	case !secure && t.redirectsToHTTPS(host, e):
+	case !secure && (t.redirectsToHTTPS(host, e) || rule.ClientCert != nil && !rule.ClientCert.Optional):
+		rule.ClientCert = nil
 		rule.Redirect = &route.Redirect{Status: http.StatusPermanentRedirect, Scheme: "https"}
 	}
 	if options.AppRoot == "" || options.AppRoot == "/" {
@@ -318,7 +327,8 @@ func (t *translator) rulesOn(secure bool, host route.Host, e entry) []route.Rule
 	root := route.Rule{
 		Name: rule.Name, Match: route.Match{Path: route.PathMatch{Type: route.PathExact, Value: "/"}},
 		AllowSources: rule.AllowSources, DenySources: rule.DenySources, Auth: rule.Auth, AccessLog: rule.AccessLog,
-		Redirect: &route.Redirect{Status: http.StatusFound, Path: &route.PathRewrite{Type: route.RewriteFull, Value: options.AppRoot}},
+		ClientCert: rule.ClientCert,
+		Redirect:   &route.Redirect{Status: http.StatusFound, Path: &route.PathRewrite{Type: route.RewriteFull, Value: options.AppRoot}},
 	}
 	return []route.Rule{root, rule}
 }

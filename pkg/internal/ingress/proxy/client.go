@@ -21,6 +21,7 @@ type clientConn struct {
 	client     netip.Addr
 	clientText string
 	tls        *tls.Conn // nil on an HTTP listener
+	identity   atomic.Pointer[clientIdentity]
 
 	timedOut  atomic.Bool // the last read ran into its deadline
 	idle      atomic.Bool // between two requests

@@ -111,6 +111,7 @@ func (x *exchange) setForwardingHeaders(h http.Header) {
 	for i, name := range [...]string{"X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port"} {
 		h[name] = values[i : i+1 : i+1] // one allocation for all five
 	}
+	x.setCertificateHeaders(h)
 }
 
 // isForwardingHeader reports the headers that backends trust a proxy for. CGI, PHP and WSGI read "_" as "-".

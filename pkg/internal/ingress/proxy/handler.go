@@ -25,8 +25,9 @@ type exchange struct {
 	rule   *rule
 	body   *requestBody // nil if the request has none
 
-	user       string      // of basic authentication, whether or not the password is right
-	authAnswer http.Header // of the authentication service
+	user       string          // of basic authentication, whether or not the password is right
+	authAnswer http.Header     // of the authentication service
+	identity   *clientIdentity // nil unless the rule asks for a certificate
 
 	// Set for a request that is forwarded.
 	backend  *backend
@@ -53,6 +54,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer x.record()()
 	}
 	switch rule := x.rule; {
+	case !x.checkCertificate():
 	case !sourceAllowed(&rule.Rule, x.conn.client):
 		x.fail(http.StatusForbidden)
 	case rule.CORS != nil && isPreflight(r):

@@ -38,6 +38,7 @@ func (p *Proxy) serve(socket net.Listener, r *router) *listener {
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return l.router.Load().certificate(hello), nil
 		},
+		GetConfigForClient: l.configFor,
 	}
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
@@ -68,6 +69,15 @@ func (p *Proxy) serve(socket net.Listener, r *router) *listener {
 		}
 	}()
 	return l
+}
+
+// configFor adapts the handshake to the current table. The copy shares the keys of session tickets with the original.
+func (l *listener) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	r, config := l.router.Load(), l.tls.Clone()
+	if host := r.hosts.find(hostName(hello.ServerName)); host != nil && host.clientCAs != nil {
+		askForCertificate(config, host.clientCAs)
+	}
+	return config, nil
 }
 
 // Accept implements net.Listener for the server.

@@ -3,11 +3,13 @@ package proxy
 import (
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net/http"
 	"net/netip"
 	"strconv"
 
+	"github.com/atollhq/atoll/pkg/internal/ingress/clientca"
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
 )
 
@@ -21,7 +23,10 @@ type router struct {
 	users             map[string]map[string]string
 }
 
-type virtualHost struct{ rules []*rule }
+type virtualHost struct {
+	rules     []*rule
+	clientCAs *x509.CertPool // see acceptedCAs
+}
 
 type rule struct {
 	route.Rule
@@ -29,6 +34,7 @@ type rule struct {
 	balancer    *balancer
 	authService *authService
 	overflow    *overflow
+	certCheck   *certCheck
 }
 
 func (r *router) scheme() string {
@@ -83,6 +89,7 @@ type compiler struct {
 	previous     certificateCache
 	certificates certificateCache
 	endpoints    map[netip.AddrPort]*endpoint
+	clientCAs    map[string]*clientca.Pool // by bundle
 	problems     []route.Problem
 
 	previousOverflows, overflows map[string]*overflowState
@@ -91,7 +98,7 @@ type compiler struct {
 func newCompiler(p *Proxy) *compiler {
 	return &compiler{
 		upstream: p.upstream, previous: p.certificates, certificates: certificateCache{}, endpoints: map[netip.AddrPort]*endpoint{},
-		previousOverflows: p.overflows, overflows: map[string]*overflowState{},
+		previousOverflows: p.overflows, overflows: map[string]*overflowState{}, clientCAs: map[string]*clientca.Pool{},
 	}
 }
 
@@ -117,7 +124,8 @@ func (c *compiler) router(spec route.Listener) *router {
 		}
 		v := r.hosts.slot(host.Host)
 		for _, ruleSpec := range host.Rules {
-			if err := ruleSpec.Validate(); err != nil {
+			check, err := c.certCheck(ruleSpec.ClientCert, spec.ClientCAs)
+			if err := cmp.Or(ruleSpec.Validate(), err); err != nil {
 				report(ruleSpec.Name, err)
 				if ruleSpec.Match.Validate() != nil {
 					continue
@@ -127,8 +135,10 @@ func (c *compiler) router(spec route.Listener) *router {
 			}
 			v.rules = append(v.rules, &rule{
 				ruleSpec, newMatcher(ruleSpec.Match), newBalancer(ruleSpec.Backends, c.endpoint), c.authService(ruleSpec.Auth), c.overflow(ruleSpec.Overflow),
+				check,
 			})
 		}
+		v.clientCAs = acceptedCAs(v.rules)
 	}
 	return r
 }

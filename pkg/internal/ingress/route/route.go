@@ -54,6 +54,8 @@ type Listener struct {
 	Hosts []VirtualHost `json:"hosts,omitempty"`
 	// Users holds lists of password hashes by user name. Rules refer to a list, because many may share a long one.
 	Users map[string]map[string]string `json:"users,omitempty"`
+	// ClientCAs holds bundles of package clientca, to which rules refer in the same way.
+	ClientCAs map[string]string `json:"clientCAs,omitempty"`
 }
 
 // Bind returns the local address and port, which identify the listener's socket from one table to the next.
@@ -103,6 +105,8 @@ type Rule struct {
 	Match Match  `json:"match,omitzero"`
 	// AccessLog logs each request, whatever its outcome.
 	AccessLog bool `json:"accessLog,omitempty"`
+	// ClientCert also makes the handshakes of the rule's virtual host ask for a certificate.
+	ClientCert *ClientCert `json:"clientCert,omitempty"`
 
 	// AllowSources answers 403 to clients outside these ranges. An empty list allows all clients.
 	AllowSources []netip.Prefix `json:"allowSources,omitempty"`

@@ -40,7 +40,7 @@ func (r Rule) Validate() error {
 		require(r.Status == 0 || r.Status >= 400 && r.Status <= 599, "status %d is not between 400 and 599", r.Status),
 		require(r.MaxBodyBytes >= 0, "the body limit %d is negative", r.MaxBodyBytes),
 		validateAuthority(r.RewriteHost), r.RewritePath.validate(r.Match.Path),
-		r.Redirect.validate(r.Match.Path), r.CORS.validate(), r.Auth.validate())
+		r.Redirect.validate(r.Match.Path), r.CORS.validate(), r.Auth.validate(), r.ClientCert.validate())
 	if r.Respond != nil {
 		errs = append(errs, Header{"Content-Type", r.Respond.ContentType}.validate())
 	}

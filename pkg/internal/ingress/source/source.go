@@ -82,6 +82,9 @@ type Resolver interface {
 	// users describes entries that were left out. Only the leader reports another error than ErrPending.
 	Users(secret UserSecret) (htpasswd.Users, error)
 
+	// ClientCAs returns the bundle of package clientca for a Secret, with the same copying and errors as Users.
+	ClientCAs(secret types.NamespacedName) (string, error)
+
 	// Service returns the cached Service, which must not be changed, or nil.
 	Service(name types.NamespacedName) *corev1.Service
 

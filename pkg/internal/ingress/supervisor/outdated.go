@@ -39,7 +39,7 @@ func (r *reconciler) restrictOutdated(ctx context.Context, table route.Table) {
 func restricts(table route.Table) bool {
 	for rule := range table.Rules() {
 		// An Ingress whose restriction cannot be enforced yet has a Status.
-		if rule.Auth != nil || rule.Status != 0 || len(rule.AllowSources)+len(rule.DenySources) > 0 {
+		if rule.Auth != nil || rule.ClientCert != nil || rule.Status != 0 || len(rule.AllowSources)+len(rule.DenySources) > 0 {
 			return true
 		}
 	}
@@ -51,14 +51,14 @@ func forFirstRelease(table route.Table) route.Table {
 	table.Listeners = slices.Clone(table.Listeners)
 	for i := range table.Listeners {
 		l := &table.Listeners[i]
-		l.Users, l.Hosts = nil, slices.Clone(l.Hosts)
+		l.Users, l.ClientCAs, l.Hosts = nil, nil, slices.Clone(l.Hosts)
 		for j := range l.Hosts {
 			l.Hosts[j].Rules = slices.Clone(l.Hosts[j].Rules)
 		}
 	}
 	for rule := range table.Rules() {
 		rule.AccessLog, rule.Overflow = false, nil
-		if rule.Auth != nil {
+		if rule.Auth != nil || rule.ClientCert != nil {
 			*rule = route.Rule{Name: rule.Name, Match: rule.Match, Status: http.StatusServiceUnavailable}
 		}
 	}
