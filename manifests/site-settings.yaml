@@ -72,6 +72,10 @@ spec:
                       type: array
                       maxItems: 32
                       items: {type: string, maxLength: 4096}
+                profile:
+                  description: The security profile of all nodes, default or hardened. A change restarts atoll on one server at a time; pods keep running.
+                  type: string
+                  maxLength: 64
                 registries:
                   description: Mirrors and credentials for image pulls, in the shape of registries.yaml.
                   type: object

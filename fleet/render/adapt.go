@@ -97,6 +97,9 @@ func (w *work) finishBuilds() {
 		if v.app.Team != nil && v.app.Strategy.Hold { // older sites refuse that from a team
 			v.requires = max(v.requires, wire.CapabilitySearch)
 		}
+		if slices.ContainsFunc(v.objects, setsProfile) {
+			v.requires = max(v.requires, wire.CapabilitySearch)
+		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warnOf(w.forSource(v, f))

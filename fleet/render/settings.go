@@ -29,6 +29,11 @@ func settingsProblems(o *object, filled map[string]any, g guesses) []schema.Prob
 	return problems
 }
 
+// setsProfile reports whether a site below level wire.CapabilitySearch would refuse an object.
+func setsProfile(o *object) bool {
+	return o.is(settings.Group, settings.Kind) && setsAnyPath(o.data["spec"], "profile")
+}
+
 // warnOfCoreDNS warns instead of refusing, because a site may run a CoreDNS of its own that reads the ConfigMap.
 func (w *work) warnOfCoreDNS(o *object, filled map[string]any, g guesses) {
 	if !o.is("", "ConfigMap") || o.id().Name != settings.CoreDNSConfigMap {

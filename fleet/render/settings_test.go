@@ -20,6 +20,7 @@ func TestSiteSettingsAreChecked(t *testing.T) {
 			"registries: {mirrors: {'*': {endpoint: ['https://m:5000/v2/p']}}}, proxy: {url: 'http://p:1', noProxy: [.a]}}", "!warning", "!refused"},
 		{settings + "certificateAuthorities: ['-----BEGIN CERTIFICATE-----']", "not a complete PEM", "refused"},
 		{settings + "ntp: {servers: ['${ntp}']}", `"10.0.0" is not a host (with the variables of site one)`, "refused"},
+		{settings + "profile: cis", "write hardened or default", "refused"},
 		{custom + "a.override: log", "!warning", "!refused"},
 		{custom + "a.override: etcd", `no CoreDNS plugin "etcd"`, "!refused"},
 	} {
@@ -27,5 +28,12 @@ func TestSiteSettingsAreChecked(t *testing.T) {
 			"a/app.yaml", "variables:\n  printer: {type: string, required: true}\n  ntp: {type: string, required: true}\n",
 			"sites/one.yaml", "site: one\nvariables: {printer: 10.0.0.5, ntp: 10.0.0}\n")
 		expectText(t, row.manifest, outcomeOf(files, nil, render.Index{}), row.want, row.outcome)
+	}
+}
+
+func TestProfileIsHeldBackFromOlderSites(t *testing.T) {
+	files := repoOf("a/app.yaml", "", "a/m.yaml", "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec: {profile: hardened}\n")
+	for level, want := range map[int]string{12: "needs an upgrade", 13: "!needs an upgrade"} {
+		expect(t, mustRender(t, files, []render.Site{{Name: "oslo", Capability: &level}}, render.Index{}).Plan.String(), want)
 	}
 }

@@ -67,7 +67,7 @@ func flagValues(cfg config.Config) map[string]string {
 		"pod-security": cfg.PodSecurity, "hub-reach": cfg.HubReach, "hub-allow": list(cfg.HubAllow),
 		"disk-encryption": cfg.DiskEncryption, "disk-recipient": list(cfg.DiskRecipients),
 		"secrets-encryption": strconv.FormatBool(cfg.SecretsEncryption), "audit": strconv.FormatBool(cfg.Audit),
-		"host-update-command": update, "ntp-server": strings.Join(cfg.NTPServers, ","),
+		"profile": cfg.Profile, "host-update-command": update, "ntp-server": strings.Join(cfg.NTPServers, ","),
 		"snapshot-recipient": strings.Join(cfg.SnapshotRecipients, ","), "snapshot-schedule": cfg.SnapshotSchedule,
 		"snapshot-retention": strconv.Itoa(cfg.SnapshotRetention), "disable-snapshots": strconv.FormatBool(cfg.DisableSnapshots),
 	}

@@ -137,6 +137,7 @@ type Config struct {
 	SnapshotS3VirtualHost bool     `name:"snapshot-s3-virtual-host" group:"snapshots" for:"server" help:"send requests to BUCKET.ENDPOINT instead of ENDPOINT/BUCKET"`
 	DisableSnapshots      bool     `name:"disable-snapshots,etcd-disable-snapshots" group:"snapshots" for:"server" help:"disable scheduled snapshots"`
 
+	Profile           string `name:"profile" env:"ATOLL_PROFILE" group:"security" value:"NAME" oneof:"default,hardened" help:"hardened restricts ciphers, anonymous access and more; default follows the site's settings"`
 	SecretsEncryption bool   `name:"secrets-encryption" group:"security" for:"server" help:"encrypt Secret objects in the datastore"`
 	PodSecurity       string `name:"pod-security" group:"security" value:"LEVEL" for:"server" oneof:"privileged,baseline,restricted" help:"Pod Security level of namespaces that set none: privileged, baseline or restricted"`
 	Audit             bool   `name:"audit" group:"security" for:"server" help:"keep an audit log of changes to the API"`
@@ -165,6 +166,7 @@ func Default() Config {
 		SnapshotSchedule:  "0 */12 * * *",
 		SnapshotRetention: 5,
 		SnapshotS3Region:  "us-east-1",
+		Profile:           ProfileDefault,
 		SecretsEncryption: true,
 		PodSecurity:       "baseline",
 		HubReach:          "admin",

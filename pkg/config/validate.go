@@ -58,7 +58,7 @@ func (v *validator) blame(names ...string) string {
 func (v *validator) words() {
 	for _, s := range settings() {
 		word := s.show(v.Config)
-		if len(s.oneOf) == 0 || slices.Contains(s.oneOf, word) {
+		if len(s.oneOf) == 0 || slices.Contains(s.oneOf, word) || s.name == "profile" && word == "" { // older callers set none
 			continue
 		}
 		try := fmt.Sprintf("set %s to one of: %s", s.name, strings.Join(s.oneOf, ", "))

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"net/netip"
 
 	"github.com/atollhq/atoll/pkg/config"
@@ -20,5 +21,6 @@ func Arguments(cfg config.Config, addr netip.Addr, etcd string) map[string]proce
 
 // WriteServerFiles writes the files that the API server of a node with these settings reads, for the benchmark.
 func WriteServerFiles(cfg config.Config) error {
-	return kubeargs.WriteServerFiles(cfg, layout.New(cfg.DataDir))
+	paths := layout.New(cfg.DataDir)
+	return errors.Join(kubeargs.WriteServerFiles(cfg, paths), kubeargs.WriteProfileFiles(cfg, paths))
 }

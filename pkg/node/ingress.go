@@ -43,7 +43,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	}
 	cfg := controller.Config{
 		NodeName: n.cfg.NodeName, ClusterDomain: n.cfg.ClusterDomain, Proxy: proxy, Reader: n.asAgent,
-		Factory: n.informers, EndpointSlices: n.endpoints.EndpointSlices(),
+		Factory: n.informers, EndpointSlices: n.endpoints.EndpointSlices(), CipherSuites: n.profile.IngressCipherSuites,
 		Reserved: map[uint16]string{}, HoldsPorts: servicelb.HoldsPorts, AwaitsPorts: servicelb.AwaitsIngressPorts,
 		LookupHost: controller.LookupLikePods(netip.AddrPortFrom(n.cfg.DNSAddress(), 53), n.cfg.Disabled(config.CoreDNS), net.DefaultResolver),
 	}
@@ -60,6 +60,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	cfg.UsesHubCA = func() bool { return n.certificateSettings().FromHub() }
 	c := controller.New(cfg, n.log)
 	n.settings.OnChange(c.Reissue)
+	n.settings.OnChange(c.Wake)
 	n.trouble(c.Problems)
 	n.advise(c.Notes)
 	g.Add(c, run.Needs(site), run.Restartable())

@@ -47,6 +47,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/networks"
 	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
 	"github.com/atollhq/atoll/pkg/node/internal/nodetelemetry"
+	"github.com/atollhq/atoll/pkg/node/internal/profile"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/rekeying"
 	"github.com/atollhq/atoll/pkg/node/internal/support"
@@ -86,6 +87,7 @@ type Node struct {
 	trying   bool // the program is new, and has to show that it works
 
 	settings *store.Store
+	profile  *profile.Follower
 	pulls    *imagepull.Manager
 	stager   *stager.Stager
 	staging  staging.Stager // stager with the binaries of ClusterVersions; nil with an external datastore

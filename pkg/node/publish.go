@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/diskpeers"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/profile"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
 	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
 	"github.com/atollhq/atoll/pkg/run"
@@ -37,6 +38,7 @@ func (n *Node) readiness(g *run.Group, began time.Time, box string) run.Componen
 			n.log.Warn("cannot tell the init system that the node is ready", "err", err)
 		}
 		annotations := map[string]string{rolling.VersionAnnotation: version.Version, upgrader.FlagsAnnotation: kubeargs.Summary(n.cfg)}
+		annotations[profile.Annotation] = n.cfg.Profile
 		if n.disk == nil {
 			diskpeers.Disown(ctx, n.asKubelet, n.cfg.NodeName, annotations)
 		} else { // together with the server's label, or the hub would see a server with a plain disk for a moment

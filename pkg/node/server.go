@@ -142,6 +142,10 @@ func (n *Node) ensureFiles() error {
 	if err := kubeargs.WriteServerFiles(n.cfg, n.paths); err != nil {
 		return err
 	}
+	err = kubeargs.WriteProfileFiles(n.cfg, n.paths)
+	if err != nil {
+		return err
+	}
 	err = credentials.WriteAdminKubeconfig(n.cfg, n.paths)
 	if errors.Is(err, syscall.ENOSPC) && exists(n.cfg.Kubeconfig) { // the renewer tries again
 		n.log.Warn("the administrator's kubeconfig keeps its old certificate", "err", err)
@@ -375,6 +379,7 @@ func (n *Node) addServices(g *run.Group, site *run.Handle) {
 		g.Add(metrics.New(metrics.Config{
 			Kubeconfig: n.paths.MetricsKubeconfig, CertFile: n.paths.Local, KeyFile: n.paths.Local, KubeletCA: n.paths.KubeletCA.Cert,
 			ClientCA: n.paths.ClientCA.Cert, RequestHeaderCA: n.paths.RequestHeaderCA.Cert, RequestHeaderName: pki.UserFrontProxy,
+			CipherSuites: kubeargs.CipherSuites(n.cfg),
 		}, n.log), run.Needs(site), run.Restartable())
 	}
 	if !n.cfg.Disabled(config.ServiceLB) {

@@ -22,6 +22,7 @@ import (
 func (n *Node) loadSiteSettings() error {
 	n.settings.Load()
 	n.trouble(n.settings.Problems)
+	n.chooseProfile()
 	if !n.externalDatastore() {
 		n.vip.Follow(n.settings.Current)
 	}

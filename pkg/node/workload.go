@@ -52,6 +52,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 		return err
 	}
 	g.Add(n.kubelet(), run.Needs(api, loader, configured, images, devices), run.Lingers())
+	g.Add(n.followProfile(), run.Needs(configured, site))
 	n.addKubeProxy(g, api, unpacked)
 	n.addHostNetwork(g, unpacked)
 	return n.devices.Add(g, site, n.paths, n.settings.Current, &n.health, n.log)
@@ -85,7 +86,7 @@ func (n *Node) kubelet() run.Component {
 			return err
 		}
 		return kubelet.New(kubelet.Config{
-			ConfigFile: n.paths.KubeletConfig, Args: kubeargs.Kubelet(n.cfg, n.paths, n.addr), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
+			ConfigFile: n.paths.KubeletConfig, Args: n.kubeletArgs(), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
 			AwaitStart: n.ups.AwaitStart, LocateVolume: storage.Locator(n.cfg.StoragePath()),
 			BeforeSandbox: func(pod types.UID) {
 				err := shims.Assign(ctx, pod)

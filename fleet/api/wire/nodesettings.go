@@ -28,7 +28,7 @@ func ReportedFlags() []string {
 
 var laterFlags = []string{
 	"disk-encryption", "disk-recipient", "secrets-encryption", "audit", "host-update-command", "ntp-server",
-	"snapshot-recipient", "snapshot-schedule", "snapshot-retention", "disable-snapshots",
+	"snapshot-recipient", "snapshot-schedule", "snapshot-retention", "disable-snapshots", "profile",
 }
 
 // FlagCapability returns the level from which sites report a setting, by its value or in NodeSettings.Unclear.

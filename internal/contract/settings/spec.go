@@ -32,6 +32,7 @@ type Spec struct {
 	Networks               Networks   `json:"networks,omitempty"`
 	RouteBetweenNetworks   *bool      `json:"routeBetweenNetworks,omitempty"` // nil leaves each node's default in force
 	Failover               Failover   `json:"failover,omitempty"`
+	Profile                Profile    `json:"profile,omitempty"`
 	Registries             Registries `json:"registries,omitzero"`
 	CertificateAuthorities []string   `json:"certificateAuthorities,omitempty"` // PEM
 	DNS                    DNS        `json:"dns,omitzero"`

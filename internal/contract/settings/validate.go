@@ -50,6 +50,7 @@ func (s Spec) Validate() []Problem {
 	}
 	s.validateNetworks(&ps)
 	s.Failover.validate(&ps)
+	s.Profile.validate(&ps)
 	s.Registries.validate(&ps)
 	for i, text := range s.CertificateAuthorities {
 		if err := checkCertificates(text); err != nil {

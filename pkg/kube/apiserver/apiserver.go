@@ -17,6 +17,7 @@ import (
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/audit"
 	genericapiserver "k8s.io/apiserver/pkg/server"
+	"k8s.io/apiserver/pkg/server/flagz"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
@@ -66,7 +67,9 @@ func Check(userArgs []string) error {
 func (s *Server) Run(ctx context.Context, ready func()) error {
 	ctx = process.Context(ctx, s.Name())
 	opts := options.NewServerRunOptions()
-	if _, err := process.Parse(s.Name(), s.cfg.Args.With(s.cfg.UserArgs), opts.Flags()); err != nil {
+	flags := opts.Flags()
+	opts.Flagz = flagz.NamedFlagSetsReader{FlagSets: flags} // an assessor finds no command line to read
+	if _, err := process.Parse(s.Name(), s.cfg.Args.With(s.cfg.UserArgs), flags); err != nil {
 		return err
 	}
 	opts.SecureServing.Listener = patient(boot.WithIPv4Loopback(s.cfg.Listener))

@@ -42,7 +42,8 @@ func Manager(args process.Args, userArgs []string) func(context.Context) error {
 			return err
 		}
 		known, disabled, aliases := kcmapp.KnownControllers(), kcmapp.ControllersDisabledByDefault(), kcmapp.ControllerAliases()
-		if _, err := process.Parse("kube-controller-manager", args.With(userArgs), opts.Flags(known, disabled, aliases)); err != nil {
+		opts.ParsedFlags = new(opts.Flags(known, disabled, aliases)) // served at /flagz
+		if _, err := process.Parse("kube-controller-manager", args.With(userArgs), *opts.ParsedFlags); err != nil {
 			return err
 		}
 		cfg, err := opts.Config(ctx, known, disabled, aliases)

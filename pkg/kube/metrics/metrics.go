@@ -30,6 +30,7 @@ type Config struct {
 	ClientCA          string // of users who come directly
 	RequestHeaderCA   string // of the API server in front, which names the user
 	RequestHeaderName string
+	CipherSuites      string // separated by commas; empty for the defaults
 }
 
 // New returns the component. It is ready when it listens.
@@ -56,6 +57,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		"secure-port":                     fmt.Sprint(Port),
 		"tls-cert-file":                   s.cfg.CertFile,
 		"tls-private-key-file":            s.cfg.KeyFile,
+		"tls-cipher-suites":               s.cfg.CipherSuites,
 		"kubelet-certificate-authority":   s.cfg.KubeletCA,
 		"kubelet-preferred-address-types": "InternalIP,Hostname",
 		"metric-resolution":               Resolution.String(),

@@ -77,6 +77,8 @@ type Config struct {
 	AwaitsPorts func(*corev1.Service) bool
 	// LookupHost resolves the target of an ExternalName Service. If it is nil, the host's resolver does.
 	LookupHost func(ctx context.Context, host string) ([]netip.Addr, error)
+	// CipherSuites returns that field of the table, and may be nil. Call Wake after a change.
+	CipherSuites func() []uint16
 }
 
 // Controller is a run.Component that may run again after a failure.
@@ -129,6 +131,9 @@ func New(cfg Config, log *slog.Logger) *Controller {
 
 // Reissue makes the leader check the hosts' certificates now.
 func (c *Controller) Reissue() { c.lead.wake() }
+
+// Wake causes another translation.
+func (c *Controller) Wake() { c.translate.wake() }
 
 // Name implements run.Component.
 func (c *Controller) Name() string { return "ingress" }
@@ -195,6 +200,9 @@ func (c *Controller) plan(stored route.Table) *plan {
 	c.names.want(r.wanted, stored)
 	p.placements = place(frontends, state)
 	p.table, p.hostPorts = tableFor(c.cfg.NodeName, p.placements, state)
+	if c.cfg.CipherSuites != nil {
+		p.table.CipherSuites = c.cfg.CipherSuites()
+	}
 	return p
 }
 

@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/pkg/internal/ingress/controller"
@@ -44,6 +45,7 @@ type rig struct {
 	proxy      *localProxy
 	leads      atomic.Bool
 	usesHubCA  atomic.Bool
+	ciphers    atomic.Pointer[[]uint16]
 	created    int
 }
 
@@ -70,6 +72,7 @@ func newRig(t *testing.T, others ...source.Source) *rig {
 			}
 			return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("192.0.2.50")}, nil
 		},
+		CipherSuites: func() []uint16 { return ptr.Deref(r.ciphers.Load(), nil) },
 	}, log)
 	ctx, cancel := context.WithCancel(context.Background())
 	factory.Start(ctx.Done())

@@ -74,6 +74,7 @@ func (p *Proxy) serve(socket net.Listener, r *router) *listener {
 // configFor adapts the handshake to the current table. The copy shares the keys of session tickets with the original.
 func (l *listener) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	r, config := l.router.Load(), l.tls.Clone()
+	config.CipherSuites = r.cipherSuites
 	if host := r.hosts.find(hostName(hello.ServerName)); host != nil && host.clientCAs != nil {
 		askForCertificate(config, host.clientCAs)
 	}

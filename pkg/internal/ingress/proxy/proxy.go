@@ -96,6 +96,7 @@ func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Li
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := newCompiler(p)
+	c.cipherSuites = table.CipherSuites
 	routers := make([]*router, len(table.Listeners))
 	wanted := map[netip.AddrPort]bool{}
 	for i, spec := range table.Listeners {

@@ -19,6 +19,7 @@ type router struct {
 	publicPort        uint16
 	publicPortText    string
 	certificates      hostIndex[[]*tls.Certificate]
+	cipherSuites      []uint16
 	hosts             hostIndex[virtualHost]
 	users             map[string]map[string]string
 }
@@ -90,6 +91,7 @@ type compiler struct {
 	certificates certificateCache
 	endpoints    map[netip.AddrPort]*endpoint
 	clientCAs    map[string]*clientca.Pool // by bundle
+	cipherSuites []uint16
 	problems     []route.Problem
 
 	previousOverflows, overflows map[string]*overflowState
@@ -103,7 +105,7 @@ func newCompiler(p *Proxy) *compiler {
 }
 
 func (c *compiler) router(spec route.Listener) *router {
-	r := &router{publicPort: cmp.Or(spec.PublicPort, spec.Port), users: spec.Users}
+	r := &router{publicPort: cmp.Or(spec.PublicPort, spec.Port), users: spec.Users, cipherSuites: c.cipherSuites}
 	r.publicPortText = strconv.Itoa(int(r.publicPort))
 	report := func(subject string, err error) {
 		c.problems = append(c.problems, route.Problem{Listener: spec.Name, Message: fmt.Sprintf("%s: %v", subject, err),

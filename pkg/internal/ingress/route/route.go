@@ -22,6 +22,8 @@ const Version = 1
 type Table struct {
 	Version   int        `json:"version"` // set by Marshal
 	Listeners []Listener `json:"listeners,omitempty"`
+	// CipherSuites limits TLS 1.2 on all listeners to these IANA numbers. Without any, Go's defaults apply.
+	CipherSuites []uint16 `json:"cipherSuites,omitempty"`
 }
 
 // Rules yields the rules of all listeners and hosts, in place.

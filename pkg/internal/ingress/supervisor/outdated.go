@@ -48,7 +48,7 @@ func restricts(table route.Table) bool {
 
 // forFirstRelease returns a copy of a table with only the fields that every proxy knows.
 func forFirstRelease(table route.Table) route.Table {
-	table.Listeners = slices.Clone(table.Listeners)
+	table.Listeners, table.CipherSuites = slices.Clone(table.Listeners), nil
 	for i := range table.Listeners {
 		l := &table.Listeners[i]
 		l.Users, l.ClientCAs, l.Hosts = nil, nil, slices.Clone(l.Hosts)

@@ -181,6 +181,7 @@ func (r *reconciler) bind(table route.Table) (bound route.Table, problems []rout
 		}
 		bound.Listeners = append(bound.Listeners, l)
 	}
+	bound.CipherSuites = table.CipherSuites
 	return bound, problems
 }
 

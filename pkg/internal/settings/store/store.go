@@ -58,13 +58,9 @@ func New(file string, log *slog.Logger) *Store {
 
 // Load reads the copy on disk. A damaged copy is reported by Problems until the API has supplied the settings.
 func (s *Store) Load() {
-	data, err := os.ReadFile(s.file)
+	data, d, err := s.read()
 	if errors.Is(err, fs.ErrNotExist) {
 		return
-	}
-	var d settings.Document
-	if err == nil {
-		d, err = settings.Decode(data)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,6 +70,20 @@ func (s *Store) Load() {
 		return
 	}
 	s.data, s.current = data, d
+}
+
+// Stored returns the copy on disk, which is older than Current after a failed write.
+func (s *Store) Stored() (settings.Document, error) {
+	_, d, err := s.read()
+	return d, err
+}
+
+func (s *Store) read() (data []byte, d settings.Document, err error) {
+	data, err = os.ReadFile(s.file)
+	if err == nil {
+		d, err = settings.Decode(data)
+	}
+	return data, d, err
 }
 
 // Current returns the settings in force. Callers must not modify them.

@@ -81,6 +81,7 @@ func APIServer(cfg config.Config, p layout.Paths, addr netip.Addr, etcd string) 
 		a["audit-log-maxsize"], a["audit-log-maxbackup"], a["audit-log-maxage"] = "16", "2", "30" // MB, files, days
 		a["audit-log-mode"] = "batch"                                                             // fewer writes, less flash wear
 	}
+	maps.Copy(a, hardenedAPIServer(cfg, p))
 	return a
 }
 
@@ -118,12 +119,13 @@ func ControllerManager(cfg config.Config, p layout.Paths) process.Args {
 		"terminated-pod-gc-threshold": "100",
 	}
 	maps.Copy(a, failover.Upstream().ControllerManager)
+	maps.Copy(a, hardenedTLS(cfg))
 	return a
 }
 
 // Scheduler returns kube-scheduler's flags.
 func Scheduler(cfg config.Config, p layout.Paths) process.Args {
-	return process.Args{
+	a := process.Args{
 		"kubeconfig":                   p.SchedulerKubeconfig,
 		"authentication-kubeconfig":    p.SchedulerKubeconfig,
 		"authorization-kubeconfig":     p.SchedulerKubeconfig,
@@ -135,6 +137,8 @@ func Scheduler(cfg config.Config, p layout.Paths) process.Args {
 		"leader-elect":                 "false",
 		"profiling":                    strconv.FormatBool(cfg.EnablePprof),
 	}
+	maps.Copy(a, hardenedTLS(cfg))
+	return a
 }
 
 // Kubelet returns the kubelet's flags. Most of its settings are in its configuration file instead.
@@ -146,6 +150,7 @@ func Kubelet(cfg config.Config, p layout.Paths, addr netip.Addr) process.Args {
 		"root-dir":          layout.KubeletDir,
 		"cert-dir":          p.AgentTLS,
 	}
+	maps.Copy(a, hardenedTLS(cfg))
 	if labels := nodeLabels(cfg); labels != "" {
 		a["node-labels"] = labels
 	}

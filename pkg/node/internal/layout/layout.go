@@ -52,6 +52,7 @@ type Paths struct {
 	Manifests                  string
 	AuditLog, AuditPolicy      string
 	Admission                  string
+	HardenedAdmission          string // replaces Admission in the hardening profile; under RunDir
 	Volumes                    string // the copies of replicated volumes; outside server/, which a restore replaces
 
 	// Every node.
@@ -104,6 +105,8 @@ func New(data string) Paths {
 		AuditPolicy:     server("etc", "audit-policy.yaml"),
 		Admission:       server("etc", "admission.yaml"),
 		Volumes:         filepath.Join(data, "volumes"),
+
+		HardenedAdmission: filepath.Join(RunDir, "admission.yaml"),
 
 		Containerd:        agent("containerd"),
 		ContainerdConfig:  agent("etc", "containerd", "config.toml"),
