@@ -139,7 +139,7 @@ func TestRemovedListenerDrains(t *testing.T) {
 	socket, _, err := websocket.Dial(ctx, f.url(), nil)
 	check(t, err)
 	idle := f.dial()
-	equal(t, "before", idle.request("CONNECT x:1", "x").Close, false)
+	equal(t, "before", idle.request("GET /", "x").Close, false)
 
 	f.Apply(route.Table{})
 	if _, err := net.Dial("tcp", f.socket.Addr().String()); err == nil {
