@@ -69,7 +69,7 @@ func newChain(opts options.CompletedOptions, cfg Config) (*chain, error) {
 		}
 	}
 	if generic.AuditBackend != nil {
-		generic.AuditBackend = anyPatch{generic.AuditBackend}
+		generic.AuditBackend = withoutQuotedBodies{anyPatch{generic.AuditBackend}}
 	}
 	resolver := webhook.NewDefaultServiceResolver()
 	own, initializers, err := upstream.CreateConfig(opts, generic, informers, nil, storage, resolver, nil)
