@@ -204,3 +204,11 @@ func TestUnusableClientCertificateAnnotations(t *testing.T) {
 		r.hasAddresses(name, "")
 	}
 }
+
+func TestClientHeadersPassUntilTheSiteAsksForCertificates(t *testing.T) {
+	r, _, _ := newMutualRig(t)
+	outerProxy, _ := r.clientWith()
+	r.gets(outerProxy, "https://open.test/", "[CN=boss SUCCESS x]")
+	r.apply(ingress("broken", "n/auth-tls-secret: missing", "", "broken.test Prefix / app"))
+	r.gets(outerProxy, "https://open.test/", unasked, "http://open.test/", unasked)
+}

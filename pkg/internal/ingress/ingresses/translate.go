@@ -130,6 +130,9 @@ func translate(all []*networkingv1.Ingress, classes []*networkingv1.IngressClass
 		{Port: httpPort, Hosts: t.virtualHosts(false), Users: t.users, ClientCAs: t.clientCAs},
 		{Port: httpsPort, Hosts: t.virtualHosts(true), Users: t.users, ClientCAs: t.clientCAs, TLS: &route.TLS{Certificates: t.certificates(served)}},
 	}
+	for i := range r.frontend.Listeners {
+		r.frontend.Listeners[i].WantsClientCerts = len(t.verifiers) > 0
+	}
 	return r
 }
 

@@ -153,7 +153,11 @@ func (c *clientConn) identify(sent []*x509.Certificate, pool *clientca.Pool, dep
 }
 
 // setCertificateHeaders removes a client's own headers on every route, because an open path may lead to the same pods.
+// A site that asks for no certificates passes the headers on: there, the owner's own proxy may have set them.
 func (x *exchange) setCertificateHeaders(h http.Header) {
+	if !x.router.wantsClientCerts {
+		return
+	}
 	const verify, subject, issuer, whole = "Ssl-Client-Verify", "Ssl-Client-Subject-Dn", "Ssl-Client-Issuer-Dn", "Ssl-Client-Cert"
 	deleteSpellings(h, verify, subject, issuer, whole)
 	id := x.identity

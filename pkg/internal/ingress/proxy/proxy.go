@@ -97,6 +97,9 @@ func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Li
 	defer p.mu.Unlock()
 	c := newCompiler(p)
 	c.cipherSuites = table.CipherSuites
+	for _, spec := range table.Listeners {
+		c.wantsClientCerts = c.wantsClientCerts || spec.WantsClientCerts || len(spec.ClientCAs) > 0
+	}
 	routers := make([]*router, len(table.Listeners))
 	wanted := map[netip.AddrPort]bool{}
 	for i, spec := range table.Listeners {

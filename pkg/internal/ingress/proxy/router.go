@@ -22,6 +22,7 @@ type router struct {
 	cipherSuites      []uint16
 	hosts             hostIndex[virtualHost]
 	users             map[string]map[string]string
+	wantsClientCerts  bool
 }
 
 type virtualHost struct {
@@ -95,6 +96,7 @@ type compiler struct {
 	problems     []route.Problem
 
 	previousOverflows, overflows map[string]*overflowState
+	wantsClientCerts             bool // on any listener
 }
 
 func newCompiler(p *Proxy) *compiler {
@@ -106,6 +108,7 @@ func newCompiler(p *Proxy) *compiler {
 
 func (c *compiler) router(spec route.Listener) *router {
 	r := &router{publicPort: cmp.Or(spec.PublicPort, spec.Port), users: spec.Users, cipherSuites: c.cipherSuites}
+	r.wantsClientCerts = c.wantsClientCerts
 	r.publicPortText = strconv.Itoa(int(r.publicPort))
 	report := func(subject string, err error) {
 		c.problems = append(c.problems, route.Problem{Listener: spec.Name, Message: fmt.Sprintf("%s: %v", subject, err),

@@ -58,6 +58,8 @@ type Listener struct {
 	Users map[string]map[string]string `json:"users,omitempty"`
 	// ClientCAs holds bundles of package clientca, to which rules refer in the same way.
 	ClientCAs map[string]string `json:"clientCAs,omitempty"`
+	// WantsClientCerts is set if any route asks for client certificates, including a route that cannot be served now.
+	WantsClientCerts bool `json:"wantsClientCerts,omitempty"`
 }
 
 // Bind returns the local address and port, which identify the listener's socket from one table to the next.

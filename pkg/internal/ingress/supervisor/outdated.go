@@ -52,6 +52,7 @@ func forFirstRelease(table route.Table) route.Table {
 	for i := range table.Listeners {
 		l := &table.Listeners[i]
 		l.Users, l.ClientCAs, l.Hosts = nil, nil, slices.Clone(l.Hosts)
+		l.WantsClientCerts = false
 		for j := range l.Hosts {
 			l.Hosts[j].Rules = slices.Clone(l.Hosts[j].Rules)
 		}
