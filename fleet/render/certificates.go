@@ -54,7 +54,8 @@ type certificateCheck struct {
 // certificateUsers is what the sites with the same variants have in common.
 type certificateUsers struct {
 	services    []*object
-	settings    *object // nil if no app has SiteSettings
+	ingresses   []*object // with a host below appcert.Domain
+	settings    *object   // nil if no app has SiteSettings
 	settingsApp *variant
 }
 
@@ -71,7 +72,7 @@ func (c *certificateCheck) check(s *place) {
 		c.lineups[s.lineup] = c.findUsers(s)
 	}
 	users := c.lineups[s.lineup]
-	if len(users.services) == 0 {
+	if len(users.services)+len(users.ingresses) == 0 {
 		return
 	}
 	why, try := "the site has not opted in", settings.OptInToCertificates
@@ -82,11 +83,23 @@ func (c *certificateCheck) check(s *place) {
 	}
 	text := strings.TrimSuffix("gets no certificate at site "+s.name, " at site ") + ": " + why
 	for _, o := range users.services {
-		if key := [2]string{o.id().String(), try}; !c.warned[key] {
-			c.warned[key] = true
-			c.w.warnOf(namedFinding(o, certificatePath(), text, try))
-		}
+		c.warnOnce(o, certificatePath(), text, try)
 	}
+	for _, o := range users.ingresses {
+		c.warnOnce(o, []string{"spec", "rules"}, text+", so clients that trust only the hub's root refuse this host", try)
+	}
+}
+
+func (c *certificateCheck) warnOnce(o *object, path []string, text, try string) {
+	if key := [2]string{o.id().String(), try}; !c.warned[key] {
+		c.warned[key] = true
+		c.w.warnOf(namedFinding(o, path, text, try))
+	}
+}
+
+func hasHostInZone(ingress *object) bool {
+	rules, _ := dryrun.At(ingress.data, []string{"spec", "rules"}).([]any)
+	return slices.ContainsFunc(rules, func(rule any) bool { return strings.HasSuffix(textAt(rule, "host"), "."+appcert.Domain) })
 }
 
 func (c *certificateCheck) optedIn(s *place, users *certificateUsers) bool {
@@ -110,6 +123,8 @@ func (c *certificateCheck) findUsers(s *place) *certificateUsers {
 			switch {
 			case wantsCertificate(o):
 				users.services = append(users.services, o)
+			case o.is("networking.k8s.io", "Ingress") && hasHostInZone(o):
+				users.ingresses = append(users.ingresses, o)
 			case o.is("", "Secret"):
 				writers[o.id()] = o
 			case o.is(settings.Group, settings.Kind):

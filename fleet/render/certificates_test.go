@@ -16,6 +16,8 @@ func certificateSettings(fields string) string {
 	return "---\n{apiVersion: atoll.dev/v1, kind: SiteSettings, metadata: {name: atoll}, spec: {certificates: {" + fields + "}}}\n"
 }
 
+const zoneIngress = "---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: api}, spec: {rules: [{host: 'api.${site}.atoll.internal'}]}}\n"
+
 const emptyTLSSecret = "---\n{apiVersion: v1, kind: Secret, metadata: {name: tls}}\n"
 
 func TestCertificatesAtThePush(t *testing.T) {
@@ -30,6 +32,8 @@ func TestCertificatesAtThePush(t *testing.T) {
 		"by a variable":        {till + certificateSettings("issuer: '${issuer}'"), oslo, []string{"!refused", "!certificate"}},
 		"no settings":          {till, oslo, []string{"!refused", "gets no certificate at site oslo", "issuer to hub"}},
 		"opted out":            {till + certificateSettings("issuer: none"), oslo, []string{"!refused", "has not opted in"}},
+		"a host, opted in":     {zoneIngress + optIn, oslo, []string{"!refused", "!hub's root"}},
+		"a host, opted out":    {zoneIngress + certificateSettings("issuer: none"), oslo, []string{"!refused", "hub's root"}},
 		"a dot":                {till + optIn, render.Site{Name: "east.oslo"}, []string{"!refused", "has a dot"}},
 		"a bad issuer":         {certificateSettings("issuer: acme"), oslo, []string{"refused", "write hub or none"}},
 		"a bad root":           {certificateSettings("roots: [x]"), oslo, []string{"refused", "PEM"}},

@@ -35,6 +35,7 @@ func (w *work) checkLineups() {
 			continue
 		}
 		checked[key] = true
+		w.warnOfProfile(s)
 		var objects []placed
 		for _, a := range s.apps {
 			for _, o := range a.v.objects {
