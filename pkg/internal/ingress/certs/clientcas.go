@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -38,6 +40,11 @@ func (s *Store) originalClientCAs(name types.NamespacedName) ([]byte, error) {
 	if secret == nil {
 		return nil, fmt.Errorf("the Secret %s %w", name, err)
 	}
+	for _, key := range slices.Sorted(maps.Keys(secret.Data)) {
+		if len(secret.Data["ca.crl"]) == 0 && clientca.IsCRL(secret.Data[key]) { // revoked clients would be admitted
+			return nil, fmt.Errorf("the Secret %s has a CRL in the key %s instead of ca.crl", name, key)
+		}
+	}
 	bundle, err := clientca.Bundle(secret.Data[caKey], secret.Data["ca.crl"])
 	if err != nil {
 		return nil, fmt.Errorf("the Secret %s: %w", name, err)
@@ -45,7 +52,7 @@ func (s *Store) originalClientCAs(name types.NamespacedName) ([]byte, error) {
 	return bundle, nil
 }
 
-// expiringClientCAs covers a copy's CAs and CRLs. The end of either locks clients out, which no trade check notices.
+// expiringClientCAs covers a copy's CAs and CRLs. The end of a CA locks clients out, which no trade check notices.
 func expiringClientCAs(copied *corev1.Secret, now time.Time) []expiry.Certificate {
 	pool, err := clientca.Parse(copied.Data[clientCAsKey])
 	if err != nil { // another kind of copy, or a Secret that its Ingress reports
@@ -56,7 +63,7 @@ func expiringClientCAs(copied *corev1.Secret, now time.Time) []expiry.Certificat
 	if crl := pool.DueCRL(now); crl != nil && crl.NextUpdate.Sub(now) < expiry.Margin {
 		due = append(due, expiry.Certificate{
 			Source: origin, Name: "ca.crl", NotAfter: crl.NextUpdate.UTC(),
-			Remedy: "put a new CRL into the Secret; with an expired one, the ingress refuses all clients of that CA",
+			Remedy: "put a new CRL into the Secret; until then, the ingress misses newer revocations",
 		})
 	}
 	return due

@@ -44,6 +44,12 @@ func Bundle(crt, crl []byte) ([]byte, error) {
 	return bundle, nil
 }
 
+// IsCRL reports whether data holds a CRL, in PEM or DER.
+func IsCRL(data []byte) bool {
+	_, err := x509.ParseRevocationList(data)
+	return err == nil || bytes.Contains(data, []byte("-----BEGIN "+crlBlock))
+}
+
 // onlyBlocks drops the text between PEM blocks. It counts the blocks, because the decoder skips a damaged one, and a
 // skipped CRL would admit revoked certificates.
 func onlyBlocks(key string, text []byte, kind string) (clean []byte, err error) {
@@ -165,7 +171,7 @@ func (p *Pool) Verify(sent []*x509.Certificate, depth int, now time.Time) error 
 		return err
 	}
 	for _, chain := range chains {
-		err = p.checkChain(chain, depth, now)
+		err = p.checkChain(chain, depth)
 		if err == nil {
 			break
 		}
@@ -173,7 +179,7 @@ func (p *Pool) Verify(sent []*x509.Certificate, depth int, now time.Time) error 
 	return err
 }
 
-func (p *Pool) checkChain(chain []*x509.Certificate, depth int, now time.Time) error {
+func (p *Pool) checkChain(chain []*x509.Certificate, depth int) error {
 	if between := len(chain) - 2; between > depth {
 		return fmt.Errorf("the chain has %d intermediate CAs, and auth-tls-verify-depth allows %d", between, depth)
 	}
@@ -182,12 +188,9 @@ func (p *Pool) checkChain(chain []*x509.Certificate, depth int, now time.Time) e
 		if err != nil {
 			return err
 		}
-		switch r := p.crls[issuerOf(ca)]; {
-		case r == nil:
-		case r.serials[chain[i].SerialNumber.String()]:
+		// An expired CRL still applies and refuses nobody else: a site without its uplink cannot get a newer one.
+		if r := p.crls[issuerOf(ca)]; r != nil && r.serials[chain[i].SerialNumber.String()] {
 			return fmt.Errorf("the certificate of %q is revoked", chain[i].Subject)
-		case !r.newest.NextUpdate.IsZero() && now.After(r.newest.NextUpdate):
-			return fmt.Errorf("the CRL of %q has expired", ca.Subject)
 		}
 	}
 	return nil

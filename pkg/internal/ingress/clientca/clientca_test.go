@@ -53,7 +53,8 @@ func TestVerify(t *testing.T) {
 		"revoked CA in ca.crt":      {both, root.CRL(later, shop), chain{till}, "revoked"},
 		"revoked CA, CRL in DER":    {root.CertPEM, der.Bytes, chain{till, shop}, "revoked"},
 		"serial of another CA":      {both, root.CRL(later, till), chain{till}, "<nil>"},
-		"expired CRL":               {both, root.CRL(now.Add(-time.Minute)), chain{till}, "has expired"},
+		"expired CRL":               {both, root.CRL(now.Add(-time.Minute)), chain{till}, "<nil>"},
+		"expired CRL, revoked":      {both, root.CRL(now.Add(-time.Minute), shop), chain{till}, "revoked"},
 	} {
 		pool := checktest.Must(clientca.Parse(checktest.Must(clientca.Bundle(row.crt, row.crl))))
 		var sent []*x509.Certificate
@@ -63,7 +64,7 @@ func TestVerify(t *testing.T) {
 		if got := fmt.Sprint(pool.Verify(sent, 1, now)); !strings.Contains(got, row.want) {
 			t.Errorf("%s: got %s, want %s", name, got, row.want)
 		}
-		if due := pool.DueCRL(now) != nil; due != (name == "expired CRL") {
+		if due := pool.DueCRL(now) != nil; due != strings.HasPrefix(name, "expired CRL") {
 			t.Errorf("%s: a CRL is due: %v", name, due)
 		}
 	}

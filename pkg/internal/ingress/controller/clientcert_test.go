@@ -82,6 +82,7 @@ func (r *rig) gets(client *http.Client, pairs ...string) {
 
 func TestClientCertificates(t *testing.T) {
 	r, _, pair := newMutualRig(t)
+	r.apply(ingress("strict", mutual, "", "strict.test Prefix / app")) // the site now removes clients' headers
 	till, _ := r.clientWith(pair)
 	nobody, _ := r.clientWith()
 	stranger, _ := r.clientWith(certtest.Issue(certtest.NewCA(), "till-1", x509.Certificate{}))
@@ -122,6 +123,7 @@ func TestClientCertificates(t *testing.T) {
 
 func TestChangesReachOpenConnectionsAndSessions(t *testing.T) {
 	r, ca, pair := newMutualRig(t)
+	r.apply(ingress("strict", mutual, "", "strict.test Prefix / app")) // the site now removes clients' headers
 	var clients []*http.Client
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		for _, mode := range []string{"resumes", "HTTP/1.1", "HTTP/2"} {
@@ -211,4 +213,13 @@ func TestClientHeadersPassUntilTheSiteAsksForCertificates(t *testing.T) {
 	r.gets(outerProxy, "https://open.test/", "[CN=boss SUCCESS x]")
 	r.apply(ingress("broken", "n/auth-tls-secret: missing", "", "broken.test Prefix / app"))
 	r.gets(outerProxy, "https://open.test/", unasked, "http://open.test/", unasked)
+}
+
+func TestACRLUnderAnotherKeyIsNotIgnored(t *testing.T) {
+	r, ca, pair := newMutualRig(t)
+	till, _ := r.clientWith(pair)
+	r.apply(ingress("pay", mutual, "", "pay.test Prefix / app"))
+	r.gets(till, "https://pay.test/", verified)
+	r.apply(strings.Replace(caSecret("tills", ca, ca.CRL(time.Now().Add(time.Hour), pair)), "ca.crl", "crl.pem", 1))
+	r.gets(till, "https://pay.test/", "503")
 }

@@ -19,7 +19,7 @@ import (
 // against its own rule in the current table, so neither another server name nor an open connection avoids a demand.
 
 const (
-	// reverifyAfter bounds how long an open connection outlives the expiry of a certificate or a CRL.
+	// reverifyAfter bounds how long an open connection outlives the expiry of a certificate.
 	reverifyAfter = 10 * time.Second
 	// maxHintBytes bounds the names of CAs in a handshake, which fails at 64 KiB, and earlier in some clients.
 	maxHintBytes = 16 << 10
