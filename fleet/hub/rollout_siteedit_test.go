@@ -133,6 +133,12 @@ func TestSiteEditAtASiteThatWaits(t *testing.T) {
 	}
 	steer(t, edit, map[string]any{"hold": true})
 	expect("a hold withdraws the staged edit", small, small)
+	eventually(t, "the hub counts the site as healthy without the edit", func() string {
+		if totals := getRollout(t, edit).Status.Totals; totals.Healthy == 0 {
+			return fmt.Sprintf("%+v", totals)
+		}
+		return ""
+	})
 	steer(t, edit, map[string]any{"hold": false})
 	expect("resuming restores the edit", large, small)
 	steer(t, edit, map[string]any{"override": true, "reason": "wrong prices"})

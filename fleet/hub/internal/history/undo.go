@@ -127,7 +127,8 @@ func (r *Rollout) failedEverywhere() bool {
 // Record takes the status of the rollout's latest step.
 func (r *Rollout) Record(step Step) {
 	r.Status, r.FailedApps, r.retryNote = step.Status, step.FailedApps, step.RetryNote
-	if !r.Policy.Undo { // the counts of an undone rollout describe the undo's target
+	heldEdit := r.Policy.Hold && r.EditedSite() != "" // its site may be healthy without the edit
+	if !r.Policy.Undo && !heldEdit {                  // the counts of an undone rollout describe the undo's target
 		r.PeakHealthy = max(r.PeakHealthy, r.Status.Totals.Healthy-r.Status.Unaffected.Healthy)
 	}
 }
