@@ -85,6 +85,7 @@ func TestAffinityLastsUntilTheEndpointIsGone(t *testing.T) {
 }
 
 func TestFailedConnectTriesAnotherEndpointWithTheBody(t *testing.T) {
+	needSocketFilters(t)
 	_, refusing := boundSocket(t)
 	conn := newFixture(t).serve(route.Rule{
 		Timeouts: route.Timeouts{Connect: time.Second}, Backends: to(refusing, unplugged(t), echo(t, "app")),
@@ -95,6 +96,7 @@ func TestFailedConnectTriesAnotherEndpointWithTheBody(t *testing.T) {
 }
 
 func TestDeadEndpointIsAvoidedAcrossTablesUntilItRecovers(t *testing.T) {
+	needSocketFilters(t)
 	fd, dead := boundSocket(t)
 	check(t, errors.Join(unplug(fd), syscall.Listen(fd, 16)))
 	f := newFixture(t).serve(route.Rule{Timeouts: route.Timeouts{Connect: 50 * time.Millisecond}, Backends: to(dead)})
@@ -118,6 +120,7 @@ func TestDeadEndpointIsAvoidedAcrossTablesUntilItRecovers(t *testing.T) {
 }
 
 func TestRequestOnAConnectionToADeadNodeMovesToAnotherEndpoint(t *testing.T) {
+	needSocketFilters(t)
 	t.Parallel()
 	var plainTCP net.ListenConfig
 	plainTCP.SetMultipathTCP(false) // a multipath socket takes no filter
@@ -201,5 +204,14 @@ func TestStalledResponseIsCutOffAndNotPassedAsComplete(t *testing.T) {
 	check(t, err)
 	if body, err := io.ReadAll(response.Body); string(body) != "begin" || !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("got %q and %v", body, err)
+	}
+}
+
+func needSocketFilters(t *testing.T) {
+	t.Helper()
+	fd, _ := boundSocket(t)
+	err := unplug(fd)
+	if errors.Is(err, syscall.EPERM) {
+		t.Skip("needs CAP_NET_ADMIN on this kernel, to drop a TCP socket's packets with a filter")
 	}
 }
