@@ -76,7 +76,8 @@ func (l *look) message() string {
 		}
 		return statustext.Halt{Where: "in " + wave, Detail: failed + l.tradeText()}.Format()
 	case Done:
-		return fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d offline", t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable) + stagingText(t)
+		return fmt.Sprintf("%s: %d healthy, %d changing, %d failed, %d offline",
+			statustext.Done(l.p.Hold), t.Healthy, t.Changing+t.Waiting, t.failures(), t.Unreachable) + stagingText(t)
 	case Superseded:
 		return "a newer release has taken over"
 	case Undone:

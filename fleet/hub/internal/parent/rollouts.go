@@ -167,7 +167,8 @@ func extend(r *history.Rollout, st *rollout.Status, v verdict, ownDone bool) {
 	case st.State == rollout.Done && r.Status.State != rollout.Done && v.state != api.RolloutDone:
 		st.State, st.Message = rollout.State(v.state), v.message
 	case st.State == rollout.Done:
-		st.Message = fmt.Sprintf("given to all sites: %d healthy, %d changing, %d failed, %d offline", t.Healthy, t.Changing+t.Waiting, failures(t), t.Unreachable)
+		st.Message = fmt.Sprintf("%s: %d healthy, %d changing, %d failed, %d offline",
+			statustext.Done(r.Spec.Hold), t.Healthy, t.Changing+t.Waiting, failures(t), t.Unreachable)
 	case st.State == rollout.Undone:
 		st.Message = fmt.Sprintf("undone: %d of %s %s back", t.Healthy, prose.Count(t.Sites, "site"), prose.Pick(t.Sites, "is", "are"))
 	case st.State == rollout.Held && (ownDone || own.Sites == 0) && len(v.waves) > 0:
