@@ -109,6 +109,23 @@ func TestPutBackOutlastsAnOutsideOutage(t *testing.T) {
 	r.reaches(probation.Withdrawn)
 }
 
+func TestPutBackOutlastsAnApplyBeyondItsDeadline(t *testing.T) {
+	r := newWorkerRig(t)
+	first := r.push(r.runs("1", time.Minute))
+	r.pods("till:1", 1)
+	r.says(wire.StateHealthy, "")
+	r.closed.Store(true)
+	r.push(r.runs("2", time.Nanosecond))
+	r.says(wire.StateProgressing, "rolling back")
+	r.takeBack(first)
+	r.pods("till:1", 1)
+	r.says(wire.StateHealthy, "")
+	r.putBack()
+	r.reaches(probation.Blocked)
+	r.pods("till:2", 1)
+	r.says(wire.StateHealthy, "")
+}
+
 func TestPutBackKeepsItsMetricRules(t *testing.T) {
 	r := newWorkerRig(t)
 	var perScrape, refused atomic.Int64

@@ -397,9 +397,9 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return st, 0, err
 	}
 	w.noteDisturbance(s)
-	w.noteOutage(key, s)
 	run, back := s.trial.Effective(a, key)
 	waits, err := w.bring(ctx, want, a, run, back, s, st)
+	w.noteOutage(key, s) // after bring, which may have begun the trial
 	if waits != "" && err == nil {
 		return w.whileWaiting(ctx, want, a, waits, s, st)
 	}
