@@ -325,6 +325,7 @@ func TestRepairRefusesAnOlderState(t *testing.T) {
 	}
 	two.want("/k49", "v")
 	one.stop()
+	two.stop() // may have been handed the lead, and would send the blank member a snapshot
 	self := state.Identity{ClusterID: added.Header.ClusterId, MemberID: added.Member.ID}
 	if err := state.Init(ctx, blank.dir, self, added.Members, raftpb.ConfState{}); err != nil {
 		t.Fatal(err)
@@ -336,7 +337,6 @@ func TestRepairRefusesAnOlderState(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	two.stop()
 	if err := os.Remove(filepath.Join(two.dir, "state.db")); err != nil {
 		t.Fatal(err)
 	}
