@@ -140,6 +140,8 @@ func (r *rig) command() { r.desire(origin{at: time.Now()}) }
 // facts describes the device, as in "|OK|executed 1|p20=20|p21 bad|p50 applied|".
 func (r *rig) facts() string {
 	v := r.service.twins["d"].view("", time.Now())
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	facts := fmt.Sprintf("|%s|executed %d|sent %d|dials %d|%s|%s|", v.State, r.executed, r.writes[50], r.dials, r.payload, v.Problem)
 	for name, reading := range v.Reported {
 		facts += name + map[Quality]string{Good: "=" + reading.Value, Bad: " bad"}[reading.Quality] + "|"

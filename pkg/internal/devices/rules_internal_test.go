@@ -38,7 +38,7 @@ func TestACommandReachesADeviceAtMostOnce(t *testing.T) {
 		"a command goes before the reads of its cycle": {
 			only: "tcp", props: append(numbered(20, ""), props[len(props)-1]), want: []string{"sent 1"},
 			steps: func(r *rig) {
-				r.react = onAll(reaction{delay: 2 * time.Second})
+				r.reactWith(onAll(reaction{delay: 2 * time.Second}))
 				r.command()
 				r.pass(10 * time.Second)
 				r.want("sent 1")
@@ -47,7 +47,7 @@ func TestACommandReachesADeviceAtMostOnce(t *testing.T) {
 		"a command interrupts a long cycle": {
 			only: "tcp", props: append(numbered(20, ""), props...), always: []string{"OK"}, want: []string{"sent 1"},
 			steps: func(r *rig) {
-				r.react = onAll(reaction{delay: 2 * time.Second})
+				r.reactWith(onAll(reaction{delay: 2 * time.Second}))
 				r.pass(7 * time.Second)
 				r.command()
 				r.pass(10 * time.Second)
@@ -124,23 +124,24 @@ func TestAValueIsItsOwnOrBad(t *testing.T) {
 			props: numbered(3, ""), always: own, want: []string{"OK"},
 			steps: func(r *rig) {
 				left := delays
-				r.react = func(access) (late reaction) {
+				r.reactWith(func(access) (late reaction) {
 					if len(left) > 0 {
 						late.delay, left = left[0]*time.Millisecond, left[1:]
 					}
 					return late
-				}
+				})
 			},
 		}
 	}
 	rows["a slow device dies"] = scenario{
 		props: numbered(20, ""), react: onAll(reaction{delay: time.Second}), want: []string{"OK"},
 		steps: func(r *rig) {
-			r.react = onAll(reaction{ignore: true})
+			r.reactWith(onAll(reaction{ignore: true}))
 			r.pass(15 * time.Second)
 			r.want("Silent", "!~=")
 			r.set(20, 0)
-			r.react, r.always = onAll(reaction{delay: time.Second}), []string{"!p20=20"}
+			r.reactWith(onAll(reaction{delay: time.Second}))
+			r.always = []string{"!p20=20"}
 		},
 	}
 	runScenarios(t, rows)
@@ -167,10 +168,10 @@ func TestOneBadValueCostsOnlyThatValue(t *testing.T) {
 		"ignored for a while": {
 			props: props, always: alarm, want: []string{"p1=1"},
 			steps: func(r *rig) {
-				r.react = when(func(a access) bool { return a.address == 1 }, reaction{ignore: true})
+				r.reactWith(when(func(a access) bool { return a.address == 1 }, reaction{ignore: true}))
 				r.pass(3 * time.Minute)
 				r.want("p1 bad")
-				r.react = nil
+				r.reactWith(nil)
 				r.pass(10 * time.Second)
 			},
 		},

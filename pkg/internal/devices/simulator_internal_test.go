@@ -40,10 +40,10 @@ type reaction struct {
 
 // simulator is a device that speaks each protocol over pipes, so that the real drivers run on synctest's clock.
 type simulator struct {
-	react func(access) reaction
-	echo  bool // the adapter returns each request
+	echo bool // the adapter returns each request
 
 	mu                   sync.Mutex
+	react                func(access) reaction
 	values               map[int]any // int or string; otherwise an address holds its own number
 	reads, writes        map[int]int
 	executed, dials      int
@@ -75,6 +75,12 @@ func (s *simulator) handle(a access, value any) (any, reaction) {
 		value = a.address
 	}
 	return value, r
+}
+
+func (s *simulator) reactWith(react func(access) reaction) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.react = react
 }
 
 func (s *simulator) set(address int, value any) {
