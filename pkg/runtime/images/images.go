@@ -143,6 +143,8 @@ func (l *Loader) Run(ctx context.Context, ready func()) error {
 	if err := watcher.Add(l.cfg.Folder); err != nil {
 		return fmt.Errorf("watch image directory %s: %w", l.cfg.Folder, err)
 	}
+	changed := make(chan struct{}, 1)
+	go watchUpdates(ctx, client, changed)
 	ready = sync.OnceFunc(ready)
 	late := time.AfterFunc(l.patience, func() {
 		l.log.Warn("image archives take long to load; pods are started before", "after", l.patience)
@@ -152,6 +154,7 @@ func (l *Loader) Run(ctx context.Context, ready func()) error {
 	late.Stop()
 	ready()
 	backoff := retry.Backoff{First: retryFirst, Max: retryMost}
+scans:
 	for ; ; left = l.scan(ctx, client, known, false) {
 		var again <-chan time.Time
 		if left {
@@ -159,13 +162,22 @@ func (l *Loader) Run(ctx context.Context, ready func()) error {
 		} else {
 			backoff.Reset()
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-again:
-			continue
-		case <-watcher.Events:
-		case <-watcher.Errors: // an overflow: look at everything again
+		for touched := false; !touched; {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-changed: // no scan, which would read damaged archives again at every pull
+				err := restorePins(ctx, client, known)
+				if err != nil && ctx.Err() == nil {
+					l.log.Warn("cannot check that the archives' images are pinned", "err", err)
+				}
+			case <-again:
+				continue scans
+			case <-watcher.Events:
+				touched = true
+			case <-watcher.Errors: // an overflow: look at everything again
+				touched = true
+			}
 		}
 		// A copy in progress makes many events; load when the folder has been quiet for a second.
 		for quiet := false; !quiet; {
