@@ -58,6 +58,9 @@ func (c *cluster) check(ctx context.Context) error {
 		if problem == nil {
 			return nil
 		}
+		if ctx.Err() != nil && said != "" {
+			return fmt.Errorf("%s: %w", said, ctx.Err()) // the last attempt was only interrupted
+		}
 		if text := problem.Error(); text != said {
 			step("waiting: %s", text)
 			said = text
