@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
 func newWorkers(t *testing.T, limits render.Limits) *render.Workers {
@@ -65,7 +66,7 @@ func push(ctx context.Context, r render.Renderer, team string, files fs.FS) repo
 
 func TestWorkThatNeverReturnsIsRefused(t *testing.T) {
 	slow := newWorkers(t, render.Limits{StepTime: 3 * time.Second})
-	large := newWorkers(t, render.Limits{MemoryBytes: 128 << 20})
+	large := newWorkers(t, render.Limits{MemoryBytes: checktest.MemoryLimit(128 << 20)})
 	doublingType := "[1]" + strings.Repeat(".map(x, {x: x})", 40) + " == []"
 	for name, row := range map[string]struct {
 		workers    *render.Workers
@@ -105,7 +106,7 @@ func TestARunawayVariantOfAReleaseIsTriedOnce(t *testing.T) {
 	app := "engine: helm\narchive: {url: 'https://example.com/a.tgz', checksum: 'sha256:" + strings.Repeat("0", 64) + "'}\n" +
 		"overlays: [{name: a, sites: a, values: {a: true}}, {name: b, sites: b, values: {b: true}}]\n"
 	sites := []render.Site{{Name: "s2", Labels: map[string]string{"a": "1", "b": "1"}}}
-	workers := newWorkers(t, render.Limits{MemoryBytes: 128 << 20})
+	workers := newWorkers(t, render.Limits{MemoryBytes: checktest.MemoryLimit(128 << 20)})
 	for _, team := range []string{"", "t"} {
 		builds := 0
 		r := render.Renderer{

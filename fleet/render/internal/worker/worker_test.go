@@ -65,7 +65,7 @@ func newPool(t *testing.T) *worker.Pool {
 }
 
 func limits(step, total time.Duration) worker.Limits {
-	return worker.Limits{MemoryBytes: 128 << 20, Step: step, Total: total}
+	return worker.Limits{MemoryBytes: checktest.MemoryLimit(128 << 20), Step: step, Total: total}
 }
 
 func TestARunawayIsKilledAndTheNextJobRuns(t *testing.T) {
