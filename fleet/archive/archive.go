@@ -202,6 +202,7 @@ func (f *Fetcher) fetch(ctx context.Context, source, final string, maxBytes int6
 	}
 	defer os.RemoveAll(temporary)
 	all := getter.LimitedDecompressors(f.limits.Files, f.limits.Unpacked)
+	all["zip"] = checkedZip{all["zip"]}
 	allowed := map[string]getter.Decompressor{}
 	var fetched []byte
 	for _, kind := range kinds() {
@@ -279,6 +280,9 @@ func explain(err error) error {
 	var sum *getter.ChecksumError
 	if errors.As(err, &sum) {
 		return remedy.Wrap(fmt.Errorf("its checksum is sha256:%x", sum.Actual), "if the file was changed with reason, write this checksum; if not, ask who changed it")
+	}
+	if remedy.Of(err) != "" {
+		return err
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", " ")
 	return errors.New(strings.Join(strings.Fields(text), " ")) // go-getter's lists of tries have lines of their own

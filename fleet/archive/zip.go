@@ -1,0 +1,34 @@
+package archive
+
+import (
+	"archive/zip"
+	"fmt"
+	"os"
+
+	getter "github.com/hashicorp/go-getter/v2"
+
+	"github.com/atollhq/atoll/pkg/remedy"
+)
+
+// checkedZip opens every entry first, because go-getter v2.2.5 panics on an entry that cannot be opened.
+type checkedZip struct{ getter.Decompressor }
+
+// Decompress implements getter.Decompressor.
+func (c checkedZip) Decompress(to, from string, dir bool, umask os.FileMode) error {
+	archive, err := zip.OpenReader(from)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	for _, file := range archive.File {
+		if file.FileInfo().IsDir() {
+			continue
+		}
+		entry, err := file.Open()
+		if err != nil {
+			return remedy.Wrap(fmt.Errorf("open %q: %w", file.Name, err), "pack the zip file again, with Deflate and without a password")
+		}
+		_ = entry.Close()
+	}
+	return c.Decompressor.Decompress(to, from, dir, umask)
+}
