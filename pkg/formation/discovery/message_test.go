@@ -83,7 +83,8 @@ func FuzzOpen(f *testing.F) {
 	}
 	f.Add(packet)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if a, err := s.Open(data); err == nil && string(data) != string(packet) {
+		// Each process of the fuzzer seals with its own nonce, so the seed differs from packet.
+		if a, err := s.Open(data); err == nil && !reflect.DeepEqual(a, hello) {
 			t.Errorf("taken: %+v", a)
 		}
 	})
