@@ -281,8 +281,8 @@ func explain(err error) error {
 	if errors.As(err, &sum) {
 		return remedy.Wrap(fmt.Errorf("its checksum is sha256:%x", sum.Actual), "if the file was changed with reason, write this checksum; if not, ask who changed it")
 	}
-	if remedy.Of(err) != "" {
-		return err
+	if errors.Is(err, errZipEntry) {
+		return remedy.Wrap(err, "pack the zip file again, with Deflate and without a password")
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", " ")
 	return errors.New(strings.Join(strings.Fields(text), " ")) // go-getter's lists of tries have lines of their own

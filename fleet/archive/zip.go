@@ -2,13 +2,14 @@ package archive
 
 import (
 	"archive/zip"
+	"errors"
 	"fmt"
 	"os"
 
 	getter "github.com/hashicorp/go-getter/v2"
-
-	"github.com/atollhq/atoll/pkg/remedy"
 )
+
+var errZipEntry = errors.New("cannot open the zip entry")
 
 // checkedZip opens every entry first, because go-getter v2.2.5 panics on an entry that cannot be opened.
 type checkedZip struct{ getter.Decompressor }
@@ -26,7 +27,7 @@ func (c checkedZip) Decompress(to, from string, dir bool, umask os.FileMode) err
 		}
 		entry, err := file.Open()
 		if err != nil {
-			return remedy.Wrap(fmt.Errorf("open %q: %w", file.Name, err), "pack the zip file again, with Deflate and without a password")
+			return fmt.Errorf("%w %q: %w", errZipEntry, file.Name, err)
 		}
 		_ = entry.Close()
 	}
