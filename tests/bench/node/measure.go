@@ -29,6 +29,11 @@ func begin(ctx context.Context, root string, s subject) (*lab.Lab, *lab.Node, er
 	if err := gauge.CopyPrograms(n, s.programs); err != nil {
 		return nil, nil, errors.Join(err, l.Down(ctx))
 	}
+	// The writeback of the copied programs must not count as the node's writes.
+	_, err = n.Exec(ctx, "sync")
+	if err != nil {
+		return nil, nil, errors.Join(err, l.Down(ctx))
+	}
 	return l, n, nil
 }
 

@@ -59,7 +59,9 @@ func (m *measurement) all(ctx context.Context) error {
 		{"power", m.options.runs, m.power},
 		{"replacement", m.options.runs, m.replacement},
 	} {
-		if !m.wants(step.name) || step.name == "replacement" && !m.subject.atoll() {
+		// The peer lacks atoll's failover controller, so "node" would only time the long grace period in atoll's arguments.
+		atollOnly := step.name == "node" || step.name == "replacement"
+		if !m.wants(step.name) || atollOnly && !m.subject.atoll() {
 			continue
 		}
 		for _, row := range rowsOf[step.name] {
