@@ -81,6 +81,7 @@ func TestNetworkManagers(t *testing.T) {
 	monitor, server := filepath.Join(t.TempDir(), "monitor"), l.Site(1).Node(1)
 	must(t, server.Start(t.Context()))
 	agent := startWithNetworkManager(t, l, 2, monitor)
+	defer logWarnings(t, agent)
 	install(t, agent, l.Site(1).Node(2), "")
 	awaitOn(t, server, 5*time.Minute, deployShop("n2", "n1"), "")
 	disturbManagers(t, agent, monitor, l.Site(1).Node(3), l.Site(1).Node(2).Address())
@@ -92,23 +93,28 @@ func TestNetworkManagersWithVirtualIP(t *testing.T) {
 	l := lab.New(t, lab.Options{Nodes: 3, Servers: 1})
 	monitor, till := filepath.Join(t.TempDir(), "monitor"), l.Site(1).Node(3)
 	server, vip := startWithNetworkManager(t, l, 1, monitor), till.Address().Next()
+	defer logWarnings(t, server)
 	install(t, server, l.Site(1).Node(1), "--disable metrics-server --vip "+vip.String())
+	// Polling with kubectl would take the emulated processor from the starting server.
+	expect(t, server, "timeout 600 journalctl -fu atoll -n all | grep -m1 'component ready.*name=kubelet'", "")
 	must(t, l.Site(1).Node(2).Start(t.Context()))
 	expect(t, server, deployShop("n1", "n2"), "")
 	disturbManagers(t, server, monitor, till, vip)
+}
+
+// logWarnings must be deferred, because the machine ends with the test's context, before any cleanup.
+func logWarnings(t *testing.T, g *vm.Guest) {
+	if t.Failed() {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		t.Log(g.Exec(ctx, "journalctl -u 'atoll*' -o cat | grep -v level=INFO | tail -n 60"))
+	}
 }
 
 // install gives the machine the role and arguments of the lab node that the machine replaces.
 func install(t *testing.T, g *vm.Guest, replaced *lab.Node, flags string) {
 	config, err := replaced.Configured()
 	must(t, err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			defer cancel()
-			t.Log(g.Exec(ctx, "journalctl -u 'atoll*' -o cat | grep -v level=INFO | tail -n 60"))
-		}
-	})
 	expect(t, g, fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=900 "+
 		"sh /opt/install.sh %s %s %s", config.Role, flags, strings.Join(config.Args, " ")), "")
 }
