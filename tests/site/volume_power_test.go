@@ -1,6 +1,7 @@
 package site_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -73,6 +74,22 @@ func TestVolumePowerCuts(t *testing.T) {
 			time.Now().Format(time.TimeOnly), done.writer+done.site, done.writer, done.site, what, took.Seconds(), d.acknowledged())
 	}
 	d.finish(t, d.all...)
+	for _, n := range d.all {
+		awaitNoPodVolumes(t, n)
+	}
+}
+
+// awaitNoPodVolumes waits until the kubelet has removed the CSI directories of all pods, also of those that lost power.
+func awaitNoPodVolumes(t *testing.T, n *lab.Node) {
+	t.Helper()
+	eventually(t, time.Minute, "the removal of old pods' volumes on "+n.Name(), func(ctx context.Context) error {
+		left, err := n.Exec(ctx, "find", "/var/lib/kubelet/pods", "-path", "*/volumes/kubernetes.io~csi/*",
+			"-exec", "ls", "-ld", "{}", "+")
+		if err == nil && left != "" {
+			return fmt.Errorf("these remain:\n%s", left)
+		}
+		return err
+	})
 }
 
 // cut takes the power at a random instant while the clients commit as fast as they can. It returns when the cut began
