@@ -5,6 +5,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -90,6 +91,7 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 	if err := recordEvents(ctx, deps, server); err != nil {
 		return fmt.Errorf("prepare: %w", err)
 	}
+	removeTornVolumeRecords(server.RootDirectory, cmp.Or(k.log, slog.Default()))
 	go process.AwaitHealthy(ctx, fmt.Sprintf("http://%s:%d/healthz", server.HealthzBindAddress, server.HealthzPort), ready)
 	return app.Run(ctx, server, deps, utilfeature.DefaultFeatureGate)
 }
