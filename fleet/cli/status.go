@@ -129,8 +129,10 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 		fmt.Fprintln(w, sourceLine(problem))
 	}
 	printWaits(w, st)
-	for _, r := range unfinished(st) {
-		fmt.Fprintln(w, rolloutLine(r))
+	for _, r := range st.Rollouts {
+		if r.State != api.RolloutDone || r.Hold {
+			fmt.Fprintln(w, rolloutLine(r))
+		}
 	}
 	printHubBackup(w, st.Backup)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -426,6 +426,13 @@ func TestHold(t *testing.T) {
 		}
 		return ""
 	})
+	soon(t, name, map[string]any{"hold": true}, state(api.RolloutDone, "held after it was done"))
+	var now hub.Status
+	admin(t, http.MethodGet, "/v1/status", nil, &now)
+	if !slices.ContainsFunc(now.Rollouts, func(r hub.Rollout) bool { return r.Name == name && r.Hold }) {
+		t.Errorf("the fleet's status lacks the hold: %+v", now.Rollouts)
+	}
+	soon(t, name, map[string]any{"hold": false}, state(api.RolloutDone, "given to all sites"))
 	before := getRollout(t, name).Status.Previous
 	soon(t, name, map[string]any{"undo": before}, func(r api.Rollout) bool {
 		return r.Status.State == api.RolloutUndone && r.Status.Totals.Healthy >= count

@@ -67,6 +67,8 @@ type Rollout struct {
 	Team    string `json:"team,omitempty"`
 	// Apps names, for display, the apps of an earlier release's main rollout.
 	Apps string `json:"apps,omitempty"`
+	// Hold is the rollout's spec.hold, which the state Done does not show.
+	Hold bool `json:"hold,omitempty"`
 }
 
 // Trouble is the worst problem at a site.

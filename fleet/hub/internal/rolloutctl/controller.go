@@ -157,7 +157,9 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 		}
 		if r.Spec.Release == release || !r.Approves() || left > 0 {
 			message := c.withLackingImages(s.Message, r.Spec.Release, r.Team)
-			out = append(out, hubapi.Rollout{Name: r.Name, State: string(s.State), Message: message, Left: left, Team: r.Team})
+			out = append(out, hubapi.Rollout{
+				Name: r.Name, State: string(s.State), Message: message, Left: left, Team: r.Team, Hold: r.Spec.Hold,
+			})
 			if r.Spec.Release != release && r.IsMain() {
 				out[len(out)-1].Apps = prose.Some(r.Apps, 5)
 			}
