@@ -108,7 +108,13 @@ func (s *teamShop) searchSurvivesAPowerCutOffline() {
 
 	healed := time.Now()
 	noError(s.t, s.site.HealWAN())
-	s.awaitLogged(healed, "channel to the hub is open", s.nodes...)
+	// After minutes without an uplink, the site's random backoff can be as long as its limit of 15 minutes.
+	eventually(s.t, 16*time.Minute, "the site's next connection", func() error {
+		if _, open := s.logged(healed, "channel to the hub is open", s.nodes...); !open {
+			return errors.New("the channel to the hub is closed")
+		}
+		return nil
+	})
 	s.hubSays("cannot trade: check sale", "fleet", "site", "history", shopName) // so the hub's view is no longer the old one
 	s.awaitPassed(till)
 	s.wantOneMigration()
