@@ -18,6 +18,13 @@ GO_HERE=$(go_env GOVERSION) # "go1.26.8"
 GO_HERE=${GO_HERE##*go}
 GOARCH=${GOARCH:-$HOST_ARCH}
 
+# Every binary is linked without debugging information, so the compiler need not write any. The flag is part of the cache
+# key: it is in the environment so that the builds which tests start, and those of earlier releases, share one cache.
+NO_DWARF=-gcflags=all=-dwarf=false
+GOFLAGS=$(go_env GOFLAGS)
+[[ $GOFLAGS == *-gcflags* ]] || GOFLAGS="${GOFLAGS:+$GOFLAGS }$NO_DWARF"
+export GOFLAGS
+
 # go_from VERSION: the Go of this machine is at least that.
 go_from() { printf '%s\n' "$1" "$GO_HERE" | sort -VC; }
 
