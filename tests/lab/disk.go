@@ -45,7 +45,7 @@ func (n *Node) defaultConfig(lab record) Config {
 	o := lab.Options
 	c := Config{
 		Role: "server", Args: o.ServerArgs, Env: o.Env, Binary: o.Binary, Files: o.Files, Images: o.Images,
-		DiskMB: o.DiskMB, RestartAfter: o.RestartAfter,
+		DiskMB: o.DiskMB, Drive: o.Drives, RestartAfter: o.RestartAfter,
 	}
 	if n.number > o.Servers {
 		c.Role, c.Args = "agent", o.AgentArgs

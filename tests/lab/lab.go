@@ -40,6 +40,8 @@ type Options struct {
 
 	// DiskMB, when set, gives every node an ext4 file system of that size on /var, instead of a folder.
 	DiskMB int `json:"diskMB,omitempty"`
+	// Drives puts an emulated drive below each of those file systems, for Node.SetDrive. It needs DiskMB and FUSE.
+	Drives bool `json:"drives,omitempty"`
 	// Encrypt is the disk-encryption of all nodes, each of which then has a TPM. It needs DiskMB and swtpm.
 	Encrypt string `json:"encrypt,omitempty"`
 	// RestartAfter starts an atoll that ended by itself again after so long, as the installed service does. 0: it stays ended.
@@ -70,6 +72,9 @@ func (o *Options) complete() error {
 		o.Log = io.Discard
 	}
 	problems := []error{o.checkEncryption()}
+	if o.Drives && o.DiskMB == 0 {
+		problems = append(problems, remedy.Wrap(errors.New("emulated drives need a disk for each node"), "set DiskMB"))
+	}
 	if o.Sites < 0 || o.Sites > wiring.MaxSites {
 		problems = append(problems, fmt.Errorf("%d sites: must be 1 to %d", o.Sites, wiring.MaxSites))
 	}

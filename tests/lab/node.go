@@ -37,6 +37,7 @@ type Config struct {
 	Images       []string          `json:"images,omitempty"` // of a new disk
 	DiskMB       int               `json:"diskMB,omitempty"` // of a new disk
 	TPM          bool              `json:"tpm,omitempty"`    // and a new disk can be encrypted
+	Drive        bool              `json:"drive,omitempty"`  // emulated, below the disk's file system
 	RestartAfter time.Duration     `json:"restartAfter,omitempty"`
 }
 

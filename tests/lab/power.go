@@ -19,6 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/tests/lab/hold"
 	"github.com/atollhq/atoll/tests/lab/internal/ctl"
+	"github.com/atollhq/atoll/tests/lab/internal/drive"
 	"github.com/atollhq/atoll/tests/lab/internal/machine"
 	"github.com/atollhq/atoll/tests/lab/internal/wiring"
 )
@@ -53,6 +54,9 @@ func (n *Node) boot(ctx context.Context, r *nodeRecord) (err error) {
 		return err
 	}
 	// Left from a node whose PID 1 ended by itself.
+	if err := r.stopDrive(ctx); err != nil {
+		return err
+	}
 	if err := lab.Tree.Empty(ctx, n.group()); err != nil {
 		return err
 	}
@@ -63,6 +67,9 @@ func (n *Node) boot(ctx context.Context, r *nodeRecord) (err error) {
 		return err
 	}
 	if err := n.startTPM(ctx, lab, r); err != nil {
+		return err
+	}
+	if err := n.startDrive(lab, r); err != nil {
 		return err
 	}
 	b, err := n.startInit(lab)
@@ -108,6 +115,9 @@ func (n *Node) spec(lab record, r nodeRecord) machine.Spec {
 	}
 	if r.Config.DiskMB > 0 {
 		s.DataDisk = n.diskImage()
+	}
+	if r.Config.Drive {
+		s.DataDisk = filepath.Join(n.mountedDrive(r), drive.File)
 	}
 	if r.Config.TPM {
 		s.TPM = n.tpmSocket()
@@ -248,10 +258,12 @@ func (n *Node) cutPower() error {
 	if err != nil {
 		return err
 	}
+	// What has not reached an emulated drive is lost with it. A shutdown of the file system would wait for a hung one.
+	r.Drive.stop()
 	if !r.Init.alive() {
 		return nil
 	}
-	if r.Config.DiskMB > 0 {
+	if r.Config.DiskMB > 0 && !r.Config.Drive {
 		if err := loseUnsynced(r.Init); err != nil {
 			return fmt.Errorf("cut power of %s: %w", n.Name(), err)
 		}
@@ -316,7 +328,7 @@ func (n *Node) settleOff(ctx context.Context) error {
 				return fmt.Errorf("power %s off: %w", n.Name(), err)
 			}
 		}
-		return errors.Join(r.stopTPM(ctx), n.waitDiskFree(ctx, *r))
+		return errors.Join(r.stopTPM(ctx), r.stopDrive(ctx), n.waitDiskFree(ctx, *r))
 	})
 }
 

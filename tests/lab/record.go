@@ -46,6 +46,7 @@ type siteRecord struct {
 // nodeRecord is node.json.
 type nodeRecord struct {
 	TPM     process `json:"tpm,omitzero"`
+	Drive   process `json:"drive,omitzero"`
 	Version int     `json:"version"`
 	Config  Config  `json:"config"`
 	Init    process `json:"init"`             // PID 1, as the host sees it

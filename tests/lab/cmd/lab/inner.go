@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/internal/drive/server"
 	"github.com/atollhq/atoll/tests/lab/internal/machine"
 )
 
@@ -28,6 +29,9 @@ func innerCommands() []*cli.Command {
 		}},
 		{Name: "wire", Hidden: true, Usage: "connect two interfaces badly", Action: func(c *cli.Context) error {
 			return lab.Wire(c.Context, os.Stdin, os.Stdout, c.Args().Get(0), c.Args().Get(1), c.Args().Get(2))
+		}},
+		{Name: "drive", Hidden: true, Usage: "emulate the drive of a node", Action: func(c *cli.Context) error {
+			return server.Serve(os.Stdin, os.Stdout, c.Args().Get(0), c.Args().Get(1))
 		}},
 		{Name: "become", Hidden: true, SkipFlagParsing: true, Usage: "become another program", Action: func(c *cli.Context) error {
 			return lab.Become(os.Stdin, os.Stdout, c.Args().First(), c.Args().Tail())
