@@ -39,16 +39,79 @@ func TestShopBenchmark(t *testing.T) {
 		"power": func(s *shop) { s.benchmark("all three lose power", rounds, s.cutPower) },
 		"loss":  func(s *shop) { s.loseFrames(lossFor) },
 	}
+	var deaths []string
+	var cases []sickCase
 	for fault := range strings.SplitSeq(faults, ",") {
-		if benchmarks[fault] == nil {
-			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, leader, power or loss, separated by commas", fault)
+		named := sickCasesNamed(fault)
+		switch {
+		case benchmarks[fault] != nil:
+			deaths = append(deaths, fault)
+		case len(named) > 0:
+			cases = append(cases, named...)
+		default:
+			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, leader, power, loss, sick, or a case of TestShopSickServer such as "+
+				"disk-hang/db, separated by commas", fault)
 		}
 	}
-	s := openShop(t, shopOptions{noChecks: true}) // the same shop for every binary
-	for fault := range strings.SplitSeq(faults, ",") {
-		benchmarks[fault](s)
-		s.wantAllSales()
+	if len(deaths) > 0 {
+		t.Run("faults", func(t *testing.T) {
+			s := openShop(t, shopOptions{noChecks: true}) // the same shop for every binary
+			for _, fault := range deaths {
+				benchmarks[fault](s)
+				s.wantAllSales()
+			}
+		})
 	}
+	if len(cases) > 0 {
+		t.Run("sicknesses", func(t *testing.T) { openSickShop(t).benchmarkSicknesses(cases, rounds) })
+	}
+}
+
+// sickCasesNamed takes "sick" for every sickness of the database's node.
+func sickCasesNamed(name string) (cases []sickCase) {
+	for _, s := range sicknesses() {
+		for _, place := range sickPlaces() {
+			c := sickCase{s, place}
+			if name == c.String() || (name == "sick" && place == placeDB) {
+				cases = append(cases, c)
+			}
+		}
+	}
+	return cases
+}
+
+// benchmarkSicknesses prints a row for each case. A shop that stays closed is a result, and no failure.
+func (s *shop) benchmarkSicknesses(cases []sickCase, rounds int) {
+	table := "\n| Sickness | Closed, s | Sales resume, s | Succeed afterwards, % | Named at the hub, s |\n|---|---|---|---|---|\n"
+	for _, c := range cases {
+		var closed, resumed, share, named []float64
+		for range rounds {
+			s.awaitFailoverReady()
+			p := s.choosePatient(c.place)
+			r := p.suffer(c.sickness)
+			s.logf("%s: %s", c, r)
+			p.restore(false)
+			s.wantAllSales()
+			closed = append(closed, r.closed.Seconds())
+			if r.steady() {
+				resumed, share = append(resumed, r.resumed.Seconds()), append(share, 100*r.share())
+			}
+			if r.named > 0 {
+				named = append(named, r.named.Seconds())
+			}
+		}
+		table += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", c, medianCell(closed), medianCell(resumed), medianCell(share), medianCell(named))
+	}
+	fmt.Printf("%s\nEach cell: median (min to max), rounds. A sickness lasts at most %s.\n\n", table, longestSickness)
+}
+
+func medianCell(values []float64) string {
+	slices.Sort(values)
+	n := len(values)
+	if n == 0 {
+		return "did not occur"
+	}
+	return fmt.Sprintf("%.1f (%.1f to %.1f), %d", (values[(n-1)/2]+values[n/2])/2, values[0], values[n-1], n)
 }
 
 // milestone is the end of one wait, in seconds after the fault. It is negative if the event did not occur.
@@ -187,12 +250,7 @@ func (s *shop) benchmark(title string, rounds int, round func() []milestone) {
 				seconds = append(seconds, milestones[i].seconds)
 			}
 		}
-		slices.Sort(seconds)
-		cell := "did not occur"
-		if n := len(seconds); n > 0 {
-			cell = fmt.Sprintf("%.1f (%.1f to %.1f), %d", (seconds[(n-1)/2]+seconds[n/2])/2, seconds[0], seconds[n-1], n)
-		}
-		table += fmt.Sprintf("| %s | %s |\n", m.name, cell)
+		table += fmt.Sprintf("| %s | %s |\n", m.name, medianCell(seconds))
 	}
 	fmt.Println(table)
 }

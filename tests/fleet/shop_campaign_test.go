@@ -38,6 +38,7 @@ const (
 	poweredOff fault = "off"
 	lanCut     fault = "cut"
 	slowLink   fault = "slow"
+	sick       fault = "sick"
 )
 
 // conditions are what the campaign has done to the shop and not yet undone.
@@ -104,13 +105,15 @@ type campaign struct {
 	crashed bool
 	// outages counts the steps after which sales failed and the hub gave the right cause.
 	outages int
+	// patient is set while a server has a sickness.
+	patient *patient
 
 	mu       sync.Mutex
 	falseNos []string
 }
 
-// Random power cuts, replacements, cuts, restarts, good, bad and overlapping releases of three owners, outages of the
-// payment provider, maintenance, recoveries and restores.
+// Random power cuts, replacements, cuts, restarts, sicknesses, good, bad and overlapping releases of three owners,
+// outages of the payment provider, maintenance, recoveries and restores.
 // ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
 func TestShopCampaign(t *testing.T) {
 	tier.Soak(t, 20*time.Minute)
@@ -124,7 +127,7 @@ func TestShopCampaign(t *testing.T) {
 
 	began := time.Now()
 	c := &campaign{random: rand.New(rand.NewPCG(seed, 0))}
-	openShop(t, withOperations(t, shopOptions{deploy: c.deploy}))
+	openShop(t, withOperations(t, shopOptions{deploy: c.deploy, sickly: true}))
 	c.faults, c.hurt = map[*lab.Node]fault{}, map[*lab.Node]bool{}
 	c.equip = c.prepareHostUpdates
 	var watching sync.WaitGroup
@@ -142,11 +145,12 @@ func TestShopCampaign(t *testing.T) {
 	for c.done < steps && time.Since(began) < limit && !t.Failed() {
 		next, node := c.draw(kinds)
 		c.logf("step %d: %s (%s); before it: %s", c.done+1, next.name, node.Hostname(), c.describe())
-		from, slow := time.Now(), c.with(slowLink) > 0
+		from, slow := time.Now(), c.with(slowLink, sick) > 0
 		next.do(node)
 		c.settle()
-		// Behind a slow link the till gives up before the trade check does. A burned shop leaves no record of its end.
-		if slow || c.with(slowLink) > 0 || next.name == "restore" {
+		// With a slow link or a sick server the till gives up before the trade check does. A burned shop leaves no record
+		// of its end.
+		if slow || c.with(slowLink, sick) > 0 || next.name == "restore" {
 			unrecorded = append(unrecorded, outage{from: from, to: time.Now()})
 		}
 		if !t.Failed() {
@@ -154,6 +158,9 @@ func TestShopCampaign(t *testing.T) {
 			took[next.name] += time.Since(from).Round(time.Second)
 			kinds[next.name]++
 		}
+	}
+	if !t.Failed() && c.patient != nil {
+		c.cure()
 	}
 	ended := time.Now()
 	if !t.Failed() && c.releasable() && c.refusing == "" {
@@ -269,7 +276,7 @@ func (c *campaign) draw(done map[string]int) (step, *lab.Node) {
 		if done[s.name] == 0 {
 			s.weight += 8
 		}
-		if slices.ContainsFunc(c.nodes, s.when) {
+		if slices.ContainsFunc(c.nodes, s.when) && (c.patient == nil || s.fitsSickness()) {
 			urn = append(urn, slices.Repeat([]step{s}, s.weight)...)
 		}
 	}
@@ -298,6 +305,8 @@ func (c *campaign) steps() []step {
 		{"heal the LAN", 8, has(lanCut), heal((*lab.Node).HealLAN)},
 		{"slow a link", 1, spare, hurt(slowLink, func(n *lab.Node) error { return n.ShapeLAN(slow) })},
 		{"mend the slow link", 10, has(slowLink), heal((*lab.Node).HealLAN)},
+		{"sicken", 8, always(whole), c.sicken},
+		{"cure", 12, has(sick), func(*lab.Node) { c.cure() }},
 		{"cut the uplink", 2, always(!c.uplinkCut), func(*lab.Node) { c.uplinkCut = true; noError(c.t, c.site.CutWAN()) }},
 		{"heal the uplink", 6, always(c.uplinkCut), func(*lab.Node) { c.healUplink() }},
 		{"restart", 4, has(""), c.restart},

@@ -126,6 +126,14 @@ type shopOptions struct {
 	deploy func(s *shop, databaseArchive string)
 	// tillHost is the host of the till's Ingress, if that has one.
 	tillHost string
+	// sickly gives the nodes emulated drives, and the image of the pods that make trouble.
+	sickly bool
+	// diskMB replaces the usual size of the nodes' disks.
+	diskMB int
+	// customers sell four times a second without waiting for each other, and give up after 3 s.
+	customers bool
+	// editFiles may change the files of pushShop.
+	editFiles func(files map[string]string)
 }
 
 // openShop returns when the till sells, and the site would survive the loss of any node.
@@ -133,7 +141,10 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	t.Helper()
 	began, image := time.Now(), databaseImage(t)
 	options := lab.Options{Binary: cmp.Or(o.binary, binary(t)), Nodes: 3, Servers: 3, RestartAfter: time.Second, Images: []string{}, DiskMB: 4000}
-	options.Encrypt = o.encrypt
+	options.Encrypt, options.DiskMB = o.encrypt, cmp.Or(o.diskMB, options.DiskMB)
+	if o.sickly {
+		options.Drives, options.Images = true, []string{troubleArchive(t)}
+	}
 	if o.plainDisks {
 		options.DiskMB = 0
 	}
@@ -173,7 +184,11 @@ func openShop(t *testing.T, o shopOptions) *shop {
 		o.deploy(s, image)
 		s.start(s.nodes...)
 	}
-	s.sales = startTillForHost(t, s.site, s.vip, o.tillHost)
+	if o.customers {
+		s.sales = startCustomers(t, s.site, s.vip)
+	} else {
+		s.sales = startTillForHost(t, s.site, s.vip, o.tillHost)
+	}
 	t.Cleanup(s.describeFailure)
 
 	s.awaitSelling()
@@ -191,13 +206,19 @@ func startTill(t *testing.T, site *lab.Site, address netip.Addr) *salesLog {
 }
 
 func startTillForHost(t *testing.T, site *lab.Site, address netip.Addr, host string) *salesLog {
-	router, err := site.RouterPID()
-	noError(t, err)
-	sales := &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: address.String(), host: host, forgiven: map[int64]bool{}}
-	sales.patience.Store(int64(2 * time.Second))
+	sales := newSalesLog(t, site, address, 2*time.Second)
+	sales.host = host
 	var selling sync.WaitGroup
 	selling.Go(func() { sales.run(t.Context()) })
 	t.Cleanup(selling.Wait)
+	return sales
+}
+
+func newSalesLog(t *testing.T, site *lab.Site, address netip.Addr, patience time.Duration) *salesLog {
+	router, err := site.RouterPID()
+	noError(t, err)
+	sales := &salesLog{netns: fmt.Sprintf("/proc/%d/ns/net", router), address: address.String(), forgiven: map[int64]bool{}}
+	sales.patience.Store(int64(patience))
 	return sales
 }
 
@@ -219,7 +240,7 @@ func (s *shop) pushShop(databaseArchive string, o shopOptions) {
 	noError(s.t, os.MkdirAll(filepath.Dir(secret), 0o755))
 	noError(s.t, os.WriteFile(secret, []byte("apiVersion: v1\nkind: Secret\nmetadata: {name: db, namespace: shop}\nstringData: {password: "+terminalPIN+"}\n"), 0o600))
 	s.hub.atoll("fleet", "secret", "encrypt", secret)
-	s.work.commit("The shop", map[string]string{
+	files := map[string]string{
 		"fleet.yaml":                  "fleet: 1\nnamespace: shop\nstrategy: {progressDeadline: 3m}\n",
 		"sites/shop.yaml":             "site: " + shopName + "\ntimeZone: UTC\nnetwork: {mayBeAwayFor: 30s}\n",
 		"apps/db/app.yaml":            "{}\n",
@@ -228,7 +249,11 @@ func (s *shop) pushShop(databaseArchive string, o shopOptions) {
 		"apps/till/till.yaml":         fmt.Sprintf(shopTill, s.hub.address, "1"),
 		"apps/settings/app.yaml":      "{}\n",
 		"apps/settings/settings.yaml": s.settingsFile(o),
-	})
+	}
+	if o.editFiles != nil {
+		o.editFiles(files)
+	}
+	s.work.commit("The shop", files)
 	s.release = s.work.push()
 }
 
