@@ -17,15 +17,20 @@ import (
 	"github.com/atollhq/atoll/tests/compat/released"
 )
 
-// TestRecordForeignTypes reads each release with the dependencies of its own go.mod.
+// TestRecordForeignTypes reads each release that has no record yet, with the dependencies of its own go.mod.
 func TestRecordForeignTypes(t *testing.T) {
 	if os.Getenv("ATOLL_RECORD") == "" {
 		t.Skip("writes testdata: run `tests/compat/record types`, or set ATOLL_RECORD")
 	}
-	for release, dir := range map[string]string{
-		released.ThirdCommit: released.ThirdSource(t), released.FourthCommit: released.FourthSource(t),
+	for release, source := range map[string]func(testing.TB) string{
+		released.ThirdCommit: released.ThirdSource, released.FourthCommit: released.FourthSource,
+		released.FifthCommit: released.FifthSource,
 	} {
-		exposed := newDeclarations(goList(t, dir, "-deps", "./...")).exposed(t)
+		_, err := os.Stat(foreignTypesFile(release))
+		if err == nil {
+			continue
+		}
+		exposed := newDeclarations(goList(t, source(t), "-deps", "./...")).exposed(t)
 		var file bytes.Buffer
 		zipped := gzip.NewWriter(&file)
 		for _, name := range slices.Sorted(maps.Keys(exposed)) {

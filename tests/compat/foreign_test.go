@@ -32,9 +32,11 @@ var brokenInFourthRelease = []string{
 }
 
 func checkForeignTypes(t *testing.T, today types.Importer) {
-	for _, problem := range readForeignTypes(t, released.FourthCommit).brokenBy(today) {
-		if !isHarmless(released.FourthCommit, problem) {
-			t.Errorf("since %s: %s", released.FourthCommit, problem)
+	for _, release := range []string{released.FourthCommit, released.FifthCommit} {
+		for _, problem := range readForeignTypes(t, release).brokenBy(today) {
+			if !isHarmless(release, problem) {
+				t.Errorf("since %s: %s", release, problem)
+			}
 		}
 	}
 

@@ -21,6 +21,7 @@ var harmless = map[string][]string{
 	},
 	released.ThirdCommit:  {"fleet/api/wire: Capability: value changed from 11 to"},
 	released.FourthCommit: {"fleet/api/wire: Capability: value changed from 12 to"},
+	released.FifthCommit:  {"fleet/api/wire: Capability: value changed from 13 to"},
 }
 
 func isHarmless(release, problem string) bool {
@@ -38,7 +39,7 @@ var outdatedBeforeFourth = []string{
 // TestSource compares each release's source with today's. Each check must also notice its mutations of today's source.
 func TestSource(t *testing.T) {
 	const first, second = released.Commit, released.SecondCommit
-	const third, fourth = released.ThirdCommit, released.FourthCommit
+	const third, fourth, fifth = released.ThirdCommit, released.FourthCommit, released.FifthCommit
 	deps := todaysDependencies(t)
 	now := loadTree(t, root, deps)
 	old := map[string]*tree{
@@ -46,15 +47,18 @@ func TestSource(t *testing.T) {
 		second: loadTree(t, released.SecondSource(t), deps),
 		third:  loadTree(t, released.ThirdSource(t), deps),
 		fourth: loadTree(t, released.FourthSource(t), deps),
+		fifth:  loadTree(t, released.FifthSource(t), deps),
 	}
 	labels := map[*tree][]string{
 		old[first]: firstLabels, old[second]: secondLabels, old[third]: thirdLabels, old[fourth]: fourthLabels,
+		old[fifth]: fifthLabels,
 	}
 	t.Run("types of other modules", func(t *testing.T) { checkForeignTypes(t, deps) })
 	t.Run("type errors", func(t *testing.T) {
 		for release, tr := range old {
 			for _, p := range tr.packages {
-				known := release != fourth && slices.Contains(outdatedBeforeFourth, short(p.Path()))
+				beforeFourth := slices.Contains([]string{first, second, third}, release)
+				known := beforeFourth && slices.Contains(outdatedBeforeFourth, short(p.Path()))
 				if len(p.errors) > 0 && !known {
 					t.Errorf("%s does not compile against today's dependencies: %v", release, p.errors[0])
 				}
@@ -63,7 +67,7 @@ func TestSource(t *testing.T) {
 	})
 	t.Run("new packages are internal", func(t *testing.T) {
 		for _, p := range now.importable() {
-			if old[fourth].packages[p.Path()] == nil {
+			if old[fifth].packages[p.Path()] == nil {
 				t.Errorf("%s would become a released API: move the package below an internal directory", short(p.Path()))
 			}
 		}
@@ -83,6 +87,7 @@ func TestSource(t *testing.T) {
 			{second, "fleet/api/wire", "func OpenOrders(", "func openOrders(", "OpenOrders: removed"},
 			{third, "fleet/api/wire", "MaxFlagBytes = 4096", "MaxFlagBytes = 99", "MaxFlagBytes: value changed"},
 			{fourth, "fleet/api", `GroupName + "/team"`, `GroupName + "/owner"`, "LabelTeam: value changed"},
+			{fifth, "fleet/api", `RetryAll = "*"`, `RetryAll = "all"`, "RetryAll: value changed"},
 		}},
 		{"JSON fields", brokenJSON, []mutation{
 			{first, "fleet/api/wire", `json:"reconnectOver,omitempty"`, `json:"spread"`, "wire.Welcome: reconnectOver"},
@@ -90,21 +95,24 @@ func TestSource(t *testing.T) {
 			{first, "pkg/datastore/group", `json:"memberID,string"`, `json:"id,string"`, "group/recover.go"},
 			{second, "fleet/api/wire", `json:"requires,`, `json:"needs,`, "wire.Bundle: requires"},
 			{fourth, "pkg/internal/volume/catalog", `json:"tiedTo,`, `json:"node,`, "catalog.Entry: tiedTo"},
+			{fifth, "fleet/api/wire", `json:"retries,`, `json:"again,`, "wire.Desired: retries"},
 		}},
 		{"routes", brokenRoutes, []mutation{
 			{first, "pkg/formation", `"POST /v1/nodes/renew"`, `"PUT /v1/nodes/renew"`, "POST /v1/nodes/renew"},
 			{first, "fleet/dashboard", `/ui/api/board"`, `/ui/api/overview"`, "GET /ui/api/board"},
 			{second, "fleet/dashboard", `/ui/api/audit"`, `/ui/api/trail"`, "GET /ui/api/audit"},
+			{fifth, "fleet/hub/internal/appca", `/all.crl"`, `/sites.crl"`, "GET /v1/app-ca/all.crl"},
 		}},
 		{"derivation labels", func(old, now *tree) []string { return brokenLabels(old, now, labels[old]) }, []mutation{
 			{first, "fleet/enrol", `"atoll hub identity 1"`, `"atoll site identity 1"`, "atoll hub identity 1"},
 			{second, "fleet/api/wire", `"atoll orders 1`, `"atoll commands 1`, "atoll orders 1"},
 			{third, "fleet/internal/hubapi/runapi", `"atoll run order 1`, `"atoll job order 1`, "atoll run order 1"},
 			{fourth, "fleet/secrets", `"atoll team secrets v1`, `"atoll team keys v1`, "atoll team secrets v1"},
+			{fifth, "fleet/hub/internal/appca", `"atoll app CA 1"`, `"atoll app root 1"`, "atoll app CA 1"},
 		}},
 	} {
 		t.Run(check.name, func(t *testing.T) {
-			for _, release := range []string{first, second, third, fourth} {
+			for _, release := range []string{first, second, third, fourth, fifth} {
 				for _, problem := range check.broken(old[release], now) {
 					if !isHarmless(release, problem) {
 						t.Errorf("since %s: %s", release, problem)
@@ -175,6 +183,9 @@ var thirdLabels = []string{
 
 // fourthLabels are those that the fourth release added.
 var fourthLabels = []string{"atoll disk unlock v1 code", "atoll disk unlock v1 grant", "atoll team secrets v1 "}
+
+// fifthLabels are those that the fifth release added.
+var fifthLabels = []string{"atoll app CA 1"}
 
 func brokenLabels(old, now *tree, labels []string) []string {
 	same := func(s string) string { return s }

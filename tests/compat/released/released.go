@@ -1,8 +1,7 @@
 // Package released gives tests the source and the binary of each release.
 //
 // scripts/released builds both from Git history, once, below out/. ATOLL_RELEASED_BINARY names a binary of the first
-// release to use instead; ATOLL_SECOND_RELEASE_BINARY, ATOLL_THIRD_RELEASE_BINARY and ATOLL_FOURTH_RELEASE_BINARY do so
-// for the later releases.
+// release to use instead; ATOLL_SECOND_RELEASE_BINARY to ATOLL_FIFTH_RELEASE_BINARY do so for the later releases.
 package released
 
 import (
@@ -23,6 +22,8 @@ const (
 	ThirdCommit = "806ea0a9"
 	// FourthCommit is the fourth release.
 	FourthCommit = "4ed177bf"
+	// FifthCommit is the fifth release.
+	FifthCommit = "cb6f6711"
 )
 
 // Source returns the directory of the first release's source. Tests must not change it.
@@ -84,6 +85,23 @@ func FourthBinary(t testing.TB) string {
 		return path
 	}
 	return filepath.Join(build(t, FourthCommit), "src", "bin", "atoll")
+}
+
+// FifthSource returns the directory of the fifth release's source. Tests must not change it.
+func FifthSource(t testing.TB) string {
+	t.Helper()
+	return filepath.Join(build(t, "--source", FifthCommit), "src")
+}
+
+// FifthBinary returns the path of the fifth release's binary. Only soak tests may call FifthBinary, because CI has no
+// time for the build.
+func FifthBinary(t testing.TB) string {
+	t.Helper()
+	path := os.Getenv("ATOLL_FIFTH_RELEASE_BINARY")
+	if path != "" {
+		return path
+	}
+	return filepath.Join(build(t, FifthCommit), "src", "bin", "atoll")
 }
 
 func build(t testing.TB, args ...string) string {
