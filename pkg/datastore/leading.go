@@ -49,6 +49,25 @@ func (s *Store) Confirm(ctx context.Context) error {
 	return m.group.ReadIndex(ctx)
 }
 
+// Contact is Confirm without the wait for this member's disk, so it says nothing about the local state.
+func (s *Store) Contact(ctx context.Context) error {
+	m := s.current()
+	if m == nil {
+		return group.ErrStopped
+	}
+	return m.group.Contact(ctx)
+}
+
+// LeaderID returns the member that leads, or 0 if none is known. It is as quick as Leading.
+func (s *Store) LeaderID() uint64 {
+	m := s.current()
+	if m == nil {
+		return 0
+	}
+	id, _ := m.group.Leader()
+	return id
+}
+
 // TransferLeader hands leadership to the member that has the most of the log. Only the leader can.
 func (s *Store) TransferLeader(ctx context.Context) error {
 	m := s.current()

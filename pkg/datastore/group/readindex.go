@@ -26,6 +26,7 @@ const (
 // round is one question to the leader: what is committed? All reads that came before it began share the answer.
 type round struct {
 	done    chan struct{} // closed when the answer is applied here, or with err
+	heard   chan struct{} // closed when the leader has answered
 	err     error
 	waiting atomic.Int32 // reads; when all have given up, so does the round
 	begun   uint64       // tick; loop's
@@ -33,7 +34,7 @@ type round struct {
 	index   uint64
 }
 
-func newRound() *round { return &round{done: make(chan struct{})} }
+func newRound() *round { return &round{done: make(chan struct{}), heard: make(chan struct{})} }
 
 func (r *round) finish(err error) {
 	r.err = err
@@ -48,7 +49,20 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 	return g.readIndex(ctx)
 }
 
+// Contact returns once a leader with a majority has answered a question that was sent after the call. Unlike ReadIndex
+// it does not wait for the local disk.
+func (g *Group) Contact(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.RequestTimeout)
+	defer cancel()
+	return g.awaitRound(ctx, func(r *round) <-chan struct{} { return r.heard })
+}
+
 func (g *Group) readIndex(ctx context.Context) error {
+	return g.awaitRound(ctx, func(*round) <-chan struct{} { return nil })
+}
+
+// awaitRound joins a round, and returns when the round is done or the channel of early is closed.
+func (g *Group) awaitRound(ctx context.Context, early func(*round) <-chan struct{}) error {
 	if g.removed.Load() {
 		return removedError(g.self)
 	}
@@ -60,6 +74,8 @@ func (g *Group) readIndex(ctx context.Context) error {
 	select {
 	case <-r.done:
 		return r.err
+	case <-early(r):
+		return nil
 	case <-ctx.Done():
 	}
 	if id, _ := g.Leader(); id == raft.None {
@@ -100,6 +116,7 @@ func (g *Group) readState(rs raft.ReadState) {
 		if slices.Contains(r.asked, question) {
 			delete(g.rounds, id)
 			r.index = rs.Index
+			close(r.heard)
 			g.reads.wait(r, &g.applied)
 			g.beginRounds()
 			return
