@@ -107,6 +107,10 @@ func solicitedNode(addr netip.Addr) netip.Addr {
 	return netip.AddrFrom16(g)
 }
 
+func isARPRequest(frame []byte) bool {
+	return len(frame) >= arpSize && binary.BigEndian.Uint16(frame[12:]) == etherARP && binary.BigEndian.Uint16(frame[20:]) == 1
+}
+
 // claimedBy returns the hardware address of another machine that, by this frame, has addr or is about to take it.
 // probing tells whether we are about to take it, too: then a probe by another counts.
 func claimedBy(frame []byte, addr netip.Addr, own net.HardwareAddr, probing bool) (net.HardwareAddr, bool) {

@@ -201,6 +201,10 @@ func (i *Interface) query(ctx context.Context, addr netip.Addr, pace Pace, probi
 				i.forget()
 				return fmt.Errorf("listen for %s on %s: %w", addr, s.name, err)
 			}
+			// A machine that sends but does not receive also asks from its address, which is no answer.
+			if !probing && isARPRequest(buf[:k]) {
+				continue
+			}
 			if by, ok := claimedBy(buf[:k], addr, s.own, probing); ok && enough(by) {
 				return nil
 			}

@@ -21,6 +21,8 @@ type Restart struct {
 	Kept func(addr netip.Addr) bool
 	// Reclaim asks for the leadership, if this server is ready for it.
 	Reclaim func(ctx context.Context)
+	// Unfit reports whether the server should not keep the address after all. Nil: never.
+	Unfit func() bool
 }
 
 const (
@@ -33,7 +35,8 @@ const (
 
 // keep leaves a held address to the next process. It reports false if the caller must drop the address.
 func (h *Holder) keep(addr netip.Addr) bool {
-	if h.cfg.Restart == nil || h.cfg.LAN.Put(addr, h.cfg.Restart.Grace) != nil {
+	restart := h.cfg.Restart
+	if restart == nil || (restart.Unfit != nil && restart.Unfit()) || h.cfg.LAN.Put(addr, restart.Grace) != nil {
 		return false
 	}
 	h.log.Info("the virtual IP stays on this server in case atoll starts again", "address", addr, "for", h.cfg.Restart.Grace)

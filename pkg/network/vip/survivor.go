@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/vishvananda/netlink"
 )
 
 // Survivor lets a server without quorum hold an IPv4 address for which nothing else on its LAN answers. The address
@@ -16,6 +18,9 @@ type Survivor struct {
 	// Leaderless reports whether this server has known no leader for much longer than an election takes.
 	Leaderless func() bool
 	LAN        SurvivorLAN
+	// Received counts the frames that the LAN has delivered. Until the count rises the address is not announced,
+	// because a server that sends but does not receive would draw the tills away from the holder. Nil: always announce.
+	Received func() uint64
 }
 
 // SurvivorLAN is what a Survivor needs besides LAN. Interface implements it.
@@ -64,6 +69,15 @@ func (h *Holder) survive(ctx context.Context) {
 	}
 }
 
+// reception returns a function that reports whether the LAN has delivered a frame since this call.
+func (s *Survivor) reception() func() bool {
+	if s.Received == nil {
+		return func() bool { return true }
+	}
+	before := s.Received()
+	return func() bool { return s.Received() != before }
+}
+
 // unanswered asks before it probes, because a probe would make another survivor give the address up.
 func (h *Holder) unanswered(ctx context.Context, addr netip.Addr) (bool, error) {
 	if answers, err := h.cfg.Survivor.LAN.Ask(ctx, addr, quick()); answers || err != nil {
@@ -102,12 +116,14 @@ func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr, deposed bool) (
 		h.log.Info("this server has released the virtual IP that it held without quorum", "address", addr)
 	}()
 	var announced time.Time
-	for round := 0; ctx.Err() == nil && !h.asLeader.Load() && h.Status().Address == addr; round++ {
+	receives := h.cfg.Survivor.reception()
+	for announcements := 0; ctx.Err() == nil && !h.asLeader.Load() && h.Status().Address == addr; {
 		if err := h.cfg.LAN.Put(addr, survivorLifetime); err != nil {
 			return err
 		}
-		if round < probes || time.Since(announced) >= survivorAnnounce {
+		if (announcements < probes || time.Since(announced) >= survivorAnnounce) && (deposed || receives()) {
 			_, announced = h.cfg.LAN.Announce(addr), time.Now() // a lost announcement is repeated
+			announcements++
 		}
 		// The question takes 200 ms, which paces the loop. A split LAN that heals shows no other sign.
 		if answers, err := h.cfg.Survivor.LAN.Ask(ctx, addr, quick()); answers || ctx.Err() != nil {
@@ -124,4 +140,17 @@ func (i *Interface) AwaitRival(ctx context.Context, addr netip.Addr) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	return i.watch(ctx, addr, true, func(net.HardwareAddr) { cancel() })
+}
+
+// Received implements Survivor.Received for the interface that has the node's address.
+func (i *Interface) Received() uint64 {
+	link, err := i.link(i.node())
+	if err != nil {
+		return 0
+	}
+	link, err = netlink.LinkByIndex(link.Attrs().Index)
+	if err != nil || link.Attrs().Statistics == nil {
+		return 0
+	}
+	return link.Attrs().Statistics.RxPackets
 }
