@@ -60,7 +60,7 @@ func (n *Node) addCoreDNS(g *run.Group, network *cni.Network, site *run.Handle) 
 	g.Add(wildcards, run.Needs(serving), run.Restartable())
 }
 
-// addDNSDrain must be the last call that adds to g, so that the rest still runs during the drain.
+// addDNSDrain must follow all components that serve something, so that the rest still runs during the drain.
 func (n *Node) addDNSDrain(g *run.Group) {
 	g.Add(clusterdns.Drain{
 		Client: n.asAgent, NodeName: n.cfg.NodeName, Log: n.log,

@@ -3,6 +3,9 @@ package node
 import (
 	"net/netip"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/pkg/kube/failover"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
@@ -13,7 +16,7 @@ import (
 )
 
 // addFailover adds what lets the pods of a dead node run elsewhere, and what keeps them from running twice. The first needs the
-// site's API; the second also guards a server that starts without contact to the others, so it needs nothing.
+// site's API; the second also guards a server that starts without contact to the others, so it needs nothing. It must follow addVolumes.
 func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 	core := n.informers.Core().V1()
 	w := liveness.Checker{
@@ -24,12 +27,23 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 	pods, claims, volumes := core.Pods().Lister(), core.PersistentVolumeClaims().Lister(), core.PersistentVolumes().Lister()
 	movable := failover.Movable(pods, claims, volumes)
 	fence := failover.NewFence(failover.FenceConfig{
-		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Confirm, Alone: w.Alone, Released: n.paths.FenceReleased,
+		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Contact, Alone: w.Alone, Released: n.paths.FenceReleased,
 		Movable: movable, Freezer: failover.Cgroups{}, Quick: site.quickFailover,
 	}, n.log)
+	site.fitness = liveness.NewFitness(liveness.FitnessConfig{
+		Node: n.cfg.NodeName, Address: n.addr, Store: site.store, Nodes: w.Nodes, Peers: site.box.Transfers(), Log: n.log,
+		DataDir: n.cfg.DataDir, VolumeDir: n.paths.Volumes, RuntimeSocket: ContainerdSocket, Fence: fence, Volumes: n.volumes,
+	})
+	n.fitness.Store(site.fitness)
+	n.trouble(site.fitness.Problems)
+	g.Add(site.fitness, run.Restartable())
 	controller := failover.New(failover.Config{
 		Client: n.asController, Factory: n.informers, Leading: site.leads.Leads, Quorum: site.leads.Quorum, Heard: w.Heard, Answers: w.Answers,
 		Removed: w.Removed, Movable: movable, Steady: fence.Steady, Guarded: failover.Guarded(pods, claims, volumes),
+		Fitness: &failover.Fitness{
+			Standings: site.fitness.Standings, Claims: claims, Volumes: volumes, SoleCopies: n.volumes.SoleCopies,
+			Needed: func(pod *corev1.Pod) bool { return need.Of("", pod.Labels[need.Label]) == need.Needed },
+		},
 	}, n.log)
 	n.trouble(controller.Problems, health.Fenced(fence.Problems))
 	g.Add(controller, run.Needs(api), run.Restartable())

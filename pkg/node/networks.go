@@ -62,7 +62,7 @@ func (n *Node) networkTakeover(site *siteServer, s virtualip.Server) run.Compone
 			return hasAddress && n.probe.OutdoesLeader(ctx, leader, n.asController)
 		},
 		Ready: func(ctx context.Context) bool {
-			return !n.probe.Fault().Failing() && health.ServesTraffic(s.Components(), time.Since(began)) && s.API.Check(ctx) == nil
+			return !s.Unfit() && !n.probe.Fault().Failing() && health.ServesTraffic(s.Components(), time.Since(began)) && s.API.Check(ctx) == nil
 		},
 		Request: s.Datastore.RequestLeadership,
 	})

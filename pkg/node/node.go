@@ -42,6 +42,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
+	"github.com/atollhq/atoll/pkg/node/internal/liveness"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/node/internal/netprobe"
 	"github.com/atollhq/atoll/pkg/node/internal/networks"
@@ -116,6 +117,7 @@ type Node struct {
 	support  *support.Service
 	sessions sessionState
 	verdict  verdict.Service
+	fitness  atomic.Pointer[liveness.Fitness] // of a server, once it belongs to a site
 	ups      ups.Monitor
 	devices  twins.Service
 	rekey    rekeying.Service

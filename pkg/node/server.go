@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/members"
+	"github.com/atollhq/atoll/pkg/internal/fitness"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/kube/apiserver"
 	"github.com/atollhq/atoll/pkg/kube/controllers"
@@ -29,6 +30,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/internal/liveness"
 	"github.com/atollhq/atoll/pkg/node/internal/networks"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/node/internal/registration"
@@ -87,6 +89,8 @@ func (n *Node) RunServer(ctx context.Context) error {
 	}
 	n.peers.Handle("GET "+volumeReportPath, peers.LANMembers, http.HandlerFunc(n.serveVolumeReport))
 	n.peers.Handle("GET "+verdict.PeerPath, peers.LANMembers, &n.verdict)
+	// For all nodes, because telling a member from an agent needs the datastore, whose disk may hang.
+	n.peers.Handle("GET "+fitness.Path, peers.LANNodes, liveness.Reports(n.fitness.Load))
 	n.serveBackupPeers()
 	n.addStaffPage(site, mux)
 	if err := n.addSessions(ctx, site.box); err != nil {
@@ -228,10 +232,10 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(n.forgetFormerBoxes(site), run.Needs(own))
 	parts.Add(registration.RevokeDeleted(n.informers, n.asController, n.log), run.Needs(own))
 	if !n.externalDatastore() { // without a group of our own nobody knows who is cut off
-		n.addFailover(parts, site, own)
 		if err := n.addVolumes(parts, site, unpacked, store, own); err != nil {
 			return err
 		}
+		n.addFailover(parts, site, own)
 		n.addSnapshots(parts, site, plan, store)
 		n.addBackups(parts, site, plan, own)
 		if err := n.addRekey(parts, site, plan, store); err != nil {
@@ -253,8 +257,11 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	if err := n.addVIP(parts, site, store); err != nil {
 		return err
 	}
-	parts.Add(n.readiness(parts, began, membership.Self.Box), run.Needs(api))
+	started := parts.Add(n.readiness(parts, began, membership.Self.Box), run.Needs(api))
 	n.addDNSDrain(parts)
+	if site.fitness != nil { // stops first, so that the peers learn of the restart while the rest stops
+		parts.Add(site.fitness.Announcer(), run.Needs(started))
+	}
 	return parts.Run(ctx)
 }
 

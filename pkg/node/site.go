@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
 	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
 	"github.com/atollhq/atoll/pkg/node/internal/credentials"
+	"github.com/atollhq/atoll/pkg/node/internal/liveness"
 	"github.com/atollhq/atoll/pkg/node/internal/membership"
 	"github.com/atollhq/atoll/pkg/node/internal/recovery"
 	"github.com/atollhq/atoll/pkg/run"
@@ -42,6 +43,8 @@ type siteServer struct {
 	local   membership.Local
 	leads   *membership.Leadership
 	client  *clientv3.Client // of the datastore on this server
+
+	fitness *liveness.Fitness // nil with an external datastore
 
 	settingsUnusable func(error) // see Host.SettingsUnusable
 	shedConnections  func()      // of the ingress proxy

@@ -23,7 +23,7 @@ const startPatience = time.Minute
 // statusPage is the component that answers `atoll status`. It comes first and needs nothing, so that it can tell about a node
 // that does not get any further.
 func (n *Node) statusPage(began time.Time) run.Component {
-	return status.New(StatusSocket, func(ctx context.Context) status.Report {
+	collect := func(ctx context.Context) status.Report {
 		if r, leaving := retire.Status(n.cfg.DataDir); leaving {
 			r.Node, r.Role, r.Version, r.Since = n.cfg.NodeName, string(n.cfg.Role), version.Version, began
 			return r
@@ -46,9 +46,25 @@ func (n *Node) statusPage(began time.Time) run.Component {
 		for _, c := range expiring {
 			r.Problems = append(r.Problems, status.Problem{Severity: status.Degraded, Text: c.Text(r.Now), Remedy: c.Remedy})
 		}
+		if f := n.fitness.Load(); f != nil && f.OthersHaveQuorum() {
+			health.WithdrawRecovery(r.Problems)
+		}
 		r.Conclude()
 		return r
-	}, n.onSocket(), n.log)
+	}
+	brief := func() status.Report {
+		r := status.Report{Node: n.cfg.NodeName, Role: string(n.cfg.Role), Version: version.Version, Since: began, Now: time.Now()}
+		if n.addr.IsValid() {
+			r.Address = n.addr.String()
+		}
+		if f := n.fitness.Load(); f != nil {
+			for _, err := range f.Problems() {
+				r.Problems = append(r.Problems, status.FromError(status.Failing, err))
+			}
+		}
+		return r
+	}
+	return status.New(StatusSocket, health.Bounded(collect, brief), n.onSocket(), n.log)
 }
 
 // ails is why this node does not do its work; empty when it does.

@@ -20,6 +20,7 @@ func (n *Node) addTrade(g *run.Group, site *siteServer) error {
 	}
 	if !n.externalDatastore() {
 		s.Store, s.Volumes, s.Backups = site.store, n.volumes.List, n.backups.Load().Status
+		s.Sickness = site.fitness.Sickness
 	}
 	g.Add(n.verdict.Join(s), run.Restartable())
 	return nil

@@ -21,7 +21,7 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	local.Servers = site.box.Servers
 	cfg := virtualip.Server{
 		NodeIP: n.addr, Memory: vip.InDatastore(site.client), Leadership: site.leads, Datastore: site.store, API: local, Components: g.Status,
-		ShedConnections: site.shedConnections,
+		ShedConnections: site.shedConnections, Unfit: site.fitness.Unfit, OthersHaveQuorum: site.fitness.OthersHaveQuorum,
 		Certify: func() error {
 			set, err := pki.Ensure(n.cfg.DataDir, n.subject(), n.clock, n.log)
 			if err == nil {

@@ -30,6 +30,7 @@ const (
 	AppStopped        TradeCause = "AppStopped"
 	CheckFailed       TradeCause = "CheckFailed"
 	ServersMissing    TradeCause = "ServersMissing"
+	ServerUnfit       TradeCause = "ServerUnfit"
 	TooFewVoters      TradeCause = "TooFewVoters"
 	VolumeDegraded    TradeCause = "VolumeDegraded"
 	CheckUnsteady     TradeCause = "CheckUnsteady"

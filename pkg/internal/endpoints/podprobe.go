@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 	"github.com/atollhq/atoll/pkg/internal/podprobe"
 )
 
@@ -38,20 +39,20 @@ func (s stored) withProbeService(self string, clusterIP netip.Addr) stored {
 	return s
 }
 
-// avoidFailingNodes takes the endpoints on nodes whose probe fails out of each Service that has a ready endpoint
-// elsewhere. The kubelet's probes are not forwarded, so such pods stay ready. A failing node changes nothing, because
-// it may reach only its own endpoints. Headless Services keep theirs: DNS names single pods.
+// avoidFailingNodes takes the endpoints on failing nodes out of each Service that has a ready endpoint elsewhere.
+// The kubelet's probes are local, so such pods stay ready. A failing node changes nothing, because it may reach only
+// its own endpoints. Headless Services keep theirs: DNS names single pods.
 func (s stored) avoidFailingNodes(self string) {
 	failing := map[string]bool{}
 	for _, node := range s.nodes {
-		if podprobe.Of(node).Failing() {
+		if fails(node) {
 			failing[node.Name] = true
 		}
 	}
 	if len(failing) == 0 || failing[self] {
 		return
 	}
-	works := func(e discoveryv1.Endpoint) bool { return endpointReady(e) && !failing[nodeOf(e, nil)] }
+	works := func(e discoveryv1.Endpoint) bool { return endpointReady(e) && !failing[nodeOf(e, s.nodes)] }
 	served := map[cache.ObjectName]bool{}
 	for _, slice := range s.slices {
 		if slices.ContainsFunc(slice.Endpoints, works) {
@@ -69,9 +70,15 @@ func (s stored) avoidFailingNodes(self string) {
 		}
 		s.slices[i] = slice.DeepCopy()
 		for j, e := range slice.Endpoints {
-			if failing[nodeOf(e, nil)] {
+			if failing[nodeOf(e, s.nodes)] {
 				setConditions(&s.slices[i].Endpoints[j], false, false)
 			}
 		}
 	}
+}
+
+// fails is also true for a node that is Ready again and still out of service, since its link may be flapping.
+func fails(node *corev1.Node) bool {
+	return podprobe.Of(node).Failing() || unfit.Aside(node) ||
+		slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService })
 }

@@ -147,7 +147,7 @@ func Problem(nodes []corev1.Node, trade status.Trade, volumes []volumeapi.Volume
 	}
 	for _, r := range trade.Reasons {
 		down := trade.State == status.CannotTrade && r.Cause != status.NoApps
-		if down || slices.Contains([]status.TradeCause{status.NotAssessed, status.ServersMissing, status.CheckUnsteady}, r.Cause) {
+		if down || slices.Contains([]status.TradeCause{status.NotAssessed, status.ServersMissing, status.ServerUnfit, status.CheckUnsteady}, r.Cause) {
 			return errors.New(r.Text)
 		}
 	}

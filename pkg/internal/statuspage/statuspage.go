@@ -178,6 +178,8 @@ func reasonWords(r status.TradeReason) string {
 		return "Too few machines are working."
 	case status.ServersMissing:
 		return "A machine is missing, so the shop may not survive another failure."
+	case status.ServerUnfit:
+		return "The machine " + prose.List(r.Names) + " does not work properly, and needs repair."
 	case status.TooFewVoters:
 		return "The other machines cannot yet take over from " + prose.List(r.Names) + "."
 	case status.VolumeUnavailable:

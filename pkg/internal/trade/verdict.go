@@ -43,10 +43,11 @@ type Facts struct {
 
 // Server is a server that belongs to the site.
 type Server struct {
-	Name    string
-	Working bool
-	Learner bool // has no vote
-	Locked  bool // runs, and waits for the key of its encrypted disk
+	Name     string
+	Working  bool
+	Learner  bool // has no vote
+	Locked   bool // runs, and waits for the key of its encrypted disk
+	Sickness Sickness
 }
 
 // reason is a problem, and whether it stops the trade.
@@ -60,7 +61,7 @@ func Decide(f Facts) status.Trade {
 	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.volumeReasons(), f.spaceReasons())
 	reasons = slices.Concat(reasons, f.podNetworkReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
-	reasons = slices.Concat(f.Hardware.powerReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
+	reasons = slices.Concat(f.Hardware.powerReasons(), f.sicknessReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
 	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons())
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
@@ -84,7 +85,7 @@ func (r reason) rank() int {
 	switch {
 	case r.Cause == status.NoQuorum:
 		return 0
-	case r.stops:
+	case r.stops, r.Cause == status.ServerUnfit: // a sick server explains the failing checks
 		return 1
 	}
 	return 2

@@ -62,6 +62,8 @@ type Node struct {
 
 	Quick   bool // it has made the short promise, and this server's own contact is steady
 	Guarded bool // see the function of that name
+
+	health *health // nil unless the node is a server whose fitness is watched
 }
 
 // Kind of an action.
@@ -73,6 +75,12 @@ const (
 	TakeOut     Kind = "take out of service"
 	Sweep       Kind = "remove the pods of"
 	BringBack   Kind = "bring back"
+
+	// These are for a server that answers, but works worse than its peers.
+	setAside Kind = "set aside"
+	vacate   Kind = "release the volumes of"
+	evacuate Kind = "move the pods of"
+	restore  Kind = "return to work"
 )
 
 // Action is one thing to do.
@@ -153,6 +161,12 @@ func (s Settings) Decide(site Site, nodes []Node) (d Decision) {
 			d.Actions = append(d.Actions, a)
 		}
 	}
+	// Each write changes the Node's version, so a round has at most one action for a node.
+	for _, a := range s.aboutUnfit(nodes) {
+		if !slices.ContainsFunc(d.Actions, func(other Action) bool { return other.Node == a.Node }) {
+			d.Actions = append(d.Actions, a)
+		}
+	}
 	return d
 }
 
@@ -183,7 +197,8 @@ func (s Settings) about(n Node, lost bool) (Action, bool) {
 
 // silent means that nobody hears of the node in any way.
 func (s Settings) silent(n Node) bool {
-	return silentQuickly(n) || n.Lease >= s.LeaseSilence && n.LAN >= s.LANSilence && (!n.ContactKnown || n.Contact >= s.ContactSilence)
+	// A node that has frozen its pods must lose them, even if it renews its Lease through a third server.
+	return s.fenced(n) || silentQuickly(n) || n.Lease >= s.LeaseSilence && n.LAN >= s.LANSilence && (!n.ContactKnown || n.Contact >= s.ContactSilence)
 }
 
 // off means that an agent has been silent for so long that its silence has nothing to do with one that begins now. Servers are taken out of service

@@ -9,6 +9,8 @@
 // the majority for some seconds, and that time has passed. So a machine that lives on behind a pulled cable does not run a pod
 // that now runs elsewhere; what it thaws when the cable is back, it has asked the API about. DESIGN.md beside this file has the reasons.
 //
+// A server that answers, but works worse than its peers, is set aside instead. UNFIT.md has those rules.
+//
 // Decide is pure. A Controller runs on every server, because what it observed before it leads counts; it acts only while it leads.
 // Two that act at once do no harm. Nothing is on disk; what was done is in the Node object.
 package failover
@@ -37,6 +39,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 
+	"github.com/atollhq/atoll/pkg/internal/fitness"
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -77,6 +81,8 @@ type Config struct {
 	Steady func() bool
 	// Guarded allows the short margin; see the function of that name. Nil: never.
 	Guarded func(node string) bool
+	// Fitness lets the Controller set aside a server that works worse than its peers. Nil: only silent nodes lose work.
+	Fitness *Fitness
 
 	Settings Settings // zero: DefaultSettings
 }
@@ -192,7 +198,8 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 		}
 		c.noteContact(o, n)
 	}
-	c.probe(ctx, o, nodes)
+	standings := c.standings()
+	c.probe(ctx, o, nodes, standings)
 	for _, n := range nodes {
 		if o.suspect(n) { // its probe has taken time
 			c.noteContact(o, n)
@@ -206,7 +213,11 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 			c.log.Debug("node is suspected", "node", n.Name, "lease", seen[i].Lease, "lan", seen[i].LAN, "contact", seen[i].Contact, "known", seen[i].ContactKnown)
 		}
 	}
-	d := c.cfg.Settings.Decide(Site{Leading: c.cfg.Leading(), Quorum: c.cfg.Quorum()}, seen)
+	site := Site{Leading: c.cfg.Leading(), Quorum: c.cfg.Quorum()}
+	for i, n := range nodes {
+		seen[i].health = c.healthOf(o, n, standings, site.Leading)
+	}
+	d := c.cfg.Settings.Decide(site, seen)
 	c.mu.Lock()
 	if d.Held != "" && d.Held != c.decision.Held {
 		c.log.Warn("no fail-over", "why", d.Held)
@@ -216,8 +227,8 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	var errs []error
 	for _, a := range d.Actions {
 		// The version on which the decision rests, so that a takeover fails if the node has resumed its pods since.
-		node := nodes[slices.IndexFunc(nodes, func(n *corev1.Node) bool { return n.Name == a.Node })]
-		if err := c.do(ctx, a, node, o); err != nil {
+		i := slices.IndexFunc(nodes, func(n *corev1.Node) bool { return n.Name == a.Node })
+		if err := c.do(ctx, a, nodes[i], seen[i].health, o); err != nil {
 			errs = append(errs, fmt.Errorf("%s node %s: %w", a.Kind, a.Node, err))
 		}
 	}
@@ -238,7 +249,7 @@ func (c *Controller) noteContact(o *observer, n *corev1.Node) {
 }
 
 // probe asks on the LAN for those that may be dead, all at once.
-func (c *Controller) probe(ctx context.Context, o *observer, nodes []*corev1.Node) {
+func (c *Controller) probe(ctx context.Context, o *observer, nodes []*corev1.Node, standings map[string]fitness.Standing) {
 	if c.cfg.Answers == nil {
 		return
 	}
@@ -259,8 +270,9 @@ func (c *Controller) probe(ctx context.Context, o *observer, nodes []*corev1.Nod
 		taken := o.silentFor(n) >= c.cfg.Settings.LongSilence && slices.ContainsFunc(nodes, func(other *corev1.Node) bool {
 			return other != n && !o.suspect(other) && internalAddress(other) == addr
 		})
+		hung := c.hangs(n.Name, standings)
 		wg.Go(func() {
-			yes := !taken && c.cfg.Answers(ctx, addr)
+			yes := !taken && !hung && c.cfg.Answers(ctx, addr)
 			mu.Lock()
 			defer mu.Unlock()
 			answers[n.Name] = yes
@@ -283,31 +295,37 @@ func internalAddress(n *corev1.Node) netip.Addr {
 }
 
 // do carries one action out. Everything may be done twice.
-func (c *Controller) do(ctx context.Context, a Action, node *corev1.Node, o *observer) error {
+func (c *Controller) do(ctx context.Context, a Action, node *corev1.Node, h *health, o *observer) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	if a.Kind != Sweep {
+	if a.Kind != Sweep && a.Kind != evacuate {
 		c.log.Info("fail-over", "action", string(a.Kind), "node", a.Node, "why", a.Why)
 	}
 	switch a.Kind {
 	case MarkUnknown:
 		return c.markUnknown(ctx, node, a.Why)
 	case TakeOut:
-		if err := c.setTaints(ctx, node, append(taintsWithout(node), outOfService())); err != nil {
+		taints := append(taintsWithout(node), outOfService())
+		if unfit.Of(node).Order.ID == "" { // the silence for which the server was set aside has turned out to be its death
+			taints = withoutAside(taints)
+		}
+		if err := c.setTaints(ctx, node, taints); err != nil {
 			return err
 		}
 		o.tookOut(a.Node, time.Now())
-		err := c.sweep(ctx, node)
-		if o.quick(node) && readiness(node) != "Unknown" {
-			err = errors.Join(err, c.markUnknown(ctx, node, a.Why))
+		if !o.quick(node) || readiness(node) == "Unknown" {
+			return c.sweep(ctx, node)
 		}
-		return err
+		// Side by side, because a webhook can hold up a deletion, and the pods must leave their Services even so.
+		swept := make(chan error)
+		go func() { swept <- c.sweep(ctx, node) }()
+		return errors.Join(c.markUnknown(ctx, node, a.Why), <-swept)
 	case Sweep:
 		return c.sweep(ctx, node)
 	case BringBack:
 		return c.setTaints(ctx, node, taintsWithout(node))
 	}
-	return nil
+	return c.doAside(ctx, a.Kind, node, h)
 }
 
 // markUnknown does what upstream does with a node that is silent for too long: the node controller takes it from there.
@@ -384,14 +402,28 @@ func (c *Controller) forPods(ctx context.Context, node *corev1.Node, f func(*cor
 	if err != nil {
 		return fmt.Errorf("list its pods: %w", err)
 	}
-	var errs []error
+	var here []*corev1.Pod
 	for i := range pods.Items {
 		if p := &pods.Items[i]; p.Spec.NodeName == node.Name {
-			if err := f(p); err != nil {
-				errs = append(errs, fmt.Errorf("pod %s/%s: %w", p.Namespace, p.Name, err))
-			}
+			here = append(here, p)
 		}
 	}
+	return eachPod(here, f)
+}
+
+// eachPod calls f for all pods at once, so that a request that waits for a webhook does not use up the others' time.
+func eachPod(pods []*corev1.Pod, f func(*corev1.Pod) error) error {
+	errs := make([]error, len(pods))
+	var wg sync.WaitGroup
+	for i, p := range pods {
+		wg.Go(func() {
+			err := f(p)
+			if err != nil {
+				errs[i] = fmt.Errorf("pod %s/%s: %w", p.Namespace, p.Name, err)
+			}
+		})
+	}
+	wg.Wait()
 	return errors.Join(errs...)
 }
 

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/pkg/internal/podfreezer"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -55,6 +56,9 @@ type Freezer interface {
 	Frozen() ([]types.UID, error)
 }
 
+// Cgroups freezes pods by their control group. Its field Root is the kubelet's, and /sys/fs/cgroup when empty.
+type Cgroups = podfreezer.Cgroups
+
 // Fence keeps the promise of one node. It runs on every node, servers first of all.
 type Fence struct {
 	cfg FenceConfig
@@ -90,7 +94,7 @@ func (*Fence) Name() string { return "fence" }
 func (f *Fence) Problems() []error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	const try = "switch the other servers on, or repair the network of this node; if they are lost for good, run `atoll member recover --last-survivor --yes --restart` here"
+	const try = "check this server's cable, and that the other servers run; `atoll status` on one of them says more"
 	switch {
 	case f.frozen > 0:
 		return []error{remedy.Wrap(fmt.Errorf("%d pods of StatefulSets or with replicated volumes are paused: the other servers were lost at once, so they may be well and run these pods; all other pods of this node go on", f.frozen), try)}

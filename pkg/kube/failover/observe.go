@@ -23,6 +23,7 @@ type seen struct {
 	contactKnown bool
 	readySince   time.Time // zero: not ready
 	outs         []time.Time
+	aside        asideHistory
 }
 
 func newObserver(s Settings) *observer { return &observer{settings: s, nodes: map[string]*seen{}} }
@@ -118,7 +119,7 @@ func (o *observer) view(nodes []*corev1.Node) []Node {
 		}
 		for _, t := range n.Spec.Taints {
 			v.Out = v.Out || isOurs(t)
-			v.OutOther = v.OutOther || (t.Key == corev1.TaintNodeOutOfService && !isOurs(t))
+			v.OutOther = v.OutOther || (t.Key == corev1.TaintNodeOutOfService && t.Value != taintValue)
 		}
 		if promise, err := time.ParseDuration(n.Annotations[PromiseAnnotation]); err == nil && promise > 0 {
 			v.Promise, v.Quick = promise, o.quick(n)

@@ -10,6 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 )
 
 // resumedAnnotation exists to change the Node's version, which makes a takeover fail that was decided before.
@@ -64,10 +66,21 @@ func (f *Fence) resume(ctx context.Context) error {
 
 // forestallTakeover reports whether the node is in service, and will stay so until it falls silent again.
 func (f *Fence) forestallTakeover(ctx context.Context) (bool, error) {
-	node, err := f.annotate(ctx, resumedAnnotation, new(time.Now().UTC().Format(time.RFC3339Nano)))
-	return err == nil && !slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool {
+	// Reading first keeps a node that must give up its pods from failing the leader's writes with its own.
+	reading, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	node, err := f.cfg.Client.CoreV1().Nodes().Get(reading, f.cfg.Node, metav1.GetOptions{})
+	if err != nil || !keepsPods(node) {
+		return false, err
+	}
+	node, err = f.annotate(ctx, resumedAnnotation, new(time.Now().UTC().Format(time.RFC3339Nano)))
+	return err == nil && keepsPods(node), err
+}
+
+func keepsPods(node *corev1.Node) bool {
+	return unfit.Of(node).Order.ID == "" && !slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool {
 		return t.Key == corev1.TaintNodeOutOfService
-	}), err
+	})
 }
 
 // killMoved kills those of the frozen pods that the API no longer assigns to this node, and returns the others.

@@ -11,6 +11,7 @@ package control
 import (
 	"time"
 
+	"github.com/atollhq/atoll/pkg/internal/fitness"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
 )
@@ -25,6 +26,10 @@ const (
 //
 //	1  the first
 const Version = 1
+
+// GuardProtocol is negotiated on the replicators' port by another server's atoll, which sends a fitness.Order and gets
+// a fitness.Statement. A replicator from before this protocol fails the handshake.
+const GuardProtocol = "atoll-guard"
 
 // ReportInterval is the longest time between two reports of a session.
 const ReportInterval = 5 * time.Second
@@ -81,6 +86,8 @@ type Volume struct {
 	// Attachment names the block device through which the engine is in use. It is empty when there is none, and becomes
 	// empty when the engine stops: a device of that name then fails all I/O for good.
 	Attachment string `json:"attachment,omitempty"`
+	// Stalled is set while a request of the block device has waited for seconds.
+	Stalled bool `json:"stalled,omitempty"`
 }
 
 // Copy is this node's copy of a volume.
@@ -130,6 +137,7 @@ const (
 	OpScrub   Operation = "scrub"   // verify and repair all copies of Volume now
 	OpFreeze  Operation = "freeze"  // freeze a view of Volume; OpRead and OpChecksums follow
 	OpImport  Operation = "import"  // empty Volume; OpWrite and OpCommit follow
+	OpExamine Operation = "examine" // say whether the mounted volumes make progress
 )
 
 // Operations on a view or an import. Offset and Length are in bytes, and multiples of 4096.
@@ -152,6 +160,7 @@ type Request struct {
 
 // Reply answers a Request.
 type Reply struct {
-	SizeBytes int64  `json:"sizeBytes,omitempty"` // of the view, or of the volume to be filled
-	Error     *Error `json:"error,omitempty"`
+	SizeBytes int64           `json:"sizeBytes,omitempty"` // of the view, or of the volume to be filled
+	Trouble   fitness.Trouble `json:"trouble,omitzero"`    // for OpExamine
+	Error     *Error          `json:"error,omitempty"`
 }

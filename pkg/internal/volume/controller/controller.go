@@ -105,10 +105,11 @@ type Controller struct {
 	// Each loop has its own signal that something has changed.
 	wakeNode, wakeSite, wakeClaims, wakeMigration chan struct{}
 
-	active    atomic.Bool // the site has needed the driver since this process began
-	marked    atomic.Bool // the records of a restored datastore are marked as such
-	ungrown   sync.Map    // IDs of volumes whose file system could not grow while it was mounted
-	admitting sync.Mutex  // from checking the room for a volume until it is recorded
+	active      atomic.Bool                         // the site has needed the driver since this process began
+	marked      atomic.Bool                         // the records of a restored datastore are marked as such
+	ungrown     sync.Map                            // IDs of volumes whose file system could not grow while it was mounted
+	credentials atomic.Pointer[control.Credentials] // once the controller is active
+	admitting   sync.Mutex                          // from checking the room for a volume until it is recorded
 
 	mu        sync.Mutex
 	resolvers []api.Resolver
@@ -259,6 +260,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 	if err != nil {
 		return fmt.Errorf("make the replicator's certificate: %w", err)
 	}
+	c.credentials.Store(&credentials)
 	broadcaster := events.NewBroadcaster(events.WithContext(klog.NewContext(ctx, logr.Discard())))
 	broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: c.cfg.Client.CoreV1().Events("")})
 	recorder := broadcaster.NewRecorder(scheme.Scheme, corev1.EventSource{Component: api.DriverName, Host: c.cfg.Node})

@@ -16,6 +16,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
@@ -47,6 +48,7 @@ func (c *Controller) local() (report.Node, error) {
 	out := report.Node{FreeBytes: disk.AvailableBytes, TotalBytes: disk.TotalBytes, Volumes: map[string]report.Volume{}}
 	attached := false
 	for id, v := range state.Volumes {
+		v.Stalled = v.Stalled || (v.Attachment != "" && state.Unresponsive)
 		out.Volumes[id], attached = report.Volume{Volume: v, Failure: c.failure(id), Usage: c.lastMeasured(id)}, attached || v.Attachment != ""
 	}
 	if !attached {
@@ -171,6 +173,8 @@ func (c *Controller) liveness(name string, answers bool) placement.Liveness {
 		return placement.Up
 	case err != nil:
 		return placement.Silent
+	case unfit.Vacated(node):
+		return placement.Out
 	case !peers.Dead(node):
 		return placement.Up
 	case outOfService(node):

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 	"github.com/atollhq/atoll/pkg/internal/volume/catalog"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/placement"
@@ -26,16 +27,20 @@ func (c *Controller) copyDir(recordID string) string {
 func (c *Controller) desired(credentials control.Credentials) control.Desired {
 	port := strconv.Itoa(api.PeerPort)
 	d := control.Desired{Node: c.cfg.Node, Listen: net.JoinHostPort(c.cfg.Address, port), Peers: map[string]control.Peer{}, TLS: credentials}
+	view, local := c.catalog.Cached(), c.replicator.State().Volumes
 	for _, member := range c.cfg.Members() {
 		node, err := c.objects.Nodes.Get(member.Name)
 		if err != nil || member.Name == c.cfg.Node {
 			continue
 		}
-		if i := slices.IndexFunc(node.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Type == corev1.NodeInternalIP }); i >= 0 {
-			d.Peers[member.Name] = control.Peer{Address: net.JoinHostPort(node.Status.Addresses[i].Address, port), CommonName: member.Name}
+		// Each attempt to use an unfit server's copy would delay commits.
+		if unfit.Vacated(node) && !needsCopyOn(view, c.cfg.Node, member.Name) {
+			continue
+		}
+		if address := replicatorAddress(node); address != "" {
+			d.Peers[member.Name] = control.Peer{Address: address, CommonName: member.Name}
 		}
 	}
-	view, local := c.catalog.Cached(), c.replicator.State().Volumes
 	for _, e := range view.Entries {
 		d.Volumes = append(d.Volumes, e.Record)
 		if own := local[e.Record.ID].Copy; own != nil && own.Open && superseded(e.Record, c.cfg.Node, own.Marks) {
@@ -53,6 +58,14 @@ func (c *Controller) desired(credentials control.Credentials) control.Desired {
 		d.Remove = append(d.Remove, t.RecordID)
 	}
 	return d
+}
+
+func replicatorAddress(node *corev1.Node) string {
+	i := slices.IndexFunc(node.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Type == corev1.NodeInternalIP })
+	if i < 0 {
+		return ""
+	}
+	return net.JoinHostPort(node.Status.Addresses[i].Address, strconv.Itoa(api.PeerPort))
 }
 
 // superseded reports whether a copy that the record does not place on node can go: three others were confirmed later. The

@@ -1,9 +1,11 @@
 package peer
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 
 	"github.com/atollhq/atoll/pkg/internal/volume/record"
@@ -35,6 +37,9 @@ type Welcome struct {
 
 // Host holds the copies of one node and admits owners to them.
 type Host struct {
+	// Divert, if set before Serve, sees each new connection first, and returns true if it has served it.
+	Divert func(context.Context, net.Conn) bool
+
 	node    string
 	log     *slog.Logger
 	buffers sync.Pool // of *[MaxPayload]byte

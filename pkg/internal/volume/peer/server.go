@@ -79,6 +79,9 @@ func (h *Host) serve(ctx context.Context, conn net.Conn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(ctx, func() { hangUp(conn) })
+	if h.Divert != nil && h.Divert(ctx, conn) {
+		return nil
+	}
 
 	s := &server{host: h, conn: conn, r: bufio.NewReader(conn), w: bufio.NewWriter(conn)}
 	greeting, err := s.readHello()

@@ -143,7 +143,7 @@ func (n *network) tlsConfig(node string) *tls.Config {
 	defer n.mu.Unlock()
 	peers, authorities := n.peers, n.authorities
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protocolName}, Certificates: []tls.Certificate{n.certificate},
+		MinVersion: tls.VersionTLS13, NextProtos: []string{protocolName, control.GuardProtocol}, Certificates: []tls.Certificate{n.certificate},
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 		// Nodes are known by their common names, because their addresses change. VerifyConnection does all checks.
 		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true,
@@ -152,7 +152,7 @@ func (n *network) tlsConfig(node string) *tls.Config {
 }
 
 func verify(state tls.ConnectionState, authorities *x509.CertPool, peers map[string]control.Peer, node string) error {
-	if state.NegotiatedProtocol != protocolName || len(state.PeerCertificates) == 0 {
+	if state.NegotiatedProtocol == "" || len(state.PeerCertificates) == 0 {
 		return errors.New("the peer is not a replicator")
 	}
 	leaf := state.PeerCertificates[0]

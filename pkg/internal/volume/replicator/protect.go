@@ -83,7 +83,9 @@ func isolateMounts() error {
 		copies = dir
 	}
 	for _, m := range slices.Backward(mounts) {
-		if !related(m.Mountpoint, dir) && !related(m.Mountpoint, copies) && m.Mountpoint != "/proc" {
+		// The guard stops pods through their control groups.
+		needed := related(m.Mountpoint, dir) || related(m.Mountpoint, copies) || related(m.Mountpoint, "/sys/fs/cgroup")
+		if !needed && m.Mountpoint != "/proc" {
 			// A mount that is hidden, or went with its parent, is no longer found.
 			_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		}

@@ -18,6 +18,8 @@ import (
 	"sync"
 
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/pkg/internal/fitness"
+	"github.com/atollhq/atoll/pkg/internal/podfreezer"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 	"github.com/atollhq/atoll/pkg/internal/volume/engine"
 	"github.com/atollhq/atoll/pkg/internal/volume/peer"
@@ -41,6 +43,7 @@ type replicator struct {
 	changed chan struct{} // the session should report
 	swaps   swaps
 	network *network
+	guard   guard
 
 	mu         sync.Mutex
 	node       string     // from the first Desired, like host
@@ -57,6 +60,7 @@ type replicator struct {
 func run(ctx context.Context, stop func(), socket *net.UnixListener, p process, log *slog.Logger) {
 	r := &replicator{process: p, log: log, stop: stop, changed: make(chan struct{}, 1), volumes: map[string]*volume{}}
 	r.swaps = swaps{changed: r.notify, waiting: map[uint64]*waitingSwap{}}
+	r.guard = guard{disk: fitness.Disk(p.dir), volumes: r.volumeTrouble, freezer: podfreezer.Cgroups{}}
 	r.network = newNetwork(r.notify)
 	defer r.workers.Wait()
 	r.accept(ctx, socket)
@@ -78,6 +82,7 @@ func (r *replicator) apply(ctx context.Context, desired control.Desired) {
 	r.network.apply(desired)
 	if r.host == nil {
 		host := peer.NewHost(desired.Node, r.log)
+		host.Divert = r.guard.serve
 		r.node, r.host = desired.Node, host
 		r.workers.Go(func() { r.network.serve(ctx, host) })
 		// Also the copies that no record names are tracked, so that atoll hears of them.
@@ -158,7 +163,7 @@ func (r *replicator) state() control.State {
 	r.mu.Unlock()
 	for id, e := range engines {
 		reported, engineState := state.Volumes[id], e.State()
-		reported.Engine = &engineState
+		reported.Engine, reported.Stalled = &engineState, e.waited() > stalledAfter
 		state.Volumes[id] = reported
 	}
 	return state

@@ -42,6 +42,7 @@ func (r *replicator) serve(ctx context.Context, conn *control.Conn) {
 		return
 	}
 	var err error
+	var reply control.Reply
 	switch request.Operation {
 	case control.OpSession:
 		r.session(ctx, conn)
@@ -55,10 +56,13 @@ func (r *replicator) serve(ctx context.Context, conn *control.Conn) {
 		err = r.attach(conn, request)
 	case control.OpFreeze, control.OpImport, control.OpScrub:
 		err = r.transfer(ctx, conn, request)
+	case control.OpExamine:
+		reply.Trouble = r.volumeTrouble()
 	default:
 		err = unknownOperation(request)
 	}
-	_ = conn.Send(control.Reply{Error: control.NewError(err)}, nil)
+	reply.Error = control.NewError(err)
+	_ = conn.Send(reply, nil)
 }
 
 func unknownOperation(request control.Request) error {
@@ -165,7 +169,7 @@ func (r *replicator) attach(conn *control.Conn, request control.Request) error {
 
 func (v *volume) serveDevice(connection int, e *running) {
 	v.log.Info("volume attached")
-	if err := device.Serve(connection, e, v.log); err != nil {
+	if err := device.Serve(connection, timedVolume{e}, v.log); err != nil {
 		v.log.Error("the device has failed", "err", err)
 	}
 	flushed := make(chan error, 1)

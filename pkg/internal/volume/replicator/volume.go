@@ -42,6 +42,8 @@ type running struct {
 	*engine.Engine
 	cancel context.CancelFunc
 	done   chan struct{}
+	// Reads are timed apart, because they go on while writes wait.
+	reads, writes, flushes progress
 
 	// Guarded by the replicator's mu.
 	attachment string

@@ -124,6 +124,9 @@ func (d description) assess() (api.State, *api.Problem) {
 	r, state := d.record, d.owner.Engine
 	_, ownerAnswers := d.Nodes[r.Owner]
 	switch {
+	case state != nil && state.Phase == engine.Serving && d.owner.Stalled:
+		return api.Unavailable, problem(fmt.Sprintf("its reads or writes have waited for seconds on %s", r.Owner),
+			"check the disks and links of %s; the pod moves if its server is the cause", strings.Join(r.Nodes, ", "))
 	case state != nil && state.Phase == engine.Serving && d.owner.Failure == nil:
 		if p := d.shortfall(); p != nil {
 			return api.Degraded, p
@@ -142,7 +145,7 @@ func (d description) assess() (api.State, *api.Problem) {
 	case d.owner.Failure != nil:
 		return api.Unavailable, problem(d.owner.Failure.Message, "%s", cmp.Or(d.owner.Failure.Remedy, fmt.Sprintf(checkNode, r.Owner)))
 	case !ownerAnswers && d.Servers.Up(r.Owner):
-		return api.Degraded, problem(fmt.Sprintf("its owner %s does not report; a mounted volume keeps working while atoll restarts there", r.Owner),
+		return api.Degraded, problem(fmt.Sprintf("its owner %s does not report; a mounted volume keeps working if atoll only restarts there", r.Owner),
 			"if this lasts, "+checkNode, r.Owner)
 	case !ownerAnswers && len(r.Current) > 0 && !slices.ContainsFunc(r.Current, d.Servers.Up):
 		return api.Unavailable, d.noSource(r.Current, false)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/internal/daemon"
+	"github.com/atollhq/atoll/pkg/internal/fitness"
 	"github.com/atollhq/atoll/pkg/internal/volume/control"
 )
 
@@ -57,6 +58,22 @@ func (s *Supervisor) call(ctx context.Context, request control.Request, descript
 		return err
 	}
 	return c.Close()
+}
+
+// Examine asks the replicator whether its mounted volumes make progress. It returns only when the replicator answers or
+// ctx ends. A replicator that is absent, or of a release without the operation, has no trouble to report.
+func (s *Supervisor) Examine(ctx context.Context) fitness.Trouble {
+	for s.State().Running && ctx.Err() == nil {
+		began := time.Now()
+		c, reply, err := s.open(ctx, control.Request{Operation: control.OpExamine})
+		if err == nil {
+			_ = c.Close()
+		}
+		if err == nil || time.Since(began) < responseTimeout {
+			return reply.Trouble
+		}
+	}
+	return fitness.Trouble{}
 }
 
 // exchange sends data with the request, and expects the reply's data to fill into.

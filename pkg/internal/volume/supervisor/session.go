@@ -43,7 +43,8 @@ func (s *Supervisor) session(ctx context.Context, conn *control.Conn, hello cont
 			return nil
 		case <-time.After(responseTimeout):
 			state := s.State()
-			state.Running, state.Problem = true, control.NewError(unresponsive())
+			state.Running, state.Unresponsive = true, true
+			state.Problem = control.NewError(unresponsive())
 			s.publish(state)
 		case report, open := <-reports:
 			if !open && stopping {

@@ -46,7 +46,9 @@ type State struct {
 	Running bool
 	// Outdated is set while the replicator of another release goes on because it has an attached volume.
 	Outdated bool
-	Volumes  map[string]control.Volume
+	// Unresponsive is set while the replicator sends no reports, so that Volumes is out of date.
+	Unresponsive bool
+	Volumes      map[string]control.Volume
 	// Problem is set if the replicator cannot start, does not respond, or cannot be reached by the other nodes.
 	Problem *control.Error
 	// Unprotected is set if the replicator runs without one of its guards against memory pressure.

@@ -2,13 +2,16 @@ package networks
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 	"github.com/atollhq/atoll/pkg/run"
 )
 
@@ -57,14 +60,16 @@ func (f *Filter) takeoverReason(ctx context.Context, t Takeover) string {
 	case t.Forwards(ctx):
 		return "the leader's pod network fails"
 	case f.outdoesLeader(ctx, t.Leader):
-		return "the leader lacks a network that this server has"
+		return "the leader lacks a network that this server has, or is tainted"
 	}
 	return ""
 }
 
+// outdoesLeader compares networks first. Among equals, a server that its owner has tainted leads only when it must.
 func (f *Filter) outdoesLeader(ctx context.Context, leaderName func(context.Context) string) bool {
 	networks := f.cfg.Settings().Accepted.Spec.Networks
-	if len(networks) == 0 {
+	all, _ := f.cfg.Core.Nodes().Lister().List(labels.Everything()) // listers do not fail
+	if len(networks) == 0 && !slices.ContainsFunc(all, unfit.Spare) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -73,7 +78,11 @@ func (f *Filter) outdoesLeader(ctx context.Context, leaderName func(context.Cont
 	self, selfErr := nodes.Get(f.cfg.NodeName)
 	leader, err := nodes.Get(leaderName(ctx))
 	// A cordoned server has passed the leadership on in order to reboot or retire.
-	return selfErr == nil && err == nil && !self.Spec.Unschedulable && served(networks, self) > served(networks, leader)
+	if selfErr != nil || err != nil || self.Spec.Unschedulable {
+		return false
+	}
+	more := served(networks, self) - served(networks, leader)
+	return more > 0 || (more == 0 && unfit.Spare(leader) && !unfit.Spare(self))
 }
 
 // served counts the networks whose virtual IPs a server could hold.

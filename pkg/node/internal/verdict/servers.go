@@ -67,6 +67,9 @@ func (m *member) askServers(ctx context.Context, f *trade.Facts) {
 	}
 	for i, s := range f.Servers {
 		f.Servers[i].Locked = !s.Working && m.isLocked(ctx, s.Name)
+		if m.Sickness != nil && !f.Servers[i].Locked {
+			f.Servers[i].Sickness = m.Sickness(s.Name)
+		}
 	}
 	slices.SortFunc(f.Servers, func(a, b trade.Server) int { return strings.Compare(a.Name, b.Name) })
 	f.Checks = trade.Combine(m.checker.Results(), results...)

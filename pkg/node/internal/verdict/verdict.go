@@ -46,6 +46,8 @@ type Site struct {
 	NetworkConflicts func() []trade.NetworkConflict
 	PodNetwork       func() podprobe.Fault // this server's own
 
+	// Sickness is nil with an external datastore.
+	Sickness func(server string) trade.Sickness
 	// Store is nil with an external datastore.
 	Store *datastore.Store
 	Peers *http.Client

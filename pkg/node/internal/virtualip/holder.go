@@ -38,6 +38,10 @@ type Server struct {
 	Certify func() error
 	// ShedConnections ends the connections that clients keep between requests.
 	ShedConnections func()
+	// Unfit reports whether this server is set aside, or fails its own checks.
+	Unfit func() bool
+	// OthersHaveQuorum reports whether another server knows a leader, which then holds the address.
+	OthersHaveQuorum func() bool
 }
 
 // hold serves one choice and watches the LAN for its faults, until ctx ends.
@@ -99,10 +103,12 @@ func (s Server) holderConfig(own func() netip.Addr) vip.Config {
 	serves := func() bool { return own().IsValid() && health.ServesTraffic(s.Components(), time.Since(began)) }
 	return vip.Config{
 		Leadership: s.Leadership, LAN: lan, Healthy: serves,
-		Survivor: &vip.Survivor{LAN: lan, Leaderless: func() bool { return s.Datastore.Degraded() != nil && own().IsValid() }},
+		Survivor: &vip.Survivor{LAN: lan, Received: lan.Received, Leaderless: func() bool {
+			return s.Datastore.Degraded() != nil && own().IsValid() && !s.OthersHaveQuorum()
+		}},
 		Handover: &vip.Handover{Begin: func() {}, DeferConnections: deferConnections},
-		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Reclaim: func(ctx context.Context) {
-			if serves() && s.API.Check(ctx) == nil {
+		Restart: &vip.Restart{Grace: restartGrace, Kept: lan.Kept, Unfit: s.Unfit, Reclaim: func(ctx context.Context) {
+			if serves() && !s.Unfit() && s.API.Check(ctx) == nil {
 				s.Datastore.RequestLeadership()
 			}
 		}},

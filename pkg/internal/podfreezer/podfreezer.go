@@ -1,4 +1,6 @@
-package failover
+// Package podfreezer freezes and kills pods through their control groups, without the runtime or the kubelet. Both atoll
+// and the replicator use it, so that either can stop a pod while the other hangs.
+package podfreezer
 
 import (
 	"errors"

@@ -1,0 +1,83 @@
+package fitness
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
+)
+
+const (
+	// checkEvery is a compromise: each check of a disk costs a flush.
+	checkEvery = 3 * time.Second
+	// recheckEvery applies during trouble, so that the trouble's end is known promptly.
+	recheckEvery = 500 * time.Millisecond
+)
+
+// Check is a piece of real work that a server repeats to prove that it can. The work may hang for good, so readers
+// never wait for it.
+type Check struct {
+	Work func(context.Context) Trouble
+	// Late is the trouble of work that takes longer than Within.
+	Late   Trouble
+	Within time.Duration
+
+	mu    sync.Mutex
+	began time.Time // zero unless the work is under way
+	took  time.Duration
+	last  Trouble
+}
+
+// Start begins the work, unless it is under way. The channel is closed when this run has ended, and nil without one.
+// Nobody waits for the goroutine, because a call to a hung disk cannot be interrupted.
+func (c *Check) Start(ctx context.Context) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.began.IsZero() {
+		return nil
+	}
+	c.began = time.Now()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		trouble := c.Work(ctx)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.last, c.took, c.began = trouble, time.Since(c.began), time.Time{}
+	}()
+	return done
+}
+
+// Result returns the present trouble, if any, and how long the work takes.
+func (c *Check) Result() (Trouble, time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	took := c.took
+	if !c.began.IsZero() {
+		took = max(took, time.Since(c.began))
+	}
+	if c.last.Exists() || took <= c.Within {
+		return c.last, took
+	}
+	trouble := c.Late
+	trouble.Delay = took
+	return trouble, took
+}
+
+// repeat runs the work while wanted returns true, until ctx ends.
+func (c *Check) repeat(ctx context.Context, wanted func() bool) {
+	for {
+		if wanted() {
+			loop.WaitUntil(ctx, c.Start(ctx), time.After(checkEvery))
+		}
+		pause := checkEvery
+		trouble, _ := c.Result()
+		if trouble.Exists() {
+			pause = recheckEvery
+		}
+		if !loop.WaitUntil(ctx, nil, time.After(pause)) {
+			return
+		}
+	}
+}

@@ -1,0 +1,251 @@
+package fitness
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/retry"
+)
+
+const (
+	askEvery = time.Second
+	// askOftenEvery applies after a late answer: telling one lossy link from a lossy switch takes many samples.
+	askOftenEvery = 250 * time.Millisecond
+	askTimeout    = 5 * time.Second
+	// overdue is the silence of atoll after which its replicator is asked instead.
+	overdue           = 2 * time.Second
+	replicatorTimeout = 3 * time.Second
+	// freshFor is how long another server's records are used.
+	freshFor = 5 * time.Second
+)
+
+// Config is what a Monitor needs.
+type Config struct {
+	Self    string
+	Servers func() []Server // including this one
+	Quorum  func() bool
+	// Ask fetches a server's Report. Errors: ErrUnsupported.
+	Ask func(ctx context.Context, server string) (Answer, error)
+	// AskReplicator asks the process that outlives atoll on a server, and passes on an order unless its ID is empty.
+	// Errors: ErrHung.
+	AskReplicator func(ctx context.Context, server string, order Order) (Statement, error)
+	// Stop carries out an order on this server, and reports whether none of its pods runs any more.
+	Stop func(Order) bool
+
+	// Disks come first in a report. Services count only between Started and Stopping.
+	Disks, Services []*Check
+	// Suspicion is Report.Suspicion, and must not block.
+	Suspicion func() Trouble
+}
+
+// Monitor proves this server's fitness to its peers, and watches theirs. It neither logs nor waits for a disk, so that
+// it still answers when the disk hangs.
+type Monitor struct {
+	cfg    Config
+	orders chan Order
+
+	mu                sync.Mutex
+	servers           []Server
+	quorum            bool
+	peers             map[string]*peer
+	started, stopping bool
+	stopped           string
+}
+
+// NewMonitor returns the component.
+func NewMonitor(cfg Config) *Monitor {
+	return &Monitor{cfg: cfg, orders: make(chan Order, 1), peers: map[string]*peer{}}
+}
+
+// Name implements run.Component.
+func (*Monitor) Name() string { return "fitness" }
+
+// Run implements run.Component. A site with fewer than three servers asks and checks nothing.
+func (m *Monitor) Run(ctx context.Context, ready func()) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ready()
+	m.refresh()
+	for _, check := range m.cfg.Disks {
+		wg.Go(func() { check.repeat(ctx, m.active) })
+	}
+	for _, check := range m.cfg.Services {
+		wg.Go(func() { check.repeat(ctx, m.serving) })
+	}
+	wg.Go(func() { m.obey(ctx) })
+	watching := map[*peer]context.CancelFunc{}
+	for range loop.NowAndEvery(ctx, askEvery) {
+		current := m.refresh()
+		for p, stop := range watching {
+			if current[p] == "" {
+				stop()
+				delete(watching, p)
+			}
+		}
+		for p, name := range current {
+			if watching[p] != nil {
+				continue
+			}
+			ctx, stop := context.WithCancel(ctx)
+			watching[p] = stop
+			wg.Go(func() { m.watch(ctx, name, p) })
+			wg.Go(func() { m.watchReplicator(ctx, name, p) })
+		}
+	}
+	return nil
+}
+
+// refresh follows the membership and the orders, and returns the names of the peers to watch.
+func (m *Monitor) refresh() map[*peer]string {
+	servers, quorum := m.cfg.Servers(), m.cfg.Quorum()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now, names, peers := time.Now(), map[*peer]string{}, map[string]*peer{}
+	for _, s := range servers {
+		if s.Name == m.cfg.Self && quorum {
+			m.accept(s.Order)
+		}
+		if s.Name == m.cfg.Self || len(servers) < minServers {
+			continue
+		}
+		p := m.peers[s.Name]
+		if p == nil {
+			p = newPeer(now)
+		}
+		if m.server(s.Name).Aside && !s.Aside { // else one blip would add to the record for which it was set aside
+			p.answers, p.work = nil, nil
+		}
+		p.expire(now)
+		peers[s.Name], names[p] = p, s.Name
+	}
+	m.servers, m.quorum, m.peers = servers, quorum, peers
+	return names
+}
+
+// server is called with mu held.
+func (m *Monitor) server(name string) Server {
+	i := slices.IndexFunc(m.servers, func(s Server) bool { return s.Name == name })
+	if i < 0 {
+		return Server{}
+	}
+	return m.servers[i]
+}
+
+func (m *Monitor) active() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.peers) > 0
+}
+
+func (m *Monitor) serving() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.peers) > 0 && m.started && !m.stopping
+}
+
+func (m *Monitor) watch(ctx context.Context, name string, p *peer) {
+	for {
+		began := time.Now()
+		m.mu.Lock()
+		p.asking = began
+		m.mu.Unlock()
+		within, cancel := context.WithTimeout(ctx, askTimeout)
+		answer, err := m.cfg.Ask(within, name)
+		cancel()
+		if !retry.Sleep(ctx, max(0, m.note(p, answer, err)-time.Since(began))) {
+			return
+		}
+	}
+}
+
+// note records the result of a question, and returns the time from that question to the next.
+func (m *Monitor) note(p *peer, answer Answer, err error) time.Duration {
+	_, ownDelay := worst(m.cfg.Disks)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	if err != nil {
+		p.unsupported = p.unsupported || errors.Is(err, ErrUnsupported)
+		p.noteSilence()
+		return askEvery
+	}
+	p.noteAnswer(now, answer, ownDelay)
+	m.accept(answer.Orders[m.cfg.Self])
+	if p.tally(now, recentWindow).Late > 0 {
+		return askOftenEvery
+	}
+	return askEvery
+}
+
+// watchReplicator asks a peer's replicator while atoll is silent there, or has not confirmed an order.
+func (m *Monitor) watchReplicator(ctx context.Context, name string, p *peer) {
+	for range loop.Every(ctx, askEvery) {
+		m.mu.Lock()
+		order := m.server(name).Order
+		if !m.quorum || order.ID == p.stopped { // without quorum the order may have been withdrawn
+			order = Order{}
+		}
+		wanted := !p.unsupported && (order.ID != "" || time.Since(p.reportedAt) > overdue)
+		m.mu.Unlock()
+		if !wanted {
+			continue
+		}
+		began := time.Now()
+		within, cancel := context.WithTimeout(ctx, replicatorTimeout)
+		statement, err := m.cfg.AskReplicator(within, name, order)
+		cancel()
+		m.noteReplicator(p, began, statement, err)
+	}
+}
+
+func (m *Monitor) noteReplicator(p *peer, began time.Time, s Statement, err error) {
+	_, ownDelay := worst(m.cfg.Disks)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	silent := now.Sub(p.reportedAt) > overdue
+	if !silent || !errors.Is(err, ErrHung) {
+		p.hungSince = time.Time{}
+	} else if p.hungSince.IsZero() {
+		p.hungSince = began
+	}
+	switch {
+	case err == nil && silent:
+		p.noteStatement(now, s, ownDelay)
+	case err == nil && s.Stopped != "": // atoll's own statement covers more than the replicator's
+		p.stopped = s.Stopped
+	}
+}
+
+// accept queues an order for this server. It is called with mu held.
+func (m *Monitor) accept(order Order) {
+	if order.ID == "" || order.ID == m.stopped {
+		return
+	}
+	select {
+	case m.orders <- order:
+	default: // orders are repeated until they are confirmed
+	}
+}
+
+func (m *Monitor) obey(ctx context.Context) {
+	done := ""
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case order := <-m.orders:
+			if order.ID == done || !m.cfg.Stop(order) {
+				continue
+			}
+			done = order.ID
+			m.mu.Lock()
+			m.stopped = done
+			m.mu.Unlock()
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package fitness
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// An answer is late after slowAnswer, or after promptAnswer if a packet was lost. Only the kernel's retransmissions
+	// tell a lossy link from a busy CPU, which may delay an answer by as much and harm nobody.
+	promptAnswer = 125 * time.Millisecond
+	slowAnswer   = 500 * time.Millisecond
+	// slowerDisk is how many times as long as the observer's own disk a server's work must wait to count against it.
+	slowerDisk = 4
+	// delayLasts is how long a reported delay counts without being reported again. A failure counts until it is denied.
+	delayLasts = 3 * time.Second
+	// failingFor is how long one missed proof makes a server count as failing.
+	failingFor = 2 * time.Second
+	// RestartPatience is how long an announced restart may take, and how long pods stay on a server without atoll.
+	RestartPatience = 3 * time.Minute
+)
+
+// Answer is the result of asking a server.
+type Answer struct {
+	Report
+	Retransmitted bool // a packet of the exchange was sent again
+}
+
+// peer is what this server knows of another. Its methods take the time, and do no I/O.
+type peer struct {
+	answers, work timeline
+	asking        time.Time // when the open question was asked; zero without one
+	excusedUntil  time.Time
+	unanswered    bool // the last question
+	unsupported   bool
+
+	report     Report
+	reportedAt time.Time
+	startingAt time.Time // of the last answer from a process that was starting
+	lossAt     time.Time // of the last late answer with a retransmission
+	stopped    string
+	trouble    Trouble // the last one, which may be over
+	troubleAt  time.Time
+	hungSince  time.Time
+}
+
+// newPeer excuses a first absence, because servers start at different times after a power cut.
+func newPeer(now time.Time) *peer { return &peer{excusedUntil: now.Add(RestartPatience)} }
+
+func (p *peer) absence(at time.Time) condition {
+	if at.Before(p.excusedUntil) {
+		return excused
+	}
+	return absent
+}
+
+// noteSilence closes the open question without an answer.
+func (p *peer) noteSilence() {
+	p.answers.set(p.asking, p.absence(p.asking))
+	p.asking, p.unanswered = time.Time{}, true
+}
+
+// noteAnswer closes the open question. ownDelay is how long the observer's own disk takes.
+func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
+	if a.Stopping && p.excusedUntil.IsZero() {
+		p.excusedUntil = now.Add(RestartPatience)
+	}
+	took, restarting := now.Sub(p.asking), a.Starting || a.Stopping
+	condition := fine
+	switch {
+	case restarting, p.unanswered && took > promptAnswer: // the end of an absence is part of it
+		condition = p.absence(p.asking)
+	case took > promptAnswer && a.Retransmitted:
+		condition, p.lossAt = late, now
+	case took > slowAnswer:
+		condition = late
+	case took > promptAnswer:
+		condition = strained
+	}
+	p.answers.set(p.asking, condition)
+	if a.Starting {
+		p.startingAt = now
+	}
+	if !restarting {
+		p.excusedUntil = time.Time{}
+	}
+	p.asking, p.unanswered, p.unsupported, p.hungSince = time.Time{}, false, false, time.Time{}
+	p.report, p.reportedAt = a.Report, now
+	p.noteStatement(now, a.Statement, ownDelay)
+}
+
+func (p *peer) noteStatement(now time.Time, s Statement, ownDelay time.Duration) {
+	if s.Stopped != "" {
+		p.stopped = s.Stopped
+	}
+	switch t := s.Trouble; {
+	case !t.Exists():
+		p.work.set(now, fine)
+		return
+	case t.Delay > 0 && t.Delay < slowerDisk*ownDelay:
+		p.work.set(now, hindered)
+	default:
+		p.work.set(now, troubled)
+	}
+	// A slow disk is quick now and then, and its symptoms must not take its place as the cause.
+	if !s.Trouble.Symptom || p.trouble.Symptom || now.Sub(p.troubleAt) > delayLasts {
+		p.trouble, p.troubleAt = s.Trouble, now
+	}
+}
+
+// expire ends a delay that is no longer reported.
+func (p *peer) expire(now time.Time) {
+	if p.trouble.Delay > 0 && now.Sub(p.troubleAt) > delayLasts {
+		p.work.set(now, fine)
+	}
+}
+
+func (p *peer) tally(now time.Time, window time.Duration) (t Tally) {
+	answers := p.answers
+	if !p.asking.IsZero() && now.Sub(p.asking) > slowAnswer {
+		answers = slices.Clone(answers)
+		answers.set(p.asking, p.absence(p.asking))
+	}
+	answers.addTo(&t, now.Add(-window), now)
+	p.work.addTo(&t, now.Add(-window), now)
+	return t
+}
+
+func (p *peer) record(now time.Time) Record {
+	last := p.tally(now, failingFor)
+	r := Record{
+		Recent: p.tally(now, recentWindow), Long: p.tally(now, longWindow), Stopped: p.stopped,
+		Failing: last.missed()+last.Excused+last.Hindered > 0,
+	}
+	if r.Failing {
+		r.Trouble = p.cause(now, r.Recent)
+	}
+	return r
+}
+
+// cause names what most likely lies behind a failing server's record.
+func (p *peer) cause(now time.Time, recent Tally) Trouble {
+	answering := now.Sub(p.reportedAt) < absenceCap
+	switch {
+	case recent.Hindered > 0 && !p.trouble.Symptom:
+		return p.trouble
+	case p.report.Suspicion.Exists():
+		return p.report.Suspicion
+	case recent.Late >= negligible && now.Sub(p.lossAt) < recentWindow/2:
+		return symptom("its network link loses packets", "replace its cable, and try another port of the switch")
+	case recent.Hindered > recent.missed():
+		return p.trouble
+	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.startingAt) > recentWindow:
+		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
+	case !p.hungSince.IsZero():
+		return symptom("its processes hang", "switch the machine off and on; if this recurs, check its disk and memory")
+	}
+	return symptom("atoll does not answer there, or only at times",
+		"read atoll's log on that machine, and check its cable; restart atoll or the machine")
+}
+
+func symptom(cause, remedy string) Trouble {
+	return Trouble{Cause: cause, Remedy: remedy, Symptom: true}
+}

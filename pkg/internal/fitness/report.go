@@ -1,0 +1,119 @@
+package fitness
+
+import (
+	"context"
+	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
+)
+
+// lastCheckWithin bounds what the last check of the disks adds to a stop.
+const lastCheckWithin = 200 * time.Millisecond
+
+// Started ends this server's start.
+func (m *Monitor) Started() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.started = true
+}
+
+// Stopping announces a restart. It checks the disks once more, because a failed disk stops atoll, and the peers would
+// otherwise wait for its return.
+func (m *Monitor) Stopping(ctx context.Context) {
+	m.mu.Lock()
+	m.stopping = true
+	m.mu.Unlock()
+	if !m.active() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastCheckWithin)
+	defer cancel()
+	for _, check := range m.cfg.Disks {
+		loop.Wait(ctx, check.Start(ctx))
+	}
+}
+
+// worst returns the first trouble of the checks, and the longest time that one takes.
+func worst(checks []*Check) (first Trouble, longest time.Duration) {
+	for _, check := range checks {
+		trouble, took := check.Result()
+		longest = max(longest, took)
+		if !first.Exists() {
+			first = trouble
+		}
+	}
+	return first, longest
+}
+
+// Trouble returns what this server's own checks have found.
+func (m *Monitor) Trouble() Trouble {
+	trouble, _ := worst(m.cfg.Disks)
+	if !trouble.Exists() && m.serving() {
+		trouble, _ = worst(m.cfg.Services)
+	}
+	return trouble
+}
+
+// Report returns the answer to a peer's question.
+func (m *Monitor) Report() Report {
+	r := Report{Statement: Statement{Trouble: m.Trouble()}, Suspicion: m.cfg.Suspicion(), Orders: map[string]Order{}}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r.Stopped, r.Quorum, r.Records = m.stopped, m.quorum, m.records(time.Now())
+	r.Starting, r.Stopping = !m.started, m.stopping
+	for _, s := range m.servers {
+		if m.quorum && s.Order.ID != "" {
+			r.Orders[s.Name] = s.Order
+		}
+	}
+	return r
+}
+
+// records is called with mu held.
+func (m *Monitor) records(now time.Time) map[string]Record {
+	records := map[string]Record{}
+	for name, p := range m.peers {
+		records[name] = p.record(now)
+	}
+	return records
+}
+
+// Standings compares each server, including this one, with its peers.
+func (m *Monitor) Standings() map[string]Standing {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	exempt := len(m.servers) < minServers
+	v := views{m.cfg.Self: m.records(now)}
+	for name, p := range m.peers {
+		exempt = exempt || p.unsupported
+		if now.Sub(p.reportedAt) < freshFor && len(p.report.Records) > 0 {
+			v[name] = p.report.Records
+		}
+	}
+	standings := map[string]Standing{}
+	for _, server := range m.servers {
+		s := Standing{Exempt: true}
+		if !exempt {
+			s = v.judge(server.Name, m.servers)
+		}
+		p := m.peers[server.Name]
+		if p != nil && !p.hungSince.IsZero() {
+			s.Hung = now.Sub(p.hungSince)
+		}
+		standings[server.Name] = s
+	}
+	return standings
+}
+
+// OthersHaveQuorum reports whether another server has lately said that it knows a leader.
+func (m *Monitor) OthersHaveQuorum() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.peers {
+		if p.report.Quorum && time.Since(p.reportedAt) < 2*freshFor {
+			return true
+		}
+	}
+	return false
+}
