@@ -63,7 +63,7 @@ func TestReleasedCommandsRemain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if os.Getenv("ATOLL_RECORD") == "" {
-		for _, release := range []string{"882947c5", "806ea0a9", "4ed177bf"} {
+		for _, release := range []string{"882947c5", "806ea0a9", "4ed177bf", "cb6f6711"} {
 			added, err := os.ReadFile(fmt.Sprintf(addedCommands, release))
 			if err != nil {
 				t.Fatal(err)

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,8 +14,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/releasedtest"
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab/tier"
@@ -27,21 +24,11 @@ const fourthFixtures = "../compat/testdata/" + releases.FourthCommit
 // TestRecordRollouts keeps the data of a hub of the fourth release, with the identities of its simulated sites.
 func TestRecordRollouts(t *testing.T) {
 	tier.Manual(t, "ATOLL_RECORD")
-	h, out := loopbackHub(t, releases.FourthBinary(t)), t.TempDir()
+	h := loopbackHub(t, releases.FourthBinary(t))
 	h.hideHostName()
 	b := openBusyHub(h)
 	b.awaitCarried(b.startRollouts())
-	identities := map[string]enrol.Identity{}
-	for _, ring := range b.rings {
-		maps.Copy(identities, ring.Identities())
-	}
-	recordJSON(t, filepath.Join(out, "identities.json"), identities)
-	recordJSON(t, filepath.Join(out, "rollouts.json"), b.rollouts())
-	recipient := b.atoll("fleet", "secret", "recipient", "--team", "loyalty")
-	noError(t, os.WriteFile(filepath.Join(out, "team-recipient"), []byte(recipient), 0o600))
-	b.backUp(out)
-	packFixture(t, out, fourthFixtures+"/rollouts.tar.zst")
-	t.Log(b.atoll("fleet", "rollout", "list"))
+	b.record(fourthFixtures + "/rollouts.tar.zst")
 }
 
 func recordJSON[T any](t *testing.T, path string, value T) {
@@ -71,33 +58,7 @@ func (b *busyHub) awaitCarried(release string) {
 // Today's hub opens the fixture of TestRecordRollouts, and the same sites connect again.
 func TestRolloutsOfTheFourthRelease(t *testing.T) {
 	tier.CI(t, 20*time.Second)
-	f := releasedtest.FourthHub(t)
-	var rollouts map[string]api.Rollout
-	noError(t, json.Unmarshal(f.Read("rollouts.json"), &rollouts))
-	ageRollouts(rollouts, time.Now().Add(time.Minute))
-	b := &busyHub{hubProcess: loopbackHub(t, binary(t)), rings: map[string]*sim.Sim{}}
-	b.atoll("hub", "restore", "--from", f.Path("hub.backup"), "--data-dir", b.dir)
-	assigned := assignmentsIn(t, f.Path("hub.backup"))
-	b.start()
-	wantText(t, b.atoll("fleet", "secret", "recipient", "--team", "loyalty"), string(f.Read("team-recipient")))
-
-	var identities map[string]enrol.Identity
-	noError(t, json.Unmarshal(f.Read("identities.json"), &identities))
-	client := enrol.Client{URL: b.url(), Roots: []byte(readText(t, b.caFile()))}
-	for site, id := range identities {
-		renewed, err := client.Renew(t.Context(), id) // the recorded certificates last for 90 days
-		noError(t, err)
-		id.Certificate = renewed.Certificate
-		identities[site] = id
-	}
-	for ring, count := range busyRings {
-		b.connect(ring, count, identities)
-	}
-	b.wantUnchangedByUpgrade(rollouts, assigned)
-
-	b.platform = newWorktree(b.hubProcess, "bob")
-	b.platform.git("pull", "-q", "hub", "main")
-	b.pushUnrelated("v2", assigned)
+	reopenBusyHub(t, releasedtest.FourthHub(t))
 }
 
 // ageRollouts applies what time alone does to the fixture: the bake ends, and the slow site fails by its silence, at

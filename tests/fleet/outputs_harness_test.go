@@ -109,7 +109,7 @@ func (run commandRunner) wantAsRecorded(t *testing.T, file string, commands []st
 	if !slices.Equal(slices.Sorted(maps.Keys(recorded)), slices.Sorted(slices.Values(commands))) {
 		t.Fatalf("%s has other commands than the test: run tests/compat/record", file)
 	}
-	eventually(t, 2*time.Minute, "the outputs of release 0.4", func() error {
+	eventually(t, 2*time.Minute, "the outputs in "+file, func() error {
 		var broken []error
 		for _, command := range slices.Sorted(maps.Keys(recorded)) {
 			err := recorded[command].keptIn(run.output(command))

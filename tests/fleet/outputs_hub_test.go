@@ -66,8 +66,10 @@ func TestRecordHubOutputs(t *testing.T) {
 	fillHub(loopbackHub(t, releases.FourthBinary(t))).record(t, hubOutputs, hubCommands)
 }
 
-// Scripts that were written against 0.4 find the same table columns, JSON keys and exit codes.
+// Scripts that were written against 0.4 or 0.5 find the same table columns, JSON keys and exit codes.
 func TestHubOutputsOfTheFourthRelease(t *testing.T) {
 	tier.CI(t, time.Minute)
-	fillHub(loopbackHub(t, binary(t))).wantAsRecorded(t, hubOutputs, hubCommands)
+	run := fillHub(loopbackHub(t, binary(t)))
+	run.wantAsRecorded(t, hubOutputs, hubCommands)
+	run.wantAsRecorded(t, fifthHubOutputs, hubCommands)
 }

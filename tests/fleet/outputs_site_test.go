@@ -106,4 +106,5 @@ func TestSiteOutputsOfTheFourthRelease(t *testing.T) {
 	tier.Full(t, 2*time.Minute)
 	_, run := fillSite(t, binary(t))
 	run.wantAsRecorded(t, siteOutputs, siteCommands)
+	run.wantAsRecorded(t, fifthSiteOutputs, siteCommands)
 }

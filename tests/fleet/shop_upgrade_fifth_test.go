@@ -25,7 +25,7 @@ import (
 // A selling shop of 0.5 upgrades and goes back. Neither version may take a node that restarts, or that runs the other
 // version, for a failed one.
 func TestShopUpgradesFromTheFifthRelease(t *testing.T) {
-	tier.Soak(t, 12*time.Minute)
+	tier.Soak(t, 12*time.Minute, tier.FifthRelease)
 	binaries := t.TempDir()
 	options := shopOptions{binary: releases.FifthBinary(t), plainDisks: true, hubFlags: []string{"--binaries=" + binaries}}
 	old, today := offeredBinary(t, options.binary), offeredBinary(t, binary(t))

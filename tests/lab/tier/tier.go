@@ -35,7 +35,7 @@ const (
 	SSHD
 	TPM
 	VM
-	// FirstRelease to FourthRelease are binaries built from the Git history.
+	// FirstRelease to FourthRelease, and FifthRelease, are binaries built from the Git history.
 	FirstRelease
 	SecondRelease
 	ThirdRelease
@@ -45,6 +45,7 @@ const (
 	Firewalls
 	Gitea
 	Renovate
+	FifthRelease
 )
 
 // Smoke declares a test of `make test`.
