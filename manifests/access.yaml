@@ -84,6 +84,9 @@ rules:
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [patch, update]}
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]} # the capacity of a claim that has grown
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+  # Which pods are needed to trade, and so are evicted last.
+  - {apiGroups: [apps], resources: [deployments, statefulsets, daemonsets], verbs: [list, watch]}
+  - {apiGroups: [admissionregistration.k8s.io], resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations], verbs: [list, watch]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch, update]}
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch, update]}
 ---
@@ -120,6 +123,7 @@ metadata:
   name: atoll:scheduler
 rules:
   - {apiGroups: [apps], resources: [deployments, statefulsets, daemonsets], verbs: [list, watch]}
+  - {apiGroups: [admissionregistration.k8s.io], resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

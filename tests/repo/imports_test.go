@@ -27,6 +27,7 @@ var leaves = []string{
 	"pkg/internal/fitness",
 	"pkg/internal/lantcp",
 	"pkg/internal/maintenance",
+	"pkg/internal/needed",
 	"pkg/internal/oom",
 	"pkg/internal/peers",
 	"pkg/internal/podfreezer",
