@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -22,13 +23,13 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/framework/plugins/feature"
 	"k8s.io/kubernetes/pkg/scheduler/framework/preemption"
 	"k8s.io/utils/ptr"
+
+	"github.com/atollhq/atoll/pkg/internal/needed"
 )
 
 const (
-	tradeFirstName = "AtollTradeFirst"
-	// victimGraceSeconds bounds how long a victim keeps the shop closed. A team may ask for an hour.
-	victimGraceSeconds = 30
-	retryNeededEvery   = 5 * time.Second
+	tradeFirstName   = "AtollTradeFirst"
+	retryNeededEvery = 5 * time.Second
 )
 
 // tradeFirst is a scheduler plugin that lets pods that are needed to trade preempt others without a PriorityClass. It
@@ -39,7 +40,7 @@ const (
 type tradeFirst struct {
 	handle     fwk.Handle
 	upstream   *defaultpreemption.DefaultPreemption
-	workloads  workloadIndex
+	index      *needed.Index
 	fillCaches func()
 }
 
@@ -52,17 +53,21 @@ func newTradeFirst(ctx context.Context, _ runtime.Object, handle fwk.Handle) (fw
 	if err != nil {
 		return nil, err
 	}
-	caches, fill := newWorkloadCaches(ctx, handle.ClientSet())
-	namespaces := handle.SharedInformerFactory().Core().V1().Namespaces().Lister()
-	p := &tradeFirst{handle: handle, upstream: upstream, workloads: workloadIndex{caches, namespaces}, fillCaches: fill}
+	p := &tradeFirst{handle: handle, upstream: upstream, index: needed.New(handle.ClientSet(), handle.SharedInformerFactory().Core().V1())}
+	// A site where everything fits watches nothing. Other pods wait while the caches fill, so the wait is short.
+	p.fillCaches = sync.OnceFunc(func() { p.index.Start(ctx, 500*time.Millisecond) })
 	preempt := upstream.Executor.PreemptPod
 	upstream.Executor.PreemptPod = func(
 		ctx context.Context, c preemption.Candidate, by preemption.ExecutorPreemptor, victim *corev1.Pod, plugin string,
 	) (bool, error) {
-		if err := p.limitGrace(ctx, victim); err != nil {
-			return false, err
+		inMemory, err := false, p.limitGrace(ctx, victim)
+		if err == nil {
+			inMemory, err = preempt(ctx, c, by, victim, plugin)
 		}
-		return preempt(ctx, c, by, victim, plugin)
+		if pod := by.Pods()[by.GetName()]; webhookUnreachable(err) && p.index.BacksWebhook(pod) {
+			return false, p.requestEviction(ctx, victim, pod)
+		}
+		return inMemory, err
 	}
 	go wait.UntilWithContext(ctx, p.retryNeeded, retryNeededEvery)
 	return p, nil
@@ -74,7 +79,7 @@ func (p *tradeFirst) PostFilter(
 	ctx context.Context, state fwk.CycleState, pod *corev1.Pod, rejections fwk.NodeToStatusReader,
 ) (*fwk.PostFilterResult, *fwk.Status) {
 	p.fillCaches()
-	if !p.workloads.mayPreempt(pod) {
+	if !p.mayPreempt(pod) {
 		return nil, fwk.NewStatus(fwk.Unschedulable)
 	}
 	nodes, err := p.handle.SnapshotSharedLister().NodeInfos().List()
@@ -82,7 +87,7 @@ func (p *tradeFirst) PostFilter(
 		return nil, fwk.AsStatus(err)
 	}
 	site := p.occupancy(nodes)
-	limit, refusal := site.limitFor(p.workloads.describe(pod))
+	limit, refusal := site.limitFor(p.describe(pod))
 	ranked := rankedPreemption{p.upstream, site.victims(limit, time.Now())}
 	result, status := preemption.NewEvaluator(tradeFirstName, p.handle, ranked, p.upstream.Executor).Preempt(ctx, state, pod, rejections)
 	if status.IsRejected() {
@@ -103,10 +108,10 @@ func (p *tradeFirst) occupancy(nodes []fwk.NodeInfo) (site occupancy) {
 			continue
 		}
 		for _, pod := range info.GetPods() {
-			site.assigned = append(site.assigned, p.workloads.describe(pod.GetPod()))
+			site.assigned = append(site.assigned, p.describe(pod.GetPod()))
 		}
 		for _, pod := range p.handle.NominatedPodsForNode(node.Name) {
-			site.nominated = append(site.nominated, p.workloads.describe(pod.GetPod()))
+			site.nominated = append(site.nominated, p.describe(pod.GetPod()))
 		}
 	}
 	return site
@@ -114,11 +119,11 @@ func (p *tradeFirst) occupancy(nodes []fwk.NodeInfo) (site occupancy) {
 
 // limitGrace deletes a victim with a long grace period ahead of upstream, whose deletion cannot lengthen the period.
 func (p *tradeFirst) limitGrace(ctx context.Context, victim *corev1.Pod) error {
-	if ptr.Deref(victim.Spec.TerminationGracePeriodSeconds, 0) <= victimGraceSeconds {
+	if ptr.Deref(victim.Spec.TerminationGracePeriodSeconds, 0) <= needed.VictimGraceSeconds {
 		return nil
 	}
 	options := metav1.NewPreconditionDeleteOptions(string(victim.UID))
-	options.GracePeriodSeconds = new(int64(victimGraceSeconds))
+	options.GracePeriodSeconds = new(int64(needed.VictimGraceSeconds))
 	err := p.handle.ClientSet().CoreV1().Pods(victim.Namespace).Delete(ctx, victim.Name, *options)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("preempt pod %s: %w", klog.KObj(victim), err)
@@ -132,7 +137,7 @@ func (p *tradeFirst) retryNeeded(ctx context.Context) {
 	pods, _ := p.upstream.Evaluator.PodLister.List(labels.Everything()) // listing a cache does not fail
 	rejected := func(c corev1.PodCondition) bool { return c.Reason == corev1.PodReasonUnschedulable }
 	for _, pod := range pods {
-		if pod.Spec.NodeName == "" && slices.ContainsFunc(pod.Status.Conditions, rejected) && p.workloads.mayPreempt(pod) {
+		if pod.Spec.NodeName == "" && slices.ContainsFunc(pod.Status.Conditions, rejected) && p.mayPreempt(pod) {
 			p.handle.Activate(klog.FromContext(ctx), map[string]*corev1.Pod{pod.Name: pod})
 		}
 	}
@@ -164,7 +169,28 @@ func (r rankedPreemption) SelectVictimsOnNode(
 			eligible = append(eligible, &ranked)
 		}
 	}
-	return r.Interface.SelectVictimsOnNode(ctx, state, pod, node, eligible, budgets)
+	byRank, _, status := r.Interface.SelectVictimsOnNode(ctx, state.Clone(), pod, node.Snapshot(), eligible, nil)
+	if !status.IsSuccess() || len(budgets) == 0 {
+		return byRank, 0, status
+	}
+	// Upstream spares pods with a budget first, whatever their rank, so signage could sacrifice a till.
+	byBudget, violations, status := r.Interface.SelectVictimsOnNode(ctx, state, pod, node, eligible, budgets)
+	if !status.IsSuccess() || slices.Compare(r.ranksOf(byBudget), r.ranksOf(byRank)) <= 0 {
+		return byBudget, violations, status
+	}
+	chosen := slices.DeleteFunc(eligible, func(v *preemption.DomainVictim) bool { return !slices.Contains(byRank, v.Pods()[0].GetPod()) })
+	violating, _ := preemption.FilterVictimsWithPDBViolation(chosen, budgets)
+	return byRank, len(violating), status
+}
+
+// ranksOf returns the ranks of victims, the highest first.
+func (r rankedPreemption) ranksOf(victims []*corev1.Pod) (ranks []rank) {
+	for _, pod := range victims {
+		ranks = append(ranks, r.ranks[pod.UID])
+	}
+	slices.Sort(ranks)
+	slices.Reverse(ranks)
+	return ranks
 }
 
 // OrderedScoreFuncs prefers the node whose first victim, the most important one, ranks lowest. So a pod that waits for

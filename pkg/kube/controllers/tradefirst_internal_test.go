@@ -8,6 +8,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -95,12 +96,22 @@ func TestNeededPodsDisplaceOthers(t *testing.T) {
 	}
 	till, half := replica("till-1", ""), requesting("1Gi")
 	db, signage, web := replica("db", "n2", withClaim), replica("signage", "n3"), replica("web", "n3")
+	budget := &policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "none-may-go"}}
+	budget.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"budget": "yes"}}
+	inBudget := func(p *corev1.Pod) { p.Labels["budget"] = "yes" }
+	halfTill := replica("till", "", half)
 	for _, row := range []struct {
 		name, want string
 		objects    objects
 	}{
 		{"not needed before unlabelled", "signage", objects{till, replica("web", "n2"), signage}},
 		{"no more than it takes", "signage", objects{replica("till", "", half), db, replica("web", "n3", half), replica("signage", "n3", half)}},
+		{"a budget does not change the order", "signage", objects{budget, halfTill, db, replica("web", "n3", half), replica("signage", "n3", half, inBudget)}},
+		{"nor the choice of a node", "signage", objects{budget, till, replica("web", "n2"), replica("signage", "n3", inBudget)}},
+		{"a budget decides among equals", "web", objects{budget, halfTill, db, replica("web", "n3", half), replica("menu", "n3", half, inBudget)}},
+		{"whichever has the budget", "menu", objects{budget, halfTill, db, replica("web", "n3", half, inBudget), replica("menu", "n3", half)}},
+		{"a webhook's backend waits", "web", append(policyWebhook(), replica("policy", "", backend), db, web)},
+		{"a webhook's backend stays", "", append(policyWebhook(), till, db, replica("policy", "n3", backend))},
 		{"unlabelled", "web", objects{till, db, web}},
 		{"the old pod is on a dead node", "web", objects{till, dead, replica("till-0", "n1"), db, web}},
 		{"two needed workloads", "signage web", objects{till, replica("pay", ""), replica("web", "n2"), signage}},

@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/need"
+	"github.com/atollhq/atoll/pkg/internal/needed"
 )
 
 // rank orders the pods that a needed pod may preempt. The lowest goes first.
@@ -79,14 +80,17 @@ func readyAndOldFirst(a, b workloadPod) int {
 
 func (p workloadPod) rank(spare bool, now time.Time) rank {
 	if end := p.DeletionTimestamp; end != nil {
-		if ptr.Deref(p.DeletionGracePeriodSeconds, 0) <= victimGraceSeconds && now.Sub(end.Time) < stuckAfter {
+		if ptr.Deref(p.DeletionGracePeriodSeconds, 0) <= needed.VictimGraceSeconds && now.Sub(end.Time) < stuckAfter {
 			return terminating
 		}
 		return protected
 	}
 	_, static := p.Annotations[corev1.MirrorPodAnnotationKey]
+	request, ignored := needed.EvictionRequest(p.Pod, now)
 	switch {
-	case static, strings.HasPrefix(p.Namespace, "kube-"):
+	case request != "":
+		return terminating
+	case ignored, static, strings.HasPrefix(p.Namespace, "kube-"):
 		return protected
 	case ptr.Deref(p.Spec.Priority, 0) < 0:
 		return notNeeded
@@ -94,7 +98,7 @@ func (p workloadPod) rank(spare bool, now time.Time) rank {
 		return protected
 	case p.need == need.NotNeeded:
 		return notNeeded
-	case p.workload.kind != "Deployment", slices.ContainsFunc(p.Spec.Volumes, holdsData):
+	case p.workload.kind != "Deployment", needed.HoldsData(p.Pod):
 		return protected // perhaps the shop's database, a driver or a migration
 	case p.need == need.Unstated:
 		return unlabelled
@@ -103,5 +107,3 @@ func (p workloadPod) rank(spare bool, now time.Time) rank {
 	}
 	return protected
 }
-
-func holdsData(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.HostPath != nil }
